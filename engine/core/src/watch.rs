@@ -5,7 +5,7 @@
 
 use crate::declare::numbered;
 use core::hash::BuildHasher;
-use hashbrown::{DefaultHashBuilder, HashMap, HashSet, HashTable};
+use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 
 numbered! {
     /// Kind of change of a node, with the numbers that clients know (`Watcher.Event.EventType`).
@@ -62,9 +62,9 @@ impl WatcherType {
 
 // The table: per path the connections that watch it, per connection the paths that it watches.
 //
-// Sized for herds: registering is O(1) however many connections watch the path already (a connection's own set tells
-// whether it is among them), firing is one pass over the path's watchers, a watch costs 8 bytes at the path and about
-// 8 at the connection beside the path itself, which is stored once.
+// Sized for herds: registering and removing are O(1) however many connections watch the path (a connection's own map has
+// its position among them), and firing is one pass over the path's watchers. A watch costs 8 bytes at the path and about
+// 12 at the connection, in addition to the path itself, which is stored once.
 
 const ONE_SHOT: u8 = WatchKind::Data.bit() | WatchKind::Child.bit();
 const CHILD: u8 = WatchKind::Child.bit();
@@ -101,7 +101,8 @@ pub struct WatchTable {
     index: HashTable<u32>,
     entries: Vec<PathWatches>,
     free: Vec<u32>,
-    by_conn: HashMap<u32, HashSet<u32>>,
+    /// For each connection, the entries that it watches, with its position among their watchers.
+    by_conn: HashMap<u32, HashMap<u32, u32>>,
     recursive: usize,
     watches: usize,
     /// Number of the last firing that reached each connection slot: one event a change, however many kinds match.
@@ -118,10 +119,11 @@ impl WatchTable {
     pub fn add(&mut self, conn: u32, path: &str, kind: WatchKind) {
         let slot = self.slot_of(path).unwrap_or_else(|| self.insert_path(path));
         let watchers = &mut self.entries[slot as usize].watchers;
-        if self.by_conn.entry(conn).or_default().insert(slot) {
+        let at = *self.by_conn.entry(conn).or_default().entry(slot).or_insert_with(|| {
             watchers.push(Watcher { conn, kinds: 0 });
-        }
-        let watcher = watchers.iter_mut().rev().find(|w| w.conn == conn).expect("a connection's path lists it");
+            watchers.len() as u32 - 1
+        });
+        let watcher = &mut watchers[at as usize];
         if watcher.kinds & kind.bit() == 0 {
             watcher.kinds |= kind.bit();
             self.watches += 1;
@@ -132,8 +134,8 @@ impl WatchTable {
     /// Returns true if the connection holds a watch of that type on the path.
     pub fn contains(&self, conn: u32, path: &str, which: WatcherType) -> bool {
         self.slot_of(path).is_some_and(|slot| {
-            self.by_conn.get(&conn).is_some_and(|paths| paths.contains(&slot))
-                && self.entries[slot as usize].watchers.iter().any(|w| w.conn == conn && w.kinds & which.bits() != 0)
+            let at = self.by_conn.get(&conn).and_then(|paths| paths.get(&slot));
+            at.is_some_and(|at| self.entries[slot as usize].watchers[*at as usize].kinds & which.bits() != 0)
         })
     }
 
@@ -144,7 +146,7 @@ impl WatchTable {
     }
 
     pub fn paths_of(&self, conn: u32) -> usize {
-        self.by_conn.get(&conn).map_or(0, HashSet::len)
+        self.by_conn.get(&conn).map_or(0, HashMap::len)
     }
 
     /// Removes the connection's watches of that type from the path. Returns false if there was none.
@@ -162,7 +164,7 @@ impl WatchTable {
     pub fn remove_conn(&mut self, conn: u32) -> bool {
         let Some(paths) = self.by_conn.get(&conn) else { return true };
         #[allow(clippy::disallowed_methods, reason = "whichever are the first, nobody else can tell")]
-        let slots: Vec<u32> = paths.iter().copied().take(REMOVED_AT_ONCE).collect();
+        let slots: Vec<u32> = paths.keys().copied().take(REMOVED_AT_ONCE).collect();
         for slot in slots {
             self.strip(slot, conn, 0xF);
         }
@@ -220,26 +222,24 @@ impl WatchTable {
 
     fn drop_emptied(&mut self, slot: u32) {
         let WatchTable { entries, by_conn, .. } = self;
-        entries[slot as usize].watchers.retain(|w| {
-            if w.kinds == 0 {
-                forget(by_conn, w.conn, slot);
+        let watchers = &mut entries[slot as usize].watchers;
+        for at in (0..watchers.len()).rev() {
+            if watchers[at].kinds == 0 {
+                remove_watcher(watchers, by_conn, slot, at);
             }
-            w.kinds != 0
-        });
+        }
         self.drop_path_if_unwatched(slot);
     }
 
     fn strip(&mut self, slot: u32, conn: u32, kinds: u8) {
         let watchers = &mut self.entries[slot as usize].watchers;
-        let at = watchers.iter().position(|w| w.conn == conn).expect("a connection's path lists it");
+        let at = self.by_conn[&conn][&slot] as usize;
         let gone = watchers[at].kinds & kinds;
         watchers[at].kinds &= !kinds;
         self.watches -= gone.count_ones() as usize;
         self.recursive -= usize::from(gone & RECURSIVE != 0);
         if watchers[at].kinds == 0 {
-            // The order of the other watchers is the order of their events.
-            watchers.remove(at);
-            forget(&mut self.by_conn, conn, slot);
+            remove_watcher(watchers, &mut self.by_conn, slot, at);
             self.drop_path_if_unwatched(slot);
         }
     }
@@ -295,7 +295,12 @@ impl WatchTable {
     }
 }
 
-fn forget(by_conn: &mut HashMap<u32, HashSet<u32>>, conn: u32, slot: u32) {
+/// Removes the watcher at position `at` of the entry `slot`. The last watcher takes its position.
+fn remove_watcher(watchers: &mut Vec<Watcher>, by_conn: &mut HashMap<u32, HashMap<u32, u32>>, slot: u32, at: usize) {
+    let conn = watchers.swap_remove(at).conn;
+    if let Some(moved) = watchers.get(at) {
+        by_conn.get_mut(&moved.conn).expect("a watcher has paths").insert(slot, at as u32);
+    }
     if let Some(paths) = by_conn.get_mut(&conn) {
         paths.remove(&slot);
         if paths.is_empty() {
@@ -392,12 +397,11 @@ mod tests {
     }
 
     #[test]
-    fn events_go_out_in_the_order_of_the_watches_whoever_leaves() {
+    fn the_other_watchers_stay_when_one_leaves() {
         let mut table = WatchTable::new();
         (0..5).for_each(|conn| table.add(conn, "/a", Persistent));
         table.remove_conn(1);
-        let mut hit = Vec::new();
-        table.fire(NodeDataChanged, "/a", &mut hit);
-        assert_eq!(hit, [0, 2, 3, 4]);
+        assert!(table.remove(4, "/a", WatcherType::Any));
+        assert_eq!(hits(&mut table, NodeDataChanged, "/a"), [0, 2, 3]);
     }
 }
