@@ -199,4 +199,9 @@ pub trait ClientSink {
     fn committed(&mut self, tree: &Tree, committed: &Committed<'_>);
     /// Receives an answer that changes nothing; `zxid` is the newest transaction applied by then.
     fn answer(&mut self, tree: &Tree, zxid: Zxid, answer: Answer);
+    /// Returns true if the watch events of the transactions so far have used up this iteration: further transactions
+    /// should be applied in the next one.
+    fn is_saturated(&self) -> bool {
+        false
+    }
 }

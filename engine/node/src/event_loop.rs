@@ -58,6 +58,9 @@ impl EventLoop {
             EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica.end_turn(clock)?,
             EventLoop::Clients(_) => false,
         };
+        if let Some(frontend) = self.frontend() {
+            frontend.end_iteration();
+        }
         Ok(due || self.frontend().is_some_and(|frontend| frontend.has_requests() || frontend.is_due()))
     }
 

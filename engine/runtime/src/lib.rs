@@ -186,6 +186,15 @@ pub async fn yield_now() {
     .await;
 }
 
+/// As [`yield_now`], but the runtime first polls for I/O and timers. A task that always has work must call this, or the
+/// tasks that wait for sockets would not become ready.
+pub async fn yield_to_io() {
+    match current() {
+        Runtime::Uring => glommio::executor().yield_task_queue_now().await,
+        Runtime::Epoll => tokio::task::yield_now().await,
+    }
+}
+
 /// A file descriptor that can be waited for. It belongs to the executor on which it was made.
 pub struct Arrivals(ArrivalsOn);
 

@@ -7,7 +7,8 @@ use super::wide::WideXids;
 use crate::acl::Id;
 use crate::ids::{Instant, SessionId, Tag};
 use crate::sasl::Exchange;
-use core::net::SocketAddr;
+use crate::work::Work;
+use core::net::{IpAddr, SocketAddr};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -66,6 +67,10 @@ pub enum Operation {
 #[derive(Debug)]
 pub(super) struct Conn {
     pub(super) peer: SocketAddr,
+    /// Address that the connection's work is charged to.
+    pub(super) address: IpAddr,
+    /// Work that the connection has caused.
+    pub(super) work: Work,
     pub(super) opened: Instant,
     /// Time of the request for a session.
     pub(super) asked: Instant,
@@ -116,6 +121,8 @@ impl Conn {
     pub(super) fn new(now: Instant, peer: SocketAddr, auth: Arc<[Id]>) -> Conn {
         Conn {
             peer,
+            address: peer.ip().to_canonical(),
+            work: 0,
             opened: now,
             asked: now,
             phase: Phase::New,

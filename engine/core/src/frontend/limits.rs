@@ -204,7 +204,7 @@ impl Frontend {
 
     /// Returns an error if a reply of so many bytes is too long, and counts it.
     pub(super) fn admits_length(&mut self, bytes: usize) -> Result<(), ErrorCode> {
-        if bytes <= self.config.max_reply {
+        if bytes <= self.config.max_reply.min(self.buffer_limit.unwrap_or(usize::MAX)) {
             return Ok(());
         }
         self.limit_counts.replies_refused += 1;

@@ -14,6 +14,7 @@ mod reads;
 mod replies;
 mod requests;
 mod stats;
+mod usage;
 mod visitors;
 mod wide;
 
@@ -24,6 +25,7 @@ pub use keeper::{Expected, KeeperConfig};
 pub use limits::{ClientAhead, ConnectRate, LimitCounts, Limits};
 pub use reads::Members;
 pub use stats::{ConnInfo, FrontendStats, HotPath, HotPaths, Latency, ResponseSize, SAMPLE};
+pub use usage::AddressUsage;
 pub use visitors::VisibleNode;
 
 use crate::acl::{DigestAlgorithm, Id, host_address};
@@ -34,6 +36,7 @@ use crate::sasl::Sasl;
 use crate::settings;
 use crate::tree::Tree;
 use crate::watch::{WatchSummary, WatchTable};
+use crate::work::{self, Budget};
 use audit::Audit;
 use connection::{Conn, Pending, Phase};
 use core::net::SocketAddr;
@@ -41,6 +44,7 @@ use core::time::Duration;
 use limits::Bucket;
 use stats::Sampler;
 use std::sync::Arc;
+use usage::Addresses;
 
 settings! {
     /// Settings of a frontend; the server fills them from its configuration.
@@ -149,6 +153,10 @@ pub struct Frontend {
     /// Slow requests that the driver has not taken yet.
     slow: Vec<SlowRequest>,
     audit: Audit,
+    budget: Budget,
+    addresses: Addresses,
+    /// Bytes that replies under construction and undelivered events may take together; `None`: no limit.
+    buffer_limit: Option<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -189,6 +197,7 @@ impl Frontend {
         let id = ConnId { frontend: self.config.index, slot, generation: entry.generation };
         let host: Arc<[Id]> = [Id::new("ip", &host_address(peer))].into();
         entry.conn = Some(Box::new(Conn::new(now, peer, host)));
+        self.addresses.opened(peer.ip().to_canonical());
         self.stats.connections += 1;
         self.measures.connections_opened += 1;
         id
@@ -211,6 +220,7 @@ impl Frontend {
         let Some(conn) = self.conn(id) else { return };
         conn.traffic.received += 1;
         let (phase, own) = (conn.phase, conn.own);
+        self.charge(id, "request", work::REQUEST + work::bytes(frame.len()));
         if !own && frame.len() > self.config.limits.large_request && !self.admits_large(id, frame.len()) {
             return;
         }
@@ -255,6 +265,7 @@ impl Frontend {
         self.close_sessionless(now);
         self.give_up_undecided(now);
         self.sampler.tick(now);
+        self.addresses.tick(now);
     }
 
     /// Notes that the connection's session has moved to another server.
@@ -307,6 +318,12 @@ impl Frontend {
             self.limit_counts.sessionless_expired += 1;
             self.close(id);
         }
+    }
+
+    /// Sets the memory that replies under construction and undelivered watch events may take together. A read whose reply
+    /// alone would exceed it gets an error.
+    pub fn set_buffer_limit(&mut self, bytes: usize) {
+        self.buffer_limit = Some(bytes);
     }
 
     /// Begins a turn: latencies of requests answered in it are measured up to `now`.
@@ -480,6 +497,7 @@ impl Frontend {
         self.leaving.push(id.slot);
         self.forget_watches();
         self.stats.connections -= 1;
+        self.addresses.closed(self.now, conn.address, conn.work);
         self.pending -= conn.pending.len();
         self.pending_bytes -= conn.pending_bytes();
         self.to_replica.push(FrontendRequest::Gone { conn: id, session: conn.session });

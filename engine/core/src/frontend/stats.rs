@@ -4,6 +4,7 @@ use super::counters::{Merge, counters, is_update};
 use super::{Frontend, FrontendMeasures, LENGTH_PREFIX};
 use crate::ids::{ConnId, Instant, SessionId};
 use crate::jute::OpCode;
+use crate::work::Work;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -108,6 +109,8 @@ pub struct ConnInfo {
     pub last_response: Instant,
     pub last_latency_ns: u64,
     pub latency: Latency,
+    /// Work that the connection has caused since it was opened.
+    pub work: Work,
 }
 
 impl Frontend {
@@ -161,6 +164,7 @@ impl Frontend {
                 last_response: traffic.last_response,
                 last_latency_ns: traffic.last_latency_ns,
                 latency: traffic.latency,
+                work: conn.work,
             })
         })
     }

@@ -26,6 +26,7 @@ use crate::session::SessionIds;
 use crate::settings;
 use crate::tree::{Applied, ENDED_PATH, Tree};
 use crate::voters::VoterList;
+use crate::work::Budget;
 use crate::zab::{
     Completion, CopyStep, Defects, Epochs, LeaderChange, LearnerStatus, LogOutcome, LogRead, Message, Output, Quorum,
     RoleChange, StateHead, Timing, Zab, ZabConfig,
@@ -192,6 +193,7 @@ pub struct Replica {
     /// Time of the last turn.
     turned: Instant,
     measures: ReplicaMeasures,
+    budget: Budget,
 }
 
 impl Replica {
@@ -260,6 +262,7 @@ impl Replica {
             departures: Departures::default(),
             turned: Instant::default(),
             measures: ReplicaMeasures::default(),
+            budget: Budget::default(),
             config,
         }
     }
@@ -280,6 +283,7 @@ impl Replica {
             return;
         }
         let turn = &mut Turn { now, wall, ticked: false, can_write: true, tree, clients, effects };
+        self.budget.renew();
         self.note_absence(now);
         self.zab.at(now);
         // A ping only shows that its sender lives, and every tick looks at that.
@@ -683,6 +687,11 @@ pub struct ReplicaMeasures {
 impl Replica {
     pub fn measures(&self) -> &ReplicaMeasures {
         &self.measures
+    }
+
+    /// Returns the work of the last step.
+    pub fn budget(&self) -> &Budget {
+        &self.budget
     }
 
     pub fn reset_measures(&mut self) {

@@ -1,6 +1,8 @@
 //! Runs an executor: its event loop, the sockets that it reads and writes, and the time of its next turn. Serves the executor
 //! that does all (`client.cores=0`), that of the replica, and those of clients.
 
+mod tick;
+
 use super::peer_links::Peers;
 use super::status::{AdminCommand, Executors, Facts, StatusQuery};
 use super::status::{ClientFacts, ServerStatus};
@@ -17,7 +19,7 @@ use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_net::{Frames, Service, Signal, Sockets, SocketsConfig};
 use ringkeeper_node::{Clock as _, EventLoop, Halted, REPLICA};
-use ringkeeper_runtime::{sleep, spawn_local};
+use ringkeeper_runtime::{sleep, spawn_local, yield_to_io};
 use ringkeeper_txnlog::Log;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -98,6 +100,10 @@ impl Worker {
             if let Err(halted) = self.turn() {
                 return halted;
             }
+            if self.due.is_raised() {
+                // Work is left over. Peers and other clients are read before it continues.
+                yield_to_io().await;
+            }
             let deadline = self.event_loop.borrow_mut().replica().and_then(|replica| replica.io.log_deadline());
             until_due(&self.due, deadline, self.clock.now()).await;
         }
@@ -163,50 +169,6 @@ impl Worker {
             self.due.raise();
         }
         Ok(())
-    }
-
-    /// Advances the time of sessions, connections and the log, and applies changed settings. Called every [`TICK`].
-    pub(super) fn tick(&self) {
-        let event_loop = &mut *self.event_loop.borrow_mut();
-        event_loop.tick(self.clock.now());
-        let memory_short = self.live.memory_changed();
-        if let Some(replica) = event_loop.replica() {
-            self.live.set_leader_knows_keeper(replica.io.replica.leader_knows_keeper());
-        }
-        let now = std::time::Instant::now();
-        if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
-            self.live.take_over_changes(|current| {
-                frontend.set_limits(current.limits.clients.share(self.executors.for_clients().into()));
-                frontend.set_sasl(current.sasl.clone());
-            });
-            if let Some(short) = memory_short {
-                frontend.set_memory_short(short);
-            }
-            if let Some(knows) = self.live.leader_knows_keeper_changed() {
-                frontend.set_leader_knows_keeper(knows);
-            }
-            self.warnings.tell(now, frontend.limit_counts());
-            self.login_failures.borrow_mut().tell(now, frontend.take_auth_failures());
-            for client in frontend.take_confused() {
-                tracing::error!(%client, "an answer did not fit what the client had asked: its connection was closed. Please report this");
-            }
-            sockets.tick(now);
-        }
-        if let Some(sockets) = self.sockets.get() {
-            self.status.client_port.accept_from_changed(sockets);
-        }
-        if let (Some(replica), Some(short)) = (event_loop.replica(), memory_short) {
-            replica.io.inputs.push(Input::MemoryShort(short));
-        }
-        if let (Some(replica), Some(permits)) = (event_loop.replica(), self.live.oracle_changed()) {
-            replica.io.inputs.push(Input::Oracle { permits });
-        }
-        if let (Some(files), Some(replica)) = (self.membership_files.get(), event_loop.replica())
-            && let Some(current) = replica.io.replica.membership()
-        {
-            files.update(current, || replica.io.replica.status(&replica.tree()).serving);
-        }
-        self.due.raise();
     }
 
     /// Returns the signal that makes a turn due.

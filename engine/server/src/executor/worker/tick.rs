@@ -1,0 +1,51 @@
+//! Periodic work of an executor: timeouts, changed settings and memory pressure.
+
+use super::Worker;
+use ringkeeper_core::replica::Input;
+use ringkeeper_node::Clock as _;
+
+impl Worker {
+    /// Advances the time of sessions, connections and the log, and applies changed settings. Called every [`super::TICK`].
+    pub(in crate::executor) fn tick(&self) {
+        let event_loop = &mut *self.event_loop.borrow_mut();
+        event_loop.tick(self.clock.now());
+        let memory_short = self.live.memory_changed();
+        if let Some(replica) = event_loop.replica() {
+            self.live.set_leader_knows_keeper(replica.io.replica.leader_knows_keeper());
+        }
+        let now = std::time::Instant::now();
+        if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
+            self.live.take_over_changes(|current| {
+                frontend.set_limits(current.limits.clients.share(self.executors.for_clients().into()));
+                frontend.set_sasl(current.sasl.clone());
+            });
+            if let Some(short) = memory_short {
+                frontend.set_memory_short(short);
+            }
+            if let Some(knows) = self.live.leader_knows_keeper_changed() {
+                frontend.set_leader_knows_keeper(knows);
+            }
+            self.warnings.tell(now, frontend.limit_counts());
+            self.login_failures.borrow_mut().tell(now, frontend.take_auth_failures());
+            for client in frontend.take_confused() {
+                tracing::error!(%client, "an answer did not fit what the client had asked: its connection was closed. Please report this");
+            }
+            sockets.tick(now);
+        }
+        if let Some(sockets) = self.sockets.get() {
+            self.status.client_port.accept_from_changed(sockets);
+        }
+        if let (Some(replica), Some(short)) = (event_loop.replica(), memory_short) {
+            replica.io.inputs.push(Input::MemoryShort(short));
+        }
+        if let (Some(replica), Some(permits)) = (event_loop.replica(), self.live.oracle_changed()) {
+            replica.io.inputs.push(Input::Oracle { permits });
+        }
+        if let (Some(files), Some(replica)) = (self.membership_files.get(), event_loop.replica())
+            && let Some(current) = replica.io.replica.membership()
+        {
+            files.update(current, || replica.io.replica.status(&replica.tree()).serving);
+        }
+        self.due.raise();
+    }
+}
