@@ -17,6 +17,7 @@ pub mod frontend;
 pub mod histogram;
 pub mod ids;
 pub mod jute;
+pub mod listing;
 pub mod membership;
 pub mod memory;
 pub mod peer;

@@ -1,6 +1,8 @@
 //! Sessions of the ensemble, as the leader tracks them: their deadlines, and the connection that speaks for each. Data that must
 //! survive a restart (timeout, password) is part of the tree; this is the volatile rest.
 
+mod listing;
+
 use crate::histogram::nanos;
 use crate::ids::{Instant, ServerId, SessionId, Tag, WallMs};
 use core::time::Duration;

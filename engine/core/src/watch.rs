@@ -3,6 +3,10 @@
 //! Pure bookkeeping: the frontend decides whether a watcher may read the node, and encodes the event.
 //! Source of the rules: ZooKeeper's `WatchManager`, `WatcherModeManager` and `DataTree`, as of 3.9.
 
+mod listing;
+
+pub use listing::WatchCursor;
+
 use crate::declare::numbered;
 use core::hash::BuildHasher;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};

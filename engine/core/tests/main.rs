@@ -8,6 +8,7 @@ mod answers;
 mod jute;
 mod keeper;
 mod limits;
+mod listings;
 mod local_sessions;
 mod one_server;
 mod read_only;

@@ -10,6 +10,7 @@ mod connection;
 mod counters;
 mod keeper;
 mod limits;
+mod listing;
 mod reads;
 mod replies;
 mod requests;

@@ -17,6 +17,7 @@
 mod apply;
 mod digest;
 mod index;
+mod listing;
 mod loader;
 mod node;
 pub mod path;
@@ -29,6 +30,7 @@ pub mod zookeeper_digest;
 pub use crate::ids::{Stat, StateHead};
 use apply::MEMBERSHIP;
 pub use apply::{Applied, ApplyError, Change, OpResult, Restored};
+pub use listing::{ChildCursor, EphemeralCursor, ListedChild, ListedEphemeral, ListedSession};
 pub use loader::{Builder, LoadError, Loader, NodeState};
 pub use node::Kind;
 pub(crate) use node::visible_cversion;

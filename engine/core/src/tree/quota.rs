@@ -7,6 +7,8 @@
 //!
 //! Source: `DataTree.createNode/deleteNode/setData/updateQuotaStat`, `StatsTrack`, `Quotas`; surface 2.4.
 
+mod listing;
+
 use super::path::{self, Hashed, PathHash};
 use super::{Slot, Tree, digest};
 use std::collections::BTreeMap;
