@@ -5,6 +5,7 @@
 mod echo;
 mod greetings;
 mod links;
+mod links_busy;
 mod links_login;
 mod links_tls;
 mod members;

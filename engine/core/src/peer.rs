@@ -110,7 +110,7 @@ fn head(message: &Message) -> Head {
         Message::Propose { epoch, committed, .. } => Head::Propose { epoch, committed },
         Message::Ack { epoch, through } => Head::Ack { epoch, through },
         Message::Commit { epoch, through, with_yours } => Head::Commit { epoch, through, with_yours },
-        Message::Ping => Head::Ping,
+        Message::Ping | Message::HeartbeatSent { .. } => Head::Ping,
         Message::Confirm { epoch, round } => Head::Confirm { epoch, round },
         Message::Confirmed { epoch, round } => Head::Confirmed { epoch, round },
         Message::Payload { epoch, .. } => Head::Payload { epoch },

@@ -17,6 +17,7 @@ mod replica_io;
 mod replica_loop;
 mod role_log;
 mod state_transfer;
+mod watchdog;
 mod write_stages;
 
 pub use client_loop::ClientLoop;
@@ -28,4 +29,5 @@ pub use recovery::{OnDamage, Recovered, recover, recover_or_give_up};
 pub use replica_io::{Halted, PeerLinks, ReplicaIo};
 pub use replica_loop::ReplicaLoop;
 pub use role_log::{RoleMeasures, SyncCounts};
+pub use watchdog::{BusyPeriod, HUNG_AFTER, Watchdog, WatchdogAction};
 pub use write_stages::{StageMeasures, Stages};

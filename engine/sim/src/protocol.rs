@@ -33,7 +33,7 @@ A *learner* is a follower or an observer. Names are ZooKeeper's. *On disk* means
 | `Payload` | both | | forwarded requests, refusals, signs of life of sessions |
 | `FedBy` | observer, leader | that history, then the epoch | a follower has sent the history, and passes on what the leader says |
 | `UpToDateFor`, `PayloadFor` | leader, follower, observer | as `UpToDate` | for an observer that the follower feeds |
-| `Ping` | all, all | | |
+| `Ping` | all, all | | heartbeat over an idle link; the watchdog sends it while the event loop is busy |
 
 Times are milliseconds. Pings, and what a server repeats of its status, are left out.
 ";

@@ -139,6 +139,34 @@ pub const SCENARIOS: &[Scenario] = &[
     force("the leader sleeps and wakes", &["pause", "leader established"], |plan| {
         (0..3).for_each(|n| at(plan, 200 + n * 420, Fault::Pause(Who::Leader, 400 * MS)))
     }),
+    Scenario {
+        name: "slow iterations below the limit cause no election",
+        shows: &["slow iteration", "acknowledged writes"],
+        spares: &["role changed after a slow iteration", "event loop hung"],
+        make: |plan| {
+            // These take longer than the timeouts for peers and for disks.
+            plan.limits.disk_delay = 20_000;
+            let time = plan.limits.hung_after() - 30 * MS;
+            let servers = [(400, Who::Leader), (1_100, Who::Other(0)), (1_200, Who::Other(1)), (1_500, Who::Leader)];
+            servers.into_iter().for_each(|(ms, who)| at(plan, ms, Fault::SlowIteration(who, time)));
+            plan.calm = 2_200 * MS;
+        },
+    },
+    Scenario {
+        name: "a hung leader is replaced",
+        shows: &["event loop hung", "stalled leader replaced"],
+        spares: &["stalled leader kept"],
+        make: |plan| at(plan, 400, Fault::SlowIteration(Who::Leader, plan.limits.hung_after() + 800 * MS)),
+    },
+    Scenario {
+        name: "a leader is stopped during a slow iteration",
+        shows: &["stalled leader replaced"],
+        spares: &["stalled leader kept", "event loop hung"],
+        make: |plan| {
+            at(plan, 400, Fault::SlowIteration(Who::Leader, 550 * MS));
+            at(plan, 410, Fault::Pause(Who::Leader, 450 * MS));
+        },
+    },
     force("orderly stops, one after the other, under load", &["orderly stop"], |plan| {
         (0..6).for_each(|n| at(plan, 200 + n * 200, Fault::Stop(Who::Server(n as usize % 3), SOON)))
     }),

@@ -62,7 +62,7 @@ const REQUIRED: &str = "\
     acknowledged writes, blackout, client moved, connection lost, crash during a disk operation, \
     crash while a snapshot is written, damage was given up, cut one way, cut, disk replaced, epoch rolled over, \
     kill, leader established, leadership moved, link reset, local session lost, orderly stop, pause, power loss, \
-    read-only session, \
+    read-only session, slow iteration, event loop hung, \
     reads of a read-only server, rot, session expired, session taken up, restores, synchronised by DIFF, \
     synchronised by SNAP, synchronised by TRUNC, torn tail, the log has failed, watch events, \
     watch events after a reconnect, writes refused by a read-only server";

@@ -144,8 +144,8 @@ impl fmt::Display for PeerAddress {
 
 // Callbacks to the owner of the links.
 
-/// Receives the events of links. All calls come from the task of [`crate::links::Links::run`] and must not block; an
-/// implementation may call [`crate::links::Links`] from within, and may hold `RefCell` borrows over its own calls to
+/// Receives the events of links. All calls come from the task of [`crate::links::Links::run`], or from
+/// [`crate::links::Links::receive_now`], and must not block; an implementation may call [`crate::links::Links`] from within, and may hold `RefCell` borrows over its own calls to
 /// it.
 pub trait LinkService {
     /// The link to the peer is up, and there was none before. `incarnation` is a number of this run of the peer's
@@ -328,7 +328,7 @@ impl Peer {
 
     /// Number of bytes that wait to be sent.
     pub(crate) fn queued(&self) -> usize {
-        self.link.borrow().as_ref().map_or(0, |link| link.outbound.borrow().len())
+        self.link.borrow().as_ref().map_or(0, |link| link.stream.lock().outbound.len())
     }
 
     pub(crate) fn count(&self, change: impl FnOnce(&mut LinkTraffic)) {

@@ -268,7 +268,7 @@ impl Links {
 
     pub(crate) fn greet_first(&self, link: &Rc<Link>, peer: ServerId) {
         let logs_in = self.sasl.as_ref().is_some_and(|sasl| sasl.dial);
-        link.outbound.borrow_mut().push_raw(&self.identity.greeting(peer, 0, logs_in));
+        link.stream.lock().outbound.push_raw(&self.identity.greeting(peer, 0, logs_in));
         if let Err(error) = link.send_queued(GREETING_BYTES) {
             self.end(link, End::Down(error.into()));
         }

@@ -265,7 +265,7 @@ impl Links {
         let link = self.watch(socket, remote, Origin::Accepted, Instant::now() + within);
         match self.accepts() {
             Speaks::Plain => link.advance(Stage::Greeting),
-            Speaks::Tls | Speaks::Either => drop(link.transport.replace(Transport::Undecided)),
+            Speaks::Tls | Speaks::Either => link.set_transport(Transport::Undecided),
         }
     }
 

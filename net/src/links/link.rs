@@ -4,15 +4,17 @@ use crate::links::greeting::{GREETING_BYTES, LinkDown};
 use crate::links::identity::{Mismatch, Origin};
 use crate::links::inbound::Inbound;
 use crate::links::login::Login;
-use crate::links::outbound::{Outbound, send_output};
+use crate::links::outbound::send_output;
 use crate::links::receiving::Transport;
+use crate::links::stream::{Sent, Stream};
 use ringkeeper_core::ids::ServerId;
 use socket2::{SockRef, Socket};
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
+use std::sync::Arc;
 use std::time::Instant;
 
 /// Stage of a connection; it only moves forward.
@@ -78,12 +80,11 @@ pub(crate) struct Link {
     pub(crate) peer: Cell<Option<ServerId>>,
     /// Deadline of the current stage, if it is not `Up`.
     pub(crate) deadline: Cell<Instant>,
-    pub(crate) transport: RefCell<Transport>,
     pub(crate) greeting: RefCell<GreetingIn>,
     /// State of the login, if the connection needs one and has reached it.
     pub(crate) login: RefCell<Option<Login>>,
     pub(crate) inbound: RefCell<Inbound>,
-    pub(crate) outbound: RefCell<Outbound>,
+    pub(crate) stream: Arc<Stream>,
     /// The socket has no room; an event will tell when it has.
     pub(crate) blocked: Cell<bool>,
     /// [`crate::links::Links::flush`] will send its messages.
@@ -94,7 +95,8 @@ pub(crate) struct Link {
     pub(crate) was_up: Cell<bool>,
     pub(crate) end: RefCell<Option<End>>,
     stage: Cell<Stage>,
-    fd: OwnedFd,
+    /// The transport is [`Transport::Plain`]: receiving needs no lock.
+    plain: Cell<bool>,
 }
 
 /// Received part of the other side's greeting.
@@ -124,27 +126,26 @@ impl Link {
             origin,
             peer: Cell::new(None),
             deadline: Cell::new(deadline),
-            transport: RefCell::new(Transport::Plain),
             greeting: RefCell::new(GreetingIn { bytes: [0; GREETING_BYTES], len: 0 }),
             login: RefCell::default(),
             inbound: RefCell::default(),
-            outbound: RefCell::default(),
+            stream: Arc::new(Stream::new(socket.into())),
             blocked: Cell::new(false),
             unflushed: Cell::new(false),
             silent_looks: Cell::default(),
             was_up: Cell::new(false),
             end: RefCell::default(),
             stage: Cell::new(stage),
-            fd: socket.into(),
+            plain: Cell::new(true),
         }
     }
 
     pub(crate) fn fd(&self) -> RawFd {
-        self.fd.as_raw_fd()
+        self.as_fd().as_raw_fd()
     }
 
     pub(crate) fn as_fd(&self) -> BorrowedFd<'_> {
-        self.fd.as_fd()
+        self.stream.fd()
     }
 
     pub(crate) fn stage(&self) -> Stage {
@@ -158,44 +159,38 @@ impl Link {
 
     /// Returns true if the connection is known to be without TLS.
     pub(crate) fn is_plain(&self) -> bool {
-        matches!(&*self.transport.borrow(), Transport::Plain)
+        self.plain.get()
+    }
+
+    pub(crate) fn set_transport(&self, transport: Transport) {
+        self.plain.set(matches!(transport, Transport::Plain));
+        self.stream.lock().transport = transport;
     }
 
     pub(crate) fn speaks_tls(&self) -> bool {
-        matches!(&*self.transport.borrow(), Transport::Tls(_))
+        matches!(self.stream.lock().transport, Transport::Tls(_))
     }
 
     /// Returns the error of a failed attempt to connect.
     pub(crate) fn connect_error(&self) -> io::Result<()> {
-        SockRef::from(&self.fd).take_error()?.map_or(Ok(()), Err)
+        SockRef::from(&self.as_fd()).take_error()?.map_or(Ok(()), Err)
     }
 
     /// Sends up to `limit` queued bytes, or as many as the socket takes. Returns true if there are more although the
     /// socket has room.
     pub(crate) fn send_queued(&self, limit: usize) -> io::Result<bool> {
-        let (mut outbound, mut transport) = (self.outbound.borrow_mut(), self.transport.borrow_mut());
-        let enough = outbound.len().saturating_sub(limit);
-        loop {
-            let has_room = match &mut *transport {
-                Transport::Tls(session) => outbound.send_sealed(session, self.fd.as_fd())?,
-                _ if outbound.len() == 0 => return Ok(false),
-                _ => outbound.send(self.fd.as_fd())?,
-            };
-            if !has_room {
-                self.blocked.set(true);
-                return Ok(false);
-            }
-            if outbound.len() <= enough {
-                return Ok(outbound.len() > 0);
-            }
+        let sent = self.stream.lock().send_queued(self.as_fd(), limit)?;
+        if sent == Sent::SocketFull {
+            self.blocked.set(true);
         }
+        Ok(sent == Sent::Limit)
     }
 
     /// Sends the messages of TLS itself, but no queued ones: those go at the end of a turn, and a session that has
     /// failed does not take them.
     pub(crate) fn send_tls(&self) -> io::Result<()> {
-        if let Transport::Tls(session) = &mut *self.transport.borrow_mut()
-            && !send_output(session, self.fd.as_fd())?
+        if let Transport::Tls(session) = &mut self.stream.lock().transport
+            && !send_output(session, self.as_fd())?
         {
             self.blocked.set(true);
         }
@@ -206,7 +201,7 @@ impl Link {
     /// received bytes to the buffer.
     pub(crate) fn receive(&self, buffer: &mut [MaybeUninit<u8>]) -> io::Result<Option<usize>> {
         loop {
-            match SockRef::from(&self.fd).recv_with_flags(buffer, libc::MSG_DONTWAIT) {
+            match SockRef::from(&self.as_fd()).recv_with_flags(buffer, libc::MSG_DONTWAIT) {
                 Ok(n) => return Ok(Some(n)),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -137,7 +137,7 @@ impl Links {
         link.deadline.set(Instant::now() + LOGIN_TIMEOUT);
         let side = match link.origin {
             Origin::Accepted => {
-                link.outbound.borrow_mut().push_raw(&self.identity.greeting(greeted.peer, 0, true));
+                link.stream.lock().outbound.push_raw(&self.identity.greeting(greeted.peer, 0, true));
                 Side::Judge(sasl.login.judge())
             }
             Origin::Dialled(_) => match sasl.login.initiate(&self.hosts(greeted.peer)) {
@@ -212,7 +212,7 @@ impl Links {
         });
         let (status, token) = verdict.as_ref().map_or((KEPT_OUT, &[][..]), |(status, token)| (*status, token));
         let said = frame(status, token);
-        link.outbound.borrow_mut().push_raw(&said);
+        link.stream.lock().outbound.push_raw(&said);
         match verdict {
             Err(why) => {
                 // The verdict is a courtesy, as for other refused servers: a failure to send it does not matter.
@@ -257,7 +257,7 @@ impl Links {
             match token {
                 Ok(token) if token.len() <= MAX_TOKEN => {
                     let said = frame(GOES_ON, &token);
-                    link.outbound.borrow_mut().push_raw(&said);
+                    link.stream.lock().outbound.push_raw(&said);
                     if let Err(error) = link.send_queued(said.len()) {
                         self.end(&link, End::Down(error.into()));
                     }

@@ -26,6 +26,7 @@ mod login;
 mod members;
 mod outbound;
 mod receiving;
+mod stream;
 mod timer;
 
 pub use config::{BadPeerAddress, LinkLimits, LinkService, LinkStats, LinkTraffic, LinksConfig, PeerAddress, UpLink};
@@ -33,6 +34,7 @@ pub use greeting::{LinkDown, LinkFault, MAX_HEAD, MAX_TAIL};
 pub use login::{LinkLogin, LinkSasl};
 pub use outbound::Tail;
 pub use receiving::LinkTls;
+pub use stream::Heartbeats;
 
 use crate::accept::Warnings;
 use crate::links::config::Peer;
@@ -65,9 +67,10 @@ pub(crate) const LISTENER_TOKEN: u64 = 1 << 63;
 pub(crate) const WAKER_TOKEN: u64 = u64::MAX - 1;
 pub(crate) const TIMER_TOKEN: u64 = u64::MAX - 2;
 /// Maximum number of bytes that one link sends before the other links have their turn.
-const FLUSH_BYTES: usize = 4 << 20;
+pub(crate) const FLUSH_BYTES: usize = 4 << 20;
 
-/// The links of one server to all others. Its calls never call the [`LinkService`]; only the task of [`Links::run`] does.
+/// The links of one server to all others. Only the task of [`Links::run`], and [`Links::receive_now`], call the
+/// [`LinkService`].
 pub struct Links {
     pub(crate) identity: Identity,
     pub(crate) limits: LinkLimits,
@@ -109,6 +112,7 @@ pub struct Links {
     /// The service was called since the last [`LinkService::received`].
     pub(crate) called: Cell<bool>,
     pub(crate) stopped: Cell<bool>,
+    pub(crate) heartbeats: Heartbeats,
     /// Last batch sent, and its checksum: a batch often goes to several peers.
     last_batch: RefCell<(Weak<FrameBatch>, u32)>,
 }
@@ -159,6 +163,7 @@ impl Links {
             contradictions: RefCell::default(),
             called: Cell::default(),
             stopped: Cell::default(),
+            heartbeats: Heartbeats::default(),
             last_batch: RefCell::default(),
         };
         links.set_peers(peers);
@@ -176,7 +181,7 @@ impl Links {
         };
         let tail_crc = self.tail_crc(&tail);
         let (len, queued) = {
-            let mut outbound = link.outbound.borrow_mut();
+            let outbound = &mut link.stream.lock().outbound;
             (outbound.push(head, tail, tail_crc), outbound.len())
         };
         if !link.unflushed.replace(true) {
@@ -202,6 +207,11 @@ impl Links {
                 self.flush_link(&link);
             }
         }
+    }
+
+    /// Returns the handle with which another thread can send over these links.
+    pub fn heartbeats(&self) -> Heartbeats {
+        self.heartbeats.clone()
     }
 
     /// Returns the number of bytes that wait to be sent to the peer. A caller with much more to send should wait until
@@ -296,6 +306,7 @@ impl Links {
             return;
         }
         link.advance(Stage::Ended);
+        self.heartbeats.remove(link.token);
         *link.end.borrow_mut() = Some(end);
         if let Some(peer) = self.peer_of(link) {
             let mut current = peer.link.borrow_mut();

@@ -19,6 +19,13 @@ use std::time::Instant;
 const READS: usize = 8;
 
 impl Links {
+    /// Reads every link that is up, without waiting for the task. Unlike other calls, this one calls the service: use it when
+    /// the executor has been busy, before peers are declared silent.
+    pub fn receive_now(&self) {
+        let links: Vec<Rc<Link>> = self.table.borrow().values().cloned().collect();
+        links.iter().filter(|link| link.stage() == Stage::Up).for_each(|link| self.read(link, false));
+    }
+
     /// Reads the bytes that have arrived. If the peer has `ended` the connection, it is read to its end.
     pub(crate) fn read(&self, link: &Rc<Link>, ended: bool) {
         for _ in 0..READS {
@@ -173,7 +180,7 @@ impl Links {
 
     /// Refuses a server, and sends it the reason: a courtesy, so that the operator finds it in that server's log too.
     pub(crate) fn refuse(&self, link: &Rc<Link>, server: ServerId, mismatch: Mismatch) {
-        link.outbound.borrow_mut().push_raw(&self.identity.greeting(server, mismatch.code(), false));
+        link.stream.lock().outbound.push_raw(&self.identity.greeting(server, mismatch.code(), false));
         let _ = link.send_queued(GREETING_BYTES);
         self.end(link, End::Refused(mismatch));
     }
@@ -221,7 +228,7 @@ impl Links {
         if link.origin == Origin::Accepted {
             link.peer.set(Some(peer.id));
             if link.stage() == Stage::Greeting {
-                link.outbound.borrow_mut().push_raw(&self.identity.greeting(peer.id, 0, false));
+                link.stream.lock().outbound.push_raw(&self.identity.greeting(peer.id, 0, false));
             }
             self.flush_link(link);
             if link.stage() == Stage::Ended {
@@ -239,6 +246,7 @@ impl Links {
         peer.connects.set(peer.connects.get() + 1);
         link.advance(Stage::Up);
         link.was_up.set(true);
+        self.heartbeats.add(link.token, &link.stream);
         *peer.link.borrow_mut() = Some(Rc::clone(link));
         self.abandon_attempts(peer.id);
         tracing::info!(server = peer.id.0, remote = %link.remote, tls = !link.is_plain(), "link is up");
@@ -331,7 +339,7 @@ impl Links {
     /// without TLS is accepted, unless this server insists on TLS. The host of a guest is not known, so any certificate
     /// of a trusted authority will do.
     pub(crate) fn authenticate(&self, link: &Link, id: ServerId) -> Result<(), Mismatch> {
-        match &*link.transport.borrow() {
+        match &link.stream.lock().transport {
             Transport::Tls(session) => {
                 let Some(entry) = self.peer(id).and_then(|peer| peer.entry()) else { return Ok(()) };
                 session.verify_names(&entry.known_as()).map_err(|is_for| Mismatch::Certificate {
@@ -353,21 +361,20 @@ impl Links {
         match session {
             Ok(session) => {
                 link.deadline.set(Instant::now() + session.handshake_timeout());
-                link.transport.replace(Transport::Tls(Box::new(session)));
+                link.set_transport(Transport::Tls(Box::new(session)));
             }
             Err(refusal) => self.end(link, End::Refused(Mismatch::Tls(explain(&refusal)))),
         }
     }
 
     fn take_secured(&self, link: &Rc<Link>, wire: &[u8]) {
-        if matches!(&*link.transport.borrow(), Transport::Undecided) && !begins_tls(wire[0]) {
-            link.transport.replace(Transport::Plain);
+        let is_undecided = link.stage() == Stage::Securing && !link.speaks_tls();
+        if is_undecided && !begins_tls(wire[0]) {
+            link.set_transport(Transport::Plain);
             self.await_greeting(link);
             return self.take(link, wire);
         }
-        if matches!(&*link.transport.borrow(), Transport::Undecided)
-            && let Some(tls) = &self.tls
-        {
+        if is_undecided && let Some(tls) = &self.tls {
             self.shake_hands(link, tls.endpoint.accept());
         }
         if link.stage() < Stage::Ended {
@@ -378,10 +385,13 @@ impl Links {
     /// Decrypts received bytes, and handles them.
     fn open(&self, link: &Rc<Link>, wire: &[u8]) {
         let mut scratch = self.scratch.borrow_mut();
-        let (opened, completed) = match &mut *link.transport.borrow_mut() {
+        let mut state = link.stream.lock();
+        let (opened, completed) = match &mut state.transport {
             Transport::Tls(session) => (session.open(wire, &mut scratch), session.has_completed()),
             _ => unreachable!("only what speaks TLS is opened"),
         };
+        state.failed |= opened.is_err();
+        drop(state);
         // The output is sent after a failure too: an alert tells the other side the reason.
         let sent = link.send_tls();
         let opened = match opened {

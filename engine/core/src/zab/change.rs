@@ -4,6 +4,7 @@
 use super::RoleChange;
 use crate::ids::{Instant, ServerId, Zxid};
 use crate::voters::VoterList;
+use core::time::Duration;
 use thiserror::Error;
 
 /// Timestamps of the last change of leaders, as one server saw it. Each is the time of the turn in which the step happened.
@@ -138,6 +139,11 @@ pub enum Notice {
          of the former ensemble can join it only with empty directories"
     )]
     FoundsAnew { last: Zxid },
+    #[error(
+        "repeated elections after missed heartbeats: the failure-detection timeout is temporarily raised to {} ms; check the network \
+         and CPU quotas, or raise ensemble.silence.min.ms", .timeout.as_millis()
+    )]
+    TimeoutRaised { timeout: Duration },
 }
 
 #[cfg(test)]

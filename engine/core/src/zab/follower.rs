@@ -10,6 +10,7 @@ use super::{Defect, Effect, LeaveLeader, Message, Output, RoleChange, Shared, Sy
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
 use crate::voters::{VoterList, VoterLists};
+use core::time::Duration;
 use std::sync::Arc;
 
 #[derive(Clone, Hash, Debug, Default)]
@@ -78,6 +79,15 @@ impl Following {
             self.lag.watch(shared, self.leader_committed);
             self.unheard_since = self.unheard_since.or(Some(shared.now)).filter(|_| self.is_missed(shared));
         }
+    }
+
+    /// Excludes time for which this server was busy from its timeouts: it neither drove its log nor read the leader's messages.
+    pub(super) fn extend_timeouts(&mut self, by: Duration) {
+        let optional = [&mut self.fed_since, &mut self.unheard_since].into_iter().flatten();
+        for since in optional.chain([&mut self.since, &mut self.received]) {
+            *since = since.plus(by);
+        }
+        self.lag.extend_timeout(by);
     }
 
     /// Returns true if the leader counts this voter among those out of its sight.

@@ -30,7 +30,7 @@ pub enum NoSuccessor {
 #[derive(Clone, Copy, Hash, Debug)]
 pub(super) struct Handover {
     to: ServerId,
-    since: Instant,
+    pub(super) since: Instant,
     /// Last transaction before the mark. Others than the successor get nothing after it.
     settled: Option<Zxid>,
     /// True if the successor has the mark, and is told that this server leads no more.

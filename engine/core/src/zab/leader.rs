@@ -13,6 +13,7 @@ use super::{
 };
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
 use crate::voters::VoterLists;
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 /// Phases of a leader, in order.
@@ -516,6 +517,17 @@ impl Leading {
         if confirmed > self.rounds.confirmed {
             self.rounds.confirmed = confirmed;
             shared.out.push(Output::Confirmed(confirmed));
+        }
+    }
+
+    /// Excludes time for which this server was busy from its timeouts: it neither drove its log nor read acknowledgements.
+    pub(super) fn extend_timeouts(&mut self, by: Duration) {
+        self.since = self.since.plus(by);
+        for (since, _) in [&mut self.log_waits, &mut self.commit_waits].into_iter().flatten() {
+            *since = since.plus(by);
+        }
+        if let Some(handover) = &mut self.handover {
+            handover.since = handover.since.plus(by);
         }
     }
 

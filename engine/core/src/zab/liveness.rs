@@ -82,9 +82,18 @@ impl PeerLiveness {
         (self.gap * timing.silence_factor).max(least).min(timing.silence_max)
     }
 
+    pub(super) fn last_heard(&self) -> Instant {
+        self.last
+    }
+
+    /// Returns the time since the peer was last heard.
+    pub(super) fn silence(&self, now: Instant) -> Duration {
+        now.since(self.last)
+    }
+
     /// Returns true if the peer has been silent for too long.
     pub(super) fn is_silent(&self, now: Instant, timing: &Timing) -> bool {
-        now.since(self.last) > self.patience(timing)
+        self.silence(now) > self.patience(timing)
     }
 }
 
@@ -197,6 +206,10 @@ pub(super) struct Lag {
 }
 
 impl Lag {
+    pub(super) fn extend_timeout(&mut self, by: Duration) {
+        self.mark = self.mark.map(|(mark, since)| (mark, since.plus(by)));
+    }
+
     /// Returns true if committed transactions have not even been received for half of the time after which this server is late.
     pub(super) fn is_of_source(&self, shared: &Shared) -> bool {
         let patience = shared.timing.lag / 2;

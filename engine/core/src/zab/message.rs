@@ -5,7 +5,7 @@
 
 use super::{Quorum, VotingRights};
 use crate::frame::FrameBatch;
-use crate::ids::{Epoch, ServerId, StateHead, Zxid};
+use crate::ids::{Epoch, Instant, ServerId, StateHead, Zxid};
 use crate::voters::{ServerSet, VoterList, VoterLists};
 use std::sync::Arc;
 
@@ -137,4 +137,7 @@ pub enum Message {
     UpToDateFor { to: ServerId, attempt: u64, epoch: Epoch, committed: Zxid, proposed: Zxid },
     /// Leader to the follower that feeds the observer `to`, and from there to the observer: [`Message::Payload`].
     PayloadFor { to: ServerId, attempt: u64, epoch: Epoch, bytes: Arc<[u8]> },
+    /// From a server's watchdog to its own event loop, before all other input of an iteration: the peers got a
+    /// [`Message::Ping`] at this time, while the loop was busy. No link delivers this message.
+    HeartbeatSent { at: Instant },
 }

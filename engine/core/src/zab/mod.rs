@@ -12,6 +12,7 @@
 //!         └── silent, unlinked, gave up ──────┘
 //! ```
 
+mod backoff;
 mod broadcast;
 mod change;
 mod copying;
@@ -28,6 +29,7 @@ mod oracle;
 mod output;
 mod quorum;
 mod shared;
+mod stall;
 mod status;
 mod sync;
 mod voter_change;
@@ -51,12 +53,14 @@ pub use sync::{LogOutcome, LogRead, Synchronised};
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
 use crate::voters::{ServerSet, VoterList};
+use backoff::Backoff;
 use copying::Copying;
 use core::time::Duration;
 use follower::Following;
 use leader::Leading;
 use liveness::PeerLiveness;
 use shared::{Peer, Shared};
+use stall::Stalls;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use sync::{LeaderEpoch, Sync};
@@ -98,8 +102,8 @@ pub struct Zab {
     leaving: bool,
     /// Successor that this server has handed the leadership over to, and the time until which that one alone is a candidate.
     deferred: Option<(ServerId, Instant)>,
-    /// Gaps between this server's own turns.
-    regularity: PeerLiveness,
+    stalls: Stalls,
+    backoff: Backoff,
     /// Timestamps of the last change of leaders; `None` until the time is known.
     change: Option<LeaderChange>,
     /// Set while this server copies another ensemble: it takes no part in agreement.
@@ -122,6 +126,7 @@ impl Zab {
         let copying = (config.copies && epochs.ensemble == 0).then(Copying::default);
         Zab {
             copying,
+            backoff: Backoff::new(config.timing.silence_min),
             shared: Shared::new(config, epochs, state, tail),
             role: Role::Looking(Looking::default()),
             avoided: BTreeMap::new(),
@@ -130,34 +135,9 @@ impl Zab {
             hung_at: None,
             leaving: false,
             deferred: None,
-            regularity: PeerLiveness::new(Instant::default()),
+            stalls: Stalls::new(Instant::default()),
             change: None,
             unsettled: Unsettled::default(),
-        }
-    }
-
-    /// Advances the clock to `now`. A leader that was away for longer than its followers wait steps down before it handles
-    /// anything that arrived meanwhile: they may have elected another one. Servers on busy cores are away again and again; their
-    /// followers have seen such gaps, too, and wait longer. A candidate has no followers yet that could have given it up.
-    pub fn at(&mut self, now: Instant) {
-        let away = now.since(self.shared.now);
-        self.shared.now = self.shared.now.max(now);
-        if self.change.is_none() {
-            self.change = Some(LeaderChange::begins(now));
-            self.regularity = PeerLiveness::new(now);
-        }
-        let borne = self.regularity.patience(&self.shared.timing);
-        self.regularity.heard(now, &self.shared.timing);
-        let usual = self.shared.timing.heartbeat * 2;
-        if away <= usual {
-            return;
-        }
-        for peer in self.shared.peers.values_mut() {
-            peer.liveness.excuse(now, away - usual);
-        }
-        let leads = matches!(&self.role, Role::Leading(leading) if leading.established().is_some());
-        if away > borne && leads && !self.shared.is_alone() {
-            self.step_down(StepDown::Paused);
         }
     }
 
@@ -169,6 +149,8 @@ impl Zab {
     }
 
     pub fn link_down(&mut self, peer: ServerId) {
+        self.check_stall();
+        self.backoff.link_down(peer);
         if self.shared.peers.remove(&peer).is_none() {
             return;
         }
@@ -183,7 +165,14 @@ impl Zab {
     }
 
     pub fn message(&mut self, from: ServerId, message: Message) {
+        if let Message::HeartbeatSent { at } = message {
+            return self.heartbeat_sent(at);
+        }
+        self.check_stall();
         let (now, timing) = (self.shared.now, self.shared.timing);
+        if let Some(suspect) = self.backoff.suspects(from).then(|| self.shared.peers.get(&from)).flatten() {
+            self.silence_ended(suspect.liveness.silence(now));
+        }
         let Some(peer) = self.shared.peers.get_mut(&from) else { return };
         peer.liveness.heard(now, &timing);
         if let Message::Status(status) = message {
@@ -293,6 +282,8 @@ impl Zab {
 
     /// Checks timeouts and sends heartbeats. Called every few milliseconds.
     pub fn tick(&mut self) {
+        self.check_stall();
+        self.recover_timeout();
         match &mut self.role {
             Role::Leading(leading) => {
                 if let Err(why) = leading.tick(&self.shared) {
@@ -343,6 +334,7 @@ impl Zab {
 
     /// Does everything that has become possible. Call it after passing events in, and before taking the output.
     pub fn settle(&mut self) {
+        self.check_stall();
         let before = self.shared.out.len();
         self.advance_copy();
         // Each step can make another one possible: a vote completes a quorum, a saved epoch an acknowledgement.
@@ -360,6 +352,7 @@ impl Zab {
 
     /// Like [`Zab::settle`], if no event has come since that was called. Then there is mostly nothing to do.
     pub fn settle_again(&mut self) {
+        self.check_stall();
         if self.unsettled.0 {
             self.settle();
         }
@@ -466,6 +459,7 @@ impl Zab {
             self.shared.emit(Effect::AbortInstall);
         }
         self.shared.emit(Effect::RoleEnded(ended));
+        self.note_timeout(ended);
         self.shared.out.push(Output::Role(RoleChange::Looking));
         // This server may lead again in the same turn. Learners that were not told of the end would wait in the old epoch for
         // ever.

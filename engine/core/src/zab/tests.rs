@@ -11,6 +11,7 @@ mod oracle;
 mod quorums;
 mod schedules;
 mod situations;
+mod stalls;
 mod world;
 
 use super::*;

@@ -9,6 +9,7 @@ mod public_paths;
 mod runtime;
 mod state_report;
 mod status;
+mod watchdog;
 mod worker;
 
 pub(crate) use clock::{Clock, Readings};
@@ -89,6 +90,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         false => ServerFailed::Storage(error),
     })?;
     plan.status.live.set_loaded(Loaded::of(&recovered, began.elapsed()));
+    let heartbeat = plan.replica.timing.heartbeat;
     let (follows_followers, copies) = (plan.replica.follows_followers, plan.replica.copies);
     let replica =
         Replica::new(plan.replica, recovered.epochs, &recovered.tree, recovered.tail, recovered.summary.frames);
@@ -109,7 +111,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let sockets = sockets.map_err(failed("an epoll set"))?;
     let peers = plan
         .links
-        .map(|links| Peers::new(links, plan.peer_sasl, worker.due(), &plan.status, follows_followers))
+        .map(|links| Peers::new(links, plan.peer_sasl, worker.due(), &plan.status, follows_followers, heartbeat, clock))
         .transpose()
         .map_err(failed("links to peers"))?;
     if let Some(peers) = &peers {

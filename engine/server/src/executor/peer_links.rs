@@ -1,8 +1,10 @@
 //! Links to the other servers. Received messages become the replica's input; the replica's messages are sent over the links.
 
+use super::Clock;
 use super::own_ports::OwnPorts;
 use super::peer_clocks::{self, PeerClocks};
 use super::status::ServerStatus;
+use super::watchdog::WatchdogThread;
 use crate::reload::Live;
 use crate::reports::{self, LinkState, Reports};
 use ringkeeper_core::frame::FrameBuf;
@@ -64,6 +66,7 @@ pub(crate) struct Peers {
     live: Arc<Live>,
     /// True if observers have no links to each other.
     follows_followers: bool,
+    watchdog: Rc<WatchdogThread>,
 }
 
 impl Peers {
@@ -74,6 +77,8 @@ impl Peers {
         due: Rc<Signal>,
         status: &Arc<ServerStatus>,
         follows_followers: bool,
+        heartbeat: Duration,
+        clock: Clock,
     ) -> io::Result<Peers> {
         let arrivals = Rc::new(Arrivals { due, reports: Arc::clone(&status.reports), ..Arrivals::default() });
         let (own, configured) = (config.own, Rc::new(config.peers.clone()));
@@ -82,7 +87,20 @@ impl Peers {
         let compared = Rc::new(Cell::new(std::time::Instant::now()));
         let (ports, live) = (Rc::new(OwnPorts::new(Arc::clone(status))), Arc::clone(&status.live));
         let reported = Rc::default();
-        Ok(Peers { links, arrivals, own, ports, configured, others, compared, reported, live, follows_followers })
+        let watchdog = Rc::new(WatchdogThread::start(own, heartbeat, links.heartbeats(), clock)?);
+        Ok(Peers {
+            links,
+            arrivals,
+            own,
+            ports,
+            configured,
+            others,
+            compared,
+            reported,
+            live,
+            follows_followers,
+            watchdog,
+        })
     }
 
     /// Tells the other servers the time, and compares this server's clock with theirs.
@@ -143,10 +161,17 @@ impl Peers {
 
 impl PeerLinks for Peers {
     fn deliver(&self, inputs: &mut Vec<Input>) {
+        let busy = self.watchdog.begin_iteration();
+        if busy.is_some() {
+            self.links.receive_now();
+        }
         for peer in self.arrivals.faulty.borrow_mut().drain(..) {
             self.unlink(peer);
         }
         inputs.append(&mut self.arrivals.inputs.borrow_mut());
+        if let Some(busy) = busy {
+            busy.report(inputs);
+        }
     }
 
     fn send(&self, to: ServerId, message: &Message) {

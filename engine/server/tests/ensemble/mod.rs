@@ -2,6 +2,7 @@
 //! acknowledged write is there, executed once and in order, clients of the others notice nothing, sessions are kept,
 //! and all servers end up with the same state.
 
+mod busy;
 mod faults;
 mod full_disk;
 mod local_sessions;

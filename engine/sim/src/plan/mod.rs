@@ -103,6 +103,7 @@ impl Plan {
         }
         // Nor on this, but they are more among the others' faults.
         faults.append(&mut move_leadership(&mut Rng::new(seed ^ 0x1EAD), calm, limits.servers()));
+        faults.append(&mut slow_iterations(&mut Rng::new(seed ^ 0xB0_5E), calm, &limits));
         let founding =
             (rare.percent(8) && members.is_none()).then(|| Founding::draw(&mut rare, limits.voters)).map(|founding| {
                 // An observer would keep the data of the ensemble that its last member founds anew, and stay outside.
@@ -287,6 +288,11 @@ impl Limits {
         }
     }
 
+    /// Time without an iteration after which an event loop counts as hung.
+    pub fn hung_after(&self) -> Time {
+        self.silence * 5
+    }
+
     pub fn log(&self) -> LogConfig {
         LogConfig {
             segment_bytes: self.segment_bytes,
@@ -342,6 +348,8 @@ pub enum Fault {
     /// The operator stops the server in an orderly way, and starts it again.
     Stop(Who, Time),
     Pause(Who, Time),
+    /// One iteration of the event loops takes this long. The watchdog keeps running.
+    SlowIteration(Who, Time),
     /// The link between two servers breaks; a new one can be made at once.
     Reset(Who, Who),
     /// Nothing gets from the first to the second for a while; the other way is open.
@@ -524,6 +532,17 @@ fn move_leadership(rng: &mut Rng, calm: Time, servers: usize) -> Vec<Planned> {
         Planned { at, fault: Fault::MoveLeadership(rng.below(8) as usize, other(rng, servers)) }
     };
     (0..moves).map(one).collect()
+}
+
+/// In some runs iterations are slow: most end before the event loop counts as hung.
+fn slow_iterations(rng: &mut Rng, calm: Time, limits: &Limits) -> Vec<Planned> {
+    let count = if rng.percent(20) { 1 + rng.below(4) } else { 0 };
+    let one = |_| {
+        let at = 150 * MS + rng.below(calm - 150 * MS);
+        let longest = rng.pick(&[limits.silence * 2, limits.hung_after(), limits.hung_after() * 2]);
+        Planned { at, fault: Fault::SlowIteration(who(rng, limits.servers()), rng.below(longest)) }
+    };
+    (0..count).map(one).collect()
 }
 
 /// Three voters become five: the new ones are started, then the others again, one after the other.

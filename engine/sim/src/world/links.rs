@@ -8,7 +8,7 @@ use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::peer;
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::zab::{Message, RoleStatus, Status, SyncStart, VotingRights};
-use ringkeeper_node::PeerLinks;
+use ringkeeper_node::{BusyPeriod, PeerLinks};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -29,7 +29,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, from: usize, to: usize, message: Message) {
+    pub(super) fn send(&mut self, from: usize, to: usize, message: Message) {
         self.inspect(from, &message);
         let message = self.through_the_codec(&message);
         let Some(generation) = self.net.end(from, to) else { return };
@@ -301,7 +301,7 @@ fn brief(message: &Message) -> String {
             format!("Commit: through {through}; through {with_yours} with your own disk")
         }
         Message::Commit { through, .. } => format!("Commit: through {through}"),
-        Message::Ping => "Ping".to_owned(),
+        Message::Ping | Message::HeartbeatSent { .. } => "Ping".to_owned(),
         Message::Confirm { round, .. } => format!("Confirm: round {round}"),
         Message::Confirmed { round, .. } => format!("Confirmed: round {round}"),
         Message::Payload { bytes, .. } => format!("Payload: {} bytes for the replica", bytes.len()),
@@ -359,6 +359,7 @@ pub struct Cable(Rc<RefCell<Ends>>);
 struct Ends {
     arrived: Vec<Input>,
     left: Vec<Leaving>,
+    busy: Option<BusyPeriod>,
 }
 
 /// Request of a node to its links.
@@ -374,6 +375,11 @@ impl Cable {
         self.0.borrow_mut().arrived.push(input);
     }
 
+    /// Sets what the watchdog reports to the next iteration.
+    pub fn set_busy(&self, busy: Option<BusyPeriod>) {
+        self.0.borrow_mut().busy = busy;
+    }
+
     /// Takes the requests that the node has made since the last call, in order.
     pub fn take(&self) -> Vec<Leaving> {
         std::mem::take(&mut self.0.borrow_mut().left)
@@ -382,7 +388,11 @@ impl Cable {
 
 impl PeerLinks for Cable {
     fn deliver(&self, inputs: &mut Vec<Input>) {
-        inputs.append(&mut self.0.borrow_mut().arrived);
+        let mut ends = self.0.borrow_mut();
+        inputs.append(&mut ends.arrived);
+        if let Some(busy) = ends.busy.take() {
+            busy.report(inputs);
+        }
     }
 
     fn send(&self, to: ServerId, message: &Message) {

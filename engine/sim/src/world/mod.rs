@@ -5,6 +5,7 @@ mod damage;
 mod links;
 mod members;
 mod server;
+mod stalls;
 mod strike;
 mod turns;
 
@@ -107,6 +108,7 @@ impl World {
         match event {
             Event::Turn(at, executor, life) => self.turn(at, executor, life),
             Event::Tick(at, life) => self.tick(at, life),
+            Event::Watchdog(at, life) => self.watchdog(at, life),
             Event::Disk(at, life) => self.disk(at, life),
             Event::Start(at) => self.start(at),
             Event::Found => self.found(),
@@ -208,6 +210,8 @@ pub enum Event {
     /// An executor of a server's process, in this of its lives, has its turn.
     Turn(usize, usize, u32),
     Tick(usize, u32),
+    /// Its watchdog checks the event loop.
+    Watchdog(usize, u32),
     /// Its disk does a part of its requests.
     Disk(usize, u32),
     Start(usize),

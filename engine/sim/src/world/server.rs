@@ -1,6 +1,7 @@
 //! A server: its disk and clocks, which stay, and its process, which comes and goes.
 
 use super::links::Cable;
+use super::turns::TICK;
 use crate::plan::Plan;
 use crate::trace::{MS, SECOND, Time};
 use core::time::Duration;
@@ -13,7 +14,8 @@ use ringkeeper_core::replica::{ReconfigConfig, Replica, ReplicaConfig};
 use ringkeeper_core::voters::VoterList;
 use ringkeeper_core::zab::{Quorum, RoleChange};
 use ringkeeper_node::{
-    ClientLoop, Clock, EventLoop, OnDamage, Queues, REPLICA, Recovered, ReplicaLoop, TreeRef, recover_or_give_up,
+    ClientLoop, Clock, EventLoop, OnDamage, Queues, REPLICA, Recovered, ReplicaLoop, TreeRef, Watchdog,
+    recover_or_give_up,
 };
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery};
@@ -31,8 +33,10 @@ pub struct Server {
     /// Number of times that it was started.
     pub life: u32,
     pub process: Option<Process>,
-    /// Time until which the process stands still.
+    /// Time until which the event loops do nothing: the process is stopped, or an iteration is slow.
     pub paused_until: Time,
+    /// Time until which the whole process is stopped, its watchdog included.
+    pub stopped_until: Time,
     /// Factor by which the disk takes longer, and the time until which it does.
     pub slow: (u64, Time),
     /// Longest additional time of a sync, and the time until which it applies.
@@ -71,6 +75,7 @@ pub struct Process {
     accepted: usize,
     pub device: SimDevice,
     pub cable: Cable,
+    pub watchdog: Watchdog,
     pub disk_scheduled: bool,
     /// Sync that the disk has begun.
     pub syncing: Option<Waiting>,
@@ -127,6 +132,11 @@ impl Server {
         self.sound && self.joined
     }
 
+    pub fn stop_until(&mut self, until: Time) {
+        self.stopped_until = self.stopped_until.max(until);
+        self.paused_until = self.paused_until.max(until);
+    }
+
     pub fn new(at: usize, plan: &Plan, rng: &mut Rng) -> Server {
         let most = plan.limits.drift_ppm;
         let all = plan.limits.voters;
@@ -139,6 +149,7 @@ impl Server {
             life: 0,
             process: None,
             paused_until: 0,
+            stopped_until: 0,
             slow: (1, 0),
             slow_syncs: (0, 0),
             hung_until: 0,
@@ -204,12 +215,15 @@ impl Server {
             false => EventLoop::Replica(replica),
         };
         let executors = [first].into_iter().chain(clients);
+        let (tick, hung_after) = (Duration::from_nanos(TICK), Duration::from_nanos(plan.limits.hung_after()));
+        let heartbeat = plan.limits.timing().heartbeat;
         self.process = Some(Process {
             executors: executors.map(|event_loop| Executor { event_loop, turn_scheduled: false }).collect(),
             woken,
             accepted: 0,
             device,
             cable,
+            watchdog: Watchdog::new(id(self.at), heartbeat, tick, hung_after, self.clock.read(now).now()),
             disk_scheduled: false,
             syncing: None,
             role: RoleChange::Looking,

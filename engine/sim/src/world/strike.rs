@@ -41,11 +41,8 @@ impl World {
                 world.servers[at].disk.crash_after(operations);
             }),
             Fault::Stop(who, down) => self.on(who, |world, at| world.stop(at, down)),
-            Fault::Pause(who, time) => self.on(who, |world, at| {
-                world.seen.note("pause");
-                let server = &mut world.servers[at];
-                server.paused_until = server.paused_until.max(world.now + time);
-            }),
+            Fault::Pause(who, time) => self.on(who, |world, at| world.pause(at, time)),
+            Fault::SlowIteration(who, time) => self.on(who, |world, at| world.slow_iteration(at, time)),
             Fault::Reset(a, b) => self.between(a, b, "link reset", |world, a, b| world.reset(a, b)),
             Fault::CutOneWay(a, b, time) => self.between(a, b, "cut one way", |world, a, b| world.cut(a, b, time)),
             Fault::Cut(a, b, time) => self.between(a, b, "cut", |world, a, b| {
@@ -438,7 +435,7 @@ impl World {
             self.trace.say(self.now, || format!("for good: {permanent:?}"));
             match permanent {
                 Permanent::Down(at) => self.end(at, End::Process),
-                Permanent::Paused(at) => self.servers[at].paused_until = Time::MAX,
+                Permanent::Paused(at) => self.servers[at].stop_until(Time::MAX),
                 Permanent::Mute(at) => self.cut_off(at, Time::MAX, true, false),
                 Permanent::Deaf(at) => self.cut_off(at, Time::MAX, false, true),
                 Permanent::Cut(a, b) => {

@@ -12,7 +12,7 @@ use ringkeeper_txnlog::disk::is_full;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::sim::{CrashStyle, SimDisk, Waiting};
 
-const TICK: Time = 20 * MS;
+pub(super) const TICK: Time = 20 * MS;
 /// A process that has ended by itself is started again after this.
 const RESTART: Time = 40 * MS;
 
@@ -54,6 +54,9 @@ impl World {
         }
         let Some(process) = server.process(life) else { return };
         process.executors[executor].turn_scheduled = false;
+        if executor == REPLICA {
+            process.cable.set_busy(process.watchdog.begin_iteration(clock.now()));
+        }
         if let Err(halted) = process.executors[executor].event_loop.turn(&clock) {
             return self.halted(at, &halted.0);
         }
@@ -184,7 +187,7 @@ impl World {
         server.disk.heal();
         server.disk_faults = false;
         server.crashes = None;
-        server.paused_until = 0;
+        (server.paused_until, server.stopped_until) = (0, 0);
         match end {
             End::Process => server.disk.restart(),
             End::Power(style) => server.disk.power_loss(style),
@@ -340,6 +343,9 @@ impl World {
             return;
         }
         self.role_changed = self.now;
+        if self.seen.times("slow iteration") > 0 {
+            self.seen.note("role changed after a slow iteration");
+        }
         let tree = &process.tree();
         let what = match role {
             RoleChange::Looking => 0,

@@ -490,7 +490,8 @@ impl World {
                 let after = disk.reads.back().map_or(0, |(when, ..)| *when);
                 disk.reads.push_back((after.max(now + delay), read, false));
             }
-            Output::Effect(Effect::RoleEnded(_)) => {}
+            Output::Effect(Effect::RoleEnded(_)) => self.note("role ended"),
+            Output::Effect(Effect::Notice(Notice::TimeoutRaised { .. })) => self.note("timeout raised"),
             Output::Effect(Effect::Halt(why)) => panic!("server {at} halts: {why}"),
             other => panic!("not expected here: {other:?}"),
         }

@@ -1,0 +1,88 @@
+//! Gaps between the iterations of this server's own event loop.
+//!
+//! The server was *busy* if its watchdog sent heartbeats during the gap ([`Message::HeartbeatSent`]), and *paused* otherwise.
+//! Only timeouts depend on the difference. A leader that wrongly keeps its role still needs a quorum for every commit.
+
+#[cfg(doc)]
+use super::Message;
+use super::liveness::PeerLiveness;
+use super::{LeaderChange, Role, StepDown, Zab};
+use crate::ids::Instant;
+use core::time::Duration;
+
+#[derive(Clone, Hash, Debug)]
+pub(super) struct Stalls {
+    /// This server as its peers see it: every iteration, and every heartbeat of the watchdog, is a sign of life.
+    pub(super) own: PeerLiveness,
+    /// Time of the watchdog's last heartbeat.
+    busy_until: Instant,
+    /// Time of the previous iteration, until the gap after it has been checked.
+    unchecked: Option<Instant>,
+}
+
+impl Stalls {
+    pub(super) fn new(now: Instant) -> Stalls {
+        Stalls { own: PeerLiveness::new(now), busy_until: Instant::default(), unchecked: None }
+    }
+}
+
+impl Zab {
+    /// Advances the clock to `now`. The time for which this server could not read does not count as silence of its peers.
+    pub fn at(&mut self, now: Instant) {
+        self.check_stall();
+        let previous = self.shared.now;
+        self.shared.now = previous.max(now);
+        if self.change.is_none() {
+            self.change = Some(LeaderChange::begins(now));
+            self.stalls = Stalls::new(now);
+        } else {
+            self.stalls.unchecked = Some(previous);
+        }
+        let lost = now.since(previous).saturating_sub(self.usual_gap());
+        if !lost.is_zero() {
+            self.shared.peers.values_mut().for_each(|peer| peer.liveness.excuse(now, lost));
+        }
+    }
+
+    /// Notes a heartbeat of the watchdog. It may be later than the time of this iteration, which has been slow already.
+    pub(super) fn heartbeat_sent(&mut self, at: Instant) {
+        self.stalls.busy_until = at;
+        self.sign_of_life(at);
+    }
+
+    /// Checks the gap before this iteration. That happens after the watchdog's heartbeats are known, and before any other input
+    /// is handled.
+    pub(super) fn check_stall(&mut self) {
+        let Some(previous) = self.stalls.unchecked.take() else { return };
+        let now = self.shared.now;
+        self.sign_of_life(now);
+        let busy = self.stalls.busy_until.min(now).since(previous).saturating_sub(self.usual_gap());
+        match &mut self.role {
+            _ if busy.is_zero() => {}
+            Role::Leading(leading) => leading.extend_timeouts(busy),
+            Role::Following(following) => following.extend_timeouts(busy),
+            Role::Looking(_) => {}
+        }
+    }
+
+    /// Steps down if this leader has shown no sign of life for longer than its followers wait: they may have elected another one.
+    /// Servers on busy cores pause again and again; their followers have seen such gaps, too, and wait longer. A candidate has
+    /// no followers yet that could have declared it failed.
+    fn sign_of_life(&mut self, at: Instant) {
+        let own = &self.stalls.own;
+        let (gap, timeout) = (own.silence(at), own.patience(&self.shared.timing));
+        if gap.is_zero() {
+            return;
+        }
+        let leads = || matches!(&self.role, Role::Leading(leading) if leading.established().is_some());
+        if gap > timeout.max(self.usual_gap()) && leads() && !self.shared.is_alone() {
+            self.step_down(StepDown::Paused);
+            self.silence_ended(gap);
+        }
+        self.stalls.own.heard(at, &self.shared.timing);
+    }
+
+    fn usual_gap(&self) -> Duration {
+        self.shared.timing.heartbeat * 2
+    }
+}

@@ -1,0 +1,147 @@
+//! Decides when heartbeats are sent on behalf of a replica's event loop that is busy, and when that loop counts as hung.
+//!
+//! The driver calls [`Watchdog::check`] from a thread that does nothing else. That thread stops together with the process, so
+//! peers still notice a crash, a pause or a network partition by the missing heartbeats.
+
+use ringkeeper_core::ids::{Instant, ServerId};
+use ringkeeper_core::replica::Input;
+use ringkeeper_core::zab::Message;
+use std::time::Duration;
+
+/// Time without an iteration after which an event loop counts as hung.
+pub const HUNG_AFTER: Duration = Duration::from_secs(5);
+
+/// Result of [`Watchdog::check`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WatchdogAction {
+    None,
+    /// Send a ping over every link.
+    SendHeartbeat,
+    /// The heartbeats end here, so that the other servers replace this one. Returned once for each hang.
+    ReportHung,
+}
+
+/// Watches the iterations of one event loop.
+#[derive(Debug)]
+pub struct Watchdog {
+    own: ServerId,
+    interval: Duration,
+    hung_after: Duration,
+    /// Time at which the loop last took its input.
+    iteration: Instant,
+    /// Times of the heartbeats since then.
+    heartbeats: Vec<Instant>,
+    hung: bool,
+}
+
+/// Heartbeats that were sent on behalf of the loop since its previous iteration.
+#[derive(Debug)]
+pub struct BusyPeriod {
+    own: ServerId,
+    heartbeats: Vec<Instant>,
+}
+
+impl Watchdog {
+    /// Creates the watchdog of server `own`, whose loop has an iteration every `tick` when it is idle.
+    pub fn new(own: ServerId, heartbeat: Duration, tick: Duration, hung_after: Duration, now: Instant) -> Watchdog {
+        // An idle loop must not look busy: busy time extends timeouts.
+        let interval = heartbeat.max(tick * 3 / 2);
+        Watchdog { own, interval, hung_after, iteration: now, heartbeats: Vec::new(), hung: false }
+    }
+
+    /// Notes that the loop takes its input. After a busy period the driver reads the links first, and then calls
+    /// [`BusyPeriod::report`].
+    pub fn begin_iteration(&mut self, now: Instant) -> Option<BusyPeriod> {
+        (self.iteration, self.hung) = (now, false);
+        let was_busy = !self.heartbeats.is_empty();
+        was_busy.then(|| BusyPeriod { own: self.own, heartbeats: std::mem::take(&mut self.heartbeats) })
+    }
+
+    /// Returns what the driver must do now. The next call is due at [`Watchdog::next_check`].
+    pub fn check(&mut self, now: Instant) -> WatchdogAction {
+        if self.hung || now < self.next_heartbeat() {
+            return WatchdogAction::None;
+        }
+        if now.since(self.iteration) <= self.hung_after {
+            self.heartbeats.push(now);
+            return WatchdogAction::SendHeartbeat;
+        }
+        self.hung = true;
+        // Without heartbeats up to the limit, the whole process was paused.
+        let was_busy = self.heartbeats.last().is_some_and(|last| now.since(*last) < self.hung_after / 2);
+        if was_busy { WatchdogAction::ReportHung } else { WatchdogAction::None }
+    }
+
+    /// Returns the time of the next check. Iterations only postpone it, so the loop never has to wake the watchdog.
+    pub fn next_check(&self, now: Instant) -> Instant {
+        if self.hung { now.plus(self.interval) } else { self.next_heartbeat() }
+    }
+
+    fn next_heartbeat(&self) -> Instant {
+        self.heartbeats.last().unwrap_or(&self.iteration).plus(self.interval)
+    }
+}
+
+impl BusyPeriod {
+    /// Adds the heartbeats to the front of the replica's inputs, and moves ticks to the end: timeouts are checked after the
+    /// messages that arrived meanwhile.
+    pub fn report(self, inputs: &mut Vec<Input>) {
+        inputs.sort_by_key(|input| matches!(input, Input::Tick));
+        let sent = |at| Input::Message(self.own, Message::HeartbeatSent { at });
+        inputs.splice(..0, self.heartbeats.iter().copied().map(sent));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(n: u64) -> Instant {
+        Instant(n * 1_000_000)
+    }
+
+    fn watchdog(heartbeat_ms: u64) -> Watchdog {
+        Watchdog::new(ServerId(1), Duration::from_millis(heartbeat_ms), Duration::from_millis(20), HUNG_AFTER, ms(0))
+    }
+
+    #[test]
+    fn an_idle_loop_is_not_busy_however_short_the_heartbeat_interval() {
+        let mut watchdog = watchdog(1);
+        for now in 1..200 {
+            assert_eq!(watchdog.check(ms(now)), WatchdogAction::None);
+            assert!(watchdog.next_check(ms(now)) > ms(now));
+            assert!(now % 20 != 0 || watchdog.begin_iteration(ms(now)).is_none());
+        }
+    }
+
+    #[test]
+    fn heartbeats_end_at_the_limit_and_resume_after_the_next_iteration() {
+        let mut watchdog = watchdog(40);
+        for began in [0, 10_000] {
+            watchdog.begin_iteration(ms(began));
+            let actions = (1..10_000).map(|after| (after, watchdog.check(ms(began + after))));
+            let actions: Vec<_> = actions.filter(|(_, action)| *action != WatchdogAction::None).collect();
+            let heartbeats = (1..=125).map(|n| (n * 40, WatchdogAction::SendHeartbeat));
+            assert_eq!(actions, heartbeats.chain([(5_040, WatchdogAction::ReportHung)]).collect::<Vec<_>>());
+        }
+    }
+
+    #[test]
+    fn a_paused_process_is_not_reported_as_hung() {
+        let mut watchdog = watchdog(40);
+        assert_eq!(watchdog.check(ms(40)), WatchdogAction::SendHeartbeat);
+        assert_eq!(watchdog.check(ms(60_000)), WatchdogAction::None);
+    }
+
+    #[test]
+    fn heartbeats_are_reported_first_and_timeouts_are_checked_last() {
+        let mut watchdog = watchdog(40);
+        watchdog.check(ms(40));
+        let mut inputs = vec![Input::Tick, Input::LinkUp(ServerId(2)), Input::Message(ServerId(2), Message::Ping)];
+        watchdog.begin_iteration(ms(50)).expect("the loop was busy").report(&mut inputs);
+        assert!(matches!(
+            inputs[..],
+            [Input::Message(_, Message::HeartbeatSent { .. }), Input::LinkUp(_), Input::Message(..), Input::Tick]
+        ));
+    }
+}

@@ -1,0 +1,103 @@
+//! The part of a connection that another thread may write to, and the handle with which it sends heartbeats.
+//!
+//! A heartbeat joins the same queue and the same TLS session as every other message, so it cannot split one that is partly sent.
+
+use crate::links::FLUSH_BYTES;
+use crate::links::greeting::tail_sum;
+use crate::links::outbound::{Outbound, Tail};
+use crate::links::receiving::Transport;
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// A socket with its unsent output. The lock is contended only while [`Heartbeats::send`] runs.
+pub(crate) struct Stream {
+    fd: OwnedFd,
+    state: Mutex<StreamState>,
+}
+
+pub(crate) struct StreamState {
+    pub(crate) outbound: Outbound,
+    pub(crate) transport: Transport,
+    /// The TLS session has failed, and accepts no more messages.
+    pub(crate) failed: bool,
+}
+
+/// Result of sending queued output.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Sent {
+    All,
+    /// The limit is reached, although the socket has room.
+    Limit,
+    SocketFull,
+}
+
+impl Stream {
+    pub(crate) fn new(fd: OwnedFd) -> Stream {
+        let state = StreamState { outbound: Outbound::default(), transport: Transport::Plain, failed: false };
+        Stream { fd, state: Mutex::new(state) }
+    }
+
+    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, StreamState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl StreamState {
+    /// Sends up to `limit` queued bytes, or as many as the socket takes.
+    pub(crate) fn send_queued(&mut self, socket: BorrowedFd<'_>, limit: usize) -> io::Result<Sent> {
+        let StreamState { outbound, transport, .. } = self;
+        let enough = outbound.len().saturating_sub(limit);
+        loop {
+            let has_room = match transport {
+                Transport::Tls(session) => outbound.send_sealed(session, socket)?,
+                _ if outbound.len() == 0 => return Ok(Sent::All),
+                _ => outbound.send(socket)?,
+            };
+            if !has_room {
+                return Ok(Sent::SocketFull);
+            }
+            if outbound.len() <= enough {
+                return Ok(if outbound.len() > 0 { Sent::Limit } else { Sent::All });
+            }
+        }
+    }
+}
+
+/// Sends over the links from any thread, while their executor is busy. See [`crate::links::Links::heartbeats`].
+#[derive(Clone, Default)]
+pub struct Heartbeats {
+    /// The links that are up, by token.
+    streams: Arc<Mutex<BTreeMap<u64, Arc<Stream>>>>,
+}
+
+impl Heartbeats {
+    /// Sends a message without a tail over every link that is up, after the output that is queued. Never blocks: a link that the
+    /// executor is using at this moment is skipped, and what a socket has no room for stays queued.
+    pub fn send(&self, head: &[u8]) {
+        let streams: Vec<Arc<Stream>> = self.streams().values().cloned().collect();
+        for stream in streams {
+            let Some(mut state) = stream.state.try_lock().ok().filter(|state| !state.failed) else { continue };
+            state.outbound.push(head, Tail::None, tail_sum(&[]));
+            // The executor finds a broken connection itself, when it reads.
+            let _ = state.send_queued(stream.fd(), FLUSH_BYTES);
+        }
+    }
+
+    pub(crate) fn add(&self, token: u64, stream: &Arc<Stream>) {
+        self.streams().insert(token, Arc::clone(stream));
+    }
+
+    pub(crate) fn remove(&self, token: u64) {
+        self.streams().remove(&token);
+    }
+
+    fn streams(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Stream>>> {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
