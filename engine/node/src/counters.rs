@@ -64,6 +64,14 @@ impl ReplicaIo {
         self.snapshot_failures
     }
 
+    /// Leaves a stall of the event loop out of the measured time of the log's writes in flight. Call it before the
+    /// iteration that follows the stall.
+    pub fn discount_stall(&mut self, stall: Duration) {
+        if let Some(log) = &mut self.log {
+            log.discount_stall(stall);
+        }
+    }
+
     /// Resets the counters.
     pub fn reset_measures(&mut self) {
         self.replica.reset_measures();

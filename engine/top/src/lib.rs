@@ -9,6 +9,7 @@
 //! A [`sample::Sample`] holds the answers of one server at one time; [`model`] compares samples for rates and lags.
 //! Samples, the model and drawing are pure. The view shows only values that servers report: a missing one is `-`.
 
+pub mod clients;
 pub mod model;
 mod run;
 pub mod sample;

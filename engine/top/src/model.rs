@@ -1,5 +1,6 @@
 //! An ensemble as its servers' samples show it: rates out of two samples, lags out of two servers.
 
+use crate::clients::Clients;
 use crate::sample::Sample;
 use ringkeeper_client::{Trouble, four_letter};
 use std::collections::VecDeque;
@@ -167,6 +168,11 @@ impl Model {
     pub fn hot(&self) -> Option<Hot> {
         let mut told = self.shown().filter_map(|server| Some(&server.sample()?.hot)).peekable();
         told.peek().is_some().then(|| Hot::together(told))
+    }
+
+    /// Returns the busiest client addresses of all servers together.
+    pub fn clients(&self) -> Clients {
+        Clients::together(self.shown().filter_map(|server| Some(&server.sample()?.clients)))
     }
 
     /// Returns the leader or standalone server; if several claim to lead, the one with the newest transaction.

@@ -150,6 +150,8 @@ fn leaves(event: &Event, choice: &mut Choice, servers: usize) -> bool {
 
 /// Largest number of hottest paths printed.
 const PATHS: usize = 20;
+/// Largest number of busiest clients printed.
+const CLIENTS: usize = 10;
 
 fn wrong_clock((server, ms): &(String, i64)) -> String {
     let side = if *ms > 0 { "ahead" } else { "behind" };
@@ -206,6 +208,7 @@ pub(crate) fn text(model: &Model) -> String {
     for (at, cells) in screen::table(&rows, None).iter().enumerate() {
         text += &(screen::line(cells, at.checked_sub(1).and_then(|at| rows.get(at))) + "\n");
     }
+    text.extend(model.clients().lines(CLIENTS).into_iter().map(|line| line + "\n"));
     text.extend(hottest(model.hot().as_ref(), PATHS).into_iter().map(|line| line + "\n"));
     text
 }
@@ -220,6 +223,7 @@ pub(crate) fn json(model: &Model) -> Value {
         "transactionsPerSecond": summary.transactions,
         "requestsPerSecond": summary.requests,
         "connections": summary.connections,
+        "busiestClients": model.clients().json(CLIENTS),
         "hottestPaths": hottest_paths(model.hot().as_ref()),
         "servers": model.rows().iter().map(server).collect::<Vec<_>>(),
     })
@@ -302,7 +306,8 @@ mod tests {
             "{text}"
         );
         assert!(text.ends_with("READS/S WRITES/S  HOTTEST PATH\n   2500      0.8  /app/config\n"), "{text}");
-        assert_eq!(text.lines().count(), 8);
+        assert!(text.contains("one core)\n  50.0%        6  10.0.0.7\n"), "{text}");
+        assert_eq!(text.lines().count(), 10);
     }
 
     #[test]
@@ -315,6 +320,7 @@ mod tests {
             (&object["servers"][0]["memoryLimitBytes"], &object["servers"][0]["memoryShort"]),
             (&(1u64 << 30).into(), &true.into())
         );
+        assert_eq!(object["busiestClients"], json!([{"address": "10.0.0.7", "connections": 6, "estimatedLoad": 0.5}]));
         assert_eq!(object["hottestPaths"][0]["path"], "/app/config");
         assert_eq!(object["servers"][2]["serves"], false);
         assert_eq!(object["servers"][2]["zxid"], Value::Null);

@@ -1,5 +1,6 @@
-//! Polls servers: parses their answers to `srvr`, `mntr`, `envi` and `hotp` into samples.
+//! Polls servers: parses their answers to `srvr`, `mntr`, `envi`, `hotp` and `hotc` into samples.
 
+use crate::clients::Clients;
 use crate::model::{Answer, Hot};
 use ringkeeper_client::{Client, HostList, Options, Tls, Trouble, address_name, brief, four_letter};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -35,6 +36,7 @@ pub struct Sample {
     /// Memory against a limit above which nothing may grow.
     pub allowance: Option<Allowance>,
     pub hot: Hot,
+    pub clients: Clients,
     pub descriptors: Option<u64>,
     pub uptime_ms: Option<u64>,
     /// Milliseconds by which the server's clock is ahead of those of most servers.
@@ -78,11 +80,12 @@ pub struct Words {
     pub mntr: String,
     pub envi: String,
     pub hotp: String,
+    pub hotc: String,
 }
 
 impl Sample {
     pub fn parse(words: &Words) -> Result<Sample, Trouble> {
-        let Words { srvr, mntr, envi, hotp } = words;
+        let Words { srvr, mntr, envi, hotp, hotc } = words;
         match Trouble::of(srvr) {
             // `mntr` alone has enough.
             Some(Trouble::NotAllowed | Trouble::Foreign) if mntr.starts_with("zk_") => {}
@@ -128,6 +131,7 @@ impl Sample {
                 short: number("zk_memory_short") == Some(1),
             }),
             hot: Hot::parse(hotp),
+            clients: Clients::parse(hotc),
             descriptors: number("zk_open_file_descriptor_count"),
             uptime_ms: number("zk_uptime"),
             clock_ms: told("zk_clock_difference_ms").map(|ms| ms as i64),
@@ -348,7 +352,9 @@ fn words(tls: Option<&Tls>, server: (&str, SocketAddr), patience: Duration) -> s
         true => (String::new(), ask("hotp").unwrap_or_default()),
         false => (ask("envi").unwrap_or_default(), String::new()),
     };
-    Ok(Words { srvr, mntr, envi, hotp })
+    // A server that does not know a word counts it as a protocol error. This line of mntr is as old as hotc.
+    let hotc = if mntr.contains("\nzk_long_iterations\t") { ask("hotc").unwrap_or_default() } else { String::new() };
+    Ok(Words { srvr, mntr, envi, hotp, hotc })
 }
 
 fn resolve(server: &str) -> std::io::Result<SocketAddr> {
@@ -385,7 +391,7 @@ mod tests {
     }
 
     fn parse(srvr: &str, mntr: &str, envi: &str) -> Result<Sample, Trouble> {
-        Sample::parse(&Words { srvr: srvr.into(), mntr: mntr.into(), envi: envi.into(), hotp: String::new() })
+        Sample::parse(&Words { srvr: srvr.into(), mntr: mntr.into(), envi: envi.into(), ..Words::default() })
     }
 
     #[test]

@@ -1,6 +1,7 @@
-//! Draws the screen: headlines, the table of servers, details of the selected server, the hottest paths, and
-//! transactions per second over time.
+//! Draws the screen: headlines, the table of servers, details of the selected server, the hottest paths, the
+//! busiest clients, and transactions per second over time.
 
+use crate::clients::Clients;
 use crate::model::{Behind, Hot, Model, Row, counter, epoch};
 use crate::run;
 use crate::sample::{Allowance, Sample};
@@ -24,25 +25,31 @@ const HISTORY: u16 = 10;
 
 /// Largest number of hottest paths shown.
 const PATHS: usize = 10;
+/// Largest number of busiest clients shown.
+const CLIENTS: usize = 5;
 
 pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, choice: &Choice) {
     let rows = model.rows();
     let paths = hottest(model.hot().as_ref());
+    let clients = busiest(&model.clients());
     let lines = |n: usize| u16::try_from(n).unwrap_or(u16::MAX);
     let (head, table, detail, keys) = (3, lines(rows.len() + 2), 5, 1);
     let left = frame.area().height.saturating_sub(head + detail + keys).saturating_sub(table);
+    // Each list takes at most half of the remaining lines.
+    let hot = lines(paths.len() + 1).min(left.div_ceil(2));
+    let busy = if clients.is_empty() { 0 } else { lines(clients.len() + 1).min(left / 2) };
     let constraints = [
         Constraint::Length(head),
         Constraint::Max(table),
         Constraint::Length(detail),
-        // At most half of the remaining lines.
-        Constraint::Length(lines(paths.len() + 1).min(left.div_ceil(2))),
+        Constraint::Length(hot),
+        Constraint::Length(busy),
         Constraint::Max(HISTORY),
         // Remaining lines stay empty, above the keys.
         Constraint::Min(0),
         Constraint::Length(keys),
     ];
-    let [head, servers, detail, hot, history, _, keys] = Layout::vertical(constraints).areas(frame.area());
+    let [head, servers, detail, hot, busy, history, _, keys] = Layout::vertical(constraints).areas(frame.area());
     frame.render_widget(headline(model, choice), head);
     frame.render_widget(table_of(&rows, servers, choice), servers);
     if let Some(row) = rows.get(choice.selected) {
@@ -50,6 +57,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, choice: &Choice) {
     }
     // The last line stays empty.
     frame.render_widget(Paragraph::new(paths), Rect { height: hot.height.saturating_sub(1), ..hot });
+    frame.render_widget(Paragraph::new(clients), Rect { height: busy.height.saturating_sub(1), ..busy });
     draw_history(frame, model, history, choice);
     frame.render_widget(Paragraph::new("q leaves   ↑ ↓ another server   space stands still"), keys);
 }
@@ -60,6 +68,15 @@ fn hottest(hot: Option<&Hot>) -> Vec<Line<'static>> {
     if let (Some(Hot::Told(paths)), Some(title)) = (hot, lines.first_mut())
         && !paths.is_empty()
     {
+        *title = std::mem::take(title).style(Style::new().add_modifier(Modifier::UNDERLINED));
+    }
+    lines
+}
+
+/// Returns the busiest clients under a title, or the reason for having none.
+fn busiest(clients: &Clients) -> Vec<Line<'static>> {
+    let mut lines: Vec<Line<'_>> = clients.lines(CLIENTS).into_iter().map(Line::from).collect();
+    if let Some(title) = lines.first_mut().filter(|_| clients.has_title()) {
         *title = std::mem::take(title).style(Style::new().add_modifier(Modifier::UNDERLINED));
     }
     lines
@@ -346,6 +363,7 @@ pub(crate) mod tests {
             memory_bytes: None,
             allowance: Some(Allowance { used: 230 << 20, limit: 1 << 30, short: role == "leader" }),
             hot: Hot::Told(vec![HotPath { path: "/app/config".into(), reads: 1_250.0, writes: 0.4 }]),
+            clients: Clients::parse("estimated_load\tconnections\taddress\n0.25\t3\t10.0.0.7\n"),
             descriptors: Some(200),
             uptime_ms: Some(3_600_000),
             clock_ms: Some(-12),
@@ -426,6 +444,7 @@ pub(crate) mod tests {
         assert!(screen.contains("zxid 5:11ffe") && screen.contains("ephemerals 48"), "{screen}");
         assert!(screen.contains("memory -, 230M of 1024M allowed   descriptors 200"), "{screen}");
         assert_eq!(lines[13..15], ["READS/S WRITES/S  HOTTEST PATH", "   2500      0.8  /app/config"], "{screen}");
+        assert!(lines[16].contains("BUSIEST CLIENT") && lines[17] == "  50.0%        6  10.0.0.7", "{screen}");
         assert!(lines[23].starts_with("q leaves"), "{screen}");
     }
 

@@ -275,6 +275,12 @@ impl Log {
         self.writer.measures()
     }
 
+    /// Reports that the executor could not look for completed writes for this long since the last [`turn`](Self::turn).
+    /// The time does not count as the disk's: io_uring does not report when an operation completed.
+    pub fn discount_stall(&mut self, stall: Duration) {
+        self.writer.discount_stall(stall);
+    }
+
     pub fn reset_measures(&mut self) {
         self.writer.reset_measures();
     }

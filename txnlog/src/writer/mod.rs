@@ -40,6 +40,7 @@ struct InFlight {
     /// The write is on stable storage when it is done.
     synced: bool,
     done: bool,
+    /// Start of the measured time: that of the write, plus the stalls of the executor since then.
     since: Instant,
     /// Request, kept to submit it again if the disk was full.
     op: WriteOp,
@@ -54,6 +55,8 @@ struct Syncing {
     /// The sync makes every transaction through this one durable.
     through: Zxid,
     since: Instant,
+    /// Stalls of the executor since then.
+    stalled: Duration,
 }
 
 /// Cut or restart that must be written before anything else.
@@ -254,12 +257,18 @@ impl LogWriter {
     fn sync_done(&mut self, id: u64) {
         let syncing = self.syncing.take().expect("an answer to a sync that was asked for");
         assert_eq!(id, syncing.id, "one sync at a time");
-        self.measures.ended(self.now, syncing.since, true, self.config.slow_write);
+        self.measures.ended(self.now, syncing.since.plus(syncing.stalled), true, self.config.slow_write);
         self.synced_before = self.synced_before.max(syncing.covers);
         self.stable = self.stable.max(syncing.through.min(self.durable));
         // Batches that still need a sync are acknowledged after this one began.
         self.unsynced_since = syncing.since;
         self.idle_since = self.now;
+    }
+
+    /// Leaves this much time out of the measured duration of the writes and the sync in flight.
+    pub fn discount_stall(&mut self, stall: Duration) {
+        self.in_flight.iter_mut().for_each(|write| write.since = write.since.plus(stall));
+        self.syncing.iter_mut().for_each(|syncing| syncing.stalled += stall);
     }
 
     pub fn measures(&self) -> &LogMeasures {
@@ -508,7 +517,7 @@ impl LogWriter {
         }
         self.sync_wanted &= !wanted;
         let id = self.take_id();
-        self.syncing = Some(Syncing { id, covers, through: self.durable, since: self.now });
+        self.syncing = Some(Syncing { id, covers, through: self.durable, since: self.now, stalled: Duration::ZERO });
         let segment = self.segments.current().map_or(0, |current| current.header.sequence);
         Some(LogOp::Sync { id, segment })
     }

@@ -4,7 +4,7 @@ use super::answer::{Asked, Fields, response};
 use super::context::{AdminContext, Caller, NoFacts, Refusal};
 use super::http::{Method, Request, Response, Upload, status};
 use super::{console, json, restore, snapshot, takeover};
-use crate::executor::AdminCommand;
+use crate::executor::{AdminCommand, Lane};
 use crate::four_letter::{Needs, Reset, Snapshot};
 use crate::logging;
 use crate::metrics::{self, prometheus};
@@ -21,12 +21,20 @@ struct Command {
     fields: fn(&Asked<'_>) -> Fields,
 }
 
-const NOTHING: Needs =
-    Needs { connections: false, watches: false, sessions: false, directories: false, metrics: false, root_acl: false };
+const NOTHING: Needs = Needs {
+    connections: false,
+    watches: false,
+    watch_counts: false,
+    sessions: false,
+    directories: false,
+    metrics: false,
+    paths: false,
+    root_acl: false,
+};
 const CONNECTIONS: Needs = Needs { connections: true, ..NOTHING };
 const WATCHES: Needs = Needs { watches: true, ..NOTHING };
 const METRICS: Needs = Needs { metrics: true, ..NOTHING };
-const PATHS: Needs = Needs { root_acl: true, ..METRICS };
+const PATHS: Needs = Needs { paths: true, root_acl: true, ..METRICS };
 const DIRECTORIES: Needs = Needs { directories: true, ..NOTHING };
 
 const fn command(names: &'static [&'static str], needs: Needs, fields: fn(&Asked<'_>) -> Fields) -> Command {
@@ -80,7 +88,7 @@ static COMMANDS: &[Command] = &[
     command(&["voting_view"], NOTHING, json::voting_view),
     command(&["watches", "wchc"], WATCHES, json::watches),
     command(&["watches_by_path", "wchp"], WATCHES, json::watches_by_path),
-    command(&["watch_summary", "wchs"], WATCHES, json::watch_summary),
+    command(&["watch_summary", "wchs"], Needs { watch_counts: true, ..NOTHING }, json::watch_summary),
     command(&["zabstate"], NOTHING, json::zab_state).always(),
 ];
 
@@ -123,6 +131,15 @@ fn answer(name: &str, request: &Request, upload: &mut Upload<'_>, caller: &Calle
     let Some(command) = COMMANDS.iter().find(|command| command.names.contains(&name)) else {
         return response(name, status::OK, Some(format!("Unknown command: {name}")), Value::Null);
     };
+    let lane = Lane::of(command.needs, command.before).filter(|lane| lane.is_listing());
+    match lane.map(|lane| context.enter(lane)).transpose() {
+        Ok(permit) => run(command, name, request, caller, context).holding(permit),
+        Err(why) => response(command.names[0], status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
+    }
+}
+
+/// Runs a command of the table, which was requested by this name.
+fn run(command: &Command, name: &str, request: &Request, caller: &Caller, context: &AdminContext) -> Response {
     let shown = command.names[0];
     let server = match context.ask(command.needs, command.before) {
         Ok(server) => server,

@@ -4,7 +4,7 @@ use super::answer;
 use super::console::Console;
 use super::http::{Request, Response, Status, status};
 use crate::config::{Admin, Data};
-use crate::executor::{AdminCommand, Executors, ServerStatus};
+use crate::executor::{AdminCommand, Executors, Lane, ServerStatus};
 use crate::four_letter::{Needs, Snapshot};
 use crate::tls::CertificateNames;
 use ringkeeper_core::acl::{Acl, AclRef, DigestAlgorithm, Id, allows, perms};
@@ -15,9 +15,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 use thiserror::Error;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Executors that take longer to answer are reported as stuck.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// Longest wait for earlier listings of the same kind.
+const LANE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Progress of the server's start.
 #[derive(Debug, Default)]
@@ -45,6 +48,8 @@ pub(crate) enum NoFacts {
     Starting,
     #[error("an executor has not answered for {} s", PATIENCE.as_secs())]
     Silent,
+    #[error("earlier listings of this kind have not finished within {} s: try again", LANE_TIMEOUT.as_secs())]
+    Busy,
 }
 
 /// Settings that identify callers who may read or replace the whole state.
@@ -101,8 +106,12 @@ impl AdminContext {
         if !self.progress.is_started() {
             return Err(NoFacts::Starting);
         }
-        let facts = self.executors.ask(needs, before).wait(PATIENCE).ok_or(NoFacts::Silent)?;
-        Ok(self.status.completed(facts, needs))
+        self.status.collect(&self.executors, needs, before, PATIENCE).ok_or(NoFacts::Silent)
+    }
+
+    /// Waits until earlier listings of the same kind have finished.
+    pub(super) fn enter(&self, lane: Lane) -> Result<OwnedSemaphorePermit, NoFacts> {
+        self.executors.enter_within(lane, LANE_TIMEOUT).ok_or(NoFacts::Busy)
     }
 
     pub(crate) fn data(&self) -> &Data {

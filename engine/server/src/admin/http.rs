@@ -3,6 +3,7 @@
 use super::listener::Wire;
 use std::fs::File;
 use std::io::{self, Read, Write};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Maximum length of a request's head in bytes.
 pub const MAX_HEAD: usize = 16 << 10;
@@ -157,6 +158,11 @@ pub mod status {
 #[derive(Debug)]
 pub enum Body {
     Bytes(Vec<u8>),
+    /// A large listing. The next one of its kind starts when this one is sent.
+    Listing {
+        bytes: Vec<u8>,
+        _permit: OwnedSemaphorePermit,
+    },
     /// The first bytes of a file, and their number.
     File(File, u64),
 }
@@ -178,11 +184,21 @@ impl Response {
         Response { status, content_type, headers: Vec::new(), body: Body::Bytes(bytes) }
     }
 
+    /// Keeps the permit of a listing until the response is sent, if the response is large.
+    pub(super) fn holding(self, permit: Option<OwnedSemaphorePermit>) -> Response {
+        const LARGE: usize = 1 << 20;
+        let body = match (self.body, permit) {
+            (Body::Bytes(bytes), Some(permit)) if bytes.len() > LARGE => Body::Listing { bytes, _permit: permit },
+            (body, _) => body,
+        };
+        Response { body, ..self }
+    }
+
     /// Writes the response, without its body if the method is HEAD.
     /// Errors: the connection or the file fails.
     pub fn write(self, method: Method, out: &mut impl Write) -> io::Result<()> {
         let length = match &self.body {
-            Body::Bytes(bytes) => bytes.len() as u64,
+            Body::Bytes(bytes) | Body::Listing { bytes, .. } => bytes.len() as u64,
             Body::File(_, length) => *length,
         };
         let mut head = format!("HTTP/1.1 {}\r\n", self.status);
@@ -199,7 +215,7 @@ impl Response {
         out.write_all(head.as_bytes())?;
         match self.body {
             _ if method == Method::Head => {}
-            Body::Bytes(bytes) => out.write_all(&bytes)?,
+            Body::Bytes(ref bytes) | Body::Listing { ref bytes, .. } => out.write_all(bytes)?,
             Body::File(file, length) => {
                 let sent = io::copy(&mut io::Read::take(file, length), out)?;
                 if sent < length {

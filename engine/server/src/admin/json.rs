@@ -407,10 +407,6 @@ pub(in crate::admin) fn watches_by_path(asked: &Asked<'_>) -> Fields {
 }
 
 pub(in crate::admin) fn watch_summary(asked: &Asked<'_>) -> Fields {
-    let sessions = &asked.server.watches.by_session;
-    Ok(json!({
-        "num_connections": sessions.len(),
-        "num_paths": server::sessions_by_path(asked.server).len(),
-        "num_total_watches": sessions.iter().map(|(_, paths)| paths.len()).sum::<usize>(),
-    }))
+    let counts = server::watch_counts(asked.server);
+    Ok(json!({"num_connections": counts.sessions, "num_paths": counts.paths, "num_total_watches": counts.watches}))
 }

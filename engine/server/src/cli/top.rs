@@ -21,7 +21,7 @@ Examples:
   A JSON object every ten seconds:
     ringkeeper top --json --interval 10 zk1:2181 | jq .transactionsPerSecond
 
-It asks the four-letter words srvr and mntr, and of Ringkeeper hotp (the hottest paths, at all servers together), of ZooKeeper envi: \
+It asks the four-letter words srvr and mntr, and of Ringkeeper hotp and hotc (the hottest paths and the busiest clients, at all servers together), of ZooKeeper envi: \
 4lw.commands.whitelist has to allow them on every server; with srvr alone some columns stay empty. MEMORY is what is resident \
 (of ZooKeeper: of its heap), MEM% how much of the memory is used that the server may use, ! if it is short. The others are found in the ensemble's configuration (the word conf, or /zookeeper/config), \
 if that names client ports. Latencies are those since the server's start, or since its statistics were reset (srst). BEHIND is how many \

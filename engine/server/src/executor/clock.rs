@@ -10,7 +10,6 @@ const HEAD_START: ids::Instant = ids::Instant(1_000_000_000);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Readings {
     pub(crate) now: ids::Instant,
-    pub(crate) wall: WallMs,
     /// The wall clock, in microseconds.
     pub(crate) wall_us: u64,
     pub(crate) started: ids::Instant,
@@ -35,8 +34,7 @@ impl Clock {
 
     /// Reads all clocks, for the server's status.
     pub(crate) fn readings(&self) -> Readings {
-        let (now, wall) = (ringkeeper_node::Clock::now(self), ringkeeper_node::Clock::wall(self));
-        Readings { now, wall, wall_us: self.wall_micros(), started: self.started() }
+        Readings { now: ringkeeper_node::Clock::now(self), wall_us: self.wall_micros(), started: self.started() }
     }
 
     pub(crate) fn started(&self) -> ids::Instant {

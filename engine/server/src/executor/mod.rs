@@ -19,7 +19,7 @@ pub use public_paths::PublicPaths;
 pub use runtime::Unfit;
 pub(crate) use runtime::{choose, uring_refusal};
 pub(crate) use status::ServerStatus;
-pub(crate) use status::{AdminCommand, Executors};
+pub(crate) use status::{AdminCommand, Executors, Lane, Reader};
 
 use crate::admin::Progress;
 use crate::exit::ServerFailed;

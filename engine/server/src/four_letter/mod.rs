@@ -2,8 +2,8 @@
 //! text before the connection is closed.
 //!
 //! This module turns plain facts into text. Names and formats are ZooKeeper's, checked against the answers of a real server
-//! (`fixtures/`), because monitoring tools parse them by the letter. Some words are ClickHouse Keeper's (`keeper.rs`), and one is
-//! this server's own: hotp.
+//! (`fixtures/`), because monitoring tools parse them by the letter. Some words are ClickHouse Keeper's (`keeper.rs`), and two are
+//! this server's own: hotc and hotp.
 
 /// Adds a line to a text. Writing to a string cannot fail.
 macro_rules! line {
@@ -23,7 +23,8 @@ mod tests;
 pub use members::Members;
 pub use server::Environment;
 pub use snapshot::{
-    Clocks, Connection, ConnectionSession, Deadlines, Descriptors, Directories, Latency, Mode, Snapshot, Watches,
+    Clocks, Connection, ConnectionSession, Deadlines, Descriptors, Directories, Latency, Mode, Snapshot, WatchCounts,
+    Watches,
 };
 
 /// ZooKeeper's default for the mask that gtmk shows. There is no tracing by mask here, and stmk changes nothing.
@@ -66,6 +67,7 @@ fn of_a_serving_server(word: Word, server: &Snapshot, out: &mut String) {
         Word::Dump => server::dump(server, out),
         Word::Ftfl => keeper::ftfl(server, out),
         Word::Hash => server::hash(server, out),
+        Word::Hotc => server::hotc(server, out),
         Word::Hotp => server::hotp(server, out),
         Word::Isro => out.push_str(if server.mode == Mode::ReadOnly { "ro" } else { "rw" }),
         Word::Lgif => keeper::lgif(server, out),
@@ -116,6 +118,7 @@ words! {
     Ftfl "ftfl",
     Gtmk "gtmk",
     Hash "hash",
+    Hotc "hotc",
     Hotp "hotp",
     Isro "isro",
     Lgif "lgif",
@@ -164,12 +167,16 @@ pub struct Needs {
     pub connections: bool,
     /// `Snapshot::watches`.
     pub watches: bool,
+    /// `Snapshot::watch_counts`.
+    pub watch_counts: bool,
     /// `Snapshot::sessions`, `session_timeouts`, `ephemerals` and `connection_deadlines`.
     pub sessions: bool,
     /// `Snapshot::directories` with their sizes.
     pub directories: bool,
-    /// `Snapshot::metrics`, `measures`, `leader_change`, `hot` and the gauges that only mntr shows.
+    /// `Snapshot::metrics`, `measures`, `leader_change`, `quotas` and the gauges that only mntr shows.
     pub metrics: bool,
+    /// `Snapshot::hot`, `slow` and `public_paths`.
+    pub paths: bool,
     /// `Snapshot::root_acl`.
     pub root_acl: bool,
 }
@@ -202,10 +209,12 @@ impl Word {
     pub const fn needs(self) -> Needs {
         Needs {
             connections: matches!(self, Word::Cons | Word::Stat),
-            watches: matches!(self, Word::Wchc | Word::Wchp | Word::Wchs),
+            watches: matches!(self, Word::Wchc | Word::Wchp),
+            watch_counts: matches!(self, Word::Wchs),
             sessions: matches!(self, Word::Dump),
             directories: matches!(self, Word::Conf | Word::Dirs),
-            metrics: matches!(self, Word::Hotp | Word::Mntr),
+            metrics: matches!(self, Word::Mntr),
+            paths: matches!(self, Word::Hotp),
             root_acl: false,
         }
     }

@@ -1,10 +1,11 @@
 //! Writes the answer of each four-letter word, first of srvr, stat and hash.
 
-use super::{Connection, ConnectionSession, Deadlines, Latency, Members, Mode, Snapshot};
+use super::{Connection, ConnectionSession, Deadlines, Latency, Members, Mode, Snapshot, WatchCounts};
 use crate::config::key_type::Key;
 use crate::config::keys;
 use crate::doctor::kib;
 use crate::metrics::{self, Depth, Family, Labels, Series, Unit, decimals};
+use crate::reports::ClientLoad;
 use crate::{date, version};
 use ringkeeper_core::acl::host_address;
 use ringkeeper_core::frontend::{HotPath, HotPaths, SAMPLE};
@@ -260,7 +261,7 @@ fn named<'a>(users: &'a str, number: &str) -> Option<&'a str> {
     })
 }
 
-// hotp: the most requested paths. ZooKeeper has no such word.
+// hotp and hotc: the most requested paths, and the busiest clients. ZooKeeper has no such words.
 
 const PATHS: usize = 50;
 
@@ -298,6 +299,14 @@ pub(super) fn hotp(server: &Snapshot, out: &mut String) {
 fn on_one_line(path: &str) -> String {
     let shown = |letter: char| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() };
     path.chars().map(shown).collect()
+}
+
+/// hotc: a line of column names, then the busiest client addresses with their load and connections, separated by tabs.
+pub(super) fn hotc(server: &Snapshot, out: &mut String) {
+    line!(out, "estimated_load\tconnections\taddress");
+    for ClientLoad { address, connections, load } in &server.busiest_clients {
+        line!(out, "{load}\t{connections}\t{address}");
+    }
 }
 
 // mntr: one `zk_<name>` and value a line, separated by a tab.
@@ -429,10 +438,18 @@ pub(super) fn dumped(peer: SocketAddr, session: SessionId, out: &mut String) {
 // wchs, wchc and wchp.
 
 pub(super) fn watch_summary(server: &Snapshot, out: &mut String) {
+    let WatchCounts { sessions, paths, watches } = watch_counts(server);
+    line!(out, "{sessions} connections watching {paths} paths");
+    line!(out, "Total watches:{watches}");
+}
+
+pub(crate) fn watch_counts(server: &Snapshot) -> WatchCounts {
     let sessions = &server.watches.by_session;
-    let total: usize = sessions.iter().map(|(_, paths)| paths.len()).sum();
-    line!(out, "{} connections watching {} paths", sessions.len(), sessions_by_path(server).len());
-    line!(out, "Total watches:{total}");
+    server.watch_counts.unwrap_or_else(|| WatchCounts {
+        sessions: sessions.len(),
+        paths: sessions_by_path(server).len(),
+        watches: sessions.iter().map(|(_, paths)| paths.len()).sum(),
+    })
 }
 
 pub(super) fn by_session(server: &Snapshot, out: &mut String) {

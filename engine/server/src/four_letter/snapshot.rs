@@ -5,6 +5,7 @@ use super::Members;
 use crate::config::Settings;
 use crate::executor::PublicPaths;
 use crate::metrics::{ChangeTimes, Measures, SlowEntry};
+use crate::reports::ClientLoad;
 use ringkeeper_core::acl::AclRef;
 use ringkeeper_core::frontend::{ConnInfo, HotPaths, Latency as CoreLatency, ResponseSize};
 use ringkeeper_core::ids::{Epoch, Instant, ServerId, SessionId, WallMs, Zxid};
@@ -140,6 +141,10 @@ pub struct Snapshot {
     pub slow: Vec<SlowEntry>,
     pub connections: Vec<Connection>,
     pub watches: Watches,
+    /// Counts of the watches; `None`: they follow from `watches`.
+    pub watch_counts: Option<WatchCounts>,
+    /// Client addresses that have used most server time recently, in descending order.
+    pub busiest_clients: Vec<ClientLoad>,
     /// Sessions by expiry time, soonest first.
     pub sessions: Deadlines<SessionId>,
     /// Sessions that only this server knows, by expiry time; `None` if the server opens none.
@@ -244,6 +249,16 @@ pub struct ConnectionSession {
 pub struct Watches {
     /// Paths by session, each path once.
     pub by_session: Vec<(SessionId, Vec<String>)>,
+}
+
+/// Numbers that `wchs` shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WatchCounts {
+    /// Sessions with a watch.
+    pub sessions: usize,
+    pub paths: usize,
+    /// Pairs of session and path, whatever kinds of watches they have.
+    pub watches: usize,
 }
 
 /// Items by the time at which they end.

@@ -27,7 +27,7 @@ pub(crate) use zookeeper::decimals;
 pub use zookeeper::gauges;
 
 use crate::four_letter::Snapshot;
-use crate::reload::MemoryUse;
+use crate::reload::{MemoryUse, own_metrics};
 use ringkeeper_core::frontend::{FrontendMeasures, LimitCounts};
 use ringkeeper_net::SocketStats;
 use ringkeeper_node::ReplicaIoMeasures;
@@ -70,17 +70,13 @@ pub struct ExecutorLoad {
     pub turns: u64,
     /// Processor time of its thread.
     pub busy: Duration,
-}
-
-impl ExecutorLoad {
-    /// Returns the load of the executor on this thread.
-    pub(crate) fn here(name: &str, turns: u64) -> ExecutorLoad {
-        ExecutorLoad { name: name.to_owned(), turns, busy: thread_time() }
-    }
+    /// Number of long iterations, and their total duration.
+    pub long_iterations: u64,
+    pub long_time: Duration,
 }
 
 /// Returns the processor time of this thread, user and system.
-fn thread_time() -> Duration {
+pub(crate) fn thread_time() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is a valid timespec for the kernel to fill.
     if unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) } != 0 {
@@ -101,6 +97,14 @@ pub fn families(server: &Snapshot) -> Vec<Family> {
     all.extend(ringkeeper::families(server));
     all.extend(ringkeeper::process(&server.descriptors));
     all
+}
+
+/// Returns the lines of mntr that ZooKeeper lacks.
+pub(crate) fn own_lines(server: &Snapshot) -> Vec<(String, i64)> {
+    let long: u64 = server.measures.executors.iter().map(|executor| executor.long_iterations).sum();
+    let mut lines = own_metrics(server);
+    lines.push(("long_iterations".to_owned(), long.cast_signed()));
+    lines
 }
 
 /// Returns ZooKeeper's metrics other than gauges: counters and summaries.

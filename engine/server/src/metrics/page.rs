@@ -41,7 +41,7 @@ const MNTR: &str = "
 ";
 
 /// Lines of mntr that ZooKeeper lacks, with their meaning.
-pub(super) const OWN_LINES: [(&str, &str); 19] = [
+pub(super) const OWN_LINES: [(&str, &str); 20] = [
     ("clock_difference_ms", "`ringkeeper_clock_difference_seconds` in milliseconds."),
     ("clock_us", "The server's clock at the answer, in microseconds since 1970."),
     ("connections_rejected_by_rate", "`ringkeeper_connections_closed_total` for `rate`."),
@@ -50,6 +50,7 @@ pub(super) const OWN_LINES: [(&str, &str); 19] = [
     ("leader_change_first_commit_us", "`ringkeeper_leader_change_seconds` for `first_commit`, in microseconds."),
     ("leader_change_noticed_us", "`ringkeeper_leader_change_noticed_timestamp_seconds` in microseconds."),
     ("leader_change_synchronise_us", "`ringkeeper_leader_change_seconds` for `synchronise`, in microseconds."),
+    ("long_iterations", "`ringkeeper_executor_long_iterations_total`, summed over the executors."),
     ("memory_limit", "`ringkeeper_memory_limit_bytes`."),
     ("memory_rejected_sessions", "`ringkeeper_connections_closed_total` for `memory`."),
     ("memory_rejected_writes", "`ringkeeper_requests_rejected_total` for `memory`."),

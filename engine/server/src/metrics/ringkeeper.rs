@@ -19,6 +19,7 @@ pub fn families(server: &Snapshot) -> Vec<Family> {
     all.extend(ensemble(server));
     all.extend(change(server.leader_change));
     all.extend(clients(measures));
+    all.push(client_load(server));
     all.extend(limits(measures));
     all.extend(writes(measures));
     all.extend(log(measures));
@@ -204,6 +205,16 @@ fn clients(measures: &Measures) -> Vec<Family> {
     ]
 }
 
+fn client_load(server: &Snapshot) -> Family {
+    Family::gauges(
+        "ringkeeper_client_load_ratio",
+        "Server time per second that the 10 busiest client addresses used in the last 10 seconds: 1 is one core. An \
+         estimate from counted work, not a measurement.",
+        "address",
+        server.busiest_clients.iter().map(|client| (client.address.to_string(), client.load)),
+    )
+}
+
 /// Metrics of limits. Connections and sessions that a limit has ended are counted in `ringkeeper_connections_closed_total`.
 fn limits(measures: &Measures) -> [Family; 4] {
     let Measures { limits, memory, .. } = measures;
@@ -257,7 +268,8 @@ fn log(measures: &Measures) -> Vec<Family> {
     vec![
         Family::histogram(
             "ringkeeper_log_sync_seconds",
-            "Time of writes to the log that end on stable storage, and of syncs of earlier writes.",
+            "Time of writes to the log that end on stable storage, and of syncs of earlier writes. Stalls of the event \
+             loop (10 ms or longer) do not count.",
             Unit::Seconds,
             &log.synced,
         ),
@@ -281,7 +293,8 @@ fn log(measures: &Measures) -> Vec<Family> {
         ),
         Family::counter(
             "ringkeeper_log_slow_writes_total",
-            "Writes and syncs of the log that took longer than fsync.warningthresholdms.",
+            "Writes and syncs of the log that took longer than fsync.warningthresholdms, without stalls of the \
+             event loop.",
             log.slow,
         ),
         Family::histogram("ringkeeper_snapshot_seconds", "Time to take a snapshot.", Unit::Seconds, &backend.snapshots),
@@ -303,6 +316,18 @@ fn executors(measures: &Measures) -> Vec<Family> {
             "Passes of the executor over everything that was ready.",
             "executor",
             executors.iter().map(|executor| (executor.name.clone(), executor.turns as f64)),
+        ),
+        Family::counters(
+            "ringkeeper_executor_long_iterations_total",
+            "Event loop iterations that took 100 ms or longer. The server log has their cause.",
+            "executor",
+            executors.iter().map(|executor| (executor.name.clone(), executor.long_iterations as f64)),
+        ),
+        Family::counters(
+            "ringkeeper_executor_long_iteration_seconds_total",
+            "Total duration of the event loop iterations that took 100 ms or longer.",
+            "executor",
+            executors.iter().map(|executor| (executor.name.clone(), executor.long_time.as_secs_f64())),
         ),
     ]
 }

@@ -1,10 +1,11 @@
 //! Checks the rules that all families obey.
 
 use super::page::{OWN_LINES, page};
-use super::{AdminMeasures, ChangeTimes, ExecutorLoad, Loaded, Measures, Series, families, prometheus};
+use super::{AdminMeasures, ChangeTimes, ExecutorLoad, Loaded, Measures, Series, families, own_lines, prometheus};
 use crate::config::{Config, Inputs};
 use crate::four_letter::{Members, Mode, Snapshot};
 use crate::reload::{MemoryUse, own_metrics};
+use crate::reports::ClientLoad;
 use ringkeeper_core::frontend::{FrontendMeasures, LimitCounts};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Epoch, ServerId, Zxid};
@@ -271,7 +272,8 @@ fn leader_with_all_metrics() -> Snapshot {
     let (config, _) = Config::load(&inputs, 2).unwrap();
     let mut measures = Measures { certificate_seconds: Some(1), clock_difference_ms: Some(1), ..self::measures() };
     measures.frontend.quota_exceeded.insert("app".into(), 1);
-    measures.executors.push(ExecutorLoad { name: "replica".to_owned(), turns: 1, busy: Duration::ZERO });
+    let (name, busy) = ("replica".to_owned(), Duration::ZERO);
+    measures.executors.push(ExecutorLoad { name, turns: 1, busy, long_iterations: 0, long_time: Duration::ZERO });
     let phase = Duration::from_millis(1);
     let change = ChangeTimes { noticed_us: 1, elect: phase, synchronise: phase, first_commit: Some(phase) };
     Snapshot {
@@ -279,6 +281,7 @@ fn leader_with_all_metrics() -> Snapshot {
         learners: vec![learner(2, true, true)],
         members: config.ensemble.map(|ensemble| Members::of(&ensemble, None)),
         leader_change: Some(change),
+        busiest_clients: vec![ClientLoad { address: [10, 0, 0, 1].into(), connections: 1, load: 0.5 }],
         quotas: BTreeMap::from([("app".to_owned(), NamespaceQuota::default())]),
         measures: Box::new(measures),
         ..leader()
@@ -326,7 +329,7 @@ fn every_family_is_documented() {
 
 #[test]
 fn every_line_of_mntr_is_documented() {
-    let mut lines: Vec<String> = own_metrics(&leader_with_all_metrics()).into_iter().map(|(name, _)| name).collect();
+    let mut lines: Vec<String> = own_lines(&leader_with_all_metrics()).into_iter().map(|(name, _)| name).collect();
     lines.push("runtime".to_owned());
     lines.sort_unstable();
     assert_eq!(lines, OWN_LINES.map(|(name, _)| name));

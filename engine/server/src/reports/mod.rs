@@ -1,21 +1,25 @@
 //! Reports that each server makes of itself every two seconds, and sends to the others: so the console of any server shows the
 //! whole ensemble, also while there is no leader.
 
+mod clients;
 mod history;
 mod questions;
 mod report;
 
+pub use clients::ClientLoad;
 pub(crate) use history::Point;
 pub(crate) use questions::{Answer, Connected, MOST, Wanted, answer};
 pub(crate) use report::{Load, Report};
 
 use crate::executor::{Executors, ServerStatus};
 use crate::four_letter::Needs;
+use clients::Ranking;
 use crossbeam::queue::SegQueue;
 use history::History;
 use questions::Question;
 use report::{Reporter, Room};
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::work::{self, Work};
 use ringkeeper_node::REPLICA;
 use rustix::fs::statvfs;
 use serde::Serialize;
@@ -55,6 +59,8 @@ pub(crate) struct Reports {
     /// Number of this server's reports so far. It spares executors the lock while there is none to send.
     made: AtomicU64,
     known: Mutex<Known>,
+    /// This server's busiest client addresses.
+    busiest_clients: Mutex<Vec<ClientLoad>>,
     /// Questions and answers to be sent, with the server that they are for.
     outgoing: SegQueue<(ServerId, Vec<u8>)>,
     /// Questions of other servers.
@@ -94,6 +100,23 @@ impl Reports {
         known.message = message;
         known.reports.insert(report.server, (now, report));
         self.made.fetch_add(1, Ordering::Release);
+    }
+
+    /// Returns the client addresses that have used most of this server's time recently, in descending order.
+    pub(crate) fn busiest_clients(&self) -> Vec<ClientLoad> {
+        self.busiest_clients.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn rank_clients(&self, ranking: &mut Ranking, executors: &Executors) {
+        let usage = executors.reader("client ranking", PATIENCE).read_each(|frontend, budget| {
+            let usage = frontend.usage();
+            budget.charge(usage.iter().map(|address| 1 + address.connections as Work).sum::<Work>() * work::NODE);
+            usage
+        });
+        if let Some(usage) = usage {
+            let ranked = ranking.sample(Instant::now(), &usage);
+            *self.busiest_clients.lock().unwrap_or_else(PoisonError::into_inner) = ranked;
+        }
     }
 
     /// Returns the newest message for the other servers and its number, if that is not `sent`.
@@ -208,6 +231,7 @@ pub(crate) fn start(status: Arc<ServerStatus>, executors: Executors) -> io::Resu
         let reports = Arc::clone(&status.reports);
         reports.answering.get_or_init(thread::current);
         let (mut reporter, mut made, mut next) = (Reporter::default(), 0u32, Instant::now() + INTERVAL);
+        let mut ranking = Ranking::new(Instant::now());
         loop {
             thread::park_timeout(next.saturating_duration_since(Instant::now()));
             while let Some((from, question)) = reports.incoming.pop() {
@@ -224,6 +248,7 @@ pub(crate) fn start(status: Arc<ServerStatus>, executors: Executors) -> io::Resu
             if !status.progress.is_started() {
                 continue;
             }
+            reports.rank_clients(&mut ranking, &executors);
             let Some(server) = executors.ask(needs, None).wait(PATIENCE) else { continue };
             let space = statvfs(&status.data.log_dir).ok();
             let disk = space.map_or(Room::default(), |space| Room {

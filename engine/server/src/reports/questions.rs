@@ -1,13 +1,16 @@
 //! Questions that one server's console asks the others: about the connections that they have, and the watches.
 
+use super::ClientLoad;
 use crate::admin::json;
 use crate::executor::{Executors, ServerStatus};
 use crate::four_letter::{Connection, Needs};
 use crate::reload::limit_lines;
 use ringkeeper_core::frontend::LimitCounts;
 use ringkeeper_core::ids::SessionId;
+use ringkeeper_core::work::Work;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::cmp::Reverse;
 use std::time::Duration;
 
 /// Number of sessions or names in an answer at most, and the bytes of the names.
@@ -30,7 +33,7 @@ pub(crate) enum Wanted {
     WatchesOf(String),
     /// Sessions that watch this path.
     WatchersOf(String),
-    /// Busy paths, slow requests, refusals and the last changes; with all names if the visitor may know them.
+    /// Busy clients and paths, slow requests, refusals and the last changes; with all names if the visitor may know them.
     Requests { sees_all: bool },
 }
 
@@ -43,6 +46,10 @@ pub(crate) struct Answer {
     pub(crate) connected: usize,
     /// Those with the lowest numbers.
     pub(crate) sessions: Vec<Connected>,
+    /// Those that have used most server time. Empty from servers that do not count it, like `clients`.
+    pub(crate) busiest: Vec<Connected>,
+    /// Addresses that have used most server time recently.
+    pub(crate) clients: Vec<ClientLoad>,
     /// Paths, numbers of sessions, or lines about refusals.
     pub(crate) names: Vec<String>,
     /// Fields of the busiest paths, and of slow requests, as the admin commands have them.
@@ -64,12 +71,14 @@ pub(crate) struct Connected {
     pub(crate) received: u64,
     /// Requests without an answer yet.
     pub(crate) waiting: u64,
+    /// Estimated server time of the connection since it was opened; `None` from servers that do not count it.
+    pub(crate) server_time_us: Option<u64>,
 }
 
 impl Connected {
-    fn of(connection: &Connection) -> Option<(SessionId, Connected)> {
+    fn of((connection, work): &(Connection, Work)) -> Option<Connected> {
         let session = connection.session.as_ref()?;
-        let connected = Connected {
+        Some(Connected {
             id: session.id.to_string(),
             address: connection.peer.to_string(),
             secure: connection.secure,
@@ -77,43 +86,59 @@ impl Connected {
             silent_ms: connection.silent_ms,
             received: connection.received,
             waiting: connection.queued,
-        };
-        Some((session.id, connected))
+            server_time_us: Some(work / 1_000),
+        })
     }
+}
+
+/// Returns the connected sessions whose id or address contains the text: the first ones by id and by server time.
+fn connected(executors: &Executors, text: &str) -> Option<Answer> {
+    let mut connected = 0;
+    let (mut lowest, mut busiest): (Vec<(SessionId, Connected)>, Vec<Connected>) = (Vec::new(), Vec::new());
+    executors.reader("console: sessions", PATIENCE).connections(
+        |view, info| Some((info.session, (Connection::listed(view, info)?, info.work))),
+        |some| {
+            for (id, session) in some.iter().filter_map(|(id, listed)| Some((*id, Connected::of(listed)?))) {
+                connected += 1;
+                if session.id.contains(text) || session.address.contains(text) {
+                    busiest.push(session.clone());
+                    lowest.push((id, session));
+                }
+            }
+            lowest.sort_unstable_by_key(|(id, _)| *id);
+            lowest.truncate(MOST);
+            busiest.sort_by_key(|session| Reverse(session.server_time_us));
+            busiest.truncate(MOST);
+        },
+    )?;
+    let sessions = lowest.into_iter().map(|(_, session)| session).collect();
+    Some(Answer { connected, sessions, busiest, ..Answer::default() })
 }
 
 /// Answers a question for this server; `None` if an executor does not answer.
 pub(crate) fn answer(status: &ServerStatus, executors: &Executors, wanted: &Wanted) -> Option<Answer> {
     match wanted {
-        Wanted::Connected(text) => {
-            let server = executors.ask(Needs { connections: true, ..Needs::default() }, None).wait(PATIENCE)?;
-            let mut all: Vec<_> = server.connections.iter().filter_map(Connected::of).collect();
-            let connected = all.len();
-            all.retain(|(_, session)| session.id.contains(text) || session.address.contains(text));
-            all.sort_unstable_by_key(|(id, _)| *id);
-            let sessions = all.into_iter().map(|(_, session)| session).take(MOST).collect();
-            Some(Answer { connected, sessions, ..Answer::default() })
-        }
+        Wanted::Connected(text) => connected(executors, text),
         Wanted::WatchesOf(session) => {
-            let id = SessionId::parse(session)?;
-            let server = executors.ask(Needs { watches: true, ..Needs::default() }, None).wait(PATIENCE)?;
-            let watched = server.watches.by_session.into_iter().filter(|(session, _)| *session == id);
-            Some(Answer { names: shortened(watched.flat_map(|(_, paths)| paths)), ..Answer::default() })
+            let paths = executors.reader("console: session", PATIENCE).watches_of(SessionId::parse(session)?, MOST)?;
+            Some(Answer { names: shortened(paths.into_iter()), ..Answer::default() })
         }
         Wanted::WatchersOf(path) => {
             let path = path.clone();
-            let watchers = executors.read_each(PATIENCE, move |frontend, _| frontend.watchers(&path))?;
+            let reader = executors.reader("console: znode", PATIENCE);
+            let watchers = reader.read_each(move |frontend, _| frontend.some_watchers(&path, MOST))?;
             let names = shortened(watchers.into_iter().flatten().map(|session| session.to_string()));
             Some(Answer { names, ..Answer::default() })
         }
         Wanted::Requests { sees_all } => {
-            let server = executors.ask(Needs { metrics: true, ..Needs::default() }, None).wait(PATIENCE)?;
+            let server = status.collect(executors, Needs { paths: true, ..Needs::default() }, None, PATIENCE)?;
             let refused = Some(server.measures.sockets.refused).filter(|refused| *refused > 0);
             let refused = refused.map(|n| format!("{n} connections closed: maxClientCnxns or maxCnxns allows no more"));
             let others = limit_lines(&LimitCounts::default(), &server.measures.limits);
             let audit = status.audit.as_ref().filter(|_| *sees_all);
             Some(Answer {
                 names: refused.into_iter().chain(others).collect(),
+                clients: server.busiest_clients.clone(),
                 hot: limited(json::hot(&server, *sees_all)),
                 slow: limited(json::slow(&server, *sees_all)),
                 changes: audit.map(|audit| limited(audit.last().into_iter().rev())),
@@ -145,6 +170,33 @@ fn shortened(names: impl Iterator<Item = String>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_answer_of_a_server_that_counts_no_server_time_is_read() {
+        let old = r#"{"number":1,"connected":1,"sessions":[{"id":"0x1","address":"10.0.0.1:7","secure":false,
+            "timeoutMs":4000,"silentMs":1,"received":2,"waiting":0}],"names":[],"hot":[],"slow":[],"changes":null}"#;
+        let answer: Answer = serde_json::from_str(old).unwrap();
+        assert_eq!((answer.sessions[0].server_time_us, answer.busiest.len(), answer.clients.len()), (None, 0, 0));
+    }
+
+    #[test]
+    fn the_longest_list_of_sessions_fits_into_a_message() {
+        let (id, address) = (SessionId(-1).to_string(), format!("[{}ffff%4294967295]:65535", "ffff:".repeat(7)));
+        let (timeout_ms, most) = (u32::MAX, u64::MAX);
+        let session = Connected {
+            id,
+            address,
+            secure: false,
+            timeout_ms,
+            silent_ms: most,
+            received: most,
+            waiting: most,
+            server_time_us: Some(most),
+        };
+        let answer =
+            Answer { sessions: vec![session.clone(); MOST], busiest: vec![session; MOST], ..Answer::default() };
+        assert!(serde_json::to_vec(&answer).unwrap().len() < crate::reports::MAX_BYTES);
+    }
 
     #[test]
     fn an_answer_stays_short() {

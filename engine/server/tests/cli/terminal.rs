@@ -216,7 +216,8 @@ fn an_ensemble_is_seen() {
             (0..100).for_each(|_| drop(client.get("/hot", false).unwrap()));
             let all = view["servers"].as_array().unwrap();
             let paths = (view["hottestPaths"][0]["path"] == "/hot") == (words == "*");
-            paths && all.len() == 3 && all.iter().all(told) && view["leader"].is_string()
+            let clients = view["busiestClients"][0]["address"].is_string() == (words == "*");
+            paths && clients && all.len() == 3 && all.iter().all(told) && view["leader"].is_string()
         });
         let servers = view["servers"].as_array().unwrap();
         let mut found: Vec<&str> = servers.iter().map(|server| server["server"].as_str().unwrap()).collect();

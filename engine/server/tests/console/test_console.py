@@ -146,6 +146,16 @@ def test_sessions_of_all_servers_are_seen_and_ended(ensemble, zk, visit):
     expect(page.get_by_role("region", name="Changes")).to_contain_text("/held")
 
 
+def test_clients_are_ranked_by_server_time(ensemble, zk, visit):
+    for pending in [zk.exists_async("/") for _ in range(2000)]:
+        pending.get()
+    page = visit(f"{ensemble.console}#/requests")
+    expect(page.get_by_role("region", name="Busiest clients")).to_contain_text("127.0.0.1")
+    page.get_by_role("link", name="Sessions").click()
+    first = page.get_by_role("region", name="Sessions").get_by_role("row").nth(1)
+    expect(first).to_contain_text(re.compile(rf"0x{zk.client_id[0]:x}.*\d ms"))
+
+
 def test_a_dying_leader_is_seen_without_a_reload(ensemble, visit):
     number, pid = ensemble.leader()
     page = visit(ensemble.console)

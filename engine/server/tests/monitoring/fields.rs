@@ -123,8 +123,8 @@ fn fits(word: &str, expected: &[String], told: &[String]) -> bool {
 /// docs/metrics.md names them.
 const OWN: &str = "
     zk_clock_difference_ms zk_clock_us zk_connections_rejected_by_rate zk_impossible_requests_closed zk_leader_change_elect_us
-    zk_leader_change_first_commit_us zk_leader_change_noticed_us zk_leader_change_synchronise_us zk_memory_limit
-    zk_memory_rejected_sessions zk_memory_rejected_writes zk_memory_short zk_memory_used
+    zk_leader_change_first_commit_us zk_leader_change_noticed_us zk_leader_change_synchronise_us zk_long_iterations
+    zk_memory_limit zk_memory_rejected_sessions zk_memory_rejected_writes zk_memory_short zk_memory_used
     zk_process_resident_memory_bytes zk_runtime zk_sessions_rejected zk_slow_clients_closed
     zk_tls_certificate_expiry_seconds zk_watches_rejected";
 

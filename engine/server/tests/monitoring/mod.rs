@@ -3,6 +3,7 @@
 
 mod fields;
 mod https;
+mod load;
 mod metrics;
 mod provider;
 mod report;

@@ -618,3 +618,19 @@ fn a_segment_that_was_never_written_is_not_missed() {
         assert_eq!(last, Zxid(written - 1), "{style:?} after {operations} operations");
     }
 }
+
+#[test]
+fn a_stall_of_the_executor_is_not_blamed_on_the_disk() {
+    let at = |seconds| Instant(1).plus(Duration::from_secs(seconds));
+    // The write completes within 5 s; the threshold is 1 s.
+    for (stall, slow) in [(0, 1), (3, 1), (5, 0)] {
+        let mut bench = Bench::with(1);
+        bench.log.reset_measures();
+        bench.log.append(Arc::new(batch(1, &[100])));
+        bench.turn_at(at(0));
+        bench.log.discount_stall(Duration::from_secs(stall));
+        bench.settle_at(at(5));
+        let measures = bench.log.measures();
+        assert_eq!((measures.slow, measures.synced.sum()), (slow, (5 - stall) * 1_000_000_000));
+    }
+}

@@ -83,8 +83,8 @@ pub(super) fn create(asked: &Asked<'_>, body: &Value) -> Told {
 fn acl_of_parent(asked: &Asked<'_>, path: &str) -> Result<Vec<Acl>, Refused> {
     let parent = path.rsplit_once('/').map_or("/", |(parent, _)| parent).to_owned();
     let parent = if parent.is_empty() { "/".to_owned() } else { parent };
-    let read = move |_: &_, tree: &ringkeeper_core::tree::Tree| tree.get(&parent).map(|node| node.acl().clone());
-    let acl = asked.context.executors.read(super::PATIENCE, read).flatten().ok_or(ErrorCode::NoNode)?;
+    let acl = asked.state("console: ACL").read(move |_, tree, _| tree.get(&parent).map(|node| node.acl().clone()));
+    let acl = acl.flatten().ok_or(ErrorCode::NoNode)?;
     Ok(acl.map_or_else(|| vec![Acl::open()], |acl| acl.to_vec()))
 }
 

@@ -19,6 +19,7 @@ mod visits;
 
 use super::context::{AdminContext, Caller, NoFacts};
 use super::http::{Method, Request, Response, Status, Upload, status};
+use crate::executor::Reader;
 use crate::reports::{self, Answer, Wanted};
 use ringkeeper_core::acl::{Id, host_address};
 use ringkeeper_core::error_code::ErrorCode;
@@ -71,6 +72,11 @@ impl Asked<'_> {
         let (mut answers, are_all) = reports.ask(wanted, executors);
         answers.insert(0, (self.own_number(), own));
         Ok((answers, are_all))
+    }
+
+    /// Returns a reader of this server's state. `what` names its reads in the log of long iterations.
+    fn state(&self, what: &'static str) -> Reader<'_> {
+        self.context.executors.reader(what, PATIENCE)
     }
 
     /// Returns the number of this server; 0 if it stands alone.

@@ -1,10 +1,10 @@
-//! Requests of all servers: the busiest paths, slow ones, refusals by limits, and the last changes.
+//! Requests of all servers: the busiest clients and paths, slow ones, refusals by limits, and the last changes.
 
 use super::sessions::may_do_all;
 use super::{Asked, Told};
 use crate::config::keys;
 use crate::four_letter::Needs;
-use crate::reports::Wanted;
+use crate::reports::{ClientLoad, Wanted};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -17,7 +17,9 @@ pub(super) fn answer(asked: &Asked<'_>) -> Told {
     let (answers, are_all) = asked.everywhere(Wanted::Requests { sees_all })?;
     let mut paths: BTreeMap<String, [f64; 2]> = BTreeMap::new();
     let (mut slow, mut refusals, mut changes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut clients = Vec::new();
     for (number, answer) in answers {
+        clients.extend(answer.clients.into_iter().map(|client| (number, client)));
         for path in answer.hot {
             let rates = paths.entry(path["path"].as_str().unwrap_or_default().to_owned()).or_default();
             rates[0] += path["reads_per_second"].as_f64().unwrap_or(0.0);
@@ -32,8 +34,13 @@ pub(super) fn answer(asked: &Asked<'_>) -> Told {
     paths.truncate(MOST);
     let hot =
         paths.into_iter().map(|(path, [reads, writes])| json!({ "path": path, "reads": reads, "writes": writes }));
+    clients.sort_by(|(_, one), (_, other)| other.load.total_cmp(&one.load));
+    let clients = clients.into_iter().take(MOST).map(|(server, ClientLoad { address, connections, load })| {
+        json!({ "address": address, "server": server, "connections": connections, "load": load })
+    });
     Ok(json!({
         "isComplete": are_all,
+        "clients": clients.collect::<Vec<_>>(),
         "hot": hot.collect::<Vec<_>>(),
         "slowMs": server.settings.int(&keys::SLOW_REQUEST),
         "slow": newest(slow, "answered"),

@@ -1,24 +1,29 @@
 //! Search for nodes by their paths. It looks at a few thousand nodes at a time, so that clients hardly wait for it.
 
-use super::{Asked, PATIENCE, Told};
+use super::tree::visible;
+use super::{Asked, Told};
 use crate::admin::context::{NoFacts, alone};
+use ringkeeper_core::acl::Id;
 use ringkeeper_core::frontend::Frontend;
-use ringkeeper_core::tree::Tree;
+use ringkeeper_core::tree::{ChildCursor, ListedChild, Tree};
+use ringkeeper_core::work::Budget;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Number of paths that are returned at most.
 const MOST: usize = 200;
-/// Number of nodes after which other work of the executor has its turn.
-const SLICE: usize = 2_000;
 /// Longest search.
 const TIME: Duration = Duration::from_secs(10);
 
-/// Children of one node. Each name is followed by a slash if there are nodes below, and otherwise by a zero byte: no name has either.
+/// Children of one znode, or some of them.
 struct Family {
     parent: String,
-    names: String,
+    children: Vec<ListedChild>,
 }
+
+/// Znodes whose children are still to be listed, from the last to the first.
+type Parents = Vec<(String, ChildCursor)>;
 
 pub(super) fn answer(asked: &Asked<'_>) -> Told {
     let who = asked.reader()?;
@@ -29,51 +34,49 @@ pub(super) fn answer(asked: &Asked<'_>) -> Told {
         .map_err(|busy| super::Refused::new(busy.status, busy.why))?;
     let began = Instant::now();
     let wanted = asked.argument("text").to_lowercase();
-    let (mut found, mut seen, mut parents) = (Vec::new(), 0usize, vec!["/".to_owned()]);
+    let mut parents = vec![("/".to_owned(), ChildCursor::default())];
+    let (mut found, mut seen) = (BTreeSet::new(), 0usize);
     while !parents.is_empty() && found.len() < MOST && began.elapsed() < TIME {
         let (rest, who) = (std::mem::take(&mut parents), who.clone());
-        let read = move |frontend: &Frontend, tree: &Tree| slice(frontend, tree, &who, rest);
-        let (families, rest) = asked.context.executors.read(PATIENCE, read).ok_or(NoFacts::Silent)?;
+        let read = asked
+            .state("console: search")
+            .read(move |frontend, tree, budget| slice(frontend, tree, &who, rest, budget));
+        let (families, rest) = read.ok_or(NoFacts::Silent)?;
         parents = rest;
-        for Family { parent, names } in families {
-            for child in names.split_inclusive(['/', '\0']) {
-                let path = format!("{}/{}", parent.trim_end_matches('/'), &child[..child.len() - 1]);
+        for Family { parent, children } in families {
+            for child in children {
+                let path = format!("{}/{}", parent.trim_end_matches('/'), child.name);
                 seen += 1;
-                if child.ends_with('/') {
-                    parents.push(path.clone());
+                if child.has_children {
+                    parents.push((path.clone(), ChildCursor::default()));
                 }
                 if is_match(&path, &wanted) {
-                    found.push(path);
+                    found.insert(path);
                 }
             }
         }
     }
     let complete = parents.is_empty() && found.len() <= MOST;
-    found.sort_unstable();
-    found.truncate(MOST);
-    Ok(json!({ "paths": found, "seen": seen, "complete": complete }))
+    Ok(json!({ "paths": found.iter().take(MOST).collect::<Vec<_>>(), "seen": seen, "complete": complete }))
 }
 
-/// Returns the children of the last of these nodes, and the others. Whoever may not list a node finds nothing below it.
+/// Lists children within the budget, and returns the parents that are left. Whoever may not list a node finds nothing
+/// below it.
 fn slice(
     frontend: &Frontend,
     tree: &Tree,
-    who: &[ringkeeper_core::acl::Id],
-    mut parents: Vec<String>,
-) -> (Vec<Family>, Vec<String>) {
-    let (mut families, mut seen) = (Vec::new(), 0);
-    while seen < SLICE
-        && let Some(parent) = parents.pop()
+    who: &[Id],
+    mut parents: Parents,
+    budget: &mut Budget,
+) -> (Vec<Family>, Parents) {
+    let mut families = Vec::new();
+    while !budget.is_exhausted()
+        && let Some((parent, from)) = parents.pop()
     {
-        seen += 1;
-        let Ok(node) = frontend.visible(tree, &parent, who) else { continue };
-        let mut names = String::new();
-        for (name, child) in node.node.child_nodes() {
-            names.push_str(name);
-            names.push(if child.child_count() > 0 { '/' } else { '\0' });
-            seen += 1;
-        }
-        families.push(Family { parent, names });
+        let Ok(node) = visible(frontend, tree, &parent, who, budget) else { continue };
+        let listed = node.node.list_children(&parent, &from, budget);
+        parents.extend(listed.next.map(|next| (parent.clone(), next)));
+        families.push(Family { parent, children: listed.entries });
     }
     (families, parents)
 }
@@ -112,11 +115,16 @@ mod tests {
         add(open, "leaf", everybody);
         let tree = builder.finish(Zxid(1)).unwrap();
         let frontend = Frontend::new(FrontendConfig::default());
-        let (families, left) =
-            slice(&frontend, &tree, &[], vec!["/".to_owned(), "/closed".to_owned(), "/open".to_owned()]);
-        let names: Vec<(&str, &str)> =
-            families.iter().map(|family| (family.parent.as_str(), family.names.as_str())).collect();
-        assert!(left.is_empty() && names[0] == ("/open", "leaf\0") && names.len() == 2, "{names:?}");
-        assert!(names[1].1.contains("closed/") && names[1].1.contains("open/"));
+        let parents = || ["/", "/closed", "/open"].map(|path| (path.to_owned(), ChildCursor::default())).to_vec();
+        let (families, left) = slice(&frontend, &tree, &[], parents(), &mut Budget::default());
+        let listed = |family: &Family| {
+            family.children.iter().map(|child| (child.name.clone(), child.has_children)).collect::<BTreeSet<_>>()
+        };
+        assert_eq!(families.iter().map(|family| &*family.parent).collect::<Vec<_>>(), ["/open", "/"]);
+        assert_eq!(listed(&families[0]), [("leaf".to_owned(), false)].into());
+        assert!(left.is_empty() && listed(&families[1]).contains(&("closed".to_owned(), true)));
+
+        let (families, left) = slice(&frontend, &tree, &[], parents()[..1].to_vec(), &mut Budget::new(1));
+        assert_eq!((families[0].children.len(), left.len()), (1, 1), "the budget ends a slice within a family");
     }
 }

@@ -1,16 +1,20 @@
 //! Nodes and lists of children, read from this server's tree.
 
-use super::{Asked, PATIENCE, Refused, Told};
+use super::{Asked, Refused, Told};
 use crate::admin::context::NoFacts;
+use crate::executor::Lane;
 use crate::reports::Wanted;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ringkeeper_core::acl::perms;
+use ringkeeper_core::acl::{Id, perms};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{Frontend, VisibleNode};
 use ringkeeper_core::ids::Zxid;
-use ringkeeper_core::tree::{Kind, QuotaUse, Tree};
+use ringkeeper_core::listing::{Slice, path_work};
+use ringkeeper_core::tree::{ChildCursor, Kind, QuotaUse, Tree};
+use ringkeeper_core::work::{self, Budget, Work};
 use serde_json::{Value, json};
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -18,27 +22,49 @@ use std::sync::{Arc, Mutex, PoisonError};
 const PAGE: usize = 200;
 /// Lists of children that are kept for their next pages.
 const LISTS: usize = 8;
+/// Number of children from which only one list is built at a time.
+const LARGE_LIST: i32 = 10_000;
+/// Price of checking and copying one entry of an ACL.
+const ACL_ENTRY: Work = 200;
 
 /// Returns a node's data, its stat and all else that is known of it.
 pub(super) fn node(asked: &Asked<'_>) -> Told {
-    let (path, who, executors) = (asked.argument("path").to_owned(), asked.reader()?, &asked.context.executors);
+    let (path, who) = (asked.argument("path").to_owned(), asked.reader()?);
     if !asked.context.progress.is_started() {
         return Err(NoFacts::Starting.into());
     }
     let watched = path.clone();
-    let read = move |frontend: &Frontend, tree: &Tree| {
-        let node = frontend.visible(tree, &path, &who)?;
+    let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
+        let node = visible(frontend, tree, &path, &who, budget)?;
         let data = node.data.map(<[u8]>::to_vec);
-        Ok::<_, ErrorCode>((fields(&path, &node, tree.quota_for(&path)), data))
+        budget.charge(work::bytes(data.as_ref().map_or(0, Vec::len)));
+        let owned = |text: &Option<Cow<'_, str>>| text.as_deref().map(str::to_owned);
+        let acl: Vec<_> = node.acl.iter().map(|entry| (owned(&entry.scheme), owned(&entry.id), entry.perms)).collect();
+        Ok::<_, ErrorCode>((fields(&path, &node, tree.quota_for(&path)), acl, data))
     };
-    let (mut node, data) = executors.read(PATIENCE, read).ok_or(NoFacts::Silent)??;
+    let (mut node, acl, data) = asked.state("console: znode").read(read).ok_or(NoFacts::Silent)??;
+    let entry = |(scheme, id, perms)| json!({ "scheme": scheme, "id": id, "perms": letters(perms) });
+    node["acl"] = acl.into_iter().map(entry).collect();
     node["data"] = data.map(|data| BASE64.encode(data)).into();
     let (answers, _) = asked.everywhere(Wanted::WatchersOf(watched))?;
     node["watchers"] = answers.into_iter().flat_map(|(_, answer)| answer.names).map(Value::from).collect();
     Ok(node)
 }
 
-/// Returns all but the data, whose encoding would keep the executor busy.
+/// As [`Frontend::visible`], and charges the lookup and the ACL check.
+pub(super) fn visible<'t>(
+    frontend: &'t Frontend,
+    tree: &'t Tree,
+    path: &str,
+    who: &[Id],
+    budget: &mut Budget,
+) -> Result<VisibleNode<'t>, ErrorCode> {
+    let entries = tree.get(path).and_then(|node| node.acl().as_ref()).map_or(1, |acl| acl.len());
+    budget.charge(2 * path_work(path) + entries as Work * ACL_ENTRY);
+    frontend.visible(tree, path, who)
+}
+
+/// Returns all but the data and the ACL, whose encoding would keep the executor busy.
 fn fields(path: &str, node: &VisibleNode<'_>, quota: Option<QuotaUse<'_>>) -> Value {
     let zxid = |zxid: i64| Zxid(zxid.cast_unsigned()).to_string();
     let stat = &node.stat;
@@ -54,9 +80,6 @@ fn fields(path: &str, node: &VisibleNode<'_>, quota: Option<QuotaUse<'_>>) -> Va
             "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
             "dataLength": stat.data_length, "numChildren": stat.num_children,
         },
-        "acl": node.acl.iter().map(|entry| json!({
-            "scheme": entry.scheme, "id": entry.id, "perms": letters(entry.perms),
-        })).collect::<Vec<_>>(),
         "quota": quota.map(|quota| json!({
             "path": quota.root,
             "nodes": quota.count, "mostNodes": Some(quota.count_hard).filter(|most| *most >= 0),
@@ -125,51 +148,51 @@ pub(super) fn children(asked: &Asked<'_>) -> Told {
         names.iter().map(|name| &**name).filter(|name| name.to_lowercase().contains(&wanted)).collect();
     let from = asked.argument("from").parse().unwrap_or(0).min(found.len());
     let page: Vec<String> = found[from..].iter().take(PAGE).map(|name| (*name).to_owned()).collect();
-    let read = move |_: &Frontend, tree: &Tree| {
-        let parent = path.trim_end_matches('/');
-        let child = |name: String| {
-            let node = tree.get(&format!("{parent}/{name}"))?;
-            let (kind, bytes) = (kind_name(node.kind()), node.data().map_or(0, <[u8]>::len));
-            Some(json!({ "name": name, "kind": kind, "bytes": bytes, "children": node.child_count() }))
-        };
-        page.into_iter().filter_map(child).collect::<Vec<Value>>()
+    let child = move |_: &Frontend, tree: &Tree, name: String, budget: &mut Budget| {
+        let path = format!("{}/{name}", path.trim_end_matches('/'));
+        budget.charge(path_work(&path));
+        let node = tree.get(&path)?;
+        Some((name, kind_name(node.kind()), node.data().map_or(0, <[u8]>::len), node.child_count()))
     };
-    let children = asked.context.executors.read(PATIENCE, read).ok_or(NoFacts::Silent)?;
+    let children = asked.state("console: children").filter_map(page, child).ok_or(NoFacts::Silent)?;
+    let fields =
+        |(name, kind, bytes, children)| json!({ "name": name, "kind": kind, "bytes": bytes, "children": children });
+    let children: Vec<Value> = children.into_iter().map(fields).collect();
     Ok(json!({ "total": names.len(), "found": found.len(), "from": from, "page": PAGE, "children": children }))
 }
 
-fn names(asked: &Asked<'_>, path: &str, who: &[ringkeeper_core::acl::Id]) -> Result<Names, Refused> {
+fn names(asked: &Asked<'_>, path: &str, who: &[Id]) -> Result<Names, Refused> {
     if !asked.context.progress.is_started() {
         return Err(NoFacts::Starting.into());
     }
-    let lists = &asked.context.console.lists;
-    let known = lists.find(path);
-    let (wanted, who, known_at) = (path.to_owned(), who.to_vec(), known.as_ref().map(|(at, _)| *at));
-    let read = move |frontend: &Frontend, tree: &Tree| {
-        let node = frontend.visible(tree, &wanted, &who)?;
-        let at = (node.stat.czxid, node.stat.pzxid);
-        if Some(at) == known_at {
-            return Ok(None);
-        }
-        // One text is quicker to make than many. No name contains a slash.
-        let mut names = String::with_capacity(node.node.child_count() as usize * 16);
-        for name in node.node.children() {
-            names.push_str(name);
-            names.push('/');
-        }
-        Ok::<_, ErrorCode>(Some((at, names)))
-    };
-    match (asked.context.executors.read(PATIENCE, read).ok_or(NoFacts::Silent)??, known) {
-        (None, Some((_, names))) => Ok(names),
-        (None, None) => Ok(Arc::default()),
-        (Some((at, text)), _) => {
-            let mut names: Vec<Box<str>> = text.split_terminator('/').map(Into::into).collect();
-            names.sort_unstable();
-            let names: Names = names.into();
-            lists.keep(List { path: path.to_owned(), at, names: Arc::clone(&names) });
-            Ok(names)
-        }
+    let (lists, state) = (&asked.context.console.lists, asked.state("console: children"));
+    let (wanted, who) = (path.to_owned(), who.to_vec());
+    let stat =
+        state.read(move |frontend, tree, budget| visible(frontend, tree, &wanted, &who, budget).map(|node| node.stat));
+    let stat = stat.ok_or(NoFacts::Silent)??;
+    let at = (stat.czxid, stat.pzxid);
+    if let Some((_, names)) = lists.find(path).filter(|(known, _)| *known == at) {
+        return Ok(names);
     }
+    let _permit = (stat.num_children >= LARGE_LIST).then(|| asked.context.enter(Lane::Children)).transpose()?;
+    let wanted = path.to_owned();
+    let slice = move |_: &Frontend, tree: &Tree, from: ChildCursor, budget: &mut Budget| {
+        // The visitor's permission was checked for this znode, not for a later one with its path.
+        match tree.get(&wanted).filter(|node| node.stat().czxid == stat.czxid) {
+            Some(node) => node.list_children(&wanted, &from, budget),
+            None => Slice { entries: Vec::new(), next: None },
+        }
+    };
+    let mut names: Vec<Box<str>> = Vec::new();
+    let listed =
+        state.list(ChildCursor::default(), slice, |some| names.extend(some.into_iter().map(|child| child.name.into())));
+    listed.ok_or(NoFacts::Silent)?;
+    names.sort_unstable();
+    names.dedup();
+    let names: Names = names.into();
+    // If the children have changed meanwhile, so has the pzxid, and this list is not used again.
+    lists.keep(List { path: path.to_owned(), at, names: Arc::clone(&names) });
+    Ok(names)
 }
 
 #[cfg(test)]

@@ -1,22 +1,24 @@
 //! Runs an executor: its event loop, the sockets that it reads and writes, and the time of its next turn. Serves the executor
 //! that does all (`client.cores=0`), that of the replica, and those of clients.
 
+mod iterations;
 mod tick;
+mod words;
 
 use super::peer_links::Peers;
-use super::status::{AdminCommand, Executors, Facts, StatusQuery};
-use super::status::{ClientFacts, ServerStatus};
+use super::status::{AdminCommand, ClientFacts, Executors, Facts, ServerStatus, StatusQuery, View};
 use super::{Clock, First, TICK, until_first};
-use crate::admin::leadership;
-use crate::four_letter::{Clocks, Opening, Reset, Snapshot, Word, answer};
+use crate::four_letter::{Clocks, Reset};
 use crate::membership_files::MembershipFiles;
-use crate::metrics::{ExecutorLoad, SlowLog};
+use crate::metrics::{ExecutorLoad, SlowLog, thread_time};
 use crate::reload::{Follower, LimitWarnings};
 use crate::sasl::LoginFailures;
+use iterations::{Heaviest, Iterations, Phase};
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
+use ringkeeper_core::work::{self, Work};
 use ringkeeper_net::{Frames, Service, Signal, Sockets, SocketsConfig};
 use ringkeeper_node::{Clock as _, EventLoop, Halted, REPLICA};
 use ringkeeper_runtime::{sleep, spawn_local, yield_to_io};
@@ -28,6 +30,9 @@ use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Price of copying the counters and histograms of an executor.
+const STATUS_QUERY: Work = 20_000;
 
 /// An executor at work.
 pub(super) struct Worker {
@@ -45,7 +50,7 @@ pub(super) struct Worker {
     warnings: LimitWarnings,
     login_failures: RefCell<LoginFailures>,
     slow: RefCell<SlowLog>,
-    turns: Cell<u64>,
+    iterations: RefCell<Iterations>,
     /// True if another executor or a status query has woken this one.
     woken: Cell<bool>,
     /// True if there are links to other servers.
@@ -78,7 +83,7 @@ impl Worker {
             warnings: LimitWarnings::default(),
             login_failures: RefCell::default(),
             slow: RefCell::default(),
-            turns: Cell::new(0),
+            iterations: RefCell::default(),
             woken: Cell::new(false),
             linked: Cell::new(false),
             membership_files: OnceCell::new(),
@@ -130,8 +135,11 @@ impl Worker {
 
     /// Takes a turn. Replies are sent after the log's writes have begun, so that both go on at once.
     fn turn(&self) -> Result<(), Halted> {
-        self.turns.set(self.turns.get() + 1);
         let event_loop = &mut *self.event_loop.borrow_mut();
+        let stall = self.iterations.borrow_mut().begin(self.clock.now());
+        if let Some((stall, replica)) = stall.zip(event_loop.replica()) {
+            replica.io.discount_stall(stall);
+        }
         let copied = self.status.takeover.as_ref().zip(event_loop.replica());
         if let Some((takeover, replica)) = copied {
             takeover.deliver(&mut replica.io.inputs);
@@ -146,15 +154,9 @@ impl Worker {
         }
         // Queries are answered after the turn: by now it has counted all that other executors reported before they replied to
         // clients.
-        if self.woken.take() {
-            while let Some(query) = self.executors.next_query(self.number) {
-                self.answer_query(event_loop, &query);
-            }
-            while let Some(read) = self.executors.next_read(self.number) {
-                let (frontend, tree) = event_loop.reading();
-                read(frontend, &tree);
-            }
-        }
+        self.end_phase(Phase::Processing);
+        let query = if self.woken.take() { self.serve_queries(event_loop) } else { None };
+        self.end_phase(Phase::Queries);
         if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
             if let Some(audit) = &self.status.audit {
                 let records = frontend.take_audit();
@@ -165,8 +167,17 @@ impl Worker {
             write_replies(frontend, sockets);
             sockets.resume(|conn| self.accepts(frontend, conn));
         }
+        self.end_phase(Phase::Output);
+        // The end of the iteration renews the frontend's budget.
+        let of_frontend = event_loop.frontend().and_then(|frontend| frontend.budget().heaviest());
+        let of_replica = event_loop.replica().and_then(|replica| replica.io.replica.budget().heaviest());
+        let request = of_frontend.into_iter().chain(of_replica).max_by_key(|cause| cause.work);
         if event_loop.end_turn(&self.clock)? {
             self.due.raise();
+        }
+        let long = self.iterations.borrow_mut().end(self.clock.now(), Heaviest { request, query }, thread_time);
+        if let Some(long) = long {
+            long.log(&self.name());
         }
         Ok(())
     }
@@ -240,26 +251,34 @@ impl Worker {
         Clocks { now: self.clock.now(), wall: self.clock.wall() }
     }
 
-    /// Does the command of the query, and answers with the facts of this executor.
+    /// Runs waiting queries within their budget, and returns the name of the most expensive one.
+    fn serve_queries(&self, event_loop: &mut EventLoop) -> Option<&'static str> {
+        let view = &mut View { event_loop, clocks: self.clocks(), stopping: self.stopping.get() };
+        let served = self.executors.serve(self.number, view, |view, query| self.answer_query(view.event_loop, query));
+        if served.has_more {
+            self.woken.set(true);
+            self.due.raise();
+        }
+        served.heaviest
+    }
+
+    /// Does the command of the query, and answers with the counters of this executor. Returns the work.
     // The facts would take 50 KB of the stack in every turn.
     #[inline(never)]
-    fn answer_query(&self, event_loop: &mut EventLoop, query: &StatusQuery) {
-        let mut facts = Vec::new();
-        if event_loop.frontend().is_some() {
-            let (frontend, tree) = event_loop.reading();
-            match query.command {
-                Some(AdminCommand::Reset(Reset::Connections)) => frontend.reset_connection_stats(),
-                Some(AdminCommand::Reset(Reset::Server)) => frontend.reset_stats(),
-                Some(AdminCommand::TakeSnapshot) | None => {}
+    fn answer_query(&self, event_loop: &mut EventLoop, query: &StatusQuery) -> Work {
+        let (mut facts, mut work) = (Vec::new(), STATUS_QUERY);
+        if let Some(frontend) = event_loop.frontend() {
+            // The counters of connections are reset in slices, before this query.
+            if query.command == Some(AdminCommand::Reset(Reset::Server)) {
+                frontend.reset_stats();
             }
-            let frontend = &*frontend;
-            let mut clients =
-                ClientFacts::of(frontend, &tree, query.needs, self.clocks(), |conn| self.accepts(frontend, conn));
+            let mut clients = ClientFacts::of(event_loop.reading().0, query.needs, self.clock.now());
             clients.stopping = self.stopping.get();
             clients.sockets = self.sockets.get().map(|sockets| sockets.stats()).unwrap_or_default();
-            if self.number != REPLICA {
-                clients.executors.push(ExecutorLoad::here(&format!("client-{}", self.number - 1), self.turns.get()));
+            if self.number != REPLICA && query.needs.metrics {
+                clients.executors.push(self.load());
             }
+            work += clients.work();
             facts.push(Facts::Clients(Box::new(clients)));
         }
         if let Some(replica) = event_loop.replica() {
@@ -271,45 +290,30 @@ impl Worker {
             let readings = self.clock.readings();
             let mut server = self.status.of_replica(&replica.io, &replica.tree(), query.needs, readings);
             if query.needs.metrics {
-                server.measures.executors.push(ExecutorLoad::here("replica", self.turns.get()));
+                server.measures.executors.push(self.load());
+            }
+            if query.needs.paths {
                 server.slow = self.slow.borrow().entries();
-                server.public_paths.add(&replica.tree(), server.slow.iter().filter_map(|slow| slow.path.as_deref()));
+                work += work::bytes(server.slow.iter().flat_map(|slow| &slow.path).map(String::len).sum());
             }
             facts.push(Facts::Replica(Box::new(server)));
         }
         query.answer(facts);
+        work
     }
 
-    /// Asks all executors for the facts that the word shows, then answers.
-    async fn answer_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], mask: u64) {
-        let Opening::Word(word) = Opening::of(name) else {
-            unreachable!("the sockets know the words of the same table")
-        };
-        let status = &self.status;
-        let admitted = status.live.current().words;
-        let mut server = None;
-        if admitted.admits(word) && !self.stopping.get() {
-            let snapshot = (word == Word::Csnp).then_some(AdminCommand::TakeSnapshot);
-            let command = word.resets().map(AdminCommand::Reset).or(snapshot);
-            let facts = self.executors.ask(word.needs(), command).answered().await;
-            server = facts.map(|facts| status.completed(facts, word.needs()));
-            let successors = server.as_ref().map(|server| server.successors(word)).unwrap_or_default();
-            if !successors.is_empty() {
-                leadership::move_to(successors, &status.progress);
-            }
-        }
-        let reason = server.as_ref().filter(|server| !server.answers).and_then(Snapshot::why_not_serving);
-        let server = server.filter(|server| server.answers);
-        let mut text = answer(word, mask, admitted, &status.environment, server.as_ref());
-        // This line is for people: programs only look at the line before.
-        if let Some(reason) = reason.filter(|_| word == Word::Srvr) {
-            text.push_str(&format!("Reason: {reason}\n"));
-        }
-        let mut text = text.into_bytes();
-        if let Some(sockets) = self.sockets.get() {
-            sockets.send(conn, &mut text, true);
-        }
-        self.due.raise();
+    /// Returns the name of this executor in logs and metrics.
+    fn name(&self) -> String {
+        if self.number == REPLICA { "replica".to_owned() } else { format!("client-{}", self.number - 1) }
+    }
+
+    fn load(&self) -> ExecutorLoad {
+        let Iterations { count: turns, long: long_iterations, long_time, .. } = *self.iterations.borrow();
+        ExecutorLoad { name: self.name(), turns, busy: thread_time(), long_iterations, long_time }
+    }
+
+    fn end_phase(&self, phase: Phase) {
+        self.iterations.borrow_mut().end_phase(phase, self.clock.now());
     }
 
     fn with_frontend<T>(&self, what: impl FnOnce(&mut Frontend) -> T) -> T {
@@ -341,6 +345,7 @@ impl Service for Worker {
     fn receive(&self, conn: ConnId, frames: &mut Frames<'_>) {
         let event_loop = &mut *self.event_loop.borrow_mut();
         let now = self.clock.now();
+        self.iterations.borrow_mut().reading(now);
         let (frontend, tree) = event_loop.reading();
         while let Some(frame) = frames.next() {
             frontend.receive(now, conn, frame, &tree);

@@ -1,8 +1,9 @@
-// View of the requests: the busiest paths, slow requests, refusals and the last changes.
+// View of the requests: the busiest clients and paths, slow requests, refusals and the last changes.
 
-import { element, linkToNode, millis, put, rate, table, time } from "./elements.js";
+import { count, element, linkToNode, millis, put, rate, table, time } from "./elements.js";
 import { read } from "./server.js";
 
+/** @typedef {{address: string, server: number, connections: number, load: number}} ClientLoad */
 /** @typedef {{path: string, reads: number, writes: number}} HotPath */
 /** @typedef {{server: number, line: string}} Refusal */
 /**
@@ -45,7 +46,7 @@ function slowest({ stages_ms: stages }) {
 export function requestsView() {
   const shown = element("div", { class: "parts" });
   const refresh = async () => {
-    const { isComplete, hot, slowMs, slow, refusals, hasAudit, changes } = await read("requests");
+    const { isComplete, clients, hot, slowMs, slow, refusals, hasAudit, changes } = await read("requests");
     const none = (/** @type {string} */ text) => element("p", {}, text);
     const changesShown = () => {
       if (!hasAudit) {
@@ -72,6 +73,22 @@ export function requestsView() {
     put(
       shown,
       !isComplete && none("Some servers do not tell: those of their clients are missing."),
+      part(
+        "Busiest clients",
+        clients.length === 0
+          ? none("None in the last 10 seconds.")
+          : table(
+              "Busiest clients",
+              ["Address", "Server time", "Connections", "Server"],
+              clients.map((/** @type {ClientLoad} */ { address, server, connections, load }) => [
+                address,
+                load < 0.001 ? "< 0.1%" : `${(load * 100).toFixed(1)}%`,
+                count(connections),
+                server > 0 && server,
+              ]),
+            ),
+        clients.length > 0 && none("Last 10 seconds; 100% is one core. Estimated from counted work, not measured."),
+      ),
       part(
         "Busiest paths",
         hot.length === 0

@@ -1,9 +1,9 @@
 // View of the sessions: who is connected from where, and what the sessions hold and watch.
 
-import { count, duration, element, linkToNode, put, table } from "./elements.js";
+import { count, duration, element, linkToNode, millis, put, table } from "./elements.js";
 import { change, read } from "./server.js";
 
-/** @typedef {{address: string, secure: boolean, silentMs: number, received: number, waiting: number}} Connection */
+/** @typedef {{address: string, secure: boolean, silentMs: number, received: number, waiting: number, serverTimeUs: number | null}} Connection */
 /** @typedef {{id: string, timeoutMs: number, ephemerals: number, server: number | null, connection: Connection | null}} Session */
 
 /** @param {string} id */
@@ -35,6 +35,12 @@ export function sessionsView(chosen, tell) {
     value: chosen,
     oninput: () => void refresh(),
   });
+  const order = element(
+    "select",
+    { "aria-label": "Sort sessions", onchange: () => void refresh() },
+    element("option", { value: "time" }, "By server time"),
+    element("option", { value: "id" }, "By session ID"),
+  );
   const end = async (/** @type {Session} */ { id, connection }) => {
     if (
       window.confirm(
@@ -47,7 +53,7 @@ export function sessionsView(chosen, tell) {
     }
   };
   const refresh = async () => {
-    const told = await read("sessions", { find: find.value.trim() });
+    const told = await read("sessions", { find: find.value.trim(), order: order.value });
     put(
       about,
       `${count(told.total)} sessions in the ensemble, ${count(told.connected)} of them connected`,
@@ -61,6 +67,7 @@ export function sessionsView(chosen, tell) {
         element("a", { href: `#/sessions/${id}` }, id),
         connection ? `${connection.address}${connection.secure ? " (TLS)" : ""}` : nowhere,
         server,
+        typeof connection?.serverTimeUs === "number" && millis(connection.serverTimeUs / 1_000),
         connection && duration(connection.silentMs / 1_000),
         duration(timeoutMs / 1_000),
         count(ephemerals),
@@ -69,15 +76,15 @@ export function sessionsView(chosen, tell) {
         told.mayEnd && element("button", { type: "button", onclick: ask }, "End"),
       ];
     };
-    const heads = ["Session", "Connected from", "To server", "Silent for", "Timeout", "Ephemeral nodes", "Requests"];
+    const heads = ["Session", "Connected from", "To server", "Server time (estimated)", "Silent for", "Timeout"];
     // A focused button must not vanish under the visitor's finger.
     if (!list.contains(document.activeElement)) {
-      put(list, table("Sessions", [...heads, "Waiting", ""], told.sessions.map(row)));
+      put(list, table("Sessions", [...heads, "Ephemeral nodes", "Requests", "Waiting", ""], told.sessions.map(row)));
     }
     if (chosen) {
       put(detail, ...(await details(chosen)));
     }
   };
-  const content = [element("div", { class: "bar" }, find, about), detail, list];
+  const content = [element("div", { class: "bar" }, find, order, about), detail, list];
   return { title: "Sessions", content, refresh, everyMs: 10_000 };
 }

@@ -1,0 +1,444 @@
+//! Lets other threads query the executors. Each query is short, and an executor runs them within one budget per
+//! iteration. A long listing is a series of reads, driven by the thread that wants it: that thread also stores, sorts and
+//! frees the entries.
+
+use super::{ClientFacts, Lane};
+use crate::four_letter::{Clocks, Needs, Reset, Snapshot};
+use crossbeam::queue::SegQueue;
+use ringkeeper_core::frontend::Frontend;
+use ringkeeper_core::listing::Slice;
+use ringkeeper_core::tree::Tree;
+use ringkeeper_core::work::{self, Budget, Work};
+use ringkeeper_node::EventLoop;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::channel;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::Thread;
+use std::time::{Duration, Instant};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+/// Budget of all queries in one iteration of an executor.
+const QUERIES: Work = work::ITERATION / 2;
+/// Budget of one read.
+const SLICE: Work = work::ITERATION / 4;
+/// Price of waking the thread that waits for a read.
+const WAKE: Work = 5_000;
+
+/// Facts of one executor.
+pub(crate) enum Facts {
+    Replica(Box<Snapshot>),
+    Clients(Box<ClientFacts>),
+}
+
+/// Command that the executors do before they answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum AdminCommand {
+    /// Reset counters.
+    Reset(Reset),
+    TakeSnapshot,
+}
+
+/// Query for the counters of all executors, with the answers so far.
+pub(crate) struct StatusQuery {
+    pub(crate) needs: Needs,
+    pub(crate) command: Option<AdminCommand>,
+    facts: SegQueue<Facts>,
+    missing: AtomicUsize,
+    complete: Notify,
+}
+
+impl StatusQuery {
+    /// `executors` is the number of answers to wait for.
+    fn new(needs: Needs, command: Option<AdminCommand>, executors: usize) -> StatusQuery {
+        let missing = AtomicUsize::new(executors);
+        StatusQuery { needs, command, facts: SegQueue::new(), missing, complete: Notify::new() }
+    }
+
+    /// Takes the answer of one executor.
+    pub(crate) fn answer(&self, facts: impl IntoIterator<Item = Facts>) {
+        facts.into_iter().for_each(|facts| self.facts.push(facts));
+        if self.missing.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.complete.notify_one();
+        }
+    }
+
+    /// Waits for all answers, and merges them.
+    pub(crate) async fn answered(&self) -> Option<Snapshot> {
+        self.complete.notified().await;
+        let (mut replica, mut clients) = (None, ClientFacts::default());
+        while let Some(facts) = self.facts.pop() {
+            match facts {
+                Facts::Replica(facts) => replica = Some(*facts),
+                Facts::Clients(facts) => clients = clients.joined(*facts),
+            }
+        }
+        replica.map(|facts| clients.add_to(facts))
+    }
+
+    /// As [`StatusQuery::answered`], for a thread without an executor. Returns `None` if an executor has not answered in time.
+    pub(crate) fn wait(&self, timeout: Duration) -> Option<Snapshot> {
+        block_on(self.answered(), timeout).flatten()
+    }
+}
+
+/// Blocks this thread until the future is ready; `None` after the timeout.
+fn block_on<T>(future: impl Future<Output = T>, timeout: Duration) -> Option<T> {
+    let deadline = Instant::now() + timeout;
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    let mut future = std::pin::pin!(future);
+    loop {
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Some(output);
+        }
+        let left = deadline.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            return None;
+        }
+        std::thread::park_timeout(left);
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Unpark>) {
+        self.0.unpark();
+    }
+}
+
+/// The state of an executor, as a read sees it.
+pub(crate) struct View<'a> {
+    pub(crate) event_loop: &'a mut EventLoop,
+    pub(crate) clocks: Clocks,
+    /// True if the server takes no more requests.
+    pub(crate) stopping: bool,
+}
+
+/// A read of an executor's state. It charges its work to the budget.
+type Read = Box<dyn FnOnce(&mut View<'_>, &mut Budget) + Send>;
+
+/// Handles to all executors, usable from any thread: each has queues of status queries and of reads, and a waker.
+#[derive(Clone)]
+pub(crate) struct Executors {
+    /// The replica's executor, then those of clients.
+    all: Arc<[Executor]>,
+    /// Number of client executors that still serve.
+    serving: Arc<AtomicUsize>,
+    /// One permit for each [`Lane`].
+    lanes: Arc<[Arc<Semaphore>; Lane::COUNT]>,
+}
+
+#[derive(Default)]
+struct Executor {
+    queries: SegQueue<Arc<StatusQuery>>,
+    /// Reads, each with its name for the log of long iterations.
+    reads: SegQueue<(&'static str, Read)>,
+    wake: Notify,
+}
+
+/// The queries of one iteration.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Served {
+    /// Name of the most expensive query.
+    pub(crate) heaviest: Option<&'static str>,
+    /// True if queries are left for the next iteration.
+    pub(crate) has_more: bool,
+}
+
+impl Executors {
+    /// Creates the handles of the replica's executor and of `client_executors` others.
+    pub(crate) fn new(client_executors: u8) -> Executors {
+        Executors {
+            all: (0..=client_executors).map(|_| Executor::default()).collect(),
+            serving: Arc::new(AtomicUsize::new(usize::from(client_executors))),
+            lanes: Arc::new(std::array::from_fn(|_| Arc::new(Semaphore::new(1)))),
+        }
+    }
+
+    /// Asks all executors for their counters. They do the command first. [`super::ServerStatus::collect`] adds the
+    /// listings.
+    pub(crate) fn ask(&self, needs: Needs, command: Option<AdminCommand>) -> Arc<StatusQuery> {
+        let query = Arc::new(StatusQuery::new(needs, command, self.all.len()));
+        for executor in &*self.all {
+            executor.queries.push(Arc::clone(&query));
+            executor.wake.notify_one();
+        }
+        query
+    }
+
+    /// Waits until the earlier requests of a lane have ended. The next one waits until the permit is dropped.
+    pub(crate) async fn enter(&self, lane: Lane) -> OwnedSemaphorePermit {
+        Arc::clone(&self.lanes[lane as usize]).acquire_owned().await.expect("lanes are never closed")
+    }
+
+    /// As [`Executors::enter`], for a thread without an executor; `None` after the timeout.
+    pub(crate) fn enter_within(&self, lane: Lane, timeout: Duration) -> Option<OwnedSemaphorePermit> {
+        block_on(self.enter(lane), timeout)
+    }
+
+    /// Returns a reader whose reads have this name, and fail if an executor does not answer within the timeout.
+    pub(crate) fn reader(&self, what: &'static str, timeout: Duration) -> Reader<'_> {
+        Reader { executors: self, what, timeout }
+    }
+
+    /// Runs the waiting queries of an executor until the budget of the iteration is exhausted. `answer` answers a status
+    /// query, and returns its work. Status queries and reads alternate, so that neither kind can starve the other.
+    pub(crate) fn serve(
+        &self,
+        executor: usize,
+        view: &mut View<'_>,
+        mut answer: impl FnMut(&mut View<'_>, &StatusQuery) -> Work,
+    ) -> Served {
+        let Executor { queries, reads, .. } = &self.all[executor];
+        let has_more = || !queries.is_empty() || !reads.is_empty();
+        let (mut budget, mut heaviest) = (Budget::new(QUERIES), None);
+        while has_more() && !budget.is_exhausted() {
+            let query = queries.pop().map(|query| (answer(view, &query), "status query"));
+            let read = reads.pop().map(|(what, read)| {
+                let mut slice = Budget::new(SLICE);
+                read(view, &mut slice);
+                (slice.spent(), what)
+            });
+            for (work, what) in query.into_iter().chain(read) {
+                budget.charge(WAKE + work);
+                heaviest = heaviest.max(Some((work, what)));
+            }
+        }
+        Served { heaviest: heaviest.map(|(_, what)| what), has_more: has_more() }
+    }
+
+    /// Returns the numbers of the executors with clients: the replica's has them all if there are no others.
+    pub(crate) fn with_clients(&self) -> Range<usize> {
+        usize::from(self.all.len() > 1)..self.all.len()
+    }
+
+    /// Wakes an executor for another turn.
+    pub(crate) fn wake(&self, executor: usize) {
+        self.all[executor].wake.notify_one();
+    }
+
+    /// Waits until the executor is woken. A wake-up since the last return counts.
+    pub(in crate::executor) async fn woken(&self, executor: usize) {
+        self.all[executor].wake.notified().await;
+    }
+
+    /// Number of client executors.
+    pub(crate) fn for_clients(&self) -> u8 {
+        u8::try_from(self.all.len() - 1).expect("made from a u8")
+    }
+
+    /// Records that a client executor has stopped.
+    pub(in crate::executor) fn one_has_stopped(&self) {
+        self.serving.fetch_sub(1, Ordering::AcqRel);
+    }
+
+    pub(in crate::executor) fn clients_have_stopped(&self) -> bool {
+        self.serving.load(Ordering::Acquire) == 0
+    }
+}
+
+/// Reads the state of executors from a thread that may block. All methods return `None` after a timeout.
+#[derive(Clone, Copy)]
+pub(crate) struct Reader<'a> {
+    pub(super) executors: &'a Executors,
+    what: &'static str,
+    timeout: Duration,
+}
+
+impl Reader<'_> {
+    /// Runs one read on an executor, which does nothing else meanwhile: it must stay within the budget.
+    pub(crate) fn read_at<T: Send + 'static>(
+        self,
+        executor: usize,
+        read: impl FnOnce(&mut View<'_>, &mut Budget) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (sender, result) = channel();
+        // The thread may have timed out.
+        let read = move |view: &mut View<'_>, budget: &mut Budget| drop(sender.send(read(view, budget)));
+        let executor = &self.executors.all[executor];
+        executor.reads.push((self.what, Box::new(read)));
+        executor.wake.notify_one();
+        result.recv_timeout(self.timeout).ok()
+    }
+
+    /// Runs one read of the tree, on the first executor with clients.
+    pub(crate) fn read<T: Send + 'static>(
+        self,
+        read: impl FnOnce(&Frontend, &Tree, &mut Budget) -> T + Send + 'static,
+    ) -> Option<T> {
+        self.read_at(self.executors.with_clients().start, move |view, budget| {
+            let (frontend, tree) = view.event_loop.reading();
+            read(frontend, &tree, budget)
+        })
+    }
+
+    /// Runs one read on each executor with clients.
+    pub(crate) fn read_each<T: Send + 'static>(
+        self,
+        read: impl FnOnce(&Frontend, &mut Budget) -> T + Clone + Send + 'static,
+    ) -> Option<Vec<T>> {
+        let read_at = |executor| {
+            let read = read.clone();
+            self.read_at(executor, move |view, budget| read(view.event_loop.reading().0, budget))
+        };
+        self.executors.with_clients().map(read_at).collect()
+    }
+
+    /// Runs a listing on an executor, one slice per read, and passes the entries of each slice to `take`.
+    pub(crate) fn list_at<T: Send + 'static, C: Send + 'static>(
+        self,
+        executor: usize,
+        start: C,
+        slice: impl FnOnce(&mut View<'_>, C, &mut Budget) -> Slice<T, C> + Clone + Send + 'static,
+        mut take: impl FnMut(Vec<T>),
+    ) -> Option<()> {
+        let mut next = Some(start);
+        while let Some(cursor) = next {
+            let slice = slice.clone();
+            let slice = self.read_at(executor, move |view, budget| slice(view, cursor, budget))?;
+            take(slice.entries);
+            next = slice.next;
+        }
+        Some(())
+    }
+
+    /// Runs a listing of the tree.
+    pub(crate) fn list<T: Send + 'static, C: Send + 'static>(
+        self,
+        start: C,
+        slice: impl FnOnce(&Frontend, &Tree, C, &mut Budget) -> Slice<T, C> + Clone + Send + 'static,
+        take: impl FnMut(Vec<T>),
+    ) -> Option<()> {
+        let slice = move |view: &mut View<'_>, cursor, budget: &mut Budget| {
+            let (frontend, tree) = view.event_loop.reading();
+            slice(frontend, &tree, cursor, budget)
+        };
+        self.list_at(self.executors.with_clients().start, start, slice, take)
+    }
+
+    /// Looks up each item in the tree, in slices, and returns the results that are not `None`.
+    pub(crate) fn filter_map<I: Send + 'static, T: Send + 'static>(
+        self,
+        items: Vec<I>,
+        look_up: impl Fn(&Frontend, &Tree, I, &mut Budget) -> Option<T> + Clone + Send + 'static,
+    ) -> Option<Vec<T>> {
+        let slice = move |frontend: &Frontend, tree: &Tree, mut left: std::vec::IntoIter<I>, budget: &mut Budget| {
+            let mut entries = Vec::new();
+            while !budget.is_exhausted()
+                && let Some(item) = left.next()
+            {
+                budget.charge(work::REQUEST);
+                entries.extend(look_up(frontend, tree, item, budget));
+            }
+            Slice { entries, next: (left.len() > 0).then_some(left) }
+        };
+        let mut all = Vec::new();
+        if !items.is_empty() {
+            self.list(items.into_iter(), slice, |entries| all.extend(entries))?;
+        }
+        Some(all)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_core::frontend::FrontendConfig;
+    use ringkeeper_core::ids::{self, WallMs};
+    use ringkeeper_core::replica::{Replica, ReplicaConfig};
+    use ringkeeper_node::{Queues, ReplicaLoop, recover};
+    use ringkeeper_txnlog::Log;
+    use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
+    use ringkeeper_txnlog::recovery::{Dirs, Recovery};
+    use ringkeeper_txnlog::sim::SimDisk;
+
+    const LONG: Duration = Duration::from_secs(60);
+
+    fn event_loop() -> EventLoop {
+        let dirs = Dirs::one(Arc::new(SimDisk::new(1)));
+        let mut recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).unwrap();
+        let stored = recover(&mut recovery).unwrap();
+        let (log, _) = Log::simulated(recovery, 1, ids::Instant(1)).unwrap();
+        let replica = Replica::new(ReplicaConfig::default(), stored.epochs, &stored.tree, stored.tail, 0);
+        let replica = ReplicaLoop::new(replica, stored.tree, log, Queues::new(0, |_| {}));
+        EventLoop::Whole(replica, Frontend::new(FrontendConfig::default()))
+    }
+
+    /// Runs the queries of one iteration. A status query costs `price`.
+    fn iterate(executors: &Executors, event_loop: &mut EventLoop, price: Work) -> Served {
+        let clocks = Clocks { now: ids::Instant(1), wall: WallMs(1) };
+        executors.serve(0, &mut View { event_loop, clocks, stopping: false }, |_, query| {
+            query.answer([Facts::Replica(Box::default())]);
+            price
+        })
+    }
+
+    #[test]
+    fn a_thread_is_woken_by_the_last_answer() {
+        let executors = Executors::new(1);
+        let query = executors.ask(Needs::default(), None);
+        let answering = std::thread::spawn(move || {
+            executors.all[1].queries.pop().unwrap().answer([Facts::Clients(Box::default())]);
+            executors.all[0].queries.pop().unwrap().answer([Facts::Replica(Box::default())]);
+        });
+        assert!(query.wait(LONG).is_some());
+        answering.join().unwrap();
+    }
+
+    #[test]
+    fn an_executor_that_does_not_turn_is_not_waited_for_for_ever() {
+        let executors = Executors::new(1);
+        let query = executors.ask(Needs::default(), None);
+        executors.all[0].queries.pop().unwrap().answer([Facts::Replica(Box::default())]);
+        assert!(query.wait(Duration::from_millis(10)).is_none());
+    }
+
+    #[test]
+    fn queries_share_one_budget_per_iteration() {
+        let (executors, mut event_loop) = (Executors::new(0), event_loop());
+        let queries: Vec<_> = (0..25).map(|_| executors.ask(Needs::default(), None)).collect();
+        for answered in [10, 20, 25] {
+            let served = iterate(&executors, &mut event_loop, QUERIES / 10 - WAKE);
+            assert_eq!(queries.iter().filter(|query| !query.facts.is_empty()).count(), answered);
+            assert_eq!((served.has_more, served.heaviest), (answered < 25, Some("status query")));
+        }
+    }
+
+    #[test]
+    fn a_status_query_does_not_wait_for_a_long_listing() {
+        let (executors, mut event_loop) = (Executors::new(0), event_loop());
+        std::thread::scope(|scope| {
+            let listing = scope.spawn(|| {
+                executors.reader("numbers", LONG).filter_map((0..100).collect(), |_, _, n: u32, budget| {
+                    budget.charge(SLICE / 2);
+                    Some(n)
+                })
+            });
+            let mut iterations = 0;
+            while !listing.is_finished() {
+                if executors.all[0].reads.is_empty() {
+                    std::thread::yield_now();
+                    continue;
+                }
+                let query = executors.ask(Needs::default(), None);
+                assert_eq!(iterate(&executors, &mut event_loop, 0).heaviest, Some("numbers"));
+                assert!(query.wait(Duration::ZERO).is_some());
+                iterations += 1;
+            }
+            assert_eq!(listing.join().unwrap(), Some((0..100).collect()));
+            assert!(iterations >= 25, "an iteration takes at most two slices of two items: {iterations}");
+        });
+    }
+
+    #[test]
+    fn a_lane_admits_one_request_at_a_time() {
+        let executors = Executors::new(0);
+        let first = executors.enter_within(Lane::Watches, Duration::ZERO).unwrap();
+        assert!(executors.enter_within(Lane::Watches, Duration::ZERO).is_none());
+        assert!(executors.enter_within(Lane::Connections, Duration::ZERO).is_some());
+        drop(first);
+        assert!(executors.enter_within(Lane::Watches, Duration::ZERO).is_some());
+    }
+}

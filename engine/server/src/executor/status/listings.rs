@@ -1,0 +1,255 @@
+//! Collects the parts of a server's status whose size depends on its clients: connections, watches, sessions, quotas.
+
+use super::executors::{Reader, View};
+use super::{AdminCommand, Executors, ServerStatus};
+use crate::executor::PublicPaths;
+use crate::four_letter::{Connection, Deadlines, Needs, Reset, Snapshot, WatchCounts, Watches};
+use ringkeeper_core::frontend::{ConnInfo, Frontend};
+use ringkeeper_core::ids::{ConnId, SessionId};
+use ringkeeper_core::listing::Slice;
+use ringkeeper_core::replica::{DeadlineCursor, ListedDeadline};
+use ringkeeper_core::tree::{EphemeralCursor, ListedSession};
+use ringkeeper_core::watch::WatchCursor;
+use ringkeeper_core::work::{self, Budget};
+use ringkeeper_node::REPLICA;
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+/// Kind of a request that needs a thread of its own. Requests of one kind run one at a time, which bounds threads and
+/// memory; none waits for a request of another kind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lane {
+    Watches,
+    Sessions,
+    Connections,
+    /// Requests that visit all connections, but return only numbers.
+    Counts,
+    /// Large child lists of the console.
+    Children,
+    Directories,
+    Metrics,
+}
+
+impl Lane {
+    pub(super) const COUNT: usize = Lane::Metrics as usize + 1;
+
+    /// Returns the lane of a request; `None` if [`Executors::ask`] alone can answer it.
+    pub(crate) fn of(needs: Needs, command: Option<AdminCommand>) -> Option<Lane> {
+        let Needs { connections, watches, watch_counts, sessions, directories, metrics, paths, root_acl: _ } = needs;
+        let lanes = [
+            (watches, Lane::Watches),
+            (sessions, Lane::Sessions),
+            (connections, Lane::Connections),
+            (watch_counts || command == Some(AdminCommand::Reset(Reset::Connections)), Lane::Counts),
+            (directories, Lane::Directories),
+            (metrics || paths, Lane::Metrics),
+        ];
+        lanes.into_iter().find_map(|(needed, lane)| needed.then_some(lane))
+    }
+
+    /// Returns true if the memory that a request takes grows with the number of clients or their data.
+    pub(crate) fn is_listing(self) -> bool {
+        !matches!(self, Lane::Directories | Lane::Metrics)
+    }
+}
+
+impl ServerStatus {
+    /// Runs the command, and collects all facts that are needed. Blocks, so no executor may call it. Returns `None` if an
+    /// executor does not answer within the timeout.
+    pub(crate) fn collect(
+        &self,
+        executors: &Executors,
+        needs: Needs,
+        command: Option<AdminCommand>,
+        timeout: Duration,
+    ) -> Option<Snapshot> {
+        let reader = |what| executors.reader(what, timeout);
+        if command == Some(AdminCommand::Reset(Reset::Connections)) {
+            reader("reset of connection statistics").reset_connections()?;
+        }
+        let mut facts = executors.ask(needs, command).wait(timeout)?;
+        if needs.connections {
+            reader("connection listing").connections(Connection::listed, |some| facts.connections.extend(some))?;
+        }
+        if needs.watches {
+            facts.watches = reader("watch listing").watches()?;
+        }
+        if needs.watch_counts {
+            facts.watch_counts = Some(reader("watch summary").watch_counts()?);
+        }
+        if needs.sessions {
+            reader("dump").dump(&mut facts)?;
+        }
+        if needs.metrics {
+            reader("quota listing").list(
+                String::new(),
+                |_, tree, from, budget| tree.list_quotas(&from, budget),
+                |some| some.into_iter().for_each(|(name, quota)| facts.quotas.entry(name).or_default().add(&quota)),
+            )?;
+        }
+        if needs.paths {
+            let paths = facts.hot.paths().chain(facts.slow.iter().filter_map(|slow| slow.path.as_deref()));
+            let public = reader("ACL check of paths")
+                .filter_map(paths.map(str::to_owned).collect(), |_, tree, path, budget| {
+                    Some(PublicPaths::entry(tree, path, budget))
+                })?;
+            facts.public_paths = public.into_iter().collect();
+        }
+        Some(self.completed(facts, needs))
+    }
+}
+
+impl Connection {
+    /// Converts a connection of a listing.
+    pub(crate) fn listed(view: &mut View<'_>, info: &ConnInfo) -> Option<Connection> {
+        let reading = !view.stopping && frontend(view).accepts_input(info.id);
+        Some(Connection::of(info, reading, view.clocks))
+    }
+}
+
+fn frontend<'v>(view: &'v mut View<'_>) -> &'v mut Frontend {
+    view.event_loop.frontend().expect("only executors with clients are asked for connections")
+}
+
+impl Reader<'_> {
+    /// Lists the connections of all executors. `convert` runs on the executor.
+    pub(crate) fn connections<T: Send + 'static>(
+        self,
+        convert: impl Fn(&mut View<'_>, &ConnInfo) -> Option<T> + Clone + Send + 'static,
+        mut take: impl FnMut(Vec<T>),
+    ) -> Option<()> {
+        let slice = move |view: &mut View<'_>, from, budget: &mut Budget| {
+            let Slice { entries, next } = frontend(view).list_connections(from, budget);
+            Slice { entries: entries.iter().filter_map(|info| convert(view, info)).collect(), next }
+        };
+        self.executors.with_clients().try_for_each(|executor| self.list_at(executor, 0, slice.clone(), &mut take))
+    }
+
+    /// Lists the sessions of the ensemble in the order of ids.
+    pub(crate) fn sessions(self, take: impl FnMut(Vec<ListedSession>)) -> Option<()> {
+        self.list(SessionId(i64::MIN), |_, tree, from, budget| tree.list_sessions(from, budget), take)
+    }
+
+    /// Returns paths that a session watches, sorted. They are a sample if there are more than `most`, or if they are too
+    /// long for one read.
+    pub(crate) fn watches_of(self, session: SessionId, most: usize) -> Option<Vec<String>> {
+        let mut conns: Vec<ConnId> = Vec::new();
+        self.connections(move |_, info| (info.session == session).then_some(info.id), |some| conns.extend(some))?;
+        let mut paths = Vec::new();
+        for conn in conns {
+            let executor = self.executors.with_clients().start + usize::from(conn.frontend);
+            let watched = self.read_at(executor, move |view, budget| {
+                let watched = frontend(view).watched_by(conn).take(most);
+                Slice::take(watched, budget, drop, |path| (Some(path.to_owned()), work::bytes(path.len())))
+            })?;
+            paths.extend(watched.entries);
+        }
+        paths.sort_unstable();
+        paths.dedup();
+        Some(paths)
+    }
+
+    fn reset_connections(self) -> Option<()> {
+        self.executors.with_clients().try_for_each(|executor| {
+            self.list_at(executor, 0, |view, from, budget| frontend(view).reset_connections(from, budget), drop)
+        })
+    }
+
+    /// Lists the watched paths of all executors, each with at most `most` sessions.
+    fn watched_paths(self, most: usize, mut take: impl FnMut(Vec<(String, Vec<SessionId>)>)) -> Option<()> {
+        let slice =
+            move |view: &mut View<'_>, from, budget: &mut Budget| frontend(view).list_watches(from, most, budget);
+        let list = |executor| self.list_at(executor, WatchCursor::default(), slice, &mut take);
+        self.executors.with_clients().try_for_each(list)
+    }
+
+    fn watches(self) -> Option<Watches> {
+        let mut all = Vec::new();
+        self.watched_paths(usize::MAX, |some| all.extend(some))?;
+        all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        Some(Watches::of(all.iter_mut().map(|(path, sessions)| (&**path, std::mem::take(sessions)))))
+    }
+
+    fn watch_counts(self) -> Option<WatchCounts> {
+        let (mut sessions, mut watches) = (HashSet::new(), 0);
+        self.connections(
+            |view, info| Some((info.session, frontend(view).watched_count(info.id))).filter(|(_, count)| *count > 0),
+            |some| {
+                watches += some.iter().map(|(_, count)| count).sum::<usize>();
+                sessions.extend(some.into_iter().map(|(session, _)| session));
+            },
+        )?;
+        let mut counts = self.read_each(|frontend, _| frontend.watched_paths())?;
+        counts.retain(|count| *count != Some(0));
+        let paths = match counts[..] {
+            [] => 0,
+            [Some(count)] => count,
+            // A path that is watched on several executors counts once.
+            _ => {
+                let (hasher, mut hashes) = (RandomState::new(), HashSet::new());
+                self.watched_paths(1, |some| hashes.extend(some.iter().map(|(path, _)| hasher.hash_one(path))))?;
+                hashes.len()
+            }
+        };
+        Some(WatchCounts { sessions: sessions.len(), paths, watches })
+    }
+
+    /// Adds the sessions with their deadlines, ephemeral znodes and connections.
+    fn dump(self, facts: &mut Snapshot) -> Option<()> {
+        self.deadlines(facts)?;
+        let timeouts = &mut facts.session_timeouts;
+        self.sessions(|some| timeouts.extend(some.iter().map(|session| (session.id, session.timeout_ms))))?;
+
+        let mut ephemerals = Vec::new();
+        self.list(
+            EphemeralCursor::ALL,
+            |_, tree, from, budget| tree.list_ephemerals(from, budget),
+            |some| ephemerals.extend(some),
+        )?;
+        ephemerals.sort_unstable();
+        for ephemeral in ephemerals {
+            match facts.ephemerals.last_mut() {
+                Some((owner, paths)) if *owner == ephemeral.owner => paths.push(ephemeral.path),
+                _ => facts.ephemerals.push((ephemeral.owner, vec![ephemeral.path])),
+            }
+        }
+
+        let mut connections = Vec::new();
+        let deadline = |view: &mut View<'_>, info: &ConnInfo| {
+            let timeout = match info.session {
+                SessionId::NONE => frontend(view).sessionless_timeout(),
+                _ => Duration::from_millis(u64::try_from(info.timeout_ms).unwrap_or(0)),
+            };
+            let heard = info.established.max(info.last_response);
+            Some((view.clocks.wall_at(heard.plus(timeout)), (info.peer, info.session)))
+        };
+        self.connections(deadline, |some| connections.extend(some))?;
+        facts.connection_deadlines = Deadlines::by_second(connections);
+        Some(())
+    }
+
+    fn deadlines(self, facts: &mut Snapshot) -> Option<()> {
+        // A session that is listed again replaces its earlier deadline.
+        let mut sessions: BTreeMap<SessionId, ListedDeadline> = BTreeMap::new();
+        self.list_at(
+            REPLICA,
+            DeadlineCursor::START,
+            |view, from, budget| {
+                view.event_loop.replica().expect("it is on this executor").io.replica.list_deadlines(from, budget)
+            },
+            |some| sessions.extend(some.into_iter().map(|deadline| (deadline.session, deadline))),
+        )?;
+        let clocks = self.read_at(REPLICA, |view, _| view.clocks)?;
+        let grouped = |local: bool| {
+            let mut buckets: BTreeMap<_, Vec<SessionId>> = BTreeMap::new();
+            for deadline in sessions.values().filter(|deadline| deadline.local == local) {
+                buckets.entry(deadline.expires).or_default().push(deadline.session);
+            }
+            Deadlines::of(buckets, clocks)
+        };
+        facts.sessions = grouped(false);
+        facts.own_sessions = facts.own_sessions.is_some().then(|| grouped(true));
+        Some(())
+    }
+}

@@ -1,0 +1,250 @@
+//! Times the iterations of an event loop, and logs long ones with their CPU time and cause.
+//!
+//! An iteration is measured from the end of the previous one. So it includes all that ran between the two: socket reads,
+//! TLS handshakes, links to peers. It also includes idle time, but at most one [`TICK`], as every tick starts an iteration.
+
+use crate::executor::TICK;
+use ringkeeper_core::ids::{Instant, SessionId};
+use ringkeeper_core::work::Cause;
+use std::time::Duration;
+
+/// Duration from which an iteration is long.
+const LONG: Duration = Duration::from_millis(100);
+/// Minimum time between two log lines of an executor.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// Busy time from which the loop counts as stalled. Iterations within their work budget stay below it.
+const STALL: Duration = Duration::from_millis(10);
+
+/// Parts of an iteration, in order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Phase {
+    /// Reading sockets, which also answers read requests.
+    Input,
+    /// Requests that waited, consensus, applying transactions, watch events.
+    Processing,
+    /// Four-letter words, admin commands, metrics and the console.
+    Queries,
+    /// Writing to sockets.
+    Output,
+    /// Snapshots, for the disk or for another server.
+    Snapshot,
+}
+
+impl Phase {
+    const ALL: [Phase; 5] = [Phase::Input, Phase::Processing, Phase::Queries, Phase::Output, Phase::Snapshot];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Phase::Input => "input",
+            Phase::Processing => "processing",
+            Phase::Queries => "queries",
+            Phase::Output => "output",
+            Phase::Snapshot => "snapshot",
+        }
+    }
+}
+
+/// The most expensive work of an iteration.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Heaviest {
+    /// Work of the frontend or the replica.
+    pub(super) request: Option<Cause>,
+    pub(super) query: Option<&'static str>,
+}
+
+/// A long iteration.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct LongIteration {
+    wall: Duration,
+    cpu: Duration,
+    /// The phase that took longest.
+    phase: Phase,
+    cause: &'static str,
+    /// Set if the cause is a request.
+    request: Option<Cause>,
+    /// Long iterations since the last one that was logged.
+    suppressed: u64,
+}
+
+impl LongIteration {
+    pub(super) fn log(&self, executor: &str) {
+        let request = self.request.as_ref();
+        tracing::warn!(
+            executor,
+            ms = self.wall.as_millis() as u64,
+            cpu_ms = self.cpu.as_millis() as u64,
+            phase = self.phase.name(),
+            cause = self.cause,
+            peer = request.and_then(|cause| cause.peer).map(tracing::field::display),
+            session =
+                request.map(|cause| cause.session).filter(|id| *id != SessionId::NONE).map(tracing::field::display),
+            estimated_ms = request.map(|cause| cause.work / 1_000_000),
+            suppressed = Some(self.suppressed).filter(|count| *count > 0),
+            "long event loop iteration"
+        );
+    }
+}
+
+/// Counters and timestamps of an executor's iterations.
+#[derive(Debug, Default)]
+pub(super) struct Iterations {
+    pub(super) count: u64,
+    pub(super) long: u64,
+    /// Total duration of the long ones.
+    pub(super) long_time: Duration,
+    /// Ends of the phases of the current iteration, or of the last one.
+    ends: [Instant; Phase::ALL.len()],
+    /// End of the last iteration; `None` before the first.
+    ended: Option<Instant>,
+    /// Time of the first request that was read since then.
+    reading_since: Option<Instant>,
+    /// Time and value of the last reading of the thread's CPU clock.
+    cpu_sample: (Instant, Duration),
+    logged: Option<Instant>,
+    suppressed: u64,
+}
+
+impl Iterations {
+    /// Notes that requests are being read.
+    pub(super) fn reading(&mut self, now: Instant) {
+        self.reading_since.get_or_insert(now);
+    }
+
+    /// Ends [`Phase::Input`]. Returns the time for which the loop was stalled since the last call, and so could not see
+    /// whether a write to the transaction log had completed.
+    pub(super) fn begin(&mut self, now: Instant) -> Option<Duration> {
+        self.count += 1;
+        let began = std::mem::replace(&mut self.ends[Phase::Input as usize], now);
+        let (reading_since, ended) = (self.reading_since.take(), self.ended?);
+        // A tick would have ended an idle wait of this length.
+        let busy_since = if now.since(ended) > 2 * TICK { ended } else { reading_since.unwrap_or(now) };
+        Some(ended.since(began) + now.since(busy_since)).filter(|busy| *busy >= STALL)
+    }
+
+    pub(super) fn end_phase(&mut self, phase: Phase, now: Instant) {
+        self.ends[phase as usize] = now;
+    }
+
+    /// Ends the last phase. Returns the iteration if it is to be logged. `cpu_time` reads the thread's CPU clock, which
+    /// is a system call: at most once per [`TICK`].
+    pub(super) fn end(
+        &mut self,
+        now: Instant,
+        heaviest: Heaviest,
+        cpu_time: impl FnOnce() -> Duration,
+    ) -> Option<LongIteration> {
+        self.end_phase(Phase::Snapshot, now);
+        let start = self.ended.replace(now);
+        if start.is_some() && now.since(self.cpu_sample.0) < TICK {
+            return None;
+        }
+        let (_, cpu_before) = std::mem::replace(&mut self.cpu_sample, (now, cpu_time()));
+        let (start, wall) = start.map(|start| (start, now.since(start))).filter(|(_, wall)| *wall >= LONG)?;
+        self.long += 1;
+        self.long_time += wall;
+        if self.logged.is_some_and(|logged| now.since(logged) < LOG_INTERVAL) {
+            self.suppressed += 1;
+            return None;
+        }
+        self.logged = Some(now);
+        let cpu = self.cpu_sample.1.saturating_sub(cpu_before).min(wall);
+        let starts = std::iter::once(start).chain(self.ends);
+        let phases =
+            Phase::ALL.into_iter().zip(starts).map(|(phase, start)| (phase, self.ends[phase as usize].since(start)));
+        let (phase, _) = phases.max_by_key(|(_, took)| *took)?;
+        let (cause, request) = match phase {
+            _ if cpu < wall / 4 => ("the thread was blocked or not scheduled", None),
+            Phase::Snapshot => ("snapshot", None),
+            Phase::Queries => (heaviest.query.unwrap_or("unknown"), None),
+            _ => (heaviest.request.map_or("unknown", |cause| cause.what), heaviest.request),
+        };
+        Some(LongIteration { wall, cpu, phase, cause, request, suppressed: std::mem::take(&mut self.suppressed) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MULTI: Cause = Cause { what: "multi", peer: None, session: SessionId(7), work: 1 };
+    const MS: Duration = Duration::from_millis(1);
+
+    #[derive(Default)]
+    struct Bench {
+        iterations: Iterations,
+        now: Instant,
+        cpu: Duration,
+        cpu_readings: u32,
+        stall: Option<Duration>,
+    }
+
+    impl Bench {
+        fn started() -> Bench {
+            let mut bench = Bench::default();
+            assert_eq!(bench.run([500, 0, 0, 0, 0], 500), None, "startup is no iteration");
+            bench
+        }
+
+        /// Runs an iteration whose phases take these milliseconds.
+        fn run(&mut self, phases: [u32; 5], cpu_ms: u32) -> Option<LongIteration> {
+            for (phase, ms) in Phase::ALL.into_iter().zip(phases) {
+                self.now = self.now.plus(ms * MS);
+                match phase {
+                    Phase::Input => self.stall = self.iterations.begin(self.now),
+                    _ => self.iterations.end_phase(phase, self.now),
+                }
+            }
+            self.cpu += cpu_ms * MS;
+            self.iterations.end(self.now, Heaviest { request: Some(MULTI), query: Some("dump") }, || {
+                self.cpu_readings += 1;
+                self.cpu
+            })
+        }
+    }
+
+    #[test]
+    fn the_cause_follows_from_the_longest_phase_and_the_cpu_time() {
+        for (phases, cpu_ms, phase, cause) in [
+            ([300, 5, 0, 1, 0], 290, Phase::Input, "multi"),
+            ([20, 280, 0, 6, 0], 290, Phase::Processing, "multi"),
+            ([0, 6, 300, 0, 0], 290, Phase::Queries, "dump"),
+            ([0, 6, 0, 0, 300], 290, Phase::Snapshot, "snapshot"),
+            ([6, 300, 0, 0, 0], 3, Phase::Processing, "the thread was blocked or not scheduled"),
+        ] {
+            let request = (cause == "multi").then_some(MULTI);
+            let expected = LongIteration { wall: 306 * MS, cpu: cpu_ms * MS, phase, cause, request, suppressed: 0 };
+            assert_eq!(Bench::started().run(phases, cpu_ms), Some(expected));
+        }
+    }
+
+    #[test]
+    fn short_iterations_read_the_cpu_clock_once_per_tick() {
+        let mut bench = Bench::started();
+        assert!((0..1_000).all(|_| bench.run([0, 1, 0, 0, 0], 1).is_none()));
+        assert_eq!((bench.cpu_readings, bench.iterations.long), (1 + 50, 0));
+    }
+
+    #[test]
+    fn all_long_iterations_are_counted_and_one_per_second_is_logged() {
+        let mut bench = Bench::started();
+        let logged = (0..11).filter_map(|_| bench.run([0, 200, 0, 0, 0], 200)).map(|long| long.suppressed);
+        assert_eq!(logged.collect::<Vec<_>>(), [0, 4, 4]);
+        assert_eq!((bench.iterations.long, bench.iterations.long_time), (11, 2_200 * MS));
+    }
+
+    #[test]
+    fn idle_time_is_no_stall() {
+        let mut bench = Bench::started();
+        let mut stall = |phases, reads: bool| {
+            if reads {
+                bench.iterations.reading(bench.now);
+            }
+            bench.run(phases, 0);
+            bench.stall.map(|stall| stall.as_millis())
+        };
+        assert_eq!(stall([20, 30, 0, 0, 0], false), None);
+        assert_eq!(stall([20, 1, 0, 0, 0], false), Some(30), "the previous iteration's processing");
+        assert_eq!(stall([20, 1, 0, 0, 0], true), Some(21), "reads");
+        assert_eq!(stall([900, 1, 0, 0, 0], false), Some(901), "a pause of the process");
+    }
+}

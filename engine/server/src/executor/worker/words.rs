@@ -1,0 +1,134 @@
+//! Answers four-letter words. A word that needs only counters is answered on the executor. Any other is collected,
+//! formatted and freed by a thread, and sent in chunks.
+
+use super::Worker;
+use crate::admin::leadership;
+use crate::executor::status::{AdminCommand, Lane, ServerStatus};
+use crate::executor::{First, until_first};
+use crate::four_letter::{Opening, Snapshot, Whitelist, Word, answer};
+use ringkeeper_core::ids::ConnId;
+use ringkeeper_node::Clock as _;
+use ringkeeper_runtime::{sleep, yield_to_io};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+
+/// Bytes of a response that are sent, and encrypted, at once.
+const CHUNK: usize = 256 << 10;
+/// Timeout for one answer of an executor.
+const EXECUTOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time after which a client that reads nothing of a long response is disconnected: it holds up its lane.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time between checks whether a client has read the last chunk.
+const READ_POLL: Duration = Duration::from_millis(3);
+/// Time between checks whether a waiting client is still connected.
+const CONNECTION_POLL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy)]
+struct Request {
+    word: Word,
+    /// Argument of stmk.
+    mask: u64,
+    admitted: Whitelist,
+    command: Option<AdminCommand>,
+}
+
+impl Request {
+    fn response(self, status: &ServerStatus, server: Option<Snapshot>) -> Vec<u8> {
+        let reason = server.as_ref().filter(|server| !server.answers).and_then(Snapshot::why_not_serving);
+        let server = server.filter(|server| server.answers);
+        let mut text = answer(self.word, self.mask, self.admitted, &status.environment, server.as_ref());
+        // This line is for people: programs only look at the line before.
+        if let Some(reason) = reason.filter(|_| self.word == Word::Srvr) {
+            text.push_str(&format!("Reason: {reason}\n"));
+        }
+        text.into_bytes()
+    }
+}
+
+impl Worker {
+    /// Collects the facts that the word shows, responds, and closes the connection.
+    pub(super) async fn answer_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], mask: u64) {
+        let Opening::Word(word) = Opening::of(name) else {
+            unreachable!("the sockets know the words of the same table")
+        };
+        let status = &self.status;
+        let snapshot = (word == Word::Csnp).then_some(AdminCommand::TakeSnapshot);
+        let command = word.resets().map(AdminCommand::Reset).or(snapshot);
+        let request = Request { word, mask, admitted: status.live.current().words, command };
+        let mut last = if !request.admitted.admits(word) || self.stopping.get() {
+            request.response(status, None)
+        } else if let Some(lane) = Lane::of(word.needs(), command) {
+            self.stream(conn, request, lane).await.unwrap_or_default()
+        } else {
+            let facts = self.executors.ask(word.needs(), command).answered().await;
+            let server = facts.map(|facts| status.completed(facts, word.needs()));
+            let successors = server.as_ref().map(|server| server.successors(word)).unwrap_or_default();
+            if !successors.is_empty() {
+                leadership::move_to(successors, &status.progress);
+            }
+            request.response(status, server)
+        };
+        if let Some(sockets) = self.sockets.get() {
+            sockets.send(conn, &mut last, true);
+        }
+        self.due.raise();
+    }
+
+    /// Has a thread build the response, and sends all of it but the last chunk, which is returned. Returns `None` if the
+    /// client has left or does not read.
+    async fn stream(&self, conn: ConnId, request: Request, lane: Lane) -> Option<Vec<u8>> {
+        let permit = self.while_open(conn, self.executors.enter(lane)).await?;
+        let (sender, mut chunks) = mpsc::channel(1);
+        let (status, executors) = (Arc::clone(&self.status), self.executors.clone());
+        let build = move || {
+            let server = status.collect(&executors, request.word.needs(), request.command, EXECUTOR_TIMEOUT);
+            let response = request.response(&status, server);
+            // Sending fails once the executor has dropped the connection.
+            let _ = response.chunks(CHUNK).try_for_each(|chunk| sender.blocking_send(chunk.to_vec()));
+            drop((response, permit));
+        };
+        if let Err(error) = std::thread::Builder::new().name("four-letter".to_owned()).spawn(build) {
+            tracing::warn!(%error, word = request.word.name(), "cannot start a thread for a four-letter word");
+            return None;
+        }
+        let sockets = self.sockets.get()?;
+        loop {
+            let mut chunk = self.while_open(conn, chunks.recv()).await??;
+            if chunk.len() < CHUNK {
+                return Some(chunk);
+            }
+            let (mut unsent, mut progress) = (sockets.send(conn, &mut chunk, false), Instant::now());
+            yield_to_io().await;
+            while unsent > 0 {
+                sleep(READ_POLL).await;
+                let left = sockets.send(conn, &mut chunk, false);
+                if left < unsent {
+                    (unsent, progress) = (left, Instant::now());
+                }
+                if !self.keep_open(conn) || progress.elapsed() >= READ_TIMEOUT {
+                    return None;
+                }
+            }
+        }
+    }
+
+    /// Waits for the future; `None` if the connection is closed first. The connection does not time out meanwhile.
+    async fn while_open<T>(&self, conn: ConnId, future: impl Future<Output = T>) -> Option<T> {
+        let mut future = pin!(future);
+        loop {
+            let first = until_first(future.as_mut(), sleep(CONNECTION_POLL)).await;
+            match first {
+                _ if !self.keep_open(conn) => return None,
+                First::Left(output) => return Some(output),
+                First::Right(()) => {}
+            }
+        }
+    }
+
+    fn keep_open(&self, conn: ConnId) -> bool {
+        self.with_frontend(|frontend| frontend.keep_open(self.clock.now(), conn))
+    }
+}
