@@ -34,7 +34,7 @@ impl AppliedBatch {
     }
 
     /// Passes the batch to a frontend, which uses the entries for its own connections. The tree must include the batch. It may be
-    /// newer, but then [`Frontend::settle`] must wait until all batches through its state have been delivered.
+    /// newer, but then [`Frontend::catch_up`] and [`Frontend::settle`] must wait until all batches through its state have been delivered.
     pub fn deliver(&self, tree: &Tree, frontend: &mut Frontend) {
         for entry in &self.entries {
             match entry {

@@ -34,6 +34,13 @@ macro_rules! numbered {
                 self as i32
             }
 
+            /// Returns the name of the variant.
+            pub const fn variant_name(self) -> &'static str {
+                match self {
+                    $($name::$variant => stringify!($variant),)*
+                }
+            }
+
             /// Returns the variant with this number; `None` if there is none.
             pub const fn from_wire(number: i32) -> Option<$name> {
                 match number {

@@ -3,8 +3,10 @@
 //! Pure bookkeeping: the frontend decides whether a watcher may read the node, and encodes the event.
 //! Source of the rules: ZooKeeper's `WatchManager`, `WatcherModeManager` and `DataTree`, as of 3.9.
 
+mod fanout;
 mod listing;
 
+pub use fanout::{Cursor, Delivery, Event, Notifications};
 pub use listing::WatchCursor;
 
 use crate::declare::numbered;
@@ -75,7 +77,7 @@ const CHILD: u8 = WatchKind::Child.bit();
 const RECURSIVE: u8 = WatchKind::Recursive.bit();
 
 /// Maximum number of paths from which one step removes a closed connection. Each takes up to a microsecond.
-const REMOVED_AT_ONCE: usize = 2_000;
+const REMOVED_AT_ONCE: usize = 500;
 
 #[derive(Clone, Copy, Debug)]
 struct Watcher {
@@ -109,9 +111,8 @@ pub struct WatchTable {
     by_conn: HashMap<u32, HashMap<u32, u32>>,
     recursive: usize,
     watches: usize,
-    /// Number of the last firing that reached each connection slot: one event a change, however many kinds match.
-    reached: Vec<u64>,
-    firing: u64,
+    /// No recursive watch has a longer path. The ancestors of a deep path need not all be hashed.
+    longest_recursive: usize,
 }
 
 impl WatchTable {
@@ -131,7 +132,10 @@ impl WatchTable {
         if watcher.kinds & kind.bit() == 0 {
             watcher.kinds |= kind.bit();
             self.watches += 1;
-            self.recursive += usize::from(kind == WatchKind::Recursive);
+            if kind == WatchKind::Recursive {
+                self.longest_recursive = path.len().max(if self.recursive == 0 { 0 } else { self.longest_recursive });
+                self.recursive += 1;
+            }
         }
     }
 
@@ -178,48 +182,44 @@ impl WatchTable {
     /// Collects into `hit` the connections to notify that `event` happened to `path`, each once, and uses up their
     /// one-shot watches. For a change of children `path` is the parent.
     pub fn fire(&mut self, event: EventType, path: &str, hit: &mut Vec<u32>) {
-        if self.watches == 0 {
-            return;
+        let (mut entries, mut fired) = (Vec::new(), Vec::new());
+        self.entries_for(event, path, |entry, kinds| entries.push((entry, kinds)));
+        for (entry, kinds) in entries {
+            self.fire_at(entry, kinds, |conn, _| fired.push(conn));
         }
-        self.firing += 1;
+        fired.sort_unstable();
+        fired.dedup();
+        hit.append(&mut fired);
+    }
+
+    /// Calls `each` with every entry that an event concerns, and the kinds of watches that it fires there.
+    fn entries_for(&self, event: EventType, path: &str, mut each: impl FnMut(u32, u8)) {
         let kinds = match event {
             EventType::NodeCreated | EventType::NodeDataChanged => 0xF & !CHILD,
             EventType::NodeDeleted => 0xF,
             EventType::NodeChildrenChanged => CHILD | WatchKind::Persistent.bit(),
         };
         if let Some(slot) = self.slot_of(path) {
-            self.fire_at(slot, kinds, hit);
+            each(slot, kinds);
         }
-        if event == EventType::NodeChildrenChanged {
-            return;
-        }
-        let mut below = path;
-        while self.recursive > 0 && below.len() > 1 {
-            below = crate::tree::path::parent(below);
-            if let Some(slot) = self.slot_of(below) {
-                self.fire_at(slot, RECURSIVE, hit);
-            }
+        if event != EventType::NodeChildrenChanged && self.recursive > 0 {
+            let ancestors = crate::tree::path::ancestors(path).filter(|above| above.len() <= self.longest_recursive);
+            ancestors.filter_map(|above| self.slot_of(above)).for_each(|slot| each(slot, RECURSIVE));
         }
     }
 
-    fn fire_at(&mut self, slot: u32, kinds: u8, hit: &mut Vec<u32>) {
-        let PathWatches { watchers, .. } = &mut self.entries[slot as usize];
-        let mut emptied = 0;
-        for watcher in watchers.iter_mut().filter(|w| w.kinds & kinds != 0) {
-            let at = watcher.conn as usize;
-            if self.reached.len() <= at {
-                self.reached.resize(at + 1, 0);
-            }
-            if self.reached[at] != self.firing {
-                self.reached[at] = self.firing;
-                hit.push(watcher.conn);
-            }
+    /// Calls `each` with every watcher of an entry that holds one of `kinds`, and all that it holds. Uses up the one-shot
+    /// ones among `kinds`.
+    fn fire_at(&mut self, slot: u32, kinds: u8, mut each: impl FnMut(u32, u8)) {
+        let mut is_any_emptied = false;
+        for watcher in self.entries[slot as usize].watchers.iter_mut().filter(|w| w.kinds & kinds != 0) {
+            each(watcher.conn, watcher.kinds);
             let used = watcher.kinds & kinds & ONE_SHOT;
             self.watches -= used.count_ones() as usize;
             watcher.kinds &= !used;
-            emptied += usize::from(watcher.kinds == 0);
+            is_any_emptied |= watcher.kinds == 0;
         }
-        if emptied > 0 {
+        if is_any_emptied {
             self.drop_emptied(slot);
         }
     }

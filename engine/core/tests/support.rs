@@ -10,6 +10,7 @@ use ringkeeper_core::jute::{
 };
 use ringkeeper_core::replica::{Effect, Input, Replica, ReplicaConfig};
 use ringkeeper_core::tree::Tree;
+use ringkeeper_core::work::Work;
 use ringkeeper_core::zab::{Epochs, Message, RoleChange};
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -69,31 +70,38 @@ impl Server {
         server
     }
 
-    /// Runs one turn of the executor; the log stays as it is.
+    /// Runs iterations until no work is left; the log stays as it is.
     pub fn turn(&mut self) {
-        loop {
-            self.frontend.take_requests(&mut self.inbox);
-            let mut effects = Vec::new();
-            self.replica.step(
-                self.now,
-                self.wall,
-                &mut self.tree,
-                &mut self.inbox,
-                &mut self.inputs,
-                &mut self.frontend,
-                &mut effects,
-            );
-            self.act(effects);
-            if !self.frontend.has_requests() && self.inputs.is_empty() {
-                break;
-            }
+        self.iteration();
+        while self.frontend.has_requests() || self.frontend.is_due() || !self.inputs.is_empty() {
+            self.iteration();
         }
+    }
+
+    /// Runs one iteration, and returns the work of the frontend in it.
+    pub fn iteration(&mut self) -> Work {
+        self.frontend.settle(&self.tree);
+        self.frontend.take_requests(&mut self.inbox);
+        let mut effects = Vec::new();
+        self.replica.step(
+            self.now,
+            self.wall,
+            &mut self.tree,
+            &mut self.inbox,
+            &mut self.inputs,
+            &mut self.frontend,
+            &mut effects,
+        );
+        self.act(effects);
         while let Some(output) = self.frontend.next_output() {
             self.sent.entry(output.conn).or_default().append(output.bytes);
             if output.close {
                 self.closed.push(output.conn);
             }
         }
+        let work = self.frontend.budget().spent();
+        self.frontend.end_iteration();
+        work
     }
 
     fn act(&mut self, effects: Vec<Effect>) {

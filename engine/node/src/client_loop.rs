@@ -33,7 +33,9 @@ impl ClientLoop {
     /// decide.
     pub(crate) fn turn(&mut self, now: Instant) {
         self.frontend.begin_turn(now);
-        drop(self.up_to_date());
+        let (frontend, tree) = self.up_to_date();
+        frontend.settle(&tree);
+        drop(tree);
         self.frontend.take_requests(&mut self.requests);
         if !self.requests.is_empty() {
             self.queues.to_replica(ToReplica::Requests(std::mem::take(&mut self.requests)));
@@ -58,7 +60,7 @@ impl ClientLoop {
             }
             batch.deliver(&tree, frontend);
         }
-        frontend.settle(&tree);
+        frontend.catch_up(&tree);
         (frontend, tree)
     }
 }

@@ -1,21 +1,18 @@
 //! One client connection.
 
+use super::backlog::Backlog;
 use super::keeper::Expected;
-use super::requests::is_read;
+use super::long_reads::LongRead;
 use super::stats::Traffic;
 use super::wide::WideXids;
 use crate::acl::Id;
 use crate::ids::{Instant, SessionId, Tag};
 use crate::sasl::Exchange;
+use crate::watch::Delivery;
 use crate::work::Work;
 use core::net::{IpAddr, SocketAddr};
 use std::collections::VecDeque;
 use std::sync::Arc;
-
-/// Maximum number of reads of a connection that later writes may overtake while the reads wait for an earlier write.
-/// They are all answered right after that write, before the next one, even if the client has not taken its earlier
-/// replies.
-const OVERTAKEN_READS: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Phase {
@@ -36,7 +33,7 @@ pub(super) enum Phase {
 pub(super) enum Pending {
     /// Submitted to the replica. `namespaces`: namespace that each step writes to; empty if the tree has no quotas.
     Submitted { xid: i32, operation: Operation, since: Instant, bytes: usize, namespaces: Box<[Box<str>]> },
-    /// A frame that waits for the requests before it, and when it arrived.
+    /// A short read that waits for the writes before it, and when it arrived. Later writes overtake it.
     Deferred(Box<[u8]>, Instant),
     /// A reply that waits for those before it. `close`: it is the last one, and the connection closes after it.
     Ready { reply: Vec<u8>, close: bool },
@@ -50,6 +47,16 @@ impl Pending {
             Pending::Ready { reply, .. } => reply.len(),
         }
     }
+}
+
+/// Output that is not in the connection's buffer yet.
+#[derive(Debug)]
+pub(super) enum Outgoing {
+    /// Whole frames.
+    Bytes(Vec<u8>),
+    Events(Delivery),
+    /// The reply of [`Conn::long_read`].
+    LongRead,
 }
 
 /// Kind of a submitted request, with the fields that its reply needs.
@@ -103,13 +110,26 @@ pub(super) struct Conn {
     pub(super) keeper: bool,
     /// The server has made the connection to itself, on behalf of an operator.
     pub(super) own: bool,
+    /// Requests that were started and are not answered.
     pub(super) pending: VecDeque<Pending>,
+    /// Number of [`Pending::Deferred`] among them.
+    pub(super) deferred: usize,
+    pub(super) backlog: Backlog,
+    /// While a read runs, `pending` is empty and no other request is started.
+    pub(super) long_read: Option<Box<LongRead>>,
+    /// Output is sent in the order `out`, `queued`, `tail`. Only `out` is ready for the driver.
     pub(super) out: Vec<u8>,
-    /// Offset in `out` of the last reply or event.
-    pub(super) reply_start: usize,
+    pub(super) queued: VecDeque<Outgoing>,
+    /// Bytes of the [`Outgoing::Bytes`] in `queued`.
+    pub(super) queued_bytes: usize,
+    pub(super) tail: Vec<u8>,
     pub(super) unsent: usize,
-    /// Reads wait for the client to take its replies. The connection is in the frontend's list `unsettled`.
+    /// Work waits for output to be taken, by the driver or by the client.
     pub(super) stalled: bool,
+    /// The connection is in the frontend's fair queue.
+    pub(super) scheduled: bool,
+    /// The socket is lost. The connection only stays to submit the writes that it has received.
+    pub(super) is_gone: bool,
     /// The connection is in the list of those with output.
     pub(super) dirty: bool,
     /// The connection is in the list of those heard from since the last tick.
@@ -143,8 +163,15 @@ impl Conn {
             keeper: false,
             own: false,
             pending: VecDeque::new(),
+            deferred: 0,
+            backlog: Backlog::default(),
+            long_read: None,
             out: Vec::new(),
-            reply_start: 0,
+            queued: VecDeque::new(),
+            queued_bytes: 0,
+            tail: Vec::new(),
+            scheduled: false,
+            is_gone: false,
             unsent: 0,
             stalled: false,
             dirty: false,
@@ -164,26 +191,41 @@ impl Conn {
         self.auth = all.into();
     }
 
+    /// Returns the bytes of the requests in `pending` and in the backlog.
     pub(super) fn pending_bytes(&self) -> usize {
-        self.pending.iter().map(Pending::bytes).sum()
+        self.pending.iter().map(Pending::bytes).sum::<usize>() + self.backlog.bytes()
     }
 
-    /// Returns true if a new write must wait for the pending requests. If the replica runs on the same executor, a
-    /// write may overtake a few reads, but never a write, nor requests that wait for the client to take its replies.
-    pub(super) fn holds_writes_back(&self, with_replica: bool) -> bool {
-        if matches!(self.pending.back(), None | Some(Pending::Submitted { .. })) {
-            return false;
+    /// Returns the number of requests that were received and are not answered.
+    pub(super) fn outstanding(&self) -> usize {
+        self.pending.len() + self.backlog.len() + usize::from(self.long_read.is_some())
+    }
+
+    /// Returns true if output waits behind events or a long read.
+    pub(super) fn has_queued(&self) -> bool {
+        !self.queued.is_empty() || !self.tail.is_empty()
+    }
+
+    /// Returns the buffer that the next reply is appended to.
+    pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
+        if self.has_queued() { &mut self.tail } else { &mut self.out }
+    }
+
+    /// Queues output behind all other.
+    pub(super) fn enqueue(&mut self, output: Outgoing) {
+        self.queue_tail();
+        self.queued.push_back(output);
+    }
+
+    pub(super) fn queue_tail(&mut self) {
+        if !self.tail.is_empty() {
+            self.queued_bytes += self.tail.len();
+            self.queued.push_back(Outgoing::Bytes(core::mem::take(&mut self.tail)));
         }
-        let deferred =
-            || self.pending.iter().filter_map(|p| if let Pending::Deferred(frame, _) = p { Some(frame) } else { None });
-        let few = with_replica
-            && matches!(self.pending.front(), Some(Pending::Submitted { .. }))
-            && deferred().count() < OVERTAKEN_READS;
-        deferred().next().is_some() && !(few && deferred().all(|frame| is_read(frame)))
     }
 
     /// Bytes that the client has not taken yet.
     pub(super) fn output(&self) -> usize {
-        self.unsent + self.out.len()
+        self.unsent + self.out.len() + self.queued_bytes + self.tail.len()
     }
 }

@@ -5,18 +5,14 @@
 
 use super::reads::Reader;
 use super::{Frontend, Operation};
-use crate::acl::perms;
 use crate::error_code::ErrorCode;
 use crate::ids::Stat;
 use crate::jute::keeper::{
-    API_VERSION, AVAILABILITY_ZONE, CheckStat, FEATURE_FLAGS, Feature, Features, ListChildren, MAX_REQUEST_SIZE,
-    MEMBERS, Part, Wanted,
+    API_VERSION, AVAILABILITY_ZONE, CheckStat, FEATURE_FLAGS, Feature, Features, MAX_REQUEST_SIZE, MEMBERS,
 };
-use crate::jute::{List, MultiOp, MultiResult, OpCode, ReplyFrame, Request};
-use crate::tree::{Applied, CONFIG_PATH, Node, OpResult, Tree};
-use crate::watch::WatchKind;
+use crate::jute::{MultiOp, MultiResult, OpCode, ReplyFrame, Request};
+use crate::tree::{Applied, CONFIG_PATH, OpResult, View};
 use std::borrow::Cow;
-use std::collections::VecDeque;
 
 /// Version of the dialect that ClickHouse Keeper states.
 const VERSION: &str = "2";
@@ -48,7 +44,7 @@ impl Frontend {
     }
 
     /// Returns the data of a node that is not in the tree, but made up for clients of the dialect.
-    pub(super) fn served(&self, path: &str, tree: &Tree) -> Option<Cow<'_, [u8]>> {
+    pub(super) fn served(&self, path: &str, view: &View<'_>) -> Option<Cow<'_, [u8]>> {
         if !path.starts_with("/keeper/") {
             return None;
         }
@@ -59,7 +55,7 @@ impl Frontend {
             MAX_REQUEST_SIZE => Cow::Owned(config.max_request.to_string().into_bytes()),
             AVAILABILITY_ZONE => Cow::Borrowed(config.availability_zone.as_ref()?.as_bytes()),
             MEMBERS => {
-                let node = tree.get(CONFIG_PATH)?;
+                let node = view.get(CONFIG_PATH)?;
                 let text = String::from_utf8_lossy(self.shown_data(CONFIG_PATH, &node)?).into_owned();
                 let members: Vec<&str> = text.lines().filter(|line| line.starts_with("server.")).collect();
                 Cow::Owned(members.join("\n").into_bytes())
@@ -75,103 +71,8 @@ impl Frontend {
         }
     }
 
-    /// Answers a multiRead in the dialect's form: each part has the body that it has alone, and none if it fails.
-    pub(super) fn read_parts(
-        &mut self,
-        reader: &Reader<'_>,
-        tree: &Tree,
-        parts: &List<'_, Part<'_>>,
-        reply: &mut ReplyFrame<'_>,
-    ) -> Result<(), ErrorCode> {
-        for Part(request) in parts.iter() {
-            let part = reply.begin_part(request.op());
-            if let Err(error) = self.answer_read(reader, &request, tree, reply) {
-                reply.fail_part(part, error);
-            }
-            self.admits_reply(reply)?;
-        }
-        reply.multi_end();
-        Ok(())
-    }
-
-    pub(super) fn list_children(
-        &mut self,
-        reader: &Reader<'_>,
-        tree: &Tree,
-        list: &ListChildren<'_>,
-        reply: &mut ReplyFrame<'_>,
-    ) -> Result<(), ErrorCode> {
-        let ListChildren { path, watch, filter, with } = list;
-        let node = self.readable(reader, tree, path)?;
-        let wanted = with.unwrap_or_default();
-        // Names are no secret; everything else about a child is, also whether it is ephemeral.
-        let inspects = *filter != 0 || wanted != Wanted::default();
-        if inspects && node.child_nodes().any(|(_, child)| !self.may(reader, child.acl(), perms::READ)) {
-            return Err(ErrorCode::NoAuth);
-        }
-        let is_wanted = |child: &Node<'_>| match filter {
-            1 => child.stat().ephemeral_owner == 0,
-            2 => child.stat().ephemeral_owner != 0,
-            _ => true,
-        };
-        let children = || node.child_nodes().filter(|(_, child)| is_wanted(child));
-        reply.strings(children().map(|(name, _)| name));
-        reply.stat(&self.shown_stat(path, &node));
-        self.admits_reply(reply)?;
-        if with.is_some() {
-            // The members of the ensemble are shown in another form than they are stored in.
-            let shown = |name: &str| if path == "/zookeeper" { format!("{path}/{name}") } else { String::new() };
-            let stats = children().filter(|_| wanted.stats);
-            reply.vector(stats.map(|(name, child)| self.shown_stat(&shown(name), &child)));
-            self.admits_reply(reply)?;
-            let data = children().filter(|_| wanted.data);
-            reply.vector(data.map(|(name, child)| self.shown_data(&shown(name), &child)));
-            self.admits_reply(reply)?;
-        }
-        self.watch_if(*watch, reader, path, WatchKind::Child);
-        Ok(())
-    }
-
-    /// Lists what is below a node, level by level. Nodes that the client may not read are left out, with all below them.
-    pub(super) fn list_recursive(
-        &mut self,
-        reader: &Reader<'_>,
-        tree: &Tree,
-        (path, limit): (&str, u32),
-        reply: &mut ReplyFrame<'_>,
-    ) -> Result<(), ErrorCode> {
-        let top = self.readable(reader, tree, path)?;
-        let mut open = VecDeque::from([(Cow::Borrowed(path.trim_end_matches('/')), top)]);
-        let (mut paths, mut bytes) = (Vec::new(), reply.len());
-        'all: while let Some((parent, node)) = open.pop_front() {
-            for (name, child) in node.child_nodes() {
-                if !self.may(reader, child.acl(), perms::READ) {
-                    continue;
-                }
-                if paths.len() >= limit as usize {
-                    break 'all;
-                }
-                let path = format!("{parent}/{name}");
-                bytes += 4 + path.len();
-                self.admits_length(bytes)?;
-                if child.child_count() > 0 {
-                    open.push_back((Cow::Owned(path.clone()), child));
-                }
-                paths.push(path);
-            }
-        }
-        reply.strings(paths.iter().map(String::as_str));
-        Ok(())
-    }
-
-    pub(super) fn check_not_exists(
-        &self,
-        reader: &Reader<'_>,
-        tree: &Tree,
-        path: &str,
-        version: i32,
-    ) -> Result<(), ErrorCode> {
-        match self.readable(reader, tree, path) {
+    pub(super) fn check_not_exists(&self, reader: &Reader<'_>, path: &str, version: i32) -> Result<(), ErrorCode> {
+        match self.readable(reader, path) {
             Err(ErrorCode::NoNode) => Ok(()),
             Ok(node) if version != -1 && version != self.shown_stat(path, &node).version => Ok(()),
             Ok(_) => Err(ErrorCode::NodeExists),
@@ -179,8 +80,8 @@ impl Frontend {
         }
     }
 
-    pub(super) fn check_stat(&self, reader: &Reader<'_>, tree: &Tree, check: &CheckStat<'_>) -> Result<(), ErrorCode> {
-        let node = self.readable(reader, tree, &check.path)?;
+    pub(super) fn check_stat(&self, reader: &Reader<'_>, check: &CheckStat<'_>) -> Result<(), ErrorCode> {
+        let node = self.readable(reader, &check.path)?;
         let stat: Stat = self.shown_stat(&check.path, &node);
         if check.holds_for(&stat) { Ok(()) } else { Err(ErrorCode::BadVersion) }
     }

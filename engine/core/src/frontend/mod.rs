@@ -6,17 +6,24 @@
 
 mod audit;
 mod authentication;
+mod backlog;
 mod connection;
 mod counters;
+mod events;
 mod keeper;
 mod limits;
 mod listing;
+mod listing_cache;
+mod long_reads;
 mod reads;
 mod replies;
 mod requests;
+mod scheduler;
 mod stats;
 mod usage;
 mod visitors;
+mod walks;
+mod watching;
 mod wide;
 
 pub use audit::{AuditOutcome, AuditRecord};
@@ -32,18 +39,22 @@ pub use visitors::VisibleNode;
 use crate::acl::{DigestAlgorithm, Id, host_address};
 use crate::defect::Defects;
 use crate::exchange::{FrontendRequest, Inbox};
+use crate::fair_queue::FairQueue;
 use crate::ids::{ConnId, Instant, SessionId};
 use crate::sasl::Sasl;
 use crate::settings;
 use crate::tree::Tree;
 use crate::watch::{WatchSummary, WatchTable};
-use crate::work::{self, Budget};
+use crate::work::{self, Budget, Work};
 use audit::Audit;
-use connection::{Conn, Pending, Phase};
-use core::net::SocketAddr;
+use connection::{Conn, Outgoing, Pending, Phase};
+use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use limits::Bucket;
+use listing_cache::ListingCache;
+use long_reads::LongReads;
 use stats::Sampler;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use usage::Addresses;
 
@@ -61,6 +72,8 @@ settings! {
         pub max_unsent: usize = 1 << 20,
         /// Longest reply to a read, in bytes; a longer one is replaced by an error.
         pub max_reply: usize = usize::MAX,
+        /// Work of one iteration. Only tests and the simulator change it.
+        pub iteration_work: Work = work::ITERATION,
         /// `DigestAuthenticationProvider.superDigest`
         pub super_digest: Option<String> = None,
         /// Hash algorithm of the scheme `digest`; `None`: the scheme is disabled.
@@ -121,14 +134,24 @@ pub struct Frontend {
     /// Slots of closed connections whose watches are not all removed yet.
     leaving: Vec<u32>,
     /// Connections with output or to be closed.
-    dirty: Vec<u32>,
+    dirty: VecDeque<u32>,
+    /// Outputs that the driver has taken in this iteration.
+    outputs: usize,
     /// Connections whose session was heard from since the last tick.
     heard: Vec<u32>,
     /// Connections whose session has moved to another server, and when their clients were heard from last.
-    moved: Vec<(ConnId, Instant)>,
+    moved: BTreeMap<ConnId, Instant>,
     to_replica: Inbox,
-    /// Connections whose deferred requests wait for [`Frontend::settle`], or for their client.
+    /// Connections that were answered by a replica on another executor, and wait for [`Frontend::catch_up`].
     unsettled: Vec<ConnId>,
+    /// Connections that wait for their share of the work, by address and slot.
+    queue: FairQueue<IpAddr, u32>,
+    long_reads: LongReads,
+    listings: ListingCache,
+    /// Approximate memory of undelivered events.
+    event_bytes: usize,
+    /// Work that committed transactions have caused here in this iteration.
+    commit_work: Work,
     watches: WatchTable,
     /// Requests that wait on all connections, and their bytes.
     pending: usize,
@@ -142,7 +165,6 @@ pub struct Frontend {
     spare: Vec<Vec<u8>>,
     /// The buffer lent out by the last [`Frontend::next_output`].
     lent: Vec<u8>,
-    hit: Vec<u32>,
     /// SASL tokens received. Numbers the exchanges, each of which begins with a token.
     exchanges: u64,
     auth_failures: Vec<AuthFailure>,
@@ -170,13 +192,19 @@ struct Slot {
 const LENGTH_PREFIX: usize = 4;
 /// Time without an answer after which a client is taken to have no request on its way.
 const IDLE: Duration = Duration::from_millis(100);
+/// Bytes of a connection's backlog above which its socket is not read.
+const BACKLOG_BYTES: usize = 256 << 10;
+/// Memory for events and long reads, however short the longest reply is.
+const MIN_BUFFER_LIMIT: usize = 16 << 20;
+/// Outputs after which an iteration ends. Each costs a system call, and closing connections has no other bound.
+const OUTPUTS_PER_ITERATION: usize = 1_024;
 /// Buffers kept for reuse, and the largest that is kept.
 const SPARE_BUFFERS: usize = 256;
 const SPARE_CAPACITY: usize = 256 << 10;
 
 impl Frontend {
     pub fn new(config: FrontendConfig) -> Frontend {
-        Frontend { config, ..Frontend::default() }
+        Frontend { budget: Budget::new(config.iteration_work), config, ..Frontend::default() }
     }
 
     /// Opens a connection that the server has made to itself on behalf of an authenticated operator. It has the super
@@ -213,7 +241,7 @@ impl Frontend {
     }
 
     /// Handles a whole frame, given without its length prefix. A read is answered at once if no request is pending
-    /// before it.
+    /// before it and no other connection waits for its share.
     pub fn receive(&mut self, now: Instant, id: ConnId, frame: &[u8], tree: &Tree) {
         self.now = now;
         self.stats.packets_received += 1;
@@ -221,7 +249,6 @@ impl Frontend {
         let Some(conn) = self.conn(id) else { return };
         conn.traffic.received += 1;
         let (phase, own) = (conn.phase, conn.own);
-        self.charge(id, "request", work::REQUEST + work::bytes(frame.len()));
         if !own && frame.len() > self.config.limits.large_request && !self.admits_large(id, frame.len()) {
             return;
         }
@@ -235,17 +262,21 @@ impl Frontend {
     fn handle(&mut self, id: ConnId, frame: &[u8], phase: Phase, tree: &Tree) {
         match phase {
             Phase::New => self.connect_request(id, frame, tree),
-            Phase::Connecting => self.defer(id, frame, self.now),
-            Phase::Open => self.request(id, frame, self.now, tree),
+            Phase::Connecting | Phase::Open => self.admit(id, frame, tree),
             Phase::Ending | Phase::Closing => {}
         }
     }
 
     /// Forgets a connection whose socket is lost. Harmless if repeated, or if the frontend has closed the connection
-    /// itself.
+    /// itself. Writes that were received are still executed: many clients close their session without awaiting the reply.
     pub fn gone(&mut self, now: Instant, id: ConnId) {
         self.now = now;
-        self.drop_conn(id);
+        let Some(conn) = self.conn(id).filter(|conn| conn.phase == Phase::Open && !conn.backlog.is_empty()) else {
+            return self.drop_conn(id);
+        };
+        conn.is_gone = true;
+        self.cancel_long_read(id);
+        self.schedule(id);
     }
 
     /// Runs periodic work; the driver calls it every few milliseconds. Reports sessions that were heard from to the
@@ -262,8 +293,9 @@ impl Frontend {
                 }
             }
         }
-        self.forget_watches();
         self.close_sessionless(now);
+        self.long_reads.tick();
+        self.listings.tick(now);
         self.give_up_undecided(now);
         self.sampler.tick(now);
         self.addresses.tick(now);
@@ -271,14 +303,14 @@ impl Frontend {
 
     /// Notes that the connection's session has moved to another server.
     fn moved(&mut self, id: ConnId) {
-        self.moved.retain(|(conn, _)| *conn != id);
-        self.moved.push((id, self.now));
+        self.moved.insert(id, self.now);
     }
 
     /// Closes a connection so that its client goes to another server, unless something is or may be in flight on it.
     fn leave_if_idle(&mut self, id: ConnId) {
         let is_idle = |conn: &&Conn| {
-            let has_all = conn.phase == Phase::Open && conn.pending.is_empty() && conn.output() == 0;
+            let has_all =
+                conn.phase == Phase::Open && conn.outstanding() == 0 && conn.output() == 0 && !conn.has_queued();
             has_all && !conn.heard && self.now.since(conn.traffic.last_response) >= IDLE
         };
         if self.peek(id).filter(is_idle).is_some_and(|conn| !conn.own) {
@@ -290,7 +322,7 @@ impl Frontend {
     /// such clients have left without closing the connection.
     fn close_silent(&mut self, now: Instant) {
         let mut moved = core::mem::take(&mut self.moved);
-        moved.retain_mut(|(id, heard)| {
+        moved.retain(|id, heard| {
             let Some(conn) = self.peek(*id) else { return false };
             if conn.heard {
                 *heard = now;
@@ -321,10 +353,14 @@ impl Frontend {
         }
     }
 
-    /// Sets the memory that replies under construction and undelivered watch events may take together. A read whose reply
-    /// alone would exceed it gets an error.
+    /// Sets the memory for replies under construction: a read whose reply alone would exceed it gets an error. Other long
+    /// reads, their history, the listing cache and undelivered events together take at most three quarters as much again.
     pub fn set_buffer_limit(&mut self, bytes: usize) {
         self.buffer_limit = Some(bytes);
+    }
+
+    fn buffer_limit(&self) -> usize {
+        self.buffer_limit.unwrap_or(usize::MAX).min(self.config.max_reply.max(MIN_BUFFER_LIMIT))
     }
 
     /// Begins a turn: latencies of requests answered in it are measured up to `now`.
@@ -355,10 +391,11 @@ impl Frontend {
         self.peek(id).is_some_and(|conn| {
             let limits = &self.config.limits;
             let all_full = self.pending >= limits.pending || self.pending_bytes > limits.pending_bytes;
-            let full = conn.pending.len() >= limits.connection_pending
+            let full = conn.outstanding() >= limits.connection_pending
+                || conn.backlog.bytes() > BACKLOG_BYTES
                 || conn.output() > self.config.max_unsent
                 // A connection without pending requests may always send one: busy connections cannot starve it.
-                || all_full && !conn.pending.is_empty();
+                || all_full && conn.outstanding() > 0;
             !full && !matches!(conn.phase, Phase::Ending | Phase::Closing)
         })
     }
@@ -367,30 +404,36 @@ impl Frontend {
     /// does not take, and reports their number by [`Frontend::unsent`].
     pub fn next_output(&mut self) -> Option<Output<'_>> {
         self.keep_buffer();
-        loop {
-            let slot = self.dirty.pop()?;
-            let entry = &mut self.conns[slot as usize];
-            let id = ConnId { frontend: self.config.index, slot, generation: entry.generation };
-            let Some(conn) = &mut entry.conn else { continue };
+        while self.outputs < OUTPUTS_PER_ITERATION {
+            let id = self.dirty.pop_front().map(|slot| self.id_of(slot))?;
+            let Some(conn) = &mut self.conns[id.slot as usize].conn else { continue };
             conn.dirty = false;
             self.lent = core::mem::take(&mut conn.out);
             if let Some(xids) = &mut conn.wide_xids {
                 xids.widen(&mut self.lent);
             }
             self.measures.bytes_sent += self.lent.len() as u64;
-            let close = conn.phase == Phase::Closing;
+            self.outputs += 1;
+            let close = conn.phase == Phase::Closing && !conn.has_queued();
             if close {
                 self.drop_conn(id);
+            } else if core::mem::take(&mut conn.stalled) {
+                self.schedule(id);
             }
             return Some(Output { conn: id, bytes: &mut self.lent, close });
         }
+        None
     }
 
     /// Sets the number of output bytes that could not be written to the socket yet. A client that reads them counts as
     /// alive even if it sends nothing: it may be unable to send before it has the whole reply.
     pub fn unsent(&mut self, id: ConnId, bytes: usize) {
+        let max_unsent = self.config.max_unsent;
         let Some(conn) = self.conn(id) else { return };
         if core::mem::replace(&mut conn.unsent, bytes) > bytes {
+            if conn.output() <= max_unsent && core::mem::take(&mut conn.stalled) {
+                self.schedule(id);
+            }
             self.heard(id);
         }
     }
@@ -445,46 +488,65 @@ impl Frontend {
         })
     }
 
-    /// Returns the connection's output buffer for a reply or event, and marks the connection for the driver.
-    fn out(&mut self, id: ConnId) -> Option<&mut Vec<u8>> {
-        if id.frontend != self.config.index {
-            return None;
-        }
-        let slot = self.conns.get_mut(id.slot as usize)?;
-        if slot.generation != id.generation {
-            return None;
-        }
-        let conn = slot.conn.as_deref_mut()?;
-        if !conn.dirty {
-            conn.dirty = true;
-            self.dirty.push(id.slot);
-        }
+    fn id_of(&self, slot: u32) -> ConnId {
+        ConnId { frontend: self.config.index, slot, generation: self.conns[slot as usize].generation }
+    }
+
+    /// Lists the connection for the driver, and charges it the system call.
+    fn mark_dirty(&mut self, id: ConnId) {
+        let slot = self.conns.get_mut(id.slot as usize).filter(|slot| slot.generation == id.generation);
+        let Some(conn) = slot.and_then(|slot| slot.conn.as_deref_mut()).filter(|conn| !conn.dirty) else { return };
+        conn.dirty = true;
+        conn.work += work::SEND;
+        self.budget.charge(work::SEND);
+        self.dirty.push_back(id.slot);
         if conn.out.capacity() == 0
             && let Some(buffer) = self.spare.pop()
         {
             conn.out = buffer;
         }
-        conn.reply_start = conn.out.len();
+    }
+
+    /// Returns the connection's output buffer for a reply, and marks the connection for the driver.
+    fn out(&mut self, id: ConnId) -> Option<&mut Vec<u8>> {
+        let conn = self.conn(id)?;
         conn.traffic.sent += 1;
+        if !conn.dirty && !conn.has_queued() {
+            self.mark_dirty(id);
+        }
         self.stats.packets_sent += 1;
-        Some(&mut conn.out)
+        self.conn(id).map(Conn::buffer)
+    }
+
+    /// Appends a reply to the connection's output, and returns its length.
+    fn write_reply(&mut self, id: ConnId, write: impl FnOnce(&mut Vec<u8>)) -> usize {
+        let Some(out) = self.out(id) else { return 0 };
+        let start = out.len();
+        write(out);
+        out.len() - start
     }
 
     /// Closes the connection after its output is sent. Pending requests stay unanswered.
     fn close(&mut self, id: ConnId) {
-        let slot = id.slot;
-        let Some(conn) = self.conn(id) else { return };
-        if conn.phase == Phase::Closing {
-            return;
-        }
+        let Some(conn) = self.conn(id).filter(|conn| conn.phase != Phase::Closing) else { return };
         conn.phase = Phase::Closing;
-        let first = !core::mem::replace(&mut conn.dirty, true);
-        if first {
-            self.dirty.push(slot);
+        self.cancel_long_read(id);
+        self.mark_dirty(id);
+    }
+
+    /// Drops the connection's long read, and the events behind it.
+    fn cancel_long_read(&mut self, id: ConnId) {
+        let Some(conn) = self.conn(id) else { return };
+        let Some(mut read) = conn.long_read.take() else { return };
+        let at = conn.queued.iter().position(|output| matches!(output, Outgoing::LongRead));
+        for output in conn.queued.split_off(at.expect("a long read is queued")) {
+            self.discard(output);
         }
+        self.end_long_read(id.slot, &mut read);
     }
 
     fn drop_conn(&mut self, id: ConnId) {
+        self.cancel_long_read(id);
         let Some(slot) = self.conns.get_mut(id.slot as usize) else { return };
         if slot.generation != id.generation {
             return;
@@ -495,21 +557,26 @@ impl Frontend {
             // The next tick will not find this connection; its session lives for a whole timeout from now on.
             self.to_replica.push(FrontendRequest::Touch { session: conn.session });
         }
-        self.leaving.push(id.slot);
-        self.forget_watches();
+        let has_watches = self.watches.paths_of(id.slot) > 0;
+        (if has_watches { &mut self.leaving } else { &mut self.free }).push(id.slot);
+        self.queue.remove(conn.address, id.slot);
         self.stats.connections -= 1;
         self.addresses.closed(self.now, conn.address, conn.work);
-        self.pending -= conn.pending.len();
+        self.pending -= conn.outstanding();
         self.pending_bytes -= conn.pending_bytes();
         self.to_replica.push(FrontendRequest::Gone { conn: id, session: conn.session });
+        conn.queued.into_iter().for_each(|output| self.discard(output));
     }
 
-    /// Frees the slot of a closed connection once all its watches are removed: the slot's next connection must not get
-    /// their events.
+    /// Removes some watches of closed connections. A slot is freed once it has none: its next connection must not get their
+    /// events.
     fn forget_watches(&mut self) {
-        if let Some(slot) = self.leaving.pop() {
-            let to = if self.watches.remove_conn(slot) { &mut self.free } else { &mut self.leaving };
-            to.push(slot);
+        let until = self.budget.spent() + self.quantum();
+        while let Some(slot) = self.leaving.pop_if(|_| self.budget.spent() < until) {
+            let before = self.watches.paths_of(slot);
+            let is_done = self.watches.remove_conn(slot);
+            self.budget.charge((1 + before - self.watches.paths_of(slot)) as Work * 2 * work::EVENT);
+            (if is_done { &mut self.free } else { &mut self.leaving }).push(slot);
         }
     }
 

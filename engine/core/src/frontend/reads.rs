@@ -2,100 +2,267 @@
 //!
 //! Source of the order of checks: `FinalRequestProcessor.processRequest`.
 
+use super::Frontend;
 use super::replies::refuse;
 use super::stats::path_of;
-use super::{Frontend, Phase};
+use super::walks::{Walk, count_descendants};
 use crate::acl::{ANY_SASL_USER, Acl, AclRef, Id, allows, perms, user_name};
 use crate::error_code::ErrorCode;
-use crate::exchange::Committed;
 use crate::ids::{ConnId, Instant, SessionId, Stat, Zxid};
-use crate::jute::keeper::{ListChildren, read_parts};
+use crate::jute::keeper::{ListChildren, Part, read_parts};
 use crate::jute::{
-    AclItem, ClientInfo, DecodeError, List, MultiRead, MultiResult, OpCode, ReplyFrame, ReplyHeader, Request,
-    SetWatches, StrList, append_notification,
+    self, AclItem, ClientInfo, DecodeError, Item, MultiRead, MultiResult, OpCode, ReplyFrame, ReplyHeader, ReplyPart,
+    Request,
 };
-use crate::tree::{CONFIG_PATH, Change, Node, Tree, path};
-use crate::watch::{EventType, WatchKind, WatcherType};
+use crate::tree::{CONFIG_PATH, Tree, View, ViewNode};
+use crate::watch::{WatchKind, WatcherType};
+use crate::work::{self, Work};
+use core::cell::Cell;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+/// A read request.
+#[derive(Clone, Copy)]
+pub(super) struct Read<'a> {
+    pub(super) xid: i32,
+    pub(super) op: OpCode,
+    pub(super) body: &'a [u8],
+    /// Time of arrival.
+    pub(super) since: Instant,
+}
+
+/// Outcome of one slice of a read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    Done,
+    Paused,
+}
+
+/// What a read needs to continue in its next slice.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    has_begun: bool,
+    /// Of a multiRead or setWatches: the offset of the current part in the request's body, and the parts left in its list.
+    pub(super) offset: usize,
+    pub(super) parts_left: usize,
+    pub(super) lists_begun: usize,
+    /// The current part in the reply to a multiRead.
+    part: Option<ReplyPart>,
+    walk: Option<Walk>,
+    /// The running listing has set a watch, which must go if the listing fails.
+    has_set_watch: bool,
+    /// Events that follow the reply: their znodes changed before the read came to set its watch.
+    pub(super) late_events: Vec<u8>,
+}
+
+/// Who reads which state, and how much of the slice is used.
 pub(super) struct Reader<'a> {
     pub(super) conn: ConnId,
-    session: SessionId,
+    pub(super) session: SessionId,
     auth: &'a [Id],
+    pub(super) view: View<'a>,
+    /// Work of this slice, without the bytes of the reply.
+    work: Cell<Work>,
+    quantum: Work,
+    /// Length of the reply when the slice began.
+    reply_before: usize,
 }
 
 impl<'a> Reader<'a> {
     /// Returns a reader that has no connection, and so can set no watch.
-    pub(super) const fn without_connection(auth: &'a [Id]) -> Reader<'a> {
+    pub(super) const fn without_connection(auth: &'a [Id], view: View<'a>) -> Reader<'a> {
         let conn = ConnId { frontend: u8::MAX, slot: u32::MAX, generation: 0 };
-        Reader { conn, session: SessionId::NONE, auth }
+        Reader { conn, session: SessionId::NONE, auth, view, work: Cell::new(0), quantum: Work::MAX, reply_before: 0 }
+    }
+
+    /// Counts work, and returns true if the slice is used up.
+    pub(super) fn spend(&self, work: Work) -> bool {
+        self.work.set(self.work.get() + work);
+        self.work.get() >= self.quantum
+    }
+
+    pub(super) fn is_out_of_work(&self, reply: &ReplyFrame<'_>) -> bool {
+        self.work.get() + work::bytes(reply.len().saturating_sub(self.reply_before)) >= self.quantum
     }
 }
 
+/// Returns the price of checking an ACL.
+pub(super) fn acl_work(acl: &AclRef) -> Work {
+    acl.as_ref().map_or(0, |entries| entries.len() as Work * work::NODE)
+}
+
 impl Frontend {
-    /// Answers a read at the head of its connection's queue.
-    pub(super) fn read(&mut self, id: ConnId, xid: i32, op: OpCode, body: &[u8], since: Instant, tree: &Tree) {
-        let Some(conn) = self.conn(id) else { return };
-        let (session, auth, keeper) = (conn.session, conn.auth.clone(), conn.keeper);
-        let reader = Reader { conn: id, session, auth: &auth };
-        let zxid = tree.last_zxid().wire();
-        let xid = if op == OpCode::Ping { ReplyHeader::PING } else { xid };
-        let mut out = self.out(id).map(core::mem::take).unwrap_or_default();
-        let mut close = false;
+    /// Answers a read at the head of its connection's queue, or begins to.
+    pub(super) fn read(&mut self, id: ConnId, read: &Read<'_>, tree: &Tree) {
+        let Some(mut out) = self.out(id).map(core::mem::take) else { return };
+        let (start, mut progress) = (out.len(), Progress::default());
+        let step = self.read_slice(id, read, (View::current(tree), tree.last_zxid()), &mut progress, &mut out);
+        let unfinished = (step == Step::Paused).then(|| out.split_off(start));
+        let bytes = out.len() - start;
+        if let Some(conn) = self.conn(id) {
+            *conn.buffer() = out;
+        }
+        match unfinished {
+            Some(reply) => self.pause_read(id, read, progress, reply, tree),
+            None => self.note_read(id, read, tree.last_zxid().wire(), bytes),
+        }
+    }
+
+    pub(super) fn note_read(&mut self, id: ConnId, read: &Read<'_>, zxid: i64, bytes: usize) {
+        self.note_answer(id, (read.op.wire(), reply_xid(read)), zxid, read.since, bytes);
+        self.note_slow(id, read.op.wire(), read.since, None, || path_of(read.op, read.body));
+    }
+
+    /// Runs one slice of a read, and charges it. The first slice appends to `out`; for later ones `out` has only what the
+    /// earlier ones have written.
+    pub(super) fn read_slice(
+        &mut self,
+        id: ConnId,
+        read: &Read<'_>,
+        (view, zxid): (View<'_>, Zxid),
+        progress: &mut Progress,
+        out: &mut Vec<u8>,
+    ) -> Step {
+        let Some(conn) = self.peek(id) else { return Step::Done };
+        let (session, auth, keeper) = (conn.session, Arc::clone(&conn.auth), conn.keeper);
+        let (before, quantum) = (out.len(), self.quantum());
+        let reply_before = if progress.has_begun { before } else { 0 };
+        let reader = Reader { conn: id, session, auth: &auth, view, work: Cell::new(0), quantum, reply_before };
+        let step = self.decode_and_answer(&reader, read, (keeper, zxid.wire()), progress, out);
+        let work = reader.work.get() + work::bytes(out.len().saturating_sub(before));
+        self.charge(id, read.op.variant_name(), work);
+        step
+    }
+
+    fn decode_and_answer(
+        &mut self,
+        reader: &Reader<'_>,
+        read: &Read<'_>,
+        (keeper, zxid): (bool, i64),
+        progress: &mut Progress,
+        out: &mut Vec<u8>,
+    ) -> Step {
+        let (Read { op, body, .. }, xid) = (*read, reply_xid(read));
+        let has_begun = core::mem::replace(&mut progress.has_begun, true);
+        // Requests of many parts are validated once, and then read part by part.
         let decoded = match op {
+            OpCode::MultiRead | OpCode::SetWatches | OpCode::SetWatches2 if has_begun => Ok(None),
             OpCode::MultiRead if keeper => {
-                read_parts(body).map(Request::MultiReadOfParts).map_err(DecodeError::Malformed)
+                read_parts(body).map(|parts| Some(Request::MultiReadOfParts(parts))).map_err(DecodeError::Malformed)
             }
-            _ => Request::decode(op.wire(), body),
+            _ => Request::decode(op.wire(), body).map(Some),
         };
-        match decoded {
-            Ok(Request::SetWatches(watches) | Request::SetWatches2(watches)) => {
-                self.set_watches(id, &watches, tree, &mut out);
-                ReplyFrame::bare(&mut out, xid, zxid, ErrorCode::Ok);
-            }
-            Ok(request) => {
-                let mut reply = ReplyFrame::begin(&mut out, xid);
-                match self.answer_read(&reader, &request, tree, &mut reply) {
-                    Ok(()) => reply.finish(zxid, ErrorCode::Ok),
-                    Err(error) => {
-                        drop(reply);
-                        ReplyFrame::bare(&mut out, xid, zxid, error);
-                    }
-                }
-            }
+        let request = match decoded {
+            Ok(request) => request,
             Err(error) => {
                 let mut refusal = error.refusal(op.wire());
                 // ClickHouse gives up a session in which anything follows an error.
                 refusal.multi_end &= !keeper;
-                close = refusal.close;
-                refuse(&mut out, xid, zxid, refusal);
+                if refusal.close {
+                    self.close(reader.conn);
+                }
+                refuse(out, xid, zxid, refusal);
+                return Step::Done;
+            }
+        };
+        if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
+            let step = self.set_watches(reader, (body, if op == OpCode::SetWatches { 3 } else { 5 }), progress, out);
+            if step == Step::Done {
+                ReplyFrame::bare(out, xid, zxid, ErrorCode::Ok);
+            }
+            return step;
+        }
+        let mut reply = if has_begun { ReplyFrame::resume(out) } else { ReplyFrame::begin(out, xid) };
+        match &request {
+            Some(Request::MultiRead(parts)) => progress.parts_left = parts.len(),
+            Some(Request::MultiReadOfParts(parts)) => progress.parts_left = parts.len(),
+            _ => {}
+        }
+        let answered = match request.filter(|_| op != OpCode::MultiRead) {
+            Some(request) => self.answer_read(reader, &request, progress, &mut reply),
+            None => self.multi_read(reader, (body, keeper), progress, &mut reply),
+        };
+        match answered {
+            Ok(Step::Paused) => reply.suspend(),
+            Ok(Step::Done) => reply.finish(zxid, ErrorCode::Ok),
+            Err(error) => {
+                drop(reply);
+                ReplyFrame::bare(out, xid, zxid, error);
+                if has_begun {
+                    out.shrink_to_fit();
+                }
             }
         }
-        if let Some(conn) = self.conn(id) {
-            conn.out = out;
-        }
-        self.note_answer(id, op.wire(), xid, zxid, since);
-        self.note_slow(id, op.wire(), since, None, || path_of(op, body));
-        if close {
-            self.close(id);
-        }
+        answered.unwrap_or(Step::Done)
     }
 
-    pub(super) fn answer_read(
+    /// Answers the parts of a multiRead. In ClickHouse Keeper's form each part has the body that it has alone, and none if it
+    /// fails. A short request can ask for the same large znode many times, so the reply's length is checked while it grows.
+    fn multi_read(
+        &mut self,
+        reader: &Reader<'_>,
+        (body, keeper): (&[u8], bool),
+        progress: &mut Progress,
+        reply: &mut ReplyFrame<'_>,
+    ) -> Result<Step, ErrorCode> {
+        while progress.parts_left > 0 {
+            let mut rest = jute::Reader::new(&body[progress.offset..]);
+            let request = match keeper {
+                true => Part::read(&mut rest).map(|Part(request)| request),
+                false => MultiRead::read(&mut rest).map(|read| match read {
+                    MultiRead::GetData { path, .. } => Request::GetData { path, watch: false },
+                    MultiRead::GetChildren { path, .. } => Request::GetChildren { path, watch: false },
+                }),
+            };
+            let request = request.expect("the request was validated in its first slice");
+            let part = progress.part.take().unwrap_or_else(|| reply.begin_part(request.op()));
+            let answered = match &request {
+                // In ZooKeeper's form the dialect's znodes do not exist.
+                Request::GetData { path, .. } if !keeper => self.get_data(reader, path, reply).map(|()| Step::Done),
+                _ => self.answer_read(reader, &request, progress, reply),
+            };
+            match answered {
+                Ok(Step::Done) => {}
+                Ok(Step::Paused) => {
+                    progress.part = Some(part);
+                    return answered;
+                }
+                Err(error) if keeper => reply.fail_part(part, error),
+                Err(ErrorCode::SystemError) => return answered,
+                Err(error) => {
+                    reply.remove_part(part);
+                    reply.multi_result(&MultiResult::Error(error.wire()));
+                }
+            }
+            self.admits_reply(reply)?;
+            (progress.parts_left, progress.walk) = (progress.parts_left - 1, None);
+            progress.offset = body.len() - rest.rest().len();
+            reader.spend(work::REQUEST / 2);
+            if progress.parts_left > 0 && reader.is_out_of_work(reply) {
+                return Ok(Step::Paused);
+            }
+        }
+        reply.multi_end();
+        Ok(Step::Done)
+    }
+
+    /// Answers a single read, or continues `progress.walk`.
+    fn answer_read(
         &mut self,
         reader: &Reader<'_>,
         request: &Request<'_>,
-        tree: &Tree,
+        progress: &mut Progress,
         reply: &mut ReplyFrame<'_>,
-    ) -> Result<(), ErrorCode> {
-        if sets_watch(request) && !self.admits_watch(reader.conn) {
+    ) -> Result<Step, ErrorCode> {
+        if progress.walk.is_none() && sets_watch(request) && !self.admits_watch(reader.conn) {
             return Err(ErrorCode::ThrottledOp);
         }
         match request {
             Request::Ping => {}
-            Request::GetData { path, .. } | Request::Exists { path, .. } if self.served(path, tree).is_some() => {
-                let data = self.served(path, tree).unwrap_or_default();
+            Request::GetData { path, .. } | Request::Exists { path, .. }
+                if self.served(path, &reader.view).is_some() =>
+            {
+                let data = self.served(path, &reader.view).unwrap_or_default();
                 let stat = Stat { data_length: data.len() as i32, ..Stat::default() };
                 if let Request::GetData { .. } = request {
                     reply.data(Some(&data), &stat);
@@ -105,34 +272,42 @@ impl Frontend {
                 }
             }
             Request::GetData { path, watch } => {
-                let node = self.readable(reader, tree, path)?;
-                reply.data(self.shown_data(path, &node), &self.shown_stat(path, &node));
-                self.watch_if(*watch, reader, path, WatchKind::Data);
+                self.get_data(reader, path, reply)?;
+                if *watch {
+                    self.watch(reader, path, WatchKind::Data, &mut progress.late_events);
+                }
             }
+            Request::Exists { path, .. } if path.contains('\0') => return Err(ErrorCode::BadArguments),
             Request::Exists { path, watch } => {
-                let node = self.exists(reader, tree, path, *watch)?;
-                reply.stat(&self.shown_stat(path, &node));
+                let node = self.readable(reader, path);
+                // A missing znode can be watched; one that the client may not read cannot.
+                if *watch && !matches!(node, Err(ErrorCode::NoAuth)) {
+                    self.watch(reader, path, WatchKind::Data, &mut progress.late_events);
+                }
+                reply.stat(&self.shown_stat(path, &node?));
             }
-            Request::GetChildren { path, watch } => {
-                let node = self.readable(reader, tree, path)?;
-                reply.strings(node.children());
-                self.admits_reply(reply)?;
-                self.watch_if(*watch, reader, path, WatchKind::Child);
+            Request::GetChildren { path, watch } | Request::GetChildren2 { path, watch } => {
+                let list = ListChildren { path: Cow::Borrowed(path), watch: *watch, filter: 0, with: None };
+                return self.get_children(reader, (&list, request.op() == OpCode::GetChildren2), progress, reply);
             }
-            Request::GetChildren2 { path, watch } => {
-                let node = self.readable(reader, tree, path)?;
-                reply.strings(node.children());
-                reply.stat(&self.shown_stat(path, &node));
-                self.admits_reply(reply)?;
-                self.watch_if(*watch, reader, path, WatchKind::Child);
+            Request::ListChildren(list) => return self.get_children(reader, (list, true), progress, reply),
+            Request::ListRecursive { path, limit } => {
+                let top = self.walked(reader, path, progress)?;
+                return self.list_recursive(reader, (path, *limit), top, &mut progress.walk, reply);
             }
-            Request::GetAcl { path } => self.get_acl(reader, tree, path, reply)?,
-            Request::MultiRead(reads) => self.multi_read(reader, tree, reads, reply)?,
-            Request::MultiReadOfParts(parts) => self.read_parts(reader, tree, parts, reply)?,
-            Request::ListChildren(list) => self.list_children(reader, tree, list, reply)?,
-            Request::ListRecursive { path, limit } => self.list_recursive(reader, tree, (path, *limit), reply)?,
-            Request::CheckNotExists { path, version } => self.check_not_exists(reader, tree, path, *version)?,
-            Request::CheckStat(check) => self.check_stat(reader, tree, check)?,
+            Request::GetAllChildrenNumber { path } => {
+                let top = self.walked(reader, path, progress)?;
+                return Ok(count_descendants(reader, top, &mut progress.walk, reply));
+            }
+            Request::GetEphemerals { prefix } => {
+                // Whitespace is part of the prefix, but a prefix of whitespace alone selects all nodes, as "/" does.
+                let prefix = prefix.as_deref().filter(|p| !matches!(p.trim(), "" | "/")).unwrap_or_default();
+                reader.spend(if progress.walk.is_some() { work::bytes(prefix.len()) } else { 0 });
+                return self.list_ephemerals(reader, prefix, &mut progress.walk, reply);
+            }
+            Request::GetAcl { path } => self.get_acl(reader, path, reply)?,
+            Request::CheckNotExists { path, version } => self.check_not_exists(reader, path, *version)?,
+            Request::CheckStat(check) => self.check_stat(reader, check)?,
             Request::AddWatch { path, mode } => {
                 let kind = match mode {
                     0 => WatchKind::Persistent,
@@ -154,68 +329,63 @@ impl Frontend {
                     return Err(ErrorCode::NoWatcher);
                 }
             }
-            Request::GetEphemerals { prefix } => {
-                // Whitespace is part of the prefix, but a prefix of whitespace alone selects all nodes, as "/" does.
-                let prefix = prefix.as_deref().filter(|p| !matches!(p.trim(), "" | "/")).unwrap_or_default();
-                let paths = tree.ephemerals(reader.session);
-                reply.strings(paths.iter().map(String::as_str).filter(|path| path.starts_with(prefix)));
-                self.admits_reply(reply)?;
-            }
-            Request::GetAllChildrenNumber { path } => {
-                self.readable(reader, tree, path)?;
-                let count = tree.descendant_count(path).ok_or(ErrorCode::NoNode)?;
-                reply.body(&crate::jute::Response::Count(i32::try_from(count).unwrap_or(i32::MAX)));
-            }
             Request::WhoAmI => {
                 let told = reader.auth.iter().filter(|who| &*who.scheme != ANY_SASL_USER);
                 reply.vector(told.map(client_info));
             }
             _ => return Err(ErrorCode::MarshallingError),
         }
-        Ok(())
+        Ok(Step::Done)
     }
 
     pub(super) fn may(&self, reader: &Reader<'_>, acl: &AclRef, perm: i32) -> bool {
+        reader.spend(acl_work(acl));
         self.config.skip_acl || allows(acl, perm, reader.auth)
     }
 
-    pub(super) fn readable<'t>(&self, reader: &Reader<'_>, tree: &'t Tree, path: &str) -> Result<Node<'t>, ErrorCode> {
-        let node = tree.get(path).ok_or(ErrorCode::NoNode)?;
+    pub(super) fn readable<'t>(&self, reader: &Reader<'t>, path: &str) -> Result<ViewNode<'t>, ErrorCode> {
+        reader.spend(path.len() as Work);
+        let node = reader.view.get(path).ok_or(ErrorCode::NoNode)?;
         if self.may(reader, node.acl(), perms::READ) { Ok(node) } else { Err(ErrorCode::NoAuth) }
     }
 
-    pub(super) fn watch_if(&mut self, watch: bool, reader: &Reader<'_>, path: &str, kind: WatchKind) {
-        if watch {
-            self.watches.add(reader.conn.slot, path, kind);
+    /// Returns the znode below which a read walks. Its ACL is checked in the first slice only.
+    fn walked<'t>(&self, reader: &Reader<'t>, path: &str, progress: &Progress) -> Result<ViewNode<'t>, ErrorCode> {
+        if progress.walk.is_none() {
+            return self.readable(reader, path);
         }
+        reader.spend(path.len() as Work);
+        reader.view.get(path).ok_or(ErrorCode::NoNode)
     }
 
-    fn exists<'t>(
+    fn get_data(&self, reader: &Reader<'_>, path: &str, reply: &mut ReplyFrame<'_>) -> Result<(), ErrorCode> {
+        let node = self.readable(reader, path)?;
+        reply.data(self.shown_data(path, &node), &self.shown_stat(path, &node));
+        Ok(())
+    }
+
+    /// The watch is set before the listing begins, so that it fires for changes during a long one.
+    fn get_children(
         &mut self,
         reader: &Reader<'_>,
-        tree: &'t Tree,
-        path: &str,
-        watch: bool,
-    ) -> Result<Node<'t>, ErrorCode> {
-        if path.contains('\0') {
-            return Err(ErrorCode::BadArguments);
+        (list, with_stat): (&ListChildren<'_>, bool),
+        progress: &mut Progress,
+        reply: &mut ReplyFrame<'_>,
+    ) -> Result<Step, ErrorCode> {
+        let parent = self.walked(reader, &list.path, progress)?;
+        if progress.walk.is_none() {
+            progress.has_set_watch =
+                list.watch && self.watch(reader, &list.path, WatchKind::Child, &mut progress.late_events);
         }
-        let node = self.readable(reader, tree, path);
-        // A missing node can be watched; a node that the client may not read cannot.
-        if !matches!(node, Err(ErrorCode::NoAuth)) {
-            self.watch_if(watch, reader, path, WatchKind::Data);
+        let listed = self.list_children(reader, (list, with_stat), parent, &mut progress.walk, reply);
+        if listed.is_err() && progress.has_set_watch {
+            self.unwatch_children(reader, &list.path);
         }
-        node
+        listed
     }
 
-    fn get_acl(
-        &self,
-        reader: &Reader<'_>,
-        tree: &Tree,
-        path: &str,
-        reply: &mut ReplyFrame<'_>,
-    ) -> Result<(), ErrorCode> {
-        let node = tree.get(path).ok_or(ErrorCode::NoNode)?;
+    fn get_acl(&self, reader: &Reader<'_>, path: &str, reply: &mut ReplyFrame<'_>) -> Result<(), ErrorCode> {
+        let node = reader.view.get(path).ok_or(ErrorCode::NoNode)?;
         if !self.may(reader, node.acl(), perms::READ | perms::ADMIN) {
             return Err(ErrorCode::NoAuth);
         }
@@ -240,34 +410,10 @@ impl Frontend {
         };
         entries.iter().map(shown).collect()
     }
+}
 
-    /// Answers a multiRead. A short request can ask for the same large node many times, so the reply's length is
-    /// checked while it grows.
-    fn multi_read(
-        &mut self,
-        reader: &Reader<'_>,
-        tree: &Tree,
-        reads: &List<'_, MultiRead<'_>>,
-        reply: &mut ReplyFrame<'_>,
-    ) -> Result<(), ErrorCode> {
-        for read in reads.iter() {
-            let (MultiRead::GetData { path, .. } | MultiRead::GetChildren { path, .. }) = &read;
-            match self.readable(reader, tree, path) {
-                Err(error) => reply.multi_result(&MultiResult::Error(error.wire())),
-                Ok(node) if matches!(read, MultiRead::GetData { .. }) => {
-                    let (data, stat) = (self.shown_data(path, &node), self.shown_stat(path, &node));
-                    reply.multi_result(&MultiResult::Data { data, stat });
-                }
-                Ok(node) => {
-                    let names: Vec<Cow<'_, str>> = node.children().map(Cow::Borrowed).collect();
-                    reply.multi_result(&MultiResult::Children(StrList::new(&names)));
-                }
-            }
-            self.admits_reply(reply)?;
-        }
-        reply.multi_end();
-        Ok(())
-    }
+fn reply_xid(read: &Read<'_>) -> i32 {
+    if read.op == OpCode::Ping { ReplyHeader::PING } else { read.xid }
 }
 
 fn sets_watch(request: &Request<'_>) -> bool {
@@ -304,18 +450,18 @@ pub struct Members {
 
 impl Frontend {
     /// Returns the configured members if they are shown in place of this node's data: the tree has none.
-    fn members_at(&self, path: &str, node: &Node<'_>) -> Option<&Members> {
+    fn members_at(&self, path: &str, node: &ViewNode<'_>) -> Option<&Members> {
         self.config.members.as_ref().filter(|_| path == CONFIG_PATH && !node.is_membership())
     }
 
     /// Returns a node's data as clients see it.
-    pub(super) fn shown_data<'a>(&'a self, path: &str, node: &Node<'a>) -> Option<&'a [u8]> {
+    pub(super) fn shown_data<'a>(&'a self, path: &str, node: &ViewNode<'a>) -> Option<&'a [u8]> {
         self.members_at(path, node).map_or_else(|| node.data(), |members| Some(members.text.as_bytes()))
     }
 
     /// Returns a node's stat as clients see it. As in ZooKeeper, the members have version -1 and the zxid of their last
     /// change.
-    pub(super) fn shown_stat(&self, path: &str, node: &Node<'_>) -> Stat {
+    pub(super) fn shown_stat(&self, path: &str, node: &ViewNode<'_>) -> Stat {
         let mut stat = node.stat();
         if path == CONFIG_PATH && node.is_membership() {
             stat.version = -1;
@@ -327,106 +473,5 @@ impl Frontend {
             data_length: i32::try_from(members.text.len()).unwrap_or(i32::MAX),
             ..stat
         })
-    }
-}
-
-// Watch events are sent before any reply that shows the change, once a connection, and only to clients that may read
-// the node.
-
-/// Header zxid of events that answer setWatches.
-const REPLAYED: i64 = -1;
-
-impl Frontend {
-    /// Restores the watches of a client that has reconnected and sends the last zxid that it has seen. Changes since
-    /// then are sent as events now; unchanged nodes are watched again.
-    ///
-    /// If the whole tree was replaced meanwhile, nodes may be older than the client has seen them, and their zxids do
-    /// not show it: every existing node counts as changed then.
-    ///
-    /// Source: `DataTree.setWatches`.
-    pub(super) fn set_watches(&mut self, id: ConnId, watches: &SetWatches<'_>, tree: &Tree, out: &mut Vec<u8>) {
-        let seen = watches.relative_zxid;
-        let replaced = seen < tree.restored_at().wire();
-        let auth = self.peek(id).map(|conn| conn.auth.clone()).unwrap_or_default();
-        let skip_acl = self.config.skip_acl;
-        // As with live events, a watch is used up even if the client may not learn of the change.
-        let mut later = |event: EventType, path: &str, node: Option<&Node<'_>>| {
-            if node.is_none_or(|node| skip_acl || allows(node.acl(), perms::READ, &auth)) {
-                append_notification(out, REPLAYED, event as i32, path);
-            }
-        };
-        let slot = id.slot;
-        for path in watches.data.iter() {
-            match tree.get(&path) {
-                None => later(EventType::NodeDeleted, &path, None),
-                Some(node) if replaced || node.stat().mzxid > seen => {
-                    later(EventType::NodeDataChanged, &path, Some(&node));
-                }
-                Some(_) => self.watches.add(slot, &path, WatchKind::Data),
-            }
-        }
-        for path in watches.exist.iter() {
-            match tree.get(&path) {
-                Some(node) => later(EventType::NodeCreated, &path, Some(&node)),
-                None => self.watches.add(slot, &path, WatchKind::Data),
-            }
-        }
-        for path in watches.child.iter() {
-            match tree.get(&path) {
-                None => later(EventType::NodeDeleted, &path, None),
-                Some(node) if replaced || node.stat().pzxid > seen => {
-                    later(EventType::NodeChildrenChanged, &path, Some(&node));
-                }
-                Some(_) => self.watches.add(slot, &path, WatchKind::Child),
-            }
-        }
-        for path in watches.persistent.iter() {
-            self.watches.add(slot, &path, WatchKind::Persistent);
-        }
-        for path in watches.persistent_recursive.iter() {
-            self.watches.add(slot, &path, WatchKind::Recursive);
-        }
-    }
-
-    /// Fires the watches of a transaction, change by change.
-    pub(super) fn fire(&mut self, committed: &Committed<'_>) {
-        if self.watches.summary().watches == 0 {
-            return;
-        }
-        let applied = committed.applied;
-        for change in &applied.changes {
-            self.fire_change(committed.zxid, change, applied.path(&change.path));
-        }
-    }
-
-    fn fire_change(&mut self, zxid: Zxid, change: &Change, node: &str) {
-        self.fire_event(zxid, change.kind, node, &change.acl);
-        if matches!(change.kind, EventType::NodeCreated | EventType::NodeDeleted) {
-            self.fire_event(zxid, EventType::NodeChildrenChanged, path::parent(node), &change.parent_acl);
-        }
-    }
-
-    /// Sends an event to the connections that watch the node. One-shot watches are used up even if the client may not
-    /// learn of the event (ZOOKEEPER-4799).
-    fn fire_event(&mut self, zxid: Zxid, event: EventType, node: &str, acl: &AclRef) {
-        let mut hit = core::mem::take(&mut self.hit);
-        hit.clear();
-        self.watches.fire(event, node, &mut hit);
-        let (mut told, mut bytes) = (0, 0);
-        for slot in &hit {
-            let id =
-                ConnId { frontend: self.config.index, slot: *slot, generation: self.conns[*slot as usize].generation };
-            let Some(conn) = self.peek(id).filter(|conn| conn.phase != Phase::Closing) else { continue };
-            let may_read = self.config.skip_acl || acl.is_none() || allows(acl, perms::READ, &conn.auth);
-            if may_read && let Some(out) = self.out(id) {
-                let before = out.len();
-                append_notification(out, zxid.wire(), event as i32, node);
-                bytes += out.len() - before;
-                told += 1;
-            }
-        }
-        self.measures.note_told(event, told);
-        self.measures.watch_bytes += bytes as u64;
-        self.hit = hit;
     }
 }

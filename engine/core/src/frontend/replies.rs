@@ -9,6 +9,7 @@ use crate::exchange::{Answer, ClientSink, Committed, Origin, Outcome};
 use crate::ids::{ConnId, Instant, SessionId, Stat, Tag, Zxid};
 use crate::jute::{ConnectResponse, MultiResult, OpCode, Refusal, ReplyFrame, append_connect_response};
 use crate::tree::{Applied, OpResult, Tree};
+use crate::work::{self, Cause, Work};
 use std::borrow::Cow;
 
 /// A request that the replica has decided.
@@ -20,21 +21,36 @@ struct Decided {
 
 impl ClientSink for Frontend {
     fn committed(&mut self, tree: &Tree, committed: &Committed<'_>) {
+        let spent = self.budget.spent();
+        let mut work = self.long_reads.record(committed.applied, self.buffer_limit());
         let late = self.config.defects.has(Defect::WatchAfterData);
         if !late {
-            self.fire(committed);
+            work += self.fire(committed);
         }
         if let Some(Origin { conn, cxid }) = committed.origin {
             let zxid = committed.zxid.wire();
             let applied = committed.applied;
+            // The replica has validated and applied each change, and copied the bytes to its log and its peers.
+            let changes = applied.changes.len().max(1) as Work;
+            self.bill(conn, work + 2 * changes * work::CHANGE + 4 * work::bytes(committed.frame.as_bytes().len()));
             self.reply(tree, conn, cxid, zxid, Some(committed), |out, decided| {
                 write_success(out, decided, zxid, applied);
             });
         }
         if late {
-            self.fire(committed);
+            work += self.fire(committed);
         }
         self.note_ended(committed);
+        if work > 0 {
+            self.budget.charge(work);
+            let cause = || Cause { what: "watch matching", peer: None, session: committed.frame.session(), work };
+            self.budget.blame(work, cause);
+        }
+        self.commit_work += self.budget.spent() - spent;
+    }
+
+    fn is_saturated(&self) -> bool {
+        self.commit_work >= 2 * self.config.iteration_work || self.has_excess_events()
     }
 
     fn answer(&mut self, tree: &Tree, zxid: Zxid, answer: Answer) {
@@ -134,15 +150,13 @@ impl Frontend {
         };
         self.popped_pending(bytes);
         let decided = Decided { xid, operation, since };
-        if let Some(out) = self.out(id) {
-            write(out, &decided);
-        }
+        let bytes = self.write_reply(id, |out| write(out, &decided));
         let op = match decided.operation {
             Operation::Write(op) | Operation::Keepers(op, _) => op,
             Operation::Sync(_) => OpCode::Sync.wire(),
             Operation::CloseSession => OpCode::CloseSession.wire(),
         };
-        self.note_answer(id, op, xid, zxid, decided.since);
+        self.note_answer(id, (op, xid), zxid, decided.since, bytes);
         self.note_slow(id, op, decided.since, committed.map(|committed| committed.zxid), || {
             if let Operation::Sync(path) = &decided.operation { path.as_deref() } else { first_path(committed?) }
         });
@@ -182,22 +196,6 @@ impl Frontend {
         }
     }
 
-    /// Continues deferred requests, also those that waited for the client to take its replies. The driver calls it in
-    /// every turn, after it has reported every transaction that `tree` shows.
-    pub fn settle(&mut self, tree: &Tree) {
-        for id in core::mem::take(&mut self.unsettled) {
-            if let Some(conn) = self.conn(id) {
-                conn.stalled = false;
-            }
-            self.advance(id, tree);
-        }
-    }
-
-    /// Returns true if [`Frontend::settle`] has requests to continue.
-    pub fn is_due(&self) -> bool {
-        self.unsettled.iter().any(|id| self.peek(*id).is_some_and(|conn| conn.output() <= self.config.max_unsent))
-    }
-
     fn connected(
         &mut self,
         tree: &Tree,
@@ -215,12 +213,9 @@ impl Frontend {
         let since = conn.asked;
         (conn.phase, conn.session, conn.timeout_ms) = (Phase::Open, session, timeout_ms);
         let (read_only, protocol_version) = (conn.knows_read_only.then_some(conn.read_only), conn.version);
-        if let Some(out) = self.out(id) {
-            let session_id = session.0;
-            let response = ConnectResponse { protocol_version, timeout_ms, session_id, passwd, read_only };
-            append_connect_response(out, &response);
-        }
-        self.note_answer(id, OpCode::CreateSession.wire(), 0, zxid, since);
+        let response = ConnectResponse { protocol_version, timeout_ms, session_id: session.0, passwd, read_only };
+        let bytes = self.write_reply(id, |out| append_connect_response(out, &response));
+        self.note_answer(id, (OpCode::CreateSession.wire(), 0), zxid, since, bytes);
         self.follow_up(id, tree);
     }
 

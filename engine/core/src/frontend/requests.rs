@@ -1,8 +1,9 @@
-//! Dispatches received frames: answers them from the tree, submits them to the replica, or defers them.
+//! Dispatches received frames: answers them from the tree, submits them to the replica, or lets them wait.
 
 use super::Frontend;
-use super::connection::{Operation, Pending, Phase};
+use super::connection::{Conn, Operation, Pending, Phase};
 use super::keeper;
+use super::reads::Read;
 use super::wide::WideXids;
 use crate::error_code::ErrorCode;
 use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, RESTORE, Request};
@@ -11,11 +12,15 @@ use crate::ids::{ConnId, Instant, SessionId, Zxid};
 use crate::jute::keeper::Handshake;
 use crate::jute::{self, ConnectRequest, OpCode, ReplyFrame, RequestHeader};
 use crate::tree::{self, Tree};
-use std::collections::VecDeque;
+use crate::work::{self, Work};
 use std::sync::Arc;
 
 /// Longest write. `jute.maxbuffer` may let longer requests in, but no transaction can hold them.
 const WRITE_MAX: usize = MAX_LEN / 2;
+
+/// Most short reads of a connection that later writes may overtake while the reads wait for an earlier write. They are all
+/// answered right after that write, before the next one, even if the client has not taken its earlier replies.
+const OVERTAKEN_READS: usize = 16;
 
 impl Frontend {
     /// The first frame of a connection.
@@ -23,6 +28,7 @@ impl Frontend {
     /// Source of the order of checks: `ZooKeeperServer.processConnectRequest`.
     pub(super) fn connect_request(&mut self, id: ConnId, frame: &[u8], tree: &Tree) {
         self.measures.connect_requests += 1;
+        self.charge(id, "handshake", work::REQUEST + work::bytes(frame.len()));
         let Ok(request) = ConnectRequest::decode(frame) else {
             self.close(id);
             return;
@@ -62,19 +68,50 @@ impl Frontend {
         });
     }
 
-    /// Handles a later frame, or a deferred one whose turn has come.
-    pub(super) fn request(&mut self, id: ConnId, frame: &[u8], since: Instant, tree: &Tree) {
+    /// Returns true if a frame cannot be started before earlier requests of its connection are answered.
+    pub(super) fn must_wait(&self, conn: &Conn, frame: &[u8]) -> bool {
+        if conn.phase != Phase::Open || conn.long_read.is_some() {
+            return true;
+        }
+        let Some((header, body)) = RequestHeader::decode(frame).ok().filter(|_| !conn.pending.is_empty()) else {
+            return false;
+        };
+        match OpCode::from_wire(header.op) {
+            // Only a replica on this executor shows the state between two writes, and only for a moment.
+            Some(op) if is_local_read(op) => {
+                !(self.config.with_replica && is_short_read(op) && conn.deferred < OVERTAKEN_READS)
+            }
+            Some(OpCode::Sync) => jute::Request::decode(header.op, body).is_err(),
+            Some(OpCode::CloseSession) => conn.local,
+            _ => false,
+        }
+    }
+
+    /// Starts a request of an open session. Returns false if it must wait.
+    pub(super) fn request(&mut self, id: ConnId, frame: &[u8], since: Instant, tree: &Tree) -> bool {
+        let starts = self.peek(id).is_some_and(|conn| !self.must_wait(conn, frame));
+        if starts {
+            self.dispatch(id, frame, since, tree);
+        }
+        starts
+    }
+
+    fn dispatch(&mut self, id: ConnId, frame: &[u8], since: Instant, tree: &Tree) {
         let Ok((header, body)) = RequestHeader::decode(frame) else {
             self.close(id);
             return;
         };
-        self.heard(id);
+        let op = OpCode::from_wire(header.op);
+        // Most of a long write is data, which is only copied; other requests are decoded byte by byte.
+        let is_copied = matches!(op, Some(OpCode::SetData | OpCode::Create | OpCode::Create2));
+        let decoding = if is_copied { work::bytes(body.len()) } else { body.len() as Work };
+        self.charge(id, op.map_or("request", OpCode::variant_name), work::REQUEST + decoding);
         let Some(conn) = self.conn(id) else { return };
         let (own, read_only) = (conn.own, conn.read_only);
         if own && header.op == ACT_FOR {
             return self.act_for(id, header.xid, body);
         }
-        let Some(op) = OpCode::from_wire(header.op) else {
+        let Some(op) = op else {
             match own && [RESTORE, END_SERVICE].contains(&header.op) {
                 true if read_only => self.refuse_to_change(id, header.xid, tree),
                 true => self.submit(id, header, frame, Operation::Write(header.op), since, tree),
@@ -126,15 +163,11 @@ impl Frontend {
     ) {
         let Some(conn) = self.conn(id) else { return };
         if conn.pending.is_empty() {
-            self.read(id, header.xid, op, &frame[8..], since, tree);
+            self.read(id, &Read { xid: header.xid, op, body: &frame[8..], since }, tree);
         } else {
-            self.defer(id, frame, since);
+            conn.deferred += 1;
+            self.push_pending(id, Pending::Deferred(frame.into(), since));
         }
-    }
-
-    /// Queues the frame until the requests before it are answered.
-    pub(super) fn defer(&mut self, id: ConnId, frame: &[u8], since: Instant) {
-        self.push_pending(id, Pending::Deferred(frame.into(), since));
     }
 
     fn submit(
@@ -146,11 +179,6 @@ impl Frontend {
         since: Instant,
         tree: &Tree,
     ) {
-        let with_replica = self.config.with_replica;
-        if self.peek(id).is_some_and(|conn| conn.holds_writes_back(with_replica)) {
-            self.defer(id, frame, since);
-            return;
-        }
         let body = &frame[8..];
         if body.len() > WRITE_MAX {
             self.limit_counts.writes_too_long += 1;
@@ -161,8 +189,7 @@ impl Frontend {
         let (session, attached, auth) = (conn.session, conn.attached, Arc::clone(&conn.auth));
         let (cxid, op) = (header.xid, header.op);
         if conn.local && operation == Operation::CloseSession {
-            let is_next = conn.pending.is_empty();
-            return if is_next { self.end_local(id, session, cxid, tree) } else { self.defer(id, frame, since) };
+            return self.end_local(id, session, cxid, tree);
         }
         let creates_ephemeral = || jute::Request::decode(op, body).is_ok_and(|request| request.creates_ephemeral());
         if conn.local && upgrade_sessions && creates_ephemeral() {
@@ -198,9 +225,7 @@ impl Frontend {
     pub(super) fn ready(&mut self, id: ConnId, close: bool, write: impl FnOnce(&mut Vec<u8>)) {
         let Some(conn) = self.conn(id) else { return };
         if conn.pending.is_empty() {
-            if let Some(out) = self.out(id) {
-                write(out);
-            }
+            self.write_reply(id, write);
             if close {
                 self.close(id);
             }
@@ -214,34 +239,26 @@ impl Frontend {
         self.push_pending(id, Pending::Ready { reply, close });
     }
 
-    /// Continues after the head of the queue was answered: handles the requests that waited only for it, as long as the
-    /// client takes its replies.
+    /// Continues after the head of the queue was answered: sends the replies and answers the reads that waited only for it,
+    /// then resumes the backlog.
     pub(super) fn advance(&mut self, id: ConnId, tree: &Tree) {
-        let max_unsent = self.config.max_unsent;
-        loop {
-            let Some(conn) = self.conn(id) else { return };
-            if !matches!(conn.phase, Phase::Open | Phase::Ending)
-                || matches!(conn.pending.front(), None | Some(Pending::Submitted { .. }))
-            {
-                return;
+        while let Some(conn) = self.conn(id).filter(|conn| matches!(conn.phase, Phase::Open | Phase::Ending)) {
+            if matches!(conn.pending.front(), Some(Pending::Ready { .. })) {
+                self.send_ready(id);
+                continue;
             }
-            // A read with a submitted write behind it cannot wait for the client: it must be answered before that write
-            // is applied.
-            let can_wait = || !conn.pending.iter().any(|p| matches!(p, Pending::Submitted { .. }));
-            if matches!(conn.pending.front(), Some(Pending::Deferred(..))) && conn.output() > max_unsent && can_wait() {
-                if !core::mem::replace(&mut conn.stalled, true) {
-                    self.unsettled.push(id);
+            let is_deferred = |front: &mut Pending| matches!(front, Pending::Deferred(..));
+            let Some(Pending::Deferred(frame, since)) = conn.pending.pop_front_if(is_deferred) else {
+                if !conn.backlog.is_empty() {
+                    self.resume(id, tree);
                 }
                 return;
-            }
-            if let Some(Pending::Deferred(frame, since)) =
-                conn.pending.pop_front_if(|front| matches!(front, Pending::Deferred(..)))
-            {
-                self.popped_pending(frame.len());
-                self.turn_of(id, &frame, since, tree);
-            } else {
-                self.send_ready(id);
-            }
+            };
+            conn.deferred -= 1;
+            self.popped_pending(frame.len());
+            let (header, body) = RequestHeader::decode(&frame).expect("it was decoded before it was deferred");
+            let op = OpCode::from_wire(header.op).expect("only reads are deferred");
+            self.read(id, &Read { xid: header.xid, op, body, since }, tree);
         }
     }
 
@@ -256,48 +273,6 @@ impl Frontend {
         }
         if close {
             self.close(id);
-        }
-    }
-
-    /// Handles a deferred frame that has become the head. It may be a read or, where writes wait for reads or before
-    /// the session was established, any other request. Those are queued at the back, so the frames behind the head are
-    /// taken out of the queue first.
-    fn turn_of(&mut self, id: ConnId, frame: &[u8], since: Instant, tree: &Tree) {
-        let Ok((header, body)) = RequestHeader::decode(frame) else {
-            self.close(id);
-            return;
-        };
-        match OpCode::from_wire(header.op) {
-            Some(op) if is_local_read(op) && (self.is_authorised(id) || self.is_only_reported(id)) => {
-                self.read(id, header.xid, op, body, since, tree);
-            }
-            _ => {
-                let Some(conn) = self.conn(id) else { return };
-                let behind = core::mem::take(&mut conn.pending);
-                self.request(id, frame, since, tree);
-                self.take_up_again(id, behind, tree);
-            }
-        }
-    }
-
-    /// Takes up the requests that waited behind a frame that was just handled. If the replica runs on the same
-    /// executor, a write overtakes waiting reads but never another write, so all of them are taken up in order before
-    /// any new frame. Behind a request that ends the connection none is taken up.
-    fn take_up_again(&mut self, id: ConnId, behind: VecDeque<Pending>, tree: &Tree) {
-        for waiting in behind {
-            match waiting {
-                given_up if self.peek(id).is_none_or(|conn| conn.phase != Phase::Open) => {
-                    self.popped_pending(given_up.bytes());
-                }
-                Pending::Deferred(frame, since) if self.config.with_replica => {
-                    self.popped_pending(frame.len());
-                    self.request(id, &frame, since, tree);
-                }
-                other => {
-                    let Some(conn) = self.conn(id) else { return };
-                    conn.pending.push_back(other);
-                }
-            }
         }
     }
 }
@@ -323,6 +298,27 @@ fn namespaces(op: i32, body: &[u8]) -> Box<[Box<str>]> {
 /// Returns true if a whole frame is a request that this server answers without the replica.
 pub(super) fn is_read(frame: &[u8]) -> bool {
     RequestHeader::decode(frame).is_ok_and(|(header, _)| OpCode::from_wire(header.op).is_some_and(is_local_read))
+}
+
+pub(super) fn is_ping(frame: &[u8]) -> bool {
+    RequestHeader::decode(frame).is_ok_and(|(header, _)| header.op == OpCode::Ping.wire())
+}
+
+/// Returns true if a read concerns one znode at most, and so never takes more than one slice.
+fn is_short_read(op: OpCode) -> bool {
+    matches!(
+        op,
+        OpCode::Exists
+            | OpCode::GetData
+            | OpCode::GetAcl
+            | OpCode::Ping
+            | OpCode::AddWatch
+            | OpCode::RemoveWatches
+            | OpCode::CheckWatches
+            | OpCode::WhoAmI
+            | OpCode::CheckNotExists
+            | OpCode::CheckStat
+    )
 }
 
 /// Returns true if a request is answered from this server's tree or watches, without the replica.

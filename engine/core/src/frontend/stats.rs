@@ -115,8 +115,7 @@ pub struct ConnInfo {
 
 impl Frontend {
     pub fn stats(&self) -> FrontendStats {
-        let outstanding = self.conns.iter().filter_map(|s| s.conn.as_ref()).map(|c| c.pending.len()).sum();
-        FrontendStats { outstanding, ..self.stats }
+        FrontendStats { outstanding: self.pending, ..self.stats }
     }
 
     /// Resets the counters (`srst`).
@@ -155,7 +154,7 @@ impl Frontend {
                 session: conn.session,
                 timeout_ms: conn.timeout_ms,
                 established: conn.opened,
-                outstanding: conn.pending.len(),
+                outstanding: conn.outstanding(),
                 received: traffic.received,
                 sent: traffic.sent,
                 last_op: traffic.last_op,
@@ -169,8 +168,8 @@ impl Frontend {
         })
     }
 
-    /// Notes the answer to a request; its reply is the last in the connection's output.
-    pub(super) fn note_answer(&mut self, id: ConnId, op: i32, xid: i32, zxid: i64, since: Instant) {
+    /// Notes the answer to a request; `bytes` is the length of its frame.
+    pub(super) fn note_answer(&mut self, id: ConnId, (op, xid): (i32, i32), zxid: i64, since: Instant, bytes: usize) {
         let now = self.now;
         let latency = now.since(since);
         self.stats.latency.record(latency);
@@ -182,8 +181,7 @@ impl Frontend {
         traffic.last_response = now;
         traffic.last_latency_ns = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
         traffic.latency.record(latency);
-        let reply = conn.out.len().saturating_sub(conn.reply_start + LENGTH_PREFIX);
-        self.stats.response_size.record(reply);
+        self.stats.response_size.record(bytes.saturating_sub(LENGTH_PREFIX));
     }
 }
 

@@ -75,9 +75,15 @@ impl Frontend {
         &self.budget
     }
 
-    /// Ends an iteration, after its output was taken: the next one has a new budget.
-    pub fn end_iteration(&mut self) {
-        self.budget.renew();
+    /// Counts work that the replica has done for a connection: it uses none of the frontend's budget, but some of the
+    /// connection's share.
+    pub(super) fn bill(&mut self, id: ConnId, work: Work) {
+        let Some(conn) = self.conn(id) else { return };
+        conn.work += work;
+        let address = conn.address;
+        if !self.queue.is_empty() {
+            self.queue.charge(address, id.slot, work);
+        }
     }
 
     /// Charges work to this iteration, and to the connection that caused it.

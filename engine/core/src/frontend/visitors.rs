@@ -7,7 +7,7 @@ use crate::acl::Id;
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, SessionId, Stat};
 use crate::jute::{self, AclItem, ReadError, ReplyFrame};
-use crate::tree::{Node, Tree};
+use crate::tree::{Node, Tree, View};
 use core::net::SocketAddr;
 
 /// A node as one visitor may see it.
@@ -30,10 +30,12 @@ impl Frontend {
         if !required.is_empty() && !self.config.only_report && !required.iter().any(has_passed) {
             return Err(ErrorCode::SessionClosedRequireSaslAuth);
         }
-        let reader = Reader::without_connection(who);
-        let node = self.readable(&reader, tree, path)?;
+        let view = View::current(tree);
+        let reader = Reader::without_connection(who, view);
+        let node = view.node(self.readable(&reader, path)?.id());
         let (data, stat) = (self.shown_data(path, &node), self.shown_stat(path, &node));
-        Ok(VisibleNode { data, stat, acl: self.shown_acl(&reader, node.acl()), node })
+        let acl = self.shown_acl(&reader, node.acl());
+        Ok(VisibleNode { data, stat, acl, node: tree.get(path).ok_or(ErrorCode::NoNode)? })
     }
 
     /// Returns the sessions that watch this path at this frontend, by any kind of watch that is set on it.

@@ -56,6 +56,10 @@ impl WideXids {
             return short.into();
         }
         let Some(at) = self.waiting.iter().position(|(waiting, _)| *waiting == short) else { return short.into() };
+        if short == ReplyHeader::PING {
+            // A ping may overtake other requests.
+            return self.waiting.remove(at).map_or(short.into(), |(_, wide)| wide);
+        }
         // A request without a reply leaves a gap.
         self.waiting.drain(..=at).next_back().map_or(short.into(), |(_, wide)| wide)
     }

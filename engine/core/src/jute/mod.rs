@@ -25,8 +25,9 @@ pub use multi::{AclItem, AclList, ClientInfo, Item, List, MultiOp, MultiRead, Mu
 pub use opcode::OpCode;
 pub use primitive::{ReadError, Reader, STAT_LEN, Writer};
 pub use reply::{
-    PREFIX_LEN, Refusal, ReplyFrame, Response, append_act_for_request, append_connect_request, append_connect_response,
-    append_end_request, append_notification, append_payload, append_request, append_restore_request, first_payload,
+    PREFIX_LEN, Part as ReplyPart, Refusal, ReplyFrame, Response, Vector, append_act_for_request,
+    append_connect_request, append_connect_response, append_end_request, append_notification, append_payload,
+    append_request, append_restore_request, first_payload,
 };
 pub use request::{Create, DecodeError, Reconfig, Request, SetData, SetWatches};
 

@@ -15,7 +15,7 @@ use crate::ids::Stat;
 use core::fmt;
 use std::borrow::Cow;
 
-const HEADER_LEN: usize = 9;
+pub(super) const HEADER_LEN: usize = 9;
 
 /// Reads operations or results up to the header that says "done", whatever its type. A missing path is reported only if
 /// nothing worse is wrong: ZooKeeper notices it when all operations are decoded.

@@ -251,6 +251,11 @@ impl<'o> Writer<'o> {
         self.out[position..position + 8].copy_from_slice(&value.to_be_bytes());
     }
 
+    /// Returns the bytes in the vector, those before this writer included.
+    pub fn written(&self) -> &[u8] {
+        self.out
+    }
+
     /// Removes everything written from `position` on.
     pub fn truncate(&mut self, position: usize) {
         self.out.truncate(position);

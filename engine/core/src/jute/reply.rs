@@ -39,6 +39,14 @@ pub struct Part {
     body: usize,
 }
 
+/// A vector of a reply whose elements are still being appended.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Vector {
+    /// Offset of its count in the reply.
+    at: usize,
+    pub len: usize,
+}
+
 impl<'o> ReplyFrame<'o> {
     pub fn begin(out: &'o mut Vec<u8>, xid: i32) -> ReplyFrame<'o> {
         let start = out.len();
@@ -46,6 +54,47 @@ impl<'o> ReplyFrame<'o> {
         writer.i32(0);
         ReplyHeader { xid, zxid: 0, err: 0 }.encode(&mut writer);
         ReplyFrame { writer, start, finished: false }
+    }
+
+    /// Continues a suspended reply, which is all that `out` holds.
+    pub fn resume(out: &'o mut Vec<u8>) -> ReplyFrame<'o> {
+        ReplyFrame { writer: Writer::new(out), start: 0, finished: false }
+    }
+
+    /// Leaves the unfinished reply in its buffer. Offsets within it stay valid if it is moved to another one.
+    pub fn suspend(mut self) {
+        self.finished = true;
+    }
+
+    /// Returns bytes of the reply, by their offsets.
+    pub fn written(&self, range: core::ops::Range<usize>) -> &[u8] {
+        &self.writer.written()[self.start..][range]
+    }
+
+    /// Removes everything behind the first `len` bytes of the reply.
+    pub fn truncate(&mut self, len: usize) {
+        self.writer.truncate(self.start + len);
+    }
+
+    /// Appends bytes that are encoded already.
+    pub fn raw(&mut self, bytes: &[u8]) {
+        self.writer.raw(bytes);
+    }
+
+    pub fn begin_vector(&mut self) -> Vector {
+        let at = self.len();
+        self.writer.i32(0);
+        Vector { at, len: 0 }
+    }
+
+    pub fn push<'s, T: Item<'s>>(&mut self, vector: &mut Vector, item: &T) {
+        item.write(&mut self.writer);
+        vector.len += 1;
+    }
+
+    /// Writes the vector's count.
+    pub fn end_vector(&mut self, vector: Vector) {
+        self.writer.patch_i32(self.start + vector.at, vector.len as i32);
     }
 
     /// Returns the bytes of the reply so far, with the length before it.
@@ -79,14 +128,11 @@ impl<'o> ReplyFrame<'o> {
 
     /// Appends a vector (an ACL, identities) of not yet known number.
     pub fn vector<'s, T: Item<'s>>(&mut self, items: impl IntoIterator<Item = T>) {
-        let at = self.writer.position();
-        self.writer.i32(0);
-        let mut count = 0;
+        let mut vector = self.begin_vector();
         for item in items {
-            item.write(&mut self.writer);
-            count += 1;
+            self.push(&mut vector, &item);
         }
-        self.writer.patch_i32(at, count);
+        self.end_vector(vector);
     }
 
     /// Makes room for the results of a multi of `count` operations.
@@ -102,13 +148,18 @@ impl<'o> ReplyFrame<'o> {
     /// Begins a part of the dialect's multiRead; its body follows.
     pub fn begin_part(&mut self, op: OpCode) -> Part {
         multi::write_header(&mut self.writer, op, 0);
-        Part { body: self.writer.position() }
+        Part { body: self.len() }
     }
 
     /// Replaces the body of the last part by an error.
     pub fn fail_part(&mut self, part: Part, error: ErrorCode) {
-        self.writer.truncate(part.body);
-        self.writer.patch_i32(part.body - 4, error.wire());
+        self.truncate(part.body);
+        self.writer.patch_i32(self.start + part.body - 4, error.wire());
+    }
+
+    /// Removes the last part, with its header.
+    pub fn remove_part(&mut self, part: Part) {
+        self.truncate(part.body - multi::HEADER_LEN);
     }
 
     pub fn multi_end(&mut self) {

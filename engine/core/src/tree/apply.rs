@@ -2,7 +2,8 @@
 //!
 //! Source of the rules: `DataTree.processTxn` and what it calls; surface 2.1 to 2.3.
 
-use super::node::{Kind, NodeRecord, ROOT, Slot};
+use super::history::{Changing, Image};
+use super::node::{Kind, NONE, NodeRecord, ROOT, Slot};
 use super::path::{Hashed, PathHash};
 use super::{SessionEntry, Tree, digest};
 use crate::acl::AclRef;
@@ -11,6 +12,7 @@ use crate::ids::{SessionId, Stat, Zxid};
 use crate::txn::{self, BadBody, TxnType, v1};
 use crate::watch::EventType;
 use std::ops::Range;
+use std::sync::Arc;
 use thiserror::Error;
 
 /// Version of `/zookeeper/config` while its data is the ensemble's membership; clients see -1. Data that came from ZooKeeper has
@@ -37,6 +39,7 @@ impl Tree {
         }
         let stamp = Stamp { zxid: zxid.0, wall: frame.wall().0 };
         let kind = TxnType::from_wire(frame.txn_type()).ok_or(ApplyError::UnknownType(frame.txn_type()))?;
+        self.begin_images();
         match kind {
             TxnType::Create => self.create(stamp, txn::read_create(frame.body())?, false, out)?,
             TxnType::Delete => self.delete(stamp, &txn::read_delete(frame.body())?.path, out)?,
@@ -50,10 +53,15 @@ impl Tree {
             TxnType::CreateSession => self.create_session(frame, out)?,
             TxnType::CloseSession => self.close_session(stamp, frame.session(), out),
             TxnType::MoveSession => self.move_session(frame, out)?,
-            TxnType::Restore => self.restore(zxid, txn::read_restore(frame.body())?, out)?,
+            TxnType::Restore => {
+                let pins = Arc::clone(&self.pins);
+                self.restore(zxid, txn::read_restore(frame.body())?, out)?;
+                // No image leads back across a replacement of the tree.
+                (self.pins, self.images) = (pins, None);
+            }
         }
         self.last_zxid = zxid;
-        out.zxid = Zxid(stamp.zxid);
+        (out.zxid, out.images) = (zxid, self.images.take());
         Ok(())
     }
 
@@ -111,6 +119,7 @@ impl Tree {
         self.size += record.data_len() as u64;
         let slot = self.slab.insert(record);
         self.hide_from_snapshot(slot);
+        self.save_image(slot, Changing::Created);
         self.index.insert(hash, slot);
         match kind {
             Kind::Persistent => {}
@@ -185,6 +194,11 @@ impl Tree {
         self.push_change(EventType::NodeDeleted, range.clone(), self.slab[slot].acl, Some(parent), out);
         self.save_for_snapshot(slot);
         self.save_for_snapshot(parent);
+        self.save_image(slot, Changing::Deleted(hash));
+        // That sibling's link leads to this node.
+        if self.slab[slot].prev != NONE {
+            self.save_image(self.slab[slot].prev, Changing::Metadata);
+        }
         match kind {
             Kind::Persistent => {}
             Kind::Ephemeral(session) => self.forget_ephemeral(session, slot),
@@ -233,6 +247,7 @@ impl Tree {
         data: Option<&[u8]>,
         (mzxid, mtime, version): (u64, i64, i32),
     ) -> i64 {
+        self.save_image(slot, Changing::Data);
         let node = &mut self.slab[slot];
         let reapable = node.is_ttl() || node.is_container();
         if reapable {
@@ -253,6 +268,7 @@ impl Tree {
     fn set_acl(&mut self, txn: &v1::ArchivedSetAcl<'_>, out: &mut Applied) -> Result<(), ApplyError> {
         let (at, slot) = self.existing(&txn.path)?;
         self.save_for_snapshot(slot);
+        self.save_image(slot, Changing::Metadata);
         let kind = self.kind_of(slot);
         let acl = self.acls.acquire(acl_entries(&txn.acl));
         let node = &mut self.slab[slot];
@@ -331,6 +347,7 @@ impl Tree {
     /// Runs `change`, which concerns the children of `parent` (its path's hash is `hash`), and updates the digest and
     /// the table of reapable nodes.
     fn change_children(&mut self, hash: PathHash, parent: Slot, change: impl FnOnce(&mut Tree)) {
+        self.save_image(parent, Changing::Metadata);
         let above = &self.slab[parent];
         let reapable = above.is_container() || above.is_ttl();
         self.digest = self.digest.wrapping_sub(digest::of_children(hash, above));
@@ -369,6 +386,8 @@ pub struct Applied {
     pub changes: Vec<Change>,
     /// Paths to which results and changes refer.
     pub text: String,
+    /// The changed records as they were before; `None` unless the tree was pinned.
+    pub images: Option<Vec<Image>>,
 }
 
 impl Applied {

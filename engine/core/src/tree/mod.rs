@@ -10,12 +10,14 @@
 //! | `path`, `index` | rules and hashes of paths; from a path to a node, and the storage of nodes |
 //! | `apply` | application of one transaction, with its results and changes |
 //! | `restore` | replacement of the tree by that of a snapshot, and the changes between the two |
+//! | `view`, `history` | read access to one state, also an earlier one, for reads that take several iterations |
 //! | `quota`, `reap` | usage of subtrees; containers and TTL nodes that may be deleted |
 //! | `zookeeper_digest` | the number by which ZooKeeper's servers compare their trees |
 //! | `snapshot`, `loader` | the state of one zxid as bytes, and back; a tree built from nodes of another source |
 
 mod apply;
 mod digest;
+mod history;
 mod index;
 mod listing;
 mod loader;
@@ -25,18 +27,21 @@ mod quota;
 mod reap;
 mod restore;
 mod snapshot;
+mod view;
 pub mod zookeeper_digest;
 
 pub use crate::ids::{Stat, StateHead};
 use apply::MEMBERSHIP;
 pub use apply::{Applied, ApplyError, Change, OpResult, Restored};
 pub use listing::{ChildCursor, EphemeralCursor, ListedChild, ListedEphemeral, ListedSession};
+pub use history::{History, Image, Pin};
 pub use loader::{Builder, LoadError, Loader, NodeState};
 pub use node::Kind;
 pub(crate) use node::visible_cversion;
 pub(crate) use quota::namespace;
 pub use quota::{NamespaceQuota, QuotaUse};
 pub use restore::RestoreError;
+pub use view::{Layout, NodeId, View, ViewNode};
 
 use crate::acl::{AclRef, allows, perms};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
@@ -48,6 +53,8 @@ use quota::QuotaTable;
 use reap::Reapable;
 use snapshot::Walk;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use zookeeper_digest::StoredStat;
 
 /// Path of the node with the ensemble's members.
@@ -81,6 +88,10 @@ pub struct Tree {
     /// have seen nodes that were newer than they are now.
     restored_at: Zxid,
     snapshots_begun: u64,
+    /// Number of [`Pin`]s, shared with the clones of this tree.
+    pins: Arc<AtomicUsize>,
+    /// Images of the transaction that is being applied, if a reader wants them.
+    images: Option<Vec<Image>>,
 }
 
 impl Default for Tree {
@@ -140,6 +151,8 @@ impl Tree {
             replaced: None,
             restored_at: Zxid::ZERO,
             snapshots_begun: 0,
+            pins: Arc::default(),
+            images: None,
         }
     }
 
@@ -310,19 +323,7 @@ impl Tree {
 
     fn stat_of(&self, slot: Slot) -> Stat {
         let node = &self.slab[slot];
-        Stat {
-            czxid: node.czxid as i64,
-            mzxid: node.mzxid as i64,
-            ctime: node.ctime,
-            mtime: node.mtime,
-            version: node.version,
-            cversion: node.visible_cversion(),
-            aversion: node.aversion,
-            ephemeral_owner: node.session().map_or(0, |session| session.0),
-            data_length: node.data_len() as i32,
-            num_children: node.child_count() as i32,
-            pzxid: node.pzxid as i64,
-        }
+        node.stat(node.data_len())
     }
 
     /// Returns the node and all below it, parents first.

@@ -3,7 +3,7 @@
 
 use super::digest;
 use crate::acl::{Acl, AclRef, perms};
-use crate::ids::SessionId;
+use crate::ids::{SessionId, Stat};
 use hashbrown::HashTable;
 use std::sync::Arc;
 
@@ -173,6 +173,27 @@ impl NodeRecord {
         record.next = next;
         record.bits |= VACANT;
         record
+    }
+
+    /// Returns a copy without data or a long name, of which only the other fields may be read.
+    pub fn without_content(&self) -> NodeRecord {
+        NodeRecord { content: Box::default(), ..*self }
+    }
+
+    pub fn stat(&self, data_len: usize) -> Stat {
+        Stat {
+            czxid: self.czxid as i64,
+            mzxid: self.mzxid as i64,
+            ctime: self.ctime,
+            mtime: self.mtime,
+            version: self.version,
+            cversion: self.visible_cversion(),
+            aversion: self.aversion,
+            ephemeral_owner: self.session().map_or(0, |session| session.0),
+            data_length: data_len as i32,
+            num_children: self.child_count() as i32,
+            pzxid: self.pzxid as i64,
+        }
     }
 
     pub fn is_vacant(&self) -> bool {

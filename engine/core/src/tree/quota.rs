@@ -236,6 +236,7 @@ impl Tree {
 
     fn write_stats(&mut self, slot: Slot, hash: PathHash, count: i64, bytes: i64) {
         self.save_for_snapshot(slot);
+        self.save_image(slot, super::history::Changing::Data);
         let text = &mut self.quotas.text;
         text.clear();
         write!(text, "count={count},bytes={bytes}").expect("writing to a string cannot fail");

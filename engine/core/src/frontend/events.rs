@@ -1,0 +1,168 @@
+//! Watch events, and the output that is ordered behind them.
+//!
+//! An event is sent before any reply that shows its change, once to each connection, and only to clients that may read the
+//! znode. Events that do not fit into the iteration wait in their connection's queue, and its later replies behind them.
+
+use super::Frontend;
+use super::connection::{Outgoing, Phase};
+use super::reads::acl_work;
+use crate::acl::{allows, perms};
+use crate::exchange::Committed;
+use crate::ids::ConnId;
+use crate::jute::append_notification;
+use crate::tree::Tree;
+use crate::watch::{Delivery, Notifications};
+use crate::work::{self, Work};
+use std::sync::Arc;
+
+/// Watchers of one transaction from which on they queue behind light clients.
+const HERD: usize = 64;
+/// Approximate memory of a queued [`Delivery`].
+const DELIVERY_BYTES: usize = 128;
+/// Most memory for undelivered events, however much the server has: more would only add latency.
+const MAX_EVENT_BYTES: usize = 32 << 20;
+/// Output up to this length is copied behind the bytes before it; longer output is handed over by itself.
+const COPIED_BYTES: usize = 64 << 10;
+
+impl Frontend {
+    /// Queues the events of a transaction, and delivers those that fit into this iteration. Returns the work of matching.
+    pub(super) fn fire(&mut self, committed: &Committed<'_>) -> Work {
+        if self.watches.summary().watches == 0 {
+            return 0;
+        }
+        let mut work = committed.applied.changes.len() as Work * work::EVENT;
+        let Some(all) = self.watches.matching(committed.applied) else { return work };
+        let all = Arc::new(all);
+        self.event_bytes += all.bytes();
+        let mut cursors = Vec::new();
+        self.watches.trigger(&all, &mut cursors);
+        work += cursors.len() as Work * work::EVENT;
+        let mut watchers = Vec::new();
+        for (slot, cursor) in cursors {
+            let id = self.id_of(slot);
+            let Some(conn) = self.conn(id).filter(|conn| conn.phase != Phase::Closing) else { continue };
+            match conn.queued.back_mut() {
+                Some(Outgoing::Events(delivery)) if Arc::ptr_eq(delivery.source(), &all) => delivery.add(cursor),
+                _ => {
+                    conn.enqueue(Outgoing::Events(Delivery::new(Arc::clone(&all), cursor)));
+                    self.event_bytes += DELIVERY_BYTES;
+                    watchers.push(id);
+                }
+            }
+        }
+        self.release_notifications(all);
+        let is_herd = watchers.len() >= HERD;
+        for id in watchers {
+            // Events behind a long read cannot be sent before it ends, and must not slow down everybody's writes meanwhile.
+            if self.event_bytes > self.event_limit() / 2 && self.peek(id).is_some_and(|conn| conn.long_read.is_some()) {
+                self.restart_long_read(id);
+            }
+            // A replica on another executor does not wait for this one: only delivering at once bounds the memory.
+            let is_over_limit = self.event_bytes > 2 * self.event_limit();
+            let until = if is_over_limit { Work::MAX } else { self.budget.spent() + self.quantum() };
+            if (self.is_uncontended() || is_over_limit) && !self.serve_output(id, until, None) {
+                continue;
+            }
+            if is_herd { self.schedule_bulk(id) } else { self.schedule(id) }
+        }
+        work
+    }
+
+    fn event_limit(&self) -> usize {
+        MAX_EVENT_BYTES.min(self.buffer_limit() / 16)
+    }
+
+    /// Returns true if events are queued faster than they are delivered.
+    pub(super) fn has_excess_events(&self) -> bool {
+        self.event_bytes > self.event_limit()
+    }
+
+    /// Moves queued output to the connection's buffer until the iteration's work reaches `until`. A long read continues only
+    /// with a tree. Returns true if there is more to do.
+    pub(super) fn serve_output(&mut self, id: ConnId, until: Work, tree: Option<&Tree>) -> bool {
+        loop {
+            let is_over = self.budget.spent() >= until;
+            let Some(conn) = self.conn(id) else { return false };
+            if conn.queued.is_empty() {
+                conn.queue_tail();
+            }
+            match conn.queued.pop_front() {
+                None => return false,
+                Some(Outgoing::Bytes(bytes)) if conn.out.is_empty() || bytes.len() <= COPIED_BYTES => {
+                    conn.queued_bytes -= bytes.len();
+                    if conn.out.is_empty() {
+                        conn.out = bytes;
+                    } else {
+                        conn.out.extend_from_slice(&bytes);
+                    }
+                    self.mark_dirty(id);
+                }
+                Some(long @ Outgoing::Bytes(_)) => {
+                    conn.queued.push_front(long);
+                    conn.stalled = true;
+                    return false;
+                }
+                Some(next) if is_over => {
+                    conn.queued.push_front(next);
+                    return true;
+                }
+                Some(Outgoing::Events(delivery)) => self.deliver(id, delivery, until),
+                Some(Outgoing::LongRead) => {
+                    conn.queued.push_front(Outgoing::LongRead);
+                    let Some(tree) = tree else { return true };
+                    if !self.continue_long_read(id, tree) {
+                        return false;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Encodes events until the iteration's work reaches `until`, and puts the rest back at the front of the queue.
+    fn deliver(&mut self, id: ConnId, mut delivery: Delivery, until: Work) {
+        let (allowed, skip_acl) = (until.saturating_sub(self.budget.spent()), self.config.skip_acl);
+        self.mark_dirty(id);
+        let Some(conn) = self.conn(id) else { return };
+        let (start, mut work, mut sent) = (conn.out.len(), 0, 0);
+        while !delivery.is_done() && work + work::bytes(conn.out.len() - start) <= allowed {
+            work += work::EVENT;
+            let Some(index) = delivery.step() else { continue };
+            let all = delivery.source();
+            let event = &all.events()[index];
+            work += acl_work(&event.acl);
+            // One-shot watches are used up even if the client may not learn of the event (ZOOKEEPER-4799).
+            if skip_acl || event.acl.is_none() || allows(&event.acl, perms::READ, &conn.auth) {
+                append_notification(&mut conn.out, all.zxid.wire(), event.kind as i32, all.path(event));
+                event.count_notified();
+                sent += 1;
+            }
+        }
+        let bytes = conn.out.len() - start;
+        conn.traffic.sent += sent;
+        if delivery.is_done() {
+            self.discard(Outgoing::Events(delivery));
+        } else {
+            conn.queued.push_front(Outgoing::Events(delivery));
+        }
+        self.stats.packets_sent += sent;
+        self.measures.watch_bytes += bytes as u64;
+        self.charge(id, "watch events", work + work::bytes(bytes));
+    }
+
+    /// Releases output that has left its queue.
+    pub(super) fn discard(&mut self, output: Outgoing) {
+        if let Outgoing::Events(delivery) = output {
+            self.event_bytes -= DELIVERY_BYTES;
+            self.release_notifications(delivery.into_source());
+        }
+    }
+
+    /// Counts the notified connections when the last delivery of a transaction has ended.
+    fn release_notifications(&mut self, all: Arc<Notifications>) {
+        let Some(all) = Arc::into_inner(all) else { return };
+        self.event_bytes -= all.bytes();
+        for event in all.events() {
+            self.measures.note_told(event.kind, event.notified() as usize);
+        }
+    }
+}
