@@ -6,12 +6,16 @@
 //! Source: `PrepRequestProcessor.fixupACL`, `ZooKeeperServer.checkACL`, `DigestAuthenticationProvider`,
 //! `IPAuthenticationProvider`, `X509AuthenticationProvider`, `SASLAuthenticationProvider`.
 
+mod index;
+
 use crate::distinguished_name;
 use crate::error_code::ErrorCode;
 use crate::sasl::names::Principal;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use core::net::{IpAddr, Ipv6Addr, SocketAddr};
+use hashbrown::HashSet;
+use index::LazyIndex;
 use md5::Md5;
 use sha1::{Digest as _, Sha1};
 use sha2::{Sha224, Sha256, Sha384, Sha512};
@@ -42,7 +46,15 @@ pub struct Acl {
     pub scheme: Box<str>,
     /// The identity, in the scheme's own form.
     pub id: Box<str>,
+    /// Index of a long list, kept in its first entry so that it lives as long as the shared list.
+    index: LazyIndex,
 }
+
+/// Longest list that is checked entry by entry, without an index.
+const SCANNED_MAX: usize = 16;
+
+/// Longest stored list, as counted by [`length`].
+const LENGTH_MAX: usize = crate::frame::MAX_LEN / 4;
 
 /// A node's access control list. `None` is the open list, world:anyone with all permissions: by far the commonest.
 pub type AclRef = Option<Arc<[Acl]>>;
@@ -66,7 +78,7 @@ impl Id {
 
 impl Acl {
     pub fn new(perms: i32, scheme: &str, id: &str) -> Acl {
-        Acl { perms, scheme: scheme.into(), id: id.into() }
+        Acl { perms, scheme: scheme.into(), id: id.into(), index: LazyIndex::default() }
     }
 
     /// The only entry of the open list.
@@ -78,19 +90,17 @@ impl Acl {
         self.perms == perms::ALL && is_world(&self.scheme, &self.id)
     }
 
-    fn admits(&self, who: &[Id]) -> bool {
-        if is_world(&self.scheme, &self.id) {
-            return true;
-        }
-        let same_scheme = || who.iter().filter(|held| held.scheme == self.scheme);
-        match &*self.scheme {
-            "ip" => IpRange::parse(&self.id).is_some_and(|range| same_scheme().any(|held| range.contains(&held.id))),
+    fn length(&self) -> usize {
+        32 + self.scheme.len() + self.id.len()
+    }
+
+    /// Returns true if this entry names the identity, which is not an address.
+    fn names(&self, held: &Id) -> bool {
+        match &*held.scheme {
             // The user `super` passes where any user of SASL does.
-            "sasl" => {
-                same_scheme().any(|held| held.id == self.id || &*held.id == "super")
-                    || who.iter().any(|held| &*held.scheme == ANY_SASL_USER && held.id == self.id)
-            }
-            _ => same_scheme().any(|held| held.id == self.id),
+            "sasl" if &*held.id == "super" => &*self.scheme == "sasl",
+            ANY_SASL_USER => &*self.scheme == "sasl" && self.id == held.id,
+            _ => self.scheme == held.scheme && self.id == held.id,
         }
     }
 }
@@ -98,10 +108,38 @@ impl Acl {
 /// Returns true if a client with the identities `who` has the permission `perm`. One common bit is enough: `READ | ADMIN` asks
 /// for either.
 ///
+/// The cost hardly depends on the length of the list, except in the first check of a long one, which builds its index.
+///
 /// Source: surface 5.1. An empty list forbids nothing.
 pub fn allows(acl: &AclRef, perm: i32, who: &[Id]) -> bool {
     let Some(entries) = acl else { return (perms::ALL & perm) != 0 || is_super(who) };
-    entries.is_empty() || is_super(who) || entries.iter().any(|entry| entry.perms & perm != 0 && entry.admits(who))
+    if entries.is_empty() || is_super(who) {
+        return true;
+    }
+    if entries.len() > SCANNED_MAX {
+        entries[0].index.of(entries).allows(entries, perm, who)
+    } else {
+        scan(entries, perm, who)
+    }
+}
+
+/// Checks a list entry by entry.
+fn scan(entries: &[Acl], perm: i32, who: &[Id]) -> bool {
+    let granting = || entries.iter().filter(|entry| entry.perms & perm != 0);
+    let admits = |held: &Id| {
+        if &*held.scheme != "ip" {
+            return granting().any(|entry| entry.names(held));
+        }
+        let mut ranges = granting().filter_map(IpRange::of_entry).peekable();
+        ranges.peek().is_some()
+            && IpRange::of_client(&held.id).is_some_and(|client| ranges.any(|range| range.contains(client)))
+    };
+    granting().any(|entry| is_world(&entry.scheme, &entry.id)) || who.iter().any(admits)
+}
+
+/// Returns the bytes that a list takes in a transaction, or a little more.
+pub(crate) fn length(acl: &AclRef) -> usize {
+    acl.as_deref().unwrap_or_default().iter().map(Acl::length).sum()
 }
 
 /// Schemes that depend on a server's configuration.
@@ -121,20 +159,25 @@ pub struct Schemes {
 /// sender's own identities, the open list becomes `None`.
 ///
 /// # Errors
-/// [`ErrorCode::InvalidAcl`] for an empty list, an entry that no scheme accepts, and `auth` from a client that has
-/// not authenticated.
+/// [`ErrorCode::InvalidAcl`] for an empty list, an entry that no scheme accepts, `auth` from a client that has
+/// not authenticated, and a list that is too long for a transaction.
 pub fn fixup(acl: &[Acl], who: &[Id], schemes: Schemes) -> Result<AclRef, ErrorCode> {
     if acl.is_empty() {
         return Err(ErrorCode::InvalidAcl);
     }
     let mut fixed: Vec<Acl> = Vec::with_capacity(acl.len());
-    for (place, entry) in acl.iter().enumerate() {
-        if acl[..place].contains(entry) {
+    let proved: Vec<&Id> = who.iter().filter(|held| is_proved(held)).collect();
+    let (mut seen, mut length) = (HashSet::new(), 0);
+    for entry in acl {
+        if acl.len() > 1 && !seen.insert((entry.perms, &*entry.scheme, &*entry.id)) {
             continue;
         }
+        let before = fixed.len();
         match &*entry.scheme {
             "world" if &*entry.id == "anyone" => fixed.push(entry.clone()),
-            "auth" => expand_auth(entry.perms, who, &mut fixed)?,
+            "auth" if !proved.is_empty() => {
+                fixed.extend(proved.iter().map(|held| Acl::new(entry.perms, &held.scheme, &held.id)));
+            }
             "digest" if !schemes.without_digest && is_valid_digest(&entry.id) => fixed.push(entry.clone()),
             "ip" if IpRange::parse(&entry.id).is_some() => fixed.push(entry.clone()),
             "x509" if schemes.x509 && (distinguished_name::is_valid(&entry.id) || schemes.x509_names) => {
@@ -142,6 +185,11 @@ pub fn fixup(acl: &[Acl], who: &[Id], schemes: Schemes) -> Result<AclRef, ErrorC
             }
             "sasl" if schemes.sasl && Principal::parse(&entry.id).is_some() => fixed.push(entry.clone()),
             _ => return Err(ErrorCode::InvalidAcl),
+        }
+        // Tested for each entry, because `auth` multiplies entries by identities.
+        length += fixed[before..].iter().map(Acl::length).sum::<usize>();
+        if length > LENGTH_MAX {
+            return Err(ErrorCode::InvalidAcl);
         }
     }
     match &fixed[..] {
@@ -269,12 +317,9 @@ fn is_super(who: &[Id]) -> bool {
     who.iter().any(|held| &*held.scheme == "super")
 }
 
-/// Adds one entry for each identity that its holder has proved with a credential (an address proves nothing).
-fn expand_auth(perms: i32, who: &[Id], fixed: &mut Vec<Acl>) -> Result<(), ErrorCode> {
-    let before = fixed.len();
-    let proved = who.iter().filter(|held| matches!(&*held.scheme, "digest" | "sasl" | "x509"));
-    fixed.extend(proved.map(|held| Acl { perms, scheme: held.scheme.clone(), id: held.id.clone() }));
-    if fixed.len() == before { Err(ErrorCode::InvalidAcl) } else { Ok(()) }
+/// Returns true for an identity that its holder has proved with a credential (an address proves nothing).
+fn is_proved(held: &Id) -> bool {
+    matches!(&*held.scheme, "digest" | "sasl" | "x509")
 }
 
 /// Returns true for two parts with a colon between them; colons at the end do not count (Java's `split` drops empty parts there).
@@ -284,7 +329,9 @@ fn is_valid_digest(id: &str) -> bool {
 
 /// An address range, `addr` or `addr/bits`, of both families in 16 bytes. An address of one family is never in a range of the
 /// other.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct IpRange {
+    /// Zero beyond `bits`.
     addr: u128,
     /// Bits of `addr` that count, from the top; the family's full width if the text names none.
     bits: u32,
@@ -302,15 +349,28 @@ impl IpRange {
             Some(bits) => bits.parse().ok().filter(|bits| *bits <= width)?,
             None => width,
         };
+        Some(IpRange { addr, bits: width, v6 }.widened(bits))
+    }
+
+    fn of_entry(entry: &Acl) -> Option<IpRange> {
+        if &*entry.scheme == "ip" { IpRange::parse(&entry.id) } else { None }
+    }
+
+    /// Returns the range that has only a client's address.
+    fn of_client(held: &str) -> Option<IpRange> {
+        // The zone names the network over which the client reaches this server; lists cannot name one.
+        let (addr, bits, v6) = parse_addr(held.split('%').next().unwrap_or_default())?;
         Some(IpRange { addr, bits, v6 })
     }
 
-    fn contains(&self, held: &str) -> bool {
-        // The zone names the network over which the client reaches this server; lists cannot name one.
-        let addr = held.split('%').next().unwrap_or_default();
-        let Some((addr, _, v6)) = parse_addr(addr) else { return false };
-        let mask = if self.bits == 0 { 0 } else { u128::MAX << (128 - self.bits) };
-        v6 == self.v6 && (addr ^ self.addr) & mask == 0
+    /// Returns the range of the first `bits` bits.
+    fn widened(self, bits: u32) -> IpRange {
+        let mask = if bits == 0 { 0 } else { u128::MAX << (128 - bits) };
+        IpRange { addr: self.addr & mask, bits, v6: self.v6 }
+    }
+
+    fn contains(self, client: IpRange) -> bool {
+        client.widened(self.bits) == self
     }
 }
 
@@ -493,6 +553,15 @@ mod tests {
         );
         assert_eq!(fixup(&[Acl::new(7, "auth", "")], &who[..1], Schemes::default()), Err(ErrorCode::InvalidAcl));
         assert_eq!(fixup(&[Acl::open(), Acl::new(7, "auth", "")], &[], Schemes::default()), Err(ErrorCode::InvalidAcl));
+    }
+
+    #[test]
+    fn the_expansion_of_auth_stops_at_the_longest_list() {
+        let who: Vec<Id> = (0..1_000).map(|user| Id::new("digest", &format!("{user:01000}:x"))).collect();
+        // The whole expansion would take 50 GB.
+        let entries: Vec<Acl> = (0..50_000).map(|perms| Acl::new(perms, "auth", "")).collect();
+        assert_eq!(fixup(&entries, &who, Schemes::default()), Err(ErrorCode::InvalidAcl));
+        assert_eq!(fixup(&entries[..2], &who, Schemes::default()).unwrap().unwrap().len(), 2_000);
     }
 
     #[test]

@@ -65,6 +65,11 @@ impl SessionTable {
         self.live.contains_key(&id)
     }
 
+    /// Returns true if the session exists, and its end has begun.
+    pub fn is_closing(&self, id: SessionId) -> bool {
+        self.live.get(&id).is_some_and(|live| live.expires.is_none())
+    }
+
     /// Returns the session's timeout; `None` if it does not exist.
     pub fn timeout(&self, id: SessionId) -> Option<Duration> {
         self.live.get(&id).map(|live| live.timeout)

@@ -73,7 +73,7 @@ impl Server {
     /// Runs iterations until no work is left; the log stays as it is.
     pub fn turn(&mut self) {
         self.iteration();
-        while self.frontend.has_requests() || self.frontend.is_due() || !self.inputs.is_empty() {
+        while self.frontend.has_requests() || self.frontend.is_due() || self.replica.is_due() || !self.inputs.is_empty() {
             self.iteration();
         }
     }

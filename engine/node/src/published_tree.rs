@@ -15,6 +15,9 @@ use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+/// Bytes above which the buffer of transactions for the other copy is freed after use.
+const BEHIND_KEPT: usize = 16 << 20;
+
 /// The writing side, with one copy or two.
 #[allow(clippy::large_enum_variant, reason = "there is one in a server")]
 pub(crate) enum Trees {
@@ -202,9 +205,13 @@ impl Publisher {
         while !rest.is_empty() {
             let frame = Frame::trusted(rest);
             copy.tree.apply(&frame, &mut self.applied)?;
+            self.applied.shrink();
             rest = &rest[frame.as_bytes().len()..];
         }
         self.behind.clear();
+        if self.behind.capacity() > BEHIND_KEPT {
+            self.behind = FrameBuf::new();
+        }
         Ok(copy)
     }
 

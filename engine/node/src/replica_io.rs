@@ -297,6 +297,6 @@ impl ReplicaIo {
 
     /// Returns true if another turn is due at once.
     pub(crate) fn is_due(&self) -> bool {
-        !self.inputs.is_empty()
+        !self.inputs.is_empty() || self.replica.is_due()
     }
 }

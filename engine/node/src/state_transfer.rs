@@ -85,7 +85,8 @@ impl ReplicaIo {
     /// Begins to send the state to the next learner, unless the tree is walked already: local snapshots and sent states
     /// take turns.
     fn begin_sending(&mut self, tree: &mut Tree, copy: usize) {
-        if self.walked_copy().is_some() || tree.snapshot_running().is_some() {
+        // A state that lacks committed transactions could be older than the learner's own.
+        if self.walked_copy().is_some() || tree.snapshot_running().is_some() || self.replica.is_applying() {
             return;
         }
         while let Some(to) = self.transfers.waiting.pop_front() {

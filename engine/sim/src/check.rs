@@ -12,6 +12,7 @@
 //! | The state that a server shows never goes back in one life of it | [`Check::shows`] |
 //! | A request is executed once, and those of a session in the order in which they were asked | `order` |
 //! | A session that has ended does nothing more, unless a snapshot brings it back | `order` |
+//! | A session that is marked as closing executes no request but its close, under any leader | `order` |
 //! | A session that only one server knows does nothing that is replicated | `order` |
 //! | Watchers are told of all differences when the tree was replaced | `states` |
 //! | An acknowledged write is in the history, behind all that were acknowledged before its request | [`Check::acknowledged`] |
@@ -251,6 +252,8 @@ impl Proposal {
 #[derive(Default)]
 struct Story {
     last_cxid: i32,
+    /// True once a transaction has marked the session as closing.
+    is_closing: bool,
     is_closed: bool,
     /// Transaction and time at which the session last ended.
     closed: Option<(Zxid, Time)>,
@@ -259,7 +262,7 @@ struct Story {
 
 impl Story {
     fn end(&mut self, zxid: Zxid, now: Time) {
-        (self.is_closed, self.closed) = (true, Some((zxid, now)));
+        (self.is_closing, self.is_closed, self.closed) = (false, true, Some((zxid, now)));
     }
 }
 
@@ -352,6 +355,8 @@ impl Order {
         if frame.txn_type() == TxnType::CloseSession as i32 {
             story.end(zxid, now);
         }
+        assert!(!story.is_closing || tag == Tag::NONE, "{zxid} executes a request of {session}, which is closing");
+        story.is_closing |= frame.txn_type() == TxnType::MoveSession as i32 && tag == Tag::NONE;
         if cxid != 0 {
             let last = std::mem::replace(&mut story.last_cxid, cxid);
             assert!(cxid > last, "{zxid} executes request {cxid} of session {session} after request {last}");

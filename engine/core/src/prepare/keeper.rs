@@ -1,14 +1,12 @@
 //! Writes that only ClickHouse Keeper's dialect has. Their transactions consist of ZooKeeper's, so that every server can apply
 //! them: a step that changes nothing is a check, and a check ends the deletions of a whole subtree.
 
-use super::{LENGTH_MAX, Prepare, RESERVED, Step, next_version, valid, write_multi};
+use super::{Prepare, Step, next_version, valid, write_multi};
 use crate::acl::perms;
 use crate::error_code::ErrorCode;
 use crate::frame::FrameBuf;
 use crate::jute::keeper::{CheckStat, SERVED};
 use crate::jute::{Create, MultiOp, OpCode, Request};
-use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Returns true for the nodes that each server makes up for clients of the dialect.
 pub(super) fn is_served(path: &str) -> bool {
@@ -83,61 +81,6 @@ impl Prepare<'_> {
         let node = self.node(&check.path)?;
         self.allow(&node.acl, perms::READ)?;
         if check.holds_for(&node.stat()) { Ok(Step::Check) } else { Err(ErrorCode::BadVersion) }
-    }
-
-    /// Deletes a node and all below it, as one delete after the other would. Nodes that are too many, for the client or for a
-    /// transaction, are refused like those that a single delete would leave without a parent.
-    fn remove_recursive<'r>(&mut self, top: &str, limit: usize, steps: &mut Vec<Step<'r>>) -> Result<(), ErrorCode> {
-        valid(top)?;
-        if top == "/" {
-            return Err(ErrorCode::BadArguments);
-        }
-        let paths = self.subtree(top, limit).ok_or(ErrorCode::NotEmpty)?;
-        if paths.iter().map(|path| 64 + path.len()).sum::<usize>() > LENGTH_MAX {
-            return Err(ErrorCode::NotEmpty);
-        }
-        if paths.is_empty()
-            && let Ok(parent) = self.node(crate::tree::path::parent(top))
-        {
-            self.allow(&parent.acl, perms::DELETE)?;
-        }
-        // Children come before their parents.
-        for path in paths.into_iter().rev() {
-            if RESERVED.contains(&&*path) {
-                return Err(ErrorCode::BadArguments);
-            }
-            let parent = self.node(crate::tree::path::parent(&path))?;
-            self.allow(&parent.acl, perms::DELETE)?;
-            self.note_delete(&path)?;
-            steps.push(Step::Delete { path: path.to_string().into() });
-        }
-        steps.push(Step::Check);
-        Ok(())
-    }
-
-    /// Returns the paths of a node and all below it, as they will be when all proposals have been applied; `None` if they are more
-    /// than `limit`.
-    fn subtree(&self, top: &str, limit: usize) -> Option<BTreeSet<Arc<str>>> {
-        let mut paths = BTreeSet::new();
-        let proposed = self.overlay.below(top);
-        let gone = proposed.values().filter(|there| !**there).count();
-        let mut open: Vec<Arc<str>> = self.tree.get(top).map(|_| top.into()).into_iter().collect();
-        while let Some(path) = open.pop() {
-            let node = self.tree.get(&path).expect("the child of a node exists");
-            open.extend(node.children().map(|name| Arc::from(format!("{path}/{name}"))));
-            paths.insert(path);
-            if paths.len() + open.len() > limit.saturating_add(gone) {
-                return None;
-            }
-        }
-        for (path, there) in proposed {
-            if there {
-                paths.insert(Arc::clone(path));
-            } else {
-                paths.remove(path);
-            }
-        }
-        (paths.len() <= limit).then_some(paths)
     }
 }
 

@@ -5,10 +5,12 @@
 
 mod keeper;
 mod overlay;
+mod removal;
 
 pub use overlay::{Overlay, Record};
+pub(crate) use removal::{Progress, Removal, TXN_ZNODES};
 
-use crate::acl::{Acl, AclRef, Id, Schemes, allows, fixup, perms};
+use crate::acl::{self, Acl, AclRef, Id, Schemes, allows, fixup, perms};
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
 use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
@@ -16,12 +18,15 @@ use crate::ids::Stat;
 use crate::jute::{AclItem, AclList, Create, List, MultiOp, OpCode, Request, SetData};
 use crate::tree::{CONFIG_PATH, ENDED_PATH, Kind, Tree, path};
 use crate::txn::{self, TxnType, v1};
+use crate::work::{self, Work};
+use removal::Allowance;
 use std::borrow::Cow;
-use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Longest body of a transaction, in bytes.
 const LENGTH_MAX: usize = MAX_LEN - (1 << 20);
+
+/// Price of copying, validating and encoding one entry of an ACL.
+const ACL_ENTRY: Work = 300;
 
 /// Settings of the checks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,6 +56,8 @@ pub struct Prepare<'a> {
     who: &'a [Id],
     /// Only the client's server knows its session. Such a session owns no ephemeral nodes.
     pub is_local_session: bool,
+    /// Limit of what the end of a session, or recursive deletes, may still put into the transaction.
+    allowance: Allowance,
 }
 
 impl<'a> Prepare<'a> {
@@ -61,12 +68,26 @@ impl<'a> Prepare<'a> {
         overlay: &'a mut Overlay,
         header: FrameHeader,
     ) -> Prepare<'a> {
-        Prepare { config, tree, overlay, header, who: &[], is_local_session: false }
+        Prepare {
+            config,
+            tree,
+            overlay,
+            header,
+            who: &[],
+            is_local_session: false,
+            allowance: Allowance::new(TXN_ZNODES),
+        }
+    }
+
+    /// Sets the number of znodes above which a deletion takes several transactions.
+    pub(crate) fn splitting_above(self, znodes: usize) -> Prepare<'a> {
+        Prepare { allowance: Allowance::new(znodes), ..self }
     }
 
     /// Checks a write of a client with the identities `who`, and appends its frame to `out`. A refused write changes nothing.
     pub fn write(mut self, request: &Request<'_>, who: &'a [Id], out: &mut FrameBuf) -> Result<(), Outcome> {
         self.who = who;
+        self.allowance = self.allowance.atomic();
         match request {
             Request::Multi(ops) => self.multi(ops, out),
             _ if request.op().is_keepers() => Ok(self.keepers_write(request, out)?),
@@ -81,10 +102,15 @@ impl<'a> Prepare<'a> {
         if ops.iter().any(|op| is_impossible(&op)) {
             return Err(ErrorCode::MarshallingError.into());
         }
+        self.overlay.charge(ops.len() as Work * (work::CHANGE / 2 + work::NODE * self.who.len() as Work));
         self.overlay.begin();
-        let mut steps = Vec::with_capacity(ops.len());
+        let (mut steps, mut length) = (Vec::with_capacity(ops.len()), 0);
         for (failed, op) in ops.iter().enumerate() {
-            match self.multi_step(&op, &mut steps) {
+            let before = steps.len();
+            let checked = self.multi_step(&op, &mut steps);
+            length += steps[before..].iter().map(Step::length).sum::<usize>();
+            // Only a multi can become so much longer than its request. Stopping at once bounds its memory.
+            match if length > LENGTH_MAX { Err(ErrorCode::MarshallingError) } else { checked } {
                 Ok(()) => {}
                 // An error that decoding should have found concerns the whole request.
                 Err(ErrorCode::MarshallingError) => {
@@ -96,11 +122,6 @@ impl<'a> Prepare<'a> {
                     return Err(Outcome::MultiRefused { steps: ops.len() as u32, failed: failed as u32, error });
                 }
             }
-        }
-        // Only a multi can become so much longer than its request.
-        if steps.iter().map(Step::length).sum::<usize>() > LENGTH_MAX {
-            self.overlay.roll_back();
-            return Err(ErrorCode::MarshallingError.into());
         }
         self.overlay.keep();
         write_multi(&steps, self.header, out);
@@ -138,23 +159,6 @@ impl<'a> Prepare<'a> {
         let (path, data) = (ENDED_PATH.into(), Some(&b""[..]));
         Step::Create { path, data, acl, owner: 0, parent_cversion, create2: false }.write(self.header, out);
         Ok(())
-    }
-
-    /// Ends a session and deletes its ephemeral nodes. Cannot be refused.
-    pub fn close_session(mut self, out: &mut FrameBuf) {
-        let session = self.header.session;
-        let mut gone: BTreeSet<Arc<str>> = self.tree.ephemerals(session).into_iter().map(Into::into).collect();
-        for (path, there) in self.overlay.ephemerals(session.0) {
-            if there {
-                gone.insert(Arc::clone(path));
-            } else {
-                gone.remove(path);
-            }
-        }
-        for path in gone {
-            self.note_delete(&path).expect("an ephemeral node has a parent");
-        }
-        encode(out, &FrameHeader { txn_type: TxnType::CloseSession as i32, ..self.header }, |_| {});
     }
 
     fn node(&self, path: &str) -> Result<Record, ErrorCode> {
@@ -230,8 +234,6 @@ fn next_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
 
 /// Longest time to live, in milliseconds.
 const TTL_MAX: i64 = 0xFF_FFFF_FFFF;
-/// Longest ACL, in bytes of a transaction.
-const ACL_LENGTH_MAX: usize = MAX_LEN / 4;
 /// Nodes that cannot be deleted (`DataTree.isSpecialPath`).
 const RESERVED: [&str; 5] = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config", ENDED_PATH];
 
@@ -272,9 +274,9 @@ impl Step<'_> {
     /// Bytes that the step takes in a transaction, or a little more.
     fn length(&self) -> usize {
         64 + match self {
-            Step::Create { path, data, acl, .. } => path.len() + data.map_or(0, <[u8]>::len) + acl_length(acl),
+            Step::Create { path, data, acl, .. } => path.len() + data.map_or(0, <[u8]>::len) + acl::length(acl),
             Step::SetData { path, data, .. } => path.len() + data.map_or(0, <[u8]>::len),
-            Step::SetAcl { path, acl, .. } => path.len() + acl_length(acl),
+            Step::SetAcl { path, acl, .. } => path.len() + acl::length(acl),
             Step::Delete { path } => path.len(),
             Step::Check => 0,
         }
@@ -341,7 +343,7 @@ impl Prepare<'_> {
             return Err(ErrorCode::BadArguments);
         }
         let parent_path = path_before_last_slash(&node_path).to_owned();
-        let acl = fixed_acl(request.acl.as_ref(), self.who, self.config)?;
+        let acl = self.stored_acl(request.acl.as_ref())?;
         let mut parent = self.node(&parent_path)?;
         self.allow(&parent.acl, perms::CREATE)?;
         if sequential {
@@ -445,13 +447,30 @@ impl Prepare<'_> {
         expected: i32,
     ) -> Result<Step<'r>, ErrorCode> {
         valid(node_path)?;
-        let acl = fixed_acl(acl, self.who, self.config)?;
+        let acl = self.stored_acl(acl)?;
         let mut node = self.node(node_path)?;
         self.allow(&node.acl, perms::ADMIN)?;
         let aversion = next_version(node.aversion, expected)?;
+        if self.config.memory_short {
+            self.overlay.charge(work::NODE * node.acl.as_ref().map_or(0, |old| old.len()) as Work);
+            self.check_memory(acl::length(&acl) as i64 - acl::length(&node.acl) as i64)?;
+        }
         (node.aversion, node.acl) = (aversion, acl.clone());
         self.overlay.put(node_path, self.header.zxid, Some(node));
         Ok(Step::SetAcl { path: node_path.clone(), acl, aversion })
+    }
+
+    /// Converts a client's ACL into the one that is stored, and charges for that.
+    fn stored_acl(&mut self, items: Option<&AclList<'_>>) -> Result<AclRef, ErrorCode> {
+        let acl = fixed_acl(items, self.who, self.config);
+        let entries = match &acl {
+            Ok(None) => 0,
+            Ok(Some(entries)) => entries.len().max(items.map_or(0, List::len)),
+            // Each entry may have been expanded to all identities.
+            Err(_) => items.map_or(0, List::len) * self.who.len().max(1),
+        };
+        self.overlay.charge(ACL_ENTRY * entries as Work);
+        acl
     }
 
     fn check<'r>(&mut self, node_path: &str, expected: i32) -> Result<Step<'r>, ErrorCode> {
@@ -479,13 +498,7 @@ fn fixed_acl(items: Option<&AclList<'_>>, who: &[Id], config: &PrepareConfig) ->
         return Ok(None);
     }
     let owned = items.iter().map(|item| owned(&item)).collect::<Result<Vec<Acl>, ErrorCode>>()?;
-    let acl = fixup(&owned, who, config.schemes)?;
-    // `auth` is replaced by identities that may be far longer.
-    if acl_length(&acl) > ACL_LENGTH_MAX { Err(ErrorCode::InvalidAcl) } else { Ok(acl) }
-}
-
-fn acl_length(acl: &AclRef) -> usize {
-    acl.as_deref().unwrap_or_default().iter().map(|entry| 32 + entry.scheme.len() + entry.id.len()).sum()
+    fixup(&owned, who, config.schemes)
 }
 
 /// Copies an entry of an ACL. ZooKeeper reads a null id only where the scheme uses ids, and fails there.

@@ -1,32 +1,57 @@
 //! Applies committed transactions in order, and passes them on. A refusal is sent when everything that it was based on has been
 //! applied.
 
+use super::deletions::is_marked;
 use super::submitted::RequestKind;
 use super::{Replica, Turn};
 use crate::exchange::{Answer, Committed, Origin, Outcome};
 use crate::frame::Frame;
 use crate::ids::{ConnId, Epoch, SessionId, Tag, Zxid};
 use crate::jute::OpCode;
-use crate::tree::{ENDED_PATH, OpResult, Restored, Tree};
+use crate::tree::{Applied, ENDED_PATH, OpResult, Restored, SessionEntry, Tree};
 use crate::txn::TxnType;
+use crate::work::{self, Cause, Work};
+use std::sync::Arc;
+
+/// Bytes of results above which their buffers are freed after a transaction.
+const RESULT_BYTES_KEPT: usize = 4 << 20;
+
+impl Applied {
+    /// Frees the buffers if a huge transaction has made them large.
+    pub fn shrink(&mut self) {
+        let bytes = size_of_val(&self.results[..]) + size_of_val(&self.changes[..]) + self.text.len();
+        if bytes > RESULT_BYTES_KEPT {
+            *self = Applied::default();
+        }
+    }
+}
 
 impl Replica {
-    /// Applies everything through the committed watermark.
-    pub(super) fn apply_through(&mut self, turn: &mut Turn<'_>, committed: Zxid) -> Result<(), String> {
-        while let Some(batch) = self.unapplied.front().cloned() {
-            while self.unapplied_at < batch.as_bytes().len() {
-                let frame = Frame::trusted(&batch.as_bytes()[self.unapplied_at..]);
-                if frame.zxid() > committed {
-                    return Ok(());
-                }
-                self.unapplied_at += frame.as_bytes().len();
-                self.release(turn, Some(frame.zxid()));
-                self.apply(turn, &frame)?;
+    /// Returns true if transactions are known to be committed that the tree does not show yet.
+    pub fn is_applying(&self) -> bool {
+        self.backlog.has_committed()
+    }
+
+    /// Applies committed transactions: `all` of them, or as many as this step can afford, which is at least one. Takes on a new
+    /// role as soon as everything before it is applied.
+    pub(super) fn apply_committed(&mut self, turn: &mut Turn<'_>, all: bool) -> Result<(), String> {
+        let mut current: Option<Arc<_>> = None;
+        loop {
+            if let Some((role, _)) = self.next_role.take_if(|(_, after)| *after <= turn.tree.last_zxid()) {
+                self.begin_role(turn, role);
             }
-            self.unapplied.pop_front();
-            self.unapplied_at = 0;
+            let Some((batch, at)) = self.backlog.front() else { return Ok(()) };
+            current.take_if(|current| !Arc::ptr_eq(current, batch));
+            let frame = Frame::trusted(&current.get_or_insert_with(|| Arc::clone(batch)).as_bytes()[at..]);
+            let budget = &self.stages.apply;
+            let is_spent = budget.is_exhausted() || budget.spent() > 0 && turn.clients.is_saturated();
+            if frame.zxid() > self.backlog.committed() || is_spent && !all && !self.backlog.is_overfull() {
+                return Ok(());
+            }
+            self.backlog.advance(frame.as_bytes().len());
+            self.release(turn, Some(frame.zxid()));
+            self.apply(turn, &frame)?;
         }
-        Ok(())
     }
 
     fn apply(&mut self, turn: &mut Turn<'_>, frame: &Frame<'_>) -> Result<(), String> {
@@ -36,18 +61,29 @@ impl Replica {
             // not see it.
             self.settle_before(turn, tag, frame.zxid().epoch());
         }
-        let mut applied = core::mem::take(&mut self.applied);
+        let (mut applied, visited) = (core::mem::take(&mut self.applied), turn.tree.visited_for_quotas());
         let mut apply = |tree: &mut Tree| tree.apply(frame, &mut applied);
         let outcome = match self.zab.copy_status() {
             Some(_) => self.comparison.watch(frame, turn.tree, apply),
             None => apply(turn.tree),
         };
         outcome.map_err(|error| format!("transaction {} cannot be applied: {error}", frame.zxid()))?;
+        let work = work::CHANGE * applied.results.len().max(applied.changes.len()).max(1) as Work
+            + work::bytes(frame.as_bytes().len() + applied.text.len())
+            + work::NODE * turn.tree.visited_for_quotas().saturating_sub(visited);
+        self.stages.apply.charge(work);
+        self.budget.blame(work, || Cause {
+            what: "applying a transaction",
+            peer: None,
+            session: frame.session(),
+            work,
+        });
         self.applied_since_snapshot = self.applied_since_snapshot.saturating_add(1);
         self.measures.applied += 1;
         self.bytes_since_snapshot += frame.as_bytes().len() as u64;
         if let Some(leader) = &mut self.leader {
             leader.overlay.applied(frame.zxid());
+            leader.window.applied(frame.zxid());
             leader.replacement.applied(frame.zxid());
             self.measures.proposal_size.record(frame.as_bytes().len());
         }
@@ -72,6 +108,14 @@ impl Replica {
                     self.session_is_mine(turn, frame, *timeout_ms, conn);
                 }
             }
+            Some(OpResult::SessionMoved { .. }) if turn.tree.session(frame.session()).is_some_and(is_marked) => {
+                // The client must not see its ephemeral znodes disappear while its session seems alive.
+                if !self.submitted.asks_for_close(frame.session())
+                    && let Some(attached) = self.attached.remove(&frame.session())
+                {
+                    turn.answer(Answer::Close { conn: attached.conn });
+                }
+            }
             Some(OpResult::SessionMoved { timeout_ms }) => {
                 self.measures.sessions_moved += 1;
                 let elsewhere = self.leader.is_some() && tag.server() != self.config.id;
@@ -94,6 +138,7 @@ impl Replica {
         } else {
             self.submitted.done(tag);
         }
+        applied.shrink();
         self.applied = applied;
         Ok(())
     }
@@ -126,7 +171,8 @@ impl Replica {
         }
         if let Some(leader) = &mut self.leader {
             for (session, timeout_ms) in &restored.back {
-                leader.sessions.track(turn.now, *session, super::millis(*timeout_ms), Tag::NONE);
+                let Some(entry) = turn.tree.session(*session) else { continue };
+                leader.adopt(turn.now, *session, &SessionEntry { timeout_ms: *timeout_ms, owner: Tag::NONE, ..*entry });
             }
             leader.reap.clear();
         }

@@ -2,13 +2,16 @@
 //! confirmation that it still leads.
 
 use super::leadership::Move;
-use super::submitted::{Decision, ForwardedDecision, ReplicaMessage, RequestKind};
+use super::messages::{ForwardedDecision, ReplicaMessage};
+use super::parked::Parked;
+use super::scheduling::Window;
+use super::submitted::{Decision, RequestKind};
 use super::ticks::TICKS_PER_MINUTE;
 use super::tree_replacement::TreeReplacement;
 use super::{Replica, Turn};
 use crate::exchange::{Answer, Outcome};
 use crate::frame::FrameBuf;
-use crate::ids::{ConnId, Instant, ServerId, SessionId, Tag};
+use crate::ids::{ConnId, Instant, ServerId, SessionId, Tag, Zxid};
 use crate::prepare::Overlay;
 use crate::session::{SessionIds, SessionTable};
 use crate::tree::{ENDED_PATH, Tree};
@@ -18,6 +21,10 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) struct LeaderState {
     pub(super) sessions: SessionTable,
     pub(super) overlay: Overlay,
+    pub(super) parked: Parked,
+    pub(super) window: Window,
+    /// True from a tick until all sessions that had expired by then are closing.
+    pub(super) is_expiring: bool,
     pub(super) replacement: TreeReplacement,
     pub(super) leadership: Option<Move>,
     /// True once the end of the service is proposed: nothing may follow.
@@ -28,6 +35,8 @@ pub(super) struct LeaderState {
     forwarded: BTreeMap<ServerId, ReplicaMessage>,
     pub(super) next_reap: Instant,
     pub(super) reap: VecDeque<String>,
+    /// Set if the last search for `reap` was cut short: it continues when this transaction is applied.
+    pub(super) reap_more: Option<Zxid>,
     /// Number of nodes from `reap` that may be removed now, in units of 1 / [`TICKS_PER_MINUTE`].
     pub(super) reap_budget: u64,
     /// Servers that hold decisions, each with the newest round of confirmation that one of these needs.
@@ -37,12 +46,12 @@ pub(super) struct LeaderState {
 impl LeaderState {
     /// Creates the state over a tree to which everything committed has been applied. Every session gets its full timeout again.
     pub(super) fn new(now: Instant, config: &super::ReplicaConfig, tree: &Tree) -> LeaderState {
-        let mut sessions = SessionTable::new(config.tick);
-        for (id, session) in tree.sessions() {
-            sessions.track(now, id, super::millis(session.timeout_ms), session.owner);
-        }
-        LeaderState {
-            sessions,
+        let mut leader = LeaderState {
+            sessions: SessionTable::new(config.tick),
+            parked: Parked::default(),
+            window: Window::default(),
+            is_expiring: false,
+            reap_more: None,
             overlay: Overlay::default(),
             replacement: TreeReplacement::None,
             leadership: None,
@@ -54,7 +63,11 @@ impl LeaderState {
             // The first node may go at once.
             reap_budget: TICKS_PER_MINUTE,
             unconfirmed: BTreeMap::new(),
+        };
+        for (id, session) in tree.sessions() {
+            leader.adopt(now, id, session);
         }
+        leader
     }
 
     /// Queues the decision on a request for the server that sent the request.

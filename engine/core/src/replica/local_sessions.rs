@@ -10,6 +10,7 @@ use super::{Replica, Turn, millis};
 use crate::exchange::{Answer, Outcome};
 use crate::ids::{ConnId, Instant, SessionId, Tag};
 use crate::session::{SessionTable, password};
+use crate::work::{self, Budget};
 use crate::zab::RoleChange;
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -19,11 +20,13 @@ use std::collections::BTreeMap;
 pub(super) struct LocalSessions {
     pub(super) sessions: SessionTable,
     pub(super) attached: BTreeMap<SessionId, ConnId>,
+    /// True from a tick until all sessions that had expired by then have ended.
+    pub(super) is_expiring: bool,
 }
 
 impl LocalSessions {
     pub(super) fn new(tick: Duration) -> LocalSessions {
-        LocalSessions { sessions: SessionTable::new(tick), attached: BTreeMap::new() }
+        LocalSessions { sessions: SessionTable::new(tick), attached: BTreeMap::new(), is_expiring: false }
     }
 
     /// Makes the connection speak for the session. Returns the connection that did before.
@@ -67,9 +70,16 @@ impl LocalSessions {
         self.attached.remove(&session)
     }
 
-    /// Ends the sessions whose clients were silent for too long, and closes their connections.
-    pub(super) fn expire(&mut self, turn: &mut Turn<'_>) {
-        for session in self.sessions.expired(turn.now, usize::MAX) {
+    /// Ends the sessions whose clients were silent for too long, within the budget, and closes their connections.
+    pub(super) fn expire(&mut self, turn: &mut Turn<'_>, budget: &mut Budget) {
+        if !turn.ticked && !self.is_expiring {
+            return;
+        }
+        let most = 1 + (budget.left() / work::CHANGE) as usize;
+        let expired = self.sessions.expired(turn.now, most);
+        self.is_expiring = expired.len() == most;
+        for session in expired {
+            budget.charge(work::CHANGE);
             if let Some(conn) = self.end(session) {
                 turn.answer(Answer::Close { conn });
             }
@@ -91,7 +101,7 @@ pub(super) struct Local {
     /// Tags of the requests that turned connections' sessions into sessions of the ensemble.
     upgrades: BTreeMap<ConnId, Tag>,
     /// Clients that ask for such a session while there is no leader.
-    waiting: Vec<Waiting>,
+    waiting: BTreeMap<ConnId, Waiting>,
 }
 
 /// A [`SessionRequest`] that waits for a leader.
@@ -106,13 +116,13 @@ struct Waiting {
 
 impl Local {
     pub(super) fn new(tick: Duration) -> Local {
-        Local { known: LocalSessions::new(tick), upgrades: BTreeMap::new(), waiting: Vec::new() }
+        Local { known: LocalSessions::new(tick), upgrades: BTreeMap::new(), waiting: BTreeMap::new() }
     }
 
     pub(super) fn gone(&mut self, conn: ConnId, session: SessionId) {
         self.known.gone(conn, session);
         self.upgrades.remove(&conn);
-        self.waiting.retain(|waiting| waiting.conn != conn);
+        self.waiting.remove(&conn);
     }
 
     /// Returns the tag of the owner for a request that came without one; `None` if the connection speaks for no session any more,
@@ -126,7 +136,7 @@ impl Local {
 impl Replica {
     /// Handles a request for a session that only this server knows or will know. Returns false if the ensemble must decide.
     pub(super) fn connect_local(&mut self, turn: &mut Turn<'_>, who: &SessionRequest<'_>) -> bool {
-        let has_leader = self.zab.role() != RoleChange::Looking;
+        let has_leader = self.role() != RoleChange::Looking;
         let may_open = !has_leader || self.zab.leader_takes_local_sessions();
         let Some(local) = &mut self.local else { return false };
         let SessionRequest { conn, session, passwd, timeout_ms, read_only } = *who;
@@ -135,7 +145,7 @@ impl Replica {
             return false;
         }
         if !has_leader {
-            local.waiting.push(Waiting { conn, session, passwd: passwd.into(), timeout_ms, read_only });
+            local.waiting.insert(conn, Waiting { conn, session, passwd: passwd.into(), timeout_ms, read_only });
             return true;
         }
         if !is_new && password(session)[..] != *passwd {
@@ -180,7 +190,7 @@ impl Replica {
             local.known.disconnect(turn);
             local.known = LocalSessions::new(self.config.tick);
         }
-        for waiting in core::mem::take(&mut local.waiting) {
+        for waiting in core::mem::take(&mut local.waiting).into_values() {
             let Waiting { conn, session, ref passwd, timeout_ms, read_only } = waiting;
             self.connect(turn, &SessionRequest { conn, session, passwd, timeout_ms, read_only });
         }
@@ -189,7 +199,7 @@ impl Replica {
     /// Disconnects clients that wait for a session: they may find a server with a leader, or learn that this one is read-only.
     pub(super) fn stop_waiting(&mut self, turn: &mut Turn<'_>) {
         let waiting = self.local.as_mut().map(|local| core::mem::take(&mut local.waiting));
-        for Waiting { conn, .. } in waiting.into_iter().flatten() {
+        for conn in waiting.into_iter().flat_map(BTreeMap::into_keys) {
             turn.answer(Answer::Close { conn });
         }
     }

@@ -4,15 +4,22 @@
 //! Has no I/O: the driver carries out the effects, and reports their results in a later step.
 
 mod apply;
+mod backlog;
+mod config;
 mod copying;
+mod deletions;
 mod departures;
 mod leader;
 mod leadership;
 mod listing;
 mod local_sessions;
+mod messages;
+mod parked;
 mod read_only;
 mod reconfiguration;
 mod requests;
+mod roles;
+mod scheduling;
 mod submitted;
 mod ticks;
 mod tree_replacement;
@@ -22,16 +29,16 @@ use crate::frame::{FrameBatch, FrameBuf};
 use crate::frontend::ResponseSize;
 use crate::histogram::Histogram;
 use crate::ids::{ConnId, Epoch, Instant, ServerId, SessionId, Tag, WallMs, Zxid};
-use crate::prepare::PrepareConfig;
 use crate::session::SessionIds;
-use crate::settings;
 use crate::tree::{Applied, ENDED_PATH, Tree};
 use crate::voters::VoterList;
 use crate::work::Budget;
 use crate::zab::{
-    Completion, CopyStep, Defects, Epochs, LeaderChange, LearnerStatus, LogOutcome, LogRead, Message, Output, Quorum,
-    RoleChange, StateHead, Timing, Zab, ZabConfig,
+    Completion, CopyStep, Epochs, LeaderChange, LearnerStatus, LogOutcome, LogRead, Message, Output, Quorum,
+    RoleChange, StateHead, Zab, ZabConfig,
 };
+use backlog::Backlog;
+pub use config::ReplicaConfig;
 use copying::Comparison;
 pub use copying::CopyReport;
 use core::time::Duration;
@@ -39,10 +46,12 @@ use departures::Departures;
 use leader::LeaderState;
 pub use listing::{DeadlineCursor, ListedDeadline};
 use local_sessions::{Local, LocalSessions};
+use messages::ReplicaMessage;
 pub use reconfiguration::{CurrentMembership, ReconfigConfig};
+use scheduling::Stages;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use submitted::{ReplicaMessage, Submitted};
+use submitted::Submitted;
 
 pub use crate::zab::Effect;
 
@@ -160,9 +169,11 @@ pub struct Replica {
     leader: Option<LeaderState>,
     /// Messages of other servers whose requests wait for a zxid.
     forwarded: VecDeque<(ServerId, ReplicaMessage)>,
-    /// Batches that were appended to the log and are not applied yet; `unapplied_at` is the position in the first one.
-    unapplied: VecDeque<Arc<FrameBatch>>,
-    unapplied_at: usize,
+    backlog: Backlog,
+    /// Role that ZAB has given this server, and the transaction that must be applied before it takes effect.
+    next_role: Option<(RoleChange, Zxid)>,
+    /// Connections whose requests were given up. Later ones must not be executed either, until the connection is gone.
+    withdrawn: BTreeSet<ConnId>,
     log_generation: u32,
     log_room: bool,
     snapshotting: bool,
@@ -195,6 +206,8 @@ pub struct Replica {
     /// Time of the last turn.
     turned: Instant,
     measures: ReplicaMeasures,
+    stages: Stages,
+    /// Work of all stages together.
     budget: Budget,
 }
 
@@ -240,8 +253,9 @@ impl Replica {
             touched: BTreeSet::new(),
             leader: None,
             forwarded: VecDeque::new(),
-            unapplied: tail.into(),
-            unapplied_at: 0,
+            backlog: Backlog::new(tail),
+            next_role: None,
+            withdrawn: BTreeSet::new(),
             log_generation: 0,
             log_room: true,
             snapshotting: false,
@@ -264,12 +278,14 @@ impl Replica {
             departures: Departures::default(),
             turned: Instant::default(),
             measures: ReplicaMeasures::default(),
-            budget: Budget::default(),
+            stages: Stages::new(config.work_budget),
+            budget: Budget::new(config.work_budget),
             config,
         }
     }
 
-    /// Runs one turn, which takes all of `inputs` and all of `inbox`.
+    /// Runs one iteration, which takes all of `inputs` and all of `inbox`. Work beyond its budgets is left to the next one:
+    /// see [`Replica::is_due`].
     #[allow(clippy::too_many_arguments, reason = "the driver lends what it owns; a struct would only rename that")]
     pub fn step(
         &mut self,
@@ -286,6 +302,7 @@ impl Replica {
         }
         let turn = &mut Turn { now, wall, ticked: false, can_write: true, tree, clients, effects };
         self.budget.renew();
+        self.stages = Stages::new(self.config.work_budget);
         self.note_absence(now);
         self.zab.at(now);
         // A ping only shows that its sender lives, and every tick looks at that.
@@ -313,13 +330,15 @@ impl Replica {
         }
         self.act_on_output(turn);
         self.replace_tree_if_ready(turn);
-        self.prepare_forwarded(turn);
-        self.prepare_own(turn);
+        self.prepare_new(turn);
         self.replace_tree_if_ready(turn);
         if turn.ticked {
             self.found_membership(turn);
             self.tick(turn);
         }
+        self.expire_sessions(turn);
+        self.serve_parked(turn);
+        self.replace_tree_if_ready(turn);
         self.attend_move(turn);
         self.seal();
         self.forward(turn.ticked);
@@ -330,6 +349,9 @@ impl Replica {
         self.release_applied_changes(turn);
         self.renew_epoch_if_exhausted(turn);
         self.ask_for_snapshot(turn);
+        self.wake_parked(turn);
+        self.backlog.note_lag(now, turn.tree.last_zxid(), self.leader.is_some());
+        self.budget.charge(self.stages.spent());
     }
 
     /// Extends the sessions' deadlines if this server was stopped for a while, as with its machine: its clients may have been
@@ -372,8 +394,7 @@ impl Replica {
             }
             Input::ChunkTaken { bytes } => self.zab.chunk_taken(bytes),
             Input::Installed => {
-                self.unapplied.clear();
-                self.unapplied_at = 0;
+                self.backlog = Backlog::new(Vec::new());
                 self.log_generation += 1;
                 self.zab.installed();
             }
@@ -396,14 +417,17 @@ impl Replica {
     }
 
     fn act_on_output(&mut self, turn: &mut Turn<'_>) {
+        if self.halted {
+            return;
+        }
         let mut output = core::mem::take(&mut self.output);
         self.zab.take_output(&mut output);
-        for output in output.drain(..) {
-            if let Err(reason) = self.act(turn, output) {
-                self.halted = true;
-                turn.effects.push(Effect::Halt(reason));
-                return;
-            }
+        let acted = self.apply_committed(turn, false);
+        let acted = acted.and_then(|()| output.drain(..).try_for_each(|output| self.act(turn, output)));
+        if let Err(reason) = acted {
+            self.halted = true;
+            turn.effects.push(Effect::Halt(reason));
+            return;
         }
         self.output = output;
     }
@@ -413,14 +437,24 @@ impl Replica {
             Output::Effect(Effect::Halt(reason)) => return Err(reason),
             Output::Effect(effect) => {
                 match &effect {
-                    Effect::Append(batch) => self.unapplied.push_back(Arc::clone(batch)),
+                    Effect::Append(batch) => self.backlog.append(Arc::clone(batch)),
                     Effect::Truncate(to) => self.truncate(*to, turn.tree.last_zxid())?,
+                    // No snapshot of the old tree may begin while the new one is received.
+                    Effect::BeginInstall(_) => self.apply_committed(turn, true)?,
+                    Effect::RoleEnded(ended) => self.role_ended(ended),
                     _ => {}
                 }
                 turn.effects.push(effect);
             }
-            Output::Committed(through) => return self.apply_through(turn, through),
-            Output::Role(role) => self.role_changed(turn, role),
+            Output::Committed(through) => {
+                self.backlog.commit(through);
+                // A copy is compared with its source only until it is complete.
+                return self.apply_committed(turn, self.is_copying());
+            }
+            Output::Role(role) => {
+                self.role_changed(role);
+                return self.apply_committed(turn, false);
+            }
             Output::Payload { from, bytes } => self.message(turn.now, from, &bytes),
             Output::Confirmed(round) => self.confirmed(round),
             Output::LearnerLost(peer) => self.forget_requests(peer),
@@ -434,38 +468,8 @@ impl Replica {
             return Err(format!("{to} is to be the last transaction, but {applied} is applied"));
         }
         self.log_generation += 1;
-        while self.unapplied.back().is_some_and(|batch| batch.prev() >= to) {
-            self.unapplied.pop_back();
-        }
-        if let Some(last) = self.unapplied.back_mut()
-            && last.last() > to
-        {
-            *last = last.through(to).expect("the batch begins before the cut");
-        }
+        self.backlog.truncate(to);
         Ok(())
-    }
-
-    fn role_changed(&mut self, turn: &mut Turn<'_>, role: RoleChange) {
-        self.forwarded.clear();
-        self.leader = match role {
-            RoleChange::Leading { .. } => {
-                assert!(self.unapplied.is_empty(), "a new leader has applied everything that it brings");
-                Some(LeaderState::new(turn.now, &self.config, turn.tree))
-            }
-            RoleChange::Following { .. } | RoleChange::Looking => None,
-        };
-        if role == RoleChange::Looking {
-            self.without_leader = true;
-        } else {
-            if let Some(current) = &self.membership {
-                self.zab.set_voters(current.voters());
-            }
-            self.end_read_only(turn);
-            self.release(turn, None);
-            self.submitted.start_over();
-            self.without_leader = false;
-            self.begin_local_sessions(turn);
-        }
     }
 
     /// Proposes the batch early if it is large: a batch goes over a link as a whole.
@@ -488,7 +492,7 @@ impl Replica {
 
     /// Begins the next epoch when the present one has no zxid left and all of it is applied. Requests wait meanwhile.
     fn renew_epoch_if_exhausted(&mut self, turn: &mut Turn<'_>) {
-        if self.leader.is_some() && self.zab.next_zxid().is_none() && self.unapplied.is_empty() {
+        if self.leader.is_some() && self.zab.next_zxid().is_none() && self.backlog.is_empty() {
             self.zab.renew_epoch();
             self.agree(turn);
         }
@@ -533,16 +537,13 @@ impl Replica {
     /// Returns true if this server follows a leader, but does not keep up with it or is not heard by it: it serves no clients
     /// until that is over.
     pub fn is_late(&self) -> bool {
-        self.zab.is_late()
+        let follows = || matches!(self.role(), RoleChange::Following { .. });
+        self.zab.is_late() || self.backlog.is_stale(self.turned) && follows()
     }
 
     /// Returns true if clients must go to other servers although there is a leader.
     pub(super) fn turns_clients_away(&self) -> bool {
-        self.has_ended || self.zab.is_late() || self.leader.is_some() && !self.config.leader_serves
-    }
-
-    pub fn role(&self) -> RoleChange {
-        self.zab.role()
+        self.has_ended || self.is_late() || self.leader.is_some() && !self.config.leader_serves
     }
 
     /// Returns true if the leader can order the requests of ClickHouse Keeper's dialect.
@@ -562,7 +563,7 @@ impl Replica {
 
     /// Returns the server that sends this one the transactions, if it follows.
     pub fn source(&self) -> Option<ServerId> {
-        self.zab.source()
+        self.zab.source().filter(|_| self.next_role.is_none())
     }
 
     pub fn leader_change(&self) -> Option<LeaderChange> {
@@ -570,7 +571,7 @@ impl Replica {
     }
 
     pub fn status(&self, tree: &Tree) -> ReplicaStatus {
-        let role = self.zab.role();
+        let role = self.role();
         ReplicaStatus {
             serving: role != RoleChange::Looking && !self.turns_clients_away(),
             read_only: self.is_read_only(),
@@ -592,69 +593,12 @@ impl Replica {
 
     /// Returns true if all requests of this server's clients are answered, and all logged transactions are applied.
     pub fn is_idle(&self) -> bool {
-        self.submitted.is_empty() && self.unapplied.is_empty()
+        self.submitted.is_empty() && self.backlog.is_empty()
     }
 
     /// Returns the sessions by the time at which they would expire, for the `dump` command; only the leader knows them.
     pub fn session_buckets(&self) -> impl Iterator<Item = (Instant, Vec<SessionId>)> + '_ {
         self.leader.iter().flat_map(|leader| leader.sessions.buckets())
-    }
-}
-
-// Settings of the replica.
-
-settings! {
-    /// Settings of one replica; the server fills them from its configuration.
-    #[derive(Clone, Debug)]
-    pub struct ReplicaConfig {
-        pub id: ServerId = ServerId(1),
-        pub quorum: Quorum = Quorum::majority([ServerId(1)]),
-        pub timing: Timing = Timing::default(),
-        /// Bytes of recent transactions that are kept in memory for followers that must catch up.
-        pub history_bytes: u64 = 64 << 20,
-        /// Random: tags, and the identity of an ensemble that this server founds, are made from it.
-        pub seed: u64 = 1,
-        /// The ensemble is founded with this server's data, if the server has stood alone until now or is the last one with data.
-        pub bootstrap: bool = false,
-        /// A server without an ensemble copies that of a ZooKeeper ensemble, until it takes over (`takeover.from`).
-        pub copies: bool = false,
-        /// The server serves clients while it leads (`leaderServes`).
-        pub leader_serves: bool = true,
-        /// Time for which the clients of a server without a leader keep their connections.
-        pub hold_clients: Duration = Duration::from_secs(5),
-        /// Time without a leader after which the server serves clients that only read (`readonlymode.enabled`); `None`: never.
-        pub read_only_after: Option<Duration> = None,
-        /// New sessions are known to this server alone, until they create an ephemeral node (`localSessionsEnabled`).
-        pub local_sessions: bool = false,
-        /// While this server is an observer, a follower sends it what the leader proposes (`observerMasterPort`).
-        pub follows_followers: bool = false,
-        pub defects: Defects = Defects::default(),
-        /// Clients may change the members of the ensemble (`reconfigEnabled`).
-        pub reconfig_enabled: bool = false,
-        /// `None` for a server that stands alone.
-        pub reconfig: Option<ReconfigConfig> = None,
-        /// `tickTime`: the granularity of session expiry.
-        pub tick: Duration = Duration::from_millis(3000),
-        /// Shortest session timeout that is granted, in milliseconds.
-        pub min_session_timeout_ms: i32 = 6000,
-        /// Longest session timeout that is granted, in milliseconds.
-        pub max_session_timeout_ms: i32 = 60_000,
-        /// The zxid counter at which an epoch ends and the next begins; `u32::MAX` but in tests.
-        pub last_counter: u32 = u32::MAX,
-        pub prepare: PrepareConfig = PrepareConfig::default(),
-        /// Number of transactions after which a snapshot is taken.
-        pub snap_count: u64 = 100_000,
-        /// `snap_count` applies only if the log since the last snapshot has at least one part in so many of the size of the
-        /// tree's data; 0: any length. So the cost of snapshots grows with the writes, not with the tree.
-        pub snap_part: u64 = 0,
-        /// Bytes of log after which a snapshot is taken.
-        pub snap_bytes: u64 = 4 << 30,
-        /// Interval between searches for containers and nodes with a time to live (`znode.container.checkIntervalMs`).
-        pub reap_interval: Duration = Duration::from_secs(60),
-        /// Maximum number of them that are removed in a minute (`znode.container.maxPerMinute`).
-        pub reap_per_minute: u32 = 10_000,
-        /// Milliseconds after which a container that never had a child is removed; 0: never.
-        pub reap_never_used_ms: i64 = 0,
     }
 }
 

@@ -168,7 +168,7 @@ impl Replica {
     pub(super) fn members_decide(&self, committed: Epoch) -> bool {
         let voters = self.membership.as_ref().map(CurrentMembership::voters).unwrap_or_default();
         let early = self.config.defects.has(Defect::MembersAnsweredEarly);
-        early || self.zab.role() != RoleChange::Looking && self.zab.is_decided_by(voters, committed)
+        early || self.role() != RoleChange::Looking && self.zab.is_decided_by(voters, committed)
     }
 }
 

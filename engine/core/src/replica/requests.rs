@@ -1,28 +1,30 @@
 //! Path of a request: it gets a tag and its place in the queue, then goes to the leader, which prepares and proposes. A refused
 //! request keeps its place in the same queue as a proposed one, so that answers leave in the order of the requests.
 
+use super::deletions::{Closing, Removing};
 use super::leader::{LeaderState, SessionRequest};
-use super::submitted::{Decision, ReplicaMessage, RequestKind, SubmittedRequest};
+use super::messages::ReplicaMessage;
+use super::parked::address_of;
+use super::submitted::{Decision, RequestKind, SubmittedRequest};
 use super::tree_replacement::{TreeReplacement, Wanted};
 use super::{Attached, Replica, Turn};
-use crate::acl::Id;
 use crate::defect::Defect;
 use crate::error_code::ErrorCode;
 use crate::exchange::{END_SERVICE, FrontendRequest, Inbox, Outcome, RESTORE, Request};
 use crate::frame::FrameHeader;
 use crate::ids::{ConnId, Instant, ServerId, SessionId, Tag, WallMs, Zxid};
 use crate::jute::{self, OpCode};
-use crate::prepare::Prepare;
+use crate::prepare::{Prepare, Removal};
 use crate::session::{Rejection, password};
 use crate::txn::{self, TxnType, v1};
 use crate::zab::RoleChange;
-use std::sync::Arc;
 
 impl Replica {
     /// Gives every request in the inbox its place in the queue.
     pub(super) fn take_requests(&mut self, turn: &mut Turn<'_>, inbox: &mut Inbox) {
         while let Some((ask, arena)) = inbox.take() {
             match ask {
+                FrontendRequest::Request { conn, .. } if self.withdrawn.contains(conn) => {}
                 FrontendRequest::Request { conn, session, since, request } => {
                     self.measures.queue.record_time(turn.now.since(*since));
                     let mut request = request.clone().map(|range| &arena[range]);
@@ -45,6 +47,7 @@ impl Replica {
                 }
                 FrontendRequest::Upgrade { conn, session } => self.upgrade(*conn, *session),
                 FrontendRequest::Gone { conn, session } => {
+                    self.withdrawn.remove(conn);
                     if let Some(read_only) = &mut self.read_only {
                         read_only.gone(*conn, *session);
                     }
@@ -78,65 +81,8 @@ impl Replica {
         }
     }
 
-    /// Prepares the requests of the leader's own clients, as long as its epoch has a zxid left.
-    pub(super) fn prepare_own(&mut self, turn: &Turn<'_>) {
-        // The queue lends the requests while they are prepared.
-        let mut submitted = core::mem::take(&mut self.submitted);
-        while self.can_propose()
-            && let Some(request) = submitted.hand_over()
-        {
-            let tag = request.tag;
-            if let Some(decision) = self.prepare(turn, request) {
-                submitted.decide(tag, decision);
-            }
-            self.seal_if_large();
-        }
-        self.submitted = submitted;
-    }
-
-    /// Prepares the requests of other servers' clients.
-    pub(super) fn prepare_forwarded(&mut self, turn: &Turn<'_>) {
-        while self.can_propose() {
-            let Some((from, message)) = self.forwarded.pop_front() else { break };
-            if let Some(rest) = self.prepare_message(turn, from, message) {
-                self.forwarded.push_front((from, rest));
-            }
-        }
-    }
-
-    /// Prepares the requests of one message. Returns the rest of the message if nothing more can be proposed: either the epoch
-    /// has no zxid left, and the rest will be submitted again, or the tree must be replaced first.
-    fn prepare_message(
-        &mut self,
-        turn: &Turn<'_>,
-        from: ServerId,
-        mut message: ReplicaMessage,
-    ) -> Option<ReplicaMessage> {
-        let identities: Vec<Arc<[Id]>> =
-            message.identities.iter().map(|ids| ids.iter().map(|(scheme, id)| Id::new(scheme, id)).collect()).collect();
-        let (mut done, mut begin) = (0, 0);
-        for forwarded in &message.requests {
-            if !self.can_propose() {
-                message.requests.drain(..done);
-                message.bodies.drain(..begin);
-                return Some(message);
-            }
-            let bytes = message.bodies[begin..].get(..forwarded.byte_count())?;
-            (done, begin) = (done + 1, begin + bytes.len());
-            // A server may only forward requests of its own clients.
-            let request = forwarded.request(bytes, &identities).filter(|request| request.tag.server() == from);
-            let Some(request) = request else { continue };
-            let tag = request.tag;
-            if let (Some(decision), Some(leader)) = (self.prepare(turn, request), &mut self.leader) {
-                leader.write_decision(from, tag, &decision);
-            }
-            self.seal_if_large();
-        }
-        None
-    }
-
     /// Proposes a request, or returns the reason for a refusal.
-    fn prepare(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>) -> Option<Decision> {
+    pub(super) fn prepare(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>) -> Option<Decision> {
         let SubmittedRequest { tag, session, kind } = request;
         let prepared = match kind {
             _ if self.leader().has_ended => Err(Outcome::Moved),
@@ -200,18 +146,7 @@ impl Replica {
         request: Request<&[u8]>,
     ) -> Result<(), Outcome> {
         let Request { attached, cxid, op, auth, body } = request;
-        let fenced = !self.config.defects.has(Defect::MovedWithoutFencing);
-        let sessions = &mut self.leader().sessions;
-        // The client's server vouches for a session that only it knows, and has ended no such session before this request.
-        let is_local = attached == Tag::NONE && !sessions.knows(session) && op != OpCode::CloseSession.wire();
-        sessions.touch(turn.now, session);
-        match sessions.check(session, attached) {
-            Err(Rejection::Expired) if is_local => {}
-            // A sync changes nothing.
-            Err(Rejection::Moved) if fenced && op != OpCode::Sync.wire() => return Err(Outcome::Moved),
-            Err(Rejection::Expired) => return Err(ErrorCode::SessionExpired.into()),
-            Ok(()) | Err(Rejection::Moved) => {}
-        }
+        let is_local = self.check_session(turn, session, attached, op)?;
         if op == OpCode::Sync.wire() {
             return Err(Outcome::Synced);
         }
@@ -235,7 +170,7 @@ impl Replica {
         if op == OpCode::CloseSession.wire() {
             let closing = self.leader().sessions.begin_close(session);
             assert!(closing, "a session that passed the check is not closing");
-            self.propose_close(turn, session, cxid, tag);
+            self.propose_close(turn, session, Closing { tag, cxid, address: address_of(&auth), is_marked: false });
             return Ok(());
         }
         let decoded = jute::Request::decode(op, body).map_err(|error| Outcome::Malformed(error.refusal(op)))?;
@@ -249,24 +184,42 @@ impl Replica {
             }
             return Ok(self.reconfigure(turn, (tag, session, cxid), &auth, change)?);
         }
+        if let jute::Request::RemoveRecursive { path, limit } = &decoded {
+            let removal = Removal::new(path, *limit);
+            return self.propose_removal(turn, session, Box::new(Removing { tag, cxid, attached, auth, removal }));
+        }
         let header = self.header(turn.wall, session, cxid, tag);
-        let prepare_config = self.config.prepare;
+        let (prepare_config, znodes) = (self.config.prepare, self.config.txn_znodes);
         let LeaderState { overlay, batch, .. } = self.leader();
-        let mut prepare = Prepare::new(&prepare_config, turn.tree, overlay, header);
+        let mut prepare = Prepare::new(&prepare_config, turn.tree, overlay, header).splitting_above(znodes);
         prepare.is_local_session = is_local;
         prepare.write(&decoded, &auth, batch)?;
         self.zab.proposed_next(header.zxid);
         Ok(())
     }
 
-    /// Proposes the end of a session that is marked as closing. With a tag a client asked for it; without one its time had run
-    /// out.
-    pub(super) fn propose_close(&mut self, turn: &Turn<'_>, id: SessionId, cxid: i32, tag: Tag) {
-        let header = self.header(turn.wall, id, cxid, tag);
-        let prepare_config = self.config.prepare;
-        let LeaderState { overlay, batch, .. } = self.leader();
-        Prepare::new(&prepare_config, turn.tree, overlay, header).close_session(batch);
-        self.zab.proposed_next(header.zxid);
+    /// Checks that the connection may execute a request for its session, and extends the session's deadline. Returns true if only
+    /// the client's server knows the session.
+    pub(super) fn check_session(
+        &mut self,
+        turn: &Turn<'_>,
+        session: SessionId,
+        attached: Tag,
+        op: i32,
+    ) -> Result<bool, Outcome> {
+        let fenced = !self.config.defects.has(Defect::MovedWithoutFencing);
+        let sessions = &mut self.leader().sessions;
+        // The client's server vouches for a session that only it knows, and has ended no such session before this request.
+        let is_local = attached == Tag::NONE && !sessions.knows(session) && op != OpCode::CloseSession.wire();
+        sessions.touch(turn.now, session);
+        match sessions.check(session, attached) {
+            Err(Rejection::Expired) if is_local => {}
+            // A sync changes nothing.
+            Err(Rejection::Moved) if fenced && op != OpCode::Sync.wire() => return Err(Outcome::Moved),
+            Err(Rejection::Expired) => return Err(ErrorCode::SessionExpired.into()),
+            Ok(()) | Err(Rejection::Moved) => {}
+        }
+        Ok(is_local)
     }
 
     /// Returns the header of the next proposal. The caller sets the type, and tells agreement once the frame is made.
@@ -287,7 +240,7 @@ impl Replica {
 
     /// Sends the requests of a follower's clients to the leader, in order, and the sessions that were heard from.
     pub(super) fn forward(&mut self, ticked: bool) {
-        let RoleChange::Following { leader, .. } = self.zab.role() else { return };
+        let RoleChange::Following { leader, .. } = self.role() else { return };
         loop {
             let mut message = ReplicaMessage::default();
             if ticked {
@@ -307,6 +260,13 @@ impl Replica {
                 leader.sessions.touch(now, SessionId(*session));
             }
             self.forwarded.push_back((from, message));
+            return;
+        }
+        if let Some((role, _)) = self.next_role {
+            // A server that is about to follow has sent no request yet.
+            if matches!(role, RoleChange::Leading { .. }) {
+                self.forwarded.push_back((from, message));
+            }
             return;
         }
         for outcome in &message.decisions {

@@ -4,18 +4,17 @@
 //! with the old one. The transaction carries the request's tag, so a request that was executed after all is found in the history,
 //! and not submitted twice.
 
-use crate::acl::Id;
-use crate::error_code::ErrorCode;
 use crate::exchange::{Outcome, Request};
 use crate::ids::{ConnId, SessionId, Tag, Zxid};
-use crate::jute::Refusal;
-use rkyv::api::high::to_bytes_in;
-use rkyv::rancor::Error as RkyvError;
-use rkyv::util::AlignedVec;
-use rkyv::{Archive, Deserialize, Serialize};
-use std::collections::VecDeque;
+use crate::jute::OpCode;
+use hashbrown::HashMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
+
+/// Number of failed leaders at which a request may have been in flight before it is given up: it may be what makes them fail.
+const FAILURES_MAX: u8 = 2;
+/// Number of answered entries that may always stay behind an unanswered one.
+const SLACK_ENTRIES: usize = 4096;
 
 /// A decision, and the conditions for sending its answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,7 +46,7 @@ pub(super) enum RequestKind<B> {
 
 impl<B> RequestKind<B> {
     /// Converts the password or body.
-    fn map<C>(self, bytes: impl FnOnce(B) -> C) -> RequestKind<C> {
+    pub(super) fn map<C>(self, bytes: impl FnOnce(B) -> C) -> RequestKind<C> {
         match self {
             RequestKind::Open { timeout_ms, upgrade } => RequestKind::Open { timeout_ms, upgrade },
             RequestKind::Resume { passwd, timeout_ms } => RequestKind::Resume { passwd: bytes(passwd), timeout_ms },
@@ -55,8 +54,19 @@ impl<B> RequestKind<B> {
         }
     }
 
+    /// Returns a copy with `bytes` as its password or body.
+    pub(super) fn with<C>(&self, bytes: C) -> RequestKind<C> {
+        match *self {
+            RequestKind::Open { timeout_ms, upgrade } => RequestKind::Open { timeout_ms, upgrade },
+            RequestKind::Resume { timeout_ms, .. } => RequestKind::Resume { passwd: bytes, timeout_ms },
+            RequestKind::Request(Request { attached, cxid, op, ref auth, .. }) => {
+                RequestKind::Request(Request { attached, cxid, op, auth: auth.clone(), body: bytes })
+            }
+        }
+    }
+
     /// Returns the password or body.
-    fn bytes(&self) -> Option<&B> {
+    pub(super) fn bytes(&self) -> Option<&B> {
         match self {
             RequestKind::Open { .. } => None,
             RequestKind::Resume { passwd: bytes, .. } | RequestKind::Request(Request { body: bytes, .. }) => {
@@ -84,6 +94,13 @@ enum State {
 
 #[derive(Debug)]
 pub(super) struct Entry {
+    tag: Tag,
+    /// An earlier request of the same session, with no unanswered one in between; [`Tag::NONE`] if there is none.
+    previous: Tag,
+    /// True if no later request of the session has come.
+    is_newest: bool,
+    /// Number of leaders that failed while they had the request.
+    failures: u8,
     pub(super) conn: ConnId,
     pub(super) session: SessionId,
     pub(super) kind: RequestKind<Range<u64>>,
@@ -112,13 +129,27 @@ impl Entry {
     fn is_waiting(&self) -> bool {
         matches!(self.state, State::Waiting)
     }
+
+    fn is_done(&self) -> bool {
+        matches!(self.state, State::Done)
+    }
+
+    fn body_len(&self) -> usize {
+        self.kind.bytes().map_or(0, |range| (range.end - range.start) as usize)
+    }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Submitted {
+    /// In the order of their tags. Answered ones leave at the front, or by [`Submitted::compact`].
     entries: VecDeque<Entry>,
-    /// Tag of the first entry; the others follow without a gap.
-    first: Tag,
+    /// Tag of the next request.
+    next: Tag,
+    /// Newest entry of each session.
+    newest: HashMap<SessionId, Tag>,
+    /// Number of entries that are not answered, and the bytes of their bodies.
+    unanswered: usize,
+    unanswered_bytes: usize,
     bodies: Bodies,
     /// Decided requests that are not answered, in the order in which their decisions arrived.
     decided: VecDeque<Tag>,
@@ -130,24 +161,49 @@ pub(super) struct Submitted {
 
 impl Submitted {
     pub(super) fn new(first: Tag) -> Submitted {
-        Submitted { first, ..Submitted::default() }
+        Submitted { next: first, ..Submitted::default() }
     }
 
     pub(super) fn push(&mut self, conn: ConnId, session: SessionId, kind: RequestKind<&[u8]>) -> Tag {
-        let tag = Tag(self.first.0 + self.entries.len() as u64);
+        let tag = self.next;
+        self.next = tag.next();
         let kind = kind.map(|bytes| self.bodies.push(bytes));
-        self.entries.push_back(Entry { conn, session, kind, state: State::Waiting });
+        let (previous, state) = (Tag::NONE, State::Waiting);
+        self.append(Entry { tag, previous, is_newest: true, failures: 0, conn, session, kind, state });
         tag
+    }
+
+    fn append(&mut self, mut entry: Entry) {
+        (entry.previous, entry.is_newest) = (self.newest.insert(entry.session, entry.tag).unwrap_or(Tag::NONE), true);
+        if let Some(at) = self.at(entry.previous) {
+            self.entries[at].is_newest = false;
+        }
+        self.unanswered += 1;
+        self.unanswered_bytes += entry.body_len();
+        self.entries.push_back(entry);
     }
 
     /// Hands the next request over to the leader, and returns it.
     pub(super) fn hand_over(&mut self) -> Option<SubmittedRequest<&[u8]>> {
         self.skip_done();
-        let at = self.handed_over;
-        let Entry { session, kind, .. } = self.entries.get(at)?;
+        let entry = self.entries.get(self.handed_over)?;
         self.handed_over += 1;
-        let kind = kind.clone().map(|range| self.bodies.get(range));
-        Some(SubmittedRequest { tag: Tag(self.first.0 + at as u64), session: *session, kind })
+        Some(self.lend(entry))
+    }
+
+    /// Returns a request once more that was handed over, unless it was given up meanwhile.
+    pub(super) fn handed(&self, tag: Tag) -> Option<SubmittedRequest<&[u8]>> {
+        self.get(tag).map(|entry| self.lend(entry))
+    }
+
+    fn lend(&self, entry: &Entry) -> SubmittedRequest<&[u8]> {
+        let kind = entry.kind.clone().map(|range| self.bodies.get(range));
+        SubmittedRequest { tag: entry.tag, session: entry.session, kind }
+    }
+
+    /// Returns true if there may be requests that are not with the leader.
+    pub(super) fn has_more(&self) -> bool {
+        self.handed_over < self.entries.len()
     }
 
     /// Skips executed entries, which are not sent to the leader. (After a change of leaders they can be anywhere.)
@@ -159,28 +215,59 @@ impl Submitted {
     }
 
     /// Returns the bytes of the requests that are not with the leader, or a little more.
-    fn bytes_to_hand_over(&self) -> usize {
+    pub(super) fn bytes_to_hand_over(&self) -> usize {
         let mut waiting = self.entries.range(self.handed_over.min(self.entries.len())..);
         let first = waiting.find_map(|entry| entry.kind.bytes());
         first.map_or(0, |range| (self.bodies.end() - range.start) as usize)
     }
 
-    /// Prepares for a new leader: undecided requests must be handed over again. Decisions of the old leader count only if
-    /// everything that they were based on is applied; those have been answered by now.
-    pub(super) fn start_over(&mut self) {
-        self.handed_over = 0;
-        self.confirmed = 0;
-        self.decided.clear();
-        for entry in &mut self.entries {
-            if matches!(entry.state, State::Decided(_)) {
-                entry.state = State::Waiting;
-            }
+    /// Notes that the leader has failed with the requests that were handed over.
+    pub(super) fn leader_failed(&mut self) {
+        for entry in self.entries.iter_mut().take(self.handed_over) {
+            entry.failures = entry.failures.saturating_add(1);
         }
     }
 
+    /// Prepares for a new leader: undecided requests must be handed over again. Decisions of the old leader count only if
+    /// everything that they were based on is applied; those have been answered by now.
+    ///
+    /// Returns the connections that must be closed, because a request of theirs has been with too many failed leaders. Their
+    /// requests are withdrawn.
+    pub(super) fn start_over(&mut self) -> Vec<(ConnId, SessionId)> {
+        self.handed_over = 0;
+        self.confirmed = 0;
+        self.decided.clear();
+        let mut closed = BTreeMap::new();
+        for at in 0..self.entries.len() {
+            let entry = &mut self.entries[at];
+            if matches!(entry.state, State::Decided(_)) {
+                entry.state = State::Waiting;
+            }
+            if entry.is_waiting() && (entry.failures >= FAILURES_MAX || closed.contains_key(&entry.conn)) {
+                closed.insert(entry.conn, entry.session);
+                self.finish(at);
+            }
+        }
+        closed.into_iter().collect()
+    }
+
     fn at(&self, tag: Tag) -> Option<usize> {
-        let at = tag.0.checked_sub(self.first.0)? as usize;
-        (at < self.entries.len()).then_some(at)
+        let (first, last) = (self.entries.front()?.tag, self.entries.back()?.tag);
+        if tag < first || tag > last {
+            return None;
+        }
+        // Tags have no gaps since the last compaction.
+        let guess = (self.entries.len() - 1).checked_sub((last.0 - tag.0) as usize);
+        let guess = guess.filter(|at| self.entries[*at].tag == tag);
+        guess.or_else(|| self.entries.binary_search_by_key(&tag, |entry| entry.tag).ok())
+    }
+
+    /// Returns true if the session's newest request asks for its end, and is not answered.
+    pub(super) fn asks_for_close(&self, session: SessionId) -> bool {
+        let newest = self.newest.get(&session).and_then(|tag| self.get(*tag));
+        newest.is_some_and(
+            |entry| matches!(entry.kind, RequestKind::Request(Request { op, .. }) if op == OpCode::CloseSession.wire()),
+        )
     }
 
     /// Returns the request, unless it is answered already.
@@ -196,25 +283,49 @@ impl Submitted {
 
     /// Returns the earlier requests of the same connection that are not answered, in order. Those of a local session count whatever
     /// their connection was: the leader cannot refuse them later as requests of a former owner.
-    pub(super) fn unanswered_before(&self, tag: Tag) -> Vec<Tag> {
-        let Some(at) = self.at(tag) else { return Vec::new() };
-        let Entry { conn, session, .. } = self.entries[at];
-        let before = self.entries.iter().take(at).enumerate();
-        let is_earlier = |entry: &Entry| entry.conn == conn || entry.session == session && entry.is_local();
-        let unanswered = before.filter(|(_, entry)| is_earlier(entry) && !matches!(entry.state, State::Done));
-        unanswered.map(|(at, _)| Tag(self.first.0 + at as u64)).collect()
+    pub(super) fn unanswered_before(&mut self, tag: Tag) -> Vec<Tag> {
+        let mut earlier: Vec<Tag> = self.earlier(tag).collect();
+        earlier.reverse();
+        earlier
+    }
+
+    /// As [`Submitted::unanswered_before`], newest first.
+    fn earlier(&mut self, tag: Tag) -> impl Iterator<Item = Tag> {
+        let mut at = self.at(tag);
+        let conn = at.map(|at| self.entries[at].conn);
+        std::iter::from_fn(move || {
+            loop {
+                let from = at?;
+                at = self.at(self.entries[from].previous);
+                // Unlinking answered entries keeps the walk short, however long the session's pipeline is.
+                while let Some(done) = at.filter(|at| self.entries[*at].is_done()) {
+                    self.entries[from].previous = self.entries[done].previous;
+                    at = self.at(self.entries[from].previous);
+                }
+                let entry = &self.entries[at?];
+                if Some(entry.conn) == conn || entry.is_local() {
+                    return Some(entry.tag);
+                }
+            }
+        })
     }
 
     /// Takes the decision on a request, if there is one, and marks the request as answered. The caller knows that the decision
     /// holds.
     pub(super) fn take_outcome(&mut self, tag: Tag) -> Option<Outcome> {
         let at = self.at(tag)?;
-        match core::mem::replace(&mut self.entries[at].state, State::Done) {
-            State::Decided(decision) => Some(decision.outcome),
-            other => {
-                self.entries[at].state = other;
-                None
-            }
+        let State::Decided(Decision { outcome, .. }) = self.entries[at].state else { return None };
+        self.finish(at);
+        Some(outcome)
+    }
+
+    /// Marks an entry as answered.
+    fn finish(&mut self, at: usize) {
+        let entry = &mut self.entries[at];
+        if !entry.is_done() {
+            entry.state = State::Done;
+            self.unanswered -= 1;
+            self.unanswered_bytes -= entry.body_len();
         }
     }
 
@@ -239,14 +350,14 @@ impl Submitted {
 
     /// Notes that a change of the members has been applied.
     pub(super) fn applied(&mut self, tag: Tag) {
-        if let Some(at) = self.at(tag) {
+        if let Some(at) = self.at(tag).filter(|at| !self.entries[*at].is_done()) {
             self.entries[at].state = State::Applied;
         }
     }
 
     pub(super) fn done(&mut self, tag: Tag) {
         if let Some(at) = self.at(tag) {
-            self.entries[at].state = State::Done;
+            self.finish(at);
         }
     }
 
@@ -271,9 +382,8 @@ impl Submitted {
                     if *released_by > applied || (*round > self.confirmed && !overtaken) {
                         return None;
                     }
-                    let free = || tag == self.first || self.unanswered_before(tag).is_empty();
                     let holds = !without_leader || released_by.epoch() == applied.epoch();
-                    if holds && free() {
+                    if holds && self.earlier(tag).next().is_none() {
                         self.decided.remove(at);
                         return Some(tag);
                     }
@@ -291,6 +401,7 @@ impl Submitted {
     pub(super) fn take_all(&mut self) -> Vec<Entry> {
         let mut all = Vec::new();
         self.decided.clear();
+        (self.unanswered, self.unanswered_bytes) = (0, 0);
         while !self.entries.is_empty() {
             let entry = self.pop();
             if !matches!(entry.state, State::Done) {
@@ -302,23 +413,48 @@ impl Submitted {
 
     /// Takes out the requests for a session, and returns their connections, in order.
     pub(super) fn take_session_requests(&mut self) -> Vec<ConnId> {
-        let waiting = self.entries.iter_mut().filter(|entry| entry.is_waiting() && entry.kind.wants_session());
-        let taken = waiting.map(|entry| {
-            entry.state = State::Done;
-            entry.conn
-        });
-        taken.collect()
+        let mut taken = Vec::new();
+        for at in 0..self.entries.len() {
+            let entry = &self.entries[at];
+            if entry.is_waiting() && entry.kind.wants_session() {
+                taken.push(entry.conn);
+                self.finish(at);
+            }
+        }
+        taken
     }
 
     fn drop_done(&mut self) {
-        while self.entries.front().is_some_and(|entry| matches!(entry.state, State::Done)) {
+        while self.entries.front().is_some_and(Entry::is_done) {
             self.pop();
+        }
+        let kept_bytes = (self.bodies.end() - self.bodies.released) as usize;
+        if self.entries.len() > 2 * self.unanswered + SLACK_ENTRIES
+            || kept_bytes > 2 * self.unanswered_bytes + 8 * SLACK
+        {
+            self.compact();
+        } else if self.entries.is_empty() && self.entries.capacity() > 8 * SLACK_ENTRIES {
+            self.entries.shrink_to(SLACK_ENTRIES);
+            self.decided.shrink_to(SLACK_ENTRIES);
+        }
+    }
+
+    /// Frees the answered entries behind unanswered ones. An expensive request may wait while any number of others pass it.
+    fn compact(&mut self) {
+        self.handed_over = self.entries.iter().take(self.handed_over).filter(|entry| !entry.is_done()).count();
+        let (entries, bodies) = (core::mem::take(&mut self.entries), core::mem::take(&mut self.bodies));
+        (self.newest, self.unanswered, self.unanswered_bytes) = (HashMap::new(), 0, 0);
+        for entry in entries.into_iter().filter(|entry| !entry.is_done()) {
+            let kind = entry.kind.map(|range| self.bodies.push(bodies.get(range)));
+            self.append(Entry { kind, ..entry });
         }
     }
 
     fn pop(&mut self) -> Entry {
         let entry = self.entries.pop_front().expect("only what is there is taken");
-        self.first = self.first.next();
+        if entry.is_newest {
+            self.newest.remove(&entry.session);
+        }
         self.handed_over = self.handed_over.saturating_sub(1);
         if let Some(range) = entry.kind.bytes() {
             self.bodies.release(range.end);
@@ -328,7 +464,7 @@ impl Submitted {
 
     /// Returns the number of requests that are not answered.
     pub(super) fn len(&self) -> usize {
-        self.entries.iter().filter(|entry| !matches!(entry.state, State::Done)).count()
+        self.unanswered
     }
 
     /// Returns true if all requests are answered.
@@ -379,178 +515,10 @@ impl Bodies {
     }
 }
 
-// Messages between replicas, beside those of agreement: requests for the leader, its decisions, and the sessions that were heard
-// from.
-
-/// Bytes of request bodies at which a message to the leader is full.
-const MESSAGE_BYTES: usize = 1 << 20;
-
-#[derive(Archive, Serialize, Deserialize, Default, Debug)]
-pub(super) struct ReplicaMessage {
-    /// Identities that connections had proved; requests refer to them by index.
-    pub(super) identities: Vec<Vec<(String, String)>>,
-    /// Requests in the order in which clients sent them.
-    pub(super) requests: Vec<ForwardedRequest>,
-    /// Bodies and passwords of the requests, one after the other, so that a message of a hundred requests does not take a hundred
-    /// allocations.
-    pub(super) bodies: Vec<u8>,
-    pub(super) decisions: Vec<ForwardedDecision>,
-    /// Newest round of the leader that a quorum has confirmed.
-    pub(super) confirmed: u64,
-    pub(super) touched: Vec<i64>,
-}
-
-#[derive(Archive, Serialize, Deserialize, Debug)]
-pub(super) struct ForwardedRequest {
-    pub(super) tag: u64,
-    pub(super) session: i64,
-    pub(super) kind: ForwardedKind,
-}
-
-/// Kind of a forwarded request. Password and body are lengths within the message's `bodies`.
-#[derive(Archive, Serialize, Deserialize, Debug)]
-pub(super) enum ForwardedKind {
-    Open { timeout_ms: i32 },
-    Resume { passwd: u32, timeout_ms: i32 },
-    Request { attached: u64, cxid: i32, op: i32, identity: u32, body: u32 },
-}
-
-/// A decision on one of the receiver's requests.
-#[derive(Archive, Serialize, Deserialize, Debug)]
-pub(super) struct ForwardedDecision {
-    pub(super) tag: u64,
-    pub(super) released_by: u64,
-    pub(super) round: u64,
-    pub(super) kind: OutcomeKind,
-}
-
-#[derive(Archive, Serialize, Deserialize, Debug)]
-pub(super) enum OutcomeKind {
-    Refused(i32),
-    Malformed { error: Option<i32>, multi_end: bool, close: bool },
-    MultiRefused { steps: u32, failed: u32, error: i32 },
-    Synced,
-    ConnectRefused,
-    Moved,
-}
-
-impl ReplicaMessage {
-    pub(super) fn is_empty(&self) -> bool {
-        self.requests.is_empty() && self.decisions.is_empty() && self.confirmed == 0 && self.touched.is_empty()
-    }
-
-    /// Hands requests over to the leader, until the message is full.
-    pub(super) fn add_requests(&mut self, submitted: &mut Submitted) {
-        let mut last_auth: Option<Arc<[Id]>> = None;
-        self.bodies.reserve(submitted.bytes_to_hand_over().min(MESSAGE_BYTES));
-        while self.bodies.len() < MESSAGE_BYTES
-            && let Some(SubmittedRequest { tag, session, kind }) = submitted.hand_over()
-        {
-            let bytes = kind.bytes().copied().unwrap_or_default();
-            self.bodies.extend_from_slice(bytes);
-            let len = bytes.len() as u32;
-            let kind = match kind {
-                RequestKind::Open { timeout_ms, .. } => ForwardedKind::Open { timeout_ms },
-                RequestKind::Resume { timeout_ms, .. } => ForwardedKind::Resume { passwd: len, timeout_ms },
-                RequestKind::Request(Request { attached, cxid, op, auth, .. }) => {
-                    if last_auth.as_ref() != Some(&auth) {
-                        let plain = |id: &Id| (id.scheme.to_string(), id.id.to_string());
-                        self.identities.push(auth.iter().map(plain).collect());
-                        last_auth = Some(auth);
-                    }
-                    let identity = self.identities.len() as u32 - 1;
-                    ForwardedKind::Request { attached: attached.0, cxid, op, identity, body: len }
-                }
-            };
-            self.requests.push(ForwardedRequest { tag: tag.0, session: session.0, kind });
-        }
-    }
-
-    pub(super) fn encode(&self) -> Arc<[u8]> {
-        let rest = 64 * (1 + self.requests.len() + self.decisions.len());
-        let room = AlignedVec::<16>::with_capacity(self.bodies.len() + rest);
-        let bytes = to_bytes_in::<_, RkyvError>(self, room).expect("archiving into memory cannot fail");
-        Arc::from(bytes.as_slice())
-    }
-
-    /// Returns `None` if the bytes are no message.
-    pub(super) fn decode(bytes: &[u8]) -> Option<ReplicaMessage> {
-        let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());
-        aligned.extend_from_slice(bytes);
-        rkyv::from_bytes::<ReplicaMessage, RkyvError>(&aligned).ok()
-    }
-}
-
-impl ForwardedRequest {
-    /// Returns the number of the request's bytes in the message's `bodies`.
-    pub(super) fn byte_count(&self) -> usize {
-        match self.kind {
-            ForwardedKind::Open { .. } => 0,
-            ForwardedKind::Resume { passwd: len, .. } | ForwardedKind::Request { body: len, .. } => len as usize,
-        }
-    }
-
-    /// Returns the request with its bytes; `None` if the message lacks its identities.
-    pub(super) fn request<'a>(&self, bytes: &'a [u8], auth: &[Arc<[Id]>]) -> Option<SubmittedRequest<&'a [u8]>> {
-        let kind = match self.kind {
-            ForwardedKind::Open { timeout_ms } => RequestKind::Open { timeout_ms, upgrade: false },
-            ForwardedKind::Resume { timeout_ms, .. } => RequestKind::Resume { passwd: bytes, timeout_ms },
-            ForwardedKind::Request { attached, cxid, op, identity, .. } => {
-                let auth = Arc::clone(auth.get(identity as usize)?);
-                RequestKind::Request(Request { attached: Tag(attached), cxid, op, auth, body: bytes })
-            }
-        };
-        Some(SubmittedRequest { tag: Tag(self.tag), session: SessionId(self.session), kind })
-    }
-}
-
-impl ForwardedDecision {
-    pub(super) fn new(tag: u64, decision: &Decision) -> ForwardedDecision {
-        let kind = match decision.outcome {
-            Outcome::Refused(error) => OutcomeKind::Refused(error.wire()),
-            // Releases that do not know this outcome send the client the code alone.
-            Outcome::Fulfilled => OutcomeKind::Refused(ErrorCode::Ok.wire()),
-            Outcome::Malformed(Refusal { error, multi_end, close }) => {
-                OutcomeKind::Malformed { error: error.map(ErrorCode::wire), multi_end, close }
-            }
-            Outcome::MultiRefused { steps, failed, error } => {
-                OutcomeKind::MultiRefused { steps, failed, error: error.wire() }
-            }
-            Outcome::Synced => OutcomeKind::Synced,
-            Outcome::ConnectRefused => OutcomeKind::ConnectRefused,
-            Outcome::Moved => OutcomeKind::Moved,
-        };
-        ForwardedDecision { tag, released_by: decision.released_by.0, round: decision.round, kind }
-    }
-
-    /// Returns `None` if the decision has an unknown error code.
-    pub(super) fn decision(&self) -> Option<Decision> {
-        let outcome = match self.kind {
-            OutcomeKind::Refused(error) => match ErrorCode::from_wire(error)? {
-                ErrorCode::Ok => Outcome::Fulfilled,
-                error => Outcome::Refused(error),
-            },
-            OutcomeKind::Malformed { error, multi_end, close } => {
-                let error = match error {
-                    Some(error) => Some(ErrorCode::from_wire(error)?),
-                    None => None,
-                };
-                Outcome::Malformed(Refusal { error, multi_end, close })
-            }
-            OutcomeKind::MultiRefused { steps, failed, error } => {
-                Outcome::MultiRefused { steps, failed, error: ErrorCode::from_wire(error)? }
-            }
-            OutcomeKind::Synced => Outcome::Synced,
-            OutcomeKind::ConnectRefused => Outcome::ConnectRefused,
-            OutcomeKind::Moved => Outcome::Moved,
-        };
-        Some(Decision { outcome, released_by: Zxid(self.released_by), round: self.round })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error_code::ErrorCode;
     use crate::ids::Epoch;
 
     fn zxid(epoch: u32, counter: u32) -> Zxid {
@@ -618,39 +586,46 @@ mod tests {
         }
     }
 
+    fn push(submitted: &mut Submitted, client: u32, body: &[u8]) -> Tag {
+        let request = Request { attached: Tag(1), cxid: 1, op: 1, auth: [].into(), body };
+        submitted.push(conn(client), SessionId(client.into()), RequestKind::Request(request))
+    }
+
+    fn conn(slot: u32) -> ConnId {
+        ConnId { frontend: 0, slot, generation: 0 }
+    }
+
     #[test]
-    fn letters_arrive_as_they_were_written() {
-        let refusal = Refusal { error: None, multi_end: true, close: false };
-        let decisions = [
-            Outcome::Refused(ErrorCode::NoNode),
-            Outcome::Malformed(refusal),
-            Outcome::MultiRefused { steps: 3, failed: 1, error: ErrorCode::BadVersion },
-            Outcome::Synced,
-            Outcome::ConnectRefused,
-            Outcome::Moved,
-        ];
-        let decision = decisions.map(|outcome| Decision { outcome, released_by: Zxid(8), round: 5 });
-        let kind = ForwardedKind::Request { attached: 3, cxid: -4, op: 5, identity: 0, body: 3 };
-        let message = ReplicaMessage {
-            identities: vec![vec![("ip".into(), "127.0.0.1".into())]],
-            requests: vec![ForwardedRequest { tag: 9, session: -1, kind }],
-            bodies: vec![1, 2, 3],
-            decisions: decision.iter().map(|decision| ForwardedDecision::new(7, decision)).collect(),
-            confirmed: 4,
-            touched: vec![1, -2],
-        };
-        let bytes = message.encode();
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        // Servers of the previous release read the same bytes.
-        assert_eq!(hex, include_str!("../../tests/golden_forwarded.txt").trim_end(), "the bytes have changed:\n{hex}");
-        let read = ReplicaMessage::decode(&bytes).unwrap();
-        assert_eq!(format!("{read:?}"), format!("{message:?}"));
-        assert_eq!(read.decisions.iter().map(|v| v.decision().unwrap()).collect::<Vec<_>>(), decision);
-        for cut in 0..bytes.len() {
-            // No input may cause a panic.
-            let _ = ReplicaMessage::decode(&bytes[..cut]);
+    fn a_request_that_waits_long_keeps_no_answered_ones_in_memory() {
+        let mut submitted = Submitted::new(Tag(7));
+        let slow = push(&mut submitted, 1, b"slow");
+        for _ in 0..20_000 {
+            let tag = push(&mut submitted, 2, &[0; 1_000]);
+            while submitted.hand_over().is_some() {}
+            assert_eq!(submitted.unanswered_before(tag), []);
+            submitted.done(tag);
+            assert_eq!(submitted.next_decision(Zxid::ZERO, None, false), None);
+            assert!(submitted.entries.len() < 2 * SLACK_ENTRIES && submitted.bodies.bytes.len() < 16 * SLACK);
         }
-        let fulfilled = Decision { outcome: Outcome::Fulfilled, released_by: Zxid(8), round: 5 };
-        assert_eq!(ForwardedDecision::new(7, &fulfilled).decision(), Some(fulfilled));
+        let next = push(&mut submitted, 1, b"next");
+        assert_eq!((submitted.unanswered_before(next), submitted.len()), (vec![slow], 2));
+        assert_eq!(submitted.request(slow), Some((1, &b"slow"[..])));
+        assert_eq!(submitted.hand_over().map(|request| request.tag), Some(next));
+    }
+
+    #[test]
+    fn a_request_in_flight_at_two_failed_leaders_is_withdrawn_with_those_behind_it() {
+        let mut submitted = Submitted::new(Tag(7));
+        push(&mut submitted, 1, b"");
+        submitted.hand_over();
+        submitted.leader_failed();
+        assert_eq!(submitted.start_over(), []);
+        let other = push(&mut submitted, 2, b"");
+        while submitted.hand_over().is_some() {}
+        push(&mut submitted, 1, b"");
+        submitted.leader_failed();
+        assert_eq!(submitted.start_over(), [(conn(1), SessionId(1))]);
+        assert_eq!(submitted.hand_over().map(|request| request.tag), Some(other));
+        assert!(submitted.hand_over().is_none());
     }
 }

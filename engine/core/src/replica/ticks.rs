@@ -1,38 +1,68 @@
 //! Timeouts: sessions expire, containers and TTL nodes are removed, a snapshot is due when the log has grown, and a server without
 //! a leader closes its clients' connections.
 
+use super::deletions::Closing;
+use super::parked::Task;
 use super::{Effect, Replica, Turn, millis};
 use crate::exchange::Answer;
 use crate::ids::{SessionId, Tag, Zxid};
 use crate::prepare::Prepare;
+use crate::work;
 use crate::zab::RoleChange;
 use core::time::Duration;
 
 /// Number of ticks that the driver sends in a minute.
 pub(super) const TICKS_PER_MINUTE: u64 = 3000;
-/// Maximum number of sessions whose end is proposed in one turn. An expiry of thousands must not delay all other clients.
-const EXPIRE_PER_TURN: usize = 256;
+/// Maximum number of sessions whose end is parked. Further expired ones wait in the session table, where they take no memory.
+const CLOSING_MAX: usize = 1024;
+/// Bytes of paths that one search takes of each kind of reapable znode.
+const REAP_BYTES: usize = 128 << 10;
 /// Interval at which a server without a leader looks for sessions that it can no longer serve.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Replica {
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
-        if self.leader.as_ref().is_some_and(|leader| !leader.has_ended) && turn.can_write {
-            self.expire_sessions(turn);
+        if let Some(leader) = self.leader.as_mut().filter(|leader| !leader.has_ended && turn.can_write) {
+            leader.is_expiring = true;
             self.reap(turn);
         }
         self.hold_clients(turn);
-        let local = self.local.as_mut().map(|local| &mut local.known);
-        self.read_only.iter_mut().chain(local).for_each(|known| known.expire(turn));
     }
 
-    fn expire_sessions(&mut self, turn: &Turn<'_>) {
-        for id in self.leader().sessions.expired(turn.now, EXPIRE_PER_TURN) {
-            if self.can_propose() && self.leader().sessions.begin_close(id) {
-                self.propose_close(turn, id, 0, Tag::NONE);
+    /// Begins to close expired sessions. What exceeds the budget continues in the next step, not at the next tick.
+    pub(super) fn expire_sessions(&mut self, turn: &mut Turn<'_>) {
+        let local = self.local.as_mut().map(|local| &mut local.known);
+        self.read_only.iter_mut().chain(local).for_each(|known| known.expire(turn, &mut self.stages.timers));
+        if !self.leader_expires_more() {
+            return;
+        }
+        let affordable = 1 + (self.stages.timers.left() / work::CHANGE) as usize;
+        let leader = self.leader();
+        let most = affordable.min(CLOSING_MAX - leader.parked.closes());
+        let expired = if turn.can_write { leader.sessions.expired(turn.now, most) } else { Vec::new() };
+        leader.is_expiring = expired.len() == most;
+        for id in expired {
+            self.stages.timers.charge(work::CHANGE);
+            let is_large = self.owns_many(turn, id);
+            let leader = self.leader();
+            if leader.parked.holds(id) {
+                // The client is waiting for this server, which may have stopped reading its pings.
+                leader.sessions.touch(turn.now, id);
+            } else if leader.sessions.begin_close(id) {
+                leader.parked.push(id, || None, Task::Close(Closing::EXPIRY), is_large);
                 self.measures.sessions_expired += 1;
             }
         }
+    }
+
+    /// Returns true if [`Replica::expire_sessions`] can continue.
+    pub(super) fn expires_more(&self) -> bool {
+        self.leader_expires_more() || self.local_tables().any(|known| known.is_expiring)
+    }
+
+    fn leader_expires_more(&self) -> bool {
+        let leader = self.leader.as_ref().filter(|leader| leader.is_expiring && !leader.has_ended);
+        leader.is_some_and(|leader| leader.parked.closes() < CLOSING_MAX) && self.can_prepare()
     }
 
     /// Removes containers without children and nodes past their time to live. It looks for them at each interval and removes them
@@ -40,23 +70,38 @@ impl Replica {
     fn reap(&mut self, turn: &Turn<'_>) {
         let (interval, never_used) = (self.config.reap_interval, self.config.reap_never_used_ms);
         let per_minute = u64::from(self.config.reap_per_minute);
-        let leader = self.leader();
-        if turn.now >= leader.next_reap && leader.reap.is_empty() {
-            leader.reap = turn.tree.reapable(turn.wall, never_used).into();
+        let leader = self.leader.as_mut().expect("only a leader reaps");
+        // An earlier search would find the znodes again whose deletion is only proposed.
+        let is_due = leader.reap_more.map_or(turn.now >= leader.next_reap, |after| after <= turn.tree.last_zxid());
+        if is_due && leader.reap.is_empty() {
+            let (paths, more) = turn.tree.some_reapable(turn.wall, never_used, REAP_BYTES);
+            self.stages.timers.charge(work::EVENT * paths.len() as work::Work);
+            (leader.reap, leader.reap_more) = (paths.into(), more.then_some(Zxid::ZERO));
             leader.next_reap = turn.now.plus(interval);
         }
         // Each tick adds its part of the limit per minute; unused parts are not saved up.
         leader.reap_budget = (leader.reap_budget + per_minute).min(TICKS_PER_MINUTE + per_minute);
-        while self.leader().reap_budget >= TICKS_PER_MINUTE && self.can_propose() {
+        while self.leader().reap_budget >= TICKS_PER_MINUTE && self.can_prepare() {
             let Some(path) = self.leader().reap.pop_front() else { return };
             self.leader().reap_budget -= TICKS_PER_MINUTE;
             let header = self.header(turn.wall, SessionId::NONE, 0, Tag::NONE);
-            let prepare_config = self.config.prepare;
-            let leader = self.leader();
-            let prepare = Prepare::new(&prepare_config, turn.tree, &mut leader.overlay, header);
-            // Losing the race against a client that used or removed the node is normal.
-            if prepare.reap(&path, &mut leader.batch).is_ok() {
-                self.zab.proposed_next(header.zxid);
+            let config = self.config.prepare;
+            let (reaped, work) = self.measure(SessionId::NONE, "reaping", path.len(), |this| {
+                let leader = this.leader();
+                // Losing the race against a client that used or removed the node is normal.
+                let prepare = Prepare::new(&config, turn.tree, &mut leader.overlay, header);
+                let reaped = prepare.reap(&path, &mut leader.batch).is_ok();
+                if reaped {
+                    this.zab.proposed_next(header.zxid);
+                }
+                reaped
+            });
+            if let Some(after) = self.leader().reap_more.as_mut().filter(|_| reaped) {
+                *after = header.zxid;
+            }
+            self.stages.timers.charge(work);
+            if self.stages.timers.is_exhausted() {
+                return;
             }
         }
     }
@@ -67,7 +112,7 @@ impl Replica {
     /// A server that does not keep up with its leader closes its clients' connections at once: they would read old data. So does a
     /// leader that is to serve none.
     fn hold_clients(&mut self, turn: &mut Turn<'_>) {
-        if self.zab.role() != RoleChange::Looking {
+        if self.role() != RoleChange::Looking {
             self.without_leader_since = None;
             if self.leader.is_some() {
                 self.led = turn.now;

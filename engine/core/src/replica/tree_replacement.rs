@@ -90,6 +90,9 @@ impl Replica {
     pub(super) fn forget_requests(&mut self, peer: ServerId) {
         self.forwarded.retain(|(from, _)| *from != peer);
         self.forget_move(peer);
+        if let Some(leader) = &mut self.leader {
+            leader.parked.forget(peer);
+        }
         if let Some(leader) = &mut self.leader
             && matches!(&leader.replacement, TreeReplacement::Wanted(wanted) if wanted.tag.server() == peer)
         {

@@ -25,6 +25,7 @@ mod node;
 pub mod path;
 mod quota;
 mod reap;
+mod removal;
 mod restore;
 mod snapshot;
 mod view;
@@ -40,6 +41,7 @@ pub use node::Kind;
 pub(crate) use node::visible_cversion;
 pub(crate) use quota::namespace;
 pub use quota::{NamespaceQuota, QuotaUse};
+pub(crate) use removal::Bookmark;
 pub use restore::RestoreError;
 pub use view::{Layout, NodeId, View, ViewNode};
 

@@ -9,10 +9,11 @@
 
 mod listing;
 
-use super::path::{self, Hashed, PathHash};
+use super::path::{Hashed, PathHash};
 use super::{Slot, Tree, digest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::ops::Bound;
 
 const QUOTA: &str = "/zookeeper/quota";
 const LIMITS: &str = "zookeeper_limits";
@@ -95,6 +96,8 @@ struct Quota {
 pub(super) struct QuotaTable {
     by_root: BTreeMap<Box<str>, Quota>,
     text: String,
+    /// Znodes visited so far to find the usage of new quotas.
+    visited: u64,
 }
 
 impl QuotaTable {
@@ -109,8 +112,18 @@ impl QuotaTable {
         if self.by_root.is_empty() {
             return None;
         }
-        let mut line = std::iter::once(path).chain(path::ancestors(path)).filter(|path| path.len() > 1);
-        line.find(|path| self.by_root.contains_key(*path))
+        // A lookup for each ancestor would be quadratic in the depth. An ancestor with a quota sorts before `rest`, so it
+        // is also a prefix of the last root that does.
+        let mut rest = path;
+        while rest.len() > 1 {
+            let (root, _) = self.by_root.range::<str, _>((Bound::Unbounded, Bound::Included(rest))).next_back()?;
+            if **root == *rest {
+                return Some(rest);
+            }
+            let common = root.bytes().zip(rest.bytes()).take_while(|(a, b)| a == b).count();
+            rest = &rest[..rest.as_bytes()[..=common].iter().rposition(|byte| *byte == b'/')?];
+        }
+        None
     }
 }
 
@@ -129,6 +142,11 @@ pub(crate) fn namespace(path: &str) -> Option<&str> {
 impl Tree {
     pub(crate) fn has_quotas(&self) -> bool {
         !self.quotas.by_root.is_empty()
+    }
+
+    /// Returns the number of znodes visited so far to find the usage of new quotas.
+    pub(crate) fn visited_for_quotas(&self) -> u64 {
+        self.quotas.visited
     }
 
     /// Returns the sums of all quotas, by the child of the root that they are at or below.
@@ -217,6 +235,7 @@ impl Tree {
         let nodes = top.into_iter().flat_map(|top| self.subtree(top));
         let (count, bytes) =
             nodes.fold((0, 0), |(count, bytes), slot| (count + 1, bytes + self.slab[slot].data_len() as i64));
+        self.quotas.visited += count as u64;
         let hash = Hashed::new(stats_path).expect("a path").hash;
         if let Some(quota) = self.quotas.by_root.get_mut(root) {
             (quota.stats, quota.count, quota.bytes) = (Some((stats, hash)), count, bytes);
@@ -277,6 +296,22 @@ mod tests {
         assert_eq!(read(&format!("count={},bytes={}", i64::MAX, i64::MIN)), Track::NOTHING);
         assert_eq!(Track::parse(None), Track::NOTHING);
         assert_eq!(Track::parse(Some(b"\xff")), Track::NOTHING);
+    }
+
+    #[test]
+    fn the_deepest_quota_is_that_of_the_nearest_ancestor() {
+        for seed in 0..500 {
+            let mut rng = crate::testing::Rng(seed);
+            let mut some_path = || -> String {
+                (0..=rng.below(4)).map(|_| ["/a", "/a-", "/ab", "/ä", "/ö"][rng.below(5) as usize]).collect()
+            };
+            let quota = Quota { limits: Track::NOTHING, stats: None, count: 0, bytes: 0 };
+            let by_root = (0..12).map(|_| (some_path().into(), quota.clone())).collect();
+            let table = QuotaTable { by_root, ..QuotaTable::default() };
+            let path = some_path();
+            let mut line = std::iter::once(&*path).chain(crate::tree::path::ancestors(&path));
+            assert_eq!(table.deepest(&path), line.find(|path| table.by_root.contains_key(*path)), "seed {seed}");
+        }
     }
 
     #[test]

@@ -86,13 +86,14 @@ impl Reapable {
         }
     }
 
-    fn due(&self, now: i64, max_never_used_ms: i64) -> impl Iterator<Item = Slot> {
+    /// Returns the znodes that are due, by kind.
+    fn due(&self, now: i64, max_never_used_ms: i64) -> [Box<dyn Iterator<Item = Slot> + '_>; 3] {
         // A node is reaped when more than its time has passed, not at the exact moment. A TTL of 0 never expires.
         let before = |limit: i64| ..(limit, 0);
         let expired = self.expiring.range(before(now)).map(|(_, slot)| *slot).filter(|slot| self.ttl(*slot) > 0);
         let never_used = if max_never_used_ms > 0 { now.saturating_sub(max_never_used_ms) } else { i64::MIN };
         let unused = self.unused.range(before(never_used)).map(|(_, slot)| *slot);
-        self.emptied.iter().copied().chain(unused).chain(expired)
+        [Box::new(self.emptied.iter().copied()), Box::new(unused), Box::new(expired)]
     }
 }
 
@@ -111,8 +112,25 @@ impl Tree {
     ///
     /// Source: `ContainerManager.getCandidates`; surface 2.2.
     pub fn reapable(&self, now: WallMs, max_never_used_ms: i64) -> Vec<String> {
-        let mut paths: Vec<String> = self.reap.due(now.0, max_never_used_ms).map(|slot| self.path_of(slot)).collect();
+        self.some_reapable(now, max_never_used_ms, usize::MAX).0
+    }
+
+    /// As [`Tree::reapable`], but stops after about `bytes` of memory for each kind of znode, so that no kind delays the
+    /// others for ever. Also returns true if more are due.
+    pub(crate) fn some_reapable(&self, now: WallMs, max_never_used_ms: i64, bytes: usize) -> (Vec<String>, bool) {
+        let (mut paths, mut more) = (Vec::new(), false);
+        for mut due in self.reap.due(now.0, max_never_used_ms) {
+            let mut taken = 0;
+            while taken < bytes
+                && let Some(slot) = due.next()
+            {
+                let path = self.path_of(slot);
+                taken += 64 + path.len();
+                paths.push(path);
+            }
+            more |= due.next().is_some();
+        }
         paths.sort_unstable();
-        paths
+        (paths, more)
     }
 }

@@ -1,0 +1,105 @@
+//! Transactions that are logged and not applied yet. Committed ones are applied within a budget per iteration, so that the tree
+//! may be behind what is known to be committed.
+
+use crate::frame::FrameBatch;
+use crate::ids::{Instant, Zxid};
+use core::time::Duration;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// Bytes above which committed transactions are applied whatever the budget. Nothing else slows the leader down for a follower
+/// that applies more slowly than it logs, so this bounds the follower's memory.
+const BYTES_MAX: usize = 16 << 20;
+/// Time for which a leader may be behind before it stops preparing until it has caught up.
+const LEADER_LAG_MAX: Duration = Duration::from_millis(100);
+/// Time for which a follower may be behind before its clients are better off elsewhere.
+const FOLLOWER_LAG_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(super) struct Backlog {
+    batches: VecDeque<Arc<FrameBatch>>,
+    /// Position of the next frame in the first batch.
+    at: usize,
+    bytes: usize,
+    committed: Zxid,
+    /// A time at which a step left committed transactions unapplied, and the newest of them.
+    behind: Option<(Instant, Zxid)>,
+}
+
+impl Backlog {
+    pub(super) fn new(tail: Vec<Arc<FrameBatch>>) -> Backlog {
+        let bytes = tail.iter().map(|batch| batch.as_bytes().len()).sum();
+        Backlog { batches: tail.into(), at: 0, bytes, committed: Zxid::ZERO, behind: None }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub(super) fn is_overfull(&self) -> bool {
+        self.bytes > BYTES_MAX
+    }
+
+    pub(super) fn append(&mut self, batch: Arc<FrameBatch>) {
+        self.bytes += batch.as_bytes().len();
+        self.batches.push_back(batch);
+    }
+
+    /// Drops everything after `to`.
+    pub(super) fn truncate(&mut self, to: Zxid) {
+        while self.batches.back().is_some_and(|batch| batch.prev() >= to) {
+            self.batches.pop_back();
+        }
+        if let Some(last) = self.batches.back_mut()
+            && last.last() > to
+        {
+            *last = last.through(to).expect("the batch begins before the cut");
+        }
+        self.bytes = self.batches.iter().map(|batch| batch.as_bytes().len()).sum();
+        self.advance(0);
+    }
+
+    pub(super) fn commit(&mut self, through: Zxid) {
+        self.committed = through;
+    }
+
+    pub(super) fn committed(&self) -> Zxid {
+        self.committed
+    }
+
+    /// Returns the first batch, and the position of its next frame.
+    pub(super) fn front(&self) -> Option<(&Arc<FrameBatch>, usize)> {
+        self.batches.front().map(|batch| (batch, self.at))
+    }
+
+    /// Moves past a frame of `bytes` bytes.
+    pub(super) fn advance(&mut self, bytes: usize) {
+        self.at += bytes;
+        if let Some(batch) = self.batches.pop_front_if(|batch| self.at == batch.as_bytes().len()) {
+            (self.at, self.bytes) = (0, self.bytes - batch.as_bytes().len());
+        }
+    }
+
+    /// Returns true if the next frame is committed.
+    pub(super) fn has_committed(&self) -> bool {
+        let is_committed = |(batch, at): (&Arc<FrameBatch>, usize)| {
+            crate::frame::Frame::trusted(&batch.as_bytes()[at..]).zxid() <= self.committed
+        };
+        self.front().is_some_and(is_committed)
+    }
+
+    /// Notes how far a step has got. A leader counts as behind until it has applied everything committed; a follower, whose
+    /// leader does not wait, only until it has applied what was committed when it fell behind.
+    pub(super) fn note_lag(&mut self, now: Instant, applied: Zxid, leads: bool) {
+        let earlier = self.behind.filter(|(_, through)| leads || applied < *through);
+        self.behind = self.has_committed().then(|| earlier.unwrap_or((now, self.committed)));
+    }
+
+    pub(super) fn holds_back_proposals(&self, now: Instant) -> bool {
+        self.behind.is_some_and(|(since, _)| now.since(since) > LEADER_LAG_MAX)
+    }
+
+    pub(super) fn is_stale(&self, now: Instant) -> bool {
+        self.behind.is_some_and(|(since, _)| now.since(since) > FOLLOWER_LAG_MAX)
+    }
+}

@@ -1,0 +1,69 @@
+//! Settings of the replica.
+
+use super::ReconfigConfig;
+use crate::ids::ServerId;
+use crate::prepare::{PrepareConfig, TXN_ZNODES};
+use crate::settings;
+use crate::work::{self, Work};
+use crate::zab::{Defects, Quorum, Timing};
+use core::time::Duration;
+
+settings! {
+    /// Settings of one replica; the server fills them from its configuration.
+    #[derive(Clone, Debug)]
+    pub struct ReplicaConfig {
+        pub id: ServerId = ServerId(1),
+        pub quorum: Quorum = Quorum::majority([ServerId(1)]),
+        pub timing: Timing = Timing::default(),
+        /// Bytes of recent transactions that are kept in memory for followers that must catch up.
+        pub history_bytes: u64 = 64 << 20,
+        /// Random: tags, and the identity of an ensemble that this server founds, are made from it.
+        pub seed: u64 = 1,
+        /// The ensemble is founded with this server's data, if the server has stood alone until now or is the last one with data.
+        pub bootstrap: bool = false,
+        /// A server without an ensemble copies that of a ZooKeeper ensemble, until it takes over (`takeover.from`).
+        pub copies: bool = false,
+        /// The server serves clients while it leads (`leaderServes`).
+        pub leader_serves: bool = true,
+        /// Time for which the clients of a server without a leader keep their connections.
+        pub hold_clients: Duration = Duration::from_secs(5),
+        /// Time without a leader after which the server serves clients that only read (`readonlymode.enabled`); `None`: never.
+        pub read_only_after: Option<Duration> = None,
+        /// New sessions are known to this server alone, until they create an ephemeral node (`localSessionsEnabled`).
+        pub local_sessions: bool = false,
+        /// While this server is an observer, a follower sends it what the leader proposes (`observerMasterPort`).
+        pub follows_followers: bool = false,
+        pub defects: Defects = Defects::default(),
+        /// Clients may change the members of the ensemble (`reconfigEnabled`).
+        pub reconfig_enabled: bool = false,
+        /// `None` for a server that stands alone.
+        pub reconfig: Option<ReconfigConfig> = None,
+        /// `tickTime`: the granularity of session expiry.
+        pub tick: Duration = Duration::from_millis(3000),
+        /// Shortest session timeout that is granted, in milliseconds.
+        pub min_session_timeout_ms: i32 = 6000,
+        /// Longest session timeout that is granted, in milliseconds.
+        pub max_session_timeout_ms: i32 = 60_000,
+        /// The zxid counter at which an epoch ends and the next begins; `u32::MAX` but in tests.
+        pub last_counter: u32 = u32::MAX,
+        pub prepare: PrepareConfig = PrepareConfig::default(),
+        /// Work of one step for applying, and again for preparing ordinary writes. Expensive writes get half of it, and twice as
+        /// much of them may be proposed and not yet applied. It is larger than a frontend's, so that batches stay large.
+        pub work_budget: Work = 4 * work::ITERATION,
+        /// Number of znodes above which the end of a session, or a recursive delete, takes several transactions.
+        pub txn_znodes: usize = TXN_ZNODES,
+        /// Number of transactions after which a snapshot is taken.
+        pub snap_count: u64 = 100_000,
+        /// `snap_count` applies only if the log since the last snapshot has at least one part in so many of the size of the
+        /// tree's data; 0: any length. So the cost of snapshots grows with the writes, not with the tree.
+        pub snap_part: u64 = 0,
+        /// Bytes of log after which a snapshot is taken.
+        pub snap_bytes: u64 = 4 << 30,
+        /// Interval between searches for containers and nodes with a time to live (`znode.container.checkIntervalMs`).
+        pub reap_interval: Duration = Duration::from_secs(60),
+        /// Maximum number of them that are removed in a minute (`znode.container.maxPerMinute`).
+        pub reap_per_minute: u32 = 10_000,
+        /// Milliseconds after which a container that never had a child is removed; 0: never.
+        pub reap_never_used_ms: i64 = 0,
+    }
+}

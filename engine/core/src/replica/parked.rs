@@ -1,0 +1,185 @@
+//! Expensive work that waits at the leader, in one queue per session. The queues are served fairly, first by client address and
+//! then by session.
+
+use super::deletions::{Closing, Removing};
+use super::submitted::RequestKind;
+use crate::acl::Id;
+use crate::fair_queue::FairQueue;
+use crate::ids::{ServerId, SessionId, Tag, Zxid};
+use crate::work::Work;
+use core::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// Number of sessions without tasks whose past work is remembered while others wait.
+const REMEMBERED: usize = 10_000;
+
+/// A client's address; `None` for the server's own work, such as expiry.
+pub(super) type Address = Option<IpAddr>;
+
+/// Returns the address among a client's identities.
+pub(super) fn address_of(auth: &[Id]) -> Address {
+    auth.iter().find(|held| &*held.scheme == "ip")?.id.split('%').next()?.parse().ok()
+}
+
+#[derive(Debug)]
+pub(super) enum Task {
+    /// A request of this server's clients; its bytes stay among the submitted requests.
+    Own(Tag),
+    Forwarded(Tag, RequestKind<Box<[u8]>>),
+    Close(Closing),
+    Remove(Box<Removing>),
+}
+
+/// Condition on which an unfinished task continues.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Wait {
+    Applied(Zxid),
+    /// Enough disks have space for proposals.
+    DiskSpace,
+}
+
+impl Wait {
+    pub(super) const NOTHING: Wait = Wait::Applied(Zxid::ZERO);
+}
+
+/// Tasks of one session. A queue is either in the fair queue, or paused, or being served.
+#[derive(Debug, Default)]
+struct Queue {
+    address: Address,
+    tasks: VecDeque<Task>,
+    is_paused: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Parked {
+    queues: BTreeMap<SessionId, Queue>,
+    fair: FairQueue<Address, SessionId>,
+    /// Paused queues, by the transaction that they wait for.
+    until_applied: BTreeSet<(Zxid, SessionId)>,
+    until_disk_space: Vec<SessionId>,
+    /// Sessions whose queues have ended, oldest first.
+    finished: VecDeque<(Address, SessionId)>,
+    /// Number of [`Task::Close`] in the queues.
+    closes: usize,
+}
+
+impl Parked {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    /// Returns true if a task can be served now.
+    pub(super) fn is_ready(&self) -> bool {
+        !self.fair.is_empty()
+    }
+
+    /// Returns true if later requests of the session must wait.
+    pub(super) fn holds(&self, session: SessionId) -> bool {
+        self.queues.contains_key(&session)
+    }
+
+    /// Returns the number of sessions whose end is waiting or under way.
+    pub(super) fn closes(&self) -> usize {
+        self.closes
+    }
+
+    /// Adds a task behind those of its session. `is_large`: it is known to be, so it does not go before other sessions.
+    pub(super) fn push(&mut self, session: SessionId, address: impl FnOnce() -> Address, task: Task, is_large: bool) {
+        self.closes += usize::from(matches!(task, Task::Close(_)));
+        let queue = self.queues.entry(session).or_insert_with(|| {
+            let address = address();
+            if is_large {
+                self.fair.push_bulk(address, session);
+            } else {
+                self.fair.push(address, session);
+            }
+            Queue { address, ..Queue::default() }
+        });
+        queue.tasks.push_back(task);
+    }
+
+    /// Puts an unfinished task in front of those of its session, which is being served or has none.
+    pub(super) fn pause(&mut self, session: SessionId, address: Address, task: Task, wait: Wait) {
+        self.closes += usize::from(matches!(task, Task::Close(_)));
+        let queue = self.queues.entry(session).or_insert_with(|| Queue { address, ..Queue::default() });
+        queue.tasks.push_front(task);
+        queue.is_paused = true;
+        match wait {
+            Wait::Applied(zxid) => drop(self.until_applied.insert((zxid, session))),
+            Wait::DiskSpace => self.until_disk_space.push(session),
+        }
+    }
+
+    /// Continues the paused queues whose conditions hold.
+    pub(super) fn wake(&mut self, applied: Zxid, can_write: bool) {
+        while let Some(session) = self.next_woken(applied, can_write) {
+            let queue = self.queues.get_mut(&session).expect("a paused queue is kept");
+            queue.is_paused = false;
+            self.fair.push_bulk(queue.address, session);
+        }
+    }
+
+    fn next_woken(&mut self, applied: Zxid, can_write: bool) -> Option<SessionId> {
+        if self.until_applied.first().is_some_and(|(zxid, _)| *zxid <= applied) {
+            return self.until_applied.pop_first().map(|(_, session)| session);
+        }
+        self.until_disk_space.pop_if(|_| can_write)
+    }
+
+    /// Takes the next task. The caller runs it, and then calls [`Parked::served`].
+    pub(super) fn pop(&mut self) -> Option<(SessionId, Task)> {
+        loop {
+            let (_, session) = self.fair.pop()?;
+            match self.queues.get_mut(&session).and_then(|queue| queue.tasks.pop_front()) {
+                Some(task) => {
+                    self.closes -= usize::from(matches!(task, Task::Close(_)));
+                    return Some((session, task));
+                }
+                None => self.served(session, 0),
+            }
+        }
+    }
+
+    /// Charges the session for the task that it was served.
+    pub(super) fn served(&mut self, session: SessionId, work: Work) {
+        let Queue { address, tasks, is_paused } =
+            self.queues.get(&session).expect("a queue is kept while it is served");
+        let address = *address;
+        self.fair.charge(address, session, work);
+        if *is_paused {
+            return;
+        }
+        if !tasks.is_empty() {
+            return self.fair.push(address, session);
+        }
+        self.queues.remove(&session);
+        // A client that sends one expensive request after the other must not start afresh with each.
+        self.finished.push_back((address, session));
+        if self.queues.is_empty() {
+            self.finished.clear();
+            self.fair.reset_if_idle();
+        } else if self.finished.len() > REMEMBERED
+            && let Some((address, session)) = self.finished.pop_front()
+            && self.queues.get(&session).is_none_or(|queue| queue.address != address)
+        {
+            self.fair.remove(address, session);
+        }
+    }
+
+    /// Drops the requests of a server that will submit them again. A session that has begun to close still does.
+    pub(super) fn forget(&mut self, peer: ServerId) {
+        for queue in self.queues.values_mut() {
+            queue.tasks.retain_mut(|task| match task {
+                Task::Own(_) => true,
+                Task::Forwarded(tag, _) => tag.server() != peer,
+                Task::Remove(removing) => removing.tag.server() != peer,
+                Task::Close(closing) => {
+                    if closing.tag.server() == peer {
+                        (closing.tag, closing.cxid) = (Tag::NONE, 0);
+                    }
+                    true
+                }
+            });
+        }
+    }
+}

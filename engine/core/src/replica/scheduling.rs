@@ -1,0 +1,307 @@
+//! Decides which requests the leader prepares in an iteration.
+//!
+//! Ordinary requests are prepared in the order of their arrival. Expensive ones have a budget of their own, and a window: only so
+//! much of their work may be proposed and not yet applied, because every later transaction waits for it. What exceeds either is
+//! parked, with the later requests of its session.
+
+use super::messages::ReplicaMessage;
+use super::parked::{Task, address_of};
+use super::submitted::{Decision, RequestKind, SubmittedRequest};
+use super::{Replica, Turn};
+use crate::acl::Id;
+use crate::ids::{ServerId, SessionId, Zxid};
+use crate::jute::OpCode;
+use crate::work::{self, Budget, Cause, Work};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// Longest body of an ordinary request, in bytes.
+const ORDINARY_BYTES: usize = 4096;
+/// Most ephemeral znodes of a session whose close is an ordinary request, and most identities of its client.
+const ORDINARY_COUNT: usize = 16;
+
+/// Budgets of the stages of one step. Each stage has its own, so that none can starve another.
+#[derive(Debug)]
+pub(super) struct Stages {
+    pub(super) apply: Budget,
+    /// Preparing ordinary requests, and parking others.
+    pub(super) ordinary: Budget,
+    pub(super) expensive: Budget,
+    /// Finding expired sessions, and reaping.
+    pub(super) timers: Budget,
+}
+
+impl Stages {
+    pub(super) fn new(budget: Work) -> Stages {
+        let part = |divisor: Work| Budget::new(budget.div_ceil(divisor).max(1));
+        Stages { apply: part(1), ordinary: part(1), expensive: part(2), timers: part(4) }
+    }
+
+    pub(super) fn spent(&self) -> Work {
+        self.apply.spent() + self.ordinary.spent() + self.expensive.spent() + self.timers.spent()
+    }
+}
+
+/// Expensive transactions that are proposed and not applied yet.
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    transactions: VecDeque<(Zxid, Work)>,
+    work: Work,
+}
+
+impl Window {
+    pub(super) fn applied(&mut self, zxid: Zxid) {
+        while let Some((_, work)) = self.transactions.pop_front_if(|(proposed, _)| *proposed <= zxid) {
+            self.work -= work;
+        }
+    }
+}
+
+/// What a request may cost, as far as that is known before it is decoded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Weight {
+    Ordinary,
+    /// Short, but it may change many znodes.
+    Unknown,
+    Large,
+}
+
+/// Returns the name of a request for the log of long iterations.
+fn name_of(kind: &RequestKind<&[u8]>) -> &'static str {
+    let RequestKind::Request(request) = kind else { return "session handshake" };
+    match OpCode::from_wire(request.op) {
+        Some(OpCode::Multi) => "multi",
+        Some(OpCode::RemoveRecursive) => "recursive delete",
+        Some(OpCode::CloseSession) => "session close",
+        _ => "write",
+    }
+}
+
+impl Replica {
+    /// Returns true if another step has work to do at once, without new input.
+    pub fn is_due(&self) -> bool {
+        if self.halted {
+            return false;
+        }
+        let prepares = self.leader.as_ref().is_some_and(|leader| {
+            let waits = !self.forwarded.is_empty() || self.submitted.has_more();
+            (waits || leader.parked.is_ready() && self.window_is_open()) && self.can_prepare()
+        });
+        prepares || self.is_applying() || self.expires_more()
+    }
+
+    /// Returns false while nothing can be proposed, or while applying must catch up.
+    pub(super) fn can_prepare(&self) -> bool {
+        self.can_propose() && !self.backlog.holds_back_proposals(self.turned)
+    }
+
+    /// Prepares new requests. This server's clients get half of the budget if they need it.
+    pub(super) fn prepare_new(&mut self, turn: &Turn<'_>) {
+        if self.leader.is_some() && self.can_prepare() {
+            self.prepare_forwarded(turn, self.stages.ordinary.left().div_ceil(2));
+            self.prepare_own(turn);
+            self.prepare_forwarded(turn, 0);
+        }
+    }
+
+    fn prepare_own(&mut self, turn: &Turn<'_>) {
+        // The queue lends the requests while they are prepared.
+        let mut submitted = core::mem::take(&mut self.submitted);
+        while !self.stages.ordinary.is_exhausted()
+            && self.can_propose()
+            && let Some(request) = submitted.hand_over()
+        {
+            let tag = request.tag;
+            if let Some(decision) = self.admit(turn, request) {
+                submitted.decide(tag, decision);
+            }
+        }
+        self.submitted = submitted;
+    }
+
+    /// Prepares the requests of other servers' clients, until only `reserve` is left of the budget.
+    fn prepare_forwarded(&mut self, turn: &Turn<'_>, reserve: Work) {
+        while self.stages.ordinary.left() > reserve && self.can_propose() {
+            let Some((from, message)) = self.forwarded.pop_front() else { break };
+            if let Some(rest) = self.prepare_message(turn, from, message, reserve) {
+                self.forwarded.push_front((from, rest));
+            }
+        }
+    }
+
+    /// Prepares the requests of one message. Returns the rest of the message if the budget is used up or nothing more can be
+    /// proposed: either the epoch has no zxid left, and the rest will be submitted again, or the tree must be replaced first.
+    fn prepare_message(
+        &mut self,
+        turn: &Turn<'_>,
+        from: ServerId,
+        mut message: ReplicaMessage,
+        reserve: Work,
+    ) -> Option<ReplicaMessage> {
+        let identities: Vec<Arc<[Id]>> =
+            message.identities.iter().map(|ids| ids.iter().map(|(scheme, id)| Id::new(scheme, id)).collect()).collect();
+        let (mut done, mut begin) = (0, 0);
+        for forwarded in &message.requests {
+            if self.stages.ordinary.left() <= reserve || !self.can_propose() {
+                message.requests.drain(..done);
+                message.bodies.drain(..begin);
+                return Some(message);
+            }
+            let bytes = message.bodies[begin..].get(..forwarded.byte_count())?;
+            (done, begin) = (done + 1, begin + bytes.len());
+            // A server may only forward requests of its own clients.
+            let request = forwarded.request(bytes, &identities).filter(|request| request.tag.server() == from);
+            let Some(request) = request else { continue };
+            let tag = request.tag;
+            if let Some(decision) = self.admit(turn, request) {
+                self.leader().write_decision(from, tag, &decision);
+            }
+        }
+        None
+    }
+
+    /// Prepares a new request, or parks it. Returns the decision if it is rejected now.
+    fn admit(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>) -> Option<Decision> {
+        let (session, weight) = (request.session, self.weight(turn, &request));
+        let leader = self.leader();
+        // A client that reconnects does not wait for the requests of its former connection, which are rejected after that. It
+        // does wait for the end of its session, so that it finds the ephemeral znodes gone.
+        let reconnects = || {
+            matches!(request.kind, RequestKind::Resume { .. })
+                && leader.sessions.knows(session)
+                && !leader.sessions.is_closing(session)
+        };
+        let is_next = !leader.parked.holds(session) || reconnects();
+        if is_next && weight == Weight::Ordinary {
+            let (decision, work) = self.run(turn, request);
+            self.stages.ordinary.charge(work);
+            return decision;
+        }
+        if leader.parked.is_empty() && self.has_room() {
+            let before = self.proposed();
+            let (decision, work) = self.run(turn, request);
+            self.charge_expensive(before, work);
+            return decision;
+        }
+        self.park(turn, request, weight == Weight::Large);
+        None
+    }
+
+    fn weight(&mut self, turn: &Turn<'_>, request: &SubmittedRequest<&[u8]>) -> Weight {
+        let RequestKind::Request(write) = &request.kind else { return Weight::Ordinary };
+        if write.body.len() > ORDINARY_BYTES || write.auth.len() > ORDINARY_COUNT {
+            Weight::Large
+        } else if write.op == OpCode::Multi.wire() || write.op == OpCode::RemoveRecursive.wire() {
+            Weight::Unknown
+        } else if write.op == OpCode::CloseSession.wire() && self.owns_many(turn, request.session) {
+            Weight::Large
+        } else {
+            Weight::Ordinary
+        }
+    }
+
+    /// Returns true if closing the session is expensive.
+    pub(super) fn owns_many(&mut self, turn: &Turn<'_>, session: SessionId) -> bool {
+        turn.tree.count_owned(session) + self.leader().overlay.ephemerals(session).len() > ORDINARY_COUNT
+    }
+
+    fn park(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>, is_large: bool) {
+        let SubmittedRequest { tag, session, kind } = request;
+        let is_own = tag.server() == self.config.id;
+        let copied = kind.bytes().filter(|_| !is_own).map_or(0, |bytes| bytes.len());
+        self.stages.ordinary.charge(work::EVENT + work::bytes(copied));
+        let task = if is_own { Task::Own(tag) } else { Task::Forwarded(tag, kind.clone().map(Box::from)) };
+        let address = || if let RequestKind::Request(request) = &kind { address_of(&request.auth) } else { None };
+        let leader = self.leader();
+        leader.sessions.touch(turn.now, session);
+        leader.parked.push(session, address, task, is_large);
+    }
+
+    /// Runs parked tasks, as far as the budget and the window permit.
+    pub(super) fn serve_parked(&mut self, turn: &Turn<'_>) {
+        while self.wake_parked(turn) && self.has_room() && self.can_prepare() {
+            let Some((session, task)) = self.leader().parked.pop() else { return };
+            let before = self.proposed();
+            let work = self.serve(turn, session, task);
+            self.charge_expensive(before, work);
+            self.leader().parked.served(session, work);
+        }
+    }
+
+    /// Continues paused tasks whose conditions hold. Returns true if a task can be served.
+    pub(super) fn wake_parked(&mut self, turn: &Turn<'_>) -> bool {
+        let Some(leader) = self.leader.as_mut().filter(|leader| !leader.parked.is_empty()) else { return false };
+        leader.parked.wake(turn.tree.last_zxid(), turn.can_write);
+        leader.parked.is_ready()
+    }
+
+    fn serve(&mut self, turn: &Turn<'_>, session: SessionId, task: Task) -> Work {
+        let (tag, (decision, work)) = match task {
+            Task::Own(tag) => {
+                let submitted = core::mem::take(&mut self.submitted);
+                let result = submitted.handed(tag).map(|request| self.run(turn, request));
+                self.submitted = submitted;
+                (tag, result.unwrap_or((None, work::EVENT)))
+            }
+            Task::Forwarded(tag, kind) => {
+                let bytes = kind.bytes().map_or(&[][..], |bytes| bytes);
+                (tag, self.run(turn, SubmittedRequest { tag, session, kind: kind.with(bytes) }))
+            }
+            Task::Close(closing) => {
+                let tag = closing.tag;
+                (tag, self.measure(session, "session close", 0, |this| this.continue_close(turn, session, closing)))
+            }
+            Task::Remove(removing) => {
+                let tag = removing.tag;
+                (
+                    tag,
+                    self.measure(session, "recursive delete", 0, |this| this.continue_removal(turn, session, removing)),
+                )
+            }
+        };
+        if let Some(decision) = decision {
+            self.tell(tag, decision);
+        }
+        work
+    }
+
+    /// Prepares a request. Returns the decision if it is rejected, and the work.
+    fn run(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>) -> (Option<Decision>, Work) {
+        let bytes = request.kind.bytes().map_or(0, |bytes| bytes.len());
+        self.measure(request.session, name_of(&request.kind), bytes, |this| this.prepare(turn, request))
+    }
+
+    /// Runs `prepare`, which reads `bytes` of a request, and returns its result and its work.
+    pub(super) fn measure<T>(
+        &mut self,
+        session: SessionId,
+        what: &'static str,
+        bytes: usize,
+        prepare: impl FnOnce(&mut Replica) -> T,
+    ) -> (T, Work) {
+        let result = prepare(self);
+        let work = work::CHANGE / 2 + work::bytes(bytes) + self.leader().overlay.take_work();
+        self.budget.blame(work, || Cause { what, peer: None, session, work });
+        self.seal_if_large();
+        (result, work)
+    }
+
+    /// Charges expensive work. If it has led to a proposal after `before`, applying that will cost about as much.
+    fn charge_expensive(&mut self, before: Zxid, work: Work) {
+        self.stages.expensive.charge(work);
+        let proposed = self.proposed();
+        if proposed != before {
+            let window = &mut self.leader().window;
+            window.transactions.push_back((proposed, work));
+            window.work += work;
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        !self.stages.expensive.is_exhausted() && self.window_is_open()
+    }
+
+    fn window_is_open(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| leader.window.work <= self.config.work_budget.saturating_mul(2))
+    }
+}
