@@ -199,6 +199,13 @@ impl Handover {
         self.waker.reset();
     }
 
+    /// Wakes the executor again if it has left sockets in the queue.
+    pub(crate) fn wake_if_any(&self) {
+        if !self.waiting.is_empty() {
+            self.waker.wake();
+        }
+    }
+
     pub(crate) fn take(&self) -> Option<Admitted> {
         self.waiting.pop()
     }

@@ -1,6 +1,9 @@
 //! Connection of one client: its socket, framing state, unsent output and phase.
 
 use crate::framer::Framer;
+use crate::input::InputState;
+use crate::output::{Size, Unsent};
+use crate::readiness::Event;
 use crate::transport::Transport;
 use ringkeeper_core::ids::ConnId;
 use socket2::SockRef;
@@ -38,13 +41,23 @@ pub(crate) struct Connection {
     pub(crate) transport: RefCell<Transport>,
     /// Back-pressure: input has arrived that the service does not accept yet.
     pub(crate) held_back: Cell<bool>,
+    /// In the list of connections that were held back.
+    pub(crate) listed: Cell<bool>,
+    pub(crate) input: Cell<InputState>,
+    /// The last read took as much as it could.
+    pub(crate) is_streaming: Cell<bool>,
+    /// Readiness that waits in the queue of bulk transfers.
+    pub(crate) queued: Cell<Option<Event>>,
+    /// Unsent output as the executor's total has it.
+    pub(crate) accounted: Cell<Size>,
     /// Still counted by `Admission`.
     pub(crate) counted: Cell<bool>,
     fd: OwnedFd,
     /// Bytes discarded since input is ignored.
     discarded: Cell<usize>,
     phase: Cell<Phase>,
-    unsent: RefCell<Unsent>,
+    /// `None` while all output is sent.
+    unsent: RefCell<Option<Box<Unsent>>>,
 }
 
 impl Connection {
@@ -56,6 +69,11 @@ impl Connection {
             framer: RefCell::default(),
             transport: RefCell::new(transport),
             held_back: Cell::new(false),
+            listed: Cell::new(false),
+            input: Cell::default(),
+            is_streaming: Cell::new(false),
+            queued: Cell::new(None),
+            accounted: Cell::default(),
             counted: Cell::new(true),
             fd,
             discarded: Cell::new(0),
@@ -89,58 +107,89 @@ impl Connection {
         self.discarded.get()
     }
 
+    pub(crate) fn is_tls(&self) -> bool {
+        matches!(&*self.transport.borrow(), Transport::Tls(_))
+    }
+
+    pub(crate) fn change_input(&self, change: impl FnOnce(&mut InputState)) {
+        let mut state = self.input.get();
+        change(&mut state);
+        self.input.set(state);
+    }
+
+    /// Returns true if input waits to be handled, here or in the kernel.
+    pub(crate) fn has_input(&self) -> bool {
+        self.has_whole_frame() || self.peek().is_some()
+    }
+
     /// Returns the number of bytes that wait for the peer to read.
     pub(crate) fn unsent(&self) -> usize {
-        self.unsent.borrow().len()
+        self.unsent_size().bytes
     }
 
-    /// Sends `bytes` behind the unsent output; keeps those that the kernel does not take.
-    pub(crate) fn send(&self, bytes: &[u8]) -> io::Result<()> {
-        let mut unsent = self.unsent.borrow_mut();
-        let taken = if unsent.len() > 0 { 0 } else { send_now(self.fd(), bytes)? };
-        if taken < bytes.len() {
-            unsent.append(&bytes[taken..]);
+    pub(crate) fn unsent_size(&self) -> Size {
+        self.unsent.borrow().as_ref().map_or(Size::default(), |unsent| unsent.size())
+    }
+
+    pub(crate) fn unsent_without_longest_frame(&self) -> usize {
+        self.unsent.borrow().as_ref().map_or(0, |unsent| unsent.without_longest_frame())
+    }
+
+    pub(crate) fn change_unsent<T>(&self, change: impl FnOnce(&mut Unsent) -> T) -> T {
+        let mut unsent = self.unsent.take().unwrap_or_default();
+        let result = change(&mut unsent);
+        self.unsent.replace((unsent.size().bytes > 0).then_some(unsent));
+        result
+    }
+
+    pub(crate) fn drop_unsent(&self) {
+        self.unsent.take();
+    }
+
+    /// Sends TLS records behind those that are unsent, and queues what the kernel does not take. The buffer may be taken.
+    pub(crate) fn send_records(&self, records: &mut Vec<u8>) -> io::Result<()> {
+        let is_next = self.unsent.borrow().as_ref().is_none_or(|unsent| unsent.ready.is_empty());
+        let taken = if is_next { self.send_now(records)? } else { 0 };
+        if taken < records.len() {
+            self.change_unsent(|unsent| unsent.ready.append(records, taken));
         }
         Ok(())
     }
 
-    /// As [`Connection::send`], for long output: if nothing is unsent yet, the rest is kept without a copy.
-    pub(crate) fn send_long(&self, bytes: &mut Vec<u8>) -> io::Result<()> {
-        if self.unsent() > 0 {
-            return self.send(bytes);
+    /// One non-blocking `send`: the number of bytes that the kernel took, 0 if it has no room.
+    pub(crate) fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
+        loop {
+            let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
+            // SAFETY: pointer and length are those of a live slice, which the kernel only reads.
+            let n = unsafe { libc::send(self.fd(), bytes.as_ptr().cast(), bytes.len(), flags) };
+            if let Ok(n) = usize::try_from(n) {
+                return Ok(n);
+            }
+            let error = io::Error::last_os_error();
+            match error.kind() {
+                io::ErrorKind::WouldBlock => return Ok(0),
+                io::ErrorKind::Interrupted => {}
+                _ => return Err(error),
+            }
         }
-        let taken = send_now(self.fd(), bytes)?;
-        if taken < bytes.len() {
-            *self.unsent.borrow_mut() = Unsent::part_of(std::mem::take(bytes), taken);
-        }
-        Ok(())
     }
 
-    /// Notes that the unsent output has a frame of this length.
-    pub(crate) fn note_frame(&self, length: usize) {
-        let mut unsent = self.unsent.borrow_mut();
-        unsent.longest_frame = unsent.longest_frame.max(length);
-    }
-
-    /// Returns the number of unsent bytes without the longest frame.
-    pub(crate) fn unsent_beside_one(&self) -> usize {
-        let unsent = self.unsent.borrow();
-        unsent.len().saturating_sub(unsent.longest_frame)
-    }
-
-    /// Sends as much unsent output as the kernel takes.
-    pub(crate) fn send_more(&self) -> io::Result<()> {
-        let mut unsent = self.unsent.borrow_mut();
-        let taken = send_now(self.fd(), unsent.bytes())?;
-        unsent.advance(taken);
-        Ok(())
+    /// Returns the next byte that the socket has received, without taking it.
+    pub(crate) fn peek(&self) -> Option<u8> {
+        let mut byte = [0];
+        matches!(self.receive_with(&mut byte, libc::MSG_PEEK), Ok(Some(1))).then_some(byte[0])
     }
 
     /// Receives once, without waiting: `None` if there is nothing, 0 at the end of the stream.
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<Option<usize>> {
+        self.receive_with(buffer, 0)
+    }
+
+    fn receive_with(&self, buffer: &mut [u8], flags: libc::c_int) -> io::Result<Option<usize>> {
+        let flags = flags | libc::MSG_DONTWAIT;
         loop {
             // SAFETY: pointer and length are those of a live slice that the kernel may fill.
-            let n = unsafe { libc::recv(self.fd(), buffer.as_mut_ptr().cast(), buffer.len(), libc::MSG_DONTWAIT) };
+            let n = unsafe { libc::recv(self.fd(), buffer.as_mut_ptr().cast(), buffer.len(), flags) };
             if let Ok(n) = usize::try_from(n) {
                 return Ok(Some(n));
             }
@@ -160,9 +209,8 @@ impl Connection {
         unsafe { libc::shutdown(self.fd(), libc::SHUT_RDWR) };
     }
 
-    /// Drops the unsent output of a peer that does not read: here at once, in the kernel when the socket is closed.
-    pub(crate) fn drop_unsent(&self) {
-        *self.unsent.borrow_mut() = Unsent::default();
+    /// Has the kernel drop its unsent output when the socket is closed: the peer does not read.
+    pub(crate) fn reset_on_close(&self) {
         if let Err(error) = SockRef::from(&self.fd).set_linger(Some(Duration::ZERO)) {
             tracing::debug!(%error, peer = %self.peer, "the kernel goes on sending");
         }
@@ -174,64 +222,6 @@ impl Connection {
         // SAFETY: a plain system call on an open descriptor. It fails only if the peer has closed the connection
         // already, and then it is not needed.
         unsafe { libc::shutdown(self.fd(), libc::SHUT_WR) };
-    }
-}
-
-/// Output that the socket did not take.
-#[derive(Debug, Default)]
-struct Unsent {
-    bytes: Vec<u8>,
-    /// Number of leading `bytes` already sent.
-    start: usize,
-    /// Length of the longest frame since the buffer was last empty.
-    longest_frame: usize,
-}
-
-impl Unsent {
-    /// Keeps `bytes`, of which the first `sent` are sent already.
-    fn part_of(bytes: Vec<u8>, sent: usize) -> Unsent {
-        Unsent { bytes, start: sent, longest_frame: 0 }
-    }
-
-    fn len(&self) -> usize {
-        self.bytes.len() - self.start
-    }
-
-    fn bytes(&self) -> &[u8] {
-        &self.bytes[self.start..]
-    }
-
-    fn append(&mut self, more: &[u8]) {
-        if self.start > self.bytes.len() / 2 {
-            self.bytes.drain(..self.start);
-            self.start = 0;
-        }
-        self.bytes.extend_from_slice(more);
-    }
-
-    fn advance(&mut self, n: usize) {
-        self.start += n;
-        if self.len() == 0 {
-            *self = Unsent::default();
-        }
-    }
-}
-
-/// One non-blocking `send`: the number of bytes that the kernel took, 0 if it has no room.
-fn send_now(fd: RawFd, bytes: &[u8]) -> io::Result<usize> {
-    loop {
-        let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
-        // SAFETY: pointer and length are those of a live slice, which the kernel only reads.
-        let n = unsafe { libc::send(fd, bytes.as_ptr().cast(), bytes.len(), flags) };
-        if let Ok(n) = usize::try_from(n) {
-            return Ok(n);
-        }
-        let error = io::Error::last_os_error();
-        match error.kind() {
-            io::ErrorKind::WouldBlock => return Ok(0),
-            io::ErrorKind::Interrupted => {}
-            _ => return Err(error),
-        }
     }
 }
 
@@ -287,27 +277,5 @@ impl Table {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Rc<Connection>> {
         self.by_token.iter().flatten()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unsent_output_keeps_its_order_and_gives_its_memory_back() {
-        let mut unsent = Unsent::default();
-        let (mut given, mut taken) = (0..=u8::MAX, Vec::new());
-        for step in 1..80usize {
-            let more: Vec<u8> = given.by_ref().take(step % 7).collect();
-            unsent.append(&more);
-            let n = (step % 5).min(unsent.len());
-            taken.extend_from_slice(&unsent.bytes()[..n]);
-            unsent.advance(n);
-        }
-        taken.extend_from_slice(unsent.bytes());
-        unsent.advance(unsent.len());
-        assert!(taken.iter().enumerate().all(|(at, byte)| at as u8 == *byte), "{taken:?}");
-        assert_eq!(unsent.bytes.capacity(), 0);
     }
 }

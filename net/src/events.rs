@@ -2,43 +2,62 @@
 //! executor's turn sends the replies.
 //!
 //! All connections share one receive buffer, so an idle connection owns none.
+//!
+//! The work of one pass is bounded. Connections with little to do are handled as their events arrive. Bulk transfers (unsent
+//! output, or more input than one read takes) queue for a budget of their own, so a light client does not wait for them.
 
 use crate::accept::{Accepted, Admitted, EXHAUSTED_PAUSE, accept};
 use crate::connection::{Connection, Phase};
 use crate::framer::{Framer, Outcome};
+use crate::input::Read;
 use crate::readiness::Event;
-use crate::sockets::{HANDOVER_TOKEN, LISTENER_TOKEN, Listening, SCRATCH_BYTES, Sockets};
+use crate::sockets::{HANDOVER_TOKEN, LISTENER_TOKEN, Listening, Sockets};
 use crate::transport::{Received, Speaks, Transport};
+use ringkeeper_core::work::{self, Work};
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::rc::Rc;
 use std::time::Instant;
 
-/// Read limit of one connection per turn, in bytes...
-const READ_BYTES: usize = 32 << 10;
-/// ...and the limit if a longer frame has begun.
-const READ_BYTES_LONG_FRAME: usize = SCRATCH_BYTES;
+/// Budget of each of the two parts of a pass. It covers a full batch of events with small requests.
+const PASS_WORK: Work = work::ITERATION * 3 / 2;
 /// Bytes that a closed connection may still send before it is reset.
 const DISCARD_BYTES: usize = 1 << 20;
-/// Maximum number of connections accepted per event.
+/// Maximum number of connections accepted, or taken over, per event.
 const ACCEPTS: usize = 64;
 
 impl Sockets {
     /// Reads all connections, and never returns. Spawn it once.
     pub async fn run(self: Rc<Self>) {
         loop {
-            self.readiness.wait().await;
+            if self.readiness.has_more() || !self.bulk.borrow().is_empty() {
+                // Peer links and timers become ready only when the runtime polls.
+                ringkeeper_runtime::yield_to_io().await;
+            } else {
+                self.readiness.wait().await;
+            }
             if self.service.has_news() {
                 ringkeeper_runtime::yield_now().await;
             }
             self.handshakes.begin_pass();
-            if let Err(error) = self.readiness.take(|event| self.handle(event)) {
+            self.pass_budget.set(PASS_WORK);
+            if let Err(error) = self.readiness.take(|event| self.dispatch(event)) {
                 tracing::error!(%error, "epoll_wait failed");
             }
+            self.pass_budget.set(PASS_WORK);
+            self.continue_bulk();
         }
     }
 
-    fn handle(&self, event: Event) {
+    pub(crate) fn charge_pass(&self, work: Work) {
+        self.pass_budget.set(self.pass_budget.get().saturating_sub(work));
+    }
+
+    pub(crate) fn is_pass_exhausted(&self) -> bool {
+        self.pass_budget.get() == 0
+    }
+
+    fn dispatch(&self, mut event: Event) {
         match event.token {
             HANDOVER_TOKEN => return self.take_over(),
             token @ LISTENER_TOKEN.. => return self.accept_waiting(token),
@@ -48,18 +67,46 @@ impl Sockets {
         let Some(conn) = self.table.borrow().by_token(event.token) else {
             return;
         };
+        if let Some(earlier) = conn.queued.get() {
+            event.readable |= earlier.readable;
+            event.writable |= earlier.writable;
+        } else if conn.is_streaming.get() || conn.unsent() > 0 || self.is_pass_exhausted() {
+            self.bulk.borrow_mut().push_back(conn.token);
+        } else {
+            return self.handle(&conn, event);
+        }
+        conn.queued.set(Some(event));
+    }
+
+    fn continue_bulk(&self) {
+        while !self.is_pass_exhausted() {
+            let Some(token) = self.bulk.borrow_mut().pop_front() else { return };
+            let conn = self.table.borrow().by_token(token).expect("only its own event removes a connection");
+            let event = conn.queued.take().expect("a queued connection has an event");
+            self.handle(&conn, event);
+        }
+    }
+
+    fn handle(&self, conn: &Rc<Connection>, event: Event) {
         if conn.phase() == Phase::Dead {
-            return self.lose(&conn);
+            self.charge_pass(work::SEND);
+            return self.lose(conn);
         }
-        if event.writable && conn.unsent() > 0 && !self.send_more(&conn) {
-            return self.lose(&conn);
+        if event.writable && conn.unsent() > 0 && !self.send_more(conn) {
+            return self.lose(conn);
         }
-        if (event.readable || conn.has_whole_frame()) && self.read(&conn, event.ended) {
+        self.charge_pass(work::SEND);
+        if (event.readable || conn.has_whole_frame()) && self.read(conn, event.ended) {
             if conn.phase() == Phase::Open && conn.counted.get() {
                 self.count(|stats| stats.left += 1);
             }
-            self.lose(&conn);
+            return self.lose(conn);
         }
+        if conn.phase() != Phase::Open {
+            self.drop_input(conn);
+        }
+        // TLS answers some of what it receives.
+        self.account_output(conn);
     }
 
     /// Reads the connection and hands its frames to the service. Returns true if the connection is lost.
@@ -76,13 +123,26 @@ impl Sockets {
                     continue;
                 }
             }
+            let wanted = match self.admit_read(conn, ended) {
+                Read::Bytes(wanted) => wanted,
+                Read::Later => {
+                    self.service.heard(conn.id);
+                    return false;
+                }
+                Read::Never => {
+                    self.reject_for_memory(conn);
+                    return false;
+                }
+            };
             let mut scratch = self.scratch.borrow_mut();
-            let wanted = conn.framer.borrow().missing().clamp(READ_BYTES, READ_BYTES_LONG_FRAME);
-            let (bytes, taken, over) = match self.receive(conn, &mut scratch, wanted) {
+            let (bytes, taken, over) = match self.receive(conn, &mut scratch, wanted, ended) {
                 Received::Nothing | Received::Closing => return false,
                 Received::Lost => return true,
                 Received::Bytes { bytes, taken, ended } => (bytes, taken, ended),
             };
+            conn.is_streaming.set(taken == wanted);
+            self.note_received(conn, taken);
+            self.charge_pass(work::bytes(if conn.is_tls() { 2 * taken } else { taken }));
             if conn.phase() != Phase::Open {
                 if conn.discard(taken) > DISCARD_BYTES {
                     return true;
@@ -94,8 +154,7 @@ impl Sockets {
                 return true;
             }
             if taken == wanted {
-                // There may be more to read; the other connections come first.
-                self.rearm(conn);
+                self.read_later(conn);
                 return false;
             }
             if !ended && !conn.has_whole_frame() {
@@ -122,13 +181,26 @@ impl Sockets {
                 self.close(conn);
             }
         }
+        drop(framer);
+        self.account_input(conn);
+    }
+
+    fn reject_for_memory(&self, conn: &Rc<Connection>) {
+        self.memory_warnings.borrow_mut().warn(|| {
+            let (bytes, limit) = (conn.framer.borrow().begun_length(&self.config.rules), self.limits.get().input);
+            let why = "a request is too long for the memory that is left (memory.limit.bytes)";
+            tracing::warn!(peer = %conn.peer, bytes, limit, "{why}: closing");
+        });
+        self.count(|stats| stats.bad_frames += 1);
+        self.close(conn);
     }
 
     /// Sends unsent output. Returns false if the connection is lost.
     fn send_more(&self, conn: &Rc<Connection>) -> bool {
-        if conn.send_more().is_err() {
+        if self.flush(conn).is_err() {
             return false;
         }
+        self.check_soon(conn);
         self.service.unsent(conn.id, conn.unsent());
         if conn.unsent() == 0 && conn.phase() == Phase::Flushing {
             self.linger(conn);
@@ -141,6 +213,8 @@ impl Sockets {
         self.note_lost_handshake(conn);
         conn.advance(Phase::Dead);
         self.uncount(conn);
+        self.drop_input(conn);
+        self.drop_output(conn);
         self.table.borrow_mut().remove(conn);
         self.service.gone(conn.id);
     }
@@ -189,9 +263,8 @@ impl Sockets {
 
     fn take_over(&self) {
         self.handover.reset_waker();
-        while let Some(admitted) = self.handover.take() {
-            self.adopt(admitted);
-        }
+        std::iter::from_fn(|| self.handover.take()).take(ACCEPTS).for_each(|admitted| self.adopt(admitted));
+        self.handover.wake_if_any();
     }
 
     fn adopt(&self, (peer, fd, speaks): Admitted) {

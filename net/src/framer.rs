@@ -132,6 +132,8 @@ pub struct Framer {
     greeted: bool,
     /// Traces follow the requests.
     traced: bool,
+    /// Bytes reserved for the frame that has begun to arrive; 0 again when it is handed out.
+    reserved: usize,
 }
 
 impl Framer {
@@ -159,6 +161,35 @@ impl Framer {
             None => len - payload.len(),
             Some(behind) => usize::from(self.trace_len(behind).is_none()),
         }
+    }
+
+    /// Returns the length, with its prefix, of the frame that has begun to arrive; 0 if it has no valid length (yet).
+    pub(crate) fn begun_length(&self, rules: &Rules) -> usize {
+        match self.held().first_chunk() {
+            Some(prefix) if self.begun && u32::from_be_bytes(*prefix) <= rules.max_frame => {
+                self.held().len() + self.missing()
+            }
+            _ => 0,
+        }
+    }
+
+    /// Returns the maximum length of the trace behind a frame.
+    pub(crate) fn trace_limit(&self) -> usize {
+        if self.traced { TRACE_MAX } else { 0 }
+    }
+
+    /// Allocates `bytes` for the frame that has begun to arrive, so that it is not copied while it grows.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.reserved = bytes;
+        self.held.reserve_exact(bytes.saturating_sub(self.held.len()));
+    }
+
+    pub(crate) fn reserved(&self) -> usize {
+        self.reserved
+    }
+
+    pub(crate) fn allocated(&self) -> usize {
+        self.held.capacity()
     }
 
     /// Returns the bytes that a frame has beside those of its length; `None` if too few have arrived to tell. Only the first
@@ -189,6 +220,8 @@ impl Framer {
             self.held = Vec::new();
         } else {
             self.held.drain(..self.start);
+            // The beginning of the next frame must not keep the memory of a long one.
+            self.held.shrink_to(2 * self.held.len());
         }
         self.start = 0;
     }
@@ -279,6 +312,7 @@ impl Frames<'_> {
         let trace = self.trace_len(&held[at + len..]);
         self.framer.held = held;
         self.framer.start = at + len + trace?;
+        self.framer.reserved = 0;
         self.framer.greeted = true;
         Some(&self.framer.held[at..at + len])
     }

@@ -102,6 +102,11 @@ impl Readiness {
         Ok(())
     }
 
+    /// Returns true if the last [`Readiness::take`] may have left events behind.
+    pub(crate) fn has_more(&self) -> bool {
+        self.more.get()
+    }
+
     /// Waits until there may be events.
     pub(crate) async fn wait(&self) {
         if self.more.get() {

@@ -3,10 +3,15 @@
 use crate::accept::{Door, EXHAUSTED_PAUSE, Handover, SocketOptions, Warnings};
 use crate::connection::{Connection, Phase, Table};
 use crate::framer::{Frames, Rules};
+use crate::held_back::HeldBack;
+use crate::input::Input;
+use crate::output::Backlog;
 use crate::readiness::Readiness;
+use crate::sending::NOT_READING;
 use crate::tls::TlsEndpoint;
-use crate::transport::{Handshakes, Scratch, Speaks, Transport};
+use crate::transport::{Handshakes, Scratch, Speaks};
 use ringkeeper_core::ids::ConnId;
+use ringkeeper_core::work::Work;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
@@ -22,10 +27,9 @@ pub(crate) const SCRATCH_BYTES: usize = 256 << 10;
 const LINGER: Duration = Duration::from_secs(2);
 /// Time within which the peer of a closed connection must take more of the output that is left for it.
 const FLUSH: Duration = Duration::from_secs(5);
-/// Capacity of an output buffer that is left with its connection for the next turn.
-const KEPT_OUTPUT_BYTES: usize = 512;
-/// Minimum length of output that is kept without a copy if the socket does not take all of it.
-const LONG_OUTPUT_BYTES: usize = 64 << 10;
+/// An emptied output buffer is left to its owner for reuse unless it exceeds this fraction of [`MemoryLimits::unsent`]. The
+/// owner may keep some hundreds of them.
+const REUSED_FRACTION: usize = 1024;
 /// Limit of the unread output of all connections of an executor, as a multiple of [`SocketsConfig::max_unsent`].
 const UNSENT_TOGETHER: usize = 32;
 /// Token of the waker that other executors use when they hand a connection over.
@@ -57,6 +61,23 @@ impl SocketsConfig {
     }
 }
 
+/// Limits on the memory of an executor's connections, in bytes. They follow the memory that the server has left.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryLimits {
+    /// Unsent output of all connections; beyond it the connection with the most is closed.
+    pub unsent: usize,
+    /// Input that the service has not taken, mostly incomplete frames; beyond it all but small frames wait in the kernel.
+    /// A frame that is longer by itself closes its connection.
+    pub input: usize,
+    /// Input between two ticks; beyond it only small frames are read. It bounds what clients can add to the server's memory
+    /// before that is measured again.
+    pub input_per_tick: usize,
+}
+
+impl MemoryLimits {
+    pub const NONE: MemoryLimits = MemoryLimits { unsent: usize::MAX, input: usize::MAX, input_per_tick: usize::MAX };
+}
+
 /// Counters since start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SocketStats {
@@ -64,13 +85,13 @@ pub struct SocketStats {
     pub accepted: u64,
     /// Connections closed at once because of [`crate::ConnectionLimits`].
     pub refused: u64,
-    /// Connections closed because their peer did not read.
+    /// Connections closed because their peer did not read, or stalled within a frame while others waited for memory.
     pub too_slow: u64,
     /// Connections closed because of an impossible length or a foreign protocol.
     pub bad_frames: u64,
     /// Connections whose peer left while they were in use.
     pub left: u64,
-    /// Times that a connection was not read because the service did not accept input.
+    /// Times that a connection was not read because the service did not accept input, or for lack of memory.
     pub held_back: u64,
     /// Connections without TLS from this machine, if the server has TLS.
     pub plain_local: u64,
@@ -124,9 +145,17 @@ pub struct Sockets {
     /// Paused listening sockets, by token, and the time at which each accepts again: the process was out of resources.
     pub(crate) paused: RefCell<Vec<(Instant, u64)>>,
     stats: Cell<SocketStats>,
-    /// Bytes that became unsent output since it was last summed over all connections.
-    unsent_since: Cell<usize>,
-    held_back: RefCell<Vec<Rc<Connection>>>,
+    pub(crate) limits: Cell<MemoryLimits>,
+    pub(crate) memory_warnings: RefCell<Warnings>,
+    pub(crate) input: RefCell<Input>,
+    pub(crate) backlog: RefCell<Backlog>,
+    pub(crate) held_back: RefCell<HeldBack>,
+    /// Encrypted output on its way to a socket.
+    pub(crate) wire: RefCell<Vec<u8>>,
+    /// Work that the current part of a pass may still do.
+    pub(crate) pass_budget: Cell<Work>,
+    /// Tokens of ready connections with bulk transfers, which share a budget round-robin.
+    pub(crate) bulk: RefCell<VecDeque<u64>>,
     lingering: RefCell<VecDeque<(Instant, Weak<Connection>)>>,
     /// Closed connections with unsent output, each with the time of its next check and the bytes unsent at the last
     /// one.
@@ -153,8 +182,14 @@ impl Sockets {
             next_other: Cell::new(0),
             paused: RefCell::default(),
             stats: Cell::default(),
-            unsent_since: Cell::new(0),
+            limits: Cell::new(MemoryLimits::NONE),
+            memory_warnings: RefCell::default(),
+            input: RefCell::new(Input::new()),
+            backlog: RefCell::default(),
             held_back: RefCell::default(),
+            wire: RefCell::default(),
+            pass_budget: Cell::new(0),
+            bulk: RefCell::default(),
             lingering: RefCell::default(),
             flushing: RefCell::default(),
         }))
@@ -211,9 +246,10 @@ impl Sockets {
             if close {
                 self.close(&conn);
             }
+            self.check_soon(&conn);
             conn.unsent()
         });
-        if bytes.capacity() > KEPT_OUTPUT_BYTES {
+        if bytes.capacity() > self.limits.get().unsent / REUSED_FRACTION {
             *bytes = Vec::new();
         } else {
             bytes.clear();
@@ -221,17 +257,15 @@ impl Sockets {
         unsent
     }
 
-    /// Reads again from connections that were held back, if `accepts_input` (the answer that [`Service::accepts_input`]
-    /// would give) accepts their input now. Call it at the end of a turn.
-    pub fn resume(&self, accepts_input: impl Fn(ConnId) -> bool) {
-        self.held_back.borrow_mut().retain(|conn| {
-            if conn.phase() == Phase::Open && !accepts_input(conn.id) {
-                return true;
-            }
-            conn.held_back.set(false);
-            self.rearm(conn);
-            false
-        });
+    /// Returns the length of the longest frame that is accepted.
+    pub fn max_frame(&self) -> usize {
+        self.config.rules.max_frame as usize
+    }
+
+    /// Replaces the limits on memory. Waiting input continues at the next [`Sockets::tick`]; unsent output is checked when it
+    /// grows.
+    pub fn set_memory_limits(&self, limits: MemoryLimits) {
+        self.limits.set(limits);
     }
 
     /// Ends closed connections whose peers do nothing, and TLS handshakes that last too long; accepts again after a
@@ -244,6 +278,8 @@ impl Sockets {
             }
         }
         drop(lingering);
+        self.held_back.borrow_mut().check_all = true;
+        self.tick_input(now);
         self.end_stalled_flushes(now);
         self.end_late_handshakes(now);
         self.paused.borrow_mut().retain_mut(|(until, token)| {
@@ -270,14 +306,6 @@ impl Sockets {
         self.table.borrow().iter().all(|conn| conn.unsent() == 0 || conn.phase() == Phase::Dead)
     }
 
-    /// Notes that the service does not accept input of the connection now.
-    pub(crate) fn hold_back(&self, conn: &Rc<Connection>) {
-        if !conn.held_back.replace(true) {
-            self.count(|stats| stats.held_back += 1);
-            self.held_back.borrow_mut().push(Rc::clone(conn));
-        }
-    }
-
     /// Closes the connection once its output is sent.
     pub(crate) fn close(&self, conn: &Rc<Connection>) {
         if conn.phase() >= Phase::Flushing {
@@ -300,7 +328,7 @@ impl Sockets {
             if conn.unsent() < before {
                 flushing.push_back((now + FLUSH, Rc::downgrade(&conn), conn.unsent()));
             } else {
-                self.give_up(&conn);
+                self.give_up(&conn, NOT_READING);
             }
         }
     }
@@ -341,63 +369,6 @@ impl Sockets {
         change(&mut stats);
         self.stats.set(stats);
     }
-
-    fn send_on(&self, conn: &Connection, bytes: &mut Vec<u8>) {
-        let before = conn.unsent();
-        let is_long = bytes.len() >= LONG_OUTPUT_BYTES;
-        let longest = if is_long { longest_frame(bytes) } else { 0 };
-        let is_plain = matches!(&*conn.transport.borrow(), Transport::Plain);
-        let sent = if is_long && is_plain { conn.send_long(bytes) } else { self.send_through(conn, bytes) };
-        if sent.is_err() {
-            return self.kill(conn);
-        }
-        if conn.unsent() > 0 {
-            conn.note_frame(longest);
-        }
-        if conn.unsent_beside_one() > self.config.max_unsent {
-            self.give_up(conn);
-        } else if conn.unsent() > before {
-            self.bound_together(conn.unsent() - before);
-        }
-    }
-
-    /// Counts `more` unsent bytes. Each time that [`SocketsConfig::max_unsent`] of them have accumulated, sums the
-    /// unsent output of all connections, and closes the largest ones until the total is within its limit.
-    fn bound_together(&self, more: usize) {
-        self.unsent_since.set(self.unsent_since.get() + more);
-        if self.unsent_since.get() <= self.config.max_unsent {
-            return;
-        }
-        self.unsent_since.set(0);
-        let table = self.table.borrow();
-        let waiting = || table.iter().filter(|conn| conn.phase() != Phase::Dead);
-        while waiting().map(|conn| conn.unsent()).sum::<usize>() > self.config.max_unsent_together() {
-            let most = waiting().max_by_key(|conn| conn.unsent()).expect("somebody leaves something unread");
-            self.give_up(most);
-        }
-    }
-
-    fn give_up(&self, conn: &Connection) {
-        let unsent = conn.unsent();
-        tracing::warn!(peer = %conn.peer, unsent, "client does not read (connection.unsent.bytes): closing");
-        self.count(|stats| stats.too_slow += 1);
-        conn.drop_unsent();
-        self.kill(conn);
-    }
-}
-
-/// Returns the length of the longest frame in an output. The answer to a four-letter word is text, and counts as one
-/// frame.
-fn longest_frame(mut output: &[u8]) -> usize {
-    let mut longest = 0;
-    while let Some(prefix) = output.first_chunk::<4>() {
-        let length =
-            usize::try_from(i32::from_be_bytes(*prefix)).map_or(output.len(), |payload| payload + prefix.len());
-        let (frame, rest) = output.split_at(length.min(output.len()));
-        longest = longest.max(frame.len());
-        output = rest;
-    }
-    longest
 }
 
 // Callbacks to the owner of the sockets.
@@ -428,8 +399,8 @@ pub trait Service {
     /// frames that it is offered, even those of a connection that it has given up.
     fn receive(&self, conn: ConnId, frames: &mut Frames<'_>);
 
-    /// Returns true if the connection may be read (back-pressure). Called before every read, and after every turn for
-    /// connections that were held back (see [`crate::Sockets::resume`]).
+    /// Returns true if the connection may be read (back-pressure). Called before every read. See
+    /// [`crate::Sockets::resume`] for connections that were held back.
     fn accepts_input(&self, conn: ConnId) -> bool;
 
     /// The connection began with one of the words of [`crate::Rules`]; `rest` has the bytes that came with it. All
@@ -448,18 +419,4 @@ pub trait Service {
     /// The connection is closed: by the peer, by an error, by a violation of the framing, or because the service
     /// wanted it.
     fn gone(&self, conn: ConnId);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::longest_frame;
-
-    #[test]
-    fn the_longest_frame_is_found() {
-        let frame = |len: usize| [&(len as i32).to_be_bytes()[..], &vec![7; len]].concat();
-        assert_eq!(longest_frame(&[frame(3), frame(900), frame(0), frame(50)].concat()), 904);
-        assert_eq!(longest_frame(b"zk_version\t3.9\n"), 15);
-        assert_eq!(longest_frame(&[0xff; 9]), 9);
-        assert_eq!(longest_frame(b""), 0);
-    }
 }

@@ -12,9 +12,6 @@ use std::io;
 use std::rc::{Rc, Weak};
 use std::time::Instant;
 
-/// Maximum capacity that the buffer for encrypted output keeps.
-const KEPT_WIRE_BYTES: usize = 256 << 10;
-
 /// Protocol of a listening socket's connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Speaks {
@@ -70,8 +67,6 @@ pub(crate) struct Handshakes {
     /// Deadlines of handshakes. Completed ones stay until their deadline.
     deadlines: RefCell<VecDeque<(Instant, Weak<Connection>)>>,
     steps: HandshakeSteps,
-    /// Encrypted output on its way to a socket.
-    wire: RefCell<Vec<u8>>,
 }
 
 impl Handshakes {
@@ -89,8 +84,21 @@ impl Handshakes {
 }
 
 impl Sockets {
-    /// Receives once from the socket, at most `wanted` bytes.
-    pub(crate) fn receive(&self, conn: &Rc<Connection>, scratch: &mut Scratch, wanted: usize) -> Received {
+    /// Receives once from the socket, at most `wanted` bytes. `ended`: the peer will send no more.
+    pub(crate) fn receive(&self, conn: &Rc<Connection>, scratch: &mut Scratch, wanted: usize, ended: bool) -> Received {
+        // Decided before anything is read, so that the first step of a handshake is limited like the others.
+        if matches!(&*conn.transport.borrow(), Transport::Undecided) && conn.phase() == Phase::Open {
+            match conn.peek() {
+                Some(first) if !begins_tls(first) => {
+                    conn.transport.replace(Transport::Plain);
+                    self.count_plain(conn);
+                }
+                Some(_) if self.begin_tls(conn) => {}
+                Some(_) => return Received::Closing,
+                None if ended => return Received::Lost,
+                None => return Received::Nothing,
+            }
+        }
         let is_tls = match &*conn.transport.borrow() {
             Transport::Plain | Transport::Undecided => false,
             Transport::Tls(session) => {
@@ -118,18 +126,6 @@ impl Sockets {
         };
         if is_tls {
             return self.open(conn, scratch, taken);
-        }
-        if matches!(&*conn.transport.borrow(), Transport::Undecided) && conn.phase() == Phase::Open {
-            if begins_tls(scratch.plain[0]) {
-                scratch.wire.clear();
-                scratch.wire.extend_from_slice(&scratch.plain[..taken]);
-                return match self.begin_tls(conn) {
-                    true => self.open(conn, scratch, taken),
-                    false => Received::Closing,
-                };
-            }
-            conn.transport.replace(Transport::Plain);
-            self.count_plain(conn);
         }
         Received::Bytes { bytes: taken, taken, ended: false }
     }
@@ -184,7 +180,7 @@ impl Sockets {
         let mut transport = conn.transport.borrow_mut();
         let Transport::Tls(session) = &mut *transport else { unreachable!("only what speaks TLS is opened") };
         let opened = session.open(&scratch.wire[..taken], &mut scratch.plain);
-        let wire = &mut *self.handshakes.wire.borrow_mut();
+        let wire = &mut *self.wire.borrow_mut();
         session.take_output(wire);
         send_and_clear(conn, wire)?;
         Ok((opened, session.completed(conn.peer.ip())))
@@ -211,22 +207,18 @@ impl Sockets {
         }
     }
 
-    /// Sends `bytes`, encrypted if the connection speaks TLS; keeps the part that the socket does not take.
-    pub(crate) fn send_through(&self, conn: &Connection, bytes: &[u8]) -> io::Result<()> {
-        match &mut *conn.transport.borrow_mut() {
-            Transport::Tls(session) => {
-                let wire = &mut *self.handshakes.wire.borrow_mut();
-                session.seal(bytes, wire);
-                send_and_clear(conn, wire)
-            }
-            Transport::Plain | Transport::Undecided => conn.send(bytes),
-        }
+    /// Encrypts and sends output of a TLS connection that has nothing unsent; queues what the socket does not take.
+    pub(crate) fn encrypt_and_send(&self, conn: &Connection, bytes: &[u8]) -> io::Result<()> {
+        let Transport::Tls(session) = &mut *conn.transport.borrow_mut() else { unreachable!("the caller has checked") };
+        let wire = &mut *self.wire.borrow_mut();
+        session.seal(bytes, wire);
+        send_and_clear(conn, wire)
     }
 
     /// Tells the client that no more output follows (`close_notify`), if the connection speaks TLS.
     pub(crate) fn say_goodbye(&self, conn: &Connection) {
         if let Transport::Tls(session) = &mut *conn.transport.borrow_mut() {
-            let wire = &mut *self.handshakes.wire.borrow_mut();
+            let wire = &mut *self.wire.borrow_mut();
             session.say_goodbye(wire);
             // On an error the client is gone, and needs no notice.
             let _ = send_and_clear(conn, wire);
@@ -258,8 +250,7 @@ fn is_handshaking(conn: &Connection) -> bool {
 }
 
 fn send_and_clear(conn: &Connection, wire: &mut Vec<u8>) -> io::Result<()> {
-    let sent = if wire.is_empty() { Ok(()) } else { conn.send(wire) };
+    let sent = if wire.is_empty() { Ok(()) } else { conn.send_records(wire) };
     wire.clear();
-    wire.shrink_to(KEPT_WIRE_BYTES);
     sent
 }

@@ -2,8 +2,8 @@
 
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_net::{
-    Door, Frames, Listening, Rules, Service, Signal, SocketOptions, SocketStats, Sockets, SocketsConfig, Speaks, Word,
-    listen,
+    Door, Frames, Listening, MemoryLimits, Rules, Service, Signal, SocketOptions, SocketStats, Sockets, SocketsConfig,
+    Speaks, Word, listen,
 };
 use ringkeeper_runtime::{Executor, Runtime};
 use std::cell::{Cell, RefCell};
@@ -65,6 +65,11 @@ pub fn start(config: SocketsConfig) -> Server {
 
 /// Starts a server on a free port, whose connections speak `speaks`.
 pub fn start_speaking(config: SocketsConfig, speaks: Speaks) -> Server {
+    start_limited(config, speaks, MemoryLimits::NONE)
+}
+
+/// As [`start_speaking`], with little memory.
+pub fn start_limited(config: SocketsConfig, speaks: Speaks, limits: MemoryLimits) -> Server {
     let listener = listen((Ipv4Addr::LOCALHOST, 0).into(), 1024).expect("a free port");
     let addr = listener.local_addr().expect("a bound socket");
     let (tell, told) = mpsc::channel();
@@ -78,16 +83,17 @@ pub fn start_speaking(config: SocketsConfig, speaks: Speaks) -> Server {
             clock
         };
         tell.send(clock).expect("the starter waits");
-        run(config, Listening { socket: listener, speaks }, counted).await;
+        run(config, Listening { socket: listener, speaks }, limits, counted).await;
     };
     // The tests of whole servers run on epoll.
     let _ = Executor::start(Runtime::Uring, "echo", body).expect("an executor");
     Server { addr, clock: told.recv().expect("the executor starts"), stats }
 }
 
-async fn run(config: SocketsConfig, listening: Listening, counted: Arc<Mutex<SocketStats>>) {
+async fn run(config: SocketsConfig, listening: Listening, limits: MemoryLimits, counted: Arc<Mutex<SocketStats>>) {
     let echo = Rc::new(Echo::default());
     let sockets = Sockets::new(config, Rc::clone(&echo) as Rc<dyn Service>).expect("an epoll set");
+    sockets.set_memory_limits(limits);
     sockets.accept_from(vec![listening], Vec::new()).expect("a listening socket");
     ringkeeper_runtime::spawn_local(Rc::clone(&sockets).run()).detach();
     ringkeeper_runtime::spawn_local({

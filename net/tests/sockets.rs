@@ -1,11 +1,11 @@
 //! Real sockets against the echo service, in the clear and with TLS: framing, closing, limits, back-pressure, handshakes.
 
-use crate::echo::{CLOSE, HOLD, LONG, LONG_REPLY, Server, config, start_speaking};
+use crate::echo::{CLOSE, HOLD, LONG, LONG_REPLY, Server, config, start_limited, start_speaking};
 use crate::peers::Authority;
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_net::{
-    ConnectionLimits, Door, Frames, Listening, Service, Signal, SocketStats, Sockets, SocketsConfig, Speaks,
-    TlsEndpoint, TlsTerms,
+    ConnectionLimits, Door, Frames, Listening, MemoryLimits, Service, Signal, SocketStats, Sockets, SocketsConfig,
+    Speaks, TlsEndpoint, TlsTerms,
 };
 use ringkeeper_runtime::{Arrivals, Executor, Runtime, spawn_local};
 use rustls::pki_types::ServerName;
@@ -32,12 +32,16 @@ struct Place {
 
 impl Place {
     fn new(speaks: Speaks, change: impl FnOnce(TlsTerms) -> TlsTerms) -> Place {
+        Place::limited(speaks, MemoryLimits::NONE, change)
+    }
+
+    fn limited(speaks: Speaks, limits: MemoryLimits, change: impl FnOnce(TlsTerms) -> TlsTerms) -> Place {
         let authority = Authority::new();
         // Clients are no servers: their names are not checked.
         let terms = change(TlsTerms { verify_accepted: false, ..authority.terms("localhost", &authority, true) });
         let client = terms.connect.clone().unwrap();
         let tls = Some(TlsEndpoint::new(terms));
-        Place { server: start_speaking(SocketsConfig { tls, ..config() }, speaks), client, speaks }
+        Place { server: start_limited(SocketsConfig { tls, ..config() }, speaks, limits), client, speaks }
     }
 
     /// One in the clear, and one with TLS.
@@ -219,6 +223,72 @@ fn there_are_no_more_handshakes_than_allowed() {
     assert!((0..1000).any(|_| place.secure().is_ok()));
 }
 
+/// Memory for one long frame at a time.
+const LITTLE: MemoryLimits = MemoryLimits { input: 256 << 10, input_per_tick: 64 << 10, ..MemoryLimits::NONE };
+
+#[test]
+fn frames_that_do_not_fit_together_arrive_one_after_the_other() {
+    for speaks in [Speaks::Plain, Speaks::Tls] {
+        let place = Place::limited(speaks, LITTLE, |terms| terms);
+        std::thread::scope(|scope| {
+            for _ in 0..12 {
+                scope.spawn(|| {
+                    let mut stream = place.connect();
+                    for size in [200_000, 5, 3_000, 30_000, 2_044, 70_000] {
+                        echoes(&mut *stream, &vec![size as u8; size]);
+                    }
+                });
+            }
+        });
+        wait_until_counted(&place.server, |stats| stats.held_back > 0 && stats.too_slow == 0);
+    }
+}
+
+#[test]
+fn a_client_that_stalls_within_a_frame_delays_only_long_frames_and_not_for_ever() {
+    let place = Place::limited(Speaks::Plain, LITTLE, |terms| terms);
+    let long = frame(&[7; 200_000]);
+    let mut stalling = [place.plain(), place.plain()];
+    stalling.iter_mut().for_each(|stream| stream.write_all(&long[..50_000]).unwrap());
+    wait_until_counted(&place.server, |stats| stats.held_back == 1);
+    let mut other = place.plain();
+    [5, 30_000].into_iter().for_each(|size| echoes(&mut other, &vec![1; size]));
+    assert_eq!(place.server.stats().held_back, 1, "short frames did not wait");
+    echoes(&mut other, &[1; 200_000]);
+    wait_until_counted(&place.server, |stats| stats.too_slow == 2);
+}
+
+#[test]
+fn a_frame_that_can_never_fit_closes_its_connection() {
+    let place = Place::limited(Speaks::Plain, LITTLE, |terms| terms);
+    let mut stream = place.plain();
+    stream.write_all(&frame(&[7; 300_000])).unwrap();
+    assert_eq!(read_rest(&mut stream), b"");
+    wait_until_counted(&place.server, |stats| stats.bad_frames == 1);
+}
+
+#[test]
+fn unsent_output_of_all_connections_is_limited() {
+    for speaks in [Speaks::Plain, Speaks::Tls] {
+        let limits = MemoryLimits { unsent: LONG_REPLY * 5 / 2, ..MemoryLimits::NONE };
+        let place = Place::limited(speaks, limits, |terms| terms);
+        let mut streams = [(); 5].map(|()| place.connect());
+        streams.iter_mut().for_each(|stream| stream.write_all(&frame(LONG)).unwrap());
+        wait_until_counted(&place.server, |stats| stats.too_slow == 3);
+        assert_eq!(streams.iter_mut().filter_map(|stream| read_frame(&mut **stream).ok()).count(), 2);
+    }
+}
+
+#[test]
+fn more_connections_are_resumed_than_one_iteration_checks() {
+    let place = Place::new(Speaks::Plain, |terms| terms);
+    let mut streams: Vec<TcpStream> = (0..400).map(|_| place.plain()).collect();
+    streams.iter_mut().for_each(|stream| stream.write_all(&[frame(HOLD), frame(b"next")].concat()).unwrap());
+    for stream in &mut streams {
+        assert_eq!([(); 2].map(|()| read_frame(stream).unwrap()), [HOLD, b"next"]);
+    }
+}
+
 /// Records whether it knew the news when a request came.
 #[derive(Default)]
 struct Reader {
@@ -226,6 +296,7 @@ struct Reader {
     asked: Signal,
     knows: Cell<bool>,
     knew: Cell<bool>,
+    frames: Cell<usize>,
 }
 
 impl Service for Reader {
@@ -242,6 +313,7 @@ impl Service for Reader {
     fn receive(&self, _: ConnId, frames: &mut Frames<'_>) {
         while frames.next().is_some() {
             self.knew.set(self.knows.get());
+            self.frames.set(self.frames.get() + 1);
             self.asked.raise();
         }
     }
@@ -286,6 +358,55 @@ fn what_came_before_a_request_is_known_when_it_is_answered() {
         client.write_all(&request).unwrap();
         reader.asked.wait().await;
         assert!(reader.knew.get());
+    };
+    Executor::start(Runtime::Epoll, "test", body).unwrap().join().unwrap();
+}
+
+#[test]
+fn other_descriptors_are_polled_while_many_connections_have_input() {
+    const CLIENTS: usize = 250;
+    for runtime in [Runtime::Epoll, Runtime::Uring] {
+        let body = || async {
+            let reader = Rc::new(Reader::default());
+            let sockets = Sockets::new(config(), Rc::clone(&reader) as Rc<dyn Service>).unwrap();
+            let listener = ringkeeper_net::listen(([127, 0, 0, 1], 0).into(), 1024).unwrap();
+            let connect = |_| TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let mut clients: Vec<TcpStream> = (0..CLIENTS).map(connect).collect();
+            sockets.accept_from(vec![Listening { socket: listener, speaks: Speaks::Plain }], Vec::new()).unwrap();
+            spawn_local(sockets.run()).detach();
+            let received = async |frames: usize| {
+                while reader.frames.get() < frames {
+                    reader.asked.wait().await;
+                }
+            };
+            clients.iter_mut().for_each(|client| client.write_all(&frame(b"")).unwrap());
+            received(CLIENTS).await;
+            let (mut peer, link) = UnixStream::pair().unwrap();
+            let link = Arrivals::new(link.into()).unwrap();
+            clients.iter_mut().for_each(|client| client.write_all(&frame(&[7; 32_000])).unwrap());
+            received(CLIENTS + 1).await;
+            peer.write_all(b"!").unwrap();
+            link.wait().await.unwrap();
+            assert!(reader.frames.get() < 2 * CLIENTS, "the peer had to wait for all clients");
+            received(2 * CLIENTS).await;
+        };
+        Executor::start(runtime, "test", body).unwrap().join().unwrap();
+    }
+}
+
+#[test]
+fn output_buffers_are_left_for_reuse_unless_memory_is_scarce() {
+    let body = || async {
+        let sockets = Sockets::new(config(), Rc::new(Reader::default())).unwrap();
+        let capacity_after_send = || {
+            let mut bytes = frame(&[7; 100_000]);
+            sockets.send(ConnId { frontend: 0, slot: 0, generation: 0 }, &mut bytes, false);
+            assert!(bytes.is_empty());
+            bytes.capacity()
+        };
+        assert!(capacity_after_send() > 100_000);
+        sockets.set_memory_limits(MemoryLimits { unsent: 4 << 20, ..MemoryLimits::NONE });
+        assert_eq!(capacity_after_send(), 0);
     };
     Executor::start(Runtime::Epoll, "test", body).unwrap().join().unwrap();
 }

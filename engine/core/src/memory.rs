@@ -1,12 +1,29 @@
-//! Decides when memory is short, from numbers that the driver reads.
+//! Decides when memory is short, and how much of what is left clients may occupy, from numbers that the driver measures.
+//!
+//! Every budget is a fraction of the headroom: the limit less the memory in use. Whatever grows (the tree, watches, the
+//! buffers themselves) therefore shrinks all budgets at the next measurement.
 
 /// Distance below the bound, in percent of the limit, at which memory is no longer short. Without it the server might
 /// alternate between refusing and admitting with every request.
 const RELIEF_PERCENT: u64 = 3;
 
+/// The default size of a server's in-memory history is at most this fraction of the limit. It fits above the default bound.
+const HISTORY_FRACTION: u64 = 16;
+
+// Budgets that a frontend keeps however little memory is left, so that operators can still read and delete data.
+const MIN_REPLY: usize = 2 << 20;
+const MIN_INPUT: usize = 4 << 20;
+const MIN_PENDING: usize = 1 << 20;
+const MIN_INPUT_PER_TICK: usize = 256 << 10;
+/// Input per tick while too many requests are pending. It is not 0 because they may be those of a client that never reads.
+const TRICKLE_PER_TICK: usize = 64 << 10;
+/// Room for the header, Stat and path that accompany the data of a znode in a reply.
+const REPLY_OVERHEAD: usize = 64 << 10;
+
 /// Limit on the use of memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryBound {
+    /// Bytes; 0 if the limit is unknown.
     pub limit: u64,
     /// Share of `limit` from which on memory is short, in percent; 0: it never is.
     pub percent: u8,
@@ -21,6 +38,65 @@ impl MemoryBound {
         let percent = u64::from(self.percent);
         let bound = if was { percent.saturating_sub(RELIEF_PERCENT) } else { percent };
         u128::from(used) * 100 >= u128::from(self.limit) * u128::from(bound)
+    }
+
+    /// Returns true if half of the memory above the bound is used, too. Then clients that are already connected get no more
+    /// watches and identities; until then they keep working as they are.
+    pub fn is_exhausted(&self, used: u64) -> bool {
+        let percent = u128::from(self.percent);
+        percent > 0 && self.limit > 0 && u128::from(used) * 200 >= u128::from(self.limit) * (100 + percent)
+    }
+
+    /// Returns the bytes that are left.
+    pub fn headroom(&self, used: u64) -> usize {
+        if self.limit == 0 {
+            usize::MAX
+        } else {
+            usize::try_from(self.limit.saturating_sub(used)).unwrap_or(usize::MAX)
+        }
+    }
+
+    /// Returns the size of the in-memory history, if `wanted` bytes are its default.
+    pub fn history(&self, wanted: u64) -> u64 {
+        if self.limit == 0 { wanted } else { wanted.min(self.limit / HISTORY_FRACTION) }
+    }
+}
+
+/// Bytes that the clients of one frontend may occupy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Budgets {
+    /// Replies under construction, cached listings and undelivered events; also the longest reply.
+    pub buffers: usize,
+    /// Output that the sockets have not sent. It still holds the longest reply when that has reduced the headroom.
+    pub unsent: usize,
+    /// Received input that the frontend has not taken, mostly incomplete requests; also the longest request.
+    pub input: usize,
+    /// Pending requests, beyond which no connection may pipeline. Each has about four more copies: in the inbox, the
+    /// proposal, the log's queue and the links' queues.
+    pub pending: usize,
+    /// Input until the next measurement. It bounds how far the tree can grow unnoticed, however fast clients write.
+    pub input_per_tick: usize,
+}
+
+impl Budgets {
+    /// Divides `headroom` among `frontends`. `largest_data`: the longest data that a znode may have. `pending`: bytes of
+    /// the requests that are pending at this frontend now.
+    pub fn of(headroom: usize, frontends: usize, largest_data: usize, pending: usize) -> Budgets {
+        let share = headroom / frontends.max(1);
+        let min_reply = MIN_REPLY.max(largest_data.saturating_add(REPLY_OVERHEAD));
+        let max_pending = (share / 32).max(MIN_PENDING);
+        // A connection without pending requests may always send one, so many connections can exceed `max_pending`.
+        let input_per_tick = match pending / 2 > max_pending {
+            true => (share / 32).min(TRICKLE_PER_TICK),
+            false => (share / 32).max(MIN_INPUT_PER_TICK),
+        };
+        Budgets {
+            buffers: (share / 4).max(min_reply),
+            unsent: (share / 8 * 3).max(min_reply.saturating_mul(2)),
+            input: (share / 8).max(MIN_INPUT),
+            pending: max_pending,
+            input_per_tick,
+        }
     }
 }
 
@@ -38,6 +114,54 @@ mod tests {
         check(870, true, true);
         check(869, true, false);
         check(u64::MAX, false, true);
+    }
+
+    #[test]
+    fn exhausted_halfway_between_the_bound_and_the_limit() {
+        let bound = MemoryBound { limit: 1000, percent: 90 };
+        assert_eq!([949, 950].map(|used| bound.is_exhausted(used)), [false, true]);
+        assert!(!MemoryBound { percent: 0, ..bound }.is_exhausted(u64::MAX));
+        assert!(!MemoryBound { limit: 0, ..bound }.is_exhausted(u64::MAX));
+    }
+
+    const MIB: usize = 1 << 20;
+
+    #[test]
+    fn budgets_of_all_frontends_fit_into_the_headroom() {
+        for (headroom, frontends) in [(64 * MIB, 1), (250 * MIB, 3), (8192 * MIB, 8)] {
+            let one = Budgets::of(headroom, frontends, MIB, 0);
+            // Pending requests may reach twice their budget, and exist four times.
+            assert!((one.buffers + one.unsent + one.input + 8 * one.pending) * frontends <= headroom, "{one:?}");
+            let after_a_long_reply = Budgets::of(headroom - one.buffers * frontends, frontends, MIB, 0);
+            assert!(after_a_long_reply.unsent >= one.buffers, "{one:?}");
+        }
+    }
+
+    #[test]
+    fn the_largest_znode_can_be_read_without_any_headroom() {
+        let headroom = MemoryBound { limit: 1000, percent: 90 }.headroom(2000);
+        for data in [MIB, 32 * MIB] {
+            let budgets = Budgets::of(headroom, 4, data, 0);
+            assert!(budgets.unsent > budgets.buffers && budgets.buffers > data, "{budgets:?}");
+            assert!(budgets.input > MIB && budgets.input_per_tick > 0, "{budgets:?}");
+        }
+    }
+
+    #[test]
+    fn ample_memory_leaves_the_defaults_alone() {
+        for bound in [MemoryBound { limit: 5 << 30, percent: 90 }, MemoryBound { limit: 0, percent: 90 }] {
+            let budgets = Budgets::of(bound.headroom(1 << 30), 1, MIB, 64 * MIB);
+            assert!(budgets.buffers >= 1024 * MIB && budgets.unsent >= 1024 * MIB && budgets.pending >= 64 * MIB);
+            assert_eq!(bound.history(64 << 20), 64 << 20);
+        }
+        assert_eq!(MemoryBound { limit: 128 << 20, percent: 90 }.history(64 << 20), 8 << 20);
+    }
+
+    #[test]
+    fn input_slows_down_while_too_much_is_pending() {
+        let per_tick = |headroom, pending| Budgets::of(headroom, 1, MIB, pending).input_per_tick;
+        assert_eq!([per_tick(320 * MIB, 20 * MIB), per_tick(320 * MIB, 21 * MIB)], [10 * MIB, TRICKLE_PER_TICK]);
+        assert_eq!([per_tick(0, MIB), per_tick(0, 3 * MIB)], [MIN_INPUT_PER_TICK, 0]);
     }
 
     #[test]

@@ -12,12 +12,13 @@ use crate::sasl::{PeerLogin, Users};
 use crate::storage::StorageSettings;
 use crate::takeover::Takeover;
 use crate::tls::{CertificateNames, Renewals};
-use crate::{directory, logging, reports, sasl, version};
+use crate::{directory, doctor, logging, reports, sasl, version};
 use ringkeeper_core::acl::Schemes;
 use ringkeeper_core::defect::Defects;
 use ringkeeper_core::frontend::{FrontendConfig, Members};
 use ringkeeper_core::ids::{ServerId, WallMs};
 use ringkeeper_core::membership::Membership;
+use ringkeeper_core::memory::MemoryBound;
 use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::zab::{Quorum, Timing};
@@ -385,7 +386,7 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
         },
         hold_clients: ensemble.hold_clients,
         read_only_after: ensemble.read_only_after,
-        history_bytes: ensemble.history_bytes,
+        history_bytes: history_bytes(config, ensemble),
         bootstrap: ensemble.bootstrap,
         leader_serves: ensemble.leader_serves,
         follows_followers: ensemble.follows_followers,
@@ -423,6 +424,16 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
         defects: defects(),
         ..within
     }
+}
+
+/// Returns the bytes of recent transactions that are kept in memory. With the default setting they must not fill it.
+fn history_bytes(config: &Config, ensemble: &Ensemble) -> u64 {
+    if config.settings.given(&keys::HISTORY_BYTES).is_some() {
+        return ensemble.history_bytes;
+    }
+    let memory = config.limits.memory;
+    let limit = memory.bytes.or_else(doctor::memory_limit).unwrap_or(0);
+    MemoryBound { limit, percent: memory.percent }.history(ensemble.history_bytes)
 }
 
 /// Returns the number of log bytes between two snapshots. Three snapshots and the log since the oldest are kept; with the default

@@ -1,5 +1,7 @@
 //! Limits as a client and an operator meet them, and settings that change while the server runs.
 
+mod memory;
+
 use crate::support::client::{Client, Conn, Fault, create_body, get_body};
 use crate::support::server::{Server, Settings, Target};
 use crate::support::wait_until;

@@ -2,7 +2,7 @@
 
 use super::connection::Conn;
 use super::{AuthFailure, Frontend};
-use crate::acl::authenticate;
+use crate::acl::{Id, authenticate};
 use crate::error_code::ErrorCode;
 use crate::ids::ConnId;
 use crate::jute::{self, OpCode, ReplyFrame, Response};
@@ -11,6 +11,16 @@ use std::sync::Arc;
 
 /// Maximum number of failures kept for the driver, which takes them every few milliseconds.
 const FAILURES: usize = 1024;
+
+/// Bytes of a failure's reason that are kept. It may quote the client.
+const REASON_BYTES: usize = 512;
+
+/// Maximum number of identities of a connection, and of their bytes together. Every ACL check compares with them, and every
+/// forwarded write carries them.
+const IDENTITIES: usize = 128;
+const IDENTITY_BYTES: usize = 16 << 10;
+/// Bytes of identities that a connection may get while memory is exhausted: enough for an operator's credentials.
+const IDENTITY_BYTES_EXHAUSTED: usize = 1 << 10;
 
 /// SASL tokens that a server without users answers on one connection. Some clients repeat theirs until they get another
 /// answer.
@@ -45,16 +55,44 @@ impl Frontend {
         };
         match verdict {
             Ok(ids) => {
-                if let Some(conn) = self.conn(id) {
-                    conn.add_identities(ids);
+                if self.add_identities(id, xid, ids) {
+                    self.ready(id, false, |out| ReplyFrame::bare(out, xid, 0, ErrorCode::Ok));
                 }
-                self.ready(id, false, |out| ReplyFrame::bare(out, xid, 0, ErrorCode::Ok));
             }
             Err(error) => {
                 self.stats.auth_failed += 1;
                 self.ready(id, true, |out| ReplyFrame::bare(out, xid, 0, error));
             }
         }
+    }
+
+    /// Adds identities that the client has proved. If it would have too many, closes the connection and returns false.
+    fn add_identities(&mut self, id: ConnId, xid: i32, mut ids: Vec<Id>) -> bool {
+        let is_exhausted = self.is_memory_exhausted();
+        let Some(conn) = self.conn(id) else { return false };
+        // Pending requests keep the list that they were read with, so an unchanged list must not be copied.
+        ids.retain(|new| !conn.auth.contains(new));
+        if ids.is_empty() {
+            return true;
+        }
+        let bytes: usize = conn.auth.iter().chain(&ids).map(|who| who.scheme.len() + who.id.len()).sum();
+        let (client, scheme) = (conn.peer, "addauth");
+        if conn.auth.len() + ids.len() > IDENTITIES || bytes > IDENTITY_BYTES {
+            let why =
+                format!("a connection may have at most {IDENTITIES} identities, of {IDENTITY_BYTES} bytes together");
+            self.note_failure(AuthFailure { client, scheme, why });
+            self.ready(id, true, |out| ReplyFrame::bare(out, xid, 0, ErrorCode::AuthFailed));
+            return false;
+        }
+        if is_exhausted && bytes > IDENTITY_BYTES_EXHAUSTED {
+            // After an error the client would give up, but another server may have memory.
+            let why = "too little memory is left for its identities (memory.limit.bytes)".to_owned();
+            self.note_failure(AuthFailure { client, scheme, why });
+            self.close(id);
+            return false;
+        }
+        conn.add_identities(ids);
+        true
     }
 
     /// Returns true if a client that asks for the ensemble `name` may stay; `None` if the scheme is disabled.
@@ -66,14 +104,16 @@ impl Frontend {
     /// Closes the connection without an answer: after an error the client would give up, but it should try another
     /// server.
     fn send_elsewhere(&mut self, id: ConnId, name: &[u8]) {
-        let why = format!("it wants the ensemble {:?}", String::from_utf8_lossy(name));
+        let why = format!("it wants the ensemble {:?}", String::from_utf8_lossy(&name[..name.len().min(REASON_BYTES)]));
         if let Some(client) = self.peek(id).map(|conn| conn.peer) {
             self.note_failure(AuthFailure { client, scheme: "ensemble", why });
         }
         self.close(id);
     }
 
-    fn note_failure(&mut self, failure: AuthFailure) {
+    fn note_failure(&mut self, mut failure: AuthFailure) {
+        failure.why.truncate(failure.why.floor_char_boundary(REASON_BYTES));
+        failure.why.shrink_to_fit();
         self.stats.auth_failed += u64::from(!failure.scheme.is_empty());
         if self.auth_failures.len() < FAILURES {
             self.auth_failures.push(failure);
@@ -144,10 +184,9 @@ impl Frontend {
         });
         match outcome {
             Ok((token, ids)) => {
-                if !ids.is_empty() {
-                    conn.add_identities(ids);
+                if self.add_identities(id, xid, ids) {
+                    self.ready(id, false, answered(token.as_deref(), ErrorCode::Ok));
                 }
-                self.ready(id, false, answered(token.as_deref(), ErrorCode::Ok));
             }
             Err(why) => {
                 let client = conn.peer;

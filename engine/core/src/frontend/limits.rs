@@ -3,12 +3,14 @@
 use super::Frontend;
 use super::connection::Pending;
 use super::counters::{Merge, counters};
-use crate::acl::{allows, perms};
+use crate::acl::{Acl, Id, allows, perms};
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, Instant, Zxid};
-use crate::jute::{MultiOp, OpCode, ReplyFrame, Request, SetData};
+use crate::jute::{AclItem, AclList, MultiOp, OpCode, ReplyFrame, Request, SetData, SetWatches};
 use crate::settings;
 use crate::tree::Tree;
+use crate::watch::{WatchKind, WatcherType};
+use crate::work::{self, Work};
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -71,13 +73,25 @@ impl ConnectRate {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Bucket {
+/// State by which a frontend admits sessions and requests.
+#[derive(Debug, Default)]
+pub(super) struct Admission {
+    /// Tokens taken from the bucket of [`ConnectRate`], and when it was last filled.
     taken: u32,
     filled: Instant,
+    /// Connections with one of the sessions reserved for operators; some may be closed.
+    reserve: Vec<ConnId>,
+    /// By slot: the generation of the last connection that has opened a new session, instead of resuming one.
+    new_sessions: Vec<Option<u32>>,
+    /// Upper bound of the bytes of pending large requests: those that were answered are subtracted only by a recount.
+    large_bytes: usize,
+    /// See [`crate::memory::MemoryBound::is_exhausted`].
+    memory_exhausted: bool,
 }
 
-impl Bucket {
+pub(super) use Admission as Bucket;
+
+impl Admission {
     /// Takes a token; returns false if none is left.
     pub(super) fn take(&mut self, now: Instant, rate: &ConnectRate) -> bool {
         if rate.tokens == 0 {
@@ -111,7 +125,7 @@ counters! {
         /// Connections closed because they did not ask for a session in time.
         pub sessionless_expired: u64,
         pub large_requests_rejected: u64,
-        /// Requests answered with an error because they would have exceeded a limit of watches.
+        /// Requests answered with an error because they would have exceeded a limit of watches, or memory is exhausted.
         pub watches_refused: u64,
         pub writes_refused_for_memory: u64,
         /// Reads answered with an error because their replies would have been too long.
@@ -144,6 +158,9 @@ const RESERVE: usize = 4;
 impl Frontend {
     /// Replaces the limits. Existing connections, requests and watches may exceed them.
     pub fn set_limits(&mut self, limits: Limits) {
+        if limits.large_request != self.config.limits.large_request {
+            self.connects.large_bytes = usize::MAX;
+        }
         self.config.limits = limits;
     }
 
@@ -153,18 +170,36 @@ impl Frontend {
         self.memory_short = short;
     }
 
+    /// Sets whether memory is nearly used up. While it is, connections get no more watches, and only a few identities.
+    pub fn set_memory_exhausted(&mut self, exhausted: bool) {
+        self.connects.memory_exhausted = exhausted;
+    }
+
+    pub(super) fn is_memory_exhausted(&self) -> bool {
+        self.connects.memory_exhausted
+    }
+
+    /// Returns the bytes of all pending requests.
+    pub fn pending_bytes(&self) -> usize {
+        self.pending_bytes
+    }
+
     pub fn limit_counts(&self) -> LimitCounts {
         self.limit_counts
     }
 
     /// Returns true if a large request fits beside the pending ones; otherwise counts it and closes the connection.
-    /// Large requests are rare, so the pending ones are added up only when another arrives.
+    /// The pending ones are recounted only when their upper bound has reached the limit.
     pub(super) fn admits_large(&mut self, id: ConnId, bytes: usize) -> bool {
-        let threshold = self.config.limits.large_request;
-        let conns = self.conns.iter().filter_map(|slot| slot.conn.as_ref());
-        let requests = conns.flat_map(|conn| &conn.pending).filter(|p| !matches!(p, Pending::Ready { .. }));
-        let waiting: usize = requests.map(Pending::bytes).filter(|bytes| *bytes > threshold).sum();
-        if waiting.saturating_add(bytes) <= self.config.limits.large_bytes {
+        let limit = self.config.limits.large_bytes;
+        let mut pending = self.connects.large_bytes.min(self.pending_bytes);
+        if pending.saturating_add(bytes) > limit && bytes <= limit {
+            pending = self.count_large_bytes();
+            self.charge(id, "large request", (self.conns.len() + self.pending) as Work * work::NODE);
+        }
+        let fits = pending.saturating_add(bytes) <= limit;
+        self.connects.large_bytes = pending + if fits { bytes } else { 0 };
+        if fits {
             return true;
         }
         self.limit_counts.large_requests_rejected += 1;
@@ -172,8 +207,18 @@ impl Frontend {
         false
     }
 
+    fn count_large_bytes(&self) -> usize {
+        let threshold = self.config.limits.large_request;
+        let conns = self.conns.iter().filter_map(|slot| slot.conn.as_ref());
+        let requests = conns.flat_map(|conn| &conn.pending).filter(|p| !matches!(p, Pending::Ready { .. }));
+        requests.map(Pending::bytes).filter(|bytes| *bytes > threshold).sum()
+    }
+
     /// Returns true if a client may get a new session now; counts the refusal if not.
     pub(super) fn admits_session(&mut self, id: ConnId, tree: &Tree) -> bool {
+        let (new_sessions, slot) = (&mut self.connects.new_sessions, id.slot as usize);
+        new_sessions.resize(new_sessions.len().max(slot + 1), None);
+        new_sessions[slot] = Some(id.generation);
         if self.memory_short && !self.takes_reserve(id) {
             self.limit_counts.sessions_refused_for_memory += 1;
             return false;
@@ -189,8 +234,11 @@ impl Frontend {
         let is_operator = self.peek(id).is_some_and(|conn| {
             conn.peer.ip().to_canonical().is_loopback() || conn.auth.iter().any(|who| &*who.scheme == "super")
         });
-        let taken = || self.conns.iter().filter_map(|slot| slot.conn.as_ref()).filter(|conn| conn.in_reserve).count();
-        let is_left = is_operator && taken() < RESERVE;
+        let mut reserve = core::mem::take(&mut self.connects.reserve);
+        reserve.retain(|id| self.peek(*id).is_some_and(|conn| conn.in_reserve));
+        let is_left = is_operator && reserve.len() < RESERVE;
+        reserve.extend(is_left.then_some(id));
+        self.connects.reserve = reserve;
         if let Some(conn) = self.conn(id) {
             conn.in_reserve = is_left;
         }
@@ -221,11 +269,56 @@ impl Frontend {
 
     /// Returns true if the connection may set another watch; counts the refusal if not.
     pub(super) fn admits_watch(&mut self, id: ConnId) -> bool {
-        let limits = &self.config.limits;
-        let room = self.watches.summary().watches < limits.watches
-            && (limits.connection_watches == usize::MAX || self.watches.paths_of(id.slot) < limits.connection_watches);
+        self.admits_watches(id, 1, 1)
+    }
+
+    /// As [`Frontend::admits_watch`], but what the connection has already counts against no limit: neither a watch that it
+    /// renews, nor a path that it watches in another way.
+    #[allow(dead_code, reason = "for reads, in place of admits_watch")]
+    pub(super) fn admits_watch_on(&mut self, id: ConnId, path: &str, kind: WatchKind) -> bool {
+        if self.has_room_for_watches(id, 1, 1) {
+            return true;
+        }
+        let same = match kind {
+            WatchKind::Data => WatcherType::Data,
+            WatchKind::Child => WatcherType::Children,
+            WatchKind::Persistent => WatcherType::Persistent,
+            WatchKind::Recursive => WatcherType::PersistentRecursive,
+        };
+        let is_new_path = !self.watches.contains(id.slot, path, WatcherType::Any);
+        self.watches.contains(id.slot, path, same) || self.admits_watches(id, 1, usize::from(is_new_path))
+    }
+
+    /// Checks a setWatches. A client that resumes its session keeps its watches whatever the limits are, unless memory is
+    /// exhausted. Then its connection is closed after the reply, so that it tries another server: clients ignore the error,
+    /// and would wait for events that never come.
+    #[allow(dead_code, reason = "for reads, before set_watches")]
+    pub(super) fn admits_restored_watches(&mut self, id: ConnId, watches: &SetWatches<'_>) -> Result<(), ErrorCode> {
+        let SetWatches { data, exist, child, persistent, persistent_recursive, .. } = watches;
+        let count = data.len() + exist.len() + child.len() + persistent.len() + persistent_recursive.len();
+        let is_new_session = self.connects.new_sessions.get(id.slot as usize) == Some(&Some(id.generation));
+        let is_limited = count > 0 && (is_new_session || self.is_memory_exhausted());
+        if !is_limited || self.admits_watches(id, count, count) {
+            return Ok(());
+        }
+        if self.is_memory_exhausted() {
+            self.close(id);
+        }
+        Err(ErrorCode::ThrottledOp)
+    }
+
+    fn admits_watches(&mut self, id: ConnId, watches: usize, paths: usize) -> bool {
+        let room = self.has_room_for_watches(id, watches, paths);
         self.limit_counts.watches_refused += u64::from(!room);
         room
+    }
+
+    fn has_room_for_watches(&self, id: ConnId, watches: usize, paths: usize) -> bool {
+        let limits = &self.config.limits;
+        let fits_connection = || self.watches.paths_of(id.slot) + paths <= limits.connection_watches;
+        !self.is_memory_exhausted()
+            && self.watches.summary().watches + watches <= limits.watches
+            && (limits.connection_watches == usize::MAX || paths == 0 || fits_connection())
     }
 
     /// Returns true if a write would make the tree larger, as far as this server's copy tells. A client that may not
@@ -238,7 +331,14 @@ impl Frontend {
             let before = if may(perms::READ) { node.data().map_or(0, <[u8]>::len) } else { 0 };
             may(perms::WRITE) && set.data.map_or(0, <[u8]>::len) > before
         };
+        let longer_acl = |path: &str, acl: &AclList<'_>| {
+            let before = tree.get(path).and_then(|node| node.acl().clone());
+            let may = self.config.skip_acl || allows(&before, perms::ADMIN, &conn.auth);
+            let bytes = |entry: &Acl| acl_entry_bytes(&entry.scheme, &entry.id);
+            may && acl_bytes(acl, &conn.auth) > before.map_or(0, |entries| entries.iter().map(bytes).sum())
+        };
         match Request::decode(op, body) {
+            Ok(Request::SetAcl { path, acl: Some(acl), .. }) => longer_acl(&path, &acl),
             Ok(Request::Create(create)) => {
                 let exists = create.path.as_deref().is_some_and(|path| tree.get(path).is_some());
                 create.op != OpCode::CreateIfNotExists || !exists
@@ -254,6 +354,23 @@ impl Frontend {
     }
 }
 
+/// Returns the approximate memory of an ACL once it is stored. The open ACL takes none, so it can always be set.
+fn acl_bytes(acl: &AclList<'_>, identities: &[Id]) -> usize {
+    // The scheme `auth` stands for each identity of the client but its address.
+    let proved = identities.iter().filter(|who| &*who.scheme != "ip");
+    let expanded: usize = proved.map(|who| acl_entry_bytes(&who.scheme, &who.id)).sum();
+    let bytes = |entry: AclItem<'_>| match (entry.scheme.as_deref(), entry.id.as_deref()) {
+        (Some("world"), Some("anyone")) if entry.perms == perms::ALL && acl.len() == 1 => 0,
+        (Some("auth"), _) => expanded,
+        (scheme, id) => acl_entry_bytes(scheme.unwrap_or_default(), id.unwrap_or_default()),
+    };
+    acl.iter().map(bytes).sum()
+}
+
+fn acl_entry_bytes(scheme: &str, id: &str) -> usize {
+    size_of::<Acl>() + scheme.len() + id.len()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -265,12 +382,56 @@ mod tests {
     #[test]
     fn tokens_run_out_and_come_back() {
         let rate = ConnectRate { tokens: 2, fill_time: Duration::from_millis(100), fill_count: 1 };
-        let mut bucket = Bucket { filled: at(1000), ..Bucket::default() };
-        let takes = |bucket: &mut Bucket, ms| bucket.take(at(ms), &rate);
+        let mut bucket = Admission { filled: at(1000), ..Admission::default() };
+        let takes = |bucket: &mut Admission, ms| bucket.take(at(ms), &rate);
         assert_eq!([1000, 1000, 1000].map(|ms| takes(&mut bucket, ms)), [true, true, false]);
         assert_eq!([1099, 1150, 1199, 1200].map(|ms| takes(&mut bucket, ms)), [false, true, false, true]);
         assert_eq!([9000, 9000, 9000].map(|ms| takes(&mut bucket, ms)), [true, true, false], "no more than it holds");
-        assert!(Bucket::default().take(at(1), &ConnectRate::default()), "no bucket, no limit");
+        assert!(Admission::default().take(at(1), &ConnectRate::default()), "no bucket, no limit");
+    }
+
+    fn frontend_with(limits: Limits) -> (Frontend, ConnId) {
+        let mut frontend = Frontend::default();
+        frontend.set_limits(limits);
+        let id = frontend.open(at(0), SocketAddr::from(([10, 0, 0, 1], 4711)));
+        (frontend, id)
+    }
+
+    #[test]
+    fn a_watch_can_be_renewed_at_the_limit() {
+        let (mut frontend, id) = frontend_with(Limits { watches: 2, connection_watches: 1, ..Limits::default() });
+        frontend.watches.add(id.slot, "/a", WatchKind::Data);
+        assert!(!frontend.admits_watch_on(id, "/b", WatchKind::Data), "a second path");
+        assert!(frontend.admits_watch_on(id, "/a", WatchKind::Child), "a second watch on the same path");
+        frontend.watches.add(id.slot, "/a", WatchKind::Child);
+        assert!(!frontend.admits_watch_on(id, "/a", WatchKind::Persistent), "a third watch");
+        frontend.set_memory_exhausted(true);
+        assert!(frontend.admits_watch_on(id, "/a", WatchKind::Data));
+        assert_eq!(frontend.limit_counts().watches_refused, 2);
+    }
+
+    #[test]
+    fn only_a_resumed_session_restores_watches_beyond_the_limit() {
+        let paths = ["/a".into(), "/b".into(), "/c".into()];
+        let list = |count: usize| crate::jute::StrList::new(&paths[..count]);
+        let watches = |count| SetWatches {
+            relative_zxid: 0,
+            data: list(0),
+            exist: list(count),
+            child: list(0),
+            persistent: list(0),
+            persistent_recursive: list(0),
+        };
+        let (mut frontend, new) = frontend_with(Limits { watches: 2, ..Limits::default() });
+        let resumed = frontend.open(at(0), SocketAddr::from(([10, 0, 0, 2], 4711)));
+        assert!(frontend.admits_session(new, &Tree::new()));
+        assert_eq!(frontend.admits_restored_watches(new, &watches(2)), Ok(()));
+        assert_eq!(frontend.admits_restored_watches(new, &watches(3)), Err(ErrorCode::ThrottledOp));
+        assert_eq!(frontend.admits_restored_watches(resumed, &watches(3)), Ok(()));
+        frontend.set_memory_exhausted(true);
+        assert_eq!(frontend.admits_restored_watches(resumed, &watches(0)), Ok(()));
+        assert_eq!(frontend.admits_restored_watches(resumed, &watches(1)), Err(ErrorCode::ThrottledOp));
+        assert_eq!([new, resumed].map(|id| frontend.accepts_input(id)), [true, false]);
     }
 
     #[test]

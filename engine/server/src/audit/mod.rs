@@ -19,12 +19,18 @@ use std::time::{Duration, Instant};
 
 /// Maximum number of records that wait for a slow disk, some tens of megabytes. Further ones are lost and counted.
 const WAITING: usize = 200_000;
+/// Waiting records may take this fraction of the memory that is left, and at least [`MIN_WAITING_BYTES`]: a path or an ACL
+/// can have a megabyte.
+const HEADROOM_FRACTION: usize = 16;
+const MIN_WAITING_BYTES: usize = 4 << 20;
 /// Records that arrive within this time are written together, because a wakeup and a write for each would cost more than the
 /// record itself. A change is still in the file soon after its reply, and stays there if the server crashes.
 const TOGETHER: Duration = Duration::from_millis(2);
 const LONG_WRITE: usize = 1 << 20;
 /// Records that are kept for the console.
 const KEPT: usize = 200;
+/// Bytes of a path that are kept for the console.
+const KEPT_PATH_BYTES: usize = 4 << 10;
 /// Minimum time between messages about lost records.
 const COMPLAINTS: Duration = Duration::from_secs(10);
 
@@ -40,6 +46,9 @@ pub(crate) struct AuditLog {
 #[derive(Debug, Default)]
 struct Shared {
     waiting: AtomicUsize,
+    waiting_bytes: AtomicUsize,
+    /// Memory that the server has left.
+    headroom: AtomicUsize,
     lost: AtomicU64,
     /// The last records, oldest first.
     last: Mutex<VecDeque<(WallMs, AuditRecord)>>,
@@ -48,7 +57,12 @@ struct Shared {
 impl Shared {
     fn keep(&self, now: WallMs, records: Vec<AuditRecord>) {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.extend(records.into_iter().map(|record| (now, record)));
+        let shortened = |path: Box<str>| match path.len() > KEPT_PATH_BYTES {
+            true => format!("{}…", &path[..path.floor_char_boundary(KEPT_PATH_BYTES)]).into(),
+            false => path,
+        };
+        let shown = |record: AuditRecord| AuditRecord { path: record.path.map(shortened), acl: None, ..record };
+        last.extend(records.into_iter().map(|record| (now, shown(record))));
         let surplus = last.len().saturating_sub(KEPT);
         last.drain(..surplus);
     }
@@ -77,10 +91,19 @@ impl AuditLog {
         Ok(log)
     }
 
+    /// Sets the memory that the server has left, which limits the records that wait.
+    pub(crate) fn set_headroom(&self, bytes: usize) {
+        self.shared.headroom.store(bytes, Ordering::Relaxed);
+    }
+
     pub(crate) fn write(&self, now: WallMs, records: Vec<AuditRecord>) {
-        let count = records.len();
-        if self.shared.waiting.fetch_add(count, Ordering::Relaxed) > WAITING {
+        let (count, bytes) = (records.len(), bytes_of(&records));
+        let limit = (self.shared.headroom.load(Ordering::Relaxed) / HEADROOM_FRACTION).max(MIN_WAITING_BYTES);
+        let waiting = self.shared.waiting.fetch_add(count, Ordering::Relaxed);
+        let waiting_bytes = self.shared.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if waiting > WAITING || waiting_bytes > limit {
             self.shared.waiting.fetch_sub(count, Ordering::Relaxed);
+            self.shared.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.shared.lost.fetch_add(count as u64, Ordering::Relaxed);
             return;
         }
@@ -117,6 +140,11 @@ impl AuditLog {
     }
 }
 
+fn bytes_of(records: &[AuditRecord]) -> usize {
+    let length = |text: &Option<Box<str>>| text.as_deref().map_or(0, str::len);
+    size_of_val(records) + records.iter().map(|record| length(&record.path) + length(&record.acl)).sum::<usize>()
+}
+
 /// Makes a record of an operation of the server itself.
 fn of_server(operation: &'static str, outcome: AuditOutcome) -> AuditRecord {
     let session = SessionId::NONE;
@@ -139,12 +167,14 @@ impl Writer {
                 let time = self.form.time(now);
                 for record in &records {
                     self.form.write(&mut lines, &time, record);
+                    count += 1;
+                    // Each line repeats the client's identities, so the lines of one multi can be far longer than it is.
+                    if lines.len() > LONG_WRITE {
+                        self.put(&mut lines, &mut count);
+                    }
                 }
-                count += records.len();
+                self.shared.waiting_bytes.fetch_sub(bytes_of(&records), Ordering::Relaxed);
                 self.shared.keep(now, records.split_off(records.len().saturating_sub(KEPT)));
-                if lines.len() > LONG_WRITE {
-                    self.put(&mut lines, &mut count);
-                }
             }
             self.put(&mut lines, &mut count);
             self.complain("the disk is too slow");
@@ -175,5 +205,22 @@ impl Writer {
             self.complained = Some(Instant::now());
             tracing::error!(lost, "records of the audit log are lost: {why}");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_records_wait_only_within_the_memory_that_is_left() {
+        // Without a writer, every record waits.
+        let log = AuditLog { shared: Arc::default(), writer: Mutex::new(None) };
+        let long = AuditRecord { path: Some("x".repeat(1 << 20).into()), ..of_server("delete", AuditOutcome::Failure) };
+        log.set_headroom(160 << 20);
+        (0..30).for_each(|_| log.write(WallMs(0), vec![long.clone()]));
+        assert_eq!((log.shared.waiting.load(Ordering::Relaxed), log.shared.lost.load(Ordering::Relaxed)), (10, 20));
+        log.shared.keep(WallMs(0), vec![long]);
+        assert!(log.last()[0]["path"].as_str().unwrap().len() < 2 * KEPT_PATH_BYTES);
     }
 }

@@ -178,19 +178,19 @@ keys! {
     OUTSTANDING_LIMIT = Key::int("globalOutstandingLimit", Group::Limits, 0, I32_MAX, "0").unit("requests").live()
         .means("Requests of all connections that may wait for their answers; while there are so many, only connections are read that wait for nothing. 0 means no limit but that of outstanding.bytes: waiting requests cost memory here and no threads. In ZooKeeper the default is 1000.");
     OUTSTANDING_BYTES = Key::int("outstanding.bytes", Group::Limits, 64 * 1024, i64::MAX, "67108864").unit("bytes").live()
-        .means("The same by bytes of requests.");
+        .means("The same by bytes of requests, but at most 1/32 of the memory that is left (memory.limit.bytes).");
     REQUEST_THROTTLE = Key::int("request_throttle_max_requests", Group::Limits, 0, I32_MAX, "0").unit("requests").live()
         .means("ZooKeeper's second name for a limit on requests in progress; the lower of this and globalOutstandingLimit counts. 0 means no limit.");
     CONNECTION_UNSENT = Key::int("connection.unsent.bytes", Group::Limits, 2 * MIB, i64::MAX, "33554432").unit("bytes")
-        .means("A client that leaves so many bytes of replies and events unread is disconnected; the one reply that it is taking does not count. It is not read from 1 MiB on. A reply may be 32 times as long, and so much may all clients of an executor leave unread together; then the one that leaves most is disconnected.");
+        .means("Output buffer limit per connection. At 1 MiB of unsent replies and events the server stops reading the client's requests; at this limit it disconnects the client. The longest reply is not counted. A single reply, and the total of one executor, may reach 32 times this limit, or less if memory.limit.bytes leaves no room for that. A longer reply becomes the error -1; beyond the total, the connection with the largest backlog is closed.");
     WATCHES_MAX = Key::int("watches.max", Group::Limits, 0, I32_MAX, "0").unit("watches").live()
-        .means("Watches of this server's clients beyond which a request that sets a new one is answered with the error -127 (throttled) instead. Clients that reconnect keep theirs. 0 means no limit.");
+        .means("Watches of this server's clients beyond which a request that sets a new one is answered with the error -127 (throttled) instead. Clients that resume their session keep theirs. 0 means no limit.");
     CONNECTION_WATCHES_MAX = Key::int("connection.watches.max", Group::Limits, 0, I32_MAX, "0").unit("paths").live()
         .means("The same for the paths that one connection watches.");
     MEMORY_REFUSE = Key::int("memory.refuse.percent", Group::Limits, 0, 100, "90").unit("%").live()
-        .means("Share of memory.limit.bytes from which on memory is short. Then creates and sets of longer data are answered with the error -127 (throttled), and no new sessions are opened, but a few for clients on the server's machine and for the super user's certificate; reads, deletes and clients that come back go on. The leader refuses for all clients, another server for its own. 0 means never.");
+        .means("Share of memory.limit.bytes from which on memory is short. Then creates and sets of longer data or ACLs are answered with the error -127 (throttled), and no new sessions are opened, but a few for clients on the server's machine and for the super user's certificate; reads, deletes and clients that come back go on. The leader refuses for all clients, another server for its own. From halfway between this and the limit, new watches get -127, too, and a client that reconnects with watches is disconnected. 0 means never.");
     MEMORY_LIMIT = Key::int("memory.limit.bytes", Group::Limits, 0, i64::MAX, "0").unit("bytes").live()
-        .means("Memory that the server may use. 0 means what its control group allows, or else what the machine has.");
+        .means("Memory that the server may use; 0 means the limit of its cgroup, or else the machine's memory. Use is measured every 20 ms, and the client executors share what is left. A reply may take a quarter of that (a longer one becomes the error -1), and unsent output three eighths (then the connection with the largest backlog is closed). Partly received requests may take an eighth: further ones wait, a single longer one closes its connection, and so does a client that stalls within a request for a second or two while others wait. Pipelining and the rate of input are limited, too. Requests up to 2 KiB, replies up to 2 MiB and the data of any one znode always pass.");
 
     TICK_TIME = Key::int("tickTime", Group::Sessions, 1, 600_000, "3000").unit("ms")
         .means("Base unit of time; limits of the session timeout follow from it.");
@@ -420,7 +420,7 @@ keys! {
     READ_ONLY = Key::bool("readonlymode.enabled", Group::Ensemble, "false")
         .means("A server that has found no leader for two seconds (or tickTime, if that is longer) serves clients that connect as read-only: they read the last state that it knows, and writes are refused (-119) until it has a leader again. In ZooKeeper this takes localSessionsEnabled, too. As there, it may also be given as a Java system property.");
     HISTORY_BYTES = Key::int("ensemble.history.bytes", Group::Ensemble, 64 * 1024, 64 * 1024 * MIB, "67108864").unit("bytes")
-        .means("Recent transactions that are kept in memory for servers that must catch up. One that missed more gets it from the log on disk, and a snapshot of the whole tree if the log does not reach back that far or would cost more.");
+        .means("Recent transactions that are kept in memory for servers that must catch up. One that missed more gets it from the log on disk, and a snapshot of the whole tree if the log does not reach back that far or would cost more. If it is not given, it is at most 1/16 of memory.limit.bytes at the start.");
     BOOTSTRAP = Key::bool("ensemble.bootstrap", Group::Ensemble, "false")
         .flagged("bootstrap")
         .means("To be given once, as `--bootstrap true`, to a server that has stood alone and whose data is to be that of its new ensemble: with a majority of the voters, of which the others have no data, it founds the ensemble, and they get its data. Without it an ensemble is founded by servers that all have none. On a member of an ensemble of several it has an effect only if all other voters are there and have lost their data for good: then it founds the ensemble anew with what it has. Remove it afterwards.");

@@ -1,13 +1,16 @@
 //! Settings and facts that can change while the server runs. The operator's thread writes them; executors check for changes at
 //! every tick, which costs one comparison.
 
+mod memory;
 mod operator;
 
+pub use memory::MemoryUse;
 pub(crate) use operator::{Operator, Reload, connection_limits};
 
 use crate::config::{Config, Limits, Settings};
 use crate::four_letter::{Snapshot, Whitelist};
 use crate::metrics::{AdminMeasures, Loaded, Measures, change_lines};
+use memory::{Measurement, MemoryMeter};
 use ringkeeper_core::frontend::{ClientAhead, LimitCounts};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::sasl::Sasl;
@@ -38,17 +41,6 @@ impl Current {
     }
 }
 
-/// Memory at the last check.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct MemoryUse {
-    /// Bytes that the process uses.
-    pub used: u64,
-    /// Bytes that the process may use.
-    pub limit: u64,
-    /// True while new sessions and growing writes are refused.
-    pub short: bool,
-}
-
 /// State that the operator's thread and the executors share.
 #[derive(Debug)]
 pub(crate) struct Live {
@@ -57,9 +49,7 @@ pub(crate) struct Live {
     current: Mutex<Arc<Current>>,
     /// Version that each executor with clients has applied.
     taken_over: Mutex<Vec<Weak<AtomicU64>>>,
-    used: AtomicU64,
-    limit: AtomicU64,
-    short: AtomicBool,
+    memory: MemoryMeter,
     /// The leader belongs to an older release, and does not know ClickHouse Keeper's dialect.
     leader_lacks_keeper: AtomicBool,
     /// 0 without an oracle, 1 if it does not permit this server to go on alone, 2 if it does.
@@ -78,9 +68,7 @@ impl Live {
             version: AtomicU64::new(0),
             current: Mutex::new(Arc::new(current)),
             taken_over: Mutex::default(),
-            used: AtomicU64::new(0),
-            limit: AtomicU64::new(0),
-            short: AtomicBool::new(false),
+            memory: MemoryMeter::new(),
             leader_lacks_keeper: AtomicBool::new(false),
             oracle: AtomicU8::new(0),
             certificate_ends: AtomicI64::new(0),
@@ -115,11 +103,7 @@ impl Live {
     }
 
     pub(crate) fn memory(&self) -> MemoryUse {
-        MemoryUse {
-            used: self.used.load(Ordering::Relaxed),
-            limit: self.limit.load(Ordering::Relaxed),
-            short: self.short.load(Ordering::Relaxed),
-        }
+        self.memory.last()
     }
 
     pub(crate) fn set_clock_difference(&self, ms: i64) {
@@ -158,12 +142,6 @@ impl Live {
 
     fn set_oracle(&self, permits: bool) {
         self.oracle.store(1 + u8::from(permits), Ordering::Relaxed);
-    }
-
-    fn set_memory(&self, memory: MemoryUse) {
-        self.used.store(memory.used, Ordering::Relaxed);
-        self.limit.store(memory.limit, Ordering::Relaxed);
-        self.short.store(memory.short, Ordering::Relaxed);
     }
 }
 
@@ -214,10 +192,13 @@ impl Follower {
         (self.leader_lacks_keeper.replace(lacks) != lacks).then_some(!lacks)
     }
 
+    pub(crate) fn measure_memory(&self) -> Measurement {
+        self.live.memory.measure()
+    }
+
     /// Returns whether memory is short, if that has changed since the last call.
-    pub(crate) fn memory_changed(&self) -> Option<bool> {
-        let short = self.live.short.load(Ordering::Relaxed);
-        (self.short.replace(short) != short).then_some(short)
+    pub(crate) fn memory_changed(&self, memory: &Measurement) -> Option<bool> {
+        (self.short.replace(memory.short) != memory.short).then_some(memory.short)
     }
 }
 
@@ -302,7 +283,8 @@ pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String
         ),
         said(
             |c| c.watches_refused,
-            "requests refused: they would have set more watches than watches.max or connection.watches.max",
+            "requests refused: they would have set more watches than watches.max, connection.watches.max or \
+             memory.limit.bytes allows",
         ),
         said(
             |c| c.writes_refused_for_memory,
@@ -310,7 +292,8 @@ pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String
         ),
         said(
             |c| c.replies_refused,
-            "reads refused with the error -1: their replies would have been longer than 32 times connection.unsent.bytes",
+            "reads refused with the error -1: their replies would have been longer than 32 times connection.unsent.bytes, \
+             or too long for the memory that is left (memory.limit.bytes)",
         ),
         said(
             |c| c.writes_too_long,
@@ -341,6 +324,7 @@ mod tests {
     use super::*;
     use crate::config::Inputs;
     use ringkeeper_core::ids::Zxid;
+    use ringkeeper_core::memory::MemoryBound;
 
     #[test]
     fn executors_hear_of_each_change_once() {
@@ -355,21 +339,21 @@ mod tests {
             executor.take_over_changes(|current| connections = current.limits.connections);
             connections
         };
-        assert!(taken_over(&one).is_none() && one.memory_changed().is_none());
+        assert!(taken_over(&one).is_none() && one.memory_changed(&one.measure_memory()).is_none());
         live.change(load("maxCnxns=7"));
         assert!(!live.is_taken_over(1), "the first has clients and goes on as before");
-        live.set_memory(MemoryUse { used: 9, limit: 10, short: true });
+        live.memory.set_bound(MemoryBound { limit: 10, percent: 90 });
         for executor in [&one, &two] {
             assert_eq!(taken_over(executor), Some(7));
-            assert_eq!(executor.memory_changed(), Some(true));
-            assert!(taken_over(executor).is_none() && executor.memory_changed().is_none());
+            assert_eq!(executor.memory_changed(&executor.measure_memory()), Some(true));
+            assert!(taken_over(executor).is_none() && executor.memory_changed(&executor.measure_memory()).is_none());
             assert!(live.is_taken_over(1), "the second had no clients before");
         }
         live.change(load(""));
         drop(one);
         taken_over(&two);
         assert!(live.is_taken_over(2), "an executor that has ended is not waited for");
-        assert_eq!(live.memory(), MemoryUse { used: 9, limit: 10, short: true });
+        assert!(matches!(live.memory(), MemoryUse { limit: 10, short: true, .. }));
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Runs the operator's thread: on SIGHUP it reads the configuration and the files of TLS again, and it regularly checks the
 //! memory in use.
 
-use super::{Current, Live, MemoryUse};
+use super::{Current, Live};
 use crate::config::key_type::Group;
 use crate::config::settings::{Change, changes};
 use crate::config::{Config, Limits, Problems};
-use crate::doctor::{kib, memory_limit};
+use crate::doctor::memory_limit;
 use crate::logging;
 use crate::sasl::Users;
 use crate::tls::Renewals;
@@ -52,6 +52,8 @@ impl Operator {
         let asked = Arc::new(AtomicBool::new(false));
         flag::register(SIGHUP, Arc::clone(&asked))?;
         let mut watch = MemoryWatch::default();
+        // The limit must be known before the first client is served.
+        watch.look(&self.live, Instant::now());
         thread::Builder::new().name("operator".to_owned()).spawn(move || {
             loop {
                 if asked.swap(false, Ordering::Relaxed) {
@@ -64,9 +66,7 @@ impl Operator {
                 if let Some(file) = &self.oracle {
                     self.live.set_oracle(permits(file));
                 }
-                if let Some(used) = used() {
-                    watch.look(&self.live, used, Instant::now());
-                }
+                watch.look(&self.live, Instant::now());
                 thread::sleep(PAUSE);
             }
         })?;
@@ -149,27 +149,12 @@ struct MemoryWatch {
 }
 
 impl MemoryWatch {
-    /// Judges `used` bytes of this process.
-    fn look(&mut self, live: &Live, used: u64, now: Instant) {
+    /// Updates the limit, and measures the memory in use.
+    fn look(&mut self, live: &Live, now: Instant) {
         let configured = live.current().limits.memory;
         let limit = configured.bytes.unwrap_or_else(|| self.limit(now));
-        let before = live.memory();
-        let short = MemoryBound { limit, percent: configured.percent }.is_short(used, before.short);
-        live.set_memory(MemoryUse { used, limit, short });
-        let (used_mib, limit_mib) = (used >> 20, limit >> 20);
-        match (before.short, short) {
-            (false, true) => tracing::error!(
-                used_mib,
-                limit_mib,
-                "memory is short: no new sessions, and no writes that make the tree larger, until some is free; \
-                 delete nodes, give the server more, or see memory.refuse.percent and memory.limit.bytes. Clients on this machine \
-                 still get a few sessions, which can read and delete"
-            ),
-            (true, false) => {
-                tracing::info!(used_mib, limit_mib, "memory is no longer short: nothing is refused for it")
-            }
-            _ => {}
-        }
+        live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
+        let short = live.memory.measure().short;
         if short && self.gave_back.is_none_or(|last| now - last >= GIVE_BACK_EVERY) {
             self.gave_back = Some(now);
             give_back();
@@ -191,11 +176,6 @@ impl MemoryWatch {
 /// Returns true if the oracle's file begins with 1. As in ZooKeeper, a file that cannot be read permits nothing.
 fn permits(file: &Path) -> bool {
     fs::read(file).is_ok_and(|text| text.first() == Some(&b'1'))
-}
-
-/// Returns the anonymous memory of this process in bytes, which the kernel cannot take back.
-fn used() -> Option<u64> {
-    kib(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon")
 }
 
 /// Has the allocator return unused memory to the system: otherwise deletes would not lower the memory in use.
@@ -233,27 +213,11 @@ mod tests {
             (GIVE_BACK_EVERY / 2, Duration::ZERO),
             (GIVE_BACK_EVERY, GIVE_BACK_EVERY),
         ] {
-            watch.look(&short, 2000, start + after);
+            watch.look(&short, start + after);
             assert_eq!(watch.gave_back, Some(start + given_back), "{after:?}");
         }
         let mut watch = MemoryWatch::default();
-        watch.look(&Live::new(Current::of(&configured("memory.refuse.percent=0"))), u64::MAX, start);
+        watch.look(&Live::new(Current::of(&configured("memory.limit.bytes=1000\nmemory.refuse.percent=0"))), start);
         assert_eq!(watch.gave_back, None);
-    }
-
-    #[test]
-    fn memory_that_was_short_is_so_until_well_below_the_bound() {
-        let live = Live::new(Current::of(&configured("memory.limit.bytes=1000\nmemory.refuse.percent=99\n")));
-        let mut watch = MemoryWatch::default();
-        for (used, short) in [(989, false), (990, true), (975, true), (900, false), (975, false)] {
-            watch.look(&live, used, Instant::now());
-            assert_eq!((live.memory().limit, live.memory().short), (1000, short), "{used}");
-        }
-    }
-
-    #[test]
-    fn this_process_uses_less_than_it_may() {
-        let (used, limit) = (used().unwrap(), memory_limit().unwrap());
-        assert!(used > 0 && used < limit, "{used} of {limit}");
     }
 }

@@ -306,6 +306,24 @@ impl Server {
         checked(unsafe { libc::prlimit(pid, libc::RLIMIT_FSIZE, &limit, std::ptr::null_mut()) }).unwrap();
     }
 
+    /// Makes allocations fail from now on that take the server's data beyond this many bytes of address space.
+    pub fn limit_memory(&self, bytes: u64) {
+        let limit = libc::rlimit { rlim_cur: bytes, rlim_max: libc::RLIM_INFINITY };
+        let pid = self.child().id() as libc::pid_t;
+        // SAFETY: the limit is only read, and there is nowhere to put the old one.
+        checked(unsafe { libc::prlimit(pid, libc::RLIMIT_DATA, &limit, std::ptr::null_mut()) }).unwrap();
+    }
+
+    /// Returns the most resident memory that the server has had, in bytes, without the pages of its program.
+    pub fn peak_memory(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child().id())).unwrap();
+        let kib = |name: &str| -> u64 {
+            let line = status.lines().find_map(|line| line.strip_prefix(name)).expect("the server runs");
+            line.trim().trim_end_matches(" kB").parse().unwrap()
+        };
+        (kib("VmHWM:") - kib("RssFile:")) << 10
+    }
+
     /// SIGKILL, and waits until the process is gone.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {

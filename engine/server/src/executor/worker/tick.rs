@@ -1,24 +1,33 @@
 //! Periodic work of an executor: timeouts, changed settings and memory pressure.
 
 use super::Worker;
+use ringkeeper_core::frontend::{Frontend, Limits};
+use ringkeeper_core::memory::Budgets;
 use ringkeeper_core::replica::Input;
+use ringkeeper_net::{MemoryLimits, Sockets};
 use ringkeeper_node::Clock as _;
+
+/// Longest data of a znode, whatever `jute.maxbuffer` allows.
+const LARGEST_DATA: usize = ringkeeper_core::frame::MAX_LEN / 2;
 
 impl Worker {
     /// Advances the time of sessions, connections and the log, and applies changed settings. Called every [`super::TICK`].
     pub(in crate::executor) fn tick(&self) {
         let event_loop = &mut *self.event_loop.borrow_mut();
         event_loop.tick(self.clock.now());
-        let memory_short = self.live.memory_changed();
+        let memory = self.live.measure_memory();
+        let (memory_short, headroom) = (self.live.memory_changed(&memory), memory.bound.headroom(memory.used));
+        if let Some(audit) = &self.status.audit {
+            audit.set_headroom(headroom);
+        }
         if let Some(replica) = event_loop.replica() {
             self.live.set_leader_knows_keeper(replica.io.replica.leader_knows_keeper());
         }
         let now = std::time::Instant::now();
         if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
-            self.live.take_over_changes(|current| {
-                frontend.set_limits(current.limits.clients.share(self.executors.for_clients().into()));
-                frontend.set_sasl(current.sasl.clone());
-            });
+            self.live.take_over_changes(|current| frontend.set_sasl(current.sasl.clone()));
+            self.apply_limits(frontend, sockets, headroom);
+            frontend.set_memory_exhausted(memory.bound.is_exhausted(memory.used));
             if let Some(short) = memory_short {
                 frontend.set_memory_short(short);
             }
@@ -31,6 +40,7 @@ impl Worker {
                 tracing::error!(%client, "an answer did not fit what the client had asked: its connection was closed. Please report this");
             }
             sockets.tick(now);
+            sockets.keep_waiting_alive(now, |conn| frontend.heard(conn));
         }
         if let Some(sockets) = self.sockets.get() {
             self.status.client_port.accept_from_changed(sockets);
@@ -47,5 +57,17 @@ impl Worker {
             files.update(current, || replica.io.replica.status(&replica.tree()).serving);
         }
         self.due.raise();
+    }
+
+    /// Applies the configured limits, and this executor's share of the memory that is left.
+    fn apply_limits(&self, frontend: &mut Frontend, sockets: &Sockets, headroom: usize) {
+        let frontends = usize::from(self.executors.for_clients());
+        let largest_data = LARGEST_DATA.min(sockets.max_frame());
+        let Budgets { buffers, unsent, input, pending, input_per_tick } =
+            Budgets::of(headroom, frontends, largest_data, frontend.pending_bytes());
+        let configured = self.status.live.current().limits.clients.share(frontends);
+        frontend.set_limits(Limits { pending_bytes: configured.pending_bytes.min(pending), ..configured });
+        frontend.set_buffer_limit(buffers);
+        sockets.set_memory_limits(MemoryLimits { unsent, input, input_per_tick });
     }
 }

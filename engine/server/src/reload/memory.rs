@@ -1,0 +1,110 @@
+//! Measures the memory of this process against its limit. Executors measure at every tick: at full speed, clients could add
+//! hundreds of megabytes between two checks of the operator's thread.
+
+use ringkeeper_core::memory::MemoryBound;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::{Mutex, PoisonError};
+
+/// Memory at the last check.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MemoryUse {
+    /// Bytes that the process uses.
+    pub used: u64,
+    /// Bytes that the process may use.
+    pub limit: u64,
+    /// True while new sessions and growing writes are refused.
+    pub short: bool,
+}
+
+/// A measurement, with the bound that was effective.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Measurement {
+    pub(crate) bound: MemoryBound,
+    pub(crate) used: u64,
+    pub(crate) short: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct MemoryMeter {
+    /// `/proc/self/statm`. It stays open: a read then costs one system call, and works when descriptors have run out.
+    statm: Option<File>,
+    last: Mutex<Measurement>,
+}
+
+impl MemoryMeter {
+    pub(super) fn new() -> MemoryMeter {
+        let last = Measurement { bound: MemoryBound { limit: 0, percent: 0 }, used: 0, short: false };
+        MemoryMeter { statm: File::open("/proc/self/statm").ok(), last: Mutex::new(last) }
+    }
+
+    pub(super) fn last(&self) -> MemoryUse {
+        let Measurement { bound, used, short } = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        MemoryUse { used, limit: bound.limit, short }
+    }
+
+    /// Replaces the bound from the next measurement on.
+    pub(super) fn set_bound(&self, bound: MemoryBound) {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner).bound = bound;
+    }
+
+    pub(super) fn measure(&self) -> Measurement {
+        self.record(self.used().unwrap_or(0))
+    }
+
+    /// Returns the anonymous memory of this process in bytes, which the kernel cannot take back.
+    fn used(&self) -> Option<u64> {
+        let mut text = [0; 160];
+        let length = self.statm.as_ref()?.read_at(&mut text, 0).ok()?;
+        let mut pages = str::from_utf8(&text[..length]).ok()?.split(' ').skip(1).map(str::parse::<u64>);
+        let (resident, of_files) = (pages.next()?.ok()?, pages.next()?.ok()?);
+        // SAFETY: takes no pointers.
+        let page_bytes = u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
+        Some(resident.saturating_sub(of_files) * page_bytes)
+    }
+
+    /// Records that `used` bytes are in use, and logs it if memory pressure begins or ends.
+    fn record(&self, used: u64) -> Measurement {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Measurement { bound: last.bound, used, short: last.bound.is_short(used, last.short) };
+        let before = std::mem::replace(&mut *last, now);
+        drop(last);
+        let (used_mib, limit_mib) = (used >> 20, now.bound.limit >> 20);
+        match (before.short, now.short) {
+            (false, true) => tracing::error!(
+                used_mib,
+                limit_mib,
+                "memory is short: no new sessions, and no writes that make the tree larger, until some is free; \
+                 delete nodes, give the server more, or see memory.refuse.percent and memory.limit.bytes. Clients on this machine \
+                 still get a few sessions, which can read and delete"
+            ),
+            (true, false) => {
+                tracing::info!(used_mib, limit_mib, "memory is no longer short: nothing is refused for it")
+            }
+            _ => {}
+        }
+        now
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_that_was_short_is_so_until_well_below_the_bound() {
+        let meter = MemoryMeter::new();
+        meter.set_bound(MemoryBound { limit: 1000, percent: 99 });
+        for (used, short) in [(989, false), (990, true), (975, true), (900, false), (975, false)] {
+            meter.record(used);
+            assert_eq!(meter.last(), MemoryUse { used, limit: 1000, short });
+        }
+    }
+
+    #[test]
+    fn memory_in_use_is_measured() {
+        let block = std::hint::black_box(vec![1u8; 64 << 20]);
+        let (used, limit) = (MemoryMeter::new().measure().used, crate::doctor::memory_limit().unwrap());
+        assert!(used > block.len() as u64 && used < limit, "{used} of {limit}");
+    }
+}

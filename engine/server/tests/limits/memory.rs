@@ -1,0 +1,139 @@
+//! Clients that try to make the server exceed `memory.limit.bytes`. Beyond twice the limit its allocations fail.
+
+use super::{NO_NODE, THROTTLED, change, start};
+use crate::support::client::{Client, Fault, create_body, get_body, set_body};
+use crate::support::server::Server;
+use crate::support::wait_until;
+use crate::support::wire::{Acl, Enc, multi, op, open_acl, request};
+use std::io::Write;
+use std::thread;
+
+const LIMIT: u64 = 128 << 20;
+const MEGABYTE: usize = 1_000_000;
+const TOO_LONG: Fault = Fault::Code(-1);
+
+/// Runs a test with and without client executors, on a server with a znode `/big` of a megabyte. The server's memory must
+/// stay within the limit all the time.
+fn within_the_limit(test: impl Fn(&mut Server, &mut Client)) {
+    for cores in ["0", "2"] {
+        let mut server = start(&[("client.cores", cores), ("memory.limit.bytes", &LIMIT.to_string())]);
+        server.limit_memory(2 * LIMIT);
+        let mut client = Client::connect(server.addr());
+        client.create("/big", &vec![7; MEGABYTE], 0).unwrap();
+        test(&mut server, &mut client);
+        assert_eq!(client.get("/big", false).unwrap().0.unwrap().len(), MEGABYTE);
+        client.delete("/big", -1).unwrap();
+        let peak = server.peak_memory();
+        assert!(peak <= LIMIT, "{} MiB with client.cores={cores}", peak >> 20);
+    }
+}
+
+/// Returns a multiRead whose reply has this many megabytes.
+fn read_of(megabytes: usize) -> Enc {
+    multi(&(0..megabytes).map(|_| (op::GET_DATA, get_body("/big"))).collect::<Vec<_>>())
+}
+
+fn connect(server: &Server, count: usize) -> Vec<Client> {
+    (0..count).map(|_| Client::connect(server.addr())).collect()
+}
+
+#[test]
+fn the_longest_reply_follows_the_limit() {
+    within_the_limit(|server, client| {
+        assert_eq!(client.call(op::MULTI_READ, read_of(900)), Err(TOO_LONG));
+        wait_until("a shorter one fits", || client.call(op::MULTI_READ, read_of(8)).is_ok());
+        change(server, &[("memory.limit.bytes", "1000")], "memory is short");
+        wait_until("the new limit acts", || client.call(op::MULTI_READ, read_of(8)) == Err(TOO_LONG));
+    });
+}
+
+#[test]
+fn unread_replies_are_limited_together() {
+    within_the_limit(|server, _| {
+        let mut clients = connect(server, 60);
+        clients.iter_mut().for_each(|client| _ = client.send(op::MULTI_READ, &read_of(8).0));
+        server.wait_for("too little memory is left (memory.limit.bytes): closing");
+        wait_until("all were answered", || server.metric("outstanding_requests") == 0);
+    });
+}
+
+#[test]
+fn incomplete_requests_wait_in_the_kernel() {
+    within_the_limit(|server, client| {
+        let clients = connect(server, 300);
+        let most = &request(1, op::SET_DATA, &set_body("/big", &vec![8; MEGABYTE]).0)[..MEGABYTE];
+        for stalling in &clients {
+            let mut socket = stalling.conn.writer();
+            socket.set_nonblocking(true).unwrap();
+            // The kernel may not take all of it.
+            let _ = socket.write_all(most);
+        }
+        server.wait_for("client has stalled within a request while others wait for memory");
+        client.create("/small", b"", 0).unwrap();
+        client.create("/medium", &[7; 20_000], 0).unwrap();
+    });
+}
+
+#[test]
+fn many_long_writes_at_once_are_delayed_and_all_succeed() {
+    within_the_limit(|server, _| {
+        let data = &vec![8; MEGABYTE];
+        thread::scope(|scope| {
+            for mut client in connect(server, 200) {
+                scope.spawn(move || client.set("/big", data, -1).unwrap());
+            }
+        });
+    });
+}
+
+#[test]
+fn fast_growth_of_the_tree_is_noticed_in_time() {
+    within_the_limit(|server, client| {
+        let create = &create_body("/n-", &vec![8; MEGABYTE], &open_acl(), 2).0;
+        thread::scope(|scope| {
+            for mut writer in connect(server, 8) {
+                scope.spawn(move || {
+                    (0..25).for_each(|_| _ = writer.send(op::CREATE, create));
+                    (0..25).for_each(|_| _ = writer.reply().unwrap());
+                });
+            }
+        });
+        assert!(server.metric("memory_rejected_writes") > 0);
+        assert_eq!(client.call(op::MULTI_READ, read_of(30)), Err(TOO_LONG), "the tree has left no room for it");
+    });
+}
+
+#[test]
+fn watches_stop_before_the_memory_does() {
+    within_the_limit(|_, client| {
+        let name = "w".repeat(200_000);
+        let first_error =
+            (0..1000).map(|n| client.exists(&format!("/{n}{name}"), true)).find(|got| *got != Err(NO_NODE));
+        assert_eq!(first_error, Some(Err(THROTTLED)));
+    });
+}
+
+#[test]
+fn an_acl_may_not_grow_under_memory_pressure() {
+    let mut server = start(&[]);
+    let mut client = Client::connect(server.addr());
+    let acl = |entries: u8| (1..=entries).map(|n| Acl::new(31, "ip", &format!("127.0.0.{n}"))).collect::<Vec<_>>();
+    client.create_acl("/a", b"", &acl(3), 0).unwrap();
+    change(&mut server, &[("memory.limit.bytes", "1000")], "memory is short");
+    wait_until("creates are rejected", || client.create("/probe-", b"", 2) == Err(THROTTLED));
+    assert_eq!(client.set_acl("/a", &acl(4), -1), Err(THROTTLED));
+    client.set_acl("/a", &acl(2), -1).unwrap();
+    client.set_acl("/a", &open_acl(), -1).unwrap();
+}
+
+#[test]
+fn identities_of_a_connection_are_limited() {
+    let server = start(&[]);
+    let mut client = Client::connect(server.addr());
+    (0..200).for_each(|_| client.auth("digest", b"same:password").unwrap());
+    let accepted = (0..200).take_while(|n| client.auth("digest", format!("user{n}:password").as_bytes()).is_ok());
+    assert_eq!(accepted.count(), 126, "128 with the address and the first user");
+    server.wait_for("a connection may have at most 128 identities");
+    let long = "u".repeat(20_000) + ":password";
+    assert!(Client::connect(server.addr()).auth("digest", long.as_bytes()).is_err());
+}
