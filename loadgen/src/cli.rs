@@ -5,6 +5,7 @@ use crate::distance::DistanceArgs;
 use crate::engine::{Dialling, Options};
 use crate::failover::FailoverArgs;
 use crate::keyspace::check_prefix;
+use crate::neighbours::NeighboursArgs;
 use crate::probe::ProbeArgs;
 use crate::report::ReportArgs;
 use crate::results::Measured;
@@ -73,6 +74,7 @@ pub enum Command {
     Verify(VerifyArgs),
     Watch(WatchArgs),
     Sessions(SessionsArgs),
+    Neighbours(NeighboursArgs),
 }
 
 const FILL_EXAMPLES: &str = "\

@@ -16,6 +16,7 @@ mod faults;
 mod fill;
 mod keyspace;
 mod live;
+mod neighbours;
 #[allow(dead_code, reason = "tests make the trouble")]
 mod null_server;
 mod prepare;
@@ -69,6 +70,7 @@ fn main() -> ExitCode {
         Command::SelfTest(args) => self_test::self_test(args, &stop),
         Command::Report(args) => report::report(args),
         Command::Sessions(args) => sessions::sessions(args, &stop),
+        Command::Neighbours(args) => neighbours::neighbours(args, &stop),
         Command::Watch(args) => watch::watch(args, &stop),
         Command::Verify(args) => verify::verify(args, &stop),
     };

@@ -10,9 +10,9 @@ use ringkeeper_core::jute::{OpCode, Request, Response, SetData, append_request};
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
-const NO_NODE: i32 = -101;
+pub const NO_NODE: i32 = -101;
 pub const NODE_EXISTS: i32 = -110;
-const NOT_EMPTY: i32 = -111;
+pub const NOT_EMPTY: i32 = -111;
 
 /// Minimum number of sessions that work on the tree, and operations in flight on each.
 const SESSIONS: usize = 4;

@@ -6,6 +6,7 @@ mod commands;
 mod compare;
 mod distance;
 mod failover;
+mod neighbours;
 mod refusals;
 mod report;
 mod run;

@@ -50,12 +50,14 @@ impl Cell {
         let errors: u64 = self
             .repetitions
             .iter()
-            .filter_map(|result| result.pointer("/all/errors")?.as_object())
+            .filter_map(|result| result.pointer("/all/errors").or(result.pointer("/rows/0/errors"))?.as_object())
             .flat_map(|errors| errors.values().filter_map(Value::as_u64))
             .sum();
         let told = [
             (sum("/unsent"), "operations of the schedule never sent: it did not keep up"),
             (errors, "error replies"),
+            (sum("/rows/0/setup_elections"), "elections during setup and warm-up"),
+            (sum("/rows/0/setup_connections_lost"), "connections lost during setup and warm-up"),
             (sum("/verification/lost"), "ACKNOWLEDGED WRITES LOST"),
         ];
         let mut remarks: Vec<String> =
@@ -151,10 +153,16 @@ pub struct Figure {
     /// JSON pointer to the figure in a result.
     pointer: &'static str,
     pub unit: Unit,
+    /// Tables and sentences show the greatest value of all repetitions instead of the median.
+    pub worst: bool,
 }
 
 const fn figure(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Figure {
-    Figure { key, label, pointer, unit }
+    Figure { key, label, pointer, unit, worst: false }
+}
+
+const fn worst(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Figure {
+    Figure { key, label, pointer, unit, worst: true }
 }
 
 const RUN: [Figure; 6] = [
@@ -200,12 +208,28 @@ const VERIFY: [Figure; 2] = [
     figure("connections_lost", "connections lost", "/connections_lost", Unit::Count),
 ];
 
+/// A workload of `neighbours` has one load, and so one row.
+const NEIGHBOURS: [Figure; 11] = [
+    worst("elections", "max elections", "/rows/0/elections", Unit::Count),
+    worst("connections_lost", "max lost connections", "/rows/0/connections_lost", Unit::Count),
+    figure("read_p50_us", "read p50", "/rows/0/read_us/p50", Unit::Micros),
+    figure("read_p99_us", "read p99", "/rows/0/read_us/p99", Unit::Micros),
+    worst("read_max_us", "read max", "/rows/0/read_us/max", Unit::Micros),
+    figure("write_p50_us", "write p50", "/rows/0/write_us/p50", Unit::Micros),
+    figure("write_p99_us", "write p99", "/rows/0/write_us/p99", Unit::Micros),
+    worst("write_max_us", "write max", "/rows/0/write_us/max", Unit::Micros),
+    figure("heavy_per_second", "heavy requests/s", "/rows/0/heavy/per_second", Unit::PerSecond),
+    figure("slowest_per_second", "slowest heavy client/s", "/rows/0/heavy/slowest_client_per_second", Unit::PerSecond),
+    worst("gone_ms", "max time until gone", "/rows/0/gone_ms", Unit::Millis),
+];
+
 pub fn of_command(command: &str) -> &'static [Figure] {
     match command {
         "failover" => &FAILOVER,
         "watch" => &WATCH,
         "sessions" => &SESSIONS,
         "verify" => &VERIFY,
+        "neighbours" => &NEIGHBOURS,
         _ => &RUN,
     }
 }
@@ -213,6 +237,11 @@ pub fn of_command(command: &str) -> &'static [Figure] {
 impl Figure {
     pub fn of(&self, result: &Value) -> Option<f64> {
         result.pointer(self.pointer)?.as_f64()
+    }
+
+    /// Returns the value that stands for all repetitions.
+    pub fn headline(&self, sample: &Spread) -> f64 {
+        if self.worst { sample.max } else { sample.median }
     }
 
     pub fn more_is_better(&self) -> bool {

@@ -194,7 +194,7 @@ The file:
       failover = \"--fault kill --rounds 5\"                            # as `loadgen failover --help` tells
       [[workload]]
       name = \"fan-out\"
-      watch = \"--watchers 1000\"                                       # and so are sessions and verify
+      watch = \"--watchers 1000\"                                       # and so are sessions, verify, neighbours
 
 What is done: in each repetition each variant is started with fresh data, gets all workloads in turn, and is stopped. The
 repetitions take turns, so that a machine that drifts hurts all alike. A figure is the median of the repetitions with their
@@ -326,6 +326,7 @@ mod tests {
             (&format!("{variant}[[workload]]\nname = 'w'\nrun = '-s host'\n"), "servers"),
             (&format!("{variant}[[workload]]\nname = 'w'\nrun = \"-c '2\"\n"), "quote"),
             (&format!("{variant}[[workload]]\nname = 'w'\n"), "either"),
+            (&format!("{variant}[[workload]]\nname = 'w'\nneighbours = ''\n"), "--load"),
             (&format!("servers = 1\n{variant}[[workload]]\nname = 'w'\nfailover = '-n 2'\n"), "three servers"),
             (&format!("{workload}{variant}settings = {{ tickTime = [1] }}\n"), "tickTime"),
             (&format!("{workload}{variant}matrix = {{ tickTime = 1 }}\n"), "tickTime"),

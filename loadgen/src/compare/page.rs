@@ -105,7 +105,11 @@ fn phases(text: &mut String, cells: &[&Cell]) {
 
 fn show(figure: &Figure, sample: &Spread) -> String {
     let [median, min, max] = [sample.median, sample.min, sample.max].map(|value| figure.show(value));
-    if sample.count > 1 { format!("{median} ({min} to {max})") } else { median }
+    match sample.count {
+        _ if figure.worst => max,
+        0 | 1 => median,
+        _ => format!("{median} ({min} to {max})"),
+    }
 }
 
 fn findings(text: &mut String, definition: &Definition, found: &Findings) {
@@ -224,12 +228,12 @@ impl Pair {
     }
 
     fn clause(&self) -> String {
-        let [first, second] = &self.samples;
-        let values = format!("{} against {}", self.figure.show(first.median), self.figure.show(second.median));
-        if first.median <= 0.0 || second.median <= 0.0 {
+        let [first, second] = self.samples.map(|sample| self.figure.headline(&sample));
+        let values = format!("{} against {}", self.figure.show(first), self.figure.show(second));
+        if first <= 0.0 || second <= 0.0 {
             return format!("{} {values}", self.figure.label);
         }
-        format!("{} {values} ({} times)", self.figure.label, ratio(first.median / second.median))
+        format!("{} {values} ({} times)", self.figure.label, ratio(first / second))
     }
 }
 
@@ -305,13 +309,24 @@ fn champion(figure: &Figure, samples: &[(&str, Spread)]) -> Option<String> {
         n if n > NAMED => format!(" (and {n} that cannot be told from it)"),
         _ => format!(" (not to be told from it: {})", equal.join(", ")),
     };
-    Some(format!("{} {} by {name}{rest}", figure.label, figure.show(winner.median)))
+    Some(format!("{} {} by {name}{rest}", figure.label, figure.show(figure.headline(winner))))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::cells::of_command;
     use super::*;
+
+    #[test]
+    fn a_maximum_is_that_of_all_repetitions() {
+        let mut cell = Cell::new("a", "w", "neighbours");
+        for (elections, us) in [(0, 1e3), (2, 9e5), (0, 2e3)] {
+            cell.add(serde_json::json!({"rows": [{"elections": elections, "read_us": {"p99": us, "max": us}}]}));
+        }
+        let mut text = String::new();
+        table(&mut text, "neighbours", &[&cell]);
+        assert!(text.contains("| a | 2 | 2.00 ms (1.00 ms to 900 ms) | 900 ms |"), "{text}");
+    }
 
     #[test]
     fn what_failovers_consist_of_is_told_of_whoever_tells_it() {

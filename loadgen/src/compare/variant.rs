@@ -243,7 +243,7 @@ const PREPARING: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Serialize)]
 pub struct Workload {
     pub name: String,
-    /// The command: `run`, `failover`, `watch`, `sessions` or `verify`.
+    /// The command: `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours`.
     pub command: &'static str,
     pub options: Vec<String>,
     #[serde(skip)]
@@ -324,8 +324,9 @@ impl Workload {
     }
 }
 
-const COMMANDS: [&str; 5] = ["run", "failover", "watch", "sessions", "verify"];
-const ONE_COMMAND: &str = "either `run`, `failover`, `watch`, `sessions` or `verify` is needed, with options";
+const COMMANDS: [&str; 6] = ["run", "failover", "watch", "sessions", "verify", "neighbours"];
+const ONE_COMMAND: &str =
+    "either `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours` is needed, with options";
 
 /// Returns the number of servers that a command names, its estimated duration, and whether it injects faults.
 fn scope(command: &Command) -> Result<(usize, Duration, bool)> {
@@ -348,6 +349,8 @@ fn scope(command: &Command) -> Result<(usize, Duration, bool)> {
             args.faults.check_chosen(&args.servers).map_err(anyhow::Error::msg)?;
             (args.servers.len(), args.duration, args.faults.chosen().is_some())
         }
+        Command::Neighbours(args) if args.loads().len() == 1 => (args.servers.len(), args.planned(), false),
+        Command::Neighbours(_) => bail!("each load of neighbours is a workload of its own: select one with --load"),
         _ => bail!(ONE_COMMAND),
     })
 }

@@ -89,6 +89,10 @@ pub struct Connection {
     out: Vec<u8>,
     written: usize,
     partial: Vec<u8>,
+    /// Length to which a reply that spans several reads is truncated.
+    reply_limit: Option<usize>,
+    /// Bytes of a truncated reply that have yet to arrive.
+    to_discard: usize,
     next_xid: i32,
     awaited_xid: i32,
     last_sent: Nanos,
@@ -121,6 +125,8 @@ impl Connection {
             out: Vec::new(),
             written: 0,
             partial: Vec::new(),
+            reply_limit: None,
+            to_discard: 0,
             next_xid: 1,
             awaited_xid: 1,
             last_sent: now,
@@ -168,6 +174,12 @@ impl Connection {
     /// Returns the buffer to which the next request is to be appended, and its xid. Follow up with [`Connection::sent`].
     pub fn request(&mut self) -> (&mut Vec<u8>, i32) {
         (&mut self.out, self.next_xid)
+    }
+
+    /// Allows replies to be truncated to `limit` bytes, so that long ones are not copied. A reply still counts as received
+    /// only when its last byte has arrived.
+    pub fn truncate_replies(&mut self, limit: usize) {
+        self.reply_limit = Some(limit);
     }
 
     /// Records a request that was appended to the output.
@@ -240,6 +252,11 @@ impl Connection {
         mut handle: impl FnMut(&mut Connection, Arrived<'_>) -> Result<()>,
     ) -> Result<()> {
         self.last_heard = now;
+        let (discarded, bytes) = bytes.split_at(self.to_discard.min(bytes.len()));
+        self.to_discard -= discarded.len();
+        if self.to_discard > 0 {
+            return Ok(());
+        }
         if self.partial.is_empty() {
             let used = self.frames(bytes, &mut handle)?;
             self.partial.extend_from_slice(&bytes[used..]);
@@ -250,7 +267,20 @@ impl Connection {
             whole.drain(..used);
             self.partial = whole;
         }
+        self.truncate_partial();
         Ok(())
+    }
+
+    /// Turns an incomplete frame that exceeds the limit into a complete, shorter one.
+    fn truncate_partial(&mut self) {
+        if let Some(limit) = self.reply_limit
+            && let Some((len, payload)) = self.partial.split_first_chunk_mut::<4>()
+            && payload.len() >= limit
+        {
+            self.to_discard = u32::from_be_bytes(*len) as usize - payload.len();
+            *len = (limit as u32).to_be_bytes();
+            self.partial.truncate(4 + limit);
+        }
     }
 
     /// Passes on the frames at the front of `bytes`. Returns the number of bytes they took.

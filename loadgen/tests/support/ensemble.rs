@@ -16,6 +16,11 @@ pub struct Ensemble {
 impl Ensemble {
     /// Starts the servers and waits until all serve; `None`, with the reason printed, if Ringkeeper was not built.
     pub fn start() -> Option<Ensemble> {
+        Ensemble::with("")
+    }
+
+    /// As [`Ensemble::start`], with lines of configuration that override the usual ones.
+    pub fn with(overrides: &str) -> Option<Ensemble> {
         let program = ringkeeper()?;
         let dir = tempfile::tempdir().unwrap();
         let ensemble = Ensemble { dir, ports: (0..SERVERS).map(|_| free_port()).collect() };
@@ -29,7 +34,7 @@ impl Ensemble {
             // A busy machine looks like a pause: the timeout for silent servers is long. Dead ones are detected at once.
             let settings = "tickTime=500\nmaxClientCnxns=0\n4lw.commands.whitelist=*\n\
                 ensemble.silence.min.ms=5000\nensemble.silence.max.ms=5000\nensemble.hold.clients.ms=20000\n";
-            fs::write(ensemble.config(at), own + settings + &peers).unwrap();
+            fs::write(ensemble.config(at), own + settings + overrides + &peers).unwrap();
             ensemble.launch(&program, at);
         }
         await_that("an ensemble", || (0..SERVERS).all(|at| word(&ensemble.address(at), "srvr").contains("Mode: ")));
@@ -43,10 +48,27 @@ impl Ensemble {
         }
     }
 
+    /// Returns the address of the leader.
+    pub fn leader(&self) -> String {
+        self.address(self.leader_index())
+    }
+
+    fn leader_index(&self) -> usize {
+        (0..SERVERS).find(|at| word(&self.address(*at), "srvr").contains("Mode: leader")).unwrap()
+    }
+
+    /// Kills the leader and starts it again.
+    pub fn restart_leader(&self) {
+        let leader = self.leader_index();
+        let pid = self.processes_of(|at| at == leader)[0].0;
+        self.kill_leader();
+        await_that("the leader's exit", || !Path::new(&format!("/proc/{pid}")).exists());
+        self.launch(&ringkeeper().unwrap(), leader);
+    }
+
     /// Kills the leader and returns its address.
     pub fn kill_leader(&self) -> String {
-        let leads = |at: &usize| word(&self.address(*at), "srvr").contains("Mode: leader");
-        let leader = (0..SERVERS).find(leads).unwrap();
+        let leader = self.leader_index();
         let (pid, _) = self.processes_of(|at| at == leader)[0];
         // SAFETY: as above.
         unsafe { libc::kill(pid as libc::pid_t, libc::SIGKILL) };

@@ -65,7 +65,8 @@ pub fn start(arguments: &str) -> (Child, tempfile::NamedTempFile) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_loadgen"));
     command.args(shlex::split(arguments).unwrap());
     let name = arguments.split_whitespace().next().unwrap_or_default();
-    if ["run", "fill", "failover", "distance", "self-test", "probe", "verify", "watch", "sessions"].contains(&name) {
+    let measuring = "run fill failover distance self-test probe verify watch sessions neighbours";
+    if measuring.split(' ').any(|command| command == name) {
         command.arg("--json").arg(json.path());
     }
     let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -95,7 +96,7 @@ pub fn logged_by(arguments: &str) -> (Ran, BTreeMap<String, u64>) {
 }
 
 /// Counts the operations in an HdrHistogram log by tag, with an independent reader.
-fn operations_in(log: &[u8]) -> BTreeMap<String, u64> {
+pub fn operations_in(log: &[u8]) -> BTreeMap<String, u64> {
     let entries = IntervalLogIterator::new(log).map(|entry| entry.expect("a log"));
     let histograms = entries.filter_map(|entry| match entry {
         LogEntry::Interval(interval) => Some(interval),

@@ -1,0 +1,146 @@
+//! Tests of `loadgen neighbours` with real servers.
+
+use crate::support::ensemble::Ensemble;
+use crate::support::{
+    NOBODY, await_that, figure, finish, loadgen, logged_by, number, operations_in, ringkeeper, signal, start, word,
+};
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::process::Command;
+
+/// Flags for short runs.
+const SHORT: &str = "--warmup 0s --duration 300ms --expire-timeout 5s";
+
+fn znodes(server: &str) -> u64 {
+    figure(server, "zk_znode_count")
+}
+
+/// Waits until the light client and the heavy clients of the load write are running.
+fn await_writes(leader: &str) {
+    await_that("the sessions", || word(leader, "cons").matches("sid=").count() == 10);
+    let received = figure(leader, "zk_packets_received");
+    await_that("the load", || figure(leader, "zk_packets_received") > received + 500);
+}
+
+#[test]
+fn every_load_is_measured_and_its_znodes_are_removed() {
+    let Some(ensemble) = Ensemble::start() else { return };
+    let (leader, servers) = (ensemble.leader(), ensemble.addresses());
+    let before = znodes(&leader);
+    let (ran, logged) = logged_by(&format!("neighbours -s {servers} --scale 0.01 {SHORT} --fail-if errors>0"));
+    let rows = ran.result()["rows"].as_array().unwrap();
+    let loads: Vec<&str> = rows.iter().map(|row| row["load"].as_str().unwrap()).collect();
+    assert_eq!(loads, ["none", "count", "list", "write", "close", "expire"]);
+    for (row, load) in rows.iter().zip(loads) {
+        assert_eq!((number(row, "elections"), number(row, "connections_lost")), (0.0, 0.0), "{row:#}");
+        for kind in ["read", "write"] {
+            // Every request of the schedule has a latency, however slow the server was.
+            let (recorded, scheduled) = (logged[&format!("{load}.{kind}")] as f64, number(row, "seconds") * 200.0);
+            assert!(recorded >= 1.0 && (recorded - scheduled).abs() <= 2.0, "{recorded}: {row:#}");
+        }
+        assert_eq!(row["heavy"].is_object(), ["count", "list", "write"].contains(&load), "{row:#}");
+        assert_eq!(row["gone_ms"].is_number(), ["close", "expire"].contains(&load), "{row:#}");
+    }
+    for (row, in_flight) in rows[1..].iter().zip([1_000.0, 200.0, 80.0]) {
+        assert!(number(row, "heavy/operations") >= in_flight, "{row:#}");
+        assert!(number(row, "heavy/slowest_client_per_second") > 0.0, "{row:#}");
+    }
+    for says in ["over 1,000 znodes", "200 clients list 200 children", "after the session timeout"] {
+        assert!(ran.stdout.contains(says), "{says}: {}", ran.stdout);
+    }
+    assert_eq!(znodes(&leader), before);
+}
+
+#[test]
+fn listings_longer_than_a_read_are_counted_and_thresholds_set_the_exit_status() {
+    let Some(ensemble) = Ensemble::start() else { return };
+    let thresholds = "--fail-if read.max>0us --fail-if elections>0";
+    let line = format!("neighbours -s {} -l list --scale 0.3 -w 100ms -t 300ms {thresholds}", ensemble.addresses());
+    let ran = loadgen(&line).expect(4);
+    assert!(ran.stderr.contains("past the threshold read.max") && !ran.stderr.contains("elections"), "{ran:#?}");
+    let row = &ran.result()["rows"][0];
+    assert!(number(row, "heavy/operations") >= 200.0 && number(row, "connections_lost") == 0.0, "{row:#}");
+}
+
+#[test]
+fn an_election_and_its_lost_connections_are_counted() {
+    let Some(ensemble) = Ensemble::start() else { return };
+    let line =
+        format!("neighbours -s {} -l write --scale 0.001 -w 0s -t 8s --fail-if elections>0", ensemble.addresses());
+    let log = ensemble.dir().join("latencies.hlog");
+    let running = start(&format!("{line} --hdr-log {}", log.display()));
+    await_writes(&ensemble.leader());
+    ensemble.restart_leader();
+    let ran = finish(running).expect(4);
+    let row = &ran.result()["rows"][0];
+    let logged = operations_in(&std::fs::read(log).unwrap());
+    for series in ["write.read", "write.write"] {
+        let missing = number(row, "seconds") * 200.0 - logged[series] as f64;
+        assert!(missing.abs() <= 2.0, "requests that were due during the outage count too: {logged:?} {row:#}");
+    }
+    assert!(number(row, "elections") >= 1.0 && number(row, "setup_elections") == 0.0, "{row:#}");
+    assert!(number(row, "connections_lost") >= 10.0 && number(row, "light_connections_lost") >= 2.0, "{row:#}");
+}
+
+#[test]
+fn an_interrupt_keeps_finished_rows_and_removes_the_znodes() {
+    let Some(ensemble) = Ensemble::start() else { return };
+    let leader = ensemble.leader();
+    let before = znodes(&leader);
+    let running = start(&format!("neighbours -s {} -l none,expire --scale 0.01 -w 0s -t 10ms", ensemble.addresses()));
+    await_that("the ephemerals", || figure(&leader, "zk_ephemerals_count") == 1_000);
+    signal(&running.0, libc::SIGINT);
+    let ran = finish(running).expect(130);
+    assert_eq!(ran.result()["rows"].as_array().unwrap().len(), 1, "{ran:#?}");
+    assert_eq!(znodes(&leader), before);
+}
+
+#[test]
+fn a_load_that_completes_nothing_fails() {
+    let (Some(ensemble), Some(program)) = (Ensemble::start(), ringkeeper()) else { return };
+    let leader = ensemble.leader();
+    let running = start(&format!("neighbours -s {} -l write --scale 0.001 -w 8s -t 100ms", ensemble.addresses()));
+    await_writes(&leader);
+    // During the warm-up, the znode that the heavy clients write is deleted.
+    let cli =
+        |words: [&str; 2]| Command::new(&program).args(["cli", "--server", &leader]).args(words).output().unwrap();
+    let listing = String::from_utf8(cli(["ls", "/loadgen"]).stdout).unwrap();
+    let name = &listing[listing.find("write-").unwrap()..][.."write-01234567".len()];
+    assert!(cli(["delete", &format!("/loadgen/{name}")]).status.success());
+    let ran = finish(running).expect(1);
+    assert!(ran.stdout.contains("errors: NoNode"), "{ran:#?}");
+    assert!(ran.stdout.contains("FAILED: write: no request of the heavy clients succeeded"), "{ran:#?}");
+}
+
+#[test]
+fn unsuitable_servers_are_named_with_the_reason() {
+    let says = |line: &str, status, says: &str| {
+        let ran = loadgen(&format!("neighbours {line}")).expect(status);
+        assert!(ran.stderr.contains(says) && ran.json.is_none(), "{says}: {ran:#?}");
+    };
+    says(&format!("-s {NOBODY} --patience 1ms"), 1, "cannot find the leader");
+    says(&format!("-s {NOBODY} --scale 0"), 2, "between 0.001 and 100");
+    says(&format!("-s {NOBODY} --load lists"), 2, "none, count, list, write, close, expire");
+    says(&format!("-s {NOBODY} --duration 0s"), 2, "between 1ms and 24h");
+    for (answer, reason) in [
+        ("Mode: standalone\n", "is a standalone server"),
+        ("srvr is not executed because it is not in the whitelist.\n", "4lw.commands.whitelist"),
+        ("Mode: follower\n", "must list the whole ensemble"),
+    ] {
+        says(&format!("-s {} --patience 1ms", answering(answer)), 1, reason);
+    }
+    let Some(ensemble) = Ensemble::with("maxClientCnxns=60\n") else { return };
+    says(&format!("-s {}", ensemble.addresses()), 1, "of 203 connections: raise maxClientCnxns");
+}
+
+/// Starts a server that gives this answer to every four-letter command. Returns its address.
+fn answering(answer: &'static str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let _ = stream.read_exact(&mut [0; 4]).and_then(|()| stream.write_all(answer.as_bytes()));
+        }
+    });
+    address
+}
