@@ -46,12 +46,15 @@ impl ThreadWaker {
 pub struct Signal {
     raised: Cell<bool>,
     waiter: RefCell<Option<Waker>>,
+    /// False while the waiter runs or waits for something else. Waking it then would cut short its yield to the runtime.
+    is_awaited: Cell<bool>,
 }
 
 impl Signal {
     /// Wakes the waiter, or lets its next wait return at once.
     pub fn raise(&self) {
-        if !self.raised.replace(true)
+        self.raised.set(true);
+        if self.is_awaited.take()
             && let Some(waiter) = self.waiter.borrow().as_ref()
         {
             waiter.wake_by_ref();
@@ -69,6 +72,7 @@ impl Signal {
             if self.raised.replace(false) {
                 return Poll::Ready(());
             }
+            self.is_awaited.set(true);
             let mut waiter = self.waiter.borrow_mut();
             match waiter.as_mut() {
                 Some(waiter) => waiter.clone_from(cx.waker()),
@@ -77,5 +81,51 @@ impl Signal {
             Poll::Pending
         })
         .await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_runtime::{Arrivals, Executor, Runtime, spawn_local, yield_now, yield_to_io};
+    use std::io::Write;
+    use std::os::unix::net::UnixStream;
+    use std::rc::Rc;
+
+    /// Runs the loop of an executor that always has work left, and returns its iterations until another task sees input.
+    async fn iterations_until_input() -> usize {
+        let (mut writer, reader) = UnixStream::pair().expect("sockets");
+        let (due, seen) = (Rc::new(Signal::default()), Rc::new(Cell::new(false)));
+        let (arrivals, raised, has_seen) = (Arrivals::new(reader.into()).expect("a socket"), due.clone(), seen.clone());
+        let reading = spawn_local(async move {
+            yield_now().await;
+            raised.raise();
+            arrivals.wait().await.expect("input");
+            has_seen.set(true);
+        });
+        let working = spawn_local(async move {
+            due.wait().await;
+            writer.write_all(b"x").expect("room");
+            for iteration in 0.. {
+                if seen.get() {
+                    return iteration;
+                }
+                due.raise();
+                yield_to_io().await;
+                due.wait().await;
+            }
+            unreachable!("the range has no end")
+        });
+        reading.await;
+        working.await
+    }
+
+    #[test]
+    fn a_loop_that_raises_its_own_signal_still_lets_the_runtime_poll() {
+        for runtime in [Runtime::Epoll, Runtime::Uring] {
+            let executor = Executor::start(runtime, "test", iterations_until_input).expect("an executor");
+            let iterations = executor.join().expect("no panic");
+            assert!(iterations <= 3, "{runtime:?}: {iterations}");
+        }
     }
 }

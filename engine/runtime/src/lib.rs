@@ -190,7 +190,7 @@ pub async fn yield_now() {
 /// tasks that wait for sockets would not become ready.
 pub async fn yield_to_io() {
     match current() {
-        Runtime::Uring => glommio::executor().yield_task_queue_now().await,
+        Runtime::Uring => uring::yield_to_io().await,
         Runtime::Epoll => tokio::task::yield_now().await,
     }
 }

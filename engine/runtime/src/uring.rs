@@ -18,6 +18,7 @@ use std::os::fd::{BorrowedFd, FromRawFd, IntoRawFd};
 use std::pin::Pin;
 use std::sync::OnceLock;
 use std::task::Poll;
+use std::time::Duration;
 use thiserror::Error;
 
 /// Submission entries of a ring. Little is armed at a time: sockets are waited for through one epoll set.
@@ -43,6 +44,23 @@ pub(crate) fn join<T: Send + 'static>(executor: Executor<T>) -> Result<T, Failed
         GlommioError::BuilderError(BuilderErrorKind::ThreadPanic(_)) => Failed::Panic,
         other => Failed::Start(io::Error::from(other)),
     })
+}
+
+/// Waits for a timer that is due at once. glommio polls for I/O only when no task is ready, or after 100 ms; its own yield
+/// leaves the task ready.
+pub(crate) async fn yield_to_io() {
+    let (mut delay, mut has_waited) = (Duration::from_micros(1), false);
+    while !has_waited {
+        let mut timer = glommio::timer::Timer::new(delay);
+        poll_fn(|cx| {
+            let state = Pin::new(&mut timer).poll(cx);
+            has_waited |= state.is_pending();
+            state
+        })
+        .await;
+        // A timer that has expired before its first poll does not wait.
+        delay *= 2;
+    }
 }
 
 /// Waits until any kind of descriptor is readable.
