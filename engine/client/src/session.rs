@@ -282,8 +282,12 @@ impl Session {
     fn lose(&self, why: &io::Error) {
         let mut shared = self.lock();
         if shared.closing {
-            drop(shared);
-            return self.end(State::Closed);
+            // The closing thread ends the session, so that the listener has heard of it when `close` returns.
+            shared.drop_connection(&Error::Closed);
+            while shared.state.is_alive() {
+                shared = self.wait(shared, Duration::from_millis(100));
+            }
+            return;
         }
         if shared.state.is_alive() {
             shared.failure = brief(why);
