@@ -118,7 +118,7 @@ fn unsuitable_servers_are_named_with_the_reason() {
         let ran = loadgen(&format!("neighbours {line}")).expect(status);
         assert!(ran.stderr.contains(says) && ran.json.is_none(), "{says}: {ran:#?}");
     };
-    says(&format!("-s {NOBODY} --patience 1ms"), 1, "cannot find the leader");
+    says(&format!("-s {NOBODY} --timeout 1ms"), 1, "cannot find the leader");
     says(&format!("-s {NOBODY} --scale 0"), 2, "between 0.001 and 100");
     says(&format!("-s {NOBODY} --load lists"), 2, "none, count, list, write, close, expire");
     says(&format!("-s {NOBODY} --duration 0s"), 2, "between 1ms and 24h");
@@ -127,7 +127,7 @@ fn unsuitable_servers_are_named_with_the_reason() {
         ("srvr is not executed because it is not in the whitelist.\n", "4lw.commands.whitelist"),
         ("Mode: follower\n", "must list the whole ensemble"),
     ] {
-        says(&format!("-s {} --patience 1ms", answering(answer)), 1, reason);
+        says(&format!("-s {} --timeout 1ms", answering(answer)), 1, reason);
     }
     let Some(ensemble) = Ensemble::with("maxClientCnxns=60\n") else { return };
     says(&format!("-s {}", ensemble.addresses()), 1, "of 203 connections: raise maxClientCnxns");

@@ -51,7 +51,7 @@ pub struct Acl {
 }
 
 /// Longest list that is checked entry by entry, without an index.
-const SCANNED_MAX: usize = 16;
+pub(crate) const SCANNED_MAX: usize = 16;
 
 /// Longest stored list, as counted by [`length`].
 const LENGTH_MAX: usize = crate::frame::MAX_LEN / 4;

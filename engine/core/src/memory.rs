@@ -1,4 +1,4 @@
-//! Decides when memory is short, and how much of what is left clients may occupy, from numbers that the driver measures.
+//! Decides when the server is under memory pressure, and how much of what is left clients may occupy, from numbers that the driver measures.
 //!
 //! Every budget is a fraction of the headroom: the limit less the memory in use. Whatever grows (the tree, watches, the
 //! buffers themselves) therefore shrinks all budgets at the next measurement.

@@ -44,7 +44,7 @@ pub struct SessionTable {
 }
 
 impl SessionTable {
-    /// `tick` is the granularity of expiry (`tickTime`).
+    /// `tick` is the granularity of expiry.
     pub fn new(tick: Duration) -> SessionTable {
         let tick_ns = nanos(tick);
         assert!(tick_ns > 0, "tickTime is positive");

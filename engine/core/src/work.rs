@@ -23,7 +23,12 @@ pub const EVENT: Work = 100;
 /// The system call that sends a connection's output.
 pub const SEND: Work = 5_000;
 
-/// Returns the price of producing and sending `count` bytes.
+/// Returns the price of producing `count` bytes of a reply, and of sending them.
+pub const fn reply(count: usize) -> Work {
+    count as Work
+}
+
+/// Returns the price of copying `count` bytes.
 pub const fn bytes(count: usize) -> Work {
     count as Work / 2
 }

@@ -450,17 +450,6 @@ fn a_client_that_compresses_is_sent_back() {
     assert_eq!((server.connected(conn).0, &server.closed[..]), (0, &[conn][..]));
 }
 
-/// SplitMix64.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        ((z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB) >> 33) % n
-    }
-}
-
 const NAMES: [&str; 7] = ["/a", "/b", "/a/a", "/a/b", "/a/a/a", "/b/a", "/b/a/b"];
 
 /// Returns one request, alone and as it stands in a multi.

@@ -335,14 +335,13 @@ fn reads_behind_a_write_wait_for_the_client_too() {
     (2..=40).for_each(|xid| server.send(client, xid, &get("/a", false)));
     server.send(client, 41, &set("/a", b"", -1));
     server.send(client, 42, &get("/a", false));
-    server.sync();
+    server.turn();
+    server.report_durable();
+    server.iteration();
     let mut all = server.reads(client);
     assert_eq!(all.len(), 3, "the write, and as many reads as it takes for the output to be full");
-    while server.frontend.is_due() {
-        server.frontend.settle(&server.tree);
-        server.sync();
-        all.append(&mut server.reads(client));
-    }
+    server.sync();
+    all.append(&mut server.reads(client));
     let told: Vec<(i32, usize)> = all
         .into_iter()
         .map(|read| match read {

@@ -5,8 +5,10 @@
 
 mod access;
 mod answers;
+mod fairness;
 mod jute;
 mod keeper;
+mod large_deletions;
 mod limits;
 mod listings;
 mod local_sessions;
@@ -15,3 +17,4 @@ mod read_only;
 mod spread;
 mod support;
 mod visitors;
+mod work_budget;

@@ -559,14 +559,17 @@ fn a_connection_with_many_watches_leaves_in_parts_and_nobody_inherits_them() {
     }
     server.turn();
     server.frontend.gone(server.now, watcher);
+    server.iteration();
     let left = server.frontend.watch_summary().watches;
     assert!((1..5_000).contains(&left), "{left} are left");
     assert_eq!(server.frontend.watches_by_path(), [], "nobody has them");
-    let next = server.client();
+    let next = server.open();
+    server.connect(next, 0, &[0; 16]);
     for path in &paths[..2_500] {
         server.send(writer, 1, &create(path, b"", 0));
     }
     server.sync();
+    server.connected(next);
     assert_eq!(server.reads(next), []);
     server.send(next, 1, &exists("/later", true));
     (0..5).for_each(|_| server.pass(Duration::from_millis(20)));

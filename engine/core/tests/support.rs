@@ -10,7 +10,7 @@ use ringkeeper_core::jute::{
 };
 use ringkeeper_core::replica::{Effect, Input, Replica, ReplicaConfig};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_core::work::Work;
+use ringkeeper_core::work::{ITERATION, Work};
 use ringkeeper_core::zab::{Epochs, Message, RoleChange};
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -24,6 +24,8 @@ pub struct Server {
     pub frontend: Frontend,
     pub now: Instant,
     pub wall: WallMs,
+    /// The epochs that were saved last.
+    pub epochs: Epochs,
     inbox: Inbox,
     inputs: Vec<Input>,
     appended: Option<Zxid>,
@@ -54,9 +56,13 @@ impl Server {
         let mut server = Server {
             replica: Replica::new(config, epochs, &tree, Vec::new(), 0),
             tree,
-            frontend: Frontend::new(frontend),
+            frontend: Frontend::new(FrontendConfig {
+                iteration_work: frontend.iteration_work.min(ITERATION),
+                ..frontend
+            }),
             now: Instant(1_000_000_000),
             wall: WallMs(1_700_000_000_000),
+            epochs,
             inbox: Inbox::new(),
             inputs: Vec::new(),
             appended: None,
@@ -73,9 +79,13 @@ impl Server {
     /// Runs iterations until no work is left; the log stays as it is.
     pub fn turn(&mut self) {
         self.iteration();
-        while self.frontend.has_requests() || self.frontend.is_due() || self.replica.is_due() || !self.inputs.is_empty() {
+        while self.is_due() {
             self.iteration();
         }
+    }
+
+    pub fn is_due(&self) -> bool {
+        self.frontend.has_requests() || self.frontend.is_due() || self.replica.is_due() || !self.inputs.is_empty()
     }
 
     /// Runs one iteration, and returns the work of the frontend in it.
@@ -107,7 +117,10 @@ impl Server {
     fn act(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::SaveEpochs(epochs) => self.inputs.push(Input::EpochsSaved(epochs)),
+                Effect::SaveEpochs(epochs) => {
+                    self.epochs = epochs;
+                    self.inputs.push(Input::EpochsSaved(epochs));
+                }
                 Effect::Append(batch) => self.appended = Some(batch.last()),
                 Effect::TakeSnapshot => self.snapshots_asked += 1,
                 Effect::RoleEnded(_) | Effect::Synchronised(_) | Effect::Notice(_) => {}
@@ -138,11 +151,24 @@ impl Server {
         }
     }
 
+    /// Tells the next iteration that all appended frames are durable. Returns false if there are none.
+    pub fn report_durable(&mut self) -> bool {
+        let durable = self.appended.take().map(|through| Input::LogDurable { through, generation: 0 });
+        self.inputs.extend(durable.clone());
+        durable.is_some()
+    }
+
     pub fn pass(&mut self, time: Duration) {
+        self.tick(time);
+        self.turn();
+    }
+
+    /// Advances the time for the next iteration.
+    pub fn tick(&mut self, time: Duration) {
         self.now = self.now.plus(time);
         self.wall.0 += time.as_millis() as i64;
         self.frontend.tick(self.now);
-        self.input(Input::Tick);
+        self.inputs.push(Input::Tick);
     }
 
     pub fn open(&mut self) -> ConnId {
@@ -151,11 +177,22 @@ impl Server {
 
     /// Opens a connection with a new session.
     pub fn client(&mut self) -> ConnId {
-        let conn = self.open();
+        self.client_from([127, 0, 0, 1])
+    }
+
+    pub fn client_from(&mut self, address: [u8; 4]) -> ConnId {
+        let conn = self.frontend.open(self.now, (address, 4711).into());
         self.connect(conn, 0, &[0; 16]);
         self.sync();
         assert_ne!(self.connected(conn).0, 0);
         conn
+    }
+
+    /// Creates znodes without data.
+    pub fn create_all(&mut self, conn: ConnId, paths: impl IntoIterator<Item = String>, flags: i32) {
+        paths.into_iter().for_each(|path| self.send(conn, 77, &create(&path, b"", flags)));
+        self.sync();
+        assert!(self.reads(conn).iter().all(|read| matches!(read, Read::Reply { err: 0, .. })));
     }
 
     pub fn connect(&mut self, conn: ConnId, session_id: i64, passwd: &[u8]) {
@@ -320,4 +357,15 @@ pub fn path_of(body: &[u8]) -> String {
 
 pub fn list<'a, T>(items: &'a [T]) -> List<'a, T> {
     List::new(items)
+}
+
+/// SplitMix64.
+pub struct Rng(pub u64);
+
+impl Rng {
+    pub fn below(&mut self, n: u64) -> u64 {
+        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+        ((z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB) >> 33) % n
+    }
 }

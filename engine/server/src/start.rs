@@ -35,6 +35,9 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+/// Longest time by which a session outlives its timeout. ZooKeeper waits up to a whole `tickTime`, which only delays failover.
+const EXPIRY_GRANULARITY: Duration = Duration::from_secs(1);
+
 /// File descriptors reserved for the log, snapshots and the executor itself.
 const RESERVED_DESCRIPTORS: u64 = 128;
 /// By default a snapshot is taken at the latest when the log has grown by this fraction (1/16) of its disk.
@@ -398,7 +401,7 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
     });
     ReplicaConfig {
         reconfig_enabled: config.settings.is_on(&keys::RECONFIG),
-        tick: sessions.tick,
+        tick: sessions.tick.min(EXPIRY_GRANULARITY),
         min_session_timeout_ms: millis(sessions.min_timeout),
         max_session_timeout_ms: millis(sessions.max_timeout),
         prepare: PrepareConfig {
@@ -453,6 +456,7 @@ fn frontend(config: &Config) -> FrontendConfig {
     let since = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
     FrontendConfig {
         limits: config.limits.clients.clone(),
+        iteration_work: ringkeeper_core::work::ITERATION,
         super_digest: access.super_digest.clone(),
         digest: access.digest,
         ensemble_names: access.ensemble_names.clone(),

@@ -1,5 +1,7 @@
 //! Writes a Ringkeeper tree as a snapshot that ZooKeeper can start from.
 
+#![allow(clippy::mutable_key_type, reason = "the index that an ACL caches is no part of its hash")]
+
 use crate::data_tree;
 use crate::snapshot::{MAGIC, OPEN_ACL, Stat, VERSION};
 use ringkeeper_core::acl::Acl;

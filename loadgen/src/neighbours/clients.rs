@@ -63,7 +63,7 @@ impl Target<'_> {
     }
 
     fn connect<T: SessionHandler>(&self, pool: &mut SessionPool<T>, server: usize) -> Result<()> {
-        let (server, deadline) = (&self.args.servers[server], pool.now() + nanos(self.args.patience));
+        let (server, deadline) = (&self.args.servers[server], pool.now() + nanos(self.args.timeout));
         while let Some(last) = pool.clients.iter().filter(|c| !c.is_connected()).max_by_key(|c| c.attempts()) {
             self.check_interrupt()?;
             let (open, all) = (pool.clients.iter().filter(|client| client.is_connected()).count(), pool.clients.len());
@@ -74,7 +74,7 @@ impl Target<'_> {
                 );
             }
             if last.attempts() >= ATTEMPTS || pool.now() > deadline {
-                let cause = if last.trouble().is_empty() { "no reply within --patience" } else { last.trouble() };
+                let cause = if last.trouble().is_empty() { "no reply within --timeout" } else { last.trouble() };
                 bail!("{open} of {all} sessions at {server} could be opened: {cause}");
             }
             pool.pass(pool.now() + POLL)?;
@@ -308,14 +308,14 @@ impl<'a> Clients<'a> {
     }
 
     fn drain(&mut self) -> Result<()> {
-        let (began, patience) = (self.pool.now(), self.target.args.patience);
+        let (began, timeout) = (self.pool.now(), self.target.args.timeout);
         while !self.pool.all(|client| client.handler.queue.is_empty() && client.handler.in_flight.is_empty()) {
             self.poll(POLL)?;
             if let Some(rejected) = self.pool.observations.rejected.take() {
                 bail!(rejected);
             }
-            if self.pool.now() > self.replies().last_at.max(began) + nanos(patience) {
-                bail!("no reply for {} (--patience)", humantime::format_duration(patience));
+            if self.pool.now() > self.replies().last_at.max(began) + nanos(timeout) {
+                bail!("no reply for {} (--timeout)", humantime::format_duration(timeout));
             }
         }
         Ok(())

@@ -37,10 +37,10 @@ impl LightClient {
         let session = |kind| Session { kind, path: path.to_owned(), next: Nanos::MAX, due: VecDeque::new() };
         let pool =
             target.open(server, [OpKind::Get, OpKind::Set].map(session).into_iter(), target.args.session_timeout)?;
-        let (finish, stop, patience) = (Stop::default(), target.stop.clone(), nanos(target.args.patience));
+        let (finish, stop, timeout) = (Stop::default(), target.stop.clone(), nanos(target.args.timeout));
         let (flag, start) = (finish.clone(), pool.now());
         let thread = std::thread::Builder::new().name("light client".into());
-        let thread = thread.spawn(move || run(pool, start, &flag, &stop, patience))?;
+        let thread = thread.spawn(move || run(pool, start, &flag, &stop, timeout))?;
         Ok(LightClient { finish, thread: Some(thread) })
     }
 
@@ -78,7 +78,7 @@ fn run(
     start: Nanos,
     finish: &Stop,
     stop: &Stop,
-    patience: Nanos,
+    timeout: Nanos,
 ) -> Result<Samples, Failure> {
     pool.clients[0].handler.next = start;
     pool.clients[1].handler.next = start + INTERVAL / 2;
@@ -91,7 +91,7 @@ fn run(
         }
         pool.pass(next.expect("there are two sessions"))?;
     }
-    pool.await_all(pool.now() + patience, stop, |client| client.handler.due.is_empty() && client.in_flight() == 0)?;
+    pool.await_all(pool.now() + timeout, stop, |client| client.handler.due.is_empty() && client.in_flight() == 0)?;
     let now = pool.now();
     for client in &mut pool.clients {
         client.give_up(now, &mut pool.observations);

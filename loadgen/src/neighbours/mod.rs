@@ -77,7 +77,7 @@ fn check_ensemble(target: &Target<'_>) -> Result<()> {
             _ => {}
         }
     }
-    let leader = faults::await_leader(&args.servers, FIRST_LOOK.min(args.patience), target.stop)
+    let leader = faults::await_leader(&args.servers, FIRST_LOOK.min(args.timeout), target.stop)
         .context("cannot find the leader (--servers must list the whole ensemble)")?;
     let connections = args.loads().iter().map(|load| load.clients()).max().unwrap_or(0) + OTHER_CONNECTIONS;
     cpu::allow_open_files(connections)?;
@@ -90,7 +90,7 @@ Examples:
       loadgen neighbours -s 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183
 
   A million ephemeral znodes expire:
-      loadgen neighbours -s zk1,zk2,zk3 --load expire --scale 10 --patience 5m
+      loadgen neighbours -s zk1,zk2,zk3 --load expire --scale 10 --timeout 5m
 
   In continuous integration: exit status 4 after an election, a lost connection or a long wait:
       loadgen neighbours -s zk1,zk2,zk3 --fail-if 'elections > 0' --fail-if 'lost > 0' \\
@@ -107,7 +107,7 @@ znodes are gone.
 
 Elections are counted as the increase of the epoch. Elections and lost connections during setup and warm-up are reported
 separately, and count for --fail-if. A load fails (exit status 1) if none of its requests succeeds, if a reply has the wrong
-number of znodes, if ephemeral znodes outlast --patience, or if a request of the light client gets no reply.
+number of znodes, if ephemeral znodes outlast --timeout, or if a request of the light client gets no reply.
 
 Metrics for --fail-if: elections, lost (connections) and errors (error replies), summed over the loads; read and write with
 .mean, .p50, .p90, .p99, .p99.9, .p99.99 or .max, and gone (time until the ephemeral znodes are gone), of the worst load.";
@@ -146,7 +146,7 @@ pub struct NeighboursArgs {
     /// Timeout for each wait: for a leader, for the next reply, for ephemeral znodes to be removed.
     #[arg(long, default_value = "60s", value_parser = positive_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
-    patience: Duration,
+    timeout: Duration,
     /// Path under which all znodes are created.
     #[arg(long, default_value = "/loadgen", value_parser = prefix, value_name = "PATH")]
     prefix: String,

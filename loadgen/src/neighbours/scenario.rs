@@ -93,7 +93,7 @@ impl<'a> Scenario<'a> {
     /// Runs a load and the light client, with new sessions at the current leader.
     fn measure(&self, load: Load, length: Duration) -> Result<Row> {
         let Target { args, clock, stop } = self.target;
-        let leader = await_leader(&args.servers, args.patience, stop)?;
+        let leader = await_leader(&args.servers, args.timeout, stop)?;
         let light = LightClient::start(self.target, leader, &self.light)?;
         let timeout = if load == Load::Expire { args.expire_timeout } else { args.session_timeout };
         let mut heavy = Clients::open(self.target, leader, load.clients(), timeout)?;
@@ -186,7 +186,7 @@ impl<'a> Scenario<'a> {
         }
         let (left, now) = loop {
             let (left, now) = (self.children(&mut observer)?, clock.now());
-            if left == 0 || now > from + nanos(args.patience) {
+            if left == 0 || now > from + nanos(args.timeout) {
                 break (left, now);
             }
             heavy.poll(0)?;
@@ -194,7 +194,7 @@ impl<'a> Scenario<'a> {
         };
         let failure = if left > 0 {
             let (left, waited) = (count(f64::from(left)), duration((now - from) as f64));
-            Some(format!("{left} ephemeral znodes are still there after {waited} (--patience)"))
+            Some(format!("{left} ephemeral znodes are still there after {waited} (--timeout)"))
         } else if now + EXPIRY_TOLERANCE < from {
             Some(format!("the sessions expired {} before their timeout", duration((from - now) as f64)))
         } else {
@@ -216,7 +216,7 @@ impl<'a> Scenario<'a> {
             batches.map(|numbers| Step::DeleteChildren { parent: self.parent.clone(), numbers }).collect()
         };
         // One round is not enough if the server is removing ephemerals of a batch at the same time.
-        let deadline = target.clock.now() + nanos(target.args.patience);
+        let deadline = target.clock.now() + nanos(target.args.timeout);
         while self.children(&mut client)? > 0 {
             if target.clock.now() > deadline {
                 bail!("it still has children");
@@ -230,7 +230,7 @@ impl<'a> Scenario<'a> {
 
     /// Opens one session at the leader.
     fn client<'t>(&self, target: Target<'t>) -> Result<Clients<'t>> {
-        let leader = await_leader(&target.args.servers, target.args.patience, target.stop)?;
+        let leader = await_leader(&target.args.servers, target.args.timeout, target.stop)?;
         Clients::open(target, leader, 1, target.args.session_timeout)
     }
 

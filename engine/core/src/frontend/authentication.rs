@@ -7,6 +7,7 @@ use crate::error_code::ErrorCode;
 use crate::ids::ConnId;
 use crate::jute::{self, OpCode, ReplyFrame, Response};
 use crate::sasl::Sasl;
+use crate::work::{self, Work};
 use std::sync::Arc;
 
 /// Maximum number of failures kept for the driver, which takes them every few milliseconds.
@@ -17,10 +18,20 @@ const REASON_BYTES: usize = 512;
 
 /// Maximum number of identities of a connection, and of their bytes together. Every ACL check compares with them, and every
 /// forwarded write carries them.
-const IDENTITIES: usize = 128;
-const IDENTITY_BYTES: usize = 16 << 10;
+const IDENTITIES: usize = 1_024;
+const IDENTITY_BYTES: usize = 2 << 20;
 /// Bytes of identities that a connection may get while memory is exhausted: enough for an operator's credentials.
 const IDENTITY_BYTES_EXHAUSTED: usize = 1 << 10;
+
+fn identity_bytes(ids: &[Id]) -> usize {
+    ids.iter().map(|who| who.scheme.len() + who.id.len()).sum()
+}
+
+/// Returns true if the connection gets no further identity while it has pending requests. Each of them keeps the list that it
+/// was read with, so a pipeline that alternates between the two would hold many copies.
+pub(super) fn has_many_identities(conn: &Conn) -> bool {
+    identity_bytes(&conn.auth) > IDENTITY_BYTES_EXHAUSTED
+}
 
 /// SASL tokens that a server without users answers on one connection. Some clients repeat theirs until they get another
 /// answer.
@@ -75,7 +86,7 @@ impl Frontend {
         if ids.is_empty() {
             return true;
         }
-        let bytes: usize = conn.auth.iter().chain(&ids).map(|who| who.scheme.len() + who.id.len()).sum();
+        let bytes = identity_bytes(&conn.auth) + identity_bytes(&ids);
         let (client, scheme) = (conn.peer, "addauth");
         if conn.auth.len() + ids.len() > IDENTITIES || bytes > IDENTITY_BYTES {
             let why =
@@ -92,6 +103,8 @@ impl Frontend {
             return false;
         }
         conn.add_identities(ids);
+        let copied = conn.auth.len() as Work * work::EVENT + work::bytes(bytes);
+        self.charge(id, "addauth", copied);
         true
     }
 

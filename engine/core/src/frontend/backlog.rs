@@ -40,7 +40,17 @@ impl Backlog {
 
     /// Returns the oldest frame, and when it arrived.
     pub(super) fn front(&self) -> Option<(&[u8], Instant)> {
-        let (since, rest) = self.buffer[self.start..].split_first_chunk()?;
+        self.frame_at(self.start)
+    }
+
+    /// Returns the length of each frame.
+    pub(super) fn lengths(&self) -> impl Iterator<Item = usize> {
+        let mut at = self.start;
+        core::iter::from_fn(move || self.frame_at(at).map(|(frame, _)| frame.len()).inspect(|len| at += HEADER + len))
+    }
+
+    fn frame_at(&self, at: usize) -> Option<(&[u8], Instant)> {
+        let (since, rest) = self.buffer[at..].split_first_chunk()?;
         let (len, rest) = rest.split_first_chunk()?;
         Some((&rest[..u32::from_ne_bytes(*len) as usize], Instant(u64::from_ne_bytes(*since))))
     }

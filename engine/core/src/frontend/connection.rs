@@ -32,7 +32,15 @@ pub(super) enum Phase {
 #[derive(Debug)]
 pub(super) enum Pending {
     /// Submitted to the replica. `namespaces`: namespace that each step writes to; empty if the tree has no quotas.
-    Submitted { xid: i32, operation: Operation, since: Instant, bytes: usize, namespaces: Box<[Box<str>]> },
+    /// `since`: time of arrival. `sent`: time of submission.
+    Submitted {
+        xid: i32,
+        operation: Operation,
+        since: Instant,
+        sent: Instant,
+        bytes: usize,
+        namespaces: Box<[Box<str>]>,
+    },
     /// A short read that waits for the writes before it, and when it arrived. Later writes overtake it.
     Deferred(Box<[u8]>, Instant),
     /// A reply that waits for those before it. `close`: it is the last one, and the connection closes after it.
@@ -128,6 +136,8 @@ pub(super) struct Conn {
     pub(super) stalled: bool,
     /// The connection is in the frontend's fair queue.
     pub(super) scheduled: bool,
+    /// The connection is in the queue of the write window.
+    pub(super) awaits_window: bool,
     /// The socket is lost. The connection only stays to submit the writes that it has received.
     pub(super) is_gone: bool,
     /// The connection is in the list of those with output.
@@ -171,6 +181,7 @@ impl Conn {
             queued_bytes: 0,
             tail: Vec::new(),
             scheduled: false,
+            awaits_window: false,
             is_gone: false,
             unsent: 0,
             stalled: false,
@@ -194,6 +205,32 @@ impl Conn {
     /// Returns the bytes of the requests in `pending` and in the backlog.
     pub(super) fn pending_bytes(&self) -> usize {
         self.pending.iter().map(Pending::bytes).sum::<usize>() + self.backlog.bytes()
+    }
+
+    /// Moves the deferred reads back to the backlog, where they can wait for the client. No write may have overtaken them.
+    pub(super) fn return_deferred(&mut self) {
+        let mut later = core::mem::take(&mut self.backlog);
+        for pending in self.pending.drain(..) {
+            let Pending::Deferred(frame, since) = pending else { unreachable!("only reads are pending") };
+            self.backlog.push(&frame, since);
+        }
+        while let Some((frame, since)) = later.front() {
+            self.backlog.push(frame, since);
+            later.pop();
+        }
+        self.deferred = 0;
+    }
+
+    /// Returns the length of each request that is with the replica.
+    pub(super) fn submitted_lengths(&self) -> impl Iterator<Item = usize> {
+        self.pending.iter().filter(|pending| matches!(pending, Pending::Submitted { .. })).map(Pending::bytes)
+    }
+
+    /// Returns the length of each request that was received and is not answered.
+    pub(super) fn request_lengths(&self) -> impl Iterator<Item = usize> {
+        let started = self.pending.iter().filter(|pending| !matches!(pending, Pending::Ready { .. }));
+        let long = self.long_read.as_ref().map(|read| read.bytes());
+        started.map(Pending::bytes).chain(long).chain(self.backlog.lengths())
     }
 
     /// Returns the number of requests that were received and are not answered.

@@ -129,7 +129,7 @@ impl Frontend {
             let Some(index) = delivery.step() else { continue };
             let all = delivery.source();
             let event = &all.events()[index];
-            work += acl_work(&event.acl);
+            work += acl_work(&event.acl, &conn.auth);
             // One-shot watches are used up even if the client may not learn of the event (ZOOKEEPER-4799).
             if skip_acl || event.acl.is_none() || allows(&event.acl, perms::READ, &conn.auth) {
                 append_notification(&mut conn.out, all.zxid.wire(), event.kind as i32, all.path(event));

@@ -1,7 +1,6 @@
 //! Limits on the load of clients, and how often each has acted. Operators may change limits while the server runs.
 
 use super::Frontend;
-use super::connection::Pending;
 use super::counters::{Merge, counters};
 use crate::acl::{Acl, Id, allows, perms};
 use crate::error_code::ErrorCode;
@@ -89,8 +88,6 @@ pub(super) struct Admission {
     memory_exhausted: bool,
 }
 
-pub(super) use Admission as Bucket;
-
 impl Admission {
     /// Takes a token; returns false if none is left.
     pub(super) fn take(&mut self, now: Instant, rate: &ConnectRate) -> bool {
@@ -159,7 +156,7 @@ impl Frontend {
     /// Replaces the limits. Existing connections, requests and watches may exceed them.
     pub fn set_limits(&mut self, limits: Limits) {
         if limits.large_request != self.config.limits.large_request {
-            self.connects.large_bytes = usize::MAX;
+            self.admission.large_bytes = usize::MAX;
         }
         self.config.limits = limits;
     }
@@ -172,11 +169,11 @@ impl Frontend {
 
     /// Sets whether memory is nearly used up. While it is, connections get no more watches, and only a few identities.
     pub fn set_memory_exhausted(&mut self, exhausted: bool) {
-        self.connects.memory_exhausted = exhausted;
+        self.admission.memory_exhausted = exhausted;
     }
 
     pub(super) fn is_memory_exhausted(&self) -> bool {
-        self.connects.memory_exhausted
+        self.admission.memory_exhausted
     }
 
     /// Returns the bytes of all pending requests.
@@ -192,13 +189,13 @@ impl Frontend {
     /// The pending ones are recounted only when their upper bound has reached the limit.
     pub(super) fn admits_large(&mut self, id: ConnId, bytes: usize) -> bool {
         let limit = self.config.limits.large_bytes;
-        let mut pending = self.connects.large_bytes.min(self.pending_bytes);
+        let mut pending = self.admission.large_bytes.min(self.pending_bytes);
         if pending.saturating_add(bytes) > limit && bytes <= limit {
             pending = self.count_large_bytes();
             self.charge(id, "large request", (self.conns.len() + self.pending) as Work * work::NODE);
         }
         let fits = pending.saturating_add(bytes) <= limit;
-        self.connects.large_bytes = pending + if fits { bytes } else { 0 };
+        self.admission.large_bytes = pending + if fits { bytes } else { 0 };
         if fits {
             return true;
         }
@@ -210,13 +207,12 @@ impl Frontend {
     fn count_large_bytes(&self) -> usize {
         let threshold = self.config.limits.large_request;
         let conns = self.conns.iter().filter_map(|slot| slot.conn.as_ref());
-        let requests = conns.flat_map(|conn| &conn.pending).filter(|p| !matches!(p, Pending::Ready { .. }));
-        requests.map(Pending::bytes).filter(|bytes| *bytes > threshold).sum()
+        conns.flat_map(|conn| conn.request_lengths()).filter(|bytes| *bytes > threshold).sum()
     }
 
     /// Returns true if a client may get a new session now; counts the refusal if not.
     pub(super) fn admits_session(&mut self, id: ConnId, tree: &Tree) -> bool {
-        let (new_sessions, slot) = (&mut self.connects.new_sessions, id.slot as usize);
+        let (new_sessions, slot) = (&mut self.admission.new_sessions, id.slot as usize);
         new_sessions.resize(new_sessions.len().max(slot + 1), None);
         new_sessions[slot] = Some(id.generation);
         if self.memory_short && !self.takes_reserve(id) {
@@ -234,11 +230,11 @@ impl Frontend {
         let is_operator = self.peek(id).is_some_and(|conn| {
             conn.peer.ip().to_canonical().is_loopback() || conn.auth.iter().any(|who| &*who.scheme == "super")
         });
-        let mut reserve = core::mem::take(&mut self.connects.reserve);
+        let mut reserve = core::mem::take(&mut self.admission.reserve);
         reserve.retain(|id| self.peek(*id).is_some_and(|conn| conn.in_reserve));
         let is_left = is_operator && reserve.len() < RESERVE;
         reserve.extend(is_left.then_some(id));
-        self.connects.reserve = reserve;
+        self.admission.reserve = reserve;
         if let Some(conn) = self.conn(id) {
             conn.in_reserve = is_left;
         }
@@ -267,15 +263,9 @@ impl Frontend {
         self.close(id);
     }
 
-    /// Returns true if the connection may set another watch; counts the refusal if not.
-    pub(super) fn admits_watch(&mut self, id: ConnId) -> bool {
-        self.admits_watches(id, 1, 1)
-    }
-
-    /// As [`Frontend::admits_watch`], but what the connection has already counts against no limit: neither a watch that it
-    /// renews, nor a path that it watches in another way.
-    #[allow(dead_code, reason = "for reads, in place of admits_watch")]
-    pub(super) fn admits_watch_on(&mut self, id: ConnId, path: &str, kind: WatchKind) -> bool {
+    /// Returns true if the connection may set this watch; counts the refusal if not. What it has already counts against no
+    /// limit: neither a watch that it renews, nor a path that it watches in another way.
+    pub(super) fn admits_watch(&mut self, id: ConnId, path: &str, kind: WatchKind) -> bool {
         if self.has_room_for_watches(id, 1, 1) {
             return true;
         }
@@ -292,11 +282,10 @@ impl Frontend {
     /// Checks a setWatches. A client that resumes its session keeps its watches whatever the limits are, unless memory is
     /// exhausted. Then its connection is closed after the reply, so that it tries another server: clients ignore the error,
     /// and would wait for events that never come.
-    #[allow(dead_code, reason = "for reads, before set_watches")]
     pub(super) fn admits_restored_watches(&mut self, id: ConnId, watches: &SetWatches<'_>) -> Result<(), ErrorCode> {
         let SetWatches { data, exist, child, persistent, persistent_recursive, .. } = watches;
         let count = data.len() + exist.len() + child.len() + persistent.len() + persistent_recursive.len();
-        let is_new_session = self.connects.new_sessions.get(id.slot as usize) == Some(&Some(id.generation));
+        let is_new_session = self.admission.new_sessions.get(id.slot as usize) == Some(&Some(id.generation));
         let is_limited = count > 0 && (is_new_session || self.is_memory_exhausted());
         if !is_limited || self.admits_watches(id, count, count) {
             return Ok(());
@@ -401,12 +390,12 @@ mod tests {
     fn a_watch_can_be_renewed_at_the_limit() {
         let (mut frontend, id) = frontend_with(Limits { watches: 2, connection_watches: 1, ..Limits::default() });
         frontend.watches.add(id.slot, "/a", WatchKind::Data);
-        assert!(!frontend.admits_watch_on(id, "/b", WatchKind::Data), "a second path");
-        assert!(frontend.admits_watch_on(id, "/a", WatchKind::Child), "a second watch on the same path");
+        assert!(!frontend.admits_watch(id, "/b", WatchKind::Data), "a second path");
+        assert!(frontend.admits_watch(id, "/a", WatchKind::Child), "a second watch on the same path");
         frontend.watches.add(id.slot, "/a", WatchKind::Child);
-        assert!(!frontend.admits_watch_on(id, "/a", WatchKind::Persistent), "a third watch");
+        assert!(!frontend.admits_watch(id, "/a", WatchKind::Persistent), "a third watch");
         frontend.set_memory_exhausted(true);
-        assert!(frontend.admits_watch_on(id, "/a", WatchKind::Data));
+        assert!(frontend.admits_watch(id, "/a", WatchKind::Data));
         assert_eq!(frontend.limit_counts().watches_refused, 2);
     }
 

@@ -76,7 +76,7 @@ impl ConnInfo {
             session: conn.session,
             timeout_ms: conn.timeout_ms,
             established: conn.opened,
-            outstanding: conn.pending.len(),
+            outstanding: conn.outstanding(),
             received: traffic.received,
             sent: traffic.sent,
             last_op: traffic.last_op,

@@ -25,6 +25,7 @@ mod visitors;
 mod walks;
 mod watching;
 mod wide;
+mod write_window;
 
 pub use audit::{AuditOutcome, AuditRecord};
 pub use connection::Operation;
@@ -50,13 +51,14 @@ use audit::Audit;
 use connection::{Conn, Outgoing, Pending, Phase};
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
-use limits::Bucket;
+use limits::Admission;
 use listing_cache::ListingCache;
 use long_reads::LongReads;
 use stats::Sampler;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use usage::Addresses;
+use write_window::WriteWindow;
 
 settings! {
     /// Settings of a frontend; the server fills them from its configuration.
@@ -72,8 +74,9 @@ settings! {
         pub max_unsent: usize = 1 << 20,
         /// Longest reply to a read, in bytes; a longer one is replaced by an error.
         pub max_reply: usize = usize::MAX,
-        /// Work of one iteration. Only tests and the simulator change it.
-        pub iteration_work: Work = work::ITERATION,
+        /// Work of one iteration, usually [`work::ITERATION`]. With a limit the driver must call [`Frontend::end_iteration`],
+        /// and begin another iteration while [`Frontend::is_due`].
+        pub iteration_work: Work = Work::MAX,
         /// `DigestAuthenticationProvider.superDigest`
         pub super_digest: Option<String> = None,
         /// Hash algorithm of the scheme `digest`; `None`: the scheme is disabled.
@@ -136,7 +139,7 @@ pub struct Frontend {
     /// Connections with output or to be closed.
     dirty: VecDeque<u32>,
     /// Outputs that the driver has taken in this iteration.
-    outputs: usize,
+    outputs: Work,
     /// Connections whose session was heard from since the last tick.
     heard: Vec<u32>,
     /// Connections whose session has moved to another server, and when their clients were heard from last.
@@ -146,6 +149,7 @@ pub struct Frontend {
     unsettled: Vec<ConnId>,
     /// Connections that wait for their share of the work, by address and slot.
     queue: FairQueue<IpAddr, u32>,
+    writes: WriteWindow,
     long_reads: LongReads,
     listings: ListingCache,
     /// Approximate memory of undelivered events.
@@ -156,7 +160,7 @@ pub struct Frontend {
     /// Requests that wait on all connections, and their bytes.
     pending: usize,
     pending_bytes: usize,
-    connects: Bucket,
+    admission: Admission,
     sessionless_checked: Instant,
     memory_short: bool,
     leader_lacks_keeper: bool,
@@ -196,8 +200,8 @@ const IDLE: Duration = Duration::from_millis(100);
 const BACKLOG_BYTES: usize = 256 << 10;
 /// Memory for events and long reads, however short the longest reply is.
 const MIN_BUFFER_LIMIT: usize = 16 << 20;
-/// Outputs after which an iteration ends. Each costs a system call, and closing connections has no other bound.
-const OUTPUTS_PER_ITERATION: usize = 1_024;
+/// Budget for each output of an iteration. Each costs a system call, and closing connections has no other bound.
+const WORK_PER_OUTPUT: Work = work::SEND / 5;
 /// Buffers kept for reuse, and the largest that is kept.
 const SPARE_BUFFERS: usize = 256;
 const SPARE_CAPACITY: usize = 256 << 10;
@@ -294,6 +298,7 @@ impl Frontend {
             }
         }
         self.close_sessionless(now);
+        self.writes.tick(now, self.config.iteration_work);
         self.long_reads.tick();
         self.listings.tick(now);
         self.give_up_undecided(now);
@@ -404,7 +409,7 @@ impl Frontend {
     /// does not take, and reports their number by [`Frontend::unsent`].
     pub fn next_output(&mut self) -> Option<Output<'_>> {
         self.keep_buffer();
-        while self.outputs < OUTPUTS_PER_ITERATION {
+        while self.outputs <= self.config.iteration_work / WORK_PER_OUTPUT {
             let id = self.dirty.pop_front().map(|slot| self.id_of(slot))?;
             let Some(conn) = &mut self.conns[id.slot as usize].conn else { continue };
             conn.dirty = false;
@@ -560,6 +565,7 @@ impl Frontend {
         let has_watches = self.watches.paths_of(id.slot) > 0;
         (if has_watches { &mut self.leaving } else { &mut self.free }).push(id.slot);
         self.queue.remove(conn.address, id.slot);
+        self.writes.remove(id.slot, &conn);
         self.stats.connections -= 1;
         self.addresses.closed(self.now, conn.address, conn.work);
         self.pending -= conn.outstanding();

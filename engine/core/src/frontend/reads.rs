@@ -6,7 +6,7 @@ use super::Frontend;
 use super::replies::refuse;
 use super::stats::path_of;
 use super::walks::{Walk, count_descendants};
-use crate::acl::{ANY_SASL_USER, Acl, AclRef, Id, allows, perms, user_name};
+use crate::acl::{ANY_SASL_USER, Acl, AclRef, Id, SCANNED_MAX, allows, perms, user_name};
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, Instant, SessionId, Stat, Zxid};
 use crate::jute::keeper::{ListChildren, Part, read_parts};
@@ -82,13 +82,13 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn is_out_of_work(&self, reply: &ReplyFrame<'_>) -> bool {
-        self.work.get() + work::bytes(reply.len().saturating_sub(self.reply_before)) >= self.quantum
+        self.work.get() + work::reply(reply.len().saturating_sub(self.reply_before)) >= self.quantum
     }
 }
 
 /// Returns the price of checking an ACL.
-pub(super) fn acl_work(acl: &AclRef) -> Work {
-    acl.as_ref().map_or(0, |entries| entries.len() as Work * work::NODE)
+pub(super) fn acl_work(acl: &AclRef, identities: &[Id]) -> Work {
+    acl.as_ref().map_or(0, |entries| (entries.len().min(SCANNED_MAX) * identities.len()) as Work * work::NODE)
 }
 
 impl Frontend {
@@ -129,7 +129,7 @@ impl Frontend {
         let reply_before = if progress.has_begun { before } else { 0 };
         let reader = Reader { conn: id, session, auth: &auth, view, work: Cell::new(0), quantum, reply_before };
         let step = self.decode_and_answer(&reader, read, (keeper, zxid.wire()), progress, out);
-        let work = reader.work.get() + work::bytes(out.len().saturating_sub(before));
+        let work = reader.work.get() + work::reply(out.len().saturating_sub(before));
         self.charge(id, read.op.variant_name(), work);
         step
     }
@@ -166,6 +166,12 @@ impl Frontend {
             }
         };
         if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
+            if let Some(Request::SetWatches(watches) | Request::SetWatches2(watches)) = &request
+                && let Err(error) = self.admits_restored_watches(reader.conn, watches)
+            {
+                ReplyFrame::bare(out, xid, zxid, error);
+                return Step::Done;
+            }
             let step = self.set_watches(reader, (body, if op == OpCode::SetWatches { 3 } else { 5 }), progress, out);
             if step == Step::Done {
                 ReplyFrame::bare(out, xid, zxid, ErrorCode::Ok);
@@ -254,7 +260,8 @@ impl Frontend {
         progress: &mut Progress,
         reply: &mut ReplyFrame<'_>,
     ) -> Result<Step, ErrorCode> {
-        if progress.walk.is_none() && sets_watch(request) && !self.admits_watch(reader.conn) {
+        let watch = watch_of(request).filter(|_| progress.walk.is_none());
+        if watch.is_some_and(|(path, kind)| !self.admits_watch(reader.conn, path, kind)) {
             return Err(ErrorCode::ThrottledOp);
         }
         match request {
@@ -339,7 +346,7 @@ impl Frontend {
     }
 
     pub(super) fn may(&self, reader: &Reader<'_>, acl: &AclRef, perm: i32) -> bool {
-        reader.spend(acl_work(acl));
+        reader.spend(acl_work(acl, reader.auth));
         self.config.skip_acl || allows(acl, perm, reader.auth)
     }
 
@@ -416,16 +423,16 @@ fn reply_xid(read: &Read<'_>) -> i32 {
     if read.op == OpCode::Ping { ReplyHeader::PING } else { read.xid }
 }
 
-fn sets_watch(request: &Request<'_>) -> bool {
+/// Returns the watch that a single read asks for.
+fn watch_of<'r>(request: &'r Request<'_>) -> Option<(&'r str, WatchKind)> {
     match request {
-        Request::GetData { watch, .. }
-        | Request::Exists { watch, .. }
-        | Request::GetChildren { watch, .. }
-        | Request::GetChildren2 { watch, .. }
-        | Request::ListChildren(ListChildren { watch, .. }) => *watch,
-        Request::AddWatch { .. } => true,
-        // The limit does not apply to setWatches: a client keeps the watches that it had before it reconnected.
-        _ => false,
+        Request::GetData { path, watch: true } | Request::Exists { path, watch: true } => Some((path, WatchKind::Data)),
+        Request::GetChildren { path, watch: true }
+        | Request::GetChildren2 { path, watch: true }
+        | Request::ListChildren(ListChildren { path, watch: true, .. }) => Some((path, WatchKind::Child)),
+        Request::AddWatch { path, mode: 1 } => Some((path, WatchKind::Recursive)),
+        Request::AddWatch { path, .. } => Some((path, WatchKind::Persistent)),
+        _ => None,
     }
 }
 

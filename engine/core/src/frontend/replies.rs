@@ -50,7 +50,7 @@ impl ClientSink for Frontend {
     }
 
     fn is_saturated(&self) -> bool {
-        self.commit_work >= 2 * self.config.iteration_work || self.has_excess_events()
+        self.commit_work / 2 >= self.config.iteration_work || self.has_excess_events()
     }
 
     fn answer(&mut self, tree: &Tree, zxid: Zxid, answer: Answer) {
@@ -141,7 +141,8 @@ impl Frontend {
         }
         let Some(conn) = self.conn(id) else { return };
         let is_asked = |front: &mut Pending| matches!(front, Pending::Submitted { xid, .. } if *xid == cxid);
-        let Some(Pending::Submitted { xid, operation, since, bytes, .. }) = conn.pending.pop_front_if(is_asked) else {
+        let Some(Pending::Submitted { xid, operation, since, sent, bytes, .. }) = conn.pending.pop_front_if(is_asked)
+        else {
             debug_assert!(false, "the replica answers what was submitted, in order");
             // No further answer can be matched with a request of this client. The server goes on for the other clients.
             let client = conn.peer;
@@ -149,6 +150,7 @@ impl Frontend {
             return self.close(id);
         };
         self.popped_pending(bytes);
+        self.writes.answered(bytes, self.now.since(sent));
         let decided = Decided { xid, operation, since };
         let bytes = self.write_reply(id, |out| write(out, &decided));
         let op = match decided.operation {

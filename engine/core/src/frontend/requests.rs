@@ -1,6 +1,7 @@
 //! Dispatches received frames: answers them from the tree, submits them to the replica, or lets them wait.
 
 use super::Frontend;
+use super::authentication::has_many_identities;
 use super::connection::{Conn, Operation, Pending, Phase};
 use super::keeper;
 use super::reads::Read;
@@ -40,7 +41,7 @@ impl Frontend {
         }
         let own = self.peek(id).is_some_and(|conn| conn.own);
         let (now, rate) = (self.now, self.config.limits.connects);
-        if !own && !self.connects.take(now, &rate) {
+        if !own && !self.admission.take(now, &rate) {
             self.limit_counts.connects_throttled += 1;
             self.close(id);
             return;
@@ -83,6 +84,7 @@ impl Frontend {
             }
             Some(OpCode::Sync) => jute::Request::decode(header.op, body).is_err(),
             Some(OpCode::CloseSession) => conn.local,
+            Some(OpCode::Auth | OpCode::Sasl) => has_many_identities(conn),
             _ => false,
         }
     }
@@ -90,6 +92,7 @@ impl Frontend {
     /// Starts a request of an open session. Returns false if it must wait.
     pub(super) fn request(&mut self, id: ConnId, frame: &[u8], since: Instant, tree: &Tree) -> bool {
         let starts = self.peek(id).is_some_and(|conn| !self.must_wait(conn, frame));
+        let starts = starts && (is_read(frame) || self.admits_write(id, frame.len()));
         if starts {
             self.dispatch(id, frame, since, tree);
         }
@@ -119,8 +122,10 @@ impl Frontend {
             }
             return;
         };
-        self.measures.requests.count(op);
-        self.sampler.request(op, body);
+        // A deferred read is counted when it runs: it may return to the backlog first.
+        if conn.pending.is_empty() || !is_local_read(op) {
+            self.count_request(op, body);
+        }
         match op {
             OpCode::Auth => self.auth(id, header.xid, body),
             OpCode::Sasl => self.sasl(id, header.xid, body),
@@ -150,6 +155,11 @@ impl Frontend {
             _ if op.is_write() => self.submit(id, header, frame, keeper::operation(header.op, body), since, tree),
             _ => self.read_or_defer(id, header, op, frame, since, tree),
         }
+    }
+
+    fn count_request(&mut self, op: OpCode, body: &[u8]) {
+        self.measures.requests.count(op);
+        self.sampler.request(op, body);
     }
 
     fn read_or_defer(
@@ -197,7 +207,9 @@ impl Frontend {
             self.to_replica.push(FrontendRequest::Upgrade { conn: id, session });
         }
         let namespaces = if tree.has_quotas() { namespaces(op, body) } else { Box::default() };
-        self.push_pending(id, Pending::Submitted { xid: cxid, operation, since, bytes: frame.len(), namespaces });
+        let (sent, bytes) = (self.now, frame.len());
+        self.push_pending(id, Pending::Submitted { xid: cxid, operation, since, sent, bytes, namespaces });
+        self.writes.submitted(bytes);
         self.note_asked(id, cxid, op, body);
         self.to_replica.push_request(id, session, since, Request { attached, cxid, op, auth, body });
     }
@@ -242,10 +254,14 @@ impl Frontend {
     /// Continues after the head of the queue was answered: sends the replies and answers the reads that waited only for it,
     /// then resumes the backlog.
     pub(super) fn advance(&mut self, id: ConnId, tree: &Tree) {
+        let max_unsent = self.config.max_unsent;
         while let Some(conn) = self.conn(id).filter(|conn| matches!(conn.phase, Phase::Open | Phase::Ending)) {
             if matches!(conn.pending.front(), Some(Pending::Ready { .. })) {
                 self.send_ready(id);
                 continue;
+            }
+            if conn.deferred > 0 && conn.deferred == conn.pending.len() && conn.output() > max_unsent {
+                conn.return_deferred();
             }
             let is_deferred = |front: &mut Pending| matches!(front, Pending::Deferred(..));
             let Some(Pending::Deferred(frame, since)) = conn.pending.pop_front_if(is_deferred) else {
@@ -258,6 +274,7 @@ impl Frontend {
             self.popped_pending(frame.len());
             let (header, body) = RequestHeader::decode(&frame).expect("it was decoded before it was deferred");
             let op = OpCode::from_wire(header.op).expect("only reads are deferred");
+            self.count_request(op, body);
             self.read(id, &Read { xid: header.xid, op, body, since }, tree);
         }
     }
@@ -302,6 +319,12 @@ pub(super) fn is_read(frame: &[u8]) -> bool {
 
 pub(super) fn is_ping(frame: &[u8]) -> bool {
     RequestHeader::decode(frame).is_ok_and(|(header, _)| header.op == OpCode::Ping.wire())
+}
+
+/// Returns true if a whole frame is a read that may take many slices.
+pub(super) fn may_be_long(frame: &[u8]) -> bool {
+    let op = RequestHeader::decode(frame).ok().and_then(|(header, _)| OpCode::from_wire(header.op));
+    op.is_some_and(|op| is_local_read(op) && !is_short_read(op))
 }
 
 /// Returns true if a read concerns one znode at most, and so never takes more than one slice.

@@ -5,11 +5,12 @@
 //! address equal shares of that. Handshakes and pings do not wait.
 //!
 //! A connection with work that is not in the queue waits for something that calls [`Frontend::resume`] or
-//! [`Frontend::schedule`]: an answer of the replica, its client reading, or memory for a long read.
+//! [`Frontend::schedule`]: an answer of the replica, its client reading, or memory for a long read. Or it waits
+//! for the write window.
 
 use super::Frontend;
 use super::connection::Phase;
-use super::requests::{is_ping, is_read};
+use super::requests::{is_ping, is_read, may_be_long};
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, Instant};
 use crate::jute::{OpCode, ReplyFrame, ReplyHeader};
@@ -51,14 +52,18 @@ impl Frontend {
         self.pending += 1;
         self.pending_bytes += frame.len();
         if is_next && !runs_now {
-            self.schedule(id);
+            // A herd of new connections has no history yet that would put it behind light clients.
+            if may_be_long(frame) { self.schedule_bulk(id) } else { self.schedule(id) }
         }
     }
 
     /// Answers a ping ahead of requests that have waited long for their share. Returns false if none has.
     fn overtake_with_ping(&mut self, id: ConnId) -> bool {
         let now = self.now;
-        let Some(conn) = self.conn(id).filter(|conn| conn.scheduled || conn.long_read.is_some()) else { return false };
+        let Some(conn) = self.conn(id).filter(|conn| conn.scheduled || conn.awaits_window || conn.long_read.is_some())
+        else {
+            return false;
+        };
         let oldest = conn.long_read.as_ref().map(|read| read.since).or(conn.backlog.front().map(|(_, since)| since));
         if conn.dirty || oldest.is_none_or(|since: Instant| now.since(since) < PING_OVERTAKES_AFTER) {
             return false;
@@ -92,6 +97,9 @@ impl Frontend {
     /// Continues the backlog of a connection, if what its first request waited for has happened.
     pub(super) fn resume(&mut self, id: ConnId, tree: &Tree) {
         let Some(conn) = self.peek(id).filter(|conn| !conn.scheduled) else { return };
+        if conn.awaits_window && !conn.pending.is_empty() {
+            return;
+        }
         if conn.backlog.front().is_none_or(|(frame, _)| self.must_wait(conn, frame)) {
             return;
         }
@@ -114,6 +122,7 @@ impl Frontend {
         self.catch_up(tree);
         self.admit_long_reads();
         self.forget_watches();
+        self.serve_writers(tree);
         while !self.budget.is_exhausted() {
             let Some((address, slot)) = self.queue.pop() else { break };
             let id = self.id_of(slot);
@@ -138,7 +147,7 @@ impl Frontend {
     }
 
     /// Starts requests of the backlog until the iteration's work reaches `until`. Returns true if more can be started.
-    fn serve_backlog(&mut self, id: ConnId, until: Work, tree: &Tree) -> bool {
+    pub(super) fn serve_backlog(&mut self, id: ConnId, until: Work, tree: &Tree) -> bool {
         let Some(conn) = self.conn(id).filter(|conn| !conn.backlog.is_empty()) else { return false };
         let mut backlog = core::mem::take(&mut conn.backlog);
         let max_unsent = self.config.max_unsent;
@@ -180,6 +189,6 @@ impl Frontend {
     /// Returns true if work or output is left for another iteration.
     pub fn is_due(&self) -> bool {
         let has_work = !(self.queue.is_empty() && self.unsettled.is_empty() && self.leaving.is_empty());
-        has_work || !self.dirty.is_empty() || self.long_reads.is_due(self.buffer_limit())
+        has_work || self.has_due_writers() || !self.dirty.is_empty() || self.long_reads.is_due(self.buffer_limit())
     }
 }

@@ -144,28 +144,7 @@ impl Frontend {
     }
 
     pub fn connections(&self) -> impl Iterator<Item = ConnInfo> + '_ {
-        self.ids().filter_map(|id| {
-            let conn = self.peek(id)?;
-            let traffic = &conn.traffic;
-            Some(ConnInfo {
-                id,
-                peer: conn.peer,
-                secure: conn.secure,
-                session: conn.session,
-                timeout_ms: conn.timeout_ms,
-                established: conn.opened,
-                outstanding: conn.outstanding(),
-                received: traffic.received,
-                sent: traffic.sent,
-                last_op: traffic.last_op,
-                last_cxid: traffic.last_cxid,
-                last_zxid: traffic.last_zxid,
-                last_response: traffic.last_response,
-                last_latency_ns: traffic.last_latency_ns,
-                latency: traffic.latency,
-                work: conn.work,
-            })
-        })
+        self.ids().filter_map(|id| Some(ConnInfo::of(id, self.peek(id)?)))
     }
 
     /// Notes the answer to a request; `bytes` is the length of its frame.

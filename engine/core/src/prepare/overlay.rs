@@ -153,8 +153,17 @@ impl Overlay {
         })
     }
 
+    /// Returns every path below `top`, or equal to it, with an outstanding change, and true if a node will be there. Takes time
+    /// in proportion to the whole overlay.
+    pub fn below(&self, top: &str) -> BTreeMap<&Arc<str>, bool> {
+        let is_below = |path: &str| path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        #[allow(clippy::disallowed_methods, reason = "the result is sorted")]
+        let changes = self.changes.iter().filter(|(path, _)| is_below(path));
+        changes.map(|(path, change)| (path, change.record.is_some())).collect()
+    }
+
     /// Returns the changed znodes that will exist below `top`, in the order of their paths.
-    pub fn below(&mut self, top: &str) -> impl Iterator<Item = &Arc<str>> + use<'_> {
+    pub(super) fn existing_below(&mut self, top: &str) -> impl Iterator<Item = &Arc<str>> + use<'_> {
         self.indexes.updates_left = KEPT + self.changes.len();
         let sorted = self.indexes.sorted.get_or_insert_with(|| {
             self.work += work::EVENT * self.changes.len() as Work;
@@ -234,8 +243,17 @@ impl Overlay {
         }
     }
 
+    /// Returns every path with an outstanding change, and true if the session will own an ephemeral node there. Takes time in
+    /// proportion to the whole overlay.
+    pub fn ephemerals(&self, owner: i64) -> impl Iterator<Item = (&Arc<str>, bool)> {
+        self.order.iter().filter_map(move |(zxid, path)| {
+            let change = self.changes.get(path).filter(|change| change.zxid == *zxid)?;
+            Some((path, change.record.as_ref().is_some_and(|record| record.owner == owner)))
+        })
+    }
+
     /// Returns the changed znodes that the session will own.
-    pub fn ephemerals(&self, owner: SessionId) -> impl ExactSizeIterator<Item = &Arc<str>> {
+    pub(crate) fn owned_by(&self, owner: SessionId) -> impl ExactSizeIterator<Item = &Arc<str>> {
         self.indexes.by_owner.get(&owner).map(BTreeSet::iter).unwrap_or_default()
     }
 
@@ -273,7 +291,7 @@ mod tests {
     fn a_node_belongs_to_whoever_made_it_last() {
         let mut overlay = Overlay::default();
         let of = |overlay: &Overlay, owner| -> Vec<String> {
-            overlay.ephemerals(SessionId(owner)).map(|path| path.to_string()).collect()
+            overlay.owned_by(SessionId(owner)).map(|path| path.to_string()).collect()
         };
         overlay.put("/a", Zxid(1), record(7));
         overlay.put("/a", Zxid(2), None);
@@ -294,11 +312,11 @@ mod tests {
         for path in ["/a", "/a-", "/a/b", "/a/c", "/a0"] {
             overlay.put(path, Zxid(1), record(0));
         }
-        assert_eq!(overlay.below("/a").count(), 2);
+        assert_eq!(overlay.existing_below("/a").count(), 2);
         overlay.put("/a/b", Zxid(2), None);
         overlay.put("/a/c/d", Zxid(2), record(0));
         overlay.take_work();
-        assert_eq!(overlay.below("/a").map(|path| &**path).collect::<Vec<_>>(), ["/a/c", "/a/c/d"]);
+        assert_eq!(overlay.existing_below("/a").map(|path| &**path).collect::<Vec<_>>(), ["/a/c", "/a/c/d"]);
         assert_eq!(overlay.take_work(), 0);
     }
 }

@@ -96,13 +96,19 @@ impl Removal {
 }
 
 impl<'a> Prepare<'a> {
+    /// Ends a session and deletes all its ephemeral znodes in one transaction, however many they are. Cannot be rejected.
+    pub fn close_session(mut self, out: &mut FrameBuf) {
+        self.allowance = Allowance { znodes: usize::MAX, bytes: usize::MAX };
+        self.close_step(false, out);
+    }
+
     /// Ends a session and deletes its ephemeral znodes. If they are too many, it deletes a part of them, but only if
     /// `may_split`. Cannot be rejected.
-    pub(crate) fn close_session(mut self, may_split: bool, out: &mut FrameBuf) -> Progress {
+    pub(crate) fn close_step(mut self, may_split: bool, out: &mut FrameBuf) -> Progress {
         let (session, mut work) = (self.header.session, 0);
         let built = self.tree.paths_owned(session).inspect(|path| work += PATH + work::bytes(path.len()));
         let unchanged = built.filter(|path| !self.overlay.changes(path));
-        let mut owned = unchanged.chain(self.overlay.ephemerals(session).map(|path| path.to_string())).peekable();
+        let mut owned = unchanged.chain(self.overlay.owned_by(session).map(|path| path.to_string())).peekable();
         let paths: Vec<String> = std::iter::from_fn(|| owned.next_if(|path| self.allowance.take(path))).collect();
         let is_all = owned.peek().is_none();
         drop(owned);
@@ -276,7 +282,7 @@ impl<'a> Prepare<'a> {
                     fits
                 };
                 // The overlay has the changed znodes at all depths, and the tree has the others.
-                fits = at > 0 || self.overlay.below(top).all(|path| add(path.to_string()));
+                fits = at > 0 || self.overlay.existing_below(top).all(|path| add(path.to_string()));
                 // A znode that was created again has none of its former children.
                 let stored = tree.get(&parent).filter(|node| node.stat().czxid == record.stamps.czxid);
                 let mut children =

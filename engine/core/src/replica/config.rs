@@ -38,7 +38,7 @@ settings! {
         pub reconfig_enabled: bool = false,
         /// `None` for a server that stands alone.
         pub reconfig: Option<ReconfigConfig> = None,
-        /// `tickTime`: the granularity of session expiry.
+        /// Granularity of session expiry.
         pub tick: Duration = Duration::from_millis(3000),
         /// Shortest session timeout that is granted, in milliseconds.
         pub min_session_timeout_ms: i32 = 6000,
@@ -47,7 +47,7 @@ settings! {
         /// The zxid counter at which an epoch ends and the next begins; `u32::MAX` but in tests.
         pub last_counter: u32 = u32::MAX,
         pub prepare: PrepareConfig = PrepareConfig::default(),
-        /// Work of one step for applying, and again for preparing ordinary writes. Expensive writes get half of it, and twice as
+        /// Work of one step for applying, and again for preparing ordinary writes. Expensive writes get half of it, and as
         /// much of them may be proposed and not yet applied. It is larger than a frontend's, so that batches stay large.
         pub work_budget: Work = 4 * work::ITERATION,
         /// Number of znodes above which the end of a session, or a recursive delete, takes several transactions.

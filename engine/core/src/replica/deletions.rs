@@ -68,7 +68,7 @@ impl Replica {
         let (config, znodes) = (self.config.prepare, self.config.txn_znodes);
         let LeaderState { overlay, batch, parked, .. } = self.leader();
         let prepare = Prepare::new(&config, turn.tree, overlay, header).splitting_above(znodes);
-        let progress = prepare.close_session(closing.is_marked, batch);
+        let progress = prepare.close_step(closing.is_marked, batch);
         if progress == Progress::Pending {
             let mark = FrameHeader { txn_type: TxnType::MoveSession as i32, cxid: 0, tag: Tag::NONE, ..header };
             encode(batch, &mark, |buf| txn::write_move_session(buf, &v1::MoveSession { timeout_ms: 0, reserved: &[] }));

@@ -202,7 +202,7 @@ impl Replica {
 
     /// Returns true if closing the session is expensive.
     pub(super) fn owns_many(&mut self, turn: &Turn<'_>, session: SessionId) -> bool {
-        turn.tree.count_owned(session) + self.leader().overlay.ephemerals(session).len() > ORDINARY_COUNT
+        turn.tree.count_owned(session) + self.leader().overlay.owned_by(session).len() > ORDINARY_COUNT
     }
 
     fn park(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>, is_large: bool) {
@@ -302,6 +302,6 @@ impl Replica {
     }
 
     fn window_is_open(&self) -> bool {
-        self.leader.as_ref().is_some_and(|leader| leader.window.work <= self.config.work_budget.saturating_mul(2))
+        self.leader.as_ref().is_some_and(|leader| leader.window.work <= self.config.work_budget)
     }
 }

@@ -188,12 +188,12 @@ keys! {
     CONNECTION_WATCHES_MAX = Key::int("connection.watches.max", Group::Limits, 0, I32_MAX, "0").unit("paths").live()
         .means("The same for the paths that one connection watches.");
     MEMORY_REFUSE = Key::int("memory.refuse.percent", Group::Limits, 0, 100, "90").unit("%").live()
-        .means("Share of memory.limit.bytes from which on memory is short. Then creates and sets of longer data or ACLs are answered with the error -127 (throttled), and no new sessions are opened, but a few for clients on the server's machine and for the super user's certificate; reads, deletes and clients that come back go on. The leader refuses for all clients, another server for its own. From halfway between this and the limit, new watches get -127, too, and a client that reconnects with watches is disconnected. 0 means never.");
+        .means("Share of memory.limit.bytes from which on the server is under memory pressure. Then creates and sets of longer data or ACLs are answered with the error -127 (throttled), and no new sessions are opened, but a few for clients on the server's machine and for the super user's certificate; reads, deletes and clients that come back go on. The leader refuses for all clients, another server for its own. From halfway between this and the limit, new watches get -127, too, and a client that reconnects with watches is disconnected. 0 means never.");
     MEMORY_LIMIT = Key::int("memory.limit.bytes", Group::Limits, 0, i64::MAX, "0").unit("bytes").live()
         .means("Memory that the server may use; 0 means the limit of its cgroup, or else the machine's memory. Use is measured every 20 ms, and the client executors share what is left. A reply may take a quarter of that (a longer one becomes the error -1), and unsent output three eighths (then the connection with the largest backlog is closed). Partly received requests may take an eighth: further ones wait, a single longer one closes its connection, and so does a client that stalls within a request for a second or two while others wait. Pipelining and the rate of input are limited, too. Requests up to 2 KiB, replies up to 2 MiB and the data of any one znode always pass.");
 
     TICK_TIME = Key::int("tickTime", Group::Sessions, 1, 600_000, "3000").unit("ms")
-        .means("Base unit of time; limits of the session timeout follow from it.");
+        .means("Base unit of time; limits of the session timeout follow from it. A session expires at most this long after its timeout, and at most one second.");
     MIN_SESSION_TIMEOUT = Key::int("minSessionTimeout", Group::Sessions, -1, I32_MAX, "-1").unit("ms")
         .means("Shortest session timeout a client gets; -1 means 2 × tickTime.");
     MAX_SESSION_TIMEOUT = Key::int("maxSessionTimeout", Group::Sessions, -1, I32_MAX, "-1").unit("ms")

@@ -23,7 +23,8 @@ impl HeldThread {
         };
         let tasks = std::fs::read_dir(format!("/proc/{}/task", pid(server)))?.flatten().filter(is_replica);
         // Threads that the replica starts inherit its name.
-        let tid = tasks.filter_map(|task| task.file_name().to_str()?.parse().ok()).min().expect("a replica thread");
+        let tid: libc::pid_t =
+            tasks.filter_map(|task| task.file_name().to_str()?.parse().ok()).min().expect("a replica thread");
         for request in [libc::PTRACE_SEIZE, libc::PTRACE_INTERRUPT] {
             // SAFETY: a thread of this test's own child; neither request uses its pointers.
             checked(unsafe { libc::ptrace(request, tid, null_mut::<u8>(), null_mut::<u8>()) } as libc::c_int)?;

@@ -131,9 +131,10 @@ fn identities_of_a_connection_are_limited() {
     let server = start(&[]);
     let mut client = Client::connect(server.addr());
     (0..200).for_each(|_| client.auth("digest", b"same:password").unwrap());
-    let accepted = (0..200).take_while(|n| client.auth("digest", format!("user{n}:password").as_bytes()).is_ok());
-    assert_eq!(accepted.count(), 126, "128 with the address and the first user");
-    server.wait_for("a connection may have at most 128 identities");
-    let long = "u".repeat(20_000) + ":password";
-    assert!(Client::connect(server.addr()).auth("digest", long.as_bytes()).is_err());
+    let accepted = (0..2_000).take_while(|n| client.auth("digest", format!("user{n}:password").as_bytes()).is_ok());
+    assert_eq!(accepted.count(), 1_022, "1,024 with the address and the first user");
+    server.wait_for("a connection may have at most 1024 identities");
+    let mut client = Client::connect(server.addr());
+    let long = ["a", "b", "c"].map(|user| client.auth("digest", user.repeat(1_000_000).as_bytes()).is_ok());
+    assert_eq!(long, [true, true, false]);
 }

@@ -4,6 +4,8 @@
 use crate::trace::{MS, Time, US};
 use clap::ValueEnum;
 use core::time::Duration;
+use ringkeeper_core::replica::ReplicaConfig;
+use ringkeeper_core::work::{self, Work};
 use ringkeeper_core::zab::{Defects, Timing};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::sim::{CrashStyle, Rng};
@@ -59,7 +61,28 @@ pub struct Plan {
     pub local_sessions: bool,
     /// Followers send observers what the leader proposes.
     pub follows_followers: bool,
+    pub budgets: Budgets,
     pub defects: Defects,
+}
+
+/// Work budgets of the servers. Tiny ones make ordinary requests wait, pause and split as only huge ones do in production.
+#[derive(Clone, Copy, Debug)]
+pub struct Budgets {
+    pub frontend: Work,
+    pub replica: Work,
+    /// Znodes above which a deletion takes several transactions.
+    pub txn_znodes: usize,
+}
+
+impl Budgets {
+    fn draw(rng: &mut Rng) -> Budgets {
+        let usual = ReplicaConfig::default();
+        Budgets {
+            frontend: rng.pick(&[work::ITERATION, work::ITERATION, 20_000, 100]),
+            replica: rng.pick(&[usual.work_budget, usual.work_budget, 5_000, 1]),
+            txn_znodes: rng.pick(&[usual.txn_znodes, usual.txn_znodes, 1]),
+        }
+    }
 }
 
 impl Plan {
@@ -131,6 +154,7 @@ impl Plan {
             restless,
             local_sessions,
             follows_followers,
+            budgets: Budgets::draw(&mut Rng::new(seed ^ 0xB0D6)),
             defects: Defects::default(),
         }
     }
@@ -142,6 +166,7 @@ impl fmt::Display for Plan {
         writeln!(f, "client loops: {}, restless clients: {}", self.client_loops, self.restless)?;
         writeln!(f, "local sessions: {}, followers feed observers: {}", self.local_sessions, self.follows_followers)?;
         writeln!(f, "{:?}", self.limits)?;
+        writeln!(f, "{:?}", self.budgets)?;
         if let Some(founding) = &self.founding {
             writeln!(f, "{founding:?}")?;
         }

@@ -261,6 +261,8 @@ impl Server {
             min_session_timeout_ms: timeout_ms,
             max_session_timeout_ms: timeout_ms,
             last_counter: limits.last_counter,
+            work_budget: plan.budgets.replica,
+            txn_znodes: plan.budgets.txn_znodes,
             prepare: PrepareConfig {
                 extended_types: true,
                 skip_acl: plan.members.is_some(),
@@ -308,7 +310,12 @@ fn dirs(disk: &SimDisk) -> Dirs {
 }
 
 fn frontend(plan: &Plan) -> FrontendConfig {
-    FrontendConfig { defects: plan.defects, upgrade_sessions: plan.local_sessions, ..FrontendConfig::default() }
+    FrontendConfig {
+        defects: plan.defects,
+        upgrade_sessions: plan.local_sessions,
+        iteration_work: plan.budgets.frontend,
+        ..FrontendConfig::default()
+    }
 }
 
 // A server's clocks: the monotonic one runs a little too fast or too slow and begins anywhere with each start, the wall

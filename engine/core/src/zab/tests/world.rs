@@ -440,6 +440,7 @@ impl World {
         for output in output {
             match output {
                 Output::Confirmed(round) => _ = self.confirmed.insert(at, round),
+                Output::Effect(Effect::Notice(Notice::TimeoutRaised { .. })) => self.note("timeout raised"),
                 // Concerns only those who accept requests; there are none here.
                 Output::LearnerLost(_) | Output::Effect(Effect::Notice(_)) => {}
                 output => self.act(at, output),
@@ -491,7 +492,6 @@ impl World {
                 disk.reads.push_back((after.max(now + delay), read, false));
             }
             Output::Effect(Effect::RoleEnded(_)) => self.note("role ended"),
-            Output::Effect(Effect::Notice(Notice::TimeoutRaised { .. })) => self.note("timeout raised"),
             Output::Effect(Effect::Halt(why)) => panic!("server {at} halts: {why}"),
             other => panic!("not expected here: {other:?}"),
         }
