@@ -39,6 +39,7 @@ fn heartbeats_follow_a_partly_sent_message_while_the_executor_is_blocked() {
             on_executor(move || async move {
                 let two = linked(second, 1).await;
                 assert!(two.message(1).await == (b"long".to_vec(), Some(expected)));
+                assert!(two.partial_messages() > 0, "the parts of the message were signs of life");
                 assert_eq!(two.message(1).await, (b"ping".to_vec(), None));
                 heard.send(()).unwrap();
                 while two.message(1).await.0 != b"back" {}

@@ -40,6 +40,7 @@ struct Recorder {
     something: Signal,
     links: OnceCell<Weak<Links>>,
     hook: OnceCell<Hook>,
+    partial_messages: std::cell::Cell<usize>,
 }
 
 impl LinkService for Recorder {
@@ -56,6 +57,10 @@ impl LinkService for Recorder {
         if let Some(hook) = self.hook.get() {
             hook(&self.links.get().unwrap().upgrade().unwrap(), peer.0, head);
         }
+    }
+
+    fn partial_message(&self, _: ServerId) {
+        self.partial_messages.update(|count| count + 1);
     }
 
     fn down(&self, peer: ServerId, why: &LinkDown) {
@@ -160,6 +165,10 @@ fn start_all(config: LinksConfig, sasl: Option<LinkSasl>, hook: Option<Hook>) ->
 }
 
 impl Server {
+    pub fn partial_messages(&self) -> usize {
+        self.recorder.partial_messages.get()
+    }
+
     /// Returns the next event. The test fails if there is none within a minute.
     pub async fn next(&self) -> Seen {
         let mut limit = pin!(ringkeeper_runtime::sleep(Duration::from_secs(60)));

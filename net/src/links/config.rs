@@ -155,6 +155,9 @@ pub trait LinkService {
     /// A message, in the order in which the peer sent it. The tail is `None` if there is none; it is 16-aligned.
     fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>);
 
+    /// A part of a long message has arrived. The peer's heartbeats wait behind that message, so this takes their place.
+    fn partial_message(&self, _peer: ServerId) {}
+
     /// The link is down; called once for each [`LinkService::up`]. Messages in flight are lost. No more messages come
     /// from this link.
     fn down(&self, peer: ServerId, why: &LinkDown);

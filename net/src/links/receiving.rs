@@ -137,6 +137,10 @@ impl Links {
                 break None;
             }
         };
+        if messages == 0 && received > 0 && fault.is_none() {
+            self.called.set(true);
+            self.service.partial_message(peer.id);
+        }
         peer.count(|traffic| {
             traffic.messages_in += messages;
             traffic.bytes_in += received as u64;

@@ -263,6 +263,10 @@ impl LinkService for Arrivals {
         }
     }
 
+    fn partial_message(&self, peer: ServerId) {
+        self.inputs.borrow_mut().push(Input::Message(peer, Message::Ping));
+    }
+
     fn down(&self, peer: ServerId, _why: &LinkDown) {
         self.inputs.borrow_mut().push(Input::LinkDown(peer));
     }
