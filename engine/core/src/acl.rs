@@ -6,7 +6,10 @@
 //! Source: `PrepRequestProcessor.fixupACL`, `ZooKeeperServer.checkACL`, `DigestAuthenticationProvider`,
 //! `IPAuthenticationProvider`, `X509AuthenticationProvider`, `SASLAuthenticationProvider`.
 
+mod checker;
 mod index;
+
+pub(crate) use checker::Checker;
 
 use crate::distinguished_name;
 use crate::error_code::ErrorCode;
@@ -166,7 +169,8 @@ pub fn fixup(acl: &[Acl], who: &[Id], schemes: Schemes) -> Result<AclRef, ErrorC
         return Err(ErrorCode::InvalidAcl);
     }
     let mut fixed: Vec<Acl> = Vec::with_capacity(acl.len());
-    let proved: Vec<&Id> = who.iter().filter(|held| is_proved(held)).collect();
+    let has_auth = acl.iter().any(|entry| &*entry.scheme == "auth");
+    let proved: Vec<&Id> = if has_auth { who.iter().filter(|held| is_proved(held)).collect() } else { Vec::new() };
     let (mut seen, mut length) = (HashSet::new(), 0);
     for entry in acl {
         if acl.len() > 1 && !seen.insert((entry.perms, &*entry.scheme, &*entry.id)) {

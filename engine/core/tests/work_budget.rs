@@ -269,3 +269,36 @@ fn a_paused_read_shows_the_state_of_its_zxid_while_writes_continue() {
     }
     assert!(overlapped > 50, "only {overlapped} reads overlapped with writes");
 }
+
+fn create_op<'a>(path: &'a str, acl: &'a [AclItem<'a>]) -> MultiOp<'a> {
+    let (path, acl) = (Some(text(path)), Some(list(acl)));
+    MultiOp::Create(Create { op: OpCode::Create, path, data: None, acl, flags: 0, ttl: None })
+}
+
+#[test]
+fn a_multi_may_set_many_quotas_but_not_count_one_subtree_again_and_again() {
+    let mut server = Server::start();
+    let client = server.client();
+    server.create_all(client, (0..50).map(|n| format!("/zookeeper/quota/{n}")), 0);
+    let stats: Vec<String> = (0..50).map(|n| format!("/zookeeper/quota/{n}/zookeeper_stats")).collect();
+    let open = [AclItem::new(31, "world", "anyone")];
+    let again = [create_op(&stats[0], &open), MultiOp::Delete { path: text(&stats[0]), version: -1 }];
+    let repeated: Vec<_> = again.iter().cycle().take(20).cloned().collect();
+    assert_eq!(server.call(client, &Request::Multi(list(&repeated))), Err(-5));
+    let distinct: Vec<_> = stats.iter().map(|path| create_op(path, &open)).collect();
+    server.call(client, &Request::Multi(list(&distinct))).unwrap();
+    assert!(server.tree.get(&stats[49]).is_some());
+}
+
+#[test]
+fn a_short_multi_cannot_expand_into_a_huge_transaction() {
+    let mut server = Server::start();
+    let client = server.client();
+    (0..1_000).for_each(|n| server.send(client, -4, &auth("digest", format!("user{n}:password").as_bytes())));
+    let (paths, acl): (Vec<String>, _) = ((0..150).map(|n| format!("/{n}")).collect(), [AclItem::new(31, "auth", "")]);
+    let ops: Vec<_> = paths.iter().map(|path| create_op(path, &acl)).collect();
+    for (count, is_created) in [(150, false), (50, true)] {
+        server.call(client, &Request::Multi(list(&ops[..count]))).unwrap();
+        assert_eq!(server.tree.get("/0").is_some(), is_created);
+    }
+}

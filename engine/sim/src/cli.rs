@@ -204,7 +204,7 @@ struct Scenarios {
     /// Variations of each
     #[arg(long, default_value_t = 20)]
     seeds: u64,
-    /// Tell everything that happens in the first one
+    /// Tell everything that happens in the first one, and in one that shows what it should not
     #[arg(long)]
     trace: bool,
 }

@@ -22,18 +22,25 @@ impl Scenario {
     pub fn run(&self, seeds: u64, trace: bool) -> Result<Seen, String> {
         let mut seen = Seen::default();
         for seed in 0..seeds {
-            let mut plan = quiet(seed);
-            (self.make)(&mut plan);
-            let ended = run(plan, trace && seed == 0).map_err(|what| format!("variation {seed}: {what}"))?;
+            let ended = run(self.plan(seed), trace && seed == 0).map_err(|what| format!("variation {seed}: {what}"))?;
+            if let Some(what) = self.spares.iter().find(|what| ended.seen.times(what) > 0) {
+                if trace && seed > 0 {
+                    run(self.plan(seed), true)?;
+                }
+                return Err(format!("variation {seed}: {what}"));
+            }
             seen.merge(&ended.seen);
         }
-        if let Some(what) = self.shows.iter().find(|what| seen.times(what) == 0) {
-            return Err(format!("in {seeds} variations there was never: {what}"));
-        }
-        match self.spares.iter().find(|what| seen.times(what) > 0) {
-            Some(what) => Err(format!("in {seeds} variations there was {} times: {what}", seen.times(what))),
+        match self.shows.iter().find(|what| seen.times(what) == 0) {
+            Some(what) => Err(format!("in {seeds} variations there was never: {what}")),
             None => Ok(seen),
         }
+    }
+
+    fn plan(&self, seed: u64) -> Plan {
+        let mut plan = quiet(seed);
+        (self.make)(&mut plan);
+        plan
     }
 }
 
@@ -145,7 +152,7 @@ pub const SCENARIOS: &[Scenario] = &[
         spares: &["role changed after a slow iteration", "event loop hung"],
         make: |plan| {
             // These take longer than the timeouts for peers and for disks.
-            plan.limits.disk_delay = 20_000;
+            (plan.limits.disk_delay, plan.limits.net_delay) = (20_000, 50_000);
             let time = plan.limits.hung_after() - 30 * MS;
             let servers = [(400, Who::Leader), (1_100, Who::Other(0)), (1_200, Who::Other(1)), (1_500, Who::Leader)];
             servers.into_iter().for_each(|(ms, who)| at(plan, ms, Fault::SlowIteration(who, time)));

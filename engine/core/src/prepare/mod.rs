@@ -10,13 +10,13 @@ mod removal;
 pub use overlay::{Overlay, Record};
 pub(crate) use removal::{Progress, Removal, TXN_ZNODES};
 
-use crate::acl::{self, Acl, AclRef, Id, Schemes, allows, fixup, perms};
+use crate::acl::{self, Acl, AclRef, Checker, Id, Schemes, fixup, perms};
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
 use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
 use crate::ids::Stat;
 use crate::jute::{AclItem, AclList, Create, List, MultiOp, OpCode, Request, SetData};
-use crate::tree::{CONFIG_PATH, ENDED_PATH, Kind, Tree, path};
+use crate::tree::{self, CONFIG_PATH, ENDED_PATH, Kind, Tree, path};
 use crate::txn::{self, TxnType, v1};
 use crate::work::{self, Work};
 use removal::Allowance;
@@ -24,6 +24,11 @@ use std::borrow::Cow;
 
 /// Longest body of a transaction, in bytes.
 const LENGTH_MAX: usize = MAX_LEN - (1 << 20);
+
+/// Most quotas of a multi that are set again, or inside another one of it. Each makes every server count a subtree once more.
+const RECOUNTS_MAX: usize = 8;
+/// Most ACL entries that the scheme `auth` may add to a request. A short one could otherwise become a huge transaction.
+const EXPANDED_MAX: usize = 100_000;
 
 /// Price of copying, validating and encoding one entry of an ACL.
 const ACL_ENTRY: Work = 300;
@@ -54,6 +59,9 @@ pub struct Prepare<'a> {
     header: FrameHeader,
     /// Identities of the client that sent the request.
     who: &'a [Id],
+    checker: Checker<'a>,
+    /// ACL entries that the scheme `auth` has added so far.
+    expanded: usize,
     /// Only the client's server knows its session. Such a session owns no ephemeral nodes.
     pub is_local_session: bool,
     /// Limit of what the end of a session, or recursive deletes, may still put into the transaction.
@@ -74,6 +82,8 @@ impl<'a> Prepare<'a> {
             overlay,
             header,
             who: &[],
+            checker: Checker::default(),
+            expanded: 0,
             is_local_session: false,
             allowance: Allowance::new(TXN_ZNODES),
         }
@@ -86,13 +96,15 @@ impl<'a> Prepare<'a> {
 
     /// Checks a write of a client with the identities `who`, and appends its frame to `out`. A refused write changes nothing.
     pub fn write(mut self, request: &Request<'_>, who: &'a [Id], out: &mut FrameBuf) -> Result<(), Outcome> {
-        self.who = who;
+        (self.who, self.checker) = (who, Checker::new(who));
         self.allowance = self.allowance.atomic();
         match request {
             Request::Multi(ops) => self.multi(ops, out),
             _ if request.op().is_keepers() => Ok(self.keepers_write(request, out)?),
             _ => {
-                self.step(request)?.write(self.header, out);
+                let step = self.step(request)?;
+                self.charge_recounts(core::slice::from_ref(&step));
+                step.write(self.header, out);
                 Ok(())
             }
         }
@@ -102,7 +114,7 @@ impl<'a> Prepare<'a> {
         if ops.iter().any(|op| is_impossible(&op)) {
             return Err(ErrorCode::MarshallingError.into());
         }
-        self.overlay.charge(ops.len() as Work * (work::CHANGE / 2 + work::NODE * self.who.len() as Work));
+        self.overlay.charge(ops.len() as Work * work::CHANGE / 2);
         self.overlay.begin();
         let (mut steps, mut length) = (Vec::with_capacity(ops.len()), 0);
         for (failed, op) in ops.iter().enumerate() {
@@ -123,9 +135,31 @@ impl<'a> Prepare<'a> {
                 }
             }
         }
+        if self.charge_recounts(&steps) > RECOUNTS_MAX {
+            self.overlay.roll_back();
+            return Err(ErrorCode::MarshallingError.into());
+        }
         self.overlay.keep();
         write_multi(&steps, self.header, out);
         Ok(())
+    }
+
+    /// Charges for the walks that new quotas cause when they are applied. Returns how many of them repeat another one's.
+    fn charge_recounts(&mut self, steps: &[Step<'_>]) -> usize {
+        let root = |step: &Step<'_>| match step {
+            Step::Create { path, .. } => tree::counted_root(path).map(|root| format!("{root}/")),
+            _ => None,
+        };
+        let mut roots: Vec<String> = steps.iter().filter_map(root).collect();
+        if roots.is_empty() {
+            return 0;
+        }
+        let all = roots.len();
+        roots.sort_unstable();
+        roots.dedup_by(|root, outer| root.starts_with(&**outer));
+        let repeated = all - roots.len();
+        self.overlay.charge((1 + repeated as Work) * self.tree.node_count() as Work * work::NODE);
+        repeated
     }
 
     /// Removes a node whose time is over, for the server itself (`deleteContainer` in ZooKeeper). ACLs do not prevent this, but
@@ -166,7 +200,7 @@ impl<'a> Prepare<'a> {
     }
 
     fn allow(&self, acl: &AclRef, perm: i32) -> Result<(), ErrorCode> {
-        if self.config.skip_acl || allows(acl, perm, self.who) { Ok(()) } else { Err(ErrorCode::NoAuth) }
+        if self.config.skip_acl || self.checker.allows(acl, perm) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
     /// Notes the deletion of a node whose existence has been checked.
@@ -462,6 +496,15 @@ impl Prepare<'_> {
 
     /// Converts a client's ACL into the one that is stored, and charges for that.
     fn stored_acl(&mut self, items: Option<&AclList<'_>>) -> Result<AclRef, ErrorCode> {
+        // One identity is the client's address, and another one takes the place of the entry.
+        let added = self.who.len().saturating_sub(2);
+        if let Some(items) = items.filter(|_| added > 0) {
+            self.expanded += added * items.iter().filter(|item| item.scheme.as_deref() == Some("auth")).count();
+            if self.expanded > EXPANDED_MAX {
+                return Err(ErrorCode::InvalidAcl);
+            }
+            self.overlay.charge(work::NODE * added as Work);
+        }
         let acl = fixed_acl(items, self.who, self.config);
         let entries = match &acl {
             Ok(None) => 0,

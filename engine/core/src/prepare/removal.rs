@@ -4,7 +4,7 @@
 //! the request's own transaction deletes the rest. That bounds time and memory on every server.
 
 use super::{Prepare, RESERVED, Step, valid, write_multi};
-use crate::acl::{Id, perms};
+use crate::acl::{Checker, Id, perms};
 use crate::error_code::ErrorCode;
 use crate::frame::{FrameBuf, FrameHeader, encode};
 use crate::ids::{SessionId, Tag};
@@ -16,6 +16,10 @@ use crate::work::{self, Work};
 pub(crate) const TXN_ZNODES: usize = 5_000;
 /// Bytes of paths above which it does.
 const TXN_BYTES: usize = 2 << 20;
+/// Bytes that each level of a path counts in addition to its name.
+const LEVEL_BYTES: usize = 16;
+/// Factor by which the transactions of a split deletion stay below these thresholds: other clients' writes wait for each.
+const PART_FACTOR: usize = 5;
 /// Factor by which a multi, which cannot be split, may exceed these thresholds.
 const ATOMIC_FACTOR: usize = 4;
 /// Znodes that the check of a subtree visits for the price of deleting one.
@@ -39,12 +43,21 @@ impl Allowance {
         Allowance { znodes: self.znodes.saturating_mul(ATOMIC_FACTOR), bytes: self.bytes * ATOMIC_FACTOR }
     }
 
+    fn part(self) -> Allowance {
+        Allowance { znodes: self.znodes.div_ceil(PART_FACTOR), bytes: self.bytes / PART_FACTOR }
+    }
+
     /// Returns false if nothing is left. The last path may exceed the bytes, so that any znode can be deleted.
     fn take(&mut self, path: &str) -> bool {
         let fits = self.znodes > 0 && self.bytes > 0;
-        *self = Allowance { znodes: self.znodes.saturating_sub(1), bytes: self.bytes.saturating_sub(path.len()) };
+        *self = Allowance { znodes: self.znodes.saturating_sub(1), bytes: self.bytes.saturating_sub(weight(path)) };
         fits
     }
+}
+
+/// Returns the length of a path, with extra for each level: building and looking it up follows a link per level.
+fn weight(path: &str) -> usize {
+    path.len() + LEVEL_BYTES * path.bytes().filter(|byte| *byte == b'/').count()
 }
 
 /// Result of one step of a deletion.
@@ -105,8 +118,11 @@ impl<'a> Prepare<'a> {
     /// Ends a session and deletes its ephemeral znodes. If they are too many, it deletes a part of them, but only if
     /// `may_split`. Cannot be rejected.
     pub(crate) fn close_step(mut self, may_split: bool, out: &mut FrameBuf) -> Progress {
+        if may_split {
+            self.allowance = self.allowance.part();
+        }
         let (session, mut work) = (self.header.session, 0);
-        let built = self.tree.paths_owned(session).inspect(|path| work += PATH + work::bytes(path.len()));
+        let built = self.tree.paths_owned(session).inspect(|path| work += PATH + work::bytes(weight(path)));
         let unchanged = built.filter(|path| !self.overlay.changes(path));
         let mut owned = unchanged.chain(self.overlay.owned_by(session).map(|path| path.to_string())).peekable();
         let paths: Vec<String> = std::iter::from_fn(|| owned.next_if(|path| self.allowance.take(path))).collect();
@@ -134,7 +150,7 @@ impl<'a> Prepare<'a> {
         who: &'a [Id],
         out: &mut FrameBuf,
     ) -> Result<Progress, ErrorCode> {
-        self.who = who;
+        (self.who, self.checker) = (who, Checker::new(who));
         self.overlay.begin();
         let progress = self.removal_step(removal, out);
         if progress.is_ok() {
@@ -146,6 +162,9 @@ impl<'a> Prepare<'a> {
     }
 
     fn removal_step(&mut self, removal: &mut Removal, out: &mut FrameBuf) -> Result<Progress, ErrorCode> {
+        if !matches!(removal.phase, Phase::New) {
+            self.allowance = self.allowance.part();
+        }
         if matches!(removal.phase, Phase::Checking { .. }) {
             self.check_slice(removal)?;
             return Ok(Progress::Pending);
@@ -165,7 +184,7 @@ impl<'a> Prepare<'a> {
             if *path == *removal.top || !self.allowance.take(&path) {
                 break;
             }
-            self.overlay.charge(PATH + work::bytes(path.len()));
+            self.overlay.charge(PATH + work::bytes(weight(&path)));
             match self.delete(&path.into(), -1) {
                 Ok(step) => steps.push(step),
                 // Another client's proposal has deleted the znode, or given it a child.
@@ -184,7 +203,7 @@ impl<'a> Prepare<'a> {
             removal.phase = Phase::CHECK;
             return Ok(());
         }
-        let most = self.allowance.znodes.saturating_mul(VISITS_PER_DELETE).div_ceil(1 + self.who.len() / 4);
+        let most = self.allowance.znodes.saturating_mul(VISITS_PER_DELETE);
         *next = self.tree.visit_subtree(&removal.top, next.as_ref(), most, |node| {
             *descendants += node.child_count() as usize;
             *denied |= node.child_count() > 0 && self.allow(node.acl(), perms::DELETE).is_err();
@@ -289,7 +308,7 @@ impl<'a> Prepare<'a> {
                     stored.iter().flat_map(|node| node.children()).map(|name| format!("{parent}/{name}"));
                 fits = fits
                     && children.all(|path| {
-                        self.overlay.charge(PATH + work::bytes(path.len()));
+                        self.overlay.charge(PATH + work::bytes(weight(&path)));
                         self.overlay.changes(&path) || add(path)
                     });
             }

@@ -110,7 +110,7 @@ impl Replica {
             }
             Some(OpResult::SessionMoved { .. }) if turn.tree.session(frame.session()).is_some_and(is_marked) => {
                 // The client must not see its ephemeral znodes disappear while its session seems alive.
-                if !self.submitted.asks_for_close(frame.session())
+                if self.attached.get(&frame.session()).is_some_and(|attached| !attached.is_closing)
                     && let Some(attached) = self.attached.remove(&frame.session())
                 {
                     turn.answer(Answer::Close { conn: attached.conn });

@@ -152,6 +152,8 @@ struct Attached {
     conn: ConnId,
     #[allow(dead_code, reason = "shown in debugging output")]
     tag: Tag,
+    /// The connection has asked for the end of the session, and waits for the reply.
+    is_closing: bool,
 }
 
 /// All ordered state except the tree itself, which the driver lends for each step.

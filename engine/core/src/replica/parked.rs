@@ -110,6 +110,18 @@ impl Parked {
         }
     }
 
+    /// Makes the session's close answer this request, if the close is under way for none and no other request waits.
+    pub(super) fn claim_close(&mut self, session: SessionId, tag: Tag, cxid: i32) -> bool {
+        let tasks = self.queues.get_mut(&session).map(|queue| &mut queue.tasks).filter(|tasks| tasks.len() == 1);
+        match tasks.and_then(VecDeque::front_mut) {
+            Some(Task::Close(closing)) if closing.is_marked && closing.tag == Tag::NONE => {
+                (closing.tag, closing.cxid) = (tag, cxid);
+                true
+            }
+            _ => false,
+        }
+    }
+
     /// Continues the paused queues whose conditions hold.
     pub(super) fn wake(&mut self, applied: Zxid, can_write: bool) {
         while let Some(session) = self.next_woken(applied, can_write) {

@@ -33,6 +33,11 @@ impl Replica {
                         let Some(owner) = local.owner(*conn, *session) else { continue };
                         request.attached = owner;
                     }
+                    if request.op == OpCode::CloseSession.wire()
+                        && let Some(attached) = self.attached.get_mut(session).filter(|attached| attached.conn == *conn)
+                    {
+                        attached.is_closing = true;
+                    }
                     self.submitted.push(*conn, *session, RequestKind::Request(request));
                 }
                 FrontendRequest::Connect { conn, session, passwd, timeout_ms, read_only } => {
@@ -279,6 +284,9 @@ impl Replica {
 
     /// Makes a connection speak for a session. Returns the connection of this server that did before.
     pub(super) fn attach(&mut self, session: SessionId, conn: ConnId, tag: Tag) -> Option<ConnId> {
-        self.attached.insert(session, Attached { conn, tag }).map(|old| old.conn).filter(|old| *old != conn)
+        self.attached
+            .insert(session, Attached { conn, tag, is_closing: false })
+            .map(|old| old.conn)
+            .filter(|old| *old != conn)
     }
 }

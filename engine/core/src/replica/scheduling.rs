@@ -66,6 +66,11 @@ enum Weight {
     Large,
 }
 
+/// Returns true if a request that begins with a path may set a quota, which counts a subtree.
+fn sets_quota(body: &[u8]) -> bool {
+    body.get(size_of::<i32>()..).is_some_and(|path| path.starts_with(b"/zookeeper/quota/"))
+}
+
 /// Returns the name of a request for the log of long iterations.
 fn name_of(kind: &RequestKind<&[u8]>) -> &'static str {
     let RequestKind::Request(request) = kind else { return "session handshake" };
@@ -164,6 +169,13 @@ impl Replica {
     fn admit(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>) -> Option<Decision> {
         let (session, weight) = (request.session, self.weight(turn, &request));
         let leader = self.leader();
+        // The former leader had begun this close.
+        if let RequestKind::Request(write) = &request.kind
+            && write.op == OpCode::CloseSession.wire()
+            && leader.parked.claim_close(session, request.tag, write.cxid)
+        {
+            return None;
+        }
         // A client that reconnects does not wait for the requests of its former connection, which are rejected after that. It
         // does wait for the end of its session, so that it finds the ephemeral znodes gone.
         let reconnects = || {
@@ -191,7 +203,10 @@ impl Replica {
         let RequestKind::Request(write) = &request.kind else { return Weight::Ordinary };
         if write.body.len() > ORDINARY_BYTES || write.auth.len() > ORDINARY_COUNT {
             Weight::Large
-        } else if write.op == OpCode::Multi.wire() || write.op == OpCode::RemoveRecursive.wire() {
+        } else if write.op == OpCode::Multi.wire()
+            || write.op == OpCode::RemoveRecursive.wire()
+            || sets_quota(write.body)
+        {
             Weight::Unknown
         } else if write.op == OpCode::CloseSession.wire() && self.owns_many(turn, request.session) {
             Weight::Large

@@ -6,7 +6,6 @@
 
 use crate::exchange::{Outcome, Request};
 use crate::ids::{ConnId, SessionId, Tag, Zxid};
-use crate::jute::OpCode;
 use hashbrown::HashMap;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -260,14 +259,6 @@ impl Submitted {
         let guess = (self.entries.len() - 1).checked_sub((last.0 - tag.0) as usize);
         let guess = guess.filter(|at| self.entries[*at].tag == tag);
         guess.or_else(|| self.entries.binary_search_by_key(&tag, |entry| entry.tag).ok())
-    }
-
-    /// Returns true if the session's newest request asks for its end, and is not answered.
-    pub(super) fn asks_for_close(&self, session: SessionId) -> bool {
-        let newest = self.newest.get(&session).and_then(|tag| self.get(*tag));
-        newest.is_some_and(
-            |entry| matches!(entry.kind, RequestKind::Request(Request { op, .. }) if op == OpCode::CloseSession.wire()),
-        )
     }
 
     /// Returns the request, unless it is answered already.

@@ -1,12 +1,13 @@
 //! Timeouts: sessions expire, containers and TTL nodes are removed, a snapshot is due when the log has grown, and a server without
 //! a leader closes its clients' connections.
 
-use super::deletions::Closing;
+use super::deletions::{Closing, is_marked};
 use super::parked::Task;
 use super::{Effect, Replica, Turn, millis};
 use crate::exchange::Answer;
 use crate::ids::{SessionId, Tag, Zxid};
 use crate::prepare::Prepare;
+use crate::tree::SessionEntry;
 use crate::work;
 use crate::zab::RoleChange;
 use core::time::Duration;
@@ -146,7 +147,9 @@ impl Replica {
         let cut_off = turn.now.since(self.led) + RELEASE_INTERVAL;
         let is_due = |timeout_ms: i32| cut_off >= millis(timeout_ms) * 2 / 3;
         let Turn { tree, clients, .. } = turn;
-        let due = |session: &SessionId| tree.session(*session).is_none_or(|entry| is_due(entry.timeout_ms));
+        // The connection of a marked session only waits for the reply to its close.
+        let is_short = |entry: &SessionEntry| !is_marked(entry) && is_due(entry.timeout_ms);
+        let due = |session: &SessionId| tree.session(*session).is_none_or(is_short);
         for (_, attached) in self.attached.extract_if(.., |session, _| due(session)) {
             clients.answer(tree, tree.last_zxid(), Answer::Close { conn: attached.conn });
         }

@@ -39,8 +39,8 @@ pub use listing::{ChildCursor, EphemeralCursor, ListedChild, ListedEphemeral, Li
 pub use loader::{Builder, LoadError, Loader, NodeState};
 pub use node::Kind;
 pub(crate) use node::visible_cversion;
-pub(crate) use quota::namespace;
 pub use quota::{NamespaceQuota, QuotaUse};
+pub(crate) use quota::{counted_root, namespace};
 pub(crate) use removal::Bookmark;
 pub use restore::RestoreError;
 pub use view::{Layout, NodeId, View, ViewNode};

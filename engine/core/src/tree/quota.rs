@@ -139,6 +139,11 @@ pub(crate) fn namespace(path: &str) -> Option<&str> {
     path.strip_prefix('/')?.split('/').next().filter(|name| !name.is_empty())
 }
 
+/// Returns the root of the subtree that is counted when `path` is created, if any.
+pub(crate) fn counted_root(path: &str) -> Option<&str> {
+    leaf_of(path).filter(|(_, leaf)| *leaf == STATS).map(|(root, _)| root)
+}
+
 impl Tree {
     pub(crate) fn has_quotas(&self) -> bool {
         !self.quotas.by_root.is_empty()

@@ -165,7 +165,10 @@ impl Client {
                 let session = self.session.as_ref().filter(|_| self.phase == Phase::Open);
                 // One that the restore of an older state has ended cannot keep its connection.
                 let goes_on = session.is_some_and(|session| !world.check.order.was_ended_by_restore(session.id));
-                if goes_on && world.is_running(self.at) {
+                let is_withdrawn = self.waiting.front().is_some_and(|asked| asked.at <= world.leaders_ended[0]);
+                if goes_on && world.is_running(self.at) && is_withdrawn {
+                    world.seen.note("request withdrawn after two leaders");
+                } else if goes_on && world.is_running(self.at) {
                     world.seen.note("connection closed by a server that lives");
                     let waiting = &self.waiting;
                     world

@@ -50,6 +50,8 @@ pub struct World {
     pub successors: Option<VoterList>,
     /// Time of the last change of a server's role.
     role_changed: Time,
+    /// Times at which the last two processes ended that were leading.
+    pub leaders_ended: [Time; 2],
 }
 
 /// Time between two attempts to make the links that servers lack.
@@ -78,6 +80,7 @@ impl World {
             grown: false,
             successors: None,
             role_changed: 0,
+            leaders_ended: [0; 2],
             plan,
         };
         world.begin();

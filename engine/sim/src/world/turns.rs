@@ -180,7 +180,10 @@ impl World {
     pub(super) fn end(&mut self, at: usize, end: End) {
         let now = self.now;
         let server = &mut self.servers[at];
-        let Some(_) = server.process.take() else { return };
+        let Some(role) = server.process.take().map(|process| process.role) else { return };
+        if matches!(role, RoleChange::Leading { .. }) {
+            self.leaders_ended = [self.leaders_ended[1], now];
+        }
         self.trace.note(now, &[2, at as u64]);
         self.trace.say(now, || format!("server {at} ends: {end:?}"));
         let life = server.life;
