@@ -104,10 +104,11 @@ impl Client {
         }
     }
 
-    /// Deletes a node and everything below it in one transaction. It is no error if the node does not exist.
+    /// Deletes a node and everything below it, in one transaction unless they are thousands. It is no error if the node does
+    /// not exist.
     ///
     /// # Errors
-    /// `NotEmpty` if the nodes are more than `limit`, or too many for a transaction; then none is deleted. `Unimplemented` if the
+    /// `NotEmpty` if the nodes are more than `limit`; then none is deleted. `Unimplemented` if the
     /// server does not know the request: [`Client::delete_subtree`] deletes in several steps. Or another [`Error`].
     pub fn delete_recursive(&self, path: &str, limit: u32) -> Result<(), Error> {
         self.require(Feature::RemoveRecursive, path)?;

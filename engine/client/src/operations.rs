@@ -358,7 +358,17 @@ impl Client {
     /// # Errors
     /// [`Error`] if the subtree cannot be listed, or the connection is lost.
     pub fn delete_subtree(&self, root: &str, batch: usize) -> Result<Deletion, Error> {
-        let mut left = self.subtree(root)?;
+        let mut left = match self.subtree(root) {
+            // The server has too little memory for a listing, but may be able to delete the subtree itself.
+            Err(unlisted @ Error::Refused { code: code::SYSTEM_ERROR, .. }) => {
+                let found = 1 + usize::try_from(self.all_children_number(root)?).unwrap_or(0);
+                return match self.delete_recursive(root, u32::MAX) {
+                    Err(Error::Refused { code: code::UNIMPLEMENTED, .. }) => Err(unlisted),
+                    deleted => deleted.map(|()| Deletion { found, refused: None }),
+                };
+            }
+            listed => listed?,
+        };
         let (found, above) = (left.len(), self.to_server("/").len());
         let (mut asked, mut refused) = (VecDeque::<Promise>::new(), None);
         while !asked.is_empty() || (!left.is_empty() && refused.is_none()) {

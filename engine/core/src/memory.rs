@@ -10,6 +10,9 @@ const RELIEF_PERCENT: u64 = 3;
 /// The default size of a server's in-memory history is at most this fraction of the limit. It fits above the default bound.
 const HISTORY_FRACTION: u64 = 16;
 
+/// One reply may always take this fraction of the limit. It fits above the default bound, too.
+const REPLY_FRACTION: u64 = 16;
+
 // Budgets that a frontend keeps however little memory is left, so that operators can still read and delete data.
 const MIN_REPLY: usize = 2 << 20;
 const MIN_INPUT: usize = 4 << 20;
@@ -65,13 +68,15 @@ impl MemoryBound {
 /// Bytes that the clients of one frontend may occupy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budgets {
-    /// Replies under construction, cached listings and undelivered events; also the longest reply.
+    /// Replies under construction, cached listings and undelivered events.
     pub buffers: usize,
+    /// The longest reply.
+    pub reply: usize,
     /// Output that the sockets have not sent. It still holds the longest reply when that has reduced the headroom.
     pub unsent: usize,
     /// Received input that the frontend has not taken, mostly incomplete requests; also the longest request.
     pub input: usize,
-    /// Pending requests, beyond which no connection may pipeline. Each has about four more copies: in the inbox, the
+    /// Pending requests, beyond which connections have only short pipelines. Each has about four more copies: in the inbox, the
     /// proposal, the log's queue and the links' queues.
     pub pending: usize,
     /// Input until the next measurement. It bounds how far the tree can grow unnoticed, however fast clients write.
@@ -92,11 +97,19 @@ impl Budgets {
         };
         Budgets {
             buffers: (share / 4).max(min_reply),
+            reply: (share / 4).max(min_reply),
             unsent: (share / 8 * 3).max(min_reply.saturating_mul(2)),
             input: (share / 8).max(MIN_INPUT),
             pending: max_pending,
             input_per_tick,
         }
+    }
+
+    /// Lets one reply take this frontend's share of a fixed part of the limit, however little is left: clients must be able to
+    /// list the children that have filled the memory, to delete them.
+    pub fn with_reply_floor(self, bound: &MemoryBound, frontends: usize) -> Budgets {
+        let floor = usize::try_from(bound.limit / REPLY_FRACTION).unwrap_or(usize::MAX) / frontends.max(1);
+        Budgets { reply: self.reply.max(floor), unsent: self.unsent.max(floor + MIN_REPLY), ..self }
     }
 }
 

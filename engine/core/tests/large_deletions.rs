@@ -28,8 +28,8 @@ fn with_children(children: usize, flags: i32) -> (Server, ConnId, (i64, Vec<u8>)
 
 #[test]
 fn a_close_is_one_transaction_up_to_the_threshold() {
-    // Above it: the mark, the parts, and the close with the rest.
-    for (znodes, transactions) in [(TXN_ZNODES, 1), (TXN_ZNODES + 1, 3), (10 * TXN_ZNODES, 11)] {
+    // Above it: the mark, parts of a fifth of the threshold, and the close with the rest.
+    for (znodes, transactions) in [(TXN_ZNODES, 1), (TXN_ZNODES + 1, 7), (10 * TXN_ZNODES, 51)] {
         let (mut server, conn, _) = with_children(znodes, 1);
         let before = server.tree.last_zxid();
         server.call(conn, &Request::CloseSession).unwrap();
@@ -95,4 +95,23 @@ fn a_recursive_delete_in_a_multi_is_atomic_or_rejected() {
         assert_eq!(server.tree.descendant_count("/top"), left);
         assert_eq!(server.tree.last_zxid().0 - before.0, u64::from(left.is_none()));
     }
+}
+
+#[test]
+fn every_ephemeral_of_a_large_close_is_audited() {
+    let mut server = Server::start_with(config(), FrontendConfig { audit: true, ..FrontendConfig::default() });
+    let conn = server.client();
+    server.create_all(conn, (0..35).map(|n| format!("/{n}")), 1);
+    server.call(conn, &Request::CloseSession).unwrap();
+    let records = server.frontend.take_audit();
+    assert_eq!(records.iter().filter(|record| record.operation.starts_with("ephemeralZNodeDeletion")).count(), 35);
+}
+
+#[test]
+fn a_large_close_is_answered_although_requests_follow_it() {
+    let (mut server, conn, _) = with_children(35, 1);
+    server.send(conn, 1, &Request::CloseSession);
+    server.send(conn, 2, &create("/late", b"", 0));
+    server.sync();
+    assert_eq!((server.xids(conn), server.tree.get("/late").is_none()), (vec![1], true));
 }

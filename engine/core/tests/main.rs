@@ -12,6 +12,7 @@ mod large_deletions;
 mod limits;
 mod listings;
 mod local_sessions;
+mod memory;
 mod one_server;
 mod read_only;
 mod spread;

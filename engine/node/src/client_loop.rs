@@ -7,6 +7,8 @@ use ringkeeper_core::exchange::Inbox;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::Instant;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Connections on an executor without the replica (`client.cores` above 0): they read the published tree, and learn of
 /// the replica's work a little later than it happens.
@@ -19,14 +21,36 @@ pub struct ClientLoop {
     /// Batch that was taken from the queue before the tree that shows it was published.
     early: Option<Numbered>,
     requests: Inbox,
+    stall: ReplicaStall,
 }
+
+/// Time for which the replica's loop has had no iteration, as far as this loop has been running to see it.
+#[derive(Default)]
+struct ReplicaStall {
+    iterations: u64,
+    checked: Instant,
+    length: Duration,
+}
+
+/// Most time that one tick adds to a stall: when the whole process is paused, the replica is not to blame.
+const TICK_MAX: Duration = Duration::from_millis(100);
+/// Stall from which on connections are checked.
+const STALL_MIN: Duration = Duration::from_millis(500);
 
 impl ClientLoop {
     /// Creates the client loop with this index, for which there must be a queue. `config` has the limits of one loop.
     pub fn new(replica: &ReplicaLoop, index: u8, config: FrontendConfig) -> ClientLoop {
         let (queues, published) = replica.for_client_loops();
         let frontend = Frontend::new(FrontendConfig { index, with_replica: false, ..config });
-        ClientLoop { frontend, index, queues, published, early: None, requests: Inbox::new() }
+        ClientLoop {
+            frontend,
+            index,
+            queues,
+            published,
+            early: None,
+            requests: Inbox::new(),
+            stall: ReplicaStall::default(),
+        }
     }
 
     /// Runs its part of a turn: delivers the replica's batches, and submits the requests that only the replica can
@@ -43,6 +67,17 @@ impl ClientLoop {
         let slow = self.frontend.take_slow();
         if !slow.is_empty() {
             self.queues.to_replica(ToReplica::Slow(slow));
+        }
+    }
+
+    /// Checks at every tick whether the replica's loop is stalled.
+    pub(crate) fn watch_replica(&mut self, now: Instant) {
+        let (before, iterations) = (&self.stall, self.queues.iterations.load(Ordering::Relaxed));
+        let longer = before.length + now.since(before.checked).min(TICK_MAX);
+        let length = if iterations == before.iterations { longer } else { Duration::ZERO };
+        self.stall = ReplicaStall { iterations, checked: now, length };
+        if length >= STALL_MIN {
+            self.frontend.replica_stalled(length);
         }
     }
 
@@ -74,14 +109,57 @@ mod tests {
     use ringkeeper_core::tree::Tree;
 
     #[test]
+    fn clients_are_disconnected_before_a_stalled_replica_lets_their_sessions_expire() {
+        use ringkeeper_core::ids::{SessionId, Tag, Zxid};
+        use ringkeeper_core::jute::{ConnectRequest, append_connect_request};
+        let (trees, queues, tree) = (Trees::new(Tree::new(), true), Queues::new(1, |_| {}), Tree::new());
+        let frontend = Frontend::new(FrontendConfig { with_replica: false, ..FrontendConfig::default() });
+        let (published, requests, stall) = (trees.published(), Inbox::new(), ReplicaStall::default());
+        let mut clients =
+            ClientLoop { frontend, index: 0, queues: Arc::clone(&queues), published, early: None, requests, stall };
+        let conn = clients.frontend.open(Instant(0), "127.0.0.1:1".parse().expect("an address"));
+        let (timeout_ms, mut bytes) = (6_000, Vec::new());
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: 0,
+            timeout_ms,
+            session_id: 0,
+            passwd: None,
+            read_only: None,
+        };
+        append_connect_request(&mut bytes, &request);
+        clients.frontend.receive(Instant(0), conn, &bytes[4..], &tree);
+        let (session, attached) = (SessionId(1), Tag(1));
+        let connected = Answer::Connected { conn, session, timeout_ms, passwd: [0; 16], attached, read_only: false };
+        clients.frontend.answer(&tree, Zxid::ZERO, connected);
+        let mut now = Instant(0);
+        let mut closes_after = |ms: u64| {
+            now = now.plus(Duration::from_millis(ms));
+            clients.watch_replica(now);
+            clients.frontend.next_output().is_some_and(|output| output.close)
+        };
+        assert!(!closes_after(60_000), "the whole process was paused");
+        assert!(!(0..50).any(|_| closes_after(20)));
+        queues.iterations.fetch_add(1, Ordering::Relaxed);
+        assert_eq!((0..200).find(|_| closes_after(20)), Some(100), "a third of the timeout");
+    }
+
+    #[test]
     fn a_batch_waits_until_the_tree_that_shows_it_is_published() {
         let mut trees = Trees::new(Tree::new(), true);
         let queues = Queues::new(1, |_| {});
         let frontend = Frontend::new(FrontendConfig { with_replica: false, ..FrontendConfig::default() });
         let published = trees.published();
         let requests = Inbox::new();
-        let mut clients =
-            ClientLoop { frontend, index: 0, queues: Arc::clone(&queues), published, early: None, requests };
+        let mut clients = ClientLoop {
+            frontend,
+            index: 0,
+            queues: Arc::clone(&queues),
+            published,
+            early: None,
+            requests,
+            stall: ReplicaStall::default(),
+        };
         let conn = clients.frontend.open(Instant(1), "127.0.0.1:1".parse().expect("an address"));
         let mut batch = AppliedBatch::default();
         batch.answer(&Tree::new(), trees.read().last_zxid(), Answer::Close { conn });

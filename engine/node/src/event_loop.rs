@@ -69,8 +69,9 @@ impl EventLoop {
         if let Some(frontend) = self.frontend() {
             frontend.tick(now);
         }
-        if let Some(replica) = self.replica() {
-            replica.io.inputs.push(Input::Tick);
+        match self {
+            EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica.io.inputs.push(Input::Tick),
+            EventLoop::Clients(clients) => clients.watch_replica(now),
         }
     }
 

@@ -6,6 +6,7 @@ use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::exchange::Inbox;
 use ringkeeper_core::frontend::SlowRequest;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 /// Index of the replica's executor. Those of client loops follow, in order.
 pub const REPLICA: usize = 0;
@@ -25,13 +26,20 @@ pub struct Queues {
     to_replica: SegQueue<ToReplica>,
     to_clients: Box<[SegQueue<Numbered>]>,
     wake: Box<dyn Fn(usize) + Send + Sync>,
+    /// Iterations of the replica's loop, by which client loops notice that it is stalled.
+    pub(crate) iterations: AtomicU64,
 }
 
 impl Queues {
     /// Creates the queues for this number of client loops. `wake` makes the executor with an index run its next turn.
     pub fn new(client_loops: u8, wake: impl Fn(usize) + Send + Sync + 'static) -> Arc<Queues> {
         let to_clients = (0..client_loops).map(|_| SegQueue::new()).collect();
-        Arc::new(Queues { to_replica: SegQueue::new(), to_clients, wake: Box::new(wake) })
+        Arc::new(Queues {
+            to_replica: SegQueue::new(),
+            to_clients,
+            wake: Box::new(wake),
+            iterations: AtomicU64::new(0),
+        })
     }
 
     pub(crate) fn client_loops(&self) -> usize {

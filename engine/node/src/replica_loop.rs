@@ -11,6 +11,7 @@ use ringkeeper_core::replica::Replica;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_txnlog::Log;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The replica, with the tree that it writes.
 pub struct ReplicaLoop {
@@ -53,6 +54,7 @@ impl ReplicaLoop {
             frontend.take_requests(&mut self.io.inbox);
             self.step(now, clock, frontend)?;
         } else {
+            self.queues.iterations.fetch_add(1, Ordering::Relaxed);
             self.take_requests();
             let mut batch = AppliedBatch::default();
             let replaced = self.step(now, clock, &mut batch)?;

@@ -6,9 +6,10 @@
 use super::{Expected, Frontend};
 use crate::acl::{Id, host_address, perms, user_name};
 use crate::exchange::{Committed, END_SERVICE, RESTORE};
-use crate::ids::{ConnId, Instant, SessionId};
+use crate::ids::{ConnId, Instant, SessionId, Tag};
 use crate::jute::{AclItem, Create, MultiOp, OpCode, Request};
 use crate::tree::{Applied, OpResult};
+use crate::txn::TxnType;
 use crate::watch::EventType;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -222,10 +223,15 @@ impl Frontend {
     /// to. One frontend of each server does that.
     pub(super) fn note_ended(&mut self, committed: &Committed<'_>) {
         let applied = committed.applied;
-        if !self.config.audit || self.config.index != 0 || applied.results != [OpResult::SessionClosed] {
+        if !self.config.audit || self.config.index != 0 {
             return;
         }
-        let session = committed.frame.session();
+        let (frame, session) = (&committed.frame, committed.frame.session());
+        // A large close begins with multis that no request has asked for.
+        let is_part = frame.txn_type() == TxnType::Multi as i32 && frame.tag() == Tag::NONE && frame.cxid() == 0;
+        if applied.results != [OpResult::SessionClosed] && (!is_part || session == SessionId::NONE) {
+            return;
+        }
         let deleted = applied.changes.iter().filter(|change| change.kind == EventType::NodeDeleted);
         self.audit.records.extend(deleted.map(|change| AuditRecord {
             session,

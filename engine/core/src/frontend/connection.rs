@@ -138,6 +138,8 @@ pub(super) struct Conn {
     pub(super) scheduled: bool,
     /// The connection is in the queue of the write window.
     pub(super) awaits_window: bool,
+    /// The last long read had a large reply, so the next one may have, too.
+    pub(super) had_large_reply: bool,
     /// The socket is lost. The connection only stays to submit the writes that it has received.
     pub(super) is_gone: bool,
     /// The connection is in the list of those with output.
@@ -182,6 +184,7 @@ impl Conn {
             tail: Vec::new(),
             scheduled: false,
             awaits_window: false,
+            had_large_reply: false,
             is_gone: false,
             unsent: 0,
             stalled: false,
@@ -259,6 +262,11 @@ impl Conn {
             self.queued_bytes += self.tail.len();
             self.queued.push_back(Outgoing::Bytes(core::mem::take(&mut self.tail)));
         }
+    }
+
+    /// Bytes that only wait for the client to read them.
+    pub(super) fn unread(&self) -> usize {
+        self.unsent + self.out.len()
     }
 
     /// Bytes that the client has not taken yet.

@@ -4,6 +4,7 @@
 //! znode. Events that do not fit into the iteration wait in their connection's queue, and its later replies behind them.
 
 use super::Frontend;
+use super::congestion::CONGESTED_OUTPUT;
 use super::connection::{Outgoing, Phase};
 use super::reads::acl_work;
 use crate::acl::{allows, perms};
@@ -11,7 +12,7 @@ use crate::exchange::Committed;
 use crate::ids::ConnId;
 use crate::jute::append_notification;
 use crate::tree::Tree;
-use crate::watch::{Delivery, Notifications};
+use crate::watch::{Cursor, Delivery, Notifications};
 use crate::work::{self, Work};
 use std::sync::Arc;
 
@@ -19,8 +20,10 @@ use std::sync::Arc;
 const HERD: usize = 64;
 /// Approximate memory of a queued [`Delivery`].
 const DELIVERY_BYTES: usize = 128;
-/// Most memory for undelivered events, however much the server has: more would only add latency.
-const MAX_EVENT_BYTES: usize = 32 << 20;
+/// Memory for undelivered events, however little the server has left.
+const MIN_EVENT_BYTES: usize = 8 << 20;
+/// Undelivered events above which the replica slows down, however much memory the server has: more would only add latency.
+const BACKPRESSURE_BYTES: usize = 32 << 20;
 /// Output up to this length is copied behind the bytes before it; longer output is handed over by itself.
 const COPIED_BYTES: usize = 64 << 10;
 
@@ -42,10 +45,13 @@ impl Frontend {
             let id = self.id_of(slot);
             let Some(conn) = self.conn(id).filter(|conn| conn.phase != Phase::Closing) else { continue };
             match conn.queued.back_mut() {
-                Some(Outgoing::Events(delivery)) if Arc::ptr_eq(delivery.source(), &all) => delivery.add(cursor),
+                Some(Outgoing::Events(delivery)) if Arc::ptr_eq(delivery.source(), &all) => {
+                    delivery.add(cursor);
+                    self.event_bytes += size_of::<Cursor>();
+                }
                 _ => {
                     conn.enqueue(Outgoing::Events(Delivery::new(Arc::clone(&all), cursor)));
-                    self.event_bytes += DELIVERY_BYTES;
+                    self.event_bytes += DELIVERY_BYTES + size_of::<Cursor>();
                     watchers.push(id);
                 }
             }
@@ -53,35 +59,68 @@ impl Frontend {
         self.release_notifications(all);
         let is_herd = watchers.len() >= HERD;
         for id in watchers {
-            // Events behind a long read cannot be sent before it ends, and must not slow down everybody's writes meanwhile.
+            // Events behind a long read cannot be sent before it ends.
             if self.event_bytes > self.event_limit() / 2 && self.peek(id).is_some_and(|conn| conn.long_read.is_some()) {
                 self.restart_long_read(id);
             }
-            // A replica on another executor does not wait for this one: only delivering at once bounds the memory.
-            let is_over_limit = self.event_bytes > 2 * self.event_limit();
-            let until = if is_over_limit { Work::MAX } else { self.budget.spent() + self.quantum() };
-            if (self.is_uncontended() || is_over_limit) && !self.serve_output(id, until, None) {
+            if self.is_uncontended() && !self.serve_output(id, self.budget.spent() + self.quantum(), None) {
                 continue;
             }
             if is_herd { self.schedule_bulk(id) } else { self.schedule(id) }
         }
+        if self.event_bytes > self.event_limit() {
+            self.close_slowest_watchers();
+        }
         work
     }
 
+    /// Returns the most memory for undelivered events.
     fn event_limit(&self) -> usize {
-        MAX_EVENT_BYTES.min(self.buffer_limit() / 16)
+        (self.buffer_limit() / 2).max(MIN_EVENT_BYTES)
     }
 
-    /// Returns true if events are queued faster than they are delivered.
+    /// Returns true if events are queued faster than this executor can encode them. Events that wait for a slow client do
+    /// not count: it must not hold up everybody's writes.
     pub(super) fn has_excess_events(&self) -> bool {
-        self.event_bytes > self.event_limit()
+        let is_busy = self.event_work >= self.config.iteration_work / 4;
+        is_busy && self.event_bytes > (self.event_limit() / 8).min(BACKPRESSURE_BYTES)
+    }
+
+    /// Closes the connections whose events are furthest behind, until a quarter of the memory for events is free.
+    fn close_slowest_watchers(&mut self) {
+        let oldest = |id: ConnId| {
+            self.peek(id)?.queued.iter().find_map(|output| match output {
+                Outgoing::Events(delivery) => Some((delivery.source().zxid, id)),
+                _ => None,
+            })
+        };
+        let mut behind: Vec<_> = self.ids().filter_map(oldest).collect();
+        behind.sort_unstable();
+        for (_, id) in behind {
+            if self.event_bytes <= self.event_limit() / 4 * 3 {
+                return;
+            }
+            self.limit_counts.slow_readers_closed += 1;
+            self.abandon_output(id);
+        }
+    }
+
+    /// Closes a connection without sending what is queued behind its buffer.
+    pub(super) fn abandon_output(&mut self, id: ConnId) {
+        self.close(id);
+        let Some(conn) = self.conn(id) else { return };
+        (conn.queued_bytes, conn.tail) = (0, Vec::new());
+        for output in core::mem::take(&mut conn.queued) {
+            self.discard(output);
+        }
+        self.mark_dirty(id);
     }
 
     /// Moves queued output to the connection's buffer until the iteration's work reaches `until`. A long read continues only
     /// with a tree. Returns true if there is more to do.
     pub(super) fn serve_output(&mut self, id: ConnId, until: Work, tree: Option<&Tree>) -> bool {
         loop {
-            let is_over = self.budget.spent() >= until;
+            let (is_over, is_congested) = (self.budget.spent() >= until, self.is_congested());
             let Some(conn) = self.conn(id) else { return false };
             if conn.queued.is_empty() {
                 conn.queue_tail();
@@ -99,6 +138,12 @@ impl Frontend {
                 }
                 Some(long @ Outgoing::Bytes(_)) => {
                     conn.queued.push_front(long);
+                    conn.stalled = true;
+                    return false;
+                }
+                // Queued events are shared by all their watchers; encoded ones take memory for each.
+                Some(events @ Outgoing::Events(_)) if is_congested && conn.unread() > CONGESTED_OUTPUT => {
+                    conn.queued.push_front(events);
                     conn.stalled = true;
                     return false;
                 }
@@ -146,13 +191,15 @@ impl Frontend {
         }
         self.stats.packets_sent += sent;
         self.measures.watch_bytes += bytes as u64;
+        self.event_work += work;
+        self.output_estimate += bytes;
         self.charge(id, "watch events", work + work::bytes(bytes));
     }
 
     /// Releases output that has left its queue.
     pub(super) fn discard(&mut self, output: Outgoing) {
         if let Outgoing::Events(delivery) = output {
-            self.event_bytes -= DELIVERY_BYTES;
+            self.event_bytes -= DELIVERY_BYTES + delivery.watches() * size_of::<Cursor>();
             self.release_notifications(delivery.into_source());
         }
     }

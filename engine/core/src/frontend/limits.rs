@@ -2,7 +2,7 @@
 
 use super::Frontend;
 use super::counters::{Merge, counters};
-use crate::acl::{Acl, Id, allows, perms};
+use crate::acl::{Acl, Checker, Id, allows, perms};
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, Instant, Zxid};
 use crate::jute::{AclItem, AclList, MultiOp, OpCode, ReplyFrame, Request, SetData, SetWatches};
@@ -128,6 +128,8 @@ counters! {
         /// Reads answered with an error because their replies would have been too long.
         pub replies_refused: u64,
         pub writes_too_long: u64,
+        /// Connections closed because their undelivered events or replies took too much memory.
+        pub slow_readers_closed: u64,
         /// Connections closed because their clients had seen a newer state than this server has.
         pub clients_ahead: u64,
         pub last_ahead: Option<ClientAhead>,
@@ -248,7 +250,7 @@ impl Frontend {
 
     /// Returns an error if a reply of so many bytes is too long, and counts it.
     pub(super) fn admits_length(&mut self, bytes: usize) -> Result<(), ErrorCode> {
-        if bytes <= self.config.max_reply.min(self.buffer_limit.unwrap_or(usize::MAX)) {
+        if bytes <= self.config.max_reply.min(self.buffer_limit.unwrap_or(usize::MAX).max(self.reply_floor)) {
             return Ok(());
         }
         self.limit_counts.replies_refused += 1;
@@ -296,6 +298,16 @@ impl Frontend {
         Err(ErrorCode::ThrottledOp)
     }
 
+    /// Checks a setWatches that is under way. If memory is exhausted, its connection is closed after the reply.
+    pub(super) fn admits_more_restored_watches(&mut self, id: ConnId) -> Result<(), ErrorCode> {
+        if !self.is_memory_exhausted() {
+            return Ok(());
+        }
+        self.limit_counts.watches_refused += 1;
+        self.close(id);
+        Err(ErrorCode::ThrottledOp)
+    }
+
     fn admits_watches(&mut self, id: ConnId, watches: usize, paths: usize) -> bool {
         let room = self.has_room_for_watches(id, watches, paths);
         self.limit_counts.watches_refused += u64::from(!room);
@@ -314,9 +326,10 @@ impl Frontend {
     /// write a node is refused for that reason, and learns nothing about the length of data that it may not read.
     pub(super) fn grows(&self, id: ConnId, op: i32, body: &[u8], tree: &Tree) -> bool {
         let Some(conn) = self.peek(id) else { return false };
+        let checker = Checker::new(&conn.auth);
         let longer = |set: &SetData<'_>| {
             let Some(node) = tree.get(&set.path) else { return set.data.is_some_and(|data| !data.is_empty()) };
-            let may = |perm| self.config.skip_acl || allows(node.acl(), perm, &conn.auth);
+            let may = |perm| self.config.skip_acl || checker.allows(node.acl(), perm);
             let before = if may(perms::READ) { node.data().map_or(0, <[u8]>::len) } else { 0 };
             may(perms::WRITE) && set.data.map_or(0, <[u8]>::len) > before
         };

@@ -12,10 +12,13 @@ use crate::ids::{ConnId, Instant, Zxid};
 use crate::jute::{OpCode, ReplyFrame};
 use crate::tree::{Applied, History, Pin, Tree, View};
 use crate::work::{self, Work};
+use core::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// Lost states after which a read is answered with an error: writes outpace it for as much memory as there is.
 const MAX_RESTARTS: u8 = 8;
+/// Length up to which the reply of a connection that has had no larger one lately does not wait for those of heavy clients.
+const SMALL_REPLY: usize = 2 << 20;
 /// Reads that leave the wait for memory in one iteration.
 const ADMITTED_AT_ONCE: usize = 8;
 /// Slots of the history that are freed in one iteration.
@@ -32,6 +35,8 @@ pub(super) struct LongRead {
     progress: Progress,
     reply: Vec<u8>,
     restarts: u8,
+    /// Number among all long reads, in the order in which they began.
+    number: u64,
 }
 
 impl LongRead {
@@ -39,7 +44,14 @@ impl LongRead {
     pub(super) fn bytes(&self) -> usize {
         self.body.len()
     }
+
+    fn place(&self, slot: u32) -> Place {
+        (self.reply.len(), Reverse(self.number), slot)
+    }
 }
+
+/// Place of a read that waits: the length of its reply so far, its number, and the slot of its connection. The greatest is next.
+type Place = (usize, Reverse<u64>, u32);
 
 /// What the long reads of a frontend share.
 #[derive(Debug, Default)]
@@ -51,8 +63,12 @@ pub(super) struct LongReads {
     was_used: bool,
     /// Bytes of all unfinished replies.
     bytes: usize,
-    /// Reads that wait for memory, by the length of their reply so far and the slot of their connection.
-    waiting: BTreeSet<(usize, u32)>,
+    /// Running reads that show the data of znodes.
+    showing_data: usize,
+    begun: u64,
+    /// Reads that wait for memory, and those that wait to be the favoured one.
+    waiting: BTreeSet<Place>,
+    waiting_alone: BTreeSet<Place>,
     /// The read that continues when there is no memory for all: it will free some.
     favoured: Option<u32>,
 }
@@ -60,7 +76,7 @@ pub(super) struct LongReads {
 impl LongReads {
     /// Keeps what the running reads need of the state before a transaction. Returns the work.
     pub(super) fn record(&mut self, applied: &Applied, buffer_limit: usize) -> Work {
-        self.history.record(applied, buffer_limit / 4) as Work * 3 * work::EVENT
+        self.history.record(applied, buffer_limit / 4, self.showing_data > 0) as Work * 3 * work::EVENT
     }
 
     pub(super) fn tick(&mut self) {
@@ -84,12 +100,19 @@ impl LongReads {
     }
 
     pub(super) fn is_due(&self, buffer_limit: usize) -> bool {
-        self.can_admit(buffer_limit) || self.history.has_garbage()
+        self.can_admit(buffer_limit)
+            || self.favoured.is_none() && !self.waiting_alone.is_empty()
+            || self.history.has_garbage()
+    }
+
+    fn stop_waiting(&mut self, place: Place) {
+        self.waiting.remove(&place);
+        self.waiting_alone.remove(&place);
     }
 
     /// Drops what a read has produced so far.
     fn reset(&mut self, slot: u32, read: &mut LongRead) -> Vec<u8> {
-        self.waiting.remove(&(read.reply.len(), slot));
+        self.stop_waiting(read.place(slot));
         self.bytes -= read.reply.len();
         if let Some(state) = read.state.take() {
             self.history.close(state);
@@ -103,13 +126,15 @@ impl Frontend {
     /// Makes a long read of one whose first slice has produced `reply` and `progress`.
     pub(super) fn pause_read(&mut self, id: ConnId, read: &Read<'_>, progress: Progress, reply: Vec<u8>, tree: &Tree) {
         let Read { xid, op, body, since } = *read;
-        let is_full = self.long_reads.is_full(self.buffer_limit());
+        let is_full = self.lacks_memory(id, op, reply.len());
         let reads = &mut self.long_reads;
         reads.pin = Some(tree.pin());
         (reads.running, reads.was_used, reads.bytes) = (reads.running + 1, true, reads.bytes + reply.len());
         let state = Some(reads.history.open(tree));
-        let mut read = LongRead { xid, op, body: body.into(), since, state, progress, reply, restarts: 0 };
-        if is_full && !restores_watches(op) {
+        (reads.showing_data, reads.begun) = (reads.showing_data + usize::from(shows_data(op)), reads.begun + 1);
+        let number = reads.begun;
+        let mut read = LongRead { xid, op, body: body.into(), since, state, progress, reply, restarts: 0, number };
+        if is_full {
             reads.reset(id.slot, &mut read);
         }
         self.pending += 1;
@@ -122,17 +147,23 @@ impl Frontend {
 
     /// Runs one slice of the long read at the front of the connection's queue. Returns false if it must wait for memory.
     pub(super) fn continue_long_read(&mut self, id: ConnId, tree: &Tree) -> bool {
-        let is_full = self.long_reads.is_full(self.buffer_limit());
         let mut read = self.conn(id).and_then(|conn| conn.long_read.take()).expect("a queued read exists");
+        let is_full = self.lacks_memory(id, read.op, read.reply.len());
         let reads = &mut self.long_reads;
-        reads.waiting.remove(&(read.reply.len(), id.slot));
-        let must_wait = is_full && reads.favoured != Some(id.slot);
+        reads.stop_waiting(read.place(id.slot));
+        // Reads that keep losing their state run one at a time, each so much faster.
+        let runs_alone = read.restarts > 1 && read.state.is_none();
+        if runs_alone {
+            reads.favoured.get_or_insert(id.slot);
+        }
+        let must_wait = (is_full || runs_alone) && reads.favoured != Some(id.slot);
         // A setWatches compares each path with the present state.
         let is_lost = !restores_watches(read.op) && read.state.is_some_and(|state| !reads.history.has(tree, state));
         let is_early = read.state.is_none() && self.peek(id).is_some_and(|conn| conn.queued.len() > 1);
         if must_wait || is_early || is_lost && read.restarts < MAX_RESTARTS {
             if must_wait {
-                self.long_reads.waiting.insert((read.reply.len(), id.slot));
+                let reads = &mut self.long_reads;
+                (if runs_alone { &mut reads.waiting_alone } else { &mut reads.waiting }).insert(read.place(id.slot));
             }
             self.conn(id).expect("it has the read").long_read = Some(read);
             if !must_wait {
@@ -147,6 +178,13 @@ impl Frontend {
             Step::Done => self.finish_long_read(id, &mut read),
         }
         true
+    }
+
+    /// Returns true if a read whose reply has this length so far must wait for memory, unless it is the favoured one.
+    fn lacks_memory(&self, id: ConnId, op: OpCode, length: usize) -> bool {
+        let is_light = length < SMALL_REPLY && self.peek(id).is_some_and(|conn| !conn.had_large_reply);
+        let limit = self.buffer_limit().saturating_mul(if is_light { 2 } else { 1 });
+        self.long_reads.is_full(limit) && op != OpCode::GetAllChildrenNumber && !restores_watches(op)
     }
 
     fn run_slice(&mut self, id: ConnId, long: &mut LongRead, tree: &Tree) -> Step {
@@ -178,6 +216,7 @@ impl Frontend {
         self.note_read(id, &read, zxid, reply.len());
         reply.extend_from_slice(&events);
         let conn = self.conn(id).expect("it had the read");
+        conn.had_large_reply = reply.len() >= SMALL_REPLY;
         conn.queued_bytes += reply.len();
         conn.queued[0] = Outgoing::Bytes(reply);
     }
@@ -186,6 +225,7 @@ impl Frontend {
     pub(super) fn end_long_read(&mut self, slot: u32, read: &mut LongRead) -> Vec<u8> {
         self.popped_pending(read.bytes());
         self.long_reads.running -= 1;
+        self.long_reads.showing_data -= usize::from(shows_data(read.op));
         self.long_reads.favoured.take_if(|favoured| *favoured == slot);
         self.long_reads.reset(slot, read)
     }
@@ -195,7 +235,9 @@ impl Frontend {
         let slot = &mut self.conns[id.slot as usize];
         let Some(conn) = &mut slot.conn else { return };
         // The events that a setWatches has produced so far must not be lost, and it ends soon.
-        let Some(read) = conn.long_read.as_mut().filter(|read| !restores_watches(read.op)) else { return };
+        let may_restart =
+            |read: &LongRead| !restores_watches(read.op) && (read.restarts < MAX_RESTARTS || read.state.is_none());
+        let Some(read) = conn.long_read.as_mut().filter(|read| may_restart(read)) else { return };
         read.restarts = read.restarts.saturating_add(u8::from(read.state.is_some()));
         self.long_reads.reset(id.slot, read);
         conn.queued.retain(|output| !matches!(output, Outgoing::LongRead));
@@ -206,14 +248,18 @@ impl Frontend {
     /// Schedules reads that wait for memory: a few if there is some, otherwise the one that has got furthest.
     pub(super) fn admit_long_reads(&mut self) {
         for _ in 0..ADMITTED_AT_ONCE {
-            if !self.long_reads.can_admit(self.buffer_limit()) {
-                return;
-            }
-            let (_, slot) = self.long_reads.waiting.pop_last().expect("a read waits");
-            self.long_reads.favoured.get_or_insert(slot);
+            let can_admit = self.long_reads.can_admit(self.buffer_limit());
+            let reads = &mut self.long_reads;
+            let next = if reads.favoured.is_none() { reads.waiting_alone.pop_last() } else { None };
+            let Some((.., slot)) = next.or_else(|| can_admit.then(|| reads.waiting.pop_last())?) else { return };
+            reads.favoured.get_or_insert(slot);
             self.schedule(self.id_of(slot));
         }
     }
+}
+
+fn shows_data(op: OpCode) -> bool {
+    matches!(op, OpCode::MultiRead | OpCode::ListWithStatsAndData)
 }
 
 fn restores_watches(op: OpCode) -> bool {

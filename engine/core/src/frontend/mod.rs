@@ -7,6 +7,7 @@
 mod audit;
 mod authentication;
 mod backlog;
+mod congestion;
 mod connection;
 mod counters;
 mod events;
@@ -42,6 +43,7 @@ use crate::defect::Defects;
 use crate::exchange::{FrontendRequest, Inbox};
 use crate::fair_queue::FairQueue;
 use crate::ids::{ConnId, Instant, SessionId};
+use crate::memory::Budgets;
 use crate::sasl::Sasl;
 use crate::settings;
 use crate::tree::Tree;
@@ -156,6 +158,10 @@ pub struct Frontend {
     event_bytes: usize,
     /// Work that committed transactions have caused here in this iteration.
     commit_work: Work,
+    /// Work of encoding events in this iteration.
+    event_work: Work,
+    /// Upper bound of the replies to reads and the events that clients have not taken yet.
+    output_estimate: usize,
     watches: WatchTable,
     /// Requests that wait on all connections, and their bytes.
     pending: usize,
@@ -184,6 +190,10 @@ pub struct Frontend {
     addresses: Addresses,
     /// Bytes that replies under construction and undelivered events may take together; `None`: no limit.
     buffer_limit: Option<usize>,
+    /// Length that one reply may have even if `buffer_limit` is lower.
+    reply_floor: usize,
+    /// Bytes of pending requests that memory allows; `None`: no limit.
+    pending_limit: Option<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -198,6 +208,8 @@ const LENGTH_PREFIX: usize = 4;
 const IDLE: Duration = Duration::from_millis(100);
 /// Bytes of a connection's backlog above which its socket is not read.
 const BACKLOG_BYTES: usize = 256 << 10;
+/// Pending requests that a connection may have while those of all connections exceed their memory.
+const SHORT_PIPELINE: usize = 64;
 /// Memory for events and long reads, however short the longest reply is.
 const MIN_BUFFER_LIMIT: usize = 16 << 20;
 /// Budget for each output of an iteration. Each costs a system call, and closing connections has no other bound.
@@ -341,6 +353,18 @@ impl Frontend {
         self.moved = moved;
     }
 
+    /// Notes that the replica, on another executor, has been stalled for this long, and so has told the leader of no session.
+    /// Closes the connections whose sessions may expire meanwhile: replies to their pings would hide that from the clients, who
+    /// can still reach another server in time.
+    pub fn replica_stalled(&mut self, stall: Duration) {
+        let is_at_risk = |conn: &Conn| {
+            let timeout = Duration::from_millis(u64::try_from(conn.timeout_ms).unwrap_or(0));
+            conn.phase == Phase::Open && !conn.own && !conn.local && stall >= timeout / 3
+        };
+        let at_risk: Vec<ConnId> = self.ids().filter(|id| self.peek(*id).is_some_and(is_at_risk)).collect();
+        at_risk.into_iter().for_each(|id| self.close(id));
+    }
+
     fn close_sessionless(&mut self, now: Instant) {
         let limit = self.config.limits.sessionless_timeout;
         if now.since(self.sessionless_checked) < limit / 4 {
@@ -358,10 +382,11 @@ impl Frontend {
         }
     }
 
-    /// Sets the memory for replies under construction: a read whose reply alone would exceed it gets an error. Other long
-    /// reads, their history, the listing cache and undelivered events together take at most three quarters as much again.
-    pub fn set_buffer_limit(&mut self, bytes: usize) {
-        self.buffer_limit = Some(bytes);
+    /// Sets the memory that this frontend's clients may occupy. A read whose reply alone would exceed it gets an error. Other
+    /// long reads, their history, the listing cache and undelivered events each get a fraction of `buffers`.
+    pub fn set_memory_budgets(&mut self, budgets: &Budgets) {
+        (self.buffer_limit, self.reply_floor) = (Some(budgets.buffers), budgets.reply);
+        self.pending_limit = Some(budgets.pending);
     }
 
     fn buffer_limit(&self) -> usize {
@@ -400,7 +425,10 @@ impl Frontend {
                 || conn.backlog.bytes() > BACKLOG_BYTES
                 || conn.output() > self.config.max_unsent
                 // A connection without pending requests may always send one: busy connections cannot starve it.
-                || all_full && conn.outstanding() > 0;
+                || all_full && conn.outstanding() > 0
+                // Under memory pressure, a short pipeline that makes progress is not the cause.
+                || self.pending_limit.is_some_and(|limit| self.pending_bytes > limit)
+                    && (!conn.backlog.is_empty() || conn.pending.len() >= SHORT_PIPELINE);
             !full && !matches!(conn.phase, Phase::Ending | Phase::Closing)
         })
     }
@@ -433,10 +461,10 @@ impl Frontend {
     /// Sets the number of output bytes that could not be written to the socket yet. A client that reads them counts as
     /// alive even if it sends nothing: it may be unable to send before it has the whole reply.
     pub fn unsent(&mut self, id: ConnId, bytes: usize) {
-        let max_unsent = self.config.max_unsent;
+        let limit = self.output_limit();
         let Some(conn) = self.conn(id) else { return };
         if core::mem::replace(&mut conn.unsent, bytes) > bytes {
-            if conn.output() <= max_unsent && core::mem::take(&mut conn.stalled) {
+            if conn.unread() <= limit && core::mem::take(&mut conn.stalled) {
                 self.schedule(id);
             }
             self.heard(id);

@@ -109,6 +109,7 @@ impl Frontend {
     }
 
     pub(super) fn note_read(&mut self, id: ConnId, read: &Read<'_>, zxid: i64, bytes: usize) {
+        self.output_estimate += bytes;
         self.note_answer(id, (read.op.wire(), reply_xid(read)), zxid, read.since, bytes);
         self.note_slow(id, read.op.wire(), read.since, None, || path_of(read.op, read.body));
     }
@@ -169,6 +170,11 @@ impl Frontend {
             if let Some(Request::SetWatches(watches) | Request::SetWatches2(watches)) = &request
                 && let Err(error) = self.admits_restored_watches(reader.conn, watches)
             {
+                ReplyFrame::bare(out, xid, zxid, error);
+                return Step::Done;
+            }
+            // Admission reserves nothing, and many connections may be restoring their watches.
+            if has_begun && let Err(error) = self.admits_more_restored_watches(reader.conn) {
                 ReplyFrame::bare(out, xid, zxid, error);
                 return Step::Done;
             }

@@ -5,6 +5,7 @@ use super::authentication::has_many_identities;
 use super::connection::{Conn, Operation, Pending, Phase};
 use super::keeper;
 use super::reads::Read;
+use super::stats::path_of;
 use super::wide::WideXids;
 use crate::error_code::ErrorCode;
 use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, RESTORE, Request};
@@ -22,6 +23,10 @@ const WRITE_MAX: usize = MAX_LEN / 2;
 /// Most short reads of a connection that later writes may overtake while the reads wait for an earlier write. They are all
 /// answered right after that write, before the next one, even if the client has not taken its earlier replies.
 const OVERTAKEN_READS: usize = 16;
+
+/// Unless there is this much memory for replies, only reads of at most [`OVERTAKEN_BYTES`] may be overtaken.
+const AMPLE_MEMORY: usize = 1 << 30;
+const OVERTAKEN_BYTES: usize = 16 << 10;
 
 impl Frontend {
     /// The first frame of a connection.
@@ -70,7 +75,7 @@ impl Frontend {
     }
 
     /// Returns true if a frame cannot be started before earlier requests of its connection are answered.
-    pub(super) fn must_wait(&self, conn: &Conn, frame: &[u8]) -> bool {
+    pub(super) fn must_wait(&self, conn: &Conn, frame: &[u8], tree: &Tree) -> bool {
         if conn.phase != Phase::Open || conn.long_read.is_some() {
             return true;
         }
@@ -80,7 +85,8 @@ impl Frontend {
         match OpCode::from_wire(header.op) {
             // Only a replica on this executor shows the state between two writes, and only for a moment.
             Some(op) if is_local_read(op) => {
-                !(self.config.with_replica && is_short_read(op) && conn.deferred < OVERTAKEN_READS)
+                let may_defer = self.config.with_replica && is_short_read(op) && conn.deferred < OVERTAKEN_READS;
+                !may_defer || self.buffer_limit() < AMPLE_MEMORY && has_long_reply(op, body, tree)
             }
             Some(OpCode::Sync) => jute::Request::decode(header.op, body).is_err(),
             Some(OpCode::CloseSession) => conn.local,
@@ -91,7 +97,7 @@ impl Frontend {
 
     /// Starts a request of an open session. Returns false if it must wait.
     pub(super) fn request(&mut self, id: ConnId, frame: &[u8], since: Instant, tree: &Tree) -> bool {
-        let starts = self.peek(id).is_some_and(|conn| !self.must_wait(conn, frame));
+        let starts = self.peek(id).is_some_and(|conn| !self.must_wait(conn, frame, tree));
         let starts = starts && (is_read(frame) || self.admits_write(id, frame.len()));
         if starts {
             self.dispatch(id, frame, since, tree);
@@ -254,14 +260,21 @@ impl Frontend {
     /// Continues after the head of the queue was answered: sends the replies and answers the reads that waited only for it,
     /// then resumes the backlog.
     pub(super) fn advance(&mut self, id: ConnId, tree: &Tree) {
-        let max_unsent = self.config.max_unsent;
+        let (limit, max_unsent) = (self.output_limit(), self.config.max_unsent);
+        let is_out_of_memory = self.output_estimate > self.buffer_limit();
         while let Some(conn) = self.conn(id).filter(|conn| matches!(conn.phase, Phase::Open | Phase::Ending)) {
             if matches!(conn.pending.front(), Some(Pending::Ready { .. })) {
                 self.send_ready(id);
                 continue;
             }
-            if conn.deferred > 0 && conn.deferred == conn.pending.len() && conn.output() > max_unsent {
+            if conn.deferred > 0 && conn.deferred == conn.pending.len() && conn.output() > limit {
                 conn.return_deferred();
+            }
+            // Overtaken reads cannot wait: the next write would change what they show.
+            let is_due = matches!(conn.pending.front(), Some(Pending::Deferred(..)));
+            if is_due && is_out_of_memory && conn.output() > max_unsent {
+                self.limit_counts.slow_readers_closed += 1;
+                return self.abandon_output(id);
             }
             let is_deferred = |front: &mut Pending| matches!(front, Pending::Deferred(..));
             let Some(Pending::Deferred(frame, since)) = conn.pending.pop_front_if(is_deferred) else {
@@ -325,6 +338,16 @@ pub(super) fn is_ping(frame: &[u8]) -> bool {
 pub(super) fn may_be_long(frame: &[u8]) -> bool {
     let op = RequestHeader::decode(frame).ok().and_then(|(header, _)| OpCode::from_wire(header.op));
     op.is_some_and(|op| is_local_read(op) && !is_short_read(op))
+}
+
+/// Returns true if a short read would have a long reply now.
+fn has_long_reply(op: OpCode, body: &[u8], tree: &Tree) -> bool {
+    let node = || tree.get(path_of(op, body)?);
+    match op {
+        OpCode::GetData => node().and_then(|node| node.data()).is_some_and(|data| data.len() > OVERTAKEN_BYTES),
+        OpCode::GetAcl => true,
+        _ => false,
+    }
 }
 
 /// Returns true if a read concerns one znode at most, and so never takes more than one slice.

@@ -9,6 +9,7 @@
 //! for the write window.
 
 use super::Frontend;
+use super::congestion::CONGESTED_OUTPUT;
 use super::connection::Phase;
 use super::requests::{is_ping, is_read, may_be_long};
 use crate::error_code::ErrorCode;
@@ -36,11 +37,12 @@ impl Frontend {
     /// Executes a frame of a connection that has asked for its session, or adds it to the backlog.
     pub(super) fn admit(&mut self, id: ConnId, frame: &[u8], tree: &Tree) {
         self.heard(id);
-        let (now, is_uncontended) = (self.now, self.is_uncontended());
+        let (now, is_uncontended, is_congested) = (self.now, self.is_uncontended(), self.is_congested());
         let Some(conn) = self.conn(id) else { return };
         let is_next = conn.phase == Phase::Open && conn.backlog.is_empty() && conn.long_read.is_none();
         // One ping in an iteration goes first; a pipeline of them is work like any other.
-        let runs_now = is_next && (is_uncontended || !conn.dirty && is_ping(frame));
+        let has_room = !is_congested || conn.output() <= CONGESTED_OUTPUT;
+        let runs_now = is_next && (is_uncontended && has_room || !conn.dirty && is_ping(frame));
         if runs_now && self.request(id, frame, now, tree) {
             return;
         }
@@ -68,7 +70,9 @@ impl Frontend {
         if conn.dirty || oldest.is_none_or(|since: Instant| now.since(since) < PING_OVERTAKES_AFTER) {
             return false;
         }
-        ReplyFrame::bare(&mut conn.out, ReplyHeader::PING, conn.traffic.last_zxid, ErrorCode::Ok);
+        // A client must not learn of a zxid whose events it has not received: it would miss them after a reconnect.
+        let zxid = if conn.has_queued() { 0 } else { conn.traffic.last_zxid };
+        ReplyFrame::bare(&mut conn.out, ReplyHeader::PING, zxid, ErrorCode::Ok);
         conn.traffic.sent += 1;
         self.stats.packets_sent += 1;
         self.measures.requests.count(OpCode::Ping);
@@ -100,7 +104,7 @@ impl Frontend {
         if conn.awaits_window && !conn.pending.is_empty() {
             return;
         }
-        if conn.backlog.front().is_none_or(|(frame, _)| self.must_wait(conn, frame)) {
+        if conn.backlog.front().is_none_or(|(frame, _)| self.must_wait(conn, frame, tree)) {
             return;
         }
         if !self.is_uncontended() || self.serve_backlog(id, self.budget.spent() + self.quantum(), tree) {
@@ -150,15 +154,16 @@ impl Frontend {
     pub(super) fn serve_backlog(&mut self, id: ConnId, until: Work, tree: &Tree) -> bool {
         let Some(conn) = self.conn(id).filter(|conn| !conn.backlog.is_empty()) else { return false };
         let mut backlog = core::mem::take(&mut conn.backlog);
-        let max_unsent = self.config.max_unsent;
         let mut has_more = false;
         while let Some((frame, since)) = backlog.front() {
+            let limit = self.output_limit();
             let Some(conn) = self.conn(id).filter(|conn| conn.phase == Phase::Open && conn.long_read.is_none()) else {
                 break;
             };
-            conn.stalled = !conn.is_gone && conn.output() > max_unsent;
+            let is_full = !conn.is_gone && conn.output() > limit;
+            conn.stalled |= is_full;
             let is_skipped = conn.is_gone && is_read(frame);
-            if conn.stalled || !(is_skipped || self.request(id, frame, since, tree)) {
+            if is_full || !(is_skipped || self.request(id, frame, since, tree)) {
                 break;
             }
             self.popped_pending(frame.len());
@@ -181,7 +186,8 @@ impl Frontend {
     /// Ends an iteration, after its output was taken: the next one has a new budget.
     pub fn end_iteration(&mut self) {
         self.budget.renew();
-        (self.commit_work, self.outputs) = (0, 0);
+        (self.commit_work, self.event_work, self.outputs) = (0, 0, 0);
+        self.recount_output();
         self.queue.reset_if_idle();
         self.long_reads.collect_garbage();
     }

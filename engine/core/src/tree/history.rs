@@ -33,6 +33,8 @@ pub struct Image {
     pub(super) acl: AclRef,
     /// The whole record, if the change replaces or frees its name or data.
     pub(super) content: Option<Arc<NodeRecord>>,
+    /// Length of the data that `content` had, even if the data was not kept.
+    pub(super) data_len: usize,
     /// Hash of the path, if the change deletes the znode.
     deleted: Option<PathHash>,
 }
@@ -88,6 +90,7 @@ impl Tree {
             record: (!matches!(changing, Changing::Created)).then(|| node.without_content()),
             acl: self.acls.get(node.acl).clone(),
             content: matches!(changing, Changing::Data | Changing::Deleted(_)).then(|| Arc::new(node.clone())),
+            data_len: node.data_len(),
             deleted: if let Changing::Deleted(hash) = changing { Some(hash) } else { None },
         };
         self.images.get_or_insert_default().push(image);
@@ -159,7 +162,8 @@ impl History {
 
     /// Records the next transaction, and returns the number of images looked at. If it has no images, or the versions
     /// would exceed `max_bytes`, the open states become unreadable.
-    pub fn record(&mut self, applied: &Applied, max_bytes: usize) -> usize {
+    /// The data of znodes is kept only `with_data`.
+    pub fn record(&mut self, applied: &Applied, max_bytes: usize, with_data: bool) -> usize {
         if self.bytes > max_bytes {
             self.clear();
         }
@@ -171,7 +175,13 @@ impl History {
         };
         self.through = applied.zxid;
         for image in images {
-            self.add(newest, applied.zxid, image);
+            match image.content.as_ref().filter(|content| !with_data && content.data_len() > 0) {
+                Some(content) => {
+                    let content = Some(Arc::new(content.without_data()));
+                    self.add(newest, applied.zxid, &Image { content, ..image.clone() });
+                }
+                None => self.add(newest, applied.zxid, image),
+            }
         }
         self.sweep(2 * images.len());
         images.len()

@@ -180,6 +180,11 @@ impl NodeRecord {
         NodeRecord { content: Box::default(), ..*self }
     }
 
+    /// Returns a copy whose data is empty.
+    pub fn without_data(&self) -> NodeRecord {
+        NodeRecord { content: self.content[..self.data_start()].into(), ..*self }
+    }
+
     pub fn stat(&self, data_len: usize) -> Stat {
         Stat {
             czxid: self.czxid as i64,

@@ -130,7 +130,7 @@ impl<'a> View<'a> {
     #[inline]
     fn present(&self, slot: Slot) -> ViewNode<'a> {
         let record = &self.tree.slab[slot];
-        ViewNode { id: NodeId(slot), record, content: record, acl: self.tree.acls.get(record.acl) }
+        ViewNode { id: NodeId(slot), record, content: record, data_len: None, acl: self.tree.acls.get(record.acl) }
     }
 
     #[inline]
@@ -139,7 +139,13 @@ impl<'a> View<'a> {
         let Some((_, image)) = versions.first() else { return Some(self.present(slot)) };
         let content = versions.iter().find_map(|(_, image)| image.content.as_deref());
         let content = content.unwrap_or_else(|| &self.tree.slab[slot]);
-        Some(ViewNode { id: NodeId(slot), record: image.record.as_ref()?, content, acl: &image.acl })
+        Some(ViewNode {
+            id: NodeId(slot),
+            record: image.record.as_ref()?,
+            content,
+            data_len: Some(image.data_len),
+            acl: &image.acl,
+        })
     }
 }
 
@@ -150,6 +156,8 @@ pub struct ViewNode<'a> {
     record: &'a NodeRecord,
     /// The record that has the name and the data.
     content: &'a NodeRecord,
+    /// Length of the data in an earlier state, whose history may not have the data itself.
+    data_len: Option<usize>,
     acl: &'a AclRef,
 }
 
@@ -172,7 +180,7 @@ impl<'a> ViewNode<'a> {
     }
 
     pub fn stat(&self) -> Stat {
-        self.record.stat(self.content.data_len())
+        self.record.stat(self.data_len.unwrap_or_else(|| self.content.data_len()))
     }
 
     pub fn acl(&self) -> &'a AclRef {

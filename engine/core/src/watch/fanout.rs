@@ -128,11 +128,12 @@ pub struct Delivery {
     cursors: BinaryHeap<Reverse<Cursor>>,
     /// The event that was returned last: a change is one event, however many of the connection's watches it fires.
     last: Option<u32>,
+    watches: usize,
 }
 
 impl Delivery {
     pub fn new(source: Arc<Notifications>, cursor: Cursor) -> Delivery {
-        Delivery { source, cursors: [Reverse(cursor)].into(), last: None }
+        Delivery { source, cursors: [Reverse(cursor)].into(), last: None, watches: 1 }
     }
 
     pub fn source(&self) -> &Arc<Notifications> {
@@ -146,6 +147,12 @@ impl Delivery {
     /// Adds another of the connection's watches.
     pub fn add(&mut self, cursor: Cursor) {
         self.cursors.push(Reverse(cursor));
+        self.watches += 1;
+    }
+
+    /// Returns the number of cursors that were added.
+    pub fn watches(&self) -> usize {
+        self.watches
     }
 
     pub fn is_done(&self) -> bool {

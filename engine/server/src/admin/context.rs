@@ -50,6 +50,8 @@ pub(crate) enum NoFacts {
     Silent,
     #[error("earlier listings of this kind have not finished within {} s: try again", LANE_TIMEOUT.as_secs())]
     Busy,
+    #[error("{}", crate::four_letter::TOO_LARGE)]
+    TooLarge,
 }
 
 /// Settings that identify callers who may read or replace the whole state.
@@ -106,7 +108,8 @@ impl AdminContext {
         if !self.progress.is_started() {
             return Err(NoFacts::Starting);
         }
-        self.status.collect(&self.executors, needs, before, PATIENCE).ok_or(NoFacts::Silent)
+        let facts = self.status.collect(&self.executors, needs, before, PATIENCE).ok_or(NoFacts::Silent)?;
+        if facts.is_too_large { Err(NoFacts::TooLarge) } else { Ok(facts) }
     }
 
     /// Waits until earlier listings of the same kind have finished.

@@ -27,6 +27,9 @@ pub use snapshot::{
     Watches,
 };
 
+/// Reason for not listing the watches or the ephemeral znodes.
+pub(crate) const TOO_LARGE: &str = "the listing is too large for the memory that is left (memory.limit.bytes)";
+
 /// ZooKeeper's default for the mask that gtmk shows. There is no tracing by mask here, and stmk changes nothing.
 pub(crate) const TRACE_MASK: u64 = 306;
 
@@ -51,6 +54,9 @@ pub fn answer(
         (Word::Stmk, _) => out.push_str(&mask.to_string()),
         (Word::Isro, None) => out.push_str("null"),
         (_, None) => out.push_str("This ZooKeeper instance is not currently serving requests\n"),
+        (_, Some(server)) if server.is_too_large => {
+            out = format!("{} is not executed because {TOO_LARGE}.\n", word.name());
+        }
         (_, Some(server)) => of_a_serving_server(word, server, &mut out),
     }
     out

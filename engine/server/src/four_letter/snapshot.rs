@@ -141,6 +141,8 @@ pub struct Snapshot {
     pub slow: Vec<SlowEntry>,
     pub connections: Vec<Connection>,
     pub watches: Watches,
+    /// True if the watches or the ephemeral znodes are left out, because there is too little memory to list them.
+    pub is_too_large: bool,
     /// Counts of the watches; `None`: they follow from `watches`.
     pub watch_counts: Option<WatchCounts>,
     /// Client addresses that have used most server time recently, in descending order.

@@ -179,7 +179,7 @@ fn clients(measures: &Measures) -> Vec<Family> {
             "reason",
             [
                 ("limit", sockets.refused),
-                ("not_reading", sockets.too_slow),
+                ("not_reading", sockets.too_slow + limits.slow_readers_closed),
                 ("bad_length", sockets.bad_frames),
                 ("no_session", frontend.sessionless_closed),
                 ("rate", limits.connects_throttled),

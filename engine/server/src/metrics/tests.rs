@@ -67,6 +67,7 @@ fn measures() -> Measures {
         writes_refused_for_memory: 20_000,
         replies_refused: 300_000,
         writes_too_long: 4_000_000,
+        slow_readers_closed: 0,
         clients_ahead: 5,
         last_ahead: None,
     };

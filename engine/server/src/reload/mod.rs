@@ -4,13 +4,14 @@
 mod memory;
 mod operator;
 
+pub(crate) use memory::Measurement;
 pub use memory::MemoryUse;
 pub(crate) use operator::{Operator, Reload, connection_limits};
 
 use crate::config::{Config, Limits, Settings};
 use crate::four_letter::{Snapshot, Whitelist};
 use crate::metrics::{AdminMeasures, Loaded, Measures, change_lines};
-use memory::{Measurement, MemoryMeter};
+use memory::MemoryMeter;
 use ringkeeper_core::frontend::{ClientAhead, LimitCounts};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::sasl::Sasl;
@@ -213,7 +214,7 @@ pub(crate) fn own_metrics(server: &Snapshot) -> Vec<(String, i64)> {
         ("watches_rejected", limits.watches_refused),
         ("memory_rejected_sessions", limits.sessions_refused_for_memory),
         ("memory_rejected_writes", limits.writes_refused_for_memory),
-        ("slow_clients_closed", sockets.too_slow),
+        ("slow_clients_closed", sockets.too_slow + limits.slow_readers_closed),
         ("impossible_requests_closed", sockets.bad_frames),
         ("memory_used", memory.used),
         ("memory_limit", memory.limit),
@@ -294,6 +295,10 @@ pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String
             |c| c.replies_refused,
             "reads refused with the error -1: their replies would have been longer than 32 times connection.unsent.bytes, \
              or too long for the memory that is left (memory.limit.bytes)",
+        ),
+        said(
+            |c| c.slow_readers_closed,
+            "connections closed: their undelivered watch events or replies took too much memory (memory.limit.bytes)",
         ),
         said(
             |c| c.writes_too_long,

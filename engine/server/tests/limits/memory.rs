@@ -138,3 +138,28 @@ fn identities_of_a_connection_are_limited() {
     let long = ["a", "b", "c"].map(|user| client.auth("digest", user.repeat(1_000_000).as_bytes()).is_ok());
     assert_eq!(long, [true, true, false]);
 }
+
+#[test]
+fn a_listing_of_watches_that_does_not_fit_is_rejected() {
+    within_the_limit(|server, _| {
+        let path = format!("/{}", "w".repeat(500_000));
+        let mut clients = connect(server, 300);
+        clients.iter_mut().for_each(|client| assert_eq!(client.exists(&path, true), Err(NO_NODE)));
+        assert!(server.word("wchc").starts_with("wchc is not executed because the listing is too large"));
+    });
+}
+
+#[test]
+fn deleteall_removes_a_parent_that_is_too_large_to_list() {
+    let mut server = start(&[]);
+    let mut client = Client::connect(server.addr());
+    client.create("/queue", b"", 0).unwrap();
+    (0..30).for_each(|n| _ = client.create(&format!("/queue/{n:0>50000}{}", "n".repeat(50_000)), b"", 0).unwrap());
+    change(&mut server, &[("memory.limit.bytes", "1000")], "memory is short");
+    wait_until("the listing fails", || client.call(op::GET_CHILDREN, get_body("/queue")) == Err(TOO_LONG));
+    let mut shell = std::process::Command::new(crate::support::server::ringkeeper_binary());
+    assert!(
+        shell.args(["cli", "--server", &server.addr().to_string(), "deleteall", "/queue"]).status().unwrap().success()
+    );
+    assert_eq!(client.exists("/queue", false), Err(NO_NODE));
+}

@@ -4,6 +4,7 @@ use super::executors::{Reader, View};
 use super::{AdminCommand, Executors, ServerStatus};
 use crate::executor::PublicPaths;
 use crate::four_letter::{Connection, Deadlines, Needs, Reset, Snapshot, WatchCounts, Watches};
+use crate::reload::MemoryUse;
 use ringkeeper_core::frontend::{ConnInfo, Frontend};
 use ringkeeper_core::ids::{ConnId, SessionId};
 use ringkeeper_core::listing::Slice;
@@ -69,17 +70,18 @@ impl ServerStatus {
             reader("reset of connection statistics").reset_connections()?;
         }
         let mut facts = executors.ask(needs, command).wait(timeout)?;
+        let mut allowance = Allowance::of(self.live.memory());
         if needs.connections {
             reader("connection listing").connections(Connection::listed, |some| facts.connections.extend(some))?;
         }
         if needs.watches {
-            facts.watches = reader("watch listing").watches()?;
+            facts.watches = reader("watch listing").watches(&mut allowance)?;
         }
         if needs.watch_counts {
             facts.watch_counts = Some(reader("watch summary").watch_counts()?);
         }
         if needs.sessions {
-            reader("dump").dump(&mut facts)?;
+            reader("dump").dump(&mut facts, &mut allowance)?;
         }
         if needs.metrics {
             reader("quota listing").list(
@@ -96,7 +98,34 @@ impl ServerStatus {
                 })?;
             facts.public_paths = public.into_iter().collect();
         }
+        facts.is_too_large = allowance.is_exceeded();
         Some(self.completed(facts, needs))
+    }
+}
+
+/// Bytes that a listing of paths may still have; `None` once it has exceeded them.
+struct Allowance(Option<usize>);
+
+impl Allowance {
+    /// Collecting and formatting take several times the memory of the result.
+    const HEADROOM_FRACTION: u64 = 6;
+    const MIN_BYTES: usize = 1 << 20;
+    /// Bytes of a line without its path.
+    const LINE_BYTES: usize = 32;
+
+    fn of(memory: MemoryUse) -> Allowance {
+        let headroom = if memory.limit == 0 { u64::MAX } else { memory.limit.saturating_sub(memory.used) };
+        Allowance(Some(usize::try_from(headroom / Self::HEADROOM_FRACTION).unwrap_or(usize::MAX).max(Self::MIN_BYTES)))
+    }
+
+    /// Counts a path that is shown in so many lines. Returns false if it does not fit.
+    fn take(&mut self, path: &str, lines: usize) -> bool {
+        self.0 = self.0.and_then(|left| left.checked_sub((path.len() + Self::LINE_BYTES) * lines));
+        !self.is_exceeded()
+    }
+
+    fn is_exceeded(&self) -> bool {
+        self.0.is_none()
     }
 }
 
@@ -164,9 +193,14 @@ impl Reader<'_> {
         self.executors.with_clients().try_for_each(list)
     }
 
-    fn watches(self) -> Option<Watches> {
+    fn watches(self, allowance: &mut Allowance) -> Option<Watches> {
         let mut all = Vec::new();
-        self.watched_paths(usize::MAX, |some| all.extend(some))?;
+        self.watched_paths(usize::MAX, |some| {
+            all.extend(some.into_iter().filter(|(path, sessions)| allowance.take(path, sessions.len())));
+        })?;
+        if allowance.is_exceeded() {
+            return Some(Watches::default());
+        }
         all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         Some(Watches::of(all.iter_mut().map(|(path, sessions)| (&**path, std::mem::take(sessions)))))
     }
@@ -196,7 +230,7 @@ impl Reader<'_> {
     }
 
     /// Adds the sessions with their deadlines, ephemeral znodes and connections.
-    fn dump(self, facts: &mut Snapshot) -> Option<()> {
+    fn dump(self, facts: &mut Snapshot, allowance: &mut Allowance) -> Option<()> {
         self.deadlines(facts)?;
         let timeouts = &mut facts.session_timeouts;
         self.sessions(|some| timeouts.extend(some.iter().map(|session| (session.id, session.timeout_ms))))?;
@@ -205,8 +239,11 @@ impl Reader<'_> {
         self.list(
             EphemeralCursor::ALL,
             |_, tree, from, budget| tree.list_ephemerals(from, budget),
-            |some| ephemerals.extend(some),
+            |some| ephemerals.extend(some.into_iter().filter(|ephemeral| allowance.take(&ephemeral.path, 1))),
         )?;
+        if allowance.is_exceeded() {
+            return Some(());
+        }
         ephemerals.sort_unstable();
         for ephemeral in ephemerals {
             match facts.ephemerals.last_mut() {

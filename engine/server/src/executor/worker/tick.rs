@@ -1,7 +1,8 @@
 //! Periodic work of an executor: timeouts, changed settings and memory pressure.
 
 use super::Worker;
-use ringkeeper_core::frontend::{Frontend, Limits};
+use crate::reload::Measurement;
+use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::memory::Budgets;
 use ringkeeper_core::replica::Input;
 use ringkeeper_net::{MemoryLimits, Sockets};
@@ -26,7 +27,7 @@ impl Worker {
         let now = std::time::Instant::now();
         if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
             self.live.take_over_changes(|current| frontend.set_sasl(current.sasl.clone()));
-            self.apply_limits(frontend, sockets, headroom);
+            self.apply_limits(frontend, sockets, &memory);
             frontend.set_memory_exhausted(memory.bound.is_exhausted(memory.used));
             if let Some(short) = memory_short {
                 frontend.set_memory_short(short);
@@ -60,14 +61,15 @@ impl Worker {
     }
 
     /// Applies the configured limits, and this executor's share of the memory that is left.
-    fn apply_limits(&self, frontend: &mut Frontend, sockets: &Sockets, headroom: usize) {
+    fn apply_limits(&self, frontend: &mut Frontend, sockets: &Sockets, memory: &Measurement) {
         let frontends = usize::from(self.executors.for_clients());
         let largest_data = LARGEST_DATA.min(sockets.max_frame());
-        let Budgets { buffers, unsent, input, pending, input_per_tick } =
-            Budgets::of(headroom, frontends, largest_data, frontend.pending_bytes());
-        let configured = self.status.live.current().limits.clients.share(frontends);
-        frontend.set_limits(Limits { pending_bytes: configured.pending_bytes.min(pending), ..configured });
-        frontend.set_buffer_limit(buffers);
+        let budgets =
+            Budgets::of(memory.bound.headroom(memory.used), frontends, largest_data, frontend.pending_bytes());
+        let budgets @ Budgets { unsent, input, input_per_tick, .. } =
+            budgets.with_reply_floor(&memory.bound, frontends);
+        frontend.set_limits(self.status.live.current().limits.clients.share(frontends));
+        frontend.set_memory_budgets(&budgets);
         sockets.set_memory_limits(MemoryLimits { unsent, input, input_per_tick });
     }
 }

@@ -1,0 +1,116 @@
+//! A frontend with little memory: what waits, and who is disconnected.
+
+use crate::support::*;
+use ringkeeper_core::ids::ConnId;
+use ringkeeper_core::jute::{MultiOp, Request, SetData};
+use ringkeeper_core::memory::Budgets;
+
+const MIB: usize = 1 << 20;
+
+/// Returns a server that has 16 MiB for replies and events.
+fn with_little_memory() -> (Server, ConnId) {
+    let mut server = Server::start();
+    server.frontend.set_memory_budgets(&Budgets::of(64 * MIB, 1, MIB, 0));
+    let client = server.client();
+    (server, client)
+}
+
+fn with_children(server: &mut Server, client: ConnId, parent: &str, count: usize) {
+    server.create_all(client, [parent.to_owned()], 0);
+    server.create_all(client, (0..count).map(|n| format!("{parent}/{n:050}")), 0);
+}
+
+fn list_children(path: &str) -> Request<'_> {
+    Request::GetChildren { path: path.into(), watch: false }
+}
+
+#[test]
+fn a_watcher_that_does_not_read_is_closed_and_delays_nobody() {
+    let (mut server, writer) = with_little_memory();
+    let (reading, stuck) = (server.client(), server.client());
+    let path = format!("/{}", "n".repeat(1_000));
+    server.call(writer, &create(&path, b"", 0)).unwrap();
+    for conn in [reading, stuck] {
+        server.call(conn, &Request::AddWatch { path: "/".into(), mode: 1 }).unwrap();
+    }
+    server.frontend.unsent(stuck, 10 * MIB);
+    let ops = vec![MultiOp::SetData(SetData { path: (&*path).into(), data: None, version: -1 }); 500];
+    for _ in 0..40 {
+        server.call(writer, &Request::Multi(list(&ops))).unwrap();
+        assert_eq!(server.reads(reading).len(), ops.len());
+    }
+    assert_eq!((&server.closed[..], server.frontend.limit_counts().slow_readers_closed), (&[stuck][..], 1));
+    assert!(server.sent[&stuck].len() < 6 * MIB, "its events were not all encoded");
+}
+
+#[test]
+fn a_small_listing_does_not_wait_for_the_memory_of_large_ones() {
+    let (mut server, light) = with_little_memory();
+    with_children(&mut server, light, "/large", 40_000);
+    with_children(&mut server, light, "/small", 5_000);
+    let heavy: Vec<ConnId> = (0..30).map(|_| server.client()).collect();
+    for conn in &heavy {
+        server.call(*conn, &list_children("/large")).unwrap();
+    }
+    heavy.iter().for_each(|conn| (0..3).for_each(|xid| server.send(*conn, xid, &list_children("/large"))));
+    (0..20).for_each(|_| _ = server.iteration());
+    server.send(light, 1, &list_children("/small"));
+    assert!((0..10).any(|_| (server.iteration(), server.xids(light)).1 == [1]));
+    server.sync();
+    assert!(heavy.iter().all(|conn| server.xids(*conn) == [0, 1, 2]));
+}
+
+#[test]
+fn long_reads_survive_large_writes_of_others() {
+    let (mut server, writer) = with_little_memory();
+    with_children(&mut server, writer, "/top", 50_000);
+    let (paths, data): (Vec<String>, _) = ((0..40).map(|n| format!("/big{n}")).collect(), vec![7; MIB / 2]);
+    paths.iter().for_each(|path| _ = server.call(writer, &create(path, &data, 0)).unwrap());
+    let readers: Vec<ConnId> = (0..50).map(|_| server.client()).collect();
+    readers.iter().for_each(|conn| server.send(*conn, 1, &Request::GetAllChildrenNumber { path: "/top".into() }));
+    for path in paths.iter().cycle().take(400) {
+        server.send(writer, 1, &set(path, &data, -1));
+        (0..2).for_each(|_| _ = (server.report_durable(), server.iteration()));
+    }
+    for conn in readers {
+        assert!(
+            matches!(&server.reads(conn)[..], [Read::Reply { err: 0, body, .. }] if body[..] == 50_000i32.to_be_bytes())
+        );
+    }
+}
+
+#[test]
+fn large_reads_between_two_writes_wait_for_their_client() {
+    let (mut server, client) = with_little_memory();
+    server.call(client, &create("/big", &vec![7; MIB / 2], 0)).unwrap();
+    server.send(client, 0, &create("/before", b"", 0));
+    (1..=16).for_each(|xid| server.send(client, xid, &get("/big", false)));
+    server.send(client, 17, &create("/after", b"", 0));
+    let mut xids = Vec::new();
+    while server.is_due() | server.report_durable() {
+        server.iteration();
+        assert!(server.sent.get(&client).map_or(0, Vec::len) < 2 * MIB);
+        xids.extend(server.xids(client));
+    }
+    assert_eq!(xids, (0..=17).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_set_watches_stops_when_memory_is_exhausted_meanwhile() {
+    let (mut server, client) = with_little_memory();
+    let paths: Vec<_> = (0..20_000).map(|n| format!("/{n}").into()).collect();
+    let (exist, none) = (list(&paths), list(&[]));
+    let watches = ringkeeper_core::jute::SetWatches {
+        relative_zxid: 0,
+        data: none,
+        exist,
+        child: none,
+        persistent: none,
+        persistent_recursive: none,
+    };
+    server.send(client, -8, &Request::SetWatches(watches));
+    server.iteration();
+    server.frontend.set_memory_exhausted(true);
+    server.sync();
+    assert_eq!((&server.closed[..], server.frontend.watch_summary().watches), (&[client][..], 0));
+}
