@@ -3,7 +3,6 @@
 //! A single check costs entries times identities. The checker makes the total linear in the distinct ACLs that it sees.
 
 use super::{ANY_SASL_USER, Acl, AclRef, Id, allows};
-use core::cell::RefCell;
 use hashbrown::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -15,29 +14,32 @@ const SHORT: usize = 256;
 pub(crate) struct Checker<'a> {
     who: &'a [Id],
     /// `None` for a client with few identities.
-    lookup: RefCell<Option<Box<Lookup<'a>>>>,
+    lookup: Option<Box<Lookup<'a>>>,
 }
+
+/// A list with its result. The list is kept, so that its address is not reused.
+type Checked = (Arc<[Acl]>, bool);
 
 struct Lookup<'a> {
     /// Identities that match only an entry with the same scheme and id.
     names: HashSet<(&'a str, &'a str)>,
     /// Addresses, super users and the like.
     others: Vec<Id>,
-    /// Results by the address of the list and the permission. The list is kept, so that its address is not reused.
-    results: HashMap<(usize, i32), (Arc<[Acl]>, bool)>,
+    /// Results by the address of the list and the permission.
+    results: HashMap<(usize, i32), Checked>,
 }
 
 impl<'a> Checker<'a> {
     pub(crate) fn new(who: &'a [Id]) -> Checker<'a> {
-        Checker { who, lookup: RefCell::new(None) }
+        Checker { who, lookup: None }
     }
 
     /// Returns what [`allows`] does.
-    pub(crate) fn allows(&self, acl: &AclRef, perm: i32) -> bool {
+    pub(crate) fn allows(&mut self, acl: &AclRef, perm: i32) -> bool {
         let is_cheap = || self.who.len() <= FEW && self.who.iter().all(|held| held.id.len() <= SHORT);
         let Some(entries) = acl.as_ref().filter(|_| !is_cheap()) else { return allows(acl, perm, self.who) };
-        let mut lookup = self.lookup.borrow_mut();
-        let Lookup { names, others, results } = &mut **lookup.get_or_insert_with(|| Box::new(Lookup::of(self.who)));
+        let Lookup { names, others, results } =
+            &mut **self.lookup.get_or_insert_with(|| Box::new(Lookup::of(self.who)));
         let check = || {
             if entries.len() > self.who.len() {
                 return allows(acl, perm, self.who);
@@ -79,7 +81,7 @@ mod tests {
             let rng = &mut Rng(seed);
             let who: Vec<Id> =
                 (0..rng.below(8)).map(|_| pick(rng, held)).map(|(scheme, id)| Id::new(scheme, id)).collect();
-            let checker = Checker::new(&who);
+            let mut checker = Checker::new(&who);
             for _ in 0..10 {
                 let entries = (0..rng.below(8)).map(|_| (1 << rng.below(3), pick(rng, named)));
                 let acl: AclRef = Some(entries.map(|(perms, (scheme, id))| Acl::new(perms, scheme, id)).collect());

@@ -326,10 +326,10 @@ impl Frontend {
     /// write a node is refused for that reason, and learns nothing about the length of data that it may not read.
     pub(super) fn grows(&self, id: ConnId, op: i32, body: &[u8], tree: &Tree) -> bool {
         let Some(conn) = self.peek(id) else { return false };
-        let checker = Checker::new(&conn.auth);
-        let longer = |set: &SetData<'_>| {
+        let mut checker = Checker::new(&conn.auth);
+        let mut longer = |set: &SetData<'_>| {
             let Some(node) = tree.get(&set.path) else { return set.data.is_some_and(|data| !data.is_empty()) };
-            let may = |perm| self.config.skip_acl || checker.allows(node.acl(), perm);
+            let mut may = |perm| self.config.skip_acl || checker.allows(node.acl(), perm);
             let before = if may(perms::READ) { node.data().map_or(0, <[u8]>::len) } else { 0 };
             may(perms::WRITE) && set.data.map_or(0, <[u8]>::len) > before
         };

@@ -65,7 +65,7 @@ impl Prepare<'_> {
         }
     }
 
-    fn check_not_exists<'r>(&self, path: &str, version: i32) -> Result<Step<'r>, ErrorCode> {
+    fn check_not_exists<'r>(&mut self, path: &str, version: i32) -> Result<Step<'r>, ErrorCode> {
         valid(path)?;
         if let Some(node) = self.overlay.record(self.tree, path) {
             self.allow(&node.acl, perms::READ)?;
@@ -76,7 +76,7 @@ impl Prepare<'_> {
         Ok(Step::Check)
     }
 
-    fn check_stat<'r>(&self, check: &CheckStat<'_>) -> Result<Step<'r>, ErrorCode> {
+    fn check_stat<'r>(&mut self, check: &CheckStat<'_>) -> Result<Step<'r>, ErrorCode> {
         valid(&check.path)?;
         let node = self.node(&check.path)?;
         self.allow(&node.acl, perms::READ)?;

@@ -199,7 +199,7 @@ impl<'a> Prepare<'a> {
         self.overlay.record(self.tree, path).ok_or(ErrorCode::NoNode)
     }
 
-    fn allow(&self, acl: &AclRef, perm: i32) -> Result<(), ErrorCode> {
+    fn allow(&mut self, acl: &AclRef, perm: i32) -> Result<(), ErrorCode> {
         if self.config.skip_acl || self.checker.allows(acl, perm) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 

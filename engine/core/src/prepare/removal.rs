@@ -204,7 +204,8 @@ impl<'a> Prepare<'a> {
             return Ok(());
         }
         let most = self.allowance.znodes.saturating_mul(VISITS_PER_DELETE);
-        *next = self.tree.visit_subtree(&removal.top, next.as_ref(), most, |node| {
+        let tree = self.tree;
+        *next = tree.visit_subtree(&removal.top, next.as_ref(), most, |node| {
             *descendants += node.child_count() as usize;
             *denied |= node.child_count() > 0 && self.allow(node.acl(), perms::DELETE).is_err();
         });
@@ -269,7 +270,7 @@ impl<'a> Prepare<'a> {
     }
 
     /// Checks the permission on the parent, if that exists.
-    fn allow_delete_of(&self, node_path: &str) -> Result<(), ErrorCode> {
+    fn allow_delete_of(&mut self, node_path: &str) -> Result<(), ErrorCode> {
         self.node(path::parent(node_path)).map_or(Ok(()), |parent| self.allow(&parent.acl, perms::DELETE))
     }
 
