@@ -85,7 +85,7 @@ fn a_fault_that_is_taken_out_does_not_move_the_others() {
 #[test]
 fn every_scenario_shows_what_it_forces() {
     for scenario in SCENARIOS {
-        if let Err(what) = scenario.run(4, false) {
+        if let Err(what) = scenario.run(8, false) {
             panic!("{}: {what}", scenario.name);
         }
     }
