@@ -33,3 +33,4 @@ pub mod voters;
 pub mod watch;
 pub mod work;
 pub mod zab;
+pub mod zookeeper_settings;
