@@ -47,6 +47,8 @@ settings! {
         /// Longest time that a write waits for more transactions. Zero: no wait; transactions that arrive during a
         /// write form the next one.
         pub batch_delay: Duration = Duration::ZERO,
+        /// Time that the drivers add to every sync, to emulate a slower disk in benchmarks.
+        pub sync_delay: Duration = Duration::ZERO,
         /// Writes that may be under way at once. Acknowledgements keep their order with any number.
         pub writes_in_flight: usize = 1,
         /// Segments no longer needed that are kept for reuse; the rest is removed.

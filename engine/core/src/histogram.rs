@@ -120,6 +120,12 @@ impl Histogram {
         self.buckets[..end].iter().sum()
     }
 
+    /// Returns the number of values in the buckets below that of `value`. It is the exact number of smaller values if
+    /// `value` is 1, 1.25, 1.5 or 1.75 times a power of two.
+    pub fn below(&self, value: u64) -> u64 {
+        self.buckets[..bucket(value)].iter().sum()
+    }
+
     /// Returns a value that at least this part of all values (0 to 1) do not exceed; 0 if there is none.
     pub fn quantile(&self, part: f64) -> u64 {
         let wanted = ((self.count as f64 * part).ceil() as u64).max(1);

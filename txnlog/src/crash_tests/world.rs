@@ -97,6 +97,7 @@ impl World {
             segment_bytes: r.pick(&[16, 24, 32, 64]) << 10,
             batch_bytes: r.pick(&[4, 8, 16]) << 10,
             batch_delay: Duration::from_millis(r.pick(&[0, 0, 1])),
+            sync_delay: Duration::ZERO,
             writes_in_flight: r.pick(&[1, 1, 1, 2, 4]),
             recycle: r.pick(&[0, 1, 2]),
             seal_after: r.pick(&[None, Some(Duration::from_millis(3))]),

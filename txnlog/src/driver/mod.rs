@@ -224,7 +224,15 @@ impl ThreadDevice {
     /// Starts the log thread and the one that prepares segments.
     pub fn start(disk: Arc<dyn Disk>, config: &LogConfig, completions: Arc<Completions>) -> io::Result<ThreadDevice> {
         let (mut files, answers) = (Files::new(Arc::clone(&disk), config.defects), Arc::clone(&completions));
-        let log = Worker::start("log", move |op| answers.push(Completion::Log(files.carry_out(op, &mut |_| {}))))?;
+        let sync_delay = config.sync_delay;
+        let log = Worker::start("log", move |op| {
+            let syncs = matches!(op, LogOp::Sync { .. } | LogOp::Write(WriteOp { sync: true, .. }));
+            let done = files.carry_out(op, &mut |_| {});
+            if syncs && !sync_delay.is_zero() {
+                std::thread::sleep(sync_delay);
+            }
+            answers.push(Completion::Log(done));
+        })?;
         Ok(ThreadDevice { log, preparer: Preparer::start(disk, config, completions)? })
     }
 }

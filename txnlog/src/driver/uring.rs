@@ -73,7 +73,8 @@ impl UringDevice {
                 "{obstacle}, which this log driver needs: use the driver `auto` or `thread`"
             )));
         }
-        let (ring, ended) = Ring::new(Arc::clone(&completions)).attempt(|| "making an io_uring".into())?;
+        let (ring, ended) =
+            Ring::new(Arc::clone(&completions), config.sync_delay).attempt(|| "making an io_uring".into())?;
         let ring = Rc::new(RefCell::new(ring));
         let reaper = spawn_local(reap(Rc::downgrade(&ring), ended));
         let name = segment_name(current);
@@ -127,6 +128,7 @@ impl UringDevice {
         }
         let file = self.file(op.segment);
         let step = if op.sync && !self.dsync { Step::WriteThenSync } else { Step::Write };
+        let delay = if op.sync { Delay::Due } else { Delay::No };
         let flags = if op.sync && self.dsync { libc::RWF_DSYNC } else { 0 };
         let mut ring = self.ring.borrow_mut();
         let mut buf = ring.spare.pop().unwrap_or_default();
@@ -135,7 +137,7 @@ impl UringDevice {
         op.batch.fill(&mut buf[..len]);
         let (fd, size) = (types::Fd(file.as_raw_fd()), u32::try_from(len).expect("batches are far smaller"));
         let entry = opcode::Write::new(fd, buf.as_ptr(), size).offset(op.offset).rw_flags(flags).build();
-        ring.begin(entry, Operation { id: op.id, step, file, buf });
+        ring.begin(entry, Operation { id: op.id, step, delay, file, buf });
     }
 }
 
@@ -144,7 +146,8 @@ impl LogDevice for UringDevice {
         match op {
             LogOp::Write(op) => self.write(&op),
             LogOp::Sync { id, segment } => {
-                let operation = Operation { id, step: Step::Sync, file: self.file(segment), buf: BlockBuf::new() };
+                let (file, buf) = (self.file(segment), BlockBuf::new());
+                let operation = Operation { id, step: Step::Sync, delay: Delay::Due, file, buf };
                 self.ring.borrow_mut().begin_sync(operation);
             }
             op @ (LogOp::Prepare(_) | LogOp::Delete { .. }) => self.preparer.submit(op),
@@ -172,6 +175,7 @@ impl LogDevice for UringDevice {
 struct Operation {
     id: u64,
     step: Step,
+    delay: Delay,
     file: Rc<File>,
     buf: BlockBuf,
 }
@@ -185,7 +189,19 @@ enum Step {
     Sync,
 }
 
+/// Progress of an operation through [`LogConfig::sync_delay`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Delay {
+    /// The operation does not sync.
+    No,
+    Due,
+    /// The disk has finished with this result, and a timeout is in the ring.
+    Running(i32),
+}
+
 struct Ring {
+    /// `None` unless a slower disk is emulated. The kernel reads it while a timeout is submitted.
+    sync_delay: Option<types::Timespec>,
     uring: IoUring,
     /// Operations in flight, by the number under which the kernel knows them.
     under_way: ManuallyDrop<Vec<Option<Operation>>>,
@@ -195,7 +211,7 @@ struct Ring {
 
 impl Ring {
     /// Makes a ring, and the eventfd that becomes readable when an operation has ended.
-    fn new(completions: Arc<Completions>) -> io::Result<(Ring, Arrivals)> {
+    fn new(completions: Arc<Completions>, sync_delay: Duration) -> io::Result<(Ring, Arrivals)> {
         // Completions are posted when this thread asks for them, and do not interrupt it. This needs Linux 6.1.
         let mut deferred = IoUring::builder();
         deferred.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
@@ -209,7 +225,8 @@ impl Ring {
         let eventfd = unsafe { OwnedFd::from_raw_fd(eventfd) };
         uring.submitter().register_eventfd(eventfd.as_raw_fd())?;
         let ended = Arrivals::new(eventfd)?;
-        Ok((Ring { uring, under_way: ManuallyDrop::default(), spare: Vec::new(), completions }, ended))
+        let sync_delay = (!sync_delay.is_zero()).then(|| sync_delay.into());
+        Ok((Ring { sync_delay, uring, under_way: ManuallyDrop::default(), spare: Vec::new(), completions }, ended))
     }
 
     fn begin_sync(&mut self, operation: Operation) {
@@ -243,13 +260,27 @@ impl Ring {
 
     /// Takes completed operations out of the ring and answers them.
     fn reap(&mut self) {
-        if self.uring.submission().taskrun() {
-            self.enter();
-        }
         loop {
-            let Some(entry) = self.uring.completion().next() else { return };
+            let next = self.uring.completion().next();
+            let Some(entry) = next else {
+                // The eventfd is signalled only when the kernel's list of deferred work stops being empty. Work that one
+                // call leaves in the list shows in this flag alone, and nothing would wake us for it.
+                if !self.uring.submission().taskrun() {
+                    return;
+                }
+                self.enter();
+                continue;
+            };
             let operation = self.under_way[entry.user_data() as usize].take();
-            self.ended(operation.expect("the kernel answers once"), entry.result());
+            let operation = operation.expect("the kernel answers once");
+            match (operation.delay, &self.sync_delay) {
+                (Delay::Running(result), _) => self.ended(operation, result),
+                (Delay::Due, Some(delay)) if operation.step != Step::WriteThenSync => {
+                    let timeout = opcode::Timeout::new(delay).build();
+                    self.begin(timeout, Operation { delay: Delay::Running(entry.result()), ..operation });
+                }
+                _ => self.ended(operation, entry.result()),
+            }
         }
     }
 

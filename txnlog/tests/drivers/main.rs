@@ -225,6 +225,34 @@ write_restart_read! {
     auto_always: Epoll, DriverKind::Auto, Durability::Always, 1;
 }
 
+/// Only a lower bound is checked, which a busy machine cannot break.
+#[test]
+fn every_driver_adds_the_sync_delay() {
+    let sync_delay = Duration::from_millis(40);
+    for kind in [DriverKind::Thread, DriverKind::UringDsync, DriverKind::UringFdatasync] {
+        for durability in [Durability::Always, INTERVAL] {
+            let tmp = tempfile::tempdir().unwrap();
+            let dir = tmp.path().to_path_buf();
+            on_executor(Runtime::Epoll, move || async move {
+                let (recovery, disk, _, _) = recover(&dir, LogConfig { durability, sync_delay, ..config() });
+                let mut log = Log::go_live(recovery, &disk, kind, now()).await.unwrap();
+                let epochs = Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() };
+                log.save_epochs(epochs);
+                wait(&mut log, |e| *e == LogEvent::EpochsSaved(epochs)).await;
+                log.append(frames(1, 3));
+                durable(&mut log, 3).await;
+                while log.measures().synced.count() == 0 {
+                    ringkeeper_runtime::sleep(Duration::from_millis(2)).await;
+                    log.turn(now(), &mut Vec::new());
+                }
+                let shortest = Duration::from_nanos(log.measures().synced.min());
+                assert!(shortest >= sync_delay, "{kind:?} {durability:?}: {shortest:?}");
+                log.close(now).await.unwrap();
+            });
+        }
+    }
+}
+
 #[test]
 fn a_directory_that_is_removed_under_a_running_log_is_made_again() {
     let tmp = tempfile::tempdir().unwrap();

@@ -190,7 +190,7 @@ keys! {
     MEMORY_REFUSE = Key::int("memory.refuse.percent", Group::Limits, 0, 100, "90").unit("%").live()
         .means("Share of memory.limit.bytes from which on the server is under memory pressure. Then creates and sets of longer data or ACLs are answered with the error -127 (throttled), and no new sessions are opened, but a few for clients on the server's machine and for the super user's certificate; reads, deletes and clients that come back go on. The leader refuses for all clients, another server for its own. From halfway between this and the limit, new watches get -127, too, and a client that reconnects with watches is disconnected. 0 means never.");
     MEMORY_LIMIT = Key::int("memory.limit.bytes", Group::Limits, 0, i64::MAX, "0").unit("bytes").live()
-        .means("Memory that the server may use; 0 means the limit of its cgroup, or else the machine's memory. Use is measured every 20 ms, and the client executors share what is left. A reply may take a quarter of that (a longer one becomes the error -1), and unsent output three eighths (then the connection with the largest backlog is closed). Partly received requests may take an eighth: further ones wait, a single longer one closes its connection, and so does a client that stalls within a request for a second or two while others wait. Pipelining and the rate of input are limited, too. Requests up to 2 KiB, replies up to 2 MiB and the data of any one znode always pass.");
+        .means("Memory that the server may use; 0 means the limit of its cgroup, or else the machine's memory. Use is measured every 20 ms, and the client executors share what is left. A reply may take a quarter of that, or a sixteenth of the limit if that is more (a longer one becomes the error -1), and unsent output three eighths (then the connection with the largest backlog is closed). Partly received requests may take an eighth: further ones wait, a single longer one closes its connection, and so does a client that stalls within a request for a second or two while others wait. Pipelining and the rate of input are limited, too. Requests up to 2 KiB and reads of one znode's data never fail for these limits.");
 
     TICK_TIME = Key::int("tickTime", Group::Sessions, 1, 600_000, "3000").unit("ms")
         .means("Base unit of time; limits of the session timeout follow from it. A session expires at most this long after its timeout, and at most one second.");
@@ -266,6 +266,8 @@ keys! {
         .means("Largest batch that is written to the log in one operation. A single transaction may exceed it.");
     LOG_BATCH_MAX_DELAY = Key::int("log.batch.max.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
         .means("How long the log may wait for more transactions before it writes a batch. With 0 it never waits: what arrives during a write forms the next batch.");
+    LOG_SYNC_DELAY = Key::int("log.sync.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
+        .means("For benchmarks only: emulates a slower disk by adding this time to every fsync of the transaction log, with any log.driver. It does not limit bandwidth, and does not delay snapshots.");
     LOG_SEGMENT_BYTES = Key::int("log.segment.bytes", Group::Log, MIB, 1024 * MIB, "67108864").unit("bytes")
         .means("Size of a log file, rounded up to 4096. Files are made ahead of need and used again.");
     FSYNC_WARNING = Key::int("fsync.warningthresholdms", Group::Log, 1, I32_MAX, "1000").unit("ms")

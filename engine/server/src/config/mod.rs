@@ -219,6 +219,8 @@ pub struct Log {
     pub batch_max_bytes: u32,
     /// Maximum time that a batch waits for more transactions.
     pub batch_max_delay: Duration,
+    /// Time that is added to every fsync, to emulate a slower disk.
+    pub sync_delay: Duration,
     /// Size of a file in bytes, a multiple of 4096.
     pub segment_bytes: u64,
     /// A slower write is reported.

@@ -235,8 +235,14 @@ fn log(settings: &mut Settings, problems: &mut Problems) -> Log {
         let wrong = format!("is more than log.segment.bytes={}", settings.int(&keys::LOG_SEGMENT_BYTES));
         problems.refuse(settings.problem(&keys::LOG_BATCH_MAX_BYTES, wrong, "raise the one or lower the other"));
     }
+    let sync_delay = Duration::from_micros(settings.size(&keys::LOG_SYNC_DELAY));
+    if !sync_delay.is_zero() {
+        let wrong = "slows down every fsync, to emulate a slow disk";
+        problems.warn(settings.problem(&keys::LOG_SYNC_DELAY, wrong, "remove it unless this is a benchmark"));
+    }
     Log {
         driver,
+        sync_delay,
         durability: durability(settings, problems),
         batch_max_bytes: settings.count(&keys::LOG_BATCH_MAX_BYTES),
         batch_max_delay: Duration::from_micros(settings.size(&keys::LOG_BATCH_MAX_DELAY)),

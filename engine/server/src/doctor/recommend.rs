@@ -96,12 +96,10 @@ fn log_driver(facts: &Facts) -> Advice {
 fn batching() -> [Advice; 2] {
     [
         advice("log.batch.max.delay.us", 0, {
-            "what arrives during a write forms the next batch; waiting 200 µs for more cost a lone client 268 µs and \
-                 saved no processor time"
+            "what arrives during a write forms the next batch; a delay only adds to the latency of every write"
         }),
         advice("log.batch.max.bytes", 256 << 10, {
-            "with 16 KiB in its place a log at its limit made half as many writes or fewer; below that there is no \
-                 difference"
+            "smaller batches need more fsyncs for the same writes, which limits throughput"
         }),
     ]
 }

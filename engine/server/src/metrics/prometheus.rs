@@ -49,10 +49,10 @@ fn summary(name: &str, seen: &Histogram, unit: Unit, depth: Depth, out: &mut Str
 }
 
 fn histogram(name: &str, labels: &[(&'static str, String)], seen: &Histogram, unit: Unit, out: &mut String) {
-    for power in unit.powers() {
-        // Bounds are inclusive: the largest whole number below the power.
-        let bound = unit.shown(((1u64 << power) - 1) as f64).to_string();
-        sample(name, "_bucket", labels, Some(("le", &bound)), seen.below_power(power) as f64, out);
+    for end in unit.bucket_ends() {
+        // Bounds are inclusive: the largest integer below the end.
+        let bound = unit.shown((end - 1) as f64).to_string();
+        sample(name, "_bucket", labels, Some(("le", &bound)), seen.below(end) as f64, out);
     }
     sample(name, "_bucket", labels, Some(("le", "+Inf")), seen.count() as f64, out);
     sample(name, "_sum", labels, None, unit.shown(seen.sum() as f64), out);
@@ -134,6 +134,8 @@ pub enum Depth {
 pub enum Unit {
     /// Nanoseconds, shown as seconds.
     Seconds,
+    /// As `Seconds`, with four buckets per power of two from 33 µs to 134 ms, so that percentiles can be compared.
+    FineSeconds,
     /// Nanoseconds, shown as milliseconds.
     Millis,
     /// Numbers without a unit.
@@ -143,7 +145,7 @@ pub enum Unit {
 impl Unit {
     pub fn shown(self, value: f64) -> f64 {
         match self {
-            Unit::Seconds => value / 1e9,
+            Unit::Seconds | Unit::FineSeconds => value / 1e9,
             Unit::Millis => value / 1e6,
             Unit::Plain => value,
         }
@@ -152,9 +154,17 @@ impl Unit {
     /// Returns the powers of two at which buckets end: for times 8 µs to 34 s, for numbers 1 to 16 million.
     pub const fn powers(self) -> std::ops::RangeInclusive<u32> {
         match self {
-            Unit::Seconds | Unit::Millis => 13..=35,
+            Unit::Seconds | Unit::FineSeconds | Unit::Millis => 13..=35,
             Unit::Plain => 1..=24,
         }
+    }
+
+    /// Returns the exclusive upper ends of the buckets.
+    fn bucket_ends(self) -> impl Iterator<Item = u64> {
+        self.powers().flat_map(move |power| {
+            let parts = if self == Unit::FineSeconds && (15..27).contains(&power) { 4 } else { 1 };
+            (0..parts).map(move |part| (1 << power) + part * (1 << power) / 4)
+        })
     }
 }
 

@@ -270,7 +270,7 @@ fn log(measures: &Measures) -> Vec<Family> {
             "ringkeeper_log_sync_seconds",
             "Time of writes to the log that end on stable storage, and of syncs of earlier writes. Stalls of the event \
              loop (10 ms or longer) do not count.",
-            Unit::Seconds,
+            Unit::FineSeconds,
             &log.synced,
         ),
         Family::histogram(
