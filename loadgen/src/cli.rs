@@ -60,6 +60,14 @@ impl Cli {
     }
 }
 
+/// Returns clap's message without its hints on the command line.
+pub fn complaint(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let text = text.strip_prefix("error: ").unwrap_or(&text);
+    let end = text.find("\n\nUsage").or_else(|| text.find("\n\nFor more")).unwrap_or(text.len());
+    text[..end].trim_end().to_owned()
+}
+
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -68,13 +76,16 @@ pub enum Command {
     Failover(FailoverArgs),
     Distance(DistanceArgs),
     Probe(ProbeArgs),
-    Compare(CompareArgs),
+    Compare(Box<CompareArgs>),
     SelfTest(SelfTestArgs),
     Report(ReportArgs),
     Verify(VerifyArgs),
     Watch(WatchArgs),
     Sessions(SessionsArgs),
     Neighbours(NeighboursArgs),
+    /// Sends a part of the load of `run --generator`.
+    #[command(hide = true)]
+    Worker,
 }
 
 const FILL_EXAMPLES: &str = "\
@@ -204,7 +215,10 @@ pub struct FileArgs {
     /// Write settings, environment and results to this file as JSON; `-` is standard output, without the summary.
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
-    /// Write the latencies to this file as an HdrHistogram log, in nanoseconds.
+    /// Write the latencies to this file as an HdrHistogram log, in nanoseconds
+    ///
+    /// Each series has a tag, which HistogramLogProcessor selects with -tag. run, fill and failover write one interval per second,
+    /// and their total without a tag. The other commands write one interval; without a tag is verify's total, or their first series.
     #[arg(long, value_name = "FILE")]
     pub hdr_log: Option<PathBuf>,
 }
@@ -212,7 +226,7 @@ pub struct FileArgs {
 /// Reports and their files.
 #[derive(Clone, Debug, Args, Serialize)]
 pub struct OutputArgs {
-    /// Process ids of servers on this machine, to report their processor time per operation and their memory.
+    /// Process ids of servers on this machine, to report their CPU time per operation and their memory.
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]
     pub server_pid: Vec<u32>,
     #[command(flatten)]

@@ -5,12 +5,12 @@
 
 use crate::probe::Machine;
 use anyhow::{Context, Result, bail};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Processor time used so far, microseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CpuTime {
     pub user_us: f64,
     pub system_us: f64,
@@ -25,7 +25,13 @@ impl CpuTime {
         CpuTime { user_us: self.user_us - earlier.user_us, system_us: self.system_us - earlier.system_us }
     }
 
-    fn add(&mut self, other: &CpuTime) {
+    /// Returns `total_us`, divided into user and system time as this is.
+    fn scaled_to(&self, total_us: f64) -> CpuTime {
+        let user = if self.total_us() > 0.0 { self.user_us / self.total_us() } else { 1.0 };
+        CpuTime { user_us: total_us * user, system_us: total_us * (1.0 - user) }
+    }
+
+    pub fn add(&mut self, other: &CpuTime) {
         self.user_us += other.user_us;
         self.system_us += other.system_us;
     }
@@ -59,7 +65,18 @@ fn of_process(pid: u32) -> Result<Usage> {
     let status = read("status")?;
     // A process that ended but was not waited for has no memory.
     let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).map_or(Ok(0), parse_kib)?;
-    Ok(Usage { cpu, rss_bytes: rss, threads })
+    Ok(Usage { cpu: exact_total_us(pid).map_or(cpu, |total| cpu.scaled_to(total)), rss_bytes: rss, threads })
+}
+
+/// Reads the CPU clock of a process: `/proc` counts in ticks of 10 ms, too coarse for a short window.
+fn exact_total_us(pid: u32) -> Option<f64> {
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: both pointers are to live values of our own.
+    let read = unsafe {
+        libc::clock_getcpuclockid(pid.try_into().ok()?, &raw mut clock) == 0
+            && libc::clock_gettime(clock, &raw mut time) == 0
+    };
+    read.then(|| time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3)
 }
 
 /// Reads `/proc/PID/stat`. The second field, the name, may contain any character, so fields are counted from its end.
@@ -115,8 +132,7 @@ pub fn allow_open_files(needed: usize) -> Result<()> {
     Ok(())
 }
 
-// Environment of a measurement.
-
+/// The machine that loadgen runs on.
 #[derive(Clone, Debug, Serialize)]
 pub struct Environment {
     pub loadgen: &'static str,
@@ -128,18 +144,20 @@ pub struct Environment {
     pub clock_source: Option<String>,
     /// Frequency governor of the first core; virtual machines mostly do not report it.
     pub frequency_governor: Option<String>,
-    /// File system of loadgen's working directory: its kind, its device, its options.
+    /// Directory of the servers' data or of the probe's files, if loadgen chose it.
+    pub data_directory: Option<PathBuf>,
+    /// File system of that directory, or else of loadgen's working directory: its kind, its device, its options.
     pub file_system: Option<String>,
     /// Disk of that file system: its name in the kernel, its write cache, its scheduler.
     pub disk: Option<String>,
 }
 
 impl Environment {
-    pub fn probe() -> Environment {
+    pub fn probe(data_directory: Option<&Path>) -> Environment {
         let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let kib = field(&meminfo, "MemTotal").and_then(|text| text.split(' ').next()?.parse::<u64>().ok());
-        let machine = Machine::probe(Path::new("."));
+        let machine = Machine::probe(data_directory.unwrap_or(Path::new(".")));
         Environment {
             loadgen: env!("CARGO_PKG_VERSION"),
             kernel: fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned(),
@@ -149,6 +167,7 @@ impl Environment {
             virtual_machine: machine.virtual_machine,
             clock_source: machine.clock_source,
             frequency_governor: machine.frequency_governor,
+            data_directory: data_directory.map(Path::to_owned),
             file_system: machine.mount.map(|mount| mount.to_string()),
             disk: machine.disk.map(|disk| disk.to_string()),
         }

@@ -39,12 +39,14 @@ pub fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
         catch_up: None,
         seed: seed_from(started),
         pids: args.output.server_pid.clone(),
+        metrics: Vec::new(),
+        keeps_log: args.output.files.hdr_log.is_some(),
         clock,
         stop: stop.clone(),
     };
     let mut live = LiveLine::new(quiet, args.output.report_every);
     let outcome = campaign.execute(&mut live, |_, _| Creation::new(keys.clone(), args.value_size, campaign.seed));
-    let mut measured = Measured::new(&outcome, &args.output.server_pid, None);
+    let mut measured = Measured::new(&outcome, &campaign);
     let found = result(&measured);
     let only_existed = measured.status == Status::Complete && measured.error_replies() == found.existed;
     measured.fill = Some(found);

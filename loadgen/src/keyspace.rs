@@ -71,6 +71,11 @@ impl KeySpace {
         ends.chain([self.prefix.len()]).map(|end| self.prefix[..end].to_owned()).collect()
     }
 
+    /// Returns true if the create operations of this run made this child of the prefix.
+    pub fn is_created_by(name: &str, run: u32) -> bool {
+        name.starts_with(&format!("{}{run:08x}-", &NEW[1..]))
+    }
+
     /// Returns true if loadgen made this child of the prefix.
     pub fn is_ours(name: &str) -> bool {
         let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');

@@ -15,8 +15,10 @@ mod failover;
 mod faults;
 mod fill;
 mod keyspace;
+mod latency_log;
 mod live;
 mod neighbours;
+mod noise;
 #[allow(dead_code, reason = "tests make the trouble")]
 mod null_server;
 mod prepare;
@@ -26,6 +28,7 @@ mod results;
 mod roaming;
 mod run;
 mod self_test;
+mod server_metrics;
 mod sessions;
 mod stats;
 mod summary;
@@ -73,6 +76,7 @@ fn main() -> ExitCode {
         Command::Neighbours(args) => neighbours::neighbours(args, &stop),
         Command::Watch(args) => watch::watch(args, &stop),
         Command::Verify(args) => verify::verify(args, &stop),
+        Command::Worker => run::worker(&stop),
     };
     match done {
         Ok(Exit::Fine) => ExitCode::SUCCESS,

@@ -212,8 +212,15 @@ impl Preparation<'_> {
     /// Removes all nodes that loadgen made under the prefix, and the prefix if it is empty then. Returns the number of removed
     /// nodes.
     pub fn remove_all(&mut self) -> Result<u64> {
+        let removed = self.remove_children(KeySpace::is_ours)?;
+        self.remove(&[self.bench.keys.prefix().to_owned()], "")?;
+        Ok(removed)
+    }
+
+    /// Removes the children of the prefix with the given names, and their children. Returns the number of nodes.
+    pub fn remove_children(&mut self, is_named: impl Fn(&str) -> bool) -> Result<u64> {
         let prefix = self.bench.keys.prefix().to_owned();
-        let ours = |path: &String| path.rsplit('/').next().is_some_and(KeySpace::is_ours);
+        let ours = |path: &String| path.rsplit('/').next().is_some_and(&is_named);
         let parents: Vec<String> = self.list(std::slice::from_ref(&prefix))?.into_iter().filter(ours).collect();
         let mut progress = Progress::new("removing nodes", 0, self.bench.quiet);
         let mut removed = 0;
@@ -227,7 +234,6 @@ impl Preparation<'_> {
             progress.advance(step);
         }
         progress.finish();
-        self.remove(&[prefix], "")?;
         Ok(removed)
     }
 

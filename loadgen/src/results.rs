@@ -1,4 +1,4 @@
-//! The JSON document of a measurement, and the log of its latencies.
+//! The JSON document of a measurement.
 //!
 //! ```text
 //! schema        1; rises when a field changes its meaning or goes
@@ -11,24 +11,23 @@
 
 use crate::cli::FileArgs;
 use crate::cpu::{CpuTime, Environment};
-use crate::run::Saturation;
+use crate::latency_log::LatencyLog;
+use crate::run::{Saturation, WarmUp};
+use crate::server_metrics::{Fsyncs, Scrapes};
 use crate::stats::{Counts, Phase, Times, Totals};
 use crate::threshold::Figures;
-use crate::units::duration;
-use crate::workers::Outcome;
-use anyhow::{Context, Result, anyhow};
+use crate::units::{count, duration, exact};
+use crate::workers::{Campaign, Outcome};
+use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::V2DeflateSerializer;
-use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
 use ringkeeper_core::jute::OpCode;
 use serde::ser::Error as _;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::Write;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 #[derive(Debug, Serialize)]
 pub struct Document<Settings, Findings> {
@@ -43,11 +42,19 @@ pub struct Document<Settings, Findings> {
 impl<Settings: Serialize, Findings: Serialize> Document<Settings, Findings> {
     pub fn new(command: &'static str, started: SystemTime, settings: Settings, result: Findings) -> Self {
         let started_ms = started.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64);
-        Document { schema: 1, command, started_ms, settings, environment: Environment::probe(), result }
+        Document { schema: 1, command, started_ms, settings, environment: Environment::probe(None), result }
     }
 
-    /// Prints the summary, and writes the requested files. If the document goes to standard output, the summary is left out.
-    /// The latencies for the log were recorded from `since` on.
+    /// Describes the disk of this directory, which is the one that was measured.
+    pub fn on_disk_of(self, directory: &Path) -> Self {
+        Document { environment: Environment::probe(Some(directory)), ..self }
+    }
+
+    pub fn environment(&self) -> &Environment {
+        &self.environment
+    }
+
+    /// As [`Document::publish_log`], for latencies that were recorded as one interval.
     pub fn publish(
         &self,
         files: &FileArgs,
@@ -55,6 +62,12 @@ impl<Settings: Serialize, Findings: Serialize> Document<Settings, Findings> {
         since: SystemTime,
         series: &[(String, &Times)],
     ) -> Result<()> {
+        self.publish_log(files, summary, since, &LatencyLog::of_whole_run(since.elapsed().unwrap_or_default(), series))
+    }
+
+    /// Prints the summary, and writes the requested files. If the document goes to standard output, the summary is left out.
+    /// The latencies were recorded from `since` on.
+    pub fn publish_log(&self, files: &FileArgs, summary: &str, since: SystemTime, log: &LatencyLog) -> Result<()> {
         if files.json.as_deref() != Some(Path::new("-")) {
             print!("{summary}");
         }
@@ -62,7 +75,7 @@ impl<Settings: Serialize, Findings: Serialize> Document<Settings, Findings> {
             self.write(path)?;
         }
         match &files.hdr_log {
-            Some(path) => write_log(path, since, series).with_context(|| format!("cannot write {}", path.display())),
+            Some(path) => log.write(path, since).with_context(|| format!("cannot write {}", path.display())),
             None => Ok(()),
         }
     }
@@ -76,23 +89,6 @@ impl<Settings: Serialize, Findings: Serialize> Document<Settings, Findings> {
         }
         std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
     }
-}
-
-/// Writes latencies as an HdrHistogram log, for the tools that read such logs: a line for each series, under its name as tag.
-fn write_log(path: &Path, since: SystemTime, series: &[(String, &Times)]) -> Result<()> {
-    let mut file = BufWriter::new(File::create(path)?);
-    let mut serializer = V2DeflateSerializer::new();
-    let mut log = IntervalLogWriterBuilder::new();
-    log.add_comment("latencies, nanoseconds").with_start_time(since);
-    let mut log = log.begin_log_with(&mut file, &mut serializer)?;
-    let length = since.elapsed().unwrap_or_default();
-    for (name, times) in series {
-        // A tag contains neither blanks nor commas.
-        let tag = Tag::new(name).with_context(|| format!("{name:?} is no tag"))?;
-        let written = log.write_histogram(&times.0, Duration::ZERO, length, Some(tag));
-        written.map_err(|error| anyhow!("{error:?}"))?;
-    }
-    Ok(())
 }
 
 /// For `serialize_with`: writes a list on a single line, even in an indented document, because only programs read it.
@@ -124,12 +120,21 @@ impl Status {
 pub struct Measured {
     pub status: Status,
     pub failures: Vec<String>,
+    /// Reasons why the results may not mean what they seem to.
+    pub warnings: Vec<String>,
     pub seconds: f64,
     /// Operations of the window that were answered, including errors.
     pub operations: u64,
+    /// Replies that arrived within the window.
     pub completed: u64,
+    /// Achieved rate: `completed` per second.
     pub rate: f64,
+    /// Rate of the schedule of an open loop.
     pub offered_rate: Option<f64>,
+    /// Whether an open loop achieved that rate.
+    pub kept_up: Option<bool>,
+    /// Scheduled operations that were sent late, because all connections had `--depth` operations in flight.
+    pub held_back: u64,
     /// Scheduled operations that were never sent, because the server did not keep up.
     pub unsent: u64,
     /// Operations that were sent and have an unknown outcome: interrupted, or lost with their connection.
@@ -142,8 +147,13 @@ pub struct Measured {
     pub kinds: BTreeMap<&'static str, KindResult>,
     /// Cost of the server processes within the window.
     pub server: Option<ServerCost>,
+    /// The servers' fsyncs within the window, with `--server-metrics`.
+    pub fsync: Option<Fsyncs>,
     /// Cost of loadgen itself within the window.
     pub loadgen: Cost,
+    /// Set by `run --steady-warmup`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warm_up: Option<WarmUp>,
     /// Set by `run --until-saturated`; the other fields are then those of the best step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub saturation: Option<Saturation>,
@@ -156,6 +166,8 @@ pub struct Measured {
 #[derive(Clone, Debug, Serialize)]
 pub struct KindResult {
     pub operations: u64,
+    /// Achieved rate: replies per second within the window.
+    pub rate: f64,
     pub errors: BTreeMap<String, u64>,
     /// Latency from the intended time to the reply; `None` if no operation succeeded.
     pub latency_us: Option<Percentiles>,
@@ -210,42 +222,109 @@ pub struct FillResult {
 }
 
 impl Measured {
-    pub fn new(outcome: &Outcome, pids: &[u32], offered_rate: Option<f64>) -> Measured {
+    pub fn new(outcome: &Outcome, campaign: &Campaign) -> Measured {
         let totals = &outcome.totals;
         let all = totals.all();
         let failures: Vec<String> = outcome.failures.iter().map(ToString::to_string).collect();
         let lost_in_flight: usize = outcome.failures.iter().map(|failure| failure.in_flight()).sum();
         let server = outcome.servers.map(|(before, after)| ServerCost {
-            pids: pids.to_vec(),
+            pids: campaign.pids.clone(),
             cost: Cost::new(after.cpu.since(&before.cpu), totals),
             rss_bytes_before: before.rss_bytes,
             rss_bytes_after: after.rss_bytes,
             threads: after.threads,
         });
-        Measured {
+        let scrapes = outcome.scrapes.as_ref().and_then(|scrapes| scrapes.as_ref().ok());
+        let kind = |counts: &Counts| KindResult::new(counts, totals.seconds());
+        let mut measured = Measured {
             status: Status::of(&failures, outcome.ended.interrupted),
             failures,
+            warnings: outcome.scrapes.iter().filter_map(|scrapes| scrapes.as_ref().err().cloned()).collect(),
             seconds: totals.seconds(),
             operations: all.operations(),
             completed: totals.completed,
             rate: if totals.seconds() > 0.0 { totals.completed as f64 / totals.seconds() } else { 0.0 },
-            offered_rate,
+            offered_rate: campaign.rate.map(|(rate, _)| rate),
+            kept_up: None,
+            held_back: outcome.ended.held_back,
             unsent: outcome.ended.unsent,
             unanswered: outcome.ended.unanswered + lost_in_flight as u64,
             reconnections: outcome.ended.reconnected,
             events: totals.events,
-            all: KindResult::new(&all),
-            kinds: totals.kinds.iter().map(|(kind, counts)| (kind.name(), KindResult::new(counts))).collect(),
-            server,
+            all: kind(&all),
+            kinds: totals.kinds.iter().map(|(op, counts)| (op.name(), kind(counts))).collect(),
+            server: server.or_else(|| ServerCost::of_metrics(scrapes?, totals)),
+            fsync: scrapes.and_then(Scrapes::fsyncs),
+            warm_up: None,
             loadgen: Cost::new(outcome.own, totals),
             saturation: None,
             fill: None,
             course: totals.course.clone(),
+        };
+        measured.kept_up = measured.offered_rate.map(|_| measured.keeps_up());
+        let (sources, servers) = (campaign.metrics.len(), campaign.options.dialling.servers.len());
+        if sources > 0 && sources < servers {
+            measured.warnings.push(format!("--server-metrics covers only {sources} of the {servers} servers"));
         }
+        let about_schedule = measured.schedule_warnings(campaign.servers.len(), campaign.options.depth);
+        measured.warnings.extend(about_schedule);
+        measured
+    }
+
+    /// Returns the number of operations that were due within the window.
+    fn scheduled(&self) -> u64 {
+        self.operations + self.unsent + self.unanswered
+    }
+
+    /// Returns true if the scheduled operations were completed within the window.
+    pub fn keeps_up(&self) -> bool {
+        keeps_up(self.completed, self.scheduled(), self.seconds)
+    }
+
+    fn schedule_warnings(&self, connections: usize, depth: usize) -> Vec<String> {
+        /// Share of delayed operations from which the limit can decide the p99.
+        const NOTICEABLE: f64 = 0.01;
+        let Some(offered) = self.offered_rate.filter(|_| self.status == Status::Complete) else { return Vec::new() };
+        let mut warnings = Vec::new();
+        if !self.keeps_up() {
+            let (achieved, offered) = (count(self.rate), exact(offered));
+            warnings
+                .push(format!("the achieved rate, {achieved}/s, did not keep up with the offered rate, {offered}/s"));
+        }
+        let delayed = (self.held_back + self.unsent) as f64;
+        if delayed > NOTICEABLE * self.scheduled() as f64 {
+            warnings.push(format!(
+                "{} operations waited in loadgen for the in-flight limit (--connections {connections} x --depth {depth}): \
+                 raise it; if the achieved rate then stays the same, the servers or loadgen are saturated",
+                count(delayed)
+            ));
+        }
+        warnings
     }
 
     pub fn error_replies(&self) -> u64 {
         self.all.errors.values().sum()
+    }
+}
+
+/// Operations that are due at the end of a window may be completed after it.
+pub fn keeps_up(completed: u64, scheduled: u64, seconds: f64) -> bool {
+    /// Share of the schedule that may be late.
+    const LATE: f64 = 0.03;
+    /// Minimum of that share, in seconds of the schedule: in a short window the share alone would be almost nothing.
+    const LATE_SECONDS: f64 = 0.15;
+    let late = LATE.max(LATE_SECONDS / seconds).min(1.0);
+    completed as f64 >= scheduled as f64 * (1.0 - late) - 1.0
+}
+
+impl ServerCost {
+    /// Metrics do not separate user from system time.
+    fn of_metrics(scrapes: &Scrapes, totals: &Totals) -> Option<ServerCost> {
+        let (rss_bytes_before, rss_bytes_after) = scrapes.rss_bytes()?;
+        let per_op = |cores: f64| cores * 1e6 * totals.seconds() / totals.completed as f64;
+        let cpu_us_per_op = scrapes.cores().filter(|_| totals.completed > 0).map(per_op);
+        let cost = Cost { cpu_us_per_op, cores: scrapes.cores().unwrap_or_default(), ..Cost::default() };
+        Some(ServerCost { pids: Vec::new(), cost, rss_bytes_before, rss_bytes_after, threads: scrapes.threads() })
     }
 }
 
@@ -272,8 +351,9 @@ impl Figures for Measured {
 }
 
 impl KindResult {
-    fn new(counts: &Counts) -> KindResult {
+    fn new(counts: &Counts, seconds: f64) -> KindResult {
         KindResult {
+            rate: if seconds > 0.0 { counts.completed as f64 / seconds } else { 0.0 },
             operations: counts.operations(),
             errors: counts.errors.iter().map(|(code, n)| (error_name(*code), *n)).collect(),
             latency_us: counts.latency.percentiles(),

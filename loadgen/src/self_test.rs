@@ -182,6 +182,8 @@ impl Server {
             catch_up: None,
             seed: 1,
             pids: vec![self.process.id()],
+            metrics: Vec::new(),
+            keeps_log: false,
             clock: Clock::start(),
             stop: stop.clone(),
         };
@@ -190,7 +192,7 @@ impl Server {
             let nodes = mine.map(|connection| Nodes::new("/loadgen", 0, connection)).collect();
             Workload::new(&mix, keys.clone(), (Distribution::Uniform, &sizes), Random::new(1), nodes)
         });
-        Ok((Measured::new(&outcome, &campaign.pids, rate), outcome.totals))
+        Ok((Measured::new(&outcome, &campaign), outcome.totals))
     }
 }
 

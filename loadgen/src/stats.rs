@@ -1,11 +1,13 @@
 //! Statistics: the event loops count in intervals of a second, and send the intervals to the thread that reports.
 
 use crate::engine::{Failure, Nanos, SECOND};
+use crate::latency_log::LatencyLog;
 use crate::results::{OpKind, Percentiles, Point, error_name};
 use hdrhistogram::Histogram;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender};
+use std::time::{Duration, SystemTime};
 
 /// Histogram of times in nanoseconds, with 3 digits from 100 ns to an hour; longer ones count as an hour. JSON has the
 /// percentiles in microseconds, or null if the histogram is empty.
@@ -39,8 +41,28 @@ impl Serialize for Times {
     }
 }
 
+/// A histogram with all its buckets, as pairs of a value and its count: what load generators exchange.
+#[derive(Clone, Debug, Default)]
+struct Exact(Times);
+
+impl Serialize for Exact {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.0.iter_recorded().map(|at| (at.value_iterated_to(), at.count_at_value())))
+    }
+}
+
+impl<'de> Deserialize<'de> for Exact {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Exact, D::Error> {
+        let mut times = Times::default();
+        for (ns, count) in Vec::<(u64, u64)>::deserialize(deserializer)? {
+            times.0.saturating_record_n(ns, count);
+        }
+        Ok(Exact(times))
+    }
+}
+
 /// Part of a measurement to which an interval belongs.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
     /// Before the window: not measured.
@@ -51,7 +73,7 @@ pub enum Phase {
     Drain,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Window {
     pub start: Nanos,
     pub from: Nanos,
@@ -59,8 +81,35 @@ pub struct Window {
     pub until: Nanos,
 }
 
-#[derive(Clone, Debug, Default)]
+impl Window {
+    /// Returns the window on a clock that shows `to` when this one shows `from`.
+    pub fn moved(self, from: Nanos, to: Nanos) -> Window {
+        let moved = |time: Nanos| if time == Nanos::MAX { time } else { time.saturating_sub(from) + to };
+        Window { start: moved(self.start), from: moved(self.from), until: moved(self.until) }
+    }
+}
+
+/// [`Counts`] between processes.
+#[derive(Serialize, Deserialize)]
+struct SentCounts(u64, Exact, Option<Exact>, BTreeMap<i32, u64>);
+
+impl From<Counts> for SentCounts {
+    fn from(counts: Counts) -> SentCounts {
+        SentCounts(counts.completed, Exact(counts.latency), counts.service.map(Exact), counts.errors)
+    }
+}
+
+impl From<SentCounts> for Counts {
+    fn from(SentCounts(completed, latency, service, errors): SentCounts) -> Counts {
+        Counts { completed, latency: latency.0, service: service.map(|service| service.0), errors }
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "SentCounts", into = "SentCounts")]
 pub struct Counts {
+    /// Replies that arrived within the measured window, whenever their operations were due.
+    pub completed: u64,
     /// Latency from the intended time to the reply, for successes only.
     pub latency: Times,
     /// Latency from sending to the reply, in an open loop; `None` in a closed loop, where the two are the same.
@@ -70,6 +119,7 @@ pub struct Counts {
 
 impl Counts {
     fn add(&mut self, part: &Counts) {
+        self.completed += part.completed;
         self.latency.add(&part.latency);
         if let Some(service) = &part.service {
             self.service.get_or_insert_default().add(service);
@@ -80,6 +130,7 @@ impl Counts {
     }
 
     fn clear(&mut self) {
+        self.completed = 0;
         self.latency.0.reset();
         self.service.iter_mut().for_each(|service| service.0.reset());
         self.errors.clear();
@@ -92,7 +143,7 @@ impl Counts {
 }
 
 /// Counts of one thread in one interval.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Interval {
     phase: Phase,
     /// Index of the interval within its phase.
@@ -114,6 +165,15 @@ impl Interval {
         Interval { phase: Phase::Warmup, index: 0, from: 0, to: 0, completed: 0, events: 0, kinds }
     }
 
+    pub fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Converts the times to a clock that shows `to` when the present one shows `from`.
+    pub fn move_origin(&mut self, from: Nanos, to: Nanos) {
+        (self.from, self.to) = (self.from.saturating_sub(from) + to, self.to.saturating_sub(from) + to);
+    }
+
     pub fn clear(&mut self) {
         (self.completed, self.events) = (0, 0);
         self.kinds.iter_mut().for_each(Counts::clear);
@@ -130,8 +190,10 @@ pub enum Message {
     Done { thread: usize, ended: Result<LoadEnd, Failure>, last_reply: Nanos },
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct LoadEnd {
+    /// Operations of the window that were sent late because of the in-flight limit.
+    pub held_back: u64,
     /// Scheduled operations that were never sent, because the server did not keep up.
     pub unsent: u64,
     /// Operations that were sent but not answered: the run was interrupted, or their connection was lost.
@@ -204,6 +266,11 @@ impl Recorder {
         self.next_cut
     }
 
+    /// Returns the start of the measured window.
+    pub fn window_start(&self) -> Nanos {
+        self.window.from
+    }
+
     pub fn last_reply(&self) -> Nanos {
         self.last_reply
     }
@@ -215,10 +282,14 @@ impl Recorder {
             self.current.completed += 1;
             self.last_reply = now;
         }
-        if intended < self.measured_from || place == NONE {
+        if place == NONE {
             return;
         }
         let counts = &mut self.current.kinds[usize::from(place)];
+        counts.completed += u64::from(self.current.phase == Phase::Measure);
+        if intended < self.measured_from {
+            return;
+        }
         if err != 0 {
             *counts.errors.entry(err).or_default() += 1;
             return;
@@ -274,6 +345,8 @@ struct Second {
     completed: u64,
     errors: u64,
     latency: Times,
+    /// Counts by kind, if there is a [`Totals::log`].
+    kinds: Vec<(OpKind, Counts)>,
 }
 
 /// Sum of all intervals of all threads, and its course over time.
@@ -289,6 +362,10 @@ pub struct Totals {
     pub course: Vec<Point>,
     /// Number of errors by name, including the warm-up.
     pub errors: BTreeMap<String, u64>,
+    /// The latencies second by second, without the warm-up, if the caller has put an empty log here.
+    pub log: Option<LatencyLog>,
+    /// Start of the measured window by the wall clock.
+    pub began: SystemTime,
     window: Window,
     measured_to: Nanos,
     last_reply: Nanos,
@@ -304,6 +381,8 @@ impl Totals {
             events: 0,
             course: Vec::new(),
             errors: BTreeMap::new(),
+            log: None,
+            began: SystemTime::now() + Duration::from_nanos(window.from - window.start),
             window,
             measured_to: window.from,
             last_reply: window.from,
@@ -322,6 +401,12 @@ impl Totals {
         let second = self.pending.entry(key).or_insert_with(|| Second { from: interval.from, ..Second::default() });
         second.to = second.to.max(interval.to);
         second.completed += interval.completed;
+        if self.log.is_some() && interval.phase != Phase::Warmup {
+            if second.kinds.is_empty() {
+                second.kinds = self.kinds.iter().map(|(kind, _)| (*kind, Counts::default())).collect();
+            }
+            second.kinds.iter_mut().zip(&interval.kinds).for_each(|((_, sum), counts)| sum.add(counts));
+        }
         for ((_, sum), counts) in self.kinds.iter_mut().zip(&interval.kinds) {
             if interval.phase != Phase::Warmup {
                 sum.add(counts);
@@ -347,6 +432,11 @@ impl Totals {
         while let Some(entry) = self.pending.first_entry().filter(|entry| *entry.key() < passed) {
             let ((phase, _), second) = entry.remove_entry();
             let length = second.to.saturating_sub(second.from);
+            let is_empty_rest = phase == Phase::Drain && second.latency.0.is_empty();
+            if let Some(log) = self.log.as_mut().filter(|_| phase != Phase::Warmup && !is_empty_rest) {
+                let [start, length] = [second.from.saturating_sub(self.window.from), length].map(Duration::from_nanos);
+                log.add_interval(start, length, &second.latency, &named(&second.kinds));
+            }
             // A short rest at the end of a phase gives no reliable rate.
             if length > SECOND / 20 {
                 let at_s = seconds(second.to.saturating_sub(self.window.start));
@@ -370,12 +460,7 @@ impl Totals {
 
     /// Returns the latencies with the names of their kinds; those from sending are separate.
     pub fn named(&self) -> Vec<(String, &Times)> {
-        let mut named = Vec::new();
-        for (kind, counts) in &self.kinds {
-            named.push((kind.name().to_owned(), &counts.latency));
-            named.extend(counts.service.as_ref().map(|service| (format!("{}.service", kind.name()), service)));
-        }
-        named
+        named(&self.kinds)
     }
 
     pub fn all(&self) -> Counts {
@@ -383,6 +468,15 @@ impl Totals {
         self.kinds.iter().for_each(|(_, counts)| all.add(counts));
         all
     }
+}
+
+fn named(kinds: &[(OpKind, Counts)]) -> Vec<(String, &Times)> {
+    let mut named = Vec::new();
+    for (kind, counts) in kinds {
+        named.push((kind.name().to_owned(), &counts.latency));
+        named.extend(counts.service.as_ref().map(|service| (format!("{}.service", kind.name()), service)));
+    }
+    named
 }
 
 fn seconds(ns: Nanos) -> f64 {

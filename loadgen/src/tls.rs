@@ -54,6 +54,12 @@ impl TlsArgs {
         self.tls_ca.is_some()
     }
 
+    /// Returns the flags that give these settings.
+    pub fn options(&self) -> Vec<String> {
+        let ca = self.tls_ca.iter().map(|file| format!("--tls-ca={}", file.path.display()));
+        ca.chain(self.tls_cert.iter().map(|file| format!("--tls-cert={}", file.path.display()))).collect()
+    }
+
     /// Returns the TLS client; `None` without --tls-ca. `servers` are host and port.
     pub fn with(&self, servers: impl Iterator<Item = (String, u16)>) -> Option<Tls> {
         let trust = &self.tls_ca.as_ref()?.content;

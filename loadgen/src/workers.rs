@@ -4,9 +4,11 @@
 use crate::cpu::{self, CpuTime, Usage};
 use crate::engine::{Arrival, Clock, Drive, Engine, Failure, Job, Length, Nanos, Options, Pacer, SECOND, Stop, nanos};
 use crate::keyspace::Random;
+use crate::latency_log::LatencyLog;
 use crate::live::{LiveLine, Progress};
 use crate::prepare::CatchUp;
 use crate::results::OpKind;
+use crate::server_metrics::{Scrape, Scrapes, Source, scrape_all};
 use crate::stats::{Interval, LoadEnd, Message, Recorder, Totals, Window};
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -44,6 +46,9 @@ pub struct Campaign {
     /// Seed of all random choices.
     pub seed: u64,
     pub pids: Vec<u32>,
+    pub metrics: Vec<Source>,
+    /// Keep the latencies of every second.
+    pub keeps_log: bool,
     pub clock: Clock,
     /// Ends the measurement early.
     pub stop: Stop,
@@ -55,7 +60,9 @@ pub struct Outcome {
     /// Resources that the servers had used at the start and at the end of the measured window; `None` if no process ids were
     /// given or a process has ended.
     pub servers: Option<(Usage, Usage)>,
-    /// Processor time that loadgen used in the window.
+    /// The servers' metrics at both ends of the measured window, or why they could not be read; `None` without sources.
+    pub scrapes: Option<Result<Scrapes, String>>,
+    /// CPU time that loadgen used in the window.
     pub own: CpuTime,
     /// Sum of the ends of all threads. It is interrupted only if the user interrupted it, not by a failure.
     pub ended: LoadEnd,
@@ -63,9 +70,16 @@ pub struct Outcome {
 }
 
 /// Channels to a thread.
-struct Thread {
-    begin: Sender<Window>,
+pub struct Thread {
+    pub begin: Sender<Window>,
     refill: Sender<Box<Interval>>,
+}
+
+/// Resources used up to one end of the measured window.
+struct Sample {
+    servers: Option<Usage>,
+    own: CpuTime,
+    scrapes: Result<Vec<Scrape>, String>,
 }
 
 impl Campaign {
@@ -80,12 +94,43 @@ impl Campaign {
         })
     }
 
+    /// Runs the measurement with load threads in other processes. `relay` stands in for the thread with the given number, and
+    /// returns the CPU time that it used in the measured window.
+    pub fn execute_elsewhere(
+        &self,
+        live: &mut LiveLine,
+        relay: impl Fn(usize, &Sender<Message>, &Receiver<Window>) -> Result<CpuTime, Failure> + Sync,
+    ) -> Outcome {
+        let (out, messages) = channel();
+        scope(|scope| {
+            let start = |number: usize| {
+                let ((begin, window), out, relay) = (channel(), out.clone(), &relay);
+                let task = scope.spawn(move || relay(number, &out, &window).map_err(|e| self.fail(number, &out, e)));
+                (Thread { begin, refill: channel().0 }, task)
+            };
+            let (threads, tasks): (Vec<_>, Vec<_>) = (0..self.threads).map(start).unzip();
+            drop(out);
+            let mut outcome = self.conduct(&threads, &messages, live);
+            drop(threads);
+            for own in tasks.into_iter().filter_map(|task| task.join().ok()?.ok()) {
+                outcome.own.add(&own);
+            }
+            outcome
+        })
+    }
+
+    fn fail(&self, thread: usize, out: &Sender<Message>, failure: Failure) {
+        // Without a receiver the measurement has failed already.
+        let _ = out.send(Message::Done { thread, ended: Err(failure), last_reply: self.clock.now() });
+    }
+
     fn connections_of(&self, thread: usize) -> Range<usize> {
         let share = |n: usize| n * self.servers.len() / self.threads;
         share(thread)..share(thread + 1)
     }
 
-    fn spawn<'s, J: Job>(
+    /// Starts the load thread with this number. It opens its sessions, and then waits for its window.
+    pub fn spawn<'s, J: Job>(
         &'s self,
         scope: &'s Scope<'s, '_>,
         number: usize,
@@ -100,9 +145,7 @@ impl Campaign {
         }
         scope.spawn(move || {
             if let Err(failure) = self.work(number, &out, &window, emptied, job) {
-                let last_reply = self.clock.now();
-                // Without a receiver the measurement has failed already.
-                let _ = out.send(Message::Done { thread: number, ended: Err(failure), last_reply });
+                self.fail(number, &out, failure);
             }
         });
         Thread { begin, refill }
@@ -166,6 +209,18 @@ impl Campaign {
         Window { start, from, until }
     }
 
+    /// Returns the outcome of a measurement that was interrupted before it began.
+    pub fn not_begun(&self) -> Outcome {
+        self.empty_outcome(self.window())
+    }
+
+    fn empty_outcome(&self, window: Window) -> Outcome {
+        let mut totals = Totals::new(&self.kinds, self.threads, window);
+        totals.log = self.keeps_log.then(LatencyLog::default);
+        let ended = LoadEnd { interrupted: true, ..LoadEnd::default() };
+        Outcome { totals, servers: None, scrapes: None, own: CpuTime::default(), ended, failures: Vec::new() }
+    }
+
     /// Starts the threads together, and collects their messages.
     fn conduct(&self, threads: &[Thread], messages: &Receiver<Message>, live: &mut LiveLine) -> Outcome {
         let (failures, ready) = match self.await_sessions(threads.len(), messages, live.quiet) {
@@ -173,9 +228,8 @@ impl Campaign {
             Err(failure) => (failure.into_iter().collect(), false),
         };
         let window = self.window();
-        let ended = LoadEnd { interrupted: !ready && failures.is_empty(), ..LoadEnd::default() };
-        let totals = Totals::new(&self.kinds, threads.len(), window);
-        let mut outcome = Outcome { totals, servers: None, own: CpuTime::default(), ended, failures };
+        let mut outcome = Outcome { failures, ..self.empty_outcome(window) };
+        outcome.ended.interrupted = !ready && outcome.failures.is_empty();
         if ready {
             for thread in threads {
                 // A thread that has ended has sent the reason.
@@ -214,7 +268,7 @@ impl Campaign {
         live: &mut LiveLine,
     ) {
         // Samples at both ends of the measured window.
-        let mut samples: Vec<(Option<Usage>, CpuTime)> = Vec::new();
+        let mut samples: Vec<Sample> = Vec::new();
         let mut done = 0;
         while done < threads.len() {
             let (now, edges) = (self.clock.now(), [window.from, window.until, Nanos::MAX]);
@@ -243,15 +297,18 @@ impl Campaign {
         if samples.len() < 2 {
             samples.push(self.sample());
         }
-        if let [(servers_before, own_before), (servers_after, own_after)] = samples[..] {
-            outcome.servers = servers_before.zip(servers_after);
-            outcome.own = own_after.since(&own_before);
+        if let Ok([before, after]) = <[Sample; 2]>::try_from(samples) {
+            outcome.servers = before.servers.zip(after.servers);
+            outcome.own = after.own.since(&before.own);
+            let both = before.scrapes.and_then(|before| Ok(Scrapes { before, after: after.scrapes? }));
+            outcome.scrapes = (!self.metrics.is_empty()).then_some(both);
         }
     }
 
     fn note(&self, ended: Result<LoadEnd, Failure>, outcome: &mut Outcome) {
         match ended {
             Ok(ended) => {
+                outcome.ended.held_back += ended.held_back;
                 outcome.ended.unsent += ended.unsent;
                 outcome.ended.unanswered += ended.unanswered;
                 outcome.ended.reconnected += ended.reconnected;
@@ -265,8 +322,8 @@ impl Campaign {
         }
     }
 
-    fn sample(&self) -> (Option<Usage>, CpuTime) {
+    fn sample(&self) -> Sample {
         let servers = if self.pids.is_empty() { None } else { cpu::of_processes(&self.pids).ok() };
-        (servers, cpu::own())
+        Sample { servers, own: cpu::own(), scrapes: scrape_all(&self.metrics).map_err(|error| format!("{error:#}")) }
     }
 }

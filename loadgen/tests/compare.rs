@@ -1,55 +1,13 @@
 //! Tests of `loadgen compare` with servers that it starts.
 
-use crate::support::{Ran, await_that, finish, free_port, loadgen, number, ringkeeper, signal, start, word};
-use serde_json::Value;
+use crate::support::comparison::Place;
+use crate::support::{await_that, finish, free_port, loadgen, number, ringkeeper, signal, skipped, start, word};
 use std::fs;
 use std::net::TcpListener;
-use std::path::PathBuf;
-
-/// Directory of a comparison: its definition, its results, and its servers' data.
-struct Place(tempfile::TempDir);
-
-impl Place {
-    fn new() -> Place {
-        Place(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap())
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
-    }
-
-    fn arguments(&self, definition: &str) -> String {
-        fs::write(self.path("compare.toml"), definition).unwrap();
-        let [toml, out, data] = ["compare.toml", "out", "data"].map(|name| self.path(name));
-        format!("compare {} -o {} --dir {}", toml.display(), out.display(), data.display())
-    }
-
-    fn compare(&self, definition: &str) -> Ran {
-        loadgen(&self.arguments(definition))
-    }
-
-    fn document(&self) -> Value {
-        serde_json::from_str(&fs::read_to_string(self.path("out/compare.json")).unwrap()).unwrap()
-    }
-
-    fn page(&self) -> String {
-        fs::read_to_string(self.path("out/compare.md")).unwrap()
-    }
-
-    /// Asserts that no server is running, and no data is left.
-    fn assert_clean(&self) {
-        assert_eq!(fs::read_dir(self.path("data")).unwrap().count(), 0);
-        let mark = self.path("data").display().to_string();
-        for entry in fs::read_dir("/proc").unwrap().flatten() {
-            let line =
-                String::from_utf8_lossy(&fs::read(entry.path().join("cmdline")).unwrap_or_default()).into_owned();
-            assert!(!line.contains(&mark), "{line} runs still");
-        }
-    }
-}
+use std::path::Path;
 
 #[test]
-fn variants_take_turns_and_every_repetition_is_kept() {
+fn the_order_of_variants_rotates_and_every_repetition_is_kept() {
     let Some(program) = ringkeeper() else { return };
     let place = Place::new();
     let definition = format!(
@@ -79,10 +37,10 @@ fn variants_take_turns_and_every_repetition_is_kept() {
     let count = |what: &str| result[what].as_array().unwrap().len();
     assert_eq!(count("findings"), 6, "three pairs under each of two loads");
     assert_eq!(count("best"), 2, "one under each");
-    // The variants take turns: A B C A B C.
+    // The order rotates: A B C, B C A.
     let order: Vec<&str> = ran.stderr.lines().filter(|line| line.contains("repetition")).collect();
     assert_eq!(order.len(), 12, "{}", ran.stderr);
-    for (line, says) in order.iter().step_by(2).zip(["always", "os", "command", "always", "os", "command"]) {
+    for (line, says) in order.iter().step_by(2).zip(["always", "os", "command", "os", "command", "always"]) {
         assert!(line.contains(says) && line.ends_with(": sets"), "{says}: {line}");
     }
     let page = place.page();
@@ -200,4 +158,120 @@ fn bad_definitions_are_refused_before_anything_is_started() {
     let variants = "--variant a=ringkeeper:/bin/sh --variant b=ringkeeper:/bin/true";
     let ran = loadgen(&format!("compare -o x {variants} --plan --run '-c 2 -t 60s -w 0s'")).expect(0);
     assert!(ran.stdout.contains("3 repetitions of 2 variants with 3 servers each; 6 min in all"), "{}", ran.stdout);
+}
+
+/// A workload that takes no time.
+const QUICK: &str = "[[workload]]\nname = 'w'\nrun = '-c 3 --read-ratio 0 --keys 9 -w 0s -n 90'\n";
+
+#[test]
+fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
+    let Some(_) = ringkeeper() else { return };
+    let place = Place::new();
+    let variant = |settings: &str| format!("[[variant]]\nname = 'r'\n{settings}\n");
+    let zookeeper = "kind = 'zookeeper'\njava = '/bin/sh'\nclass_path = '/'";
+    let command = "kind = 'command'\nstart = 'false {settings}'\naddresses = ['127.0.0.1:1']";
+    for (definition, says) in [
+        (variant("settings = { log.durabilty = 'os' }"), "did you mean log.durability?"),
+        (variant("matrix = { flushDelay = [0, 10] }"), "flushDelay=10 has no effect"),
+        (variant("matrix = { log.durability = ['always', 'never'] }"), "log.durability=never is neither"),
+        (variant("settings = { forceSync = false }"), "forceSync=false counts as yes"),
+        (format!("[settings]\nmaxBatchSize = 1\n{}", variant("")), "[settings]: maxBatchSize=1 has no effect"),
+        (format!("servers = 1\n{}", variant("settings = { ensemble.silence.min.ms = 99 }")), "has no effect"),
+        (variant("settings = { admin.serverPort = 18080 }"), "cannot share a port"),
+        (variant(&format!("{zookeeper}\nsettings = {{ log.durability = 'os' }}")), "not a setting of ZooKeeper"),
+        (variant(&format!("{command}\nsettings = {{ log.durabilty = 'os' }}")), "did you mean log.durability?"),
+    ] {
+        let ran = place.compare(&format!("repetitions = 1\n{definition}{QUICK}")).expect(1);
+        assert!(ran.stderr.contains(says), "{definition}: {}", ran.stderr);
+        assert!(!place.path("out").exists(), "{definition}");
+    }
+    // Risky settings do have an effect, and a common one needs it on one variant only.
+    let both = variant("settings = { forceSync = 'no' }") + &variant(zookeeper).replace("'r'", "'z'");
+    let ran = loadgen(&format!("{} --plan", place.arguments(&format!("[settings]\nflushDelay = 1\n{both}{QUICK}"))))
+        .expect(0);
+    assert!(
+        ran.stderr.contains("flushDelay is left out for r") && ran.stdout.contains("r  forceSync=no\n"),
+        "{ran:#?}"
+    );
+}
+
+#[test]
+fn every_server_gets_a_log_directory_of_its_own_and_the_disk_of_the_data_is_reported() {
+    let Some(_) = ringkeeper() else { return };
+    let place = Place::new();
+    let logs = place.path("other disk");
+    fs::create_dir(&logs).unwrap();
+    fs::write(logs.join("mine"), "stays").unwrap();
+    let variant = format!("[[variant]]\nname = 'r'\nsettings = {{ dataLogDir = '{}' }}\n", logs.display());
+    place.compare(&format!("repetitions = 2\n{variant}{QUICK}")).expect(0);
+    let log = fs::read_to_string(place.path("out/logs/r-2-3.log")).unwrap();
+    assert!(log.contains(&format!("log in {}/r-2-", logs.display())), "{log}");
+    assert_eq!(fs::read_dir(&logs).unwrap().count(), 1, "only the user's file is left");
+    place.assert_clean();
+}
+
+#[test]
+fn the_reported_disk_is_that_of_the_servers_data() {
+    let Some(_) = ringkeeper() else { return };
+    let (place, memory) = (Place::new(), tempfile::tempdir_in("/dev/shm").unwrap());
+    let definition = "servers = 1\nrepetitions = 1\n[settings]\nlog.segment.bytes = 1048576\n[[variant]]\nname = 'r'\n";
+    let arguments = place.arguments(&format!("{definition}{QUICK}"));
+    let (arguments, _) = arguments.split_once(" --dir ").unwrap();
+    loadgen(&format!("{arguments} --dir {}", memory.path().display())).expect(0);
+    let environment = &place.document()["environment"];
+    assert!(environment["file_system"].as_str().unwrap().contains("tmpfs"), "{environment:#}");
+}
+
+#[test]
+fn a_jvm_is_warmed_up_before_anything_is_measured() {
+    if !Path::new("/usr/share/java/zookeeper.jar").exists() {
+        return skipped("Debian's libzookeeper-java is not installed");
+    }
+    let place = Place::new();
+    let variant = "[[variant]]\nname = 'z'\nkind = 'zookeeper'\njvm = ['-Xmx256m']\n";
+    place.compare(&format!("servers = 1\nrepetitions = 1\n{variant}{QUICK}")).expect(0);
+    let result = &place.document()["result"];
+    assert!(number(&result["warm_ups"][0], "seconds") >= 30.0, "{:#}", result["warm_ups"]);
+    let run = &result["cells"][0]["repetitions"][0];
+    assert_eq!(run["warm_up"]["basis"], "cpu");
+    assert!(number(run, "warm_up/seconds") >= 5.0 && number(run, "fsync/writes_per_fsync") >= 0.5, "{run:#}");
+}
+
+#[test]
+fn slower_disks_are_emulated_and_the_page_opens_with_a_chart_and_a_verdict() {
+    let Some(_) = ringkeeper() else { return };
+    let place = Place::new();
+    let definition = "servers = 1\nrepetitions = 1\nsync_delays = ['5ms', '20ms']\nsteady_warmup = false\n\
+                      [[variant]]\nname = 'r'\nmatrix = { log.driver = ['auto', 'thread'] }\n\
+                      [[workload]]\nname = 'w'\nrun = '-c 4 -d 16 --read-ratio 0 --keys 9 -w 0s -n 2000'\n";
+    place.compare(definition).expect(0);
+    let document = place.document();
+    let cells = document["result"]["cells"].as_array().unwrap();
+    assert_eq!(cells.len(), 4);
+    for (cell, delay_us) in cells.iter().zip([5e3, 20e3, 5e3, 20e3]) {
+        // Lower bounds hold on any machine. A bucket of the histogram is up to a quarter wide.
+        assert!(number(cell, "overall/fsync_p99_us") >= 0.8 * delay_us, "{cell:#}");
+        assert!(number(cell, "overall/p50_us") >= delay_us, "{cell:#}");
+        assert!((1.0..=64.0).contains(&number(cell, "overall/writes_per_fsync")), "{cell:#}");
+    }
+    assert!(place.page().contains("| writes per fsync | fsyncs/s per server | fsync p99 |"), "{}", place.page());
+    let html = fs::read_to_string(place.path("out/report.html")).unwrap();
+    let order =
+        ["<svg", "<h3>Verdict", "w, fsync +5 ms: achieved", "<details>", "<table"].map(|part| html.find(part).unwrap());
+    assert!(order.is_sorted(), "{order:?}");
+}
+
+#[test]
+fn fixed_rates_make_one_curve_with_a_line_for_each_variant() {
+    let Some(_) = ringkeeper() else { return };
+    let place = Place::new();
+    let at = |rate: u32| format!("[[workload]]\nname = 'at {rate}'\nrun = '-c 2 --keys 9 -w 0s -n 60 --rate {rate}'\n");
+    let variants = "servers = 1\nrepetitions = 1\n[[variant]]\nname = 'a'\n[[variant]]\nname = 'b'\n";
+    place.compare(&format!("{variants}{}{}", at(200), at(400))).expect(0);
+    let curve = fs::read_to_string(place.path("out/pictures/00-throughput-latency-1.svg")).unwrap();
+    for part in
+        ["p50 latency", "p99 latency", "achieved operations per second", "<title>a: ", "<title>b: ", "of 400/s offered"]
+    {
+        assert!(curve.contains(part), "{part}: {curve}");
+    }
 }

@@ -49,7 +49,7 @@ fn a_killed_leader_is_started_again_and_every_acknowledged_write_is_everywhere()
     assert_eq!(after.len(), 3, "all run again: {after:?}");
     assert_ne!(before, after, "and not all of them are those that ran before");
     let log = fs::read_to_string(hdr).unwrap();
-    assert!(log.contains("Tag=steady_writes,") && log.contains("Tag=displaced_reads,"), "{log}");
+    assert!(log.matches("Tag=steady_writes,").count() > 1 && log.contains("Tag=displaced_reads,"), "{log}");
 }
 
 #[test]
@@ -97,6 +97,42 @@ fn an_acknowledged_write_that_is_lost_fails_the_run() {
     assert!(failures.contains(&format!("1 acknowledged writes are lost: {}", stolen.trim())), "{failures}");
     assert!(ran.stdout.contains("ARE MISSING"), "{}", ran.stdout);
     assert!(ran.stderr.contains("are still there"), "left to be looked at: {}", ran.stderr);
+}
+
+#[test]
+fn a_fault_command_that_changes_nothing_fails_the_run() {
+    let Some(ensemble) = Ensemble::start() else { return };
+    let nothing = format!("-s {} --fault-command true --restarts-itself", ensemble.addresses());
+    let ran = loadgen(&format!("failover {nothing} -n 1 {SHORT} --fail-if 'write-gap.max > 9s'")).expect(1);
+    assert!(ran.stdout.contains("no failover happened") && !ran.stdout.contains("whitelist"), "{}", ran.stdout);
+    assert_eq!(number(ran.result(), "write_gap_ms/count"), 0.0, "the round is not a result");
+    // Idle sessions, because under load a follower on a busy machine may really fall behind.
+    let ran = loadgen(&format!("sessions {nothing} -n 1 -t 1s --downtime 50ms --target follower")).expect(1);
+    assert!(ran.stdout.contains("the fault had no effect"), "{}", ran.stdout);
+    let ran = loadgen(&format!("verify {nothing} -t 100ms --fault-every 1h")).expect(1);
+    assert!(ran.stdout.contains("ended before the first fault"), "{}", ran.stdout);
+    loadgen(&format!("failover {nothing} -n 1 {SHORT} --allow-no-effect")).expect(0);
+}
+
+#[test]
+fn commands_get_the_process_id_and_a_paused_follower_is_an_effect() {
+    let Some(ensemble) = Ensemble::start() else { return };
+    let commands = "--fault-command 'kill -STOP {pid}' --start-command 'kill -CONT {pid}' --target follower";
+    let short = SHORT.replace("9s", "2s");
+    let ran = loadgen(&format!("failover -s {} -n 1 {short} {commands}", ensemble.addresses())).expect(0);
+    assert!(number(ran.result(), "displaced/connections_lost") >= 1.0, "{ran:#?}");
+}
+
+#[test]
+fn the_example_with_ssh_names_the_shipped_unit() {
+    for command in ["failover", "verify"] {
+        let help = loadgen(&format!("{command} --help")).expect(0).stdout;
+        let unit = help.split("systemctl kill -s KILL ").nth(1).unwrap().split('\'').next().unwrap();
+        assert!(
+            PathBuf::from(format!("{}/../deploy/systemd/{unit}.service", env!("CARGO_MANIFEST_DIR"))).exists(),
+            "{unit}"
+        );
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod commands;
 mod compare;
 mod distance;
 mod failover;
+mod hosts;
 mod neighbours;
 mod refusals;
 mod report;

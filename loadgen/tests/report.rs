@@ -59,7 +59,7 @@ fn a_comparison_becomes_tables_pictures_and_findings() {
         assert_eq!(count(&html, &format!("<th scope=\"row\">{row}</th><td>2</td>")), 1, "two repetitions of {row}");
     }
     assert!(
-        html.contains("zookeeper beside ringkeeper. Worse: throughput 2.8 times less (14,279/s against 39,750/s)"),
+        html.contains("zookeeper vs. ringkeeper. Worse: throughput 2.8 times less (14,279/s against 39,750/s)"),
         "{html}"
     );
     for needed in ["CPU per operation", "server memory", "p99.9", "warm-up", "AMD EPYC", "prefers-color-scheme:dark"] {
@@ -75,7 +75,7 @@ fn failovers_become_distributions_of_gaps() {
     let html = page(&[], &failovers());
     assert_eq!(count(&html, "<svg"), 4, "bars, and the gaps of each group of clients");
     assert!(html.contains("Time without a write acknowledged to a client of a surviving server"));
-    assert!(html.contains("zookeeper beside ringkeeper. Worse: time without a write"), "{html}");
+    assert!(html.contains("zookeeper vs. ringkeeper. Worse: write downtime"), "{html}");
     assert!(html.contains("kill of the leader under 600 writes and 300 reads per second, session timeout 6 s"));
 }
 
@@ -101,7 +101,7 @@ fn labels_that_are_given_are_used() {
     let label = |name: &str, files: [&PathBuf; 2]| format!("{name}={},{}", files[0].display(), files[1].display());
     let (before, after) = (label("before", [&a, &c]), label("after", [&b, &d]));
     let html = page(&["--label", &before, "--label", &after], &[]);
-    assert!(html.contains("after beside before."), "{html}");
+    assert!(html.contains("after vs. before."), "{html}");
     assert!(html.contains("Within the noise: throughput"), "{html}");
 }
 
@@ -120,7 +120,7 @@ fn a_comparison_shows_its_cells_and_says_what_it_found() {
     });
     let html = page(&[], &[file]);
     assert!(html.contains("<li>io_uring is worth it.</li>") && html.contains("compare: saturating"), "{html}");
-    assert!(!html.contains("beside"), "it speaks for itself");
+    assert!(!html.contains(" vs. "), "it speaks for itself");
     assert!(html.contains("<th scope=\"row\">io_uring</th><td>2</td><td>99,000/s</td>"), "{html}");
     assert_eq!(count(&html, "<svg"), 3);
 }
@@ -160,6 +160,35 @@ fn a_run_tells_enough_for_a_curve() {
     let html = page(&[], &[file]);
     let curve = html.split("<polyline class=\"l0 main lone\" points=\"").nth(2).unwrap().split('"').next().unwrap();
     assert!(curve.split(' ').count() >= 30, "eight points for each factor of ten: {curve}");
+}
+
+#[test]
+fn a_search_is_drawn_as_a_curve_and_not_named_after_its_first_rate() {
+    let server = NullServer::start(Conduct::default());
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("search.json");
+    let ran = server.run("--keys 9 -w 0s -t 200ms --rate 640 --until-saturated 'p99 <= 0ms'").expect(4);
+    fs::write(&file, ran.json.unwrap().to_string()).unwrap();
+    let html = page(&[], &[file]);
+    assert!(!html.contains("open loop of 640/s") && html.contains("at the highest rate with p99"), "{html}");
+    for step in ["of 640/s offered", "of 160/s offered"] {
+        assert!(html.contains("Latency against throughput") && html.contains(step), "{step}: {html}");
+    }
+}
+
+#[test]
+fn a_maximum_is_the_maximum_of_all_repetitions_and_tables_fit_the_page() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = changed("zookeeper-writes64x1-1", directory.path(), |document| {
+        document["result"]["all"]["latency_us"]["max"] = 9e6.into();
+    });
+    let usual = fixture("zookeeper-writes64x1-1");
+    let html = page(&["--label", &format!("z={0},{0},{1}", usual.display(), file.display())], &failovers());
+    assert!(html.contains("<td>9.00 s</td>"), "{html}");
+    assert!(html.contains("at the same time"), "one run three times overlaps itself");
+    let widest =
+        html.split("<thead>").skip(1).map(|table| count(table.split("</thead>").next().unwrap(), "<th ")).max();
+    assert!(widest <= Some(9), "{widest:?} columns");
 }
 
 #[test]

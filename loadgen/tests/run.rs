@@ -1,7 +1,7 @@
 //! Tests of `loadgen run` against the null server: counts, latencies, the document.
 
 use crate::support::null_server::{Conduct, NullServer, Trouble};
-use crate::support::{await_that, finish, loadgen, logged_by, number, signal, start};
+use crate::support::{await_that, finish, intervals_in, loadgen, logged_by, number, signal, start};
 use serde_json::Value;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -80,6 +80,60 @@ fn a_server_that_cannot_keep_up_is_said_so() {
     assert!(unsent >= 400.0, "{ran:#?}");
     assert_eq!(answered + unsent, 500.0, "nothing is lost between them");
     assert!(ran.stdout.contains("did not keep up"), "{}", ran.stdout);
+}
+
+#[test]
+fn the_summary_shows_the_achieved_rate_and_warns_if_it_is_below_the_offered_one() {
+    // All that is sent from the 100th operation on is answered, but after the window.
+    let stall = Trouble::Stall(Duration::from_secs(3));
+    let server = NullServer::start(Conduct { trouble: Some((100, stall)), ..Conduct::default() });
+    let ran = server.run("-c 1 -d 5000 --read-ratio 0 --keys 9 -w 0s -t 1s --rate 900 --arrival fixed").expect(0);
+    let achieved = format!("{:.0}", number(ran.result(), "rate"));
+    let row: Vec<&str> = ran.stdout.lines().find(|line| line.starts_with("set ")).unwrap().split_whitespace().collect();
+    assert_eq!(row[2], achieved, "{}", ran.stdout);
+    assert!(ran.stdout.contains(&format!("offered 900/s, achieved {achieved}/s")), "{}", ran.stdout);
+    assert!(ran.stdout.contains("WARNING: the achieved rate") && !ran.stdout.contains("in-flight"), "{}", ran.stdout);
+}
+
+#[test]
+fn an_open_loop_is_deep_by_default_and_names_the_in_flight_limit_if_it_is_reached() {
+    let stall = Trouble::Stall(Duration::from_millis(500));
+    let load = "-c 1 --read-ratio 0 --keys 9 -w 0s -n 200 --rate 200 --arrival fixed";
+    let run = |depth: &str| {
+        NullServer::start(Conduct { trouble: Some((20, stall)), ..Conduct::default() }).run(&format!("{load} {depth}"))
+    };
+    let (deep, shallow) = (run("").expect(0), run("-d 1").expect(0));
+    assert!(shallow.stdout.contains("in-flight limit (--connections 1 x --depth 1)"), "{}", shallow.stdout);
+    assert!(number(shallow.result(), "held_back") >= 50.0, "{shallow:#?}");
+    assert_eq!(number(deep.result(), "held_back"), 0.0, "{deep:#?}");
+}
+
+#[test]
+fn the_log_of_latencies_has_an_interval_per_second_and_an_untagged_total() {
+    let (server, log) = (NullServer::start(Conduct::default()), tempfile::NamedTempFile::new().unwrap());
+    let ran = server.run(&format!("--keys 9 -w 1s -t 3s --rate 200 --hdr-log {}", log.path().display())).expect(0);
+    let intervals = intervals_in(&std::fs::read(log.path()).unwrap());
+    for tag in ["", "set", "get.service"] {
+        let starts: Vec<f64> =
+            intervals.iter().filter(|interval| interval.0 == tag).map(|interval| interval.1).collect();
+        assert!(starts.starts_with(&[0.0, 1.0, 2.0]), "{tag:?}: {intervals:?}");
+    }
+    let total: u64 = intervals.iter().filter(|interval| interval.0.is_empty()).map(|interval| interval.2).sum();
+    assert_eq!(total as f64, number(ran.result(), "operations"));
+}
+
+#[test]
+fn generators_share_the_load_and_their_histograms_are_merged() {
+    let server = NullServer::start(Conduct::default());
+    // The first line is what a remote shell's startup files may print.
+    let generator = format!("--generator 'echo welcome; {}'", env!("CARGO_BIN_EXE_loadgen"));
+    let load = "-c 4 --read-ratio 0 --keys 9 -w 500ms -t 2s --rate 400 --arrival fixed";
+    let (ran, logged) = logged_by(&format!("run -s {} {load} {generator} {generator}", server.address));
+    assert_eq!((number(ran.result(), "operations"), logged[""], server.sets()), (800.0, 800, 1_000), "{ran:#?}");
+    assert_eq!(number(ran.result(), "seconds"), 2.0);
+    let failed = server.run(&format!("{load} {generator} --generator 'exit 7;'")).expect(1);
+    assert!(failed.stdout.contains("load generator \"exit 7;\": it exited early (exit status: 7)"), "{failed:#?}");
+    assert_eq!(server.sets(), 1_000, "nothing starts unless all generators are ready");
 }
 
 #[test]

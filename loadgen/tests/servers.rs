@@ -154,7 +154,8 @@ fn promises_are_kept_while_the_leader_is_killed_and_the_history_can_be_checked_a
     assert!(number(ran.result(), "done") > 50.0 && number(ran.result(), "events") > 0.0, "{ran:#?}");
     assert!(!ran.result()["faults"].as_array().unwrap().is_empty(), "{ran:#?}");
     assert!(ran.stdout.contains("Every promise was kept"), "{}", ran.stdout);
-    assert_eq!(logged.values().sum::<u64>() as f64, number(ran.result(), "done"), "{logged:?}");
+    let done = number(ran.result(), "done") as u64;
+    assert_eq!((logged[""], logged.values().sum()), (done, 2 * done), "the total, and again by kind: {logged:?}");
     assert!(["create", "set", "get"].iter().all(|kind| logged[*kind] > 0), "{logged:?}");
     let (again, logged_again) = logged_by(&format!("verify --check {}", history.display()));
     assert_eq!(number(again.result(), "done"), number(ran.result(), "done"));
@@ -242,4 +243,20 @@ fn a_run_goes_on_when_the_leader_is_killed() {
     assert!(number(result, "reconnections") >= 2.0, "{ran:#?}");
     assert!(number(result, "unanswered") >= 1.0, "{ran:#?}");
     assert!(ran.stdout.contains("lost its connection and went on"), "{ran:#?}");
+}
+
+#[test]
+fn a_steady_warm_up_leaves_no_nodes_even_if_it_is_interrupted() {
+    let Some(ensemble) = Ensemble::start() else { return };
+    let leader = ensemble.leader();
+    let (nodes, creates) = (|| figure(&leader, "zk_znode_count"), format!("run -s {leader} -c 1 --mix create=1 -w 0s"));
+    let before = nodes();
+    let ran = loadgen(&format!("{creates} -n 10 --steady-warmup 600ms")).expect(0);
+    assert!(number(ran.result(), "warm_up/seconds") >= 0.6, "{ran:#?}");
+    assert_eq!(nodes(), before + 1 + 10, "the prefix, and the measured creates");
+    let running = start(&format!("{creates} --steady-warmup 1h --cleanup"));
+    await_that("the warm-up", || nodes() > before + 11);
+    signal(&running.0, libc::SIGINT);
+    assert_eq!(finish(running).expect(130).result()["status"], "interrupted");
+    assert_eq!(nodes(), before);
 }

@@ -1,18 +1,23 @@
 //! Definition of a comparison, from a file and from flags.
 
-use super::variant::{Settings, Variant, VariantFile, expand};
-use super::variant::{Workload, WorkloadFile};
+use super::variant::{Settings, Software, Variant, VariantFile, expand};
+use super::workload::{Workload, WorkloadFile};
+use crate::units::parse_duration;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Duration;
 
 const SERVERS: u8 = 3;
 const REPETITIONS: u32 = 3;
+/// Ringkeeper's setting that emulates a slower disk, and its maximum.
+pub const SYNC_DELAY: &str = "log.sync.delay.us";
+const LONGEST_SYNC_DELAY: Duration = Duration::from_millis(100);
 
 /// A checked definition.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct Definition {
     /// Title of the tables.
     pub title: String,
@@ -22,6 +27,13 @@ pub struct Definition {
     pub baseline: Option<usize>,
     pub variants: Vec<Variant>,
     pub workloads: Vec<Workload>,
+    /// Every system is warmed up until its CPU per operation is steady.
+    pub steady_warmup: bool,
+    /// Settings that some variants did not get.
+    pub warnings: Vec<String>,
+    /// Settings that the file gives to all variants.
+    #[serde(skip)]
+    pub common: Settings,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -31,6 +43,11 @@ struct File {
     servers: Option<u8>,
     repetitions: Option<u32>,
     baseline: Option<String>,
+    steady_warmup: Option<bool>,
+    #[serde(default)]
+    sync_delays: Vec<String>,
+    #[serde(default)]
+    generators: Vec<String>,
     #[serde(default)]
     settings: toml::Table,
     #[serde(default)]
@@ -61,7 +78,18 @@ impl Definition {
         shorten(&mut variants);
         let flags = args.run.iter().map(|options| WorkloadFile::of_flag("run", options));
         let flags = flags.chain(args.failover.iter().map(|options| WorkloadFile::of_flag("failover", options)));
-        let workloads: Result<Vec<Workload>> = file.workload.into_iter().chain(flags).map(Workload::new).collect();
+        let mut workloads = Vec::new();
+        for workload in file.workload.into_iter().chain(flags) {
+            workloads.extend(workload.expand(&file.generators)?);
+        }
+        if !file.generators.is_empty() && workloads.iter().all(|workload| workload.command != "run") {
+            bail!("generators has no effect: only run workloads use it");
+        }
+        let delays = if args.sync_delay.is_empty() { &file.sync_delays } else { &args.sync_delay };
+        let delays: Vec<Duration> = delays.iter().map(|text| sync_delay(text)).collect::<Result<_>>()?;
+        if !delays.is_empty() {
+            workloads = delays.iter().flat_map(|delay| workloads.iter().map(|w| w.with_sync_delay(*delay))).collect();
+        }
         let baseline = args.baseline.as_ref().or(file.baseline.as_ref());
         let baseline = baseline.map(|name| position(&variants, name)).transpose()?;
         if args.fail_if_worse && baseline.is_none() {
@@ -73,10 +101,26 @@ impl Definition {
             repetitions: args.repetitions.or(file.repetitions).unwrap_or(REPETITIONS),
             baseline,
             variants,
-            workloads: workloads?,
+            workloads,
+            steady_warmup: !args.no_steady_warmup && file.steady_warmup.unwrap_or(true),
+            warnings: Vec::new(),
+            common,
         };
         definition.check()?;
         Ok(definition)
+    }
+
+    /// Returns the emulated disks, each of which needs a start of every variant. `None` is the real disk.
+    pub fn disks(&self) -> Vec<Option<u64>> {
+        let mut disks: Vec<_> = self.workloads.iter().map(|workload| workload.sync_delay_us).collect();
+        disks.dedup();
+        disks
+    }
+
+    /// Returns a variant as it is started on one of the [`Definition::disks`].
+    pub fn on_disk(&self, variant: usize, disk: Option<u64>) -> Variant {
+        let variant = &self.variants[variant];
+        disk.map_or_else(|| variant.clone(), |us| variant.with_setting(SYNC_DELAY, us.to_string()))
     }
 
     fn check(&self) -> Result<()> {
@@ -93,6 +137,14 @@ impl Definition {
         distinct("workloads", self.workloads.iter().map(|workload| workload.name.as_str()))?;
         for variant in &self.variants {
             variant.check()?;
+            let can_emulate = variant.system.software() == Software::Ringkeeper && variant.system.takes_settings();
+            if self.disks() != [None] && (!can_emulate || variant.settings.0.contains_key(SYNC_DELAY)) {
+                bail!(
+                    "variant {:?}: a sync delay needs Ringkeeper servers that get their settings from loadgen, without \
+                     a {SYNC_DELAY} of their own",
+                    variant.name
+                );
+            }
             let servers = variant.servers(self.servers);
             for workload in self.workloads.iter().filter(|workload| workload.breaks) {
                 if servers < 3 {
@@ -106,6 +158,14 @@ impl Definition {
         }
         Ok(())
     }
+}
+
+fn sync_delay(text: &str) -> Result<Duration> {
+    let delay = parse_duration(text.trim()).map_err(anyhow::Error::msg).context("sync delay")?;
+    if delay > LONGEST_SYNC_DELAY {
+        bail!("a sync delay of {text:?} is above 100ms; a number without a unit is seconds");
+    }
+    Ok(delay)
 }
 
 /// Names variants by the settings in which they differ, if all of them come from one matrix.
@@ -145,39 +205,45 @@ pub fn file_name(name: &str) -> String {
 
 const EXAMPLES: &str = "\
 Examples:
-  Two ways to write the log, three servers each, three repetitions in turn (A B A B A B):
+  fsync and batching settings on three emulated disks, in about two minutes; then open fsync/report.html:
+      loadgen compare bench-results/fsync.toml -o fsync
+
+  Two log drivers, three servers each, on a disk whose fsync takes 2 ms longer:
       loadgen compare -o drivers --variant 'a=ringkeeper log.driver=uring-dsync' --variant 'b=ringkeeper log.driver=thread' \\
-          --run '-c 64 -d 64 --read-ratio 0' --run '-c 1 --read-ratio 0'
+          --sync-delay 2ms --run '-c 64 -d 64 --read-ratio 0' --run '-c 1 --read-ratio 0'
 
-  Ringkeeper beside Debian's ZooKeeper, with a failover of each:
-      loadgen compare -o beside --variant ringkeeper --variant zookeeper --run '-c 64 --read-ratio 0' --failover '-n 5'
+  Ringkeeper vs. Debian's ZooKeeper, with a failover of each:
+      loadgen compare -o versus --variant ringkeeper --variant zookeeper --run '-c 64 --read-ratio 0' --failover '-n 5'
 
-  Two builds of a server, in continuous integration: exit status 4 if the new one is worse by more than the noise:
+  Two builds of a server, in continuous integration: exit status 4 if the new one is likely worse:
       loadgen compare -o builds --variant 'old=ringkeeper:/opt/old/ringkeeper' --variant 'new=ringkeeper:target/release/ringkeeper' \\
           --run '-c 64 -d 64' --repetitions 5 --baseline old --fail-if-worse
 
-  From a file, which can say more; --plan only tells what would be done and how long it would take:
-      loadgen compare beside-zookeeper.toml -o results --plan
+  Check a file, and show what would be run and for how long:
+      loadgen compare bench-results/zookeeper.toml -o results --plan
 
 The file:
       title = \"Log drivers\"
       servers = 3                        # of each ensemble
       repetitions = 3
       baseline = \"zookeeper\"             # compare the others with this one; without it, each pair
-      [settings]                         # of all variants that are not commands: any key of zoo.cfg
+      sync_delays = [\"0ms\", \"2ms\"]       # as --sync-delay; only if all variants are Ringkeeper
+      generators = [\"ssh load1 loadgen\"] # as --generator, for every run workload
+      steady_warmup = true               # false is --no-steady-warmup
+      [settings]                         # of all variants: any key of zoo.cfg
       tickTime = 2000
       [[variant]]
-      name = \"ringkeeper\"                # kind is ringkeeper, zookeeper or command; the first unless given
-      binary = \"/opt/ringkeeper\"         # unless given, the program ringkeeper beside loadgen, or on the PATH
+      name = \"ringkeeper\"                # kind is ringkeeper (default), zookeeper or command
+      binary = \"/opt/ringkeeper\"         # default: ringkeeper in loadgen's directory, or on the PATH
       [variant.settings]
-      snapCount = 500000
+      dataLogDir = \"/mnt/nvme\"           # each server gets a temporary directory below it
       [variant.matrix]                   # a variant for each combination
       log.driver = [\"uring-dsync\", \"thread\"]
       log.durability = [\"always\", \"os\"]
       [[variant]]
       name = \"zookeeper\"
       kind = \"zookeeper\"
-      class_path = \"/usr/share/java/*\"   # and java = \"/usr/bin/java\"; unless given, Debian's
+      class_path = \"/usr/share/java/*\"   # and java = \"/usr/bin/java\"; default: Debian's
       jvm = [\"-Xmx1g\"]
       [[variant]]
       name = \"containers\"
@@ -185,28 +251,43 @@ The file:
       start = \"docker compose up -d\"
       stop = \"docker compose down\"
       addresses = [\"127.0.0.1:2181\", \"127.0.0.1:2182\", \"127.0.0.1:2183\"]
-      pids = \"pgrep -f clickhouse-keeper\" # unless given, whoever listens on the addresses
+      pids = \"pgrep -f clickhouse-keeper\" # default: the processes that listen on the addresses
+      [[variant]]
+      name = \"hosts\"
+      kind = \"command\"                   # *_each runs for every address, with {id}, {host} and {port}
+      addresses = [\"zk1:2181\", \"zk2:2181\", \"zk3:2181\"]
+      start_each = \"ssh {host} ./start-server {id} {settings}\"
+      stop_each = \"ssh {host} ./stop-server\"
+      metrics = \"http://{host}:7000\"     # CPU time, memory and fsyncs
+      software = \"ringkeeper\"            # whose settings they are: ringkeeper (default), zookeeper or other
+      matrix = { log.durability = [\"always\", \"os\"] }
       [[workload]]
       name = \"writes 64 x 64\"
-      run = \"-c 64 -d 64 --read-ratio 0 --warmup 2s --duration 5s\"     # as `loadgen run --help` tells
+      run = \"-c 64 -d 64 --read-ratio 0 --warmup 2s --duration 5s\"     # options of `loadgen run`
+      [[workload]]
+      name = \"writes\"
+      run = \"-c 64 --read-ratio 0\"
+      rates = [5000, 20000, 80000]       # a workload for each, and a throughput/latency curve
       [[workload]]
       name = \"leader killed\"
-      failover = \"--fault kill --rounds 5\"                            # as `loadgen failover --help` tells
-      [[workload]]
-      name = \"fan-out\"
-      watch = \"--watchers 1000\"                                       # and so are sessions, verify, neighbours
+      failover = \"--fault kill --rounds 5\"                            # also watch, sessions, verify, neighbours
 
-What is done: in each repetition each variant is started with fresh data, gets all workloads in turn, and is stopped. The
-repetitions take turns, so that a machine that drifts hurts all alike. A figure is the median of the repetitions with their
-least and greatest; a difference counts as noise if these ranges overlap, or if it is smaller than the wider of them or than 2 %.
+In a start command, {settings} becomes --set KEY=VALUE for each setting, and {config} the path of a local zoo.cfg with the settings
+and loadgen's defaults. Settings that are misspelt or have no effect are rejected before anything starts.
 
-What is written: compare.md with the tables and what follows from them, compare.json with the same and every result,
-report.html and pictures/ to look at, runs/ with the JSON, the latencies (HdrHistogram logs) and the output of
-every run, logs/ with what the servers said.";
+Method: in each repetition each variant is started with fresh data, gets all workloads, and is stopped. The order of the variants
+rotates. Before each run workload the servers are warmed up until their CPU per operation no longer falls; a JVM first gets at least
+30 s of mixed load. A result is the median of the repetitions with their minimum and maximum; a column with max in its name is the
+maximum of all. Variants are compared in pairs of the same repetition. A difference counts if it is at least 5 % and passes a t-test
+at the 0.1 % level; the 5 % level is enough for a factor of 1.5 (3 for tail latencies, maxima and counts). A smaller
+one that passes only the 5 % level is inconclusive.
 
-/// Compares settings or systems: runs them in turn under the same load, and separates differences from noise
+Output: report.html with charts and a verdict, compare.md with the tables, compare.json with every result, pictures/ with the
+charts as SVG, runs/ with the JSON, the HdrHistogram log and the output of every run, logs/ with the server logs.";
+
+/// Compares settings or systems: runs them interleaved under the same load, and separates differences from noise
 ///
-/// Ensembles run on this machine, each with fresh data. Leave the machine alone meanwhile.
+/// Ensembles run on this machine or are started by your commands, each with fresh data. Keep the machines otherwise idle.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen compare --help` for examples and the form of the file.")]
 pub struct CompareArgs {
@@ -234,9 +315,15 @@ pub struct CompareArgs {
     /// The variant that the others are compared with. [default: of the file, or each pair is compared]
     #[arg(long, value_name = "NAME")]
     pub baseline: Option<String>,
-    /// Exit with status 4 if a figure of another variant is worse than the baseline's by more than the noise.
+    /// Exit with status 4 if a metric of another variant is worse than the baseline's, or inconclusive and likely worse.
     #[arg(long)]
     pub fail_if_worse: bool,
+    /// Emulate slower disks: Ringkeeper adds this time to every fsync. Each workload is measured on each. [default: of the file]
+    #[arg(long, value_name = "TIME,...", value_delimiter = ',')]
+    pub sync_delay: Vec<String>,
+    /// Use only the workloads' own --warmup. That is quicker, and unfair to a JVM.
+    #[arg(long)]
+    pub no_steady_warmup: bool,
     /// Directory under which servers keep their data while they run. The results depend on its disk.
     #[arg(long, default_value = "target/compare", value_name = "DIR")]
     pub dir: PathBuf,
@@ -309,6 +396,8 @@ mod tests {
     fn what_makes_no_sense_is_refused_with_its_reason() {
         let variant = format!("[[variant]]\nname = 'r'\n{BINARY}\n");
         let workload = "[[workload]]\nname = 'w'\nrun = '-c 2'\n";
+        let command = "[[variant]]\nname = 'c'\nkind = 'command'\nstart = 'echo ${settings}'\n\
+                       addresses = ['127.0.0.1:1', '127.0.0.1:2']\n";
         for (text, says) in [
             ("", "nothing to compare"),
             (variant.as_str(), "no load"),
@@ -316,7 +405,7 @@ mod tests {
             ("sorvers = 3", "sorvers"),
             (&format!("{workload}[[variant]]\nname = 'r'\nbinary = '/no/such'\n"), "/no/such"),
             (&format!("{workload}[[variant]]\nname = 'r'\nkind = 'keeper'\n"), "keeper"),
-            (&format!("{workload}[[variant]]\nname = 'r'\nkind = 'command'\n"), "start"),
+            (&format!("{workload}[[variant]]\nname = 'r'\nkind = 'command'\naddresses = []\n"), "start"),
             (&format!("{workload}{variant}jvm = ['-Xmx1g']\n"), "jvm"),
             (&format!("{workload}{variant}{variant}"), "same names"),
             (&format!("baseline = 'x'\n{workload}{variant}"), "baseline"),
@@ -331,6 +420,13 @@ mod tests {
             (&format!("{workload}{variant}settings = {{ tickTime = [1] }}\n"), "tickTime"),
             (&format!("{workload}{variant}matrix = {{ tickTime = 1 }}\n"), "tickTime"),
             (&format!("{workload}{variant}settings = {{ clientPort = 2181 }}\n"), "clientPort"),
+            (&format!("{workload}{variant}matrix = {{ tickTime = [] }}\n"), "at least one value"),
+            (&format!("{workload}{variant}settings = {{ '#tickTime' = 1 }}\n"), "not the name of a setting"),
+            (&format!("sync_delays = ['2']\n{workload}{variant}"), "without a unit is seconds"),
+            (&format!("sync_delays = ['2ms']\n{workload}{command}"), "a sync delay needs Ringkeeper"),
+            (&format!("{workload}{command}matrix = {{ tickTime = [1] }}\n"), "put {settings} or {config} into"),
+            (&format!("{workload}{command}metrics = 'http://a:1'\n"), "use {host} or {id}"),
+            (&format!("{variant}[[workload]]\nname = 'w'\nfailover = ''\nrates = [1]\n"), "rates needs `run`"),
             (&format!("{workload}{variant}matrix = {{ server.1 = ['a', 'b'] }}\n"), "server.1"),
         ] {
             let error = format!("{:#}", read(text, &[]).unwrap_err());

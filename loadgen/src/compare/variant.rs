@@ -1,12 +1,11 @@
 //! A variant: a system and its settings.
 
-use crate::cli::{Cli, Command, resolve};
+use crate::cli::resolve;
+use crate::server_metrics::Source;
 use anyhow::{Context, Result, bail};
-use clap::Parser;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use toml::{Table, Value};
 
 /// Class path of Debian's packages, unless the environment sets another.
@@ -31,15 +30,87 @@ pub enum System {
         #[serde(default)]
         jvm: Vec<String>,
     },
-    Command {
-        /// Command that starts the servers. It may end when they are started, or stay.
-        start: String,
-        /// Command that undoes `start`. Not needed if ending the started processes is enough.
-        stop: Option<String>,
-        addresses: Vec<String>,
-        /// Command that prints the process ids of the servers.
-        pids: Option<String>,
-    },
+    Command(Commands),
+}
+
+/// Servers that the user's commands start, on any host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Commands {
+    /// Command that starts the servers. It may end when they are started, or stay.
+    pub start: Option<String>,
+    /// The same for one server.
+    pub start_each: Option<String>,
+    /// Command that undoes the start. Not needed if ending the started processes is enough.
+    pub stop: Option<String>,
+    pub stop_each: Option<String>,
+    pub addresses: Vec<String>,
+    /// Command that prints the process ids of the servers.
+    pub pids: Option<String>,
+    /// URL of a server's metrics, with the placeholders of `start_each`.
+    pub metrics: Option<String>,
+    #[serde(default)]
+    pub software: Software,
+}
+
+/// Decides how the settings of a variant are checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Software {
+    #[default]
+    Ringkeeper,
+    ZooKeeper,
+    Other,
+}
+
+/// Placeholders by which a command gets the variant's settings: as flags, and as the path of a file.
+pub const SETTINGS: &str = "{settings}";
+pub const CONFIG: &str = "{config}";
+
+/// Splits a command at a placeholder. `${name}` belongs to the shell.
+pub fn split_at_placeholder<'c>(command: &'c str, placeholder: &str) -> Vec<&'c str> {
+    let found = command.match_indices(placeholder).map(|(at, _)| at).filter(|at| !command[..*at].ends_with('$'));
+    let mut from = 0;
+    let mut parts: Vec<&str> =
+        found.map(|at| &command[std::mem::replace(&mut from, at + placeholder.len())..at]).collect();
+    parts.push(&command[from..]);
+    parts
+}
+
+impl Commands {
+    fn takes_settings(&self) -> bool {
+        let has =
+            |command: &String| [SETTINGS, CONFIG].iter().any(|name| split_at_placeholder(command, name).len() > 1);
+        self.start.iter().chain(&self.start_each).any(has)
+    }
+
+    fn check(&self) -> Result<()> {
+        if self.start.is_some() == self.start_each.is_some() {
+            bail!("either start or start_each is needed");
+        }
+        if self.addresses.is_empty() {
+            bail!("addresses are missing");
+        }
+        resolve(&self.addresses)?;
+        self.metrics_sources().map(drop)
+    }
+
+    /// Returns a text for each server, with `{id}`, `{host}`, `{port}` and `{server}` replaced.
+    pub fn for_each_server(&self, template: &str) -> Result<Vec<String>> {
+        let servers: Result<Vec<_>, String> = self.addresses.iter().map(|address| address.parse()).collect();
+        let servers = crate::faults::number(&servers.map_err(anyhow::Error::msg)?);
+        Ok(servers.iter().map(|server| server.fill_in(template, None)).collect())
+    }
+
+    /// Returns the sources that `metrics` names.
+    pub fn metrics_sources(&self) -> Result<Vec<Source>> {
+        let Some(template) = &self.metrics else { return Ok(Vec::new()) };
+        let urls = self.for_each_server(template)?;
+        if urls.iter().collect::<std::collections::BTreeSet<_>>().len() < urls.len() {
+            bail!("metrics is the same for several servers: use {{host}} or {{id}} in it");
+        }
+        urls.iter().map(|url| url.parse().map_err(anyhow::Error::msg).context("metrics")).collect()
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -71,18 +142,32 @@ impl Settings {
     pub fn flatten(table: &Table) -> Result<Settings> {
         let mut settings = Settings::default();
         for (key, value) in leaves(table) {
+            check_key(&key)?;
             settings.0.insert(key.clone(), scalar(value).with_context(|| key)?);
         }
         Ok(settings)
     }
 
-    fn with(&self, others: &Settings) -> Settings {
+    pub fn with(&self, others: &Settings) -> Settings {
         Settings(self.0.iter().chain(&others.0).map(|(key, value)| (key.clone(), value.clone())).collect())
+    }
+
+    /// Returns the settings as the text of a `zoo.cfg`, one on each line.
+    pub fn file(&self) -> String {
+        self.0.iter().map(|(key, value)| format!("{key}={value}\n")).collect()
     }
 
     pub fn line(&self) -> String {
         self.0.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
     }
+}
+
+/// A server would read other keys as comments, or split them.
+fn check_key(key: &str) -> Result<()> {
+    if key.is_empty() || key.contains(|c: char| !c.is_alphanumeric() && !"._-".contains(c)) {
+        bail!("{key:?} is not the name of a setting");
+    }
+    Ok(())
 }
 
 fn leaves(table: &Table) -> Vec<(String, &Value)> {
@@ -120,7 +205,11 @@ fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
     let own = Settings::flatten(&file.settings).context("settings")?;
     let mut combinations = vec![Settings::default()];
     for (key, value) in leaves(&file.matrix) {
+        check_key(&key)?;
         let Value::Array(values) = value else { bail!("matrix: {key}: a list is needed") };
+        if values.is_empty() || own.0.contains_key(&key) {
+            bail!("matrix: {key}: it needs at least one value, and must not be in settings too");
+        }
         let values: Result<Vec<String>> = values.iter().map(scalar).collect();
         let values = values.with_context(|| format!("matrix: {key}"))?;
         let one = |value: &String| Settings(BTreeMap::from([(key.clone(), value.clone())]));
@@ -130,15 +219,16 @@ fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
     let VariantFile { name, matrix, mut system, .. } = file;
     system.entry("kind").or_insert_with(|| "ringkeeper".into());
     let system: System = system.try_into()?;
-    let is_command = matches!(system, System::Command { .. });
-    if is_command && !(matrix.is_empty() && own.0.is_empty()) {
-        bail!("a command has no settings: put them into the command");
+    let has_settings = !matrix.is_empty() || !own.0.is_empty();
+    if has_settings && !system.takes_settings() {
+        bail!("its settings would have no effect: put {SETTINGS} or {CONFIG} into the start command");
     }
+    let is_command = matches!(system, System::Command(_));
     let axes = combinations.first().map(|one| one.0.keys()).into_iter().flatten();
-    if let Some(key) = own.0.keys().chain(common.0.keys()).chain(axes).find(|key| is_ours(key)) {
+    if let Some(key) = own.0.keys().chain(common.0.keys()).chain(axes).find(|key| !is_command && is_ours(key)) {
         bail!("{key} differs from server to server: it is chosen for each");
     }
-    let common = if is_command { &Settings::default() } else { common };
+    let common = if system.takes_settings() { common } else { &Settings::default() };
     let variant = |axes: Settings| Variant {
         name: format!("{name} {}", axes.line()).trim_end().to_owned(),
         system: system.clone(),
@@ -171,7 +261,9 @@ impl VariantFile {
         file.system.extend(program.map(|program| (key.to_owned(), program.into())));
         for word in words {
             let (key, value) = word.split_once('=').with_context(|| format!("{word:?} is no KEY=VALUE"))?;
-            file.settings.insert(key.into(), Value::String(value.into()));
+            if file.settings.insert(key.into(), Value::String(value.into())).is_some() {
+                bail!("{key} is given twice");
+            }
         }
         Ok(file)
     }
@@ -186,16 +278,44 @@ fn class_path() -> String {
 }
 
 /// Returns the server program of the same build as this one, or else the one on the PATH.
-fn own_build() -> PathBuf {
+pub fn own_build() -> PathBuf {
     let beside = std::env::current_exe().map(|own| own.with_file_name("ringkeeper"));
     beside.ok().filter(|program| program.exists()).unwrap_or_else(|| "ringkeeper".into())
 }
 
+impl System {
+    /// Returns false for commands that do not pass the settings on.
+    pub fn takes_settings(&self) -> bool {
+        !matches!(self, System::Command(commands) if !commands.takes_settings())
+    }
+
+    pub fn software(&self) -> Software {
+        match self {
+            System::Ringkeeper { .. } => Software::Ringkeeper,
+            System::ZooKeeper { .. } => Software::ZooKeeper,
+            System::Command(commands) => commands.software,
+        }
+    }
+}
+
 impl Variant {
+    /// Returns this variant with one more setting.
+    pub fn with_setting(&self, key: &str, value: String) -> Variant {
+        let mut variant = self.clone();
+        variant.settings.0.insert(key.into(), value);
+        variant
+    }
+
+    /// Returns true if the servers keep their data below `--dir`.
+    pub fn uses_local_disk(&self) -> bool {
+        let System::Command(commands) = &self.system else { return true };
+        commands.start.iter().chain(&commands.start_each).any(|command| command.contains("{dir}"))
+    }
+
     /// Returns the number of servers: `usual`, unless a command's addresses determine it.
     pub fn servers(&self, usual: u8) -> usize {
         match &self.system {
-            System::Command { addresses, .. } => addresses.len(),
+            System::Command(commands) => commands.addresses.len(),
             _ => usize::from(usual),
         }
     }
@@ -216,14 +336,13 @@ impl Variant {
                     None => Ok(()),
                 }
             }
-            System::Command { addresses, .. } if addresses.is_empty() => bail!("{}: addresses are missing", named()),
-            System::Command { addresses, .. } => resolve(addresses).map(drop).with_context(named),
+            System::Command(commands) => commands.check().with_context(named),
         }
     }
 }
 
 /// Checks that the program exists, by its path or on the PATH.
-fn find(program: &Path) -> Result<()> {
+pub fn find(program: &Path) -> Result<()> {
     let by_path = program.components().count() > 1;
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found =
@@ -233,132 +352,4 @@ fn find(program: &Path) -> Result<()> {
         false if by_path => bail!("there is no program {}", program.display()),
         false => bail!("there is no program {} on the PATH", program.display()),
     }
-}
-
-// A workload for each variant: a command of loadgen itself.
-
-/// Estimated time to prepare a run.
-const PREPARING: Duration = Duration::from_secs(1);
-
-#[derive(Clone, Debug, Serialize)]
-pub struct Workload {
-    pub name: String,
-    /// The command: `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours`.
-    pub command: &'static str,
-    pub options: Vec<String>,
-    #[serde(skip)]
-    pub planned: Duration,
-    /// Injects faults, and so needs an ensemble that survives them.
-    #[serde(skip)]
-    pub breaks: bool,
-}
-
-/// A workload in a file: a name, and a command with its options.
-#[derive(Debug, Deserialize)]
-pub struct WorkloadFile {
-    name: String,
-    #[serde(flatten)]
-    commands: BTreeMap<String, String>,
-}
-
-/// Arguments of a run beside the workload's own options.
-#[derive(Debug)]
-pub struct Setting<'a> {
-    pub addresses: &'a [String],
-    pub pids: &'a [u32],
-    pub json: &'a str,
-    pub hdr_log: &'a str,
-    /// Seed, the same for all variants of a repetition.
-    pub seed: u32,
-}
-
-impl WorkloadFile {
-    pub fn of_flag(command: &str, options: &str) -> WorkloadFile {
-        let commands = BTreeMap::from([(command.to_owned(), options.to_owned())]);
-        WorkloadFile { name: format!("{command} {options}"), commands }
-    }
-}
-
-impl Workload {
-    pub fn new(file: WorkloadFile) -> Result<Workload> {
-        let named = format!("workload {:?}", file.name);
-        Workload::of(file).context(named)
-    }
-
-    fn of(file: WorkloadFile) -> Result<Workload> {
-        let name = file.name.clone();
-        let known = |command: &String| COMMANDS.into_iter().find(|known| known == command);
-        let given = file.commands.iter().map(|(command, options)| Some((known(command)?, options)));
-        let [(command, options)] = given.collect::<Option<Vec<_>>>().context(ONE_COMMAND)?[..] else {
-            bail!(ONE_COMMAND);
-        };
-        let options = shlex::split(options).context("a quote is not closed")?;
-        let mut workload = Workload { name, command, options, planned: Duration::ZERO, breaks: false };
-        let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
-        let setting = Setting { addresses: &addresses, pids: &[1], json: "-", hdr_log: "-", seed: 1 };
-        let line = std::iter::once("loadgen".to_owned()).chain(workload.arguments(&setting));
-        let cli = Cli::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", complaint(&error)))?;
-        let (servers, planned, breaks) = scope(&cli.command)?;
-        if servers != addresses.len() {
-            bail!("the servers are those of the variants: leave -s away");
-        }
-        (workload.planned, workload.breaks) = (planned + PREPARING, breaks);
-        Ok(workload)
-    }
-
-    /// Returns the command line, without the program.
-    pub fn arguments(&self, setting: &Setting<'_>) -> Vec<String> {
-        let mut line = vec![self.command.to_owned(), "-s".into(), setting.addresses.join(",")];
-        line.extend(self.options.iter().cloned());
-        if ["run", "watch", "sessions"].contains(&self.command) && !setting.pids.is_empty() {
-            let pids: Vec<String> = setting.pids.iter().map(ToString::to_string).collect();
-            line.extend(["--server-pid".into(), pids.join(",")]);
-        }
-        let seeded = self.options.iter().any(|option| option == "--seed" || option.starts_with("--seed="));
-        if ["run", "failover", "verify"].contains(&self.command) && !seeded {
-            line.extend(["--seed".into(), setting.seed.to_string()]);
-        }
-        line.extend(["--quiet".into(), "--json".into(), setting.json.into()]);
-        line.extend(["--hdr-log".into(), setting.hdr_log.into()]);
-        line
-    }
-}
-
-const COMMANDS: [&str; 6] = ["run", "failover", "watch", "sessions", "verify", "neighbours"];
-const ONE_COMMAND: &str =
-    "either `run`, `failover`, `watch`, `sessions`, `verify` or `neighbours` is needed, with options";
-
-/// Returns the number of servers that a command names, its estimated duration, and whether it injects faults.
-fn scope(command: &Command) -> Result<(usize, Duration, bool)> {
-    Ok(match command {
-        Command::Run(args) => {
-            let plan = args.plan().map_err(anyhow::Error::msg)?;
-            (plan.target.servers.len(), plan.warmup + plan.duration, false)
-        }
-        Command::Failover(args) => {
-            args.faults.check(&args.servers).map_err(anyhow::Error::msg)?;
-            let round = args.lead.mul_f64(1.5) + args.faults.downtime + args.settle + PREPARING;
-            (args.servers.len(), round * args.rounds, true)
-        }
-        Command::Watch(args) => (args.target.servers.len(), PREPARING, false),
-        Command::Sessions(args) => {
-            args.faults.check_chosen(&args.servers).map_err(anyhow::Error::msg)?;
-            (args.servers.len(), args.duration + args.faults.downtime, args.faults.chosen().is_some())
-        }
-        Command::Verify(args) => {
-            args.faults.check_chosen(&args.servers).map_err(anyhow::Error::msg)?;
-            (args.servers.len(), args.duration, args.faults.chosen().is_some())
-        }
-        Command::Neighbours(args) if args.loads().len() == 1 => (args.servers.len(), args.planned(), false),
-        Command::Neighbours(_) => bail!("each load of neighbours is a workload of its own: select one with --load"),
-        _ => bail!(ONE_COMMAND),
-    })
-}
-
-/// Returns clap's message without its hints on the command line.
-fn complaint(error: &clap::Error) -> String {
-    let text = error.to_string();
-    let text = text.strip_prefix("error: ").unwrap_or(&text);
-    let end = text.find("\n\nUsage").or_else(|| text.find("\n\nFor more")).unwrap_or(text.len());
-    text[..end].trim_end().to_owned()
 }

@@ -208,8 +208,9 @@ fn told(spread: Option<Spread>, show: impl Fn(f64) -> String) -> String {
 
 pub fn summary(args: &DistanceArgs, found: &Findings) -> String {
     let (rtt, jitter, loss, rate) = (args.rtt.told(), args.jitter.told(), exact(args.loss * 100.0), exact(args.rate));
-    let mut text =
-        format!("round trips: {rtt}; jitter {jitter}, {loss}% lost; {rate} writes and reads per second at each place");
+    let mut text = format!(
+        "round trips: {rtt}; jitter {jitter}, {loss}% lost; {rate} writes and reads per second offered at each place"
+    );
     if args.repetitions > 1 {
         let _ = write!(text, "; median of {} runs (range)", count(f64::from(args.repetitions)));
     }

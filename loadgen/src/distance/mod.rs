@@ -11,7 +11,7 @@ mod network;
 mod packets;
 
 use crate::cli::{FileArgs, rate, seconds};
-use crate::compare::{Settings, Variant, VariantFile, expand};
+use crate::compare::{Settings, Variant, VariantFile, check_settings, expand, rotation};
 use crate::engine::{Failure, Stop};
 use crate::results::Document;
 use crate::run::Exit;
@@ -31,14 +31,15 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let map = args.map().map_err(anyhow::Error::msg)?;
     let variants = args.variants()?;
+    check_settings(&variants, &Settings::default(), map.places.len())?;
     for dir in [Some(&args.dir), args.logs.as_ref()].into_iter().flatten() {
         fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
     }
     let mut systems: Vec<System> = variants.iter().map(|variant| System::new(&variant.name)).collect();
     let mut failures = Vec::new();
-    // Systems take turns, so that a drift of the machine's speed affects all of them alike.
     'all: for repetition in 1..=args.repetitions {
-        for (variant, system) in variants.iter().zip(&mut systems) {
+        for at in rotation(variants.len(), repetition, args.repetitions) {
+            let (variant, system) = (&variants[at], &mut systems[at]);
             if !args.quiet {
                 eprintln!("run {repetition}/{} of {}", args.repetitions, variant.name);
             }
@@ -63,7 +64,7 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
         bail!("{}", failures.join("\n"));
     }
     let found = Findings::new(systems, failures, stop.is_set());
-    let document = Document::new("distance", started, args, found);
+    let document = Document::new("distance", started, args, found).on_disk_of(&args.dir);
     let found = &document.result;
     let latencies = found.latencies();
     let latencies: Vec<_> = latencies.iter().map(|(name, times)| (name.clone(), times)).collect();

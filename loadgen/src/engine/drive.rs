@@ -113,7 +113,8 @@ impl Engine {
         let Tally { settled, lost, reconnected, .. } = self.tally;
         // The load begins at its scheduled time: a thread that starts late still gets the full length.
         let began = pacer.as_ref().map_or_else(|| self.clock.now(), Pacer::next);
-        let mut load = Load { gate, pacer, turn_of: 0, interrupted_at: None, dirty: Vec::new(), settled, began };
+        let limit = InFlightLimit { from: recorder.as_deref().map_or(0, Recorder::window_start), ..Default::default() };
+        let mut load = Load { gate, pacer, turn_of: 0, interrupted_at: None, dirty: Vec::new(), settled, began, limit };
         for index in (0..self.connections.len()).filter(|_| load.pacer.is_none()) {
             let now = self.clock.now();
             load.gate.fill(&mut self.connections[index], index, now, job);
@@ -127,11 +128,12 @@ impl Engine {
             load.received(&self.stop, now);
             load.issue_due(self, job)?;
             let in_flight = load.gate.issued - (self.tally.settled - load.settled);
+            load.limit.is_reached = in_flight >= (load.gate.depth * self.connections.len()) as u64;
             if let Some(ended) = load.over(now, in_flight) {
                 let (lost, reconnected) = (self.tally.lost - lost, self.tally.reconnected - reconnected);
                 return Ok(LoadEnd { unanswered: ended.unanswered + lost, reconnected, ..ended });
             }
-            let timeout = load.sleep(self, now, in_flight, recorder.as_deref())?;
+            let timeout = load.sleep(self, now, recorder.as_deref())?;
             let gate = load.pacer.is_none().then_some(&mut load.gate);
             self.turn(timeout, job, &mut recorder, gate)?;
             self.care()?;
@@ -150,6 +152,18 @@ struct Load {
     /// Operations that the engine had settled when the load began.
     settled: u64,
     began: Nanos,
+    limit: InFlightLimit,
+}
+
+/// Counts the operations of an open loop that had to wait because every pipeline was full.
+#[derive(Default)]
+struct InFlightLimit {
+    /// Operations that were due earlier belong to the warm-up.
+    from: Nanos,
+    is_reached: bool,
+    /// Last time at which the limit was reached.
+    reached_until: Nanos,
+    held_back: u64,
 }
 
 impl Load {
@@ -166,6 +180,9 @@ impl Load {
         let now = engine.clock.now();
         let given_up = self.overtime_is_over(now);
         let Some(pacer) = &mut self.pacer else { return Ok(()) };
+        if self.limit.is_reached {
+            self.limit.reached_until = now;
+        }
         let count = engine.connections.len();
         let group = 1 + pacer.due(now) / SPREAD;
         let (mut full, mut together) = (0, 0);
@@ -183,6 +200,7 @@ impl Load {
                 continue;
             }
             full = 0;
+            self.limit.held_back += u64::from((self.limit.from..self.limit.reached_until).contains(&pacer.next()));
             self.gate.issue(connection, index, (pacer.take(), now), job);
             if self.dirty.last() != Some(&index) {
                 self.dirty.push(index);
@@ -210,7 +228,7 @@ impl Load {
         if unsent > 0 && !interrupted && !self.overtime_is_over(now) {
             return None;
         }
-        Some(LoadEnd { unsent, unanswered: in_flight, interrupted, reconnected: 0 })
+        Some(LoadEnd { held_back: self.limit.held_back, unsent, unanswered: in_flight, interrupted, reconnected: 0 })
     }
 
     fn overtime_is_over(&self, now: Nanos) -> bool {
@@ -230,18 +248,18 @@ impl Load {
     }
 
     /// Returns the longest time to wait for events. Sets the timer if something is due earlier.
-    fn sleep(&self, engine: &mut Engine, now: Nanos, in_flight: u64, recorder: Option<&Recorder>) -> Result<Duration> {
+    fn sleep(&self, engine: &mut Engine, now: Nanos, recorder: Option<&Recorder>) -> Result<Duration> {
         let mut wake = recorder.map_or(Nanos::MAX, Recorder::next_cut).min(engine.next_care.max(now + 1));
         if let Length::Until(end) = self.gate.length
             && end > now
         {
             wake = wake.min(end);
         }
-        if let Some(pacer) = &self.pacer {
-            let room = in_flight < (self.gate.depth * engine.connections.len()) as u64;
-            if room && self.gate.admits(pacer.next()) {
-                wake = wake.min(pacer.next());
-            }
+        if let Some(pacer) = &self.pacer
+            && !self.limit.is_reached
+            && self.gate.admits(pacer.next())
+        {
+            wake = wake.min(pacer.next());
         }
         if wake <= now {
             return Ok(Duration::ZERO);

@@ -361,6 +361,8 @@ pub enum Failure {
     Skipped { server: String, got: i32, due: i32 },
     #[error("{what}: {server} answered {code}")]
     Refused { server: String, what: String, code: String },
+    #[error("load generator {command:?}: {error}")]
+    Generator { command: String, error: String, in_flight: usize },
     /// loadgen stopped waiting for the replies.
     #[error("given up")]
     GivenUp,
@@ -384,6 +386,7 @@ impl Failure {
             Failure::Protocol { .. } => "protocol",
             Failure::Skipped { .. } => "answer left out",
             Failure::Refused { .. } => "refused",
+            Failure::Generator { .. } => "load generator",
             Failure::GivenUp => "given up",
             Failure::Interrupted => "interrupted",
             Failure::Local { .. } => "local",
@@ -397,6 +400,7 @@ impl Failure {
             Failure::Protocol { .. }
                 | Failure::Skipped { .. }
                 | Failure::Refused { .. }
+                | Failure::Generator { .. }
                 | Failure::GivenUp
                 | Failure::Interrupted
                 | Failure::Local { .. }
@@ -406,7 +410,9 @@ impl Failure {
     /// Returns the number of operations in flight at the failure: sent, with unknown outcome.
     pub fn in_flight(&self) -> usize {
         match self {
-            Failure::Lost { in_flight, .. } | Failure::Silent { in_flight, .. } => *in_flight,
+            Failure::Lost { in_flight, .. }
+            | Failure::Silent { in_flight, .. }
+            | Failure::Generator { in_flight, .. } => *in_flight,
             _ => 0,
         }
     }

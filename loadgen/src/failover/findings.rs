@@ -6,12 +6,14 @@ use super::client::Sample;
 use super::phases::{Gap, Phases, Timeline, longest};
 use super::round::Record;
 use super::verify::Verification;
-use crate::engine::Nanos;
+use crate::engine::{Nanos, SECOND};
 use crate::faults::Server;
+use crate::latency_log::LatencyLog;
 use crate::results::{OpKind, Status, error_name};
 use crate::stats::Times;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Findings {
@@ -46,6 +48,9 @@ pub struct Findings {
     /// Cores that loadgen kept busy under load, on average.
     pub own_cores: f64,
     pub rounds: Vec<RoundFindings>,
+    /// The latencies second by second.
+    #[serde(skip)]
+    pub log: LatencyLog,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -243,25 +248,41 @@ pub struct Gathering {
     rounds: Vec<RoundFindings>,
     latencies: BTreeMap<&'static str, Times>,
     stale_reads: Vec<String>,
+    log: LatencyLog,
 }
 
 impl Default for Gathering {
     fn default() -> Gathering {
         let latencies = SERIES.map(|name| (name, Times::default())).into();
-        Gathering { rounds: Vec::new(), latencies, stale_reads: Vec::new() }
+        Gathering { rounds: Vec::new(), latencies, stale_reads: Vec::new(), log: LatencyLog::default() }
     }
 }
 
 impl Gathering {
     pub fn add(&mut self, record: &Record, servers: &[Server]) -> &RoundFindings {
-        for sample in &record.recording.samples {
-            if let Some(times) = record.series(sample).and_then(|name| self.latencies.get_mut(name)) {
-                times.record(sample.answered.saturating_sub(sample.intended));
-            }
+        for second in record.recording.samples.chunk_by(|a, b| a.answered / SECOND == b.answered / SECOND) {
+            self.add_second(record, second);
         }
         self.stale_reads.extend(record.recording.stale_reads.iter().cloned());
         self.rounds.push(RoundFindings::of(record, servers));
         &self.rounds[self.rounds.len() - 1]
+    }
+
+    /// Records the replies of one second. The log's total includes those while the server returned, which have no series.
+    fn add_second(&mut self, record: &Record, samples: &[Sample]) {
+        let (mut total, mut series) = (Times::default(), SERIES.map(|name| (name, Times::default())));
+        for sample in samples {
+            let latency = sample.answered.saturating_sub(sample.intended);
+            total.record(latency);
+            let own = record.series(sample);
+            series.iter_mut().filter(|(name, _)| Some(*name) == own).for_each(|(_, times)| times.record(latency));
+        }
+        for (name, times) in &series {
+            self.latencies.entry(name).or_default().add(times);
+        }
+        let start = Duration::from_secs(samples.first().map_or(0, |sample| sample.answered / SECOND));
+        let series = series.each_ref().map(|(name, times)| ((*name).to_owned(), times));
+        self.log.add_interval(start, Duration::from_secs(1), &total, &series);
     }
 
     /// Draws the conclusions from all rounds. A lost write and a stale read are failures.
@@ -302,6 +323,7 @@ impl Gathering {
             late_ms: rounds.iter().map(|round| round.late_ms).fold(0.0, f64::max),
             own_cores,
             rounds: self.rounds,
+            log: self.log,
         }
     }
 }

@@ -11,7 +11,7 @@ mod report;
 mod round;
 mod verify;
 
-pub use findings::Findings;
+pub use findings::{Findings, Quantiles};
 pub use phases::{PARTS, Phases, of_result as phases_of};
 
 use crate::cli::{FileArgs, TargetArgs, prefix, rate, seconds, value_size, within};
@@ -51,12 +51,12 @@ pub fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let seed = args.seed.unwrap_or_else(|| seed_from(started));
     let run = (seed_from(started) >> 8) as u32;
     let mut campaign = Campaign::begin(args, run, seed, stop)?;
+    let began = SystemTime::now() - Duration::from_nanos(campaign.clock.now());
     let failures: Vec<String> = campaign.rounds().err().iter().map(|error| format!("{error:#}")).collect();
     let found = campaign.end(failures);
     let document = Document::new("failover", started, Settings { args, fault: args.faults.kind(), seed }, found);
     let found = &document.result;
-    let latencies: Vec<_> = found.latency_us.iter().map(|(name, times)| ((*name).to_owned(), times)).collect();
-    document.publish(&args.files, &report::summary(args, found), started, &latencies)?;
+    document.publish_log(&args.files, &report::summary(args, found), began, &found.log)?;
     Ok(args.limits.check(found.status, found))
 }
 
@@ -192,9 +192,8 @@ Examples:
   The leader stands still (SIGSTOP) instead of dying, as under a long garbage collection or a stuck hypervisor:
       loadgen failover -s 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183 --fault pause --rounds 30
 
-  Servers on other machines, killed and started through ssh; systemd units named after the server's id:
-      loadgen failover -s 1=zk1:2181,2=zk2:2181,3=zk3:2181 \\
-          --fault-command 'ssh {host} systemctl kill -s KILL zk@{id}' --start-command 'ssh {host} systemctl start zk@{id}'
+  Servers on other machines, killed through ssh; the shipped systemd unit restarts them after a second:
+      loadgen failover -s zk1,zk2,zk3 --fault-command 'ssh {host} systemctl kill -s KILL ringkeeper' --restarts-itself
 
   The leader is cut off from the others (its clients reach it all the same), and the cut is healed:
       loadgen failover -s zk1,zk2,zk3 \\
@@ -208,7 +207,8 @@ Examples:
 What happens in a round: every client is connected to its own server, and writes and reads on a schedule that waits for
 nobody. At a random moment the fault befalls the leader. When every client has written again, and after --downtime at
 least, the server is started again (or goes on), still under load. Clients that lose their connection take their session
-to another server at once, in random order, and come home before the next round.
+to another server at once, in random order, and come home before the next round. The run fails if the leader and the
+epoch are the same after the fault, or if a fault command for a follower neither stopped nor stalled it.
 
 What is measured: 'without a write' is the time from the last acknowledgement of a write before the fault to the first
 after it, over all clients. Each client's own gap is reported apart for clients of the surviving servers and for those of
@@ -224,7 +224,7 @@ no latency.
 At the end every write is read back from every server, after a sync. An acknowledged write that is missing anywhere fails
 the run, and so do servers that differ in writes of unknown outcome, and reads that do not find what the same client wrote.
 
-The placeholders of commands are {id}, {host}, {port}, {server} (address and port), and {pid} if the process is known.
+The placeholders of commands are {id}, {host}, {port}, {server} (address and port), and {pid} for a server on this machine.
 Figures for --fail-if: write-gap, detect, elect, synchronise, first-commit, answer, steady-gap, return-gap, survivor-gap,
 displaced-gap and back with .p50, .p90, .p99 or .max;
 survivor-losses, survivor-unknown, losses, unknown, expired, errors.";

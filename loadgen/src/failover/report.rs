@@ -45,7 +45,7 @@ fn title(args: &FailoverArgs) -> String {
     let (writes, reads) = (count(args.write_rate), count(args.read_rate));
     let timeout = duration(args.session_timeout.as_secs_f64() * 1e9);
     format!(
-        "{fault}: {target} of {servers}; {clients} clients, {writes} writes and {reads} reads per second; session timeout {timeout}"
+        "{fault}: {target} of {servers}; {clients} clients, {writes} writes and {reads} reads per second offered; session timeout {timeout}"
     )
 }
 
@@ -97,7 +97,7 @@ fn gaps(text: &mut String, found: &Findings) {
 fn phases(text: &mut String, found: &Findings) {
     if found.phases_ms.get("elect").is_none() {
         if found.rounds.iter().any(|round| round.led) {
-            text.push_str("  (of what it consists no server tells: mntr has to be in 4lw.commands.whitelist)\n");
+            text.push_str("  (no phases: there was no election, or the servers do not allow mntr)\n");
         }
         return;
     }

@@ -4,7 +4,7 @@ use super::Campaign;
 use super::client::{Recording, Worker};
 use super::phases::{self, Change, Reading};
 use crate::engine::{Nanos, SECOND, nanos};
-use crate::faults::{self, Task};
+use crate::faults::{self, Before, EffectWatch, Task};
 use crate::roaming::RoamingSession;
 use anyhow::{Context, Error, Result, bail};
 use std::thread::spawn;
@@ -50,6 +50,8 @@ impl Campaign<'_> {
         let before = self.readings()?;
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
         let mut fault = self.args.faults.aim(&self.servers[target])?;
+        let servers = self.servers.clone();
+        let ensemble = self.meanwhile(spawn(move || Ok(Before::take(&servers, leader, target))))?;
         self.gather()?;
         let lost_between = self.fleet.take_recording().losses.len() as u64;
         let began = self.fleet.now() + RUN_UP;
@@ -64,9 +66,16 @@ impl Campaign<'_> {
         let mut record = Record { target, leader, began, lost_between, ..Record::default() };
         record.placed = self.fleet.pool.clients.iter().map(RoamingSession::at).collect();
         (record.fault, record.fault_us) = (self.fleet.now(), phases::wall_us());
+        let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| ensemble.clone().watch());
         let under_way = fault.set_off()?;
         let mut failure = self.recover(under_way, &mut record).err();
         let cut_short = self.stop.is_set();
+        let needs_election = target == leader && !self.args.faults.allow_no_effect;
+        let effect = match failure {
+            None if !cut_short && needs_election => self.meanwhile(spawn(move || ensemble.require_new_leader())),
+            None if !cut_short => self.meanwhile(spawn(move || watch.map_or(Ok(()), EffectWatch::finish))),
+            _ => Ok(()),
+        };
         record.undone = self.fleet.now();
         match fault.undo(self.stop.clone()).and_then(|returning| self.meanwhile(returning)) {
             Ok(process) => {
@@ -84,6 +93,8 @@ impl Campaign<'_> {
         if cut_short && failure.is_none() {
             return Ok(None);
         }
+        // The gaps of such a round must not reach the results.
+        effect?;
         record.change = phases::change(&before, &self.readings()?, record.fault_us);
         Ok(Some((record, failure)))
     }

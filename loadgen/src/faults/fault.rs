@@ -197,6 +197,9 @@ pub struct FaultArgs {
     /// Another program (systemd, Kubernetes) restarts the server: loadgen only waits for it.
     #[arg(long, conflicts_with = "start_command")]
     pub restarts_itself: bool,
+    /// Accept a fault command without a visible effect, such as one that only adds latency. Otherwise that is a failure.
+    #[arg(long, requires = "fault_command")]
+    pub allow_no_effect: bool,
     /// Server that gets the fault.
     #[arg(long, value_enum, default_value_t = Target::Leader)]
     pub target: Target,
@@ -249,6 +252,11 @@ impl FaultArgs {
         self.chosen().unwrap_or(Kind::Kill)
     }
 
+    /// Returns true if the target must be watched for an effect. A signal always has one.
+    pub fn needs_effect_watch(&self) -> bool {
+        self.fault_command.is_some() && !self.allow_no_effect
+    }
+
     /// Prepares the fault for a server. Returns an error if the server's process cannot be found, or could not be started
     /// again.
     pub fn aim(&self, server: &Server) -> Result<Fault> {
@@ -261,6 +269,8 @@ impl FaultArgs {
             if self.kind() != Kind::Pause && self.start_command.is_none() && !self.restarts_itself {
                 start = Some(Start::of(found).map_err(|error| anyhow!("{error:#}; give --start-command"))?);
             }
+        } else if self.fault_command.iter().chain(&self.start_command).any(|command| command.contains("{pid}")) {
+            pid = Some(process::listening_on(server.address).context("{pid} needs a server on this machine")?);
         }
         Ok(Fault { args: self.clone(), server: server.clone(), pid, start, set_off: false })
     }
@@ -328,7 +338,7 @@ pub enum Role {
 }
 
 impl Role {
-    fn parse(answer: &str) -> Role {
+    pub(super) fn parse(answer: &str) -> Role {
         let mode = answer.lines().find_map(|line| line.strip_prefix("Mode: "));
         match mode.map(str::trim) {
             Some("leader") => Role::Leader,

@@ -1,11 +1,13 @@
 //! Faults: damage to a server that is undone again. `failover` measures their effect; other commands have them beside their
 //! load.
 //!
-//! [`fault`] reads the user's choice, finds the leader and injects the fault; [`process`] finds servers and starts them again.
+//! [`fault`] reads the user's choice, finds the leader and injects the fault; [`effect`] checks that it did something; [`process`] finds servers and starts them again.
 
+mod effect;
 mod fault;
 mod process;
 
+pub use effect::{Before, EffectWatch};
 pub use fault::{FaultArgs, GLANCE, Kind, Role, Task, ask, await_leader, outcome, role};
 pub use process::{is_gone, listening_on, signal};
 
@@ -137,12 +139,14 @@ impl FaultInjector {
         let leader = await_leader(&self.servers, self.args.patience, &self.stop)?;
         let target = self.args.target.choose(leader, self.servers.len(), &mut random);
         let mut fault = self.args.aim(&self.servers[target])?;
+        let watch = self.args.needs_effect_watch().then(|| Before::take(&self.servers, leader, target).watch());
         let at = self.clock.now();
         let effective = outcome(fault.set_off()?).context("the fault");
         let until = at + nanos(self.args.downtime);
         while self.clock.now() < until && !self.stop.is_set() && effective.is_ok() {
             std::thread::sleep(GLANCE);
         }
+        let seen = watch.map_or(Ok(()), EffectWatch::finish);
         // A fault that failed is undone, too: it may have had an effect.
         if let Some(mut process) = outcome(fault.undo(self.stop.clone())?)? {
             // The server continues after loadgen. Until then loadgen waits for it, so that it does not stay as a zombie when it
@@ -150,6 +154,10 @@ impl FaultInjector {
             std::thread::spawn(move || process.wait());
         }
         effective?;
+        // An interrupt may have ended the fault before it could show.
+        if !self.stop.is_set() {
+            seen?;
+        }
         Ok(InjectedFault { target, led: target == leader, at, back: self.clock.now() })
     }
 }

@@ -68,7 +68,7 @@ pub fn probe(args: &ProbeArgs, stop: &Stop) -> Result<Exit> {
     }
     // After an interrupt, other failures are its consequences.
     found.status = if stop.is_set() { Status::Interrupted } else { Status::of(&found.failures, false) };
-    let document = Document::new("probe", started, args, found);
+    let document = Document::new("probe", started, args, found).on_disk_of(&args.dir);
     let found = &document.result;
     document.publish(&args.files, &summary(&args.dir, found), started, &found.named())?;
     Ok(args.limits.check(found.status, found))

@@ -22,7 +22,7 @@ text{font:12px system-ui,sans-serif;fill:var(--ink)}\
 .ground{fill:var(--ground)}.shade{fill:var(--soft);fill-opacity:.09}\
 .axis{stroke:var(--soft)}.grid{stroke:var(--grid)}.event{stroke:var(--warn);stroke-dasharray:4 3}\
 .mark-warn{fill:var(--warn)}\
-polyline{fill:none;stroke-linejoin:round}\
+polyline,circle{fill:none;stroke-linejoin:round}\
 .main{stroke-width:2}.faint{stroke-width:1;stroke-opacity:.35}.light{stroke-width:1.4}\
 .whisker{stroke:var(--ink);stroke-width:1.3}.bar{fill-opacity:.75}";
 
@@ -123,6 +123,11 @@ impl Canvas {
     /// Draws the mark of a series.
     pub fn point(&mut self, series: usize, at: (f64, f64), tip: &str) {
         self.mark(&fill(series), at, outline(series), tip);
+    }
+
+    /// Draws a ring around the mark of a series.
+    pub fn ring(&mut self, series: usize, (x, y): (f64, f64)) {
+        let _ = writeln!(self.0, r#"<circle class="l{} light" cx="{x:.1}" cy="{y:.1}" r="8"/>"#, series % SERIES);
     }
 
     /// Draws a closed figure through points, each relative to `(x, y)`.

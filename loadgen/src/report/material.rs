@@ -1,6 +1,7 @@
 //! Extracts the data for a report from a document of any command.
 
-use super::subject::{Better, Document, Figure, Unit, malformed};
+use super::subject::{Better, Document, Figure, Spread, Unit, malformed};
+use super::throughput::CurvePosition;
 use crate::failover::{Phases, phases_of};
 use crate::results::Percentiles;
 use anyhow::{Context, Result, bail};
@@ -30,6 +31,30 @@ pub struct Measurement {
     pub phases: Vec<Phases<f64>>,
     /// Courses of the rounds of a failover.
     pub rounds: Vec<RoundCourse>,
+    /// The throughput/latency curve of a run.
+    pub position: Option<CurvePosition>,
+    /// Its points on that curve: one, or the steps of a search.
+    pub load_points: Vec<LoadPoint>,
+}
+
+/// Rates in operations per second, latencies in nanoseconds.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct LoadPoint {
+    pub offered: Option<f64>,
+    pub achieved: f64,
+    pub p50: f64,
+    pub p99: f64,
+}
+
+impl LoadPoint {
+    fn new(offered: Option<f64>, achieved: f64, latency_us: Option<Percentiles>) -> Option<LoadPoint> {
+        latency_us.map(|us| LoadPoint { offered, achieved, p50: us.p50 * US, p99: us.p99 * US })
+    }
+
+    /// Allows for the randomness of the arrivals in a short run.
+    pub fn is_overloaded(&self) -> bool {
+        self.offered.is_some_and(|offered| self.achieved < 0.95 * offered - 2.0 * offered.sqrt())
+    }
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -75,7 +100,10 @@ pub struct RoundCourse {
 pub fn extract(file: &Path, document: &Document) -> Result<Extract> {
     let command = document.command.as_str();
     let extracted = match command {
-        "run" | "fill" => of_load(&document.result).map(Extract::one),
+        "run" | "fill" => {
+            let position = (command == "run").then(|| CurvePosition::of(&document.settings));
+            of_load(&document.result).map(|load| Extract::one(Measurement { position, ..load }))
+        }
         "failover" => of_failover(&document.result).map(Extract::one),
         "compare" => of_comparison(&document.result),
         _ => Ok(Extract::one(of_other(&document.result))),
@@ -90,13 +118,22 @@ pub fn extract(file: &Path, document: &Document) -> Result<Extract> {
 #[derive(Clone, Debug, Default)]
 pub struct Extract {
     pub measurements: Vec<Measurement>,
-    /// Conclusions of the document itself.
+    pub stated: Stated,
+}
+
+/// Conclusions that a comparison has drawn itself. Older documents lack some.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Stated {
+    /// A sentence for each workload.
+    pub verdicts: Vec<String>,
+    /// A sentence for each pair of variants under each workload.
     pub findings: Vec<String>,
 }
 
 impl Extract {
     fn one(measurement: Measurement) -> Extract {
-        Extract { measurements: vec![measurement], findings: Vec::new() }
+        Extract { measurements: vec![measurement], stated: Stated::default() }
     }
 }
 
@@ -125,14 +162,39 @@ struct Load {
     #[serde(default)]
     kinds: BTreeMap<String, Kind>,
     server: Option<Server>,
+    fsync: Option<Fsync>,
+    saturation: Option<Search>,
+    #[serde(default)]
+    warnings: Vec<String>,
     fill: Option<Fill>,
     #[serde(default)]
     course: Vec<Point>,
 }
 
 #[derive(Deserialize)]
+struct Fsync {
+    writes_per_fsync: Option<f64>,
+    per_second: f64,
+    p99_us: Option<f64>,
+}
+
+#[derive(Deserialize)]
+struct Search {
+    steps: Vec<Step>,
+}
+
+#[derive(Deserialize)]
+struct Step {
+    offered_rate: f64,
+    rate: f64,
+    latency_us: Option<Percentiles>,
+}
+
+#[derive(Deserialize)]
 struct Kind {
     operations: u64,
+    /// Missing in older documents.
+    rate: Option<f64>,
     #[serde(default)]
     errors: BTreeMap<String, u64>,
     latency_us: Option<Percentiles>,
@@ -181,6 +243,7 @@ pub fn of_load(result: &Value) -> Result<Measurement, serde_json::Error> {
         kinds,
         curves,
         course: load.course.iter().map(Point::moment).collect(),
+        load_points: load.points(),
         ..Measurement::default()
     })
 }
@@ -192,21 +255,34 @@ pub fn course(points: &Value) -> Vec<Moment> {
 }
 
 impl Load {
+    fn points(&self) -> Vec<LoadPoint> {
+        let of_step = |step: &Step| LoadPoint::new(Some(step.offered_rate), step.rate, step.latency_us);
+        match &self.saturation {
+            Some(search) => search.steps.iter().filter_map(of_step).collect(),
+            None => LoadPoint::new(self.offered_rate, self.rate, self.all.latency_us).into_iter().collect(),
+        }
+    }
+
     fn figures(&self) -> Vec<Figure> {
         use Better::{Less, Neither};
         use Unit::{Bytes, Rate, Time};
         let mut figures = Vec::new();
         if let Some(offered) = self.offered_rate {
-            figures.push(Figure::new("offered", Rate, Neither, offered));
+            figures.push(Figure::new("offered rate", Rate, Neither, offered));
         }
         let rate = Figure::new("throughput", Rate, Better::More, self.rate);
         // In an open loop the rate is given; a server that falls behind shows in the latencies.
-        figures.push(if self.offered_rate.is_some() { rate } else { rate.headline() });
+        figures.push(if self.offered_rate.is_some() && self.saturation.is_none() { rate } else { rate.headline() });
         figures.extend(self.all.latency_us.into_iter().flat_map(figures_of));
         if let Some(server) = &self.server {
             let cpu = server.cpu_us_per_op.map(|us| Figure::new("CPU per operation", Time, Less, us * US).headline());
             figures.extend(cpu);
             figures.push(Figure::new("server memory", Bytes, Less, server.rss_bytes_after).headline());
+        }
+        if let Some(fsync) = &self.fsync {
+            figures.extend(fsync.writes_per_fsync.map(|n| Figure::new("writes per fsync", Unit::Count, Neither, n)));
+            figures.push(Figure::new("fsyncs per server", Rate, Neither, fsync.per_second));
+            figures.extend(fsync.p99_us.map(|us| Figure::new("fsync p99", Time, Neither, us * US)));
         }
         if let Some(per_node) = self.fill.as_ref().and_then(|fill| fill.rss_bytes_per_node) {
             figures.push(Figure::new("memory per node", Bytes, Less, per_node).headline());
@@ -216,6 +292,7 @@ impl Load {
 
     fn remarks(&self, result: &Map<String, Value>) -> Vec<String> {
         let mut remarks = remarks(result);
+        remarks.extend(self.warnings.iter().cloned());
         let counted = |n: u64, what: &str| (n > 0).then(|| format!("{} {what}", Unit::Count.exact(n as f64)));
         remarks
             .extend(counted(self.unsent, "operations of the schedule were never sent: read latencies as lower bounds"));
@@ -228,7 +305,7 @@ impl Load {
 impl Kind {
     fn figures(&self, rate: f64, of: u64) -> Vec<Figure> {
         let share = if of > 0 { self.operations as f64 / of as f64 } else { 0.0 };
-        let mut figures = vec![Figure::new("throughput", Unit::Rate, Better::More, rate * share)];
+        let mut figures = vec![Figure::new("throughput", Unit::Rate, Better::More, self.rate.unwrap_or(rate * share))];
         figures.extend(self.latency_us.into_iter().flat_map(figures_of));
         figures
     }
@@ -333,9 +410,11 @@ pub fn of_failover(result: &Value) -> Result<Measurement, serde_json::Error> {
     .collect();
     let mut figures: Vec<Figure> = gaps
         .iter()
-        .zip(["time without a write", "gap of a survivor's client", "gap of a client of the server at fault"])
+        .zip(["write downtime", "gap of a survivor's client", "gap of a client of the server at fault"])
         .map(|(gaps, name)| times(name, gaps.lengths.clone()).headline())
         .collect();
+    let longest = Spread::of(gaps[0].lengths.iter().copied());
+    figures.extend(longest.map(|gaps| Figure::new("write downtime max", Unit::Time, Better::Less, gaps.max)));
     let plain = |name, ms: Vec<f64>| times(name, ms.into_iter().map(|ms| ms * MS).collect());
     figures.push(plain("gap before the fault", each(|round| Some(round.steady_gap_ms))));
     figures.push(plain("gap at the server's return", each(|round| round.return_gap_ms)));
@@ -390,8 +469,8 @@ impl Round {
 #[derive(Deserialize)]
 struct Comparison {
     cells: Vec<Cell>,
-    #[serde(default)]
-    findings: Vec<String>,
+    #[serde(flatten)]
+    stated: Stated,
 }
 
 #[derive(Deserialize)]
@@ -403,6 +482,9 @@ struct Cell {
     repetitions: Vec<Value>,
     #[serde(default)]
     failures: Vec<String>,
+    #[serde(default)]
+    warnings: Vec<String>,
+    curve: Option<CurvePosition>,
 }
 
 /// Reads a result of `compare`: every repetition is a measurement.
@@ -410,7 +492,7 @@ pub fn of_comparison(result: &Value) -> Result<Extract, serde_json::Error> {
     let comparison = Comparison::deserialize(result)?;
     let mut measurements = Vec::new();
     for cell in comparison.cells {
-        let mut failures = cell.failures;
+        let mut failures = [cell.failures, cell.warnings].concat();
         for repetition in &cell.repetitions {
             let measured = match cell.command.as_str() {
                 "failover" => of_failover(repetition)?,
@@ -421,10 +503,10 @@ pub fn of_comparison(result: &Value) -> Result<Extract, serde_json::Error> {
             let mut remarks = measured.remarks;
             remarks.append(&mut failures);
             let (label, workload) = (Some(cell.label.clone()), Some(cell.workload.clone()));
-            measurements.push(Measurement { label, workload, remarks, ..measured });
+            measurements.push(Measurement { label, workload, remarks, position: cell.curve.clone(), ..measured });
         }
     }
-    Ok(Extract { measurements, findings: comparison.findings })
+    Ok(Extract { measurements, stated: comparison.stated })
 }
 
 // Unknown commands: each number is shown as a figure.

@@ -1,7 +1,7 @@
 //! `loadgen report`: a page and pictures from the documents of other commands.
 //!
 //! Only the first and the last step, which read and write files, are not pure. [`subject`] reads the documents, [`material`]
-//! extracts their data, [`page`] sorts it by workload and by label and puts the page together; [`picture`] and [`table`] show
+//! extracts their data, [`page`] sorts it by workload and by label and puts the page together; [`picture`], [`throughput`] and [`table`] show
 //! the data, [`draw`] has the SVG primitives. All text from a file is escaped where it becomes markup.
 
 mod draw;
@@ -10,43 +10,61 @@ mod page;
 mod picture;
 mod subject;
 mod table;
+mod throughput;
 
 pub use subject::Spread;
+pub use throughput::CurvePosition;
 
 use crate::run::Exit;
 use anyhow::{Context, Result};
 use clap::Args;
 use draw::Picture;
+use material::Stated;
 use page::Source;
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::time::Duration;
+
+/// Formats a time with no more digits than it needs.
+pub fn short_duration(time: Duration) -> String {
+    if time.is_zero() { "0 ms".into() } else { subject::Unit::Time.short(time.as_nanos() as f64) }
+}
 
 pub fn report(args: &ReportArgs) -> Result<Exit> {
     let (sources, stated) = gather(args)?;
     let sections = page::sections(&sources);
     let pictures: Vec<Vec<Picture>> =
         sections.iter().enumerate().map(|(at, section)| picture::pictures(section, at + 1)).collect();
+    let mut opening = throughput::pictures(&sections);
+    // A verdict is on bars, unless all that was measured is one curve.
+    if !stated.verdicts.is_empty()
+        && let Some(overview) = picture::draw_overview(&sections, &args.title)
+    {
+        let is_one_curve = opening.len() == 1 && throughput::is_one_family(&sections);
+        opening.insert(usize::from(is_one_curve), overview);
+    }
     if let Some(directory) = &args.svg_dir {
-        write_pictures(directory, pictures.iter().flatten())?;
+        write_pictures(directory, opening.iter().chain(pictures.iter().flatten()))?;
     }
     if let Some(file) = args.html.clone().or_else(|| args.svg_dir.is_none().then(|| "report.html".into())) {
-        let page = page::page(&args.title, &sources, &sections, &pictures, &stated);
+        let page = page::page(&args.title, &sources, &sections, (&opening, &pictures), &stated);
         write_page(&file, &page)?;
     }
     Ok(Exit::Fine)
 }
 
 /// Reads all files. Returns them with the conclusions that they contain.
-fn gather(args: &ReportArgs) -> Result<(Vec<Source>, Vec<String>)> {
+fn gather(args: &ReportArgs) -> Result<(Vec<Source>, Stated)> {
     let plain = args.files.iter().map(|file| (file, None));
     let labelled = args.label.iter().flat_map(|label| label.files.iter().map(|file| (file, Some(label.name.clone()))));
-    let (mut sources, mut stated) = (Vec::new(), Vec::new());
+    let (mut sources, mut stated) = (Vec::new(), Stated::default());
     for (file, label) in labelled.chain(plain) {
         let document = subject::read(file)?;
         let extract = material::extract(file, &document)?;
-        stated.extend(extract.findings);
+        stated.verdicts.extend(extract.stated.verdicts);
+        stated.findings.extend(extract.stated.findings);
         sources.push(Source { file: file.clone(), label, document, measurements: extract.measurements });
     }
     Ok((sources, stated))
@@ -80,7 +98,7 @@ Examples:
 
   Two systems under the same loads, three repetitions each; labels come from the names of the
   files (ringkeeper-writes-1.json, zookeeper-writes-1.json):
-      loadgen report results/*.json --html comparison.html --title 'Ringkeeper beside ZooKeeper'
+      loadgen report results/*.json --html comparison.html --title 'Ringkeeper vs. ZooKeeper'
 
   The same where the names do not tell:
       loadgen report --label before=a.json,b.json --label after=c.json,d.json --html change.html
@@ -91,11 +109,12 @@ Examples:
 What is read: the JSON files that loadgen writes, of every command. Measurements of the same command
 with the same workload (connections, depth, operations, value size, rate, kind of fault) are shown
 side by side, one row and one colour for each label. Several files of one label are its repetitions:
-their median is shown, and their range.
+their median is shown, and their range. Runs that differ only in their rate or their connections, and
+the steps of --until-saturated, also become a throughput/latency curve.
 
-A difference is called noise if the ranges of repetitions overlap. With eight rounds or more on both
-sides, ranges may overlap if ranks differ by three standard deviations. With one measurement on a
-side the difference is told, and that nobody knows how much of it is chance.";
+A difference counts if it passes the t-test of `loadgen compare --help`. With eight rounds or more on
+both sides it also counts if ranks differ by three standard deviations. With one measurement on a
+side the difference is shown, but not judged.";
 
 /// Draws results: makes an HTML page and SVG pictures from the JSON files of other commands
 ///

@@ -1,9 +1,10 @@
 //! HTML page of a report.
 
 use super::draw::{DARK_VARIABLES, PICTURES, Picture, VARIABLES, escape, series};
-use super::material::Measurement;
+use super::material::{Measurement, Stated};
 use super::subject::{self, Document, Figure, Spread, value};
 use super::table::{self, Contrast};
+use crate::noise;
 use serde_json::{Map, Value};
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -17,36 +18,74 @@ figure{margin:18px 0}svg{display:block;width:100%;max-width:860px;height:auto}\
 .wide{overflow-x:auto}table{border-collapse:collapse;margin:10px 0;font-size:14px;font-variant-numeric:tabular-nums}\
 caption{text-align:left;padding-bottom:4px}th,td{padding:3px 10px 3px 0;text-align:right;white-space:nowrap;border-bottom:1px solid var(--grid)}\
 thead th{white-space:normal;vertical-align:bottom;color:var(--soft);font-weight:500}\
-tbody th,thead th:first-child{text-align:left;font-weight:600}\
+tbody th,thead th:first-child{text-align:left;font-weight:600;white-space:normal;min-width:140px}\
+.top{display:flex;flex-wrap:wrap;gap:0 24px}.top figure{flex:2 1 640px}.top div{flex:1 1 320px}.top ul{padding-left:20px}\
 dl{display:grid;grid-template-columns:max-content 1fr;gap:2px 16px;margin:8px 0}dd{margin:0;overflow-wrap:anywhere}\
 li{margin:4px 0}.remark{color:var(--warn)}summary{cursor:pointer;color:var(--soft)}a{color:var(--s0)}small{display:block;color:var(--soft);font-size:12px}\
 @media print{details{display:block}}";
 
-/// Returns the page. `pictures` are those of each section.
+/// Returns the page. `opening` are the pictures of the whole, `pictures` those of each section.
 pub fn page(
     title: &str,
     sources: &[Source],
     sections: &[Section],
-    pictures: &[Vec<Picture>],
-    stated: &[String],
+    (opening, pictures): (&[Picture], &[Vec<Picture>]),
+    stated: &Stated,
 ) -> String {
     let mut html = head(title);
     let _ = write!(html, "<h1>{}</h1>\n<p class=\"lead\">{}</p>\n", escape(title), escape(&lead(sources)));
-    findings(&mut html, sections, stated);
+    top(&mut html, opening, &stated.verdicts);
+    simultaneous(&mut html, sources);
+    findings(&mut html, sections, &stated.findings);
     for (at, (section, pictures)) in sections.iter().zip(pictures).enumerate() {
         let _ = writeln!(html, "<section id=\"s{}\">\n<h2>{}</h2>", at + 1, escape(&heading(section)));
         remarks(&mut html, section);
-        html.push_str(&table::summary(section).html());
+        html.extend(table::summary(section).iter().map(table::Table::html));
         html.push_str(&table::kinds(section).html());
         html.push_str(&table::phases(section).html());
-        for picture in pictures {
-            let _ = write!(html, "<figure>\n{}</figure>\n", picture.inline());
-        }
+        figures(&mut html, pictures);
         html.push_str("</section>\n");
     }
     circumstances(&mut html, sources);
     html.push_str("</body>\n</html>\n");
     html
+}
+
+fn figures(html: &mut String, pictures: &[Picture]) {
+    for picture in pictures {
+        let _ = write!(html, "<figure>\n{}</figure>\n", picture.inline());
+    }
+}
+
+/// Appends the first picture with the verdict next to it, and then the other pictures of the whole.
+fn top(html: &mut String, opening: &[Picture], verdicts: &[String]) {
+    let (first, others) = opening.split_at(opening.len().min(1));
+    html.push_str("<div class=\"top\">\n");
+    figures(html, first);
+    if !verdicts.is_empty() {
+        html.push_str("<div><h3>Verdict</h3>\n");
+        list(html, verdicts);
+        let _ = writeln!(html, "<small>{}</small></div>", noise::RULE);
+    }
+    html.push_str("</div>\n");
+    figures(html, others);
+}
+
+/// Warns of runs that overlap in time: as repetitions, each would show only a part of the load.
+fn simultaneous(html: &mut String, sources: &[Source]) {
+    let runs = sources.iter().map(|source| &source.document).filter(|document| document.command == "run");
+    let span = |run: &Document| {
+        let seconds = run.result["seconds"].as_f64()? + run.settings.get("warmup")?.as_f64()?;
+        Some((run.started_ms as f64, run.started_ms as f64 + seconds * 1e3, run.settings.get("servers")?.clone()))
+    };
+    let spans: Vec<(f64, f64, Value)> = runs.filter_map(span).collect();
+    let overlaps = |at: usize| spans[..at].iter().any(|a| a.2 == spans[at].2 && a.0 < spans[at].1 && spans[at].0 < a.1);
+    if (0..spans.len()).any(overlaps) {
+        html.push_str(
+            "<p class=\"remark\">Some runs loaded the same servers at the same time. Their rates are not added here: use \
+             loadgen run --generator for one result from several load machines.</p>\n",
+        );
+    }
 }
 
 fn head(title: &str) -> String {
@@ -105,9 +144,13 @@ fn findings(html: &mut String, sections: &[Section], stated: &[String]) {
     if compared.is_empty() && stated.is_empty() {
         return;
     }
-    html.push_str("<h2>Findings</h2>\n");
     if !stated.is_empty() {
+        let _ = writeln!(html, "<details><summary>All {} pairwise comparisons</summary>", stated.len());
         list(html, stated);
+        html.push_str("</details>\n");
+    }
+    if !compared.is_empty() {
+        html.push_str("<h2>Findings</h2>\n");
     }
     for (at, section, findings) in compared {
         let _ = writeln!(html, "<h3><a href=\"#s{at}\">{}</a></h3>", escape(&heading(section)));
@@ -136,7 +179,7 @@ fn circumstances(html: &mut String, sources: &[Source]) {
             commands.push(&source.document.command);
         }
     }
-    html.push_str("<section>\n<h2>How it was measured</h2>\n<h3>Machine</h3>\n");
+    html.push_str("<section>\n<h2>How it was measured</h2>\n<h3>Machine that loadgen ran on</h3>\n");
     let (all, machines) = (sources.iter().collect::<Vec<_>>(), "Machines in which the measurements differ");
     contrast(html, &table::contrast(&all, |source| &source.document.environment, machines));
     for command in commands {

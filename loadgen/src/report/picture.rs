@@ -68,7 +68,39 @@ pub fn draw_bars(section: &Section, name: String) -> Option<Picture> {
     Some(sheet.finish(name, describe_bars(&figures, &section.systems)))
 }
 
+/// Maximum number of workloads in the overview; each has its own bars further down.
+const OVERVIEW: usize = 6;
+
+/// Draws the main metric and the p99 of the first workloads; `None` if there is nothing to compare.
+pub fn draw_overview(sections: &[Section], title: &str) -> Option<Picture> {
+    let compared = || sections.iter().filter(|section| section.systems.len() > 1 && !section.headlines().is_empty());
+    let widest =
+        compared().flat_map(|section| &section.systems).map(|system| width_of(&system.label)).reduce(f64::max)?;
+    let label = widest.min(WIDE) + 16.0;
+    let column = (WIDTH - 16.0 - label) / 2.0;
+    let part = if compared().count() > OVERVIEW { format!("; the first {OVERVIEW} workloads") } else { String::new() };
+    let mut sheet = Sheet::new(title, &format!("medians and ranges; each panel has its own scale{part}"));
+    let mut described = Vec::new();
+    for section in compared().take(OVERVIEW) {
+        let headlines = section.headlines();
+        let second = headlines[1..].iter().find(|figure| figure.name.contains("p99")).or(headlines.get(1));
+        let figures: Vec<&Figure> = [headlines[0]].into_iter().chain(second.copied()).collect();
+        let heading = (8.0, sheet.bottom() + 14.0);
+        sheet.canvas.text("head", heading, Anchor::Start, &fitted(&section.title, WIDTH * 0.85));
+        sheet.take(18.0);
+        let grids =
+            [(8.0, Grid { label, width: label + column }), (8.0 + label + column, Grid { label: 0.0, width: column })];
+        for (figure, (left, grid)) in figures.iter().zip(grids) {
+            grid.panel(&mut sheet, left, figure, &section.systems);
+        }
+        sheet.take(CAPTION + ROW * section.systems.len() as f64 + 4.0);
+        described.push(format!("{}. {}", section.title, describe_bars(&figures, &section.systems)));
+    }
+    Some(sheet.finish("00-overview".into(), described.join(" ")))
+}
+
 struct Grid {
+    /// Width of the labels; 0 for none.
     label: f64,
     width: f64,
 }
@@ -87,7 +119,10 @@ impl Grid {
         sheet.canvas.text("", (from, top + 14.0), Anchor::Start, &format!("{}{direction}", figure.name));
         for (at, (system, spread)) in systems.iter().zip(spreads).enumerate() {
             let y = top + CAPTION + ROW * at as f64 - 6.0;
-            sheet.canvas.text("soft", (from - 6.0, y + 13.0), Anchor::End, &fitted(&system.label, self.label - 6.0));
+            if self.label > 0.0 {
+                let label = fitted(&system.label, self.label - 6.0);
+                sheet.canvas.text("soft", (from - 6.0, y + 13.0), Anchor::End, &label);
+            }
             let Some(spread) = spread else {
                 sheet.canvas.text("soft", (from + 4.0, y + 13.0), Anchor::Start, "–");
                 continue;

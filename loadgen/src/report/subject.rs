@@ -1,5 +1,6 @@
 //! Subject of a measurement: its workload, from the settings. Measurements of one workload are compared.
 
+use crate::noise::Volatility;
 use crate::units::{bytes, count, duration};
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,8 @@ use std::path::Path;
 
 /// Settings that do not change the workload: places, durations, repetitions.
 const CIRCUMSTANCES: &str = "servers server_pid seed prefix cleanup keep duration warmup ops rounds fail_if fault_command \
-                             start_command restarts_itself lead downtime settle patience connect_timeout threads hdr json";
+                             start_command restarts_itself lead downtime settle patience connect_timeout threads hdr json \
+                             steady_warmup server_metrics generator allow_no_effect";
 
 /// Settings that differ in every measurement and have no influence.
 pub const INCIDENTAL: [&str; 3] = ["servers", "server_pid", "seed"];
@@ -38,8 +40,9 @@ pub fn title(command: &str, settings: &Map<String, Value>) -> String {
 
 fn load<'s>(number: &impl Fn(&str) -> Option<f64>, text: &impl Fn(&str) -> Option<&'s str>) -> String {
     let mut words = String::new();
-    if let (Some(connections), Some(depth)) = (number("connections"), number("depth")) {
-        let _ = write!(words, "{} × {} deep", counted(Some(connections)), counted(Some(depth)));
+    if let Some(depth) = number("depth") {
+        let connections = number("connections").map_or_else(|| "N".into(), |n| counted(Some(n)));
+        let _ = write!(words, "{connections} × {} deep", counted(Some(depth)));
     }
     if let Some(mix) = text("mix") {
         let _ = write!(words, ", {}", mix.strip_suffix("=100").unwrap_or(mix));
@@ -47,8 +50,11 @@ fn load<'s>(number: &impl Fn(&str) -> Option<f64>, text: &impl Fn(&str) -> Optio
     if let Some(size) = number("value_size") {
         let _ = write!(words, ", {} bytes", counted(Some(size)));
     }
-    if let Some(rate) = number("rate") {
-        let _ = write!(words, ", open loop of {}/s", counted(Some(rate)));
+    // The rate of a search is only its first step.
+    if let Some(bound) = text("until_saturated") {
+        let _ = write!(words, ", at the highest rate with {bound}");
+    } else if let Some(rate) = number("rate") {
+        let _ = write!(words, ", open loop of {}/s offered", counted(Some(rate)));
     }
     if words.is_empty() { "load".into() } else { words }
 }
@@ -119,7 +125,12 @@ pub fn read(path: &Path) -> Result<Document> {
     let other = format!("this loadgen reads schema {SCHEMA}: use the version that wrote it");
     ensure!(schema.as_u64() == Some(SCHEMA), "{file} is of schema {schema}; {other}");
     let command = value.get("command").and_then(Value::as_str).unwrap_or("?").to_owned();
-    serde_json::from_value(value).with_context(|| malformed(path, &command))
+    let mut document: Document = serde_json::from_value(value).with_context(|| malformed(path, &command))?;
+    // The disk of loadgen's working directory says nothing about the servers.
+    if document.environment.get("data_directory").is_none_or(Value::is_null) {
+        document.environment.retain(|name, _| !["data_directory", "file_system", "disk"].contains(&name.as_str()));
+    }
+    Ok(document)
 }
 
 /// Returns the error for a document with missing or malformed fields.
@@ -215,6 +226,15 @@ impl Figure {
         Figure { headline: true, ..self }
     }
 
+    /// Returns true if the greatest of all repetitions is shown: a median would hide the worst one.
+    pub fn is_maximum(&self) -> bool {
+        self.name.split(' ').any(|word| ["max", "missing", "lost", "expired", "elections"].contains(&word))
+    }
+
+    pub fn volatility(&self) -> Volatility {
+        if self.is_maximum() || self.name.contains("p99") { Volatility::High } else { Volatility::Low }
+    }
+
     /// Returns the spread of the values; `None` if there are none.
     pub fn spread(&self) -> Option<Spread> {
         Spread::of(self.values.iter().copied())
@@ -241,11 +261,6 @@ impl Spread {
         let median = if sorted.len() % 2 == 1 { sorted[half] } else { sorted[half - 1].midpoint(sorted[half]) };
         Some(Spread { count: sorted.len(), median, min, max })
     }
-
-    /// Returns the range from minimum to maximum, as a share of the median.
-    pub fn width(&self) -> f64 {
-        if self.median == 0.0 { 0.0 } else { (self.max - self.min) / self.median.abs() }
-    }
 }
 
 #[cfg(test)]
@@ -261,7 +276,7 @@ mod tests {
     fn workloads_are_named_by_what_is_asked_of_the_servers() {
         let run =
             json!({"connections": 64, "depth": 4, "mix": "set=100", "value_size": 4096, "rate": 5000.0, "seed": 3});
-        assert_eq!(title("run", &settings(run)), "64 × 4 deep, set, 4,096 bytes, open loop of 5,000/s");
+        assert_eq!(title("run", &settings(run)), "64 × 4 deep, set, 4,096 bytes, open loop of 5,000/s offered");
         let failover = json!({"fault": "pause", "target": "leader", "write_rate": 600.0, "read_rate": 300.0, "session_timeout": 6.0});
         assert_eq!(
             title("failover", &settings(failover)),
@@ -302,7 +317,5 @@ mod tests {
         assert_eq!(spread(&[3.0, 1.0, 2.0]), Some((1.0, 2.0, 3.0, 3)));
         assert_eq!(spread(&[4.0, f64::INFINITY, 1.0]), Some((1.0, 2.5, 4.0, 2)));
         assert_eq!(spread(&[f64::NAN]), None);
-        let width = |values: [f64; 2]| Spread::of(values).unwrap().width();
-        assert_eq!((width([1.0, 3.0]), width([0.0, 0.0])), (1.0, 0.0));
     }
 }

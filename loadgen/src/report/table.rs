@@ -4,6 +4,7 @@ use super::draw::escape;
 use super::page::{Section, Source, System};
 use super::subject::{Better, Figure, INCIDENTAL, Spread, Unit, value};
 use crate::failover::{PARTS, Phases};
+use crate::noise::{Difference, Volatility};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -47,18 +48,29 @@ impl Table {
     }
 }
 
-/// Returns the figures of a section, with a row for each system.
-pub fn summary(section: &Section) -> Table {
+/// Maximum number of figures in a table that fits the page.
+const COLUMNS: usize = 7;
+
+/// Returns the figures of a section, with a row for each system, in as many tables as their width needs.
+pub fn summary(section: &Section) -> Vec<Table> {
     let figures = section.figures();
-    let mut head = vec![String::new(), "repetitions".to_owned()];
+    let columns = figures.len().div_ceil(figures.len().div_ceil(COLUMNS).max(1)).max(1);
+    figures.chunks(columns).enumerate().map(|(at, figures)| part_of_summary(section, figures, at == 0)).collect()
+}
+
+fn part_of_summary(section: &Section, figures: &[&Figure], is_first: bool) -> Table {
+    let mut head = vec![String::new()];
+    head.extend(is_first.then(|| "repetitions".to_owned()));
     head.extend(figures.iter().map(|figure| figure.name.clone()));
     let row = |system: &super::page::System| {
-        let mut row = vec![system.label.clone(), system.measurements.len().to_string()];
+        let mut row = vec![system.label.clone()];
+        row.extend(is_first.then(|| system.measurements.len().to_string()));
         row.extend(figures.iter().map(|figure| cell(figure, system.spread(&figure.name))));
         row
     };
     Table {
-        caption: "Medians, and the range of what was repeated".into(),
+        caption: if is_first { "Medians with their range; maxima and losses of the worst repetition" } else { "" }
+            .into(),
         head,
         rows: section.systems.iter().map(row).collect(),
     }
@@ -68,6 +80,7 @@ fn cell(figure: &Figure, spread: Option<Spread>) -> String {
     let shown = |value: f64| figure.unit.exact(value);
     match spread {
         None => "–".into(),
+        Some(spread) if figure.is_maximum() => shown(spread.max),
         Some(spread) if spread.count > 1 && shown(spread.min) != shown(spread.max) => {
             let (min, max) = (shown(spread.min), shown(spread.max));
             // The unit is written once, if it is the same for both.
@@ -112,12 +125,7 @@ pub fn phases(section: &Section) -> Table {
         }
     }
     let head = ["", "part", "p50", "p90", "max"].map(str::to_owned).into();
-    Table {
-        caption: "What the time without a write around the change of leaders consists of, as the new leader tells it"
-            .into(),
-        head,
-        rows,
-    }
+    Table { caption: "Phases of the write downtime, as the new leader reports them".into(), head, rows }
 }
 
 /// Common and differing values of settings or environments.
@@ -155,7 +163,7 @@ pub fn contrast(sources: &[&Source], of: impl Fn(&Source) -> &Map<String, Value>
 
 // Findings in words: the differences between two systems, their size, and whether they exceed the noise.
 
-/// Number of values on both sides from which a rank test says more than the overlap of the ranges.
+/// Number of values on both sides from which a rank test is used too, which outliers do not disturb.
 const MANY: usize = 8;
 /// Minimum difference of the ranks in standard deviations: chance exceeds that once in 370 times.
 const SIGNIFICANT: f64 = 3.0;
@@ -179,13 +187,13 @@ fn comparison(system: &System, base: &System, figures: &[&Figure]) -> Option<Str
     };
     let clauses: Vec<(&str, String)> = figures.iter().filter_map(|figure| clause(system, base, figure)).collect();
     let mut said = String::new();
-    for judgement in ["Better", "Worse", "Different", "Within the noise", "The same"] {
+    for judgement in ["Better", "Worse", "Different", "Not judged", "Within the noise", "The same"] {
         let of_it: Vec<&str> = clauses.iter().filter(|(j, _)| *j == judgement).map(|(_, text)| text.as_str()).collect();
         if !of_it.is_empty() {
             let _ = write!(said, " {judgement}: {}.", of_it.join("; "));
         }
     }
-    (!said.is_empty()).then(|| format!("{} beside {}.{said}{caution}", system.label, base.label))
+    (!said.is_empty()).then(|| format!("{} vs. {}.{said}{caution}", system.label, base.label))
 }
 
 /// Returns the finding on a figure, and its heading.
@@ -193,7 +201,7 @@ fn clause(system: &System, base: &System, figure: &Figure) -> Option<(&'static s
     let (own, other) = (system.values(&figure.name), base.values(&figure.name));
     let (a, b) = (Spread::of(own.iter().copied())?, Spread::of(other.iter().copied())?);
     let [ours, theirs] = [a, b].map(|spread| figure.unit.exact(spread.median));
-    let judgement = match verdict(&own, &other) {
+    let judgement = match verdict(&own, &other, figure.volatility()) {
         Verdict::Same => return Some(("The same", format!("{} ({ours} against {theirs})", figure.name))),
         // With so much noise, a ratio would look like a finding.
         Verdict::Noise if a.median.max(b.median) >= 2.0 * a.median.min(b.median) => {
@@ -201,7 +209,8 @@ fn clause(system: &System, base: &System, figure: &Figure) -> Option<(&'static s
             return Some(("Within the noise", said));
         }
         Verdict::Noise => "Within the noise",
-        Verdict::Unjudged | Verdict::Clear => match (figure.better, a.median > b.median) {
+        Verdict::Unjudged => "Not judged",
+        Verdict::Clear => match (figure.better, a.median > b.median) {
             (Better::More, true) | (Better::Less, false) => "Better",
             (Better::More, false) | (Better::Less, true) => "Worse",
             (Better::Neither, _) => "Different",
@@ -242,7 +251,7 @@ enum Verdict {
     Unjudged,
 }
 
-fn verdict(a: &[f64], b: &[f64]) -> Verdict {
+fn verdict(a: &[f64], b: &[f64], volatility: Volatility) -> Verdict {
     let (Some(left), Some(right)) = (Spread::of(a.iter().copied()), Spread::of(b.iter().copied())) else {
         return Verdict::Unjudged;
     };
@@ -253,7 +262,7 @@ fn verdict(a: &[f64], b: &[f64]) -> Verdict {
     if left.count < 2 || right.count < 2 {
         return Verdict::Unjudged;
     }
-    let apart = left.max < right.min || right.max < left.min;
+    let apart = Difference::unpaired(a, b).is_some_and(|difference| difference.is_significant(volatility, None));
     let clear = if left.count >= MANY && right.count >= MANY { apart || ranks_differ(a, b) } else { apart };
     if clear { Verdict::Clear } else { Verdict::Noise }
 }
@@ -309,6 +318,7 @@ fn differing(own: &[&str], all: &[Vec<&str>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::{Verdict, derive, findings, verdict};
+    use crate::noise::Volatility::Low;
     use crate::report::material::Measurement;
     use crate::report::page::{Section, System};
     use crate::report::subject::{Better, Figure, Unit};
@@ -334,16 +344,18 @@ mod tests {
     fn differences_are_told_with_direction_and_size() {
         assert_eq!(
             said(&[1_000.0, 1_010.0, 990.0], &[3_100.0, 3_000.0, 2_900.0]),
-            "new beside base. Better: throughput 3.0 times as much (3,000/s against 1,000/s); \
+            "new vs. base. Better: throughput 3.0 times as much (3,000/s against 1,000/s); \
              p99 3.0 times shorter (333 ms against 1.00 s)."
         );
-        let worse = said(&[1_000.0, 1_010.0], &[800.0, 806.0]);
+        let worse = said(&[1_000.0, 1_005.0, 1_010.0], &[800.0, 803.0, 806.0]);
         assert!(worse.contains("Worse: throughput 20 % less (803/s against 1,005/s); p99 25 % longer"), "{worse}");
     }
 
     #[test]
     fn overlapping_repetitions_are_noise_and_single_ones_are_not_judged() {
         assert!(said(&[1_000.0, 1_200.0], &[1_100.0, 1_300.0]).contains("Within the noise: throughput 9.1 % more"));
+        let by_chance = said(&[1_000.0, 1_020.0, 1_050.0], &[1_060.0, 1_100.0, 1_120.0]);
+        assert!(!by_chance.contains("Better"), "{by_chance}");
         let wide = said(&[5.0, 15.0], &[10.0, 9_000.0]);
         let told = wide.contains("Within the noise: throughput (4,505/s against 10");
         assert!(told && wide.contains("; repetitions differ as much)"), "{wide}");
@@ -355,10 +367,10 @@ mod tests {
     fn many_rounds_are_judged_by_rank_not_by_their_outliers() {
         let fast: Vec<f64> = (0..30).map(|n| 20.0 + f64::from(n) / 10.0).chain([400.0]).collect();
         let slow: Vec<f64> = (0..30).map(|n| 200.0 + f64::from(n)).collect();
-        assert_eq!(verdict(&fast, &slow), Verdict::Clear);
+        assert_eq!(verdict(&fast, &slow, Low), Verdict::Clear);
         let shifted: Vec<f64> = fast.iter().map(|ms| ms * 1.02).collect();
-        assert_eq!(verdict(&fast, &shifted), Verdict::Noise);
-        assert_eq!(verdict(&[f64::NAN], &[1.0]), Verdict::Unjudged);
+        assert_eq!(verdict(&fast, &shifted, Low), Verdict::Noise);
+        assert_eq!(verdict(&[f64::NAN], &[1.0], Low), Verdict::Unjudged);
     }
 
     #[test]

@@ -1,28 +1,37 @@
 //! `loadgen run`: flags and a file become a plan ([`shape`]); [`search`] looks for the highest rate that holds. Code that other
 //! commands share with it is here, too.
 
+mod generator;
 mod search;
 mod shape;
+mod steady;
 
+pub use generator::worker;
 pub use search::Saturation;
+pub use steady::WarmUp;
 
 use crate::cli::{OutputArgs, resolve, spread};
 use crate::cpu;
-use crate::engine::{Clock, Options, Stop};
+use crate::engine::{Clock, Failure, Options, Stop};
 use crate::keyspace::{KeySpace, Random};
+use crate::latency_log::LatencyLog;
 use crate::live::LiveLine;
 use crate::prepare::{Bench, Preparation};
 use crate::results::{Document, Measured, Status};
+use crate::server_metrics::{Source, scrape_all};
 use crate::stats::Totals;
 use crate::summary::summary;
 use crate::threshold::{Limits, Threshold};
 use crate::tls::TlsArgs;
-use crate::workers::{Campaign, Span};
+use crate::units::parse_duration;
+use crate::workers::{Campaign, Outcome, Span};
 use crate::workload::{Nodes, Workload};
 use anyhow::Result;
 use clap::Args;
-use serde::Serialize;
+use generator::Assignment;
+use serde::{Serialize, Serializer};
 use shape::{Plan, Shape};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -61,7 +70,8 @@ pub fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let (quiet, seed) = (plan.output.quiet, plan.seed.unwrap_or_else(|| seed_from(started)));
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
     let servers = resolve(&plan.target.servers)?;
-    check_means(plan.connections, &plan.output)?;
+    check_means(if plan.aim.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
+    scrape_all(&plan.aim.server_metrics)?;
     let bench = Bench { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet };
     let make = |tree: &mut Preparation<'_>| {
         if plan.mix.uses_keys() { tree.make_keys(&plan.value_size, Random::new(seed)) } else { tree.make_prefix() }
@@ -74,10 +84,20 @@ pub fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     }
     let id = (seed_from(started) >> 8) as u32;
     let mut run = Run { plan: &plan, bench: &bench, seed, id, stop, live };
-    let taken = match &plan.aim.until_saturated {
+    // A search starts at a rate that is too low to warm anything up.
+    let warm_up_rate = plan.rate.filter(|_| plan.aim.until_saturated.is_none());
+    let warm_up = plan.aim.steady_warmup.map(|least| steady::warm_up(&mut run, warm_up_rate, least)).transpose();
+    let mut taken = match &plan.aim.until_saturated {
+        _ if warm_up.is_err() => run.nothing(warm_up.as_ref().err()),
         Some(bound) => search::saturate(&mut run, bound),
         None => run.measure(plan.rate, 0),
     };
+    let warm_up = warm_up.ok().flatten();
+    if let Some(WarmUp { steady: false, seconds, basis, .. }) = &warm_up {
+        let warning = format!("{} was still falling after a warm-up of {seconds:.0} s", basis.name());
+        taken.measured.warnings.push(warning);
+    }
+    taken.measured.warm_up = warm_up;
     let document = Document::new("run", started, Settings { plan: &plan, seed }, taken.measured);
     let mut exit = conclude(&plan.title(), &plan.output, &plan.aim.limits, &document, &taken.totals)?;
     let found_none = document.result.saturation.as_ref().is_some_and(|saturation| saturation.rate.is_none());
@@ -108,32 +128,72 @@ struct Taken {
 impl Run<'_> {
     /// Runs one measurement, in an open loop if there is a rate. Each step of a search makes nodes of its own.
     fn measure(&mut self, rate: Option<f64>, step: u32) -> Taken {
-        let Plan { mix, prefix, key_distribution, value_size, .. } = self.plan;
-        let keys = self.bench.keys;
-        let campaign = self.campaign(rate);
-        let id = self.id.wrapping_add(step);
-        let outcome = campaign.execute(&mut self.live, |thread, connections| {
-            let nodes = connections.map(|connection| Nodes::new(prefix, id, connection)).collect();
-            let random = Random::of_party(self.seed, thread as u64);
-            Workload::new(mix, keys.clone(), (*key_distribution, value_size), random, nodes)
-        });
-        let measured = Measured::new(&outcome, &self.plan.output.server_pid, rate);
+        let mut campaign = self.campaign(rate, self.plan.warmup, self.plan.span());
+        campaign.keeps_log = self.plan.output.files.hdr_log.is_some();
+        let mut live = std::mem::replace(&mut self.live, LiveLine::new(true, None));
+        let outcome = self.execute(&campaign, step, &mut live);
+        self.live = live;
+        Taken { measured: Measured::new(&outcome, &campaign), totals: outcome.totals }
+    }
+
+    /// Returns the result of a run that an error or an interrupt ended before its measurement.
+    fn nothing(&mut self, error: Option<&anyhow::Error>) -> Taken {
+        let campaign = self.campaign(self.plan.rate, self.plan.warmup, self.plan.span());
+        let outcome = campaign.not_begun();
+        let mut measured = Measured::new(&outcome, &campaign);
+        let failure = error.filter(|error| !matches!(error.downcast_ref(), Some(Failure::Interrupted)));
+        measured.failures.extend(failure.map(|error| format!("{error:#}")));
+        measured.status = Status::of(&measured.failures, true);
         Taken { measured, totals: outcome.totals }
     }
 
-    fn campaign(&self, rate: Option<f64>) -> Campaign {
+    /// Runs a measurement without warm-up and without progress.
+    fn sample(&self, rate: Option<f64>, span: Span, step: u32) -> Measured {
+        let mut campaign = self.campaign(rate, Duration::ZERO, span);
+        if !campaign.pids.is_empty() {
+            campaign.metrics.clear();
+        }
+        Measured::new(&self.execute(&campaign, step, &mut LiveLine::new(true, None)), &campaign)
+    }
+
+    fn execute(&self, campaign: &Campaign, step: u32, live: &mut LiveLine) -> Outcome {
+        let generators = &self.plan.aim.generator;
+        if generators.is_empty() {
+            return campaign.execute(live, self.job(step));
+        }
+        let (options, id) = (self.plan.options(campaign), self.id.wrapping_add(step));
+        campaign.execute_elsewhere(live, |worker, out, window| {
+            let assignment = Assignment::new(options.clone(), id, worker, campaign.threads);
+            generator::relay(&generators[worker % generators.len()], &assignment, campaign, out, window)
+        })
+    }
+
+    /// Returns the function that makes the job of a thread from its number and its connections.
+    fn job(&self, step: u32) -> impl Fn(usize, Range<usize>) -> Workload + Sync {
+        let Plan { mix, prefix, key_distribution, value_size, .. } = self.plan;
+        let (keys, seed, id) = (self.bench.keys, self.seed, self.id.wrapping_add(step));
+        move |thread, connections| {
+            let nodes = connections.map(|connection| Nodes::new(prefix, id, connection)).collect();
+            let random = Random::of_party(seed, thread as u64);
+            Workload::new(mix, keys.clone(), (*key_distribution, value_size), random, nodes)
+        }
+    }
+
+    fn campaign(&self, rate: Option<f64>, warmup: Duration, span: Span) -> Campaign {
         let plan = self.plan;
         Campaign {
             servers: spread(self.bench.servers, plan.connections),
-            threads: plan.threads,
+            threads: plan.all_threads(),
             options: Options { depth: plan.depth, dialling: plan.target.dialling(self.bench.servers.to_vec()) },
             kinds: plan.mix.kinds(),
             rate: rate.map(|rate| (rate, plan.arrival)),
-            warmup: plan.warmup,
-            span: plan.ops.map_or(Span::Time(plan.duration), Span::Operations),
+            warmup,
+            span,
             catch_up: Some(plan.prefix.clone()),
             seed: self.seed,
             pids: plan.output.server_pid.clone(),
+            metrics: plan.aim.server_metrics.clone(),
+            keeps_log: false,
             clock: self.bench.clock,
             stop: self.stop.clone(),
         }
@@ -167,10 +227,13 @@ pub fn conclude<S: Serialize>(
     document: &Document<S, Measured>,
     totals: &Totals,
 ) -> Result<Exit> {
-    let length = Duration::from_secs_f64(totals.seconds());
-    let began = SystemTime::now().checked_sub(length).unwrap_or(SystemTime::UNIX_EPOCH);
-    let measured = &document.result;
-    document.publish(&output.files, &summary(title, measured), began, &totals.named())?;
+    let (measured, empty) = (&document.result, LatencyLog::default());
+    document.publish_log(
+        &output.files,
+        &summary(title, measured),
+        totals.began,
+        totals.log.as_ref().unwrap_or(&empty),
+    )?;
     Ok(match limits.check(measured.status, measured) {
         Exit::Fine if measured.error_replies() > 0 && !limits.has("errors") => Exit::ErrorReplies,
         exit => exit,
@@ -196,10 +259,10 @@ Examples:
 
   Latency under a load of 5,000 operations per second that does not wait for the server (an open loop). Latency
   counts from the time at which an operation was meant to start, so a stall of the server shows in full:
-      loadgen run -s 10.0.0.1,10.0.0.2,10.0.0.3 -c 30 -d 16 --rate 5000 --mix set=20,get=75,create=2,delete=3
+      loadgen run -s 10.0.0.1,10.0.0.2,10.0.0.3 -c 30 --rate 5000 --mix set=20,get=75,create=2,delete=3
 
   The highest rate at which the 99th percentile stays within 5 ms:
-      loadgen run -s 10.0.0.1,10.0.0.2,10.0.0.3 -c 60 -d 64 --until-saturated 'p99 <= 5ms'
+      loadgen run -s 10.0.0.1,10.0.0.2,10.0.0.3 -c 60 --until-saturated 'p99 <= 5ms'
 
   A workload from a file, with another number of sessions than the file says:
       loadgen run -s 127.0.0.1:2181 --workload loadgen/workloads/service-discovery.toml -c 200
@@ -209,6 +272,10 @@ Examples:
 
   What an operation costs the server, with all figures in a file for later:
       loadgen run -s 127.0.0.1:2181 -c 64 -d 64 --server-pid $(pgrep -d, ringkeeper) --json result.json --cleanup
+
+  From two load machines, against warm servers on other hosts, with their CPU time, memory and fsyncs:
+      loadgen run -s zk1,zk2,zk3 -c 120 -d 64 --steady-warmup 30s --generator 'ssh load1 loadgen' --generator 'ssh load2 loadgen' \\
+          --server-metrics http://zk1:7000,http://zk2:7000,http://zk3:7000
 
   In continuous integration: exit status 4 if it is too slow, or if anything went wrong:
       loadgen run -s 127.0.0.1:2181 --rate 5000 --fail-if 'p99 > 5ms' --fail-if 'rate < 4900' --fail-if 'errors > 0'
@@ -235,7 +302,7 @@ counts as too high if errors come, or if less than 97 % of it is completed withi
 than what came before the last 150 ms). The result is the step at the rate found.
 
 Figures for --fail-if and --until-saturated: mean, p50, p90, p99, p99.9, p99.99 and max, of all operations or of one kind
-(get.p99); rate; errors, unsent, unanswered; cpu (the servers' microseconds per operation, with --server-pid).";
+(get.p99); rate; errors, unsent, unanswered; cpu (the servers' microseconds per operation). rate is the achieved rate, not the offered one.";
 
 /// Puts a load on servers and measures throughput, latency and cost
 ///
@@ -253,7 +320,11 @@ pub struct RunArgs {
     pub output: OutputArgs,
 }
 
-/// Workload file, search, cleanup and thresholds.
+fn optional_seconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+    time.map(|time| time.as_secs_f64()).serialize(serializer)
+}
+
+/// Options that a workload file cannot set.
 #[derive(Clone, Debug, Args, Serialize)]
 pub struct Aim {
     /// Read the workload from a file; flags override its settings.
@@ -262,6 +333,19 @@ pub struct Aim {
     /// Search for the highest rate of an open loop at which this holds, starting with --rate or 1,000 per second.
     #[arg(long, conflicts_with = "ops", value_name = "FIGURE <= BOUND", value_parser = Threshold::parse::<Measured>)]
     pub until_saturated: Option<Threshold>,
+    /// Before --warmup, run the load for at least this long, and until the servers' CPU per operation no longer falls (the
+    /// median latency, if their CPU time is not known). Give a JVM 30s.
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[serde(serialize_with = "optional_seconds")]
+    pub steady_warmup: Option<Duration>,
+    /// Read each server's CPU time, memory and fsyncs from its metrics: http://HOST:PORT/metrics. With HOST:PORT of the client
+    /// port, mntr is used, which has neither CPU time nor fsync percentiles.
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    pub server_metrics: Vec<Source>,
+    /// Send the load from another machine: a command that starts loadgen there, such as 'ssh load1 loadgen'. May be given several
+    /// times. The generators share --connections and --rate, start together, and their histograms are merged.
+    #[arg(long, value_name = "COMMAND")]
+    pub generator: Vec<String>,
     /// Remove the nodes under the prefix afterwards.
     #[arg(long)]
     pub cleanup: bool,

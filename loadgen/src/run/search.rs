@@ -57,10 +57,6 @@ fn three_digits(rate: f64) -> f64 {
 
 /// Rate at which the search starts by default.
 const BEGIN: f64 = 1_000.0;
-/// Share of the schedule that may be completed after the window: operations due at its end are answered later.
-const LATE: f64 = 0.03;
-/// Minimum of that share, in seconds of the schedule: in a short window the share alone would be almost nothing.
-const LATE_SECONDS: f64 = 0.15;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Saturation {
@@ -129,8 +125,7 @@ fn check(measured: &Measured, bound: &Threshold) -> Result<String, String> {
     if errors > 0 {
         return Err(format!("replies with an error: {}", count(errors as f64)));
     }
-    let scheduled = measured.operations + measured.unsent + measured.unanswered;
-    if !keeps_up(measured.completed, scheduled, measured.seconds) {
+    if !measured.keeps_up() {
         return Err(format!("only {}/s were completed", count(measured.rate)));
     }
     let told = bound.told(measured);
@@ -139,12 +134,6 @@ fn check(measured: &Measured, bound: &Threshold) -> Result<String, String> {
         Some(false) => Err(format!("{told}: too much")),
         None => Err(told),
     }
-}
-
-/// Returns true if the scheduled operations were completed within the window. Those due at its end may be late.
-fn keeps_up(completed: u64, scheduled: u64, seconds: f64) -> bool {
-    let late = LATE.max(LATE_SECONDS / seconds).min(1.0);
-    completed as f64 >= scheduled as f64 * (1.0 - late) - 1.0
 }
 
 impl Step {
@@ -166,7 +155,7 @@ impl Step {
 impl Saturation {
     /// Returns the result in words.
     pub fn told(&self) -> String {
-        let rate = |rate: f64| format!("{}/s", exact(rate));
+        let rate = |rate: f64| format!("{}/s offered", exact(rate));
         match (self.rate, self.broke_at) {
             (Some(held), Some(broke)) => {
                 let why = self.steps.iter().find(|step| step.offered_rate == broke).map_or("", |step| &step.verdict);
@@ -181,6 +170,7 @@ impl Saturation {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::results::keeps_up;
 
     /// Runs a search where the rates up to `limit` hold. Returns it with the rates that were tried.
     fn search(begin: f64, limit: f64) -> (Search, Vec<f64>) {

@@ -5,6 +5,7 @@ use crate::cli::{OutputArgs, TargetArgs, connections, depth, positive_count, pre
 use crate::engine::Arrival;
 use crate::tls::TlsArgs;
 use crate::units::{exact, parse_duration};
+use crate::workers::{Campaign, Span};
 use crate::workload::{Distribution, Mix, Sizes};
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
@@ -34,7 +35,7 @@ pub struct Shape {
     #[arg(short, long, value_parser = connections, value_name = "N")]
     #[serde(deserialize_with = "connections_in")]
     pub connections: Option<usize>,
-    /// Operations in flight on each connection (pipelining); with --rate, at most. [default: 1]
+    /// Operations in flight on each connection (pipelining); in an open loop, at most. [default: 1; 256 in an open loop]
     #[arg(short, long, value_parser = depth, value_name = "N")]
     #[serde(deserialize_with = "depth_in")]
     pub depth: Option<usize>,
@@ -87,7 +88,7 @@ pub struct Shape {
     #[arg(short, long, value_parser = parse_duration, value_name = "TIME")]
     #[serde(deserialize_with = "time_in")]
     pub warmup: Option<Duration>,
-    /// Threads that share the connections. More than one helps only if the servers leave a core for each. One thread makes
+    /// Threads that share the connections, on each --generator. More than one helps only if the servers leave a core for each. One thread makes
     /// about 500,000 operations per second pipelined. [default: 1]
     #[arg(long, value_parser = threads, value_name = "N")]
     #[serde(deserialize_with = "threads_in")]
@@ -195,6 +196,9 @@ fn servers_in<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<S
 
 // Plan of a run, from flags, file and defaults.
 
+/// Default depth of an open loop, which must not wait for replies: deep enough that the limit is rarely reached.
+const OPEN_LOOP_DEPTH: usize = 256;
+
 #[derive(Clone, Debug, Serialize)]
 pub struct Plan {
     #[serde(flatten)]
@@ -234,9 +238,12 @@ impl RunArgs {
         };
         let mut plan = Plan::new(self.shape.clone().or(file), self.aim.clone(), self.output.clone())?;
         plan.target.tls = self.tls.clone();
-        let (threads, connections) = (plan.threads, plan.connections);
+        let (threads, connections) = (plan.all_threads(), plan.connections);
         if threads > connections {
             return Err(format!("{threads} threads for {connections} connections: each thread needs one at least"));
+        }
+        if plan.aim.generator.iter().any(|command| command.trim().is_empty()) {
+            return Err("--generator needs a command that starts loadgen, such as 'ssh load1 loadgen'".into());
         }
         Ok(plan)
     }
@@ -260,7 +267,7 @@ impl Plan {
                 tls: TlsArgs::default(),
             },
             connections: shape.connections.unwrap_or(16),
-            depth: shape.depth.unwrap_or(1),
+            depth: shape.depth.unwrap_or(if searching || shape.rate.is_some() { OPEN_LOOP_DEPTH } else { 1 }),
             value_size: shape.value_size.unwrap_or_else(|| Sizes::fixed(100)),
             mix: shape.mix.unwrap_or_else(|| Mix::reads(shape.read_ratio.unwrap_or(0.5))),
             keys: shape.keys.unwrap_or(10_000),
@@ -279,12 +286,50 @@ impl Plan {
         })
     }
 
+    pub fn span(&self) -> Span {
+        self.ops.map_or(Span::Time(self.duration), Span::Operations)
+    }
+
+    /// Returns the number of load threads on all machines together.
+    pub fn all_threads(&self) -> usize {
+        self.threads * self.aim.generator.len().max(1)
+    }
+
+    /// Returns the options of `loadgen run` that send the load of this measurement.
+    pub fn options(&self, campaign: &Campaign) -> Vec<String> {
+        let time = |time: Duration| format!("{}s", time.as_secs_f64());
+        let mut options = vec![
+            format!("--servers={}", self.target.servers.join(",")),
+            format!("--session-timeout={}", time(self.target.session_timeout)),
+            format!("--connect-timeout={}", time(self.target.connect_timeout)),
+            format!("--connections={}", self.connections),
+            format!("--depth={}", self.depth),
+            format!("--value-size={}", self.value_size),
+            format!("--mix={}", self.mix),
+            format!("--keys={}", self.keys),
+            format!("--key-distribution={}", self.key_distribution),
+            format!("--keys-per-parent={}", self.keys_per_parent),
+            format!("--prefix={}", self.prefix),
+            format!("--seed={}", campaign.seed),
+            format!("--warmup={}", time(campaign.warmup)),
+            match campaign.span {
+                Span::Time(length) => format!("--duration={}", time(length)),
+                Span::Operations(count) => format!("--ops={count}"),
+            },
+        ];
+        if let Some((rate, arrival)) = campaign.rate {
+            options.extend([format!("--rate={rate}"), format!("--arrival={arrival:?}").to_lowercase()]);
+        }
+        options.extend(self.target.tls.options());
+        options
+    }
+
     pub fn title(&self) -> String {
         let connections = if self.connections == 1 { "connection" } else { "connections" };
         let arrival = format!("{:?}", self.arrival).to_lowercase();
         let schedule = match (&self.aim.until_saturated, self.rate) {
             (Some(bound), _) => format!("open loop ({arrival}) as fast as {bound}"),
-            (None, Some(rate)) => format!("open loop of {}/s ({arrival})", exact(rate)),
+            (None, Some(rate)) => format!("open loop of {}/s offered ({arrival})", exact(rate)),
             (None, None) => "closed loop".into(),
         };
         let keys = match self.key_distribution {
@@ -335,6 +380,8 @@ mod tests {
             ("\nvalue-size = \"2m\"\n", "line 2", "at most"),
             ("mix = \"sat=1\"\n", "line 1", "no operation; there are set, get"),
             ("[mix]\nget = -1\n", "line 1", "negative"),
+            ("[mix]\nget = \"80\"\nchildren = \"\"\n", "line 1", "the weight of children must be a number"),
+            ("[mix]\nget = 80\nexists = true\n", "line 1", "the weight of exists must be a number"),
             ("mix = 5\n", "line 1", "{ get = 80, set = 20 }"),
             ("servers = 5\n", "line 1", "HOST:PORT"),
             ("arrival = \"late\"\n", "line 1", "late"),

@@ -12,6 +12,7 @@ use crate::cli::{FileArgs, prefix, rate, seconds, within};
 use crate::engine::{Clock, Dialling, Nanos, SECOND, Stop, nanos};
 use crate::faults::{self, FIRST_LOOK, FaultArgs, FaultInjector, Server};
 use crate::keyspace::{KeySpace, Random};
+use crate::latency_log::LatencyLog;
 use crate::results::{Document, Status};
 use crate::run::{Exit, seed_from};
 use crate::stats::Times;
@@ -75,7 +76,10 @@ pub fn verify(args: &VerifyArgs, stop: &Stop) -> Result<Exit> {
     let document = Document::new("verify", started, Settings { args, fault: args.faults.chosen(), seed }, found);
     let found = &document.result;
     let latencies: Vec<_> = found.latency_us.iter().map(|(name, times)| ((*name).to_owned(), times)).collect();
-    document.publish(&args.files, &summary(args, found), started, &latencies)?;
+    let (mut total, mut log) = (Times::default(), LatencyLog::default());
+    latencies.iter().for_each(|(_, times)| total.add(times));
+    log.add_interval(Duration::ZERO, started.elapsed().unwrap_or_default(), &total, &latencies);
+    document.publish_log(&args.files, &summary(args, found), started, &log)?;
     Ok(Exit::of(found.status, false))
 }
 
@@ -165,6 +169,9 @@ impl<'a> Run<'a> {
                 Err(error) => failures.push(format!("{error:#}")),
             }
         }
+        if self.injector.is_some() && faults.is_empty() && failures.is_empty() && !interrupted {
+            failures.push("the run ended before the first fault: raise --duration, or lower --fault-every".into());
+        }
         let entries = std::mem::take(&mut self.history).finish()?;
         let found = Findings { seconds: Some(seconds), faults, ..check(args, &entries, failures, interrupted) };
         // After a failure the nodes stay, for inspection.
@@ -229,7 +236,9 @@ fn title(args: &VerifyArgs) -> String {
     let VerifyArgs { clients, depth, keys, .. } = args;
     let (servers, rate, target) = (faults::names(&args.servers), count(args.rate), args.faults.target.noun());
     let faults = args.faults.chosen().map_or("no faults".into(), |kind| format!("{} for {target}", kind.noun()));
-    format!("{clients} clients x {depth} deep at {servers}; {rate} operations per second on {keys} keys; {faults}")
+    format!(
+        "{clients} clients x {depth} deep at {servers}; {rate} operations per second offered on {keys} keys; {faults}"
+    )
 }
 
 fn summary(args: &VerifyArgs, found: &Findings) -> String {
@@ -274,9 +283,9 @@ Examples:
   The same while the leader is killed every few seconds, and started again as it was started before:
       loadgen verify -s 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183 --fault kill --duration 2m
 
-  Servers on other machines, stopped and started through ssh:
-      loadgen verify -s 1=zk1:2181,2=zk2:2181,3=zk3:2181 --fault-every 10s \\
-          --fault-command 'ssh {host} systemctl kill -s KILL zk@{id}' --start-command 'ssh {host} systemctl start zk@{id}'
+  Servers on other machines, killed through ssh and restarted by the shipped systemd unit:
+      loadgen verify -s zk1,zk2,zk3 --duration 2m --fault-every 10s \\
+          --fault-command 'ssh {host} systemctl kill -s KILL ringkeeper' --restarts-itself
 
   Check a history that was recorded before, without any server:
       loadgen verify --check seen.jsonl

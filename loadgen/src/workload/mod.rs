@@ -10,7 +10,6 @@ use crate::results::OpKind;
 use ringkeeper_core::jute::{Create, List, MultiOp, OPEN_ACL, OpCode, Request, Response, SetData, append_request};
 use serde::Deserialize;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -165,7 +164,7 @@ const LARGEST_MULTI: usize = 1_000;
 
 /// Kinds of operations with their weights.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
-#[serde(try_from = "TextOrTable")]
+#[serde(try_from = "toml::Value")]
 pub struct Mix {
     /// Kinds with their weights, which may have any sum.
     weights: Vec<(OpKind, f64)>,
@@ -221,7 +220,7 @@ impl Mix {
         for (name, weight) in parts {
             let kind = mix.kind(name)?;
             if !(weight.is_finite() && weight >= 0.0) {
-                return Err(format!("weight {weight} of {name}: it must not be negative"));
+                return Err(format!("weight {weight} of {name}: it must be finite and not negative"));
             }
             if mix.weights.iter().any(|(known, _)| *known == kind) {
                 return Err(format!("{} is named twice", kind.name()));
@@ -276,28 +275,35 @@ impl FromStr for Mix {
         let mut parts = Vec::new();
         for part in text.split(',') {
             let (name, weight) = part.split_once('=').ok_or_else(|| format!("{part:?}: write KIND=WEIGHT"))?;
-            let weight: f64 = weight.trim().parse().map_err(|_| format!("{weight:?} is no number"))?;
+            let weight: f64 = weight.trim().parse().map_err(|_| format!("{}: {weight:?} is no number", name.trim()))?;
             parts.push((name.trim(), weight));
         }
         Mix::of(parts.into_iter())
     }
 }
 
-/// Text as on the command line, or a table.
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "\"get=80,set=20\" or { get = 80, set = 20 }")]
-enum TextOrTable {
-    Text(String),
-    Table(BTreeMap<String, f64>),
-}
-
-impl TryFrom<TextOrTable> for Mix {
+/// Reads a text as on the command line, or a table of weights.
+impl TryFrom<toml::Value> for Mix {
     type Error = String;
 
-    fn try_from(said: TextOrTable) -> Result<Mix, String> {
-        match said {
-            TextOrTable::Text(text) => text.parse(),
-            TextOrTable::Table(table) => Mix::of(table.iter().map(|(name, weight)| (name.as_str(), *weight))),
+    fn try_from(value: toml::Value) -> Result<Mix, String> {
+        use toml::Value::{Float, Integer, String as Text, Table};
+        let weight = |name: &str, value: &toml::Value| {
+            let number = match value {
+                Integer(number) => Some(*number as f64),
+                Float(number) => Some(*number),
+                Text(text) => text.trim().parse().ok(),
+                _ => None,
+            };
+            number.ok_or_else(|| format!("the weight of {name} must be a number, not {value}"))
+        };
+        match &value {
+            Text(text) => text.parse(),
+            Table(table) => {
+                let parts = table.iter().map(|(name, value)| Ok((name.as_str(), weight(name, value)?)));
+                Mix::of(parts.collect::<Result<Vec<_>, String>>()?.into_iter())
+            }
+            _ => Err("write \"get=80,set=20\" or { get = 80, set = 20 }".into()),
         }
     }
 }

@@ -1,6 +1,10 @@
 //! Shared parts of the tests: a server that answers with canned replies, and loadgen as a child process.
 
+pub mod comparison;
 pub mod ensemble;
+#[path = "../../../engine/server/tests/support/network.rs"]
+#[allow(dead_code, reason = "only the server's tests cut the network")]
+pub mod network;
 #[path = "../../src/null_server.rs"]
 pub mod null_server;
 #[path = "../../../engine/server/tests/support/ports.rs"]
@@ -12,7 +16,7 @@ pub use ports::free_port;
 
 use base64::Engine as _;
 use hdrhistogram::serialization::Deserializer;
-use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
+use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry, Tag};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -95,8 +99,17 @@ pub fn logged_by(arguments: &str) -> (Ran, BTreeMap<String, u64>) {
     (ran, operations_in(&std::fs::read(log.path()).unwrap()))
 }
 
-/// Counts the operations in an HdrHistogram log by tag, with an independent reader.
+/// Counts the operations in an HdrHistogram log by tag; those without one are under "".
 pub fn operations_in(log: &[u8]) -> BTreeMap<String, u64> {
+    let mut sums = BTreeMap::new();
+    for (tag, _, operations) in intervals_in(log) {
+        *sums.entry(tag).or_default() += operations;
+    }
+    sums
+}
+
+/// Returns tag, start in seconds and number of operations of each interval of an HdrHistogram log.
+pub fn intervals_in(log: &[u8]) -> Vec<(String, f64, u64)> {
     let entries = IntervalLogIterator::new(log).map(|entry| entry.expect("a log"));
     let histograms = entries.filter_map(|entry| match entry {
         LogEntry::Interval(interval) => Some(interval),
@@ -106,7 +119,8 @@ pub fn operations_in(log: &[u8]) -> BTreeMap<String, u64> {
         let bytes = base64::engine::general_purpose::STANDARD.decode(text).unwrap();
         Deserializer::new().deserialize::<u64, _>(&mut &bytes[..]).unwrap().len()
     };
-    histograms.map(|i| (i.tag().expect("a tag").as_str().to_owned(), read(i.encoded_histogram()))).collect()
+    let tag = |tag: Option<Tag<'_>>| tag.map_or_else(String::new, |tag| tag.as_str().to_owned());
+    histograms.map(|i| (tag(i.tag()), i.start_timestamp().as_secs_f64(), read(i.encoded_histogram()))).collect()
 }
 
 /// Sends a signal to a child process.

@@ -10,10 +10,10 @@
 //! The namespaces have no names: descriptors and processes hold them, and the kernel takes them away with the last of
 //! these, bridges and links included. So nothing is left behind, however a test ends.
 
-use super::server::enter;
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
 use std::thread;
@@ -98,6 +98,17 @@ fn own_namespace() -> Result<OwnedFd, String> {
         return Err(format!("no network namespace can be made (root may): {}", std::io::Error::last_os_error()));
     }
     File::open("/proc/thread-self/ns/net").map(OwnedFd::from).map_err(|e| format!("/proc/thread-self/ns/net: {e}"))
+}
+
+/// Makes the process run in this network namespace.
+pub fn enter(command: &mut Command, namespace: Arc<OwnedFd>) {
+    // SAFETY: setns is async-signal-safe and touches only the new process; the descriptor is kept open by the closure.
+    unsafe {
+        command.pre_exec(move || match libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) {
+            0 => Ok(()),
+            _ => Err(std::io::Error::last_os_error()),
+        })
+    };
 }
 
 /// Runs `ip` with these arguments, in a server's namespace or in this thread's.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -237,7 +237,7 @@ impl Server {
         command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
         dies_with_us(&mut command);
         if let Some(namespace) = self.namespace.clone() {
-            enter(&mut command, namespace);
+            super::network::enter(&mut command, namespace);
         }
         self.child = Some(command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}")));
     }
@@ -428,12 +428,6 @@ pub fn checked(result: libc::c_int) -> io::Result<()> {
 pub fn dies_with_us(command: &mut Command) {
     // SAFETY: prctl is async-signal-safe and touches only the new process.
     unsafe { command.pre_exec(|| checked(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))) };
-}
-
-/// Makes the process run in this network namespace.
-pub fn enter(command: &mut Command, namespace: Arc<OwnedFd>) {
-    // SAFETY: setns is async-signal-safe and touches only the new process; the descriptor is kept open by the closure.
-    unsafe { command.pre_exec(move || checked(libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET))) };
 }
 
 fn metric_in(mntr: &str, name: &str) -> Option<i64> {

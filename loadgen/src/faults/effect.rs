@@ -1,0 +1,156 @@
+//! Checks that a fault had an effect. A fault command that does nothing would otherwise look like an excellent result.
+
+use super::{Role, Server, ask};
+use anyhow::{Result, bail};
+use std::net::SocketAddr;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// Time between two checks of the server. One that lags by more than this counts as affected.
+const POLL: Duration = Duration::from_millis(100);
+const ADVICE: &str = "check the fault command; if it takes effect late, raise --downtime; if it is not meant to \
+                      interrupt the server, add --allow-no-effect";
+
+/// What `srvr` says of a server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct State {
+    role: Role,
+    zxid: Option<u64>,
+    /// Packets received since the process started.
+    received: Option<u64>,
+}
+
+impl State {
+    fn of(server: SocketAddr) -> State {
+        State::parse(&ask(server, "srvr").unwrap_or_default())
+    }
+
+    fn parse(srvr: &str) -> State {
+        let field = |name: &str| srvr.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+        State {
+            role: Role::parse(srvr),
+            zxid: field("Zxid: 0x").and_then(|hex| u64::from_str_radix(hex, 16).ok()),
+            received: field("Received: ").and_then(|count| count.parse().ok()),
+        }
+    }
+
+    fn epoch(&self) -> Option<u64> {
+        self.zxid.map(|zxid| zxid >> 32)
+    }
+}
+
+/// The ensemble before a fault.
+#[derive(Clone, Debug)]
+pub struct Before {
+    servers: Vec<SocketAddr>,
+    leader: usize,
+    target: usize,
+    states: Vec<State>,
+}
+
+impl Before {
+    pub fn take(servers: &[Server], leader: usize, target: usize) -> Before {
+        let servers: Vec<SocketAddr> = servers.iter().map(|server| server.address).collect();
+        let states = servers.iter().map(|server| State::of(*server)).collect();
+        Before { servers, leader, target, states }
+    }
+
+    /// Fails unless another server leads now, or the epoch has risen. The former leader is not asked: it may be paused.
+    pub fn require_new_leader(&self) -> Result<()> {
+        let others = self.servers.iter().enumerate().filter(|(at, _)| *at != self.leader);
+        // A busy server may miss the timeout of one query.
+        if others.cycle().take(3 * (self.servers.len() - 1)).any(|(_, server)| self.shows_election(&State::of(*server)))
+        {
+            return Ok(());
+        }
+        bail!("no failover happened: {} is still the leader, in the same epoch; {ADVICE}", self.servers[self.leader])
+    }
+
+    fn shows_election(&self, other: &State) -> bool {
+        let before = self.states.iter().filter_map(State::epoch).max();
+        other.role == Role::Leader || before.is_some() && other.epoch() > before
+    }
+
+    /// Returns true if the target is down, has restarted, has a new leader, or lacks what the leader had one poll ago.
+    fn shows_effect(&self, target: &State, leader_zxid: Option<u64>) -> bool {
+        let before = &self.states[self.target];
+        let less = |now: Option<u64>, then: Option<u64>| now.zip(then).is_some_and(|(now, then)| now < then);
+        let elected = less(self.states.iter().filter_map(State::epoch).max(), target.epoch());
+        let stalled = less(target.zxid, leader_zxid);
+        !target.role.serves()
+            || target.role != before.role
+            || less(target.received, before.received)
+            || elected
+            || stalled
+    }
+
+    /// Starts to watch the target for any effect.
+    pub fn watch(self) -> EffectWatch {
+        let (running, finished) = channel::<()>();
+        let target = self.servers[self.target];
+        let thread = std::thread::spawn(move || {
+            let mut leader_zxid = None;
+            loop {
+                let last = finished.recv_timeout(POLL) != Err(RecvTimeoutError::Timeout);
+                // A last poll may come early: then some lag is normal.
+                let affected = self.shows_effect(&State::of(target), leader_zxid.filter(|_| !last));
+                if affected || last {
+                    return affected || self.require_new_leader().is_ok();
+                }
+                leader_zxid = State::of(self.servers[self.leader]).zxid;
+            }
+        });
+        EffectWatch { target, running, thread }
+    }
+}
+
+/// Polls the target of a fault command in a thread.
+#[derive(Debug)]
+pub struct EffectWatch {
+    target: SocketAddr,
+    running: Sender<()>,
+    thread: JoinHandle<bool>,
+}
+
+impl EffectWatch {
+    /// Fails unless an effect was seen.
+    pub fn finish(self) -> Result<()> {
+        drop(self.running);
+        if self.thread.join().unwrap_or(false) {
+            return Ok(());
+        }
+        bail!("the fault had no effect: {} served and kept up with the ensemble throughout; {ADVICE}", self.target)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn state(mode: &str, zxid: &str, received: u32) -> State {
+        State::parse(&format!("Received: {received}\nZxid: 0x{zxid}\nMode: {mode}\n"))
+    }
+
+    fn before() -> Before {
+        let states = vec![state("leader", "200000005", 50), state("follower", "100000009", 50)];
+        Before { servers: Vec::new(), leader: 0, target: 1, states }
+    }
+
+    #[test]
+    fn an_election_shows_as_a_new_leader_or_a_new_epoch() {
+        assert!(before().shows_election(&state("leader", "200000005", 60)), "ClickHouse Keeper has no epochs");
+        assert!(before().shows_election(&state("follower", "300000001", 60)), "the same server may win again");
+        assert!(!before().shows_election(&state("follower", "200000099", 60)));
+        assert!(!before().shows_election(&State::parse("")));
+    }
+
+    #[test]
+    fn a_follower_is_affected_if_it_is_down_restarted_or_stalled() {
+        let affected = |target: State| before().shows_effect(&target, Some(0x2_0000_0020));
+        assert!(!affected(state("follower", "200000030", 60)));
+        assert!(affected(State::parse("")));
+        assert!(affected(state("follower", "200000030", 3)));
+        assert!(affected(state("follower", "200000010", 60)));
+    }
+}

@@ -1,0 +1,153 @@
+//! Throughput/latency curves: p50 and p99 against the achieved rate, over measurements that differ only in their load.
+
+use super::draw::{Axis, Picture, Sheet};
+use super::material::{LoadPoint, Measurement};
+use super::page::Section;
+use super::subject::{self, Spread, Unit};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+
+/// Levels of load that make a curve: two rates are enough, two numbers of clients are usually two separate questions.
+const FEWEST_RATES: usize = 2;
+const FEWEST_CONCURRENCIES: usize = 3;
+/// Ratio of the highest to the lowest rate from which the axis is logarithmic.
+const WIDE: f64 = 20.0;
+
+/// The curve to which a run belongs, and its place on it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct CurvePosition {
+    /// The workload without its level. Equal for all runs of a curve.
+    family: String,
+    title: String,
+    /// The offered rate of an open loop, the connections of a closed loop.
+    level: f64,
+}
+
+impl CurvePosition {
+    pub fn of(settings: &Map<String, Value>) -> CurvePosition {
+        let mut family = subject::workload(settings);
+        let is_open =
+            ["rate", "until_saturated"].iter().any(|key| family.get(*key).is_some_and(|value| !value.is_null()));
+        family.remove("until_saturated");
+        let level = family.remove(if is_open { "rate" } else { "connections" }).and_then(|level| level.as_f64());
+        let varied = if is_open { "open loop at rising rates" } else { "closed loop with more and more connections" };
+        let title = format!("{}; {varied}", subject::title("run", &family));
+        CurvePosition { family: Value::Object(family).to_string(), title, level: level.unwrap_or_default() }
+    }
+
+    /// Returns the position on another curve, which is measured under the condition that `suffix` names.
+    pub fn with_suffix(&self, suffix: &str) -> CurvePosition {
+        CurvePosition { family: self.family.clone() + suffix, title: self.title.clone() + suffix, level: self.level }
+    }
+}
+
+/// The points of one system by their level, as the bits of a positive number, which sort as the number does.
+type Levels = BTreeMap<u64, Vec<LoadPoint>>;
+
+type Latency = fn(&LoadPoint) -> f64;
+
+struct Curves<'s> {
+    position: &'s CurvePosition,
+    /// Style, label and points of each system.
+    lines: Vec<(usize, &'s str, Levels)>,
+}
+
+/// Returns a picture for each family of measurements with enough levels of load.
+pub fn pictures(sections: &[Section]) -> Vec<Picture> {
+    let mut families: Vec<Curves<'_>> = Vec::new();
+    for system in sections.iter().flat_map(|section| &section.systems) {
+        for measurement in &system.measurements {
+            let Some(position) = &measurement.position else { continue };
+            let at = families.iter().position(|known| known.position.family == position.family).unwrap_or_else(|| {
+                families.push(Curves { position, lines: Vec::new() });
+                families.len() - 1
+            });
+            families[at].add(system.style, &system.label, position.level, measurement);
+        }
+    }
+    let drawn = families.iter().filter(|curves| curves.has_enough_levels());
+    drawn.enumerate().map(|(at, curves)| curves.draw(format!("00-throughput-latency-{}", at + 1))).collect()
+}
+
+impl<'s> Curves<'s> {
+    fn add(&mut self, style: usize, label: &'s str, level: f64, measurement: &Measurement) {
+        let at = self.lines.iter().position(|(known, ..)| *known == style).unwrap_or_else(|| {
+            self.lines.push((style, label, Levels::new()));
+            self.lines.len() - 1
+        });
+        for point in &measurement.load_points {
+            self.lines[at].2.entry(point.offered.unwrap_or(level).abs().to_bits()).or_default().push(*point);
+        }
+    }
+
+    fn has_enough_levels(&self) -> bool {
+        let is_open = |levels: &Levels| levels.values().flatten().any(|point| point.offered.is_some());
+        let fewest = |levels: &Levels| if is_open(levels) { FEWEST_RATES } else { FEWEST_CONCURRENCIES };
+        self.lines.iter().any(|(_, _, levels)| levels.len() >= fewest(levels))
+    }
+
+    fn draw(&self, name: String) -> Picture {
+        let lines: Vec<_> = self.lines.iter().map(|(style, label, levels)| (*style, *label, medians(levels))).collect();
+        let points = || lines.iter().flat_map(|(_, _, points)| points);
+        let mut sheet = Sheet::new("Latency against throughput", &self.position.title);
+        sheet.legend(&lines.iter().map(|(style, label, _)| (*style, (*label).to_owned())).collect::<Vec<_>>());
+        let rates = || points().map(|point| point.achieved);
+        let is_wide = Spread::of(rates()).is_some_and(|rates| rates.min > 0.0 && rates.max > WIDE * rates.min);
+        let overload =
+            if points().any(LoadPoint::is_overloaded) { " (a ring: the offered rate was not reached)" } else { "" };
+        let x_title = format!("achieved operations per second{overload}");
+        let x = if is_wide {
+            Axis::log(&x_title, Unit::Rate, rates())
+        } else {
+            Axis::from_zero(&x_title, Unit::Rate, rates())
+        };
+        let percentiles: [(&str, Latency); 2] = [("p50", |point| point.p50), ("p99", |point| point.p99)];
+        for (percentile, latency) in percentiles {
+            let y = Axis::log(&format!("{percentile} latency"), Unit::Time, points().map(latency));
+            let panel = sheet.panel(170.0, x.clone(), y);
+            for (style, label, points) in &lines {
+                let path = panel.path(points.iter().map(|point| (point.achieved, latency(point))));
+                sheet.canvas.trace(*style, "main", &path);
+                for (point, place) in points.iter().zip(path) {
+                    if point.is_overloaded() {
+                        sheet.canvas.ring(*style, place);
+                    }
+                    sheet.canvas.point(*style, place, &format!("{label}: {}", describe(point)));
+                }
+            }
+        }
+        let each = lines.iter().map(|(_, label, points)| {
+            format!("{label}: {}.", points.iter().map(describe).collect::<Vec<_>>().join("; "))
+        });
+        sheet.finish(name, each.collect::<Vec<_>>().join(" "))
+    }
+}
+
+/// Returns the median of the repetitions at each level, up to the first overloaded level after which none holds: beyond it,
+/// latency only tells how long the run was.
+fn medians(levels: &Levels) -> Vec<LoadPoint> {
+    let median = |points: &Vec<LoadPoint>| {
+        let of = |value: fn(&LoadPoint) -> f64| Spread::of(points.iter().map(value)).map(|spread| spread.median);
+        let (achieved, p50, p99) = (of(|point| point.achieved)?, of(|point| point.p50)?, of(|point| point.p99)?);
+        Some(LoadPoint { offered: points.first()?.offered, achieved, p50, p99 })
+    };
+    let mut points: Vec<LoadPoint> = levels.values().filter_map(median).collect();
+    if let Some(last_held) = points.iter().rposition(|point| !point.is_overloaded()) {
+        points.truncate(last_held + 2);
+    }
+    points
+}
+
+fn describe(point: &LoadPoint) -> String {
+    let offered = point.offered.map_or_else(String::new, |rate| format!(" of {} offered", Unit::Rate.exact(rate)));
+    let [p50, p99] = [point.p50, point.p99].map(|ns| Unit::Time.exact(ns));
+    format!("{} achieved{offered}, p50 {p50}, p99 {p99}", Unit::Rate.exact(point.achieved))
+}
+
+/// Returns true if all measurements belong to the same curve.
+pub fn is_one_family(sections: &[Section]) -> bool {
+    let measurements = sections.iter().flat_map(|section| &section.systems).flat_map(|system| &system.measurements);
+    let mut families = measurements.map(|measurement| Some(&measurement.position.as_ref()?.family));
+    families.next().is_some_and(|first| first.is_some() && families.all(|family| family == first))
+}
