@@ -15,8 +15,8 @@ import sys
 import tempfile
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
-BIN = ROOT / "target/release"
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+BIN = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release"
 CLASS_PATH = os.environ.get(
     "ZOOKEEPER_CLASS_PATH", "/usr/share/java/slf4j-simple.jar:/usr/share/java/zookeeper.jar:/usr/share/java/*"
 )
@@ -118,15 +118,15 @@ class Servers:
         status = pathlib.Path(f"/proc/{self.processes[0].pid}/status").read_text()
         return int(re.search(rf"{field}:\s+(\d+) kB", status)[1]) * 1024
 
-    def processor_seconds(self):
+    def cpu_seconds(self):
         """What they have taken until now, to the nanosecond."""
-        return sum(processor_seconds(process.pid) for process in self.processes)
+        return sum(cpu_seconds(process.pid) for process in self.processes)
 
     def remove(self):
         shutil.rmtree(self.dir)
 
 
-def processor_seconds(pid):
+def cpu_seconds(pid):
     # clock_getcpuclockid(3), which Python lacks: unlike those of /proc this clock keeps what ended threads have taken.
     return time.clock_gettime((~pid << 3) | 2)
 
