@@ -45,8 +45,7 @@ impl Campaign<'_> {
     pub fn round(&mut self) -> Result<Option<(Record, Option<Error>)>> {
         // Servers that were killed again must be waited for, or they stay as zombies.
         self.processes.retain_mut(|process| matches!(process.try_wait(), Ok(None)));
-        let (servers, patience, stop) = (self.servers.clone(), self.args.faults.patience, self.stop.clone());
-        let leader = self.meanwhile(spawn(move || faults::await_leader(&servers, patience, &stop)))?;
+        let leader = self.await_leader()?;
         let before = self.readings()?;
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
         let mut fault = self.args.faults.aim(&self.servers[target])?;
@@ -79,8 +78,13 @@ impl Campaign<'_> {
         record.undone = self.fleet.now();
         match fault.undo(self.stop.clone()).and_then(|returning| self.meanwhile(returning)) {
             Ok(process) => {
-                record.returned = Some(self.fleet.now());
                 self.processes.extend(process);
+                // A leader that was paused or partitioned claims to serve until it learns of its successor.
+                match self.await_leader() {
+                    Ok(_) => record.returned = Some(self.fleet.now()),
+                    Err(_) if self.stop.is_set() => {}
+                    Err(error) => failure = failure.or(Some(error)),
+                }
             }
             Err(error) => failure = failure.or(Some(error)),
         }
@@ -97,6 +101,12 @@ impl Campaign<'_> {
         effect?;
         record.change = phases::change(&before, &self.readings()?, record.fault_us);
         Ok(Some((record, failure)))
+    }
+
+    /// Waits until one server leads and all others follow.
+    fn await_leader(&mut self) -> Result<usize> {
+        let (servers, patience, stop) = (self.servers.clone(), self.args.faults.patience, self.stop.clone());
+        self.meanwhile(spawn(move || faults::await_leader(&servers, patience, &stop)))
     }
 
     fn gather(&mut self) -> Result<()> {

@@ -319,7 +319,7 @@ pub fn outcome<T>(task: Task<T>) -> Result<T> {
 /// Time for a server to answer. A paused one accepts connections and does not answer.
 const PATIENCE: Duration = Duration::from_millis(1000);
 /// Time before all servers are asked again.
-const AGAIN: Duration = Duration::from_millis(50);
+const AGAIN: Duration = Duration::from_millis(20);
 /// Maximum length of an answer.
 const ANSWER: u64 = 64 << 10;
 
