@@ -73,8 +73,7 @@ impl UringDevice {
                 "{obstacle}, which this log driver needs: use the driver `auto` or `thread`"
             )));
         }
-        let (ring, ended) =
-            Ring::new(Arc::clone(&completions), config.sync_delay).attempt(|| "making an io_uring".into())?;
+        let (ring, ended) = Ring::new(Arc::clone(&completions), config).attempt(|| "making an io_uring".into())?;
         let ring = Rc::new(RefCell::new(ring));
         let reaper = spawn_local(reap(Rc::downgrade(&ring), ended));
         let name = segment_name(current);
@@ -211,11 +210,15 @@ struct Ring {
 
 impl Ring {
     /// Makes a ring, and the eventfd that becomes readable when an operation has ended.
-    fn new(completions: Arc<Completions>, sync_delay: Duration) -> io::Result<(Ring, Arrivals)> {
+    fn new(completions: Arc<Completions>, config: &LogConfig) -> io::Result<(Ring, Arrivals)> {
         // Completions are posted when this thread asks for them, and do not interrupt it. This needs Linux 6.1.
         let mut deferred = IoUring::builder();
         deferred.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
-        let uring = deferred.build(ENTRIES).or_else(|_| IoUring::new(ENTRIES))?;
+        // The kernel signals the eventfd only for the first entry of its list of deferred work, so of two operations that
+        // end together, one could go unnoticed.
+        let is_serial = config.durability == Durability::Always && config.writes_in_flight == 1;
+        let deferred = is_serial.then(|| deferred.build(ENTRIES).ok()).flatten();
+        let uring = deferred.map_or_else(|| IoUring::new(ENTRIES), Ok)?;
         // SAFETY: no pointers; the descriptor is checked before it is owned.
         let eventfd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
         if eventfd < 0 {
@@ -225,7 +228,7 @@ impl Ring {
         let eventfd = unsafe { OwnedFd::from_raw_fd(eventfd) };
         uring.submitter().register_eventfd(eventfd.as_raw_fd())?;
         let ended = Arrivals::new(eventfd)?;
-        let sync_delay = (!sync_delay.is_zero()).then(|| sync_delay.into());
+        let sync_delay = (!config.sync_delay.is_zero()).then(|| config.sync_delay.into());
         Ok((Ring { sync_delay, uring, under_way: ManuallyDrop::default(), spare: Vec::new(), completions }, ended))
     }
 
@@ -260,17 +263,12 @@ impl Ring {
 
     /// Takes completed operations out of the ring and answers them.
     fn reap(&mut self) {
+        // Not in a loop: the kernel may leave the flag set with no work behind it.
+        if self.uring.submission().taskrun() {
+            self.enter();
+        }
         loop {
-            let next = self.uring.completion().next();
-            let Some(entry) = next else {
-                // The eventfd is signalled only when the kernel's list of deferred work stops being empty. Work that one
-                // call leaves in the list shows in this flag alone, and nothing would wake us for it.
-                if !self.uring.submission().taskrun() {
-                    return;
-                }
-                self.enter();
-                continue;
-            };
+            let Some(entry) = self.uring.completion().next() else { return };
             let operation = self.under_way[entry.user_data() as usize].take();
             let operation = operation.expect("the kernel answers once");
             match (operation.delay, &self.sync_delay) {
