@@ -234,7 +234,8 @@ fn a_jvm_is_warmed_up_before_anything_is_measured() {
     assert!(number(&result["warm_ups"][0], "seconds") >= 30.0, "{:#}", result["warm_ups"]);
     let run = &result["cells"][0]["repetitions"][0];
     assert_eq!(run["warm_up"]["basis"], "cpu");
-    assert!(number(run, "warm_up/seconds") >= 5.0 && number(run, "fsync/writes_per_fsync") >= 0.5, "{run:#}");
+    assert!(number(run, "warm_up/seconds") >= 5.0, "{run:#}");
+    assert!(run["fsync"]["writes_per_fsync"].is_null(), "a standalone ZooKeeper counts reads, too: {run:#}");
 }
 
 #[test]
