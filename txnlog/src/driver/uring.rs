@@ -214,10 +214,9 @@ impl Ring {
         // Completions are posted when this thread asks for them, and do not interrupt it. This needs Linux 6.1.
         let mut deferred = IoUring::builder();
         deferred.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
-        // The kernel signals the eventfd only for the first entry of its list of deferred work, so of two operations that
-        // end together, one could go unnoticed.
-        let is_serial = config.durability == Durability::Always && config.writes_in_flight == 1;
-        let deferred = is_serial.then(|| deferred.build(ENTRIES).ok()).flatten();
+        // With several operations in flight, Linux 7.3 at times leaves deferred completions pending without signalling the
+        // eventfd, and the log would wait for ever. With one operation, or without deferral, every completion is signalled.
+        let deferred = config.is_serial().then(|| deferred.build(ENTRIES).ok()).flatten();
         let uring = deferred.map_or_else(|| IoUring::new(ENTRIES), Ok)?;
         // SAFETY: no pointers; the descriptor is checked before it is owned.
         let eventfd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
@@ -263,7 +262,6 @@ impl Ring {
 
     /// Takes completed operations out of the ring and answers them.
     fn reap(&mut self) {
-        // Not in a loop: the kernel may leave the flag set with no work behind it.
         if self.uring.submission().taskrun() {
             self.enter();
         }

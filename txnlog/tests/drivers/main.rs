@@ -110,18 +110,13 @@ async fn wait(log: &mut Log, mut wanted: impl FnMut(&LogEvent) -> bool) {
                 return;
             }
         }
-        let ready = log.ready();
-        match log.next_deadline() {
-            Some((at, _)) => {
-                let (mut ready, mut over) = (pin!(ready), pin!(ringkeeper_runtime::sleep(at.since(now()))));
-                poll_fn(|cx| match ready.as_mut().poll(cx) {
-                    Poll::Ready(()) => Poll::Ready(()),
-                    Poll::Pending => over.as_mut().poll(cx),
-                })
-                .await;
-            }
-            None => ready.await,
-        }
+        let pause = log.next_deadline().map_or(PATIENCE, |(at, _)| at.since(now()));
+        let (mut ready, mut over) = (pin!(log.ready()), pin!(ringkeeper_runtime::sleep(pause)));
+        poll_fn(|cx| match ready.as_mut().poll(cx) {
+            Poll::Ready(()) => Poll::Ready(()),
+            Poll::Pending => over.as_mut().poll(cx),
+        })
+        .await;
     }
 }
 
@@ -251,6 +246,33 @@ fn every_driver_adds_the_sync_delay() {
             });
         }
     }
+}
+
+/// The kernel loses a wake-up only if two operations complete at almost the same time, so this takes many rounds. No later
+/// operation is submitted that would hide the loss.
+#[test]
+fn no_completion_is_missed_with_several_operations_in_flight() {
+    const ROUNDS: u32 = 2500;
+    const FRAMES: u32 = 60;
+    let run = || {
+        let tmp = tempfile::tempdir().unwrap();
+        let dir = tmp.path().to_path_buf();
+        on_executor(Runtime::Epoll, move || async move {
+            let (segment_bytes, batch_bytes, sync_delay) = (4 << 20, 4096, Duration::from_micros(20));
+            let log_config = LogConfig { writes_in_flight: 4, segment_bytes, batch_bytes, sync_delay, ..config() };
+            let (recovery, disk, _, _) = recover(&dir, log_config);
+            let mut log = Log::go_live(recovery, &disk, DriverKind::UringFdatasync, now()).await.unwrap();
+            let epochs = Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() };
+            log.save_epochs(epochs);
+            wait(&mut log, |e| *e == LogEvent::EpochsSaved(epochs)).await;
+            for last in (1..=ROUNDS).map(|round| round * FRAMES) {
+                log.append(frames(last - FRAMES + 1, last));
+                durable(&mut log, last).await;
+            }
+            log.close(now).await.unwrap();
+        });
+    };
+    std::thread::scope(|scope| (0..3).for_each(|_| drop(scope.spawn(run))));
 }
 
 #[test]
