@@ -196,6 +196,23 @@ fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
 }
 
 #[test]
+fn a_start_command_gets_the_settings_of_its_variant_as_flags() {
+    let Some(program) = ringkeeper() else { return };
+    let (place, port) = (Place::new(), free_port());
+    let logs = place.path("it's a {config} disk");
+    let definition = format!(
+        "repetitions = 1\n[[variant]]\nname = 'c'\nkind = 'command'\naddresses = ['127.0.0.1:{port}']\n\
+         start = 'exec {} serve --data-dir {{dir}}/x --client-port {port} {{settings}}'\n\
+         settings = {{ clientPortAddress = '127.0.0.1', dataLogDir = \"{}\" }}\n{QUICK}",
+        program.display(),
+        logs.display()
+    );
+    place.compare(&definition).expect(0);
+    assert!(fs::read_dir(&logs).unwrap().count() > 0, "the server wrote its transaction log there");
+    place.assert_clean();
+}
+
+#[test]
 fn every_server_gets_a_log_directory_of_its_own_and_the_disk_of_the_data_is_reported() {
     let Some(_) = ringkeeper() else { return };
     let place = Place::new();
