@@ -108,7 +108,7 @@ def setup() -> str:
     others = "".join(f" `{name}.toml` ran on commit `{build}`." for name, build in builds.items() if build != commit)
     return "\n".join([
         f"- **Machine:** one {kind} with {machine['cores']} cores ({machine['cpu']}), {memory}, Linux {machine['kernel'].split('-')[0]}.",
-        f"- **Disk:** {machine['file_system'].split()[0]}; a synchronous write of 4 KiB takes {duration(way['latency_us']['p50'])}.",
+        f"- **Disk:** {machine['file_system'].split()[0]}; a synchronous write of 4 KiB through io_uring takes {duration(way['latency_us']['p50'])}.",
         f"- **Ringkeeper:** commit `{commit}`, release build, default settings; recorded on {day}.{others}",
         f"- **ZooKeeper:** {zookeeper.zookeeper_version()} on Java {recording['java']}; the initial warm-up took {warm_up}.",
         f"- **etcd:** {load('etcd')['etcd_version']}, default settings.",
@@ -127,8 +127,8 @@ def headline() -> str:
             ("Write latency under that load, p99", UNPIPELINED, "p99_us"),
             ("Write latency of a single client, p50", SINGLE, "p50_us"),
             ("Read throughput, 64 clients, unpipelined", "reads, 64 clients", "rate"),
-            ("Failover after a leader crash, median", "leader killed", "write_gap_p50_ms"),
-            ("Failover after a leader crash, longest", "leader killed", "write_gap_max_ms"),
+            ("Failover after SIGKILL of the leader, median of 12", "leader killed", "write_gap_p50_ms"),
+            ("Failover after SIGKILL of the leader, longest of 12", "leader killed", "write_gap_max_ms"),
         ]
     ]
     text = table(["", OURS, f"ZooKeeper {found.zookeeper_version()}", "Ratio"], rows)
@@ -136,7 +136,7 @@ def headline() -> str:
     highest = max(found.value(name, variant, "rate") for name in writes for variant in ZOOKEEPERS)
     if highest > found.value(PIPELINED, found.better_zookeeper(PIPELINED, "rate"), "rate"):
         ratio = found.value(PIPELINED, OURS, "rate") / highest
-        text += f"\n\nUnder open-loop overload, ZooKeeper reached {shown('rate', highest)}; against that, the first ratio is {ratio:.1f}."
+        text += f"\n\nZooKeeper's best write throughput in any workload was {shown('rate', highest)}; against that, the first row is {ratio:.1f}."
     return text + ("\n† marks a difference that is not significant in three runs." if "†" in text else "")
 
 
@@ -159,8 +159,8 @@ def cost() -> str:
 
     equal_load = [name for name in found.workloads if "offered" in name and not any(found.fell_behind(name, v) for v in found.variants)]
     rows = [row(name, name, "cpu_us_per_op") for name in closed_loops(found) + equal_load]
-    rows.append(row("resident memory after the first workload", PIPELINED, "rss_bytes"))
-    return table(["CPU per operation, all servers", *found.variants, "Ratio"], rows)
+    rows.append(row("resident memory under pipelined writes", PIPELINED, "rss_bytes"))
+    return table(["CPU per operation and memory, all servers", *found.variants, "Ratio"], rows)
 
 
 def latency() -> str:
@@ -182,7 +182,8 @@ def failover() -> str:
         rounds = sum(len(run["rounds"]) for run in runs[OURS])
         for label, key in [("median", "write_gap_p50_ms"), ("longest", "write_gap_max_ms")]:
             values = (found.plain(name, variant, key) for variant in found.variants)
-            rows.append([f"{name}: write downtime, {label} of {rounds}", *values, found.against_zookeeper(name, key)])
+            ratio = found.against_zookeeper(name, key) if name == "leader killed" else ""
+            rows.append([f"{name}: write downtime, {label} of {rounds}", *values, ratio])
         for label, group, count in [("connections to surviving servers lost", "survivors", "connections_lost"),
                                     ("acknowledged writes lost", "verification", "lost")]:
             rows.append([f"{name}: {label}", *(str(sum(run[group][count] for run in all_)) for all_ in runs.values()), ""])
@@ -198,7 +199,7 @@ def fsync() -> str:
          *(found.plain(name, variant, key) for key in keys)]
         for name in found.workloads for variant in found.variants
     ]
-    head = ["fsync", "Setting", "Throughput", "Ratio", "p50", "p99", "Writes per fsync", "fsyncs per server", "fsync p99"]
+    head = ["fsync", "Setting", "Throughput", "Ratio", "p50", "p99", "Writes per fsync", "fsyncs/s per server", "fsync p99"]
     return table(head, rows, labels=2)
 
 
@@ -216,7 +217,7 @@ def neighbours() -> str:
 
     def cell(name: str, variant: str) -> str:
         longest = max(found.value(name, variant, key) for key in ("read_max_us", "write_max_us"))
-        return f"{found.plain(name, variant, 'read_p99_us')} / {duration(longest)}"
+        return f"{found.plain(name, variant, 'read_p99_us')} / {found.plain(name, variant, 'write_p50_us')} / {duration(longest)}"
 
     def total(variant: str, key: str) -> str:
         return str(sum(run["rows"][0][key] for name in found.workloads for run in found.cells[name, variant]["repetitions"]))
@@ -255,7 +256,7 @@ def regions() -> str:
         "write p50 in another region": [place["writes_us"]["p50"] for place, led in places if not led],
         "read p50": [place["reads_us"]["p50"] for place, _ in places],
         "write downtime when the leader's region is partitioned": [cut["others_without_write_ms"] * 1e3 for cut in cuts if cut["led"]],
-        "from the end of a partition until its clients write": [cut["back_ms"] * 1e3 for cut in cuts],
+        "from the end of a partition until that region's clients write": [cut["back_ms"] * 1e3 for cut in cuts],
     }
     return table(["", "Median", "Maximum"], [[name, duration(statistics.median(us)), duration(max(us))] for name, us in measured.items()])
 

@@ -241,4 +241,5 @@ def run(directory, version):
     kept = len(recipes.said("(?m)^ok "))
     over, back = (median(pauses) for pauses in zip(*pauses, strict=True))
     print(f"{kept} recipes kept their promises", file=sys.stderr)
-    return f"{ROUNDS} rounds, {written:,} writes kept; pause {over:.1f} s, back {back:.1f} s"
+    print(f"median pause {over:.1f} s, on the way back {back:.1f} s", file=sys.stderr)
+    return f"{ROUNDS} rounds, {written:,} writes kept"
