@@ -137,7 +137,7 @@ def headline() -> str:
     if highest > found.value(PIPELINED, found.better_zookeeper(PIPELINED, "rate"), "rate"):
         ratio = found.value(PIPELINED, OURS, "rate") / highest
         text += f"\n\nZooKeeper's best write throughput in any workload was {shown('rate', highest)}; against that, the first row is {ratio:.1f}."
-    return text + ("\n† marks a difference that is not significant in three runs." if "†" in text else "")
+    return text + ("\n\n† marks a difference that is not significant in three runs." if "†" in text else "")
 
 
 def closed_loops(found: Comparison) -> list[str]:
