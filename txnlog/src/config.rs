@@ -104,6 +104,8 @@ settings! {
     pub struct SnapshotConfig {
         /// Snapshots to keep, with the log that the oldest of them needs. At least 1.
         pub keep: usize = 3,
+        /// Shortest time between two removals of older snapshots and their log, as long as half of each disk is free.
+        pub purge_interval: Duration = Duration::ZERO,
         /// zstd level; 1 is the fastest that compresses well, negative ones are faster still.
         pub level: i32 = 1,
         /// Bytes of state per compressed block.

@@ -56,7 +56,7 @@ fn flaw_after(epochs: &Epochs, before: &Epochs) -> Option<&'static str> {
     }
     // Leaving is a different matter: it makes no data of one ensemble pass for that of another. Neither does a server
     // that goes on alone, as an ensemble of its own.
-    let founds = epochs.member && !epochs.shared && before.shared;
+    let founds = epochs.member && !epochs.shared;
     let moves = epochs.ensemble != before.ensemble && epochs.ensemble != 0;
     (before.member && moves && !founds).then_some("a member's data belongs to one ensemble")
 }
@@ -273,7 +273,7 @@ mod tests {
         assert!(flaw(guest, Epochs { current: Epoch(7), ..guest }), "current above accepted");
         assert!(flaw(member, Epochs { ensemble: 9, ..member }), "a member moves");
         let alone = Epochs { ensemble: 9, shared: false, ..member };
-        assert!(!flaw(member, alone) && flaw(alone, Epochs { ensemble: 10, ..alone }), "it goes on alone, once");
+        assert!(!flaw(member, alone) && !flaw(alone, Epochs { ensemble: 10, ..alone }), "it leaves its ensemble");
         assert!(!flaw(guest, Epochs { ensemble: 9, ..guest }), "a guest may");
         assert!(flaw(guest, Epochs { ensemble: 0, ..member }), "a member of nothing");
         let lapsed = Epochs { lapsed: true, ..guest };

@@ -109,6 +109,7 @@ impl World {
             defects,
         };
         let snapshot = SnapshotConfig {
+            purge_interval: std::time::Duration::ZERO,
             keep: r.pick(&[1, 2, 3]),
             level: 1,
             block_bytes: r.pick(&[256, 1024, 4096]),

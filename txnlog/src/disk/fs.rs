@@ -85,11 +85,13 @@ const SYNCHRONOUS: [i64; 4] =
     [libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC, libc::BTRFS_SUPER_MAGIC, libc::F2FS_SUPER_MAGIC];
 
 fn has_synchronous_writes(dir: &File) -> bool {
+    file_system(dir).is_some_and(|found| SYNCHRONOUS.contains(&found.f_type))
+}
+
+fn file_system(dir: &File) -> Option<libc::statfs> {
     let mut found = MaybeUninit::<libc::statfs>::uninit();
     // SAFETY: the descriptor is open, and the structure is written before it is read.
-    unsafe {
-        libc::fstatfs(dir.as_raw_fd(), found.as_mut_ptr()) == 0 && SYNCHRONOUS.contains(&found.assume_init().f_type)
-    }
+    unsafe { (libc::fstatfs(dir.as_raw_fd(), found.as_mut_ptr()) == 0).then(|| found.assume_init()) }
 }
 
 /// Makes the directory and, on the way, every missing parent; each new name is synced.
@@ -157,6 +159,14 @@ fn probe(path: &Path) -> io::Result<bool> {
 }
 
 impl Disk for FsDisk {
+    fn is_half_free(&self) -> bool {
+        File::open(&self.dir)
+            .ok()
+            .as_ref()
+            .and_then(file_system)
+            .is_some_and(|found| found.f_bavail >= found.f_blocks / 2)
+    }
+
     fn describe(&self, name: &str) -> String {
         self.dir.join(name).display().to_string()
     }

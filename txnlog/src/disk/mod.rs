@@ -37,6 +37,10 @@ pub trait Disk: Send + Sync {
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes all changes of names durable.
     fn sync_dir(&self) -> io::Result<()>;
+    /// Returns true if at least half of the file system is known to be free.
+    fn is_half_free(&self) -> bool {
+        false
+    }
     /// Makes the directory again if it was removed under a running server.
     fn make_again(&self) -> io::Result<()> {
         Ok(())

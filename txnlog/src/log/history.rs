@@ -8,8 +8,9 @@ use crate::error::{Attempt, LogFailed, OpenError};
 use crate::segment::sync_dir;
 use crate::snapshot::task::{self, Making, SnapshotEnd, SnapshotTask};
 use crate::snapshot::{Origin, SnapshotHead, snapshot_name};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::ids::{Instant, Zxid};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 pub(super) struct Snapshot {
     head: SnapshotHead,
@@ -80,7 +81,8 @@ impl Log {
         self.snapshots.retain(|&z| z <= to);
         self.generation += 1;
         self.writer.cut_back(to);
-        self.writer.release_through(task::plan(&self.snapshots, self.snapshot_config.keep).log_through);
+        self.writer
+            .release_through(task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config)).log_through);
         self.invariants();
         Ok(())
     }
@@ -200,14 +202,14 @@ impl Log {
         }
     }
 
-    pub(super) fn snapshot_ended(&mut self, end: SnapshotEnd, events: &mut Vec<LogEvent>) {
+    pub(super) fn snapshot_ended(&mut self, now: Instant, end: SnapshotEnd, events: &mut Vec<LogEvent>) {
         let Some(snapshot) = self.snapshot.take() else { return };
         let SnapshotEnd { zxid, result, named } = end;
         let installed = snapshot.origin == Origin::Installed;
         match result {
             // The next one removes its file; until then the log itself says that it does not count.
             Ok(()) if snapshot.void => self.snapshot_failed(zxid, "the log was cut back before it".into(), events),
-            Ok(()) => self.take_up(zxid, installed),
+            Ok(()) => self.take_up(now, zxid, installed),
             Err(error) if installed && named => {
                 // The next start may or may not find it; to go on in the old history would contradict it.
                 let what = format!("installing the snapshot of {zxid}");
@@ -224,7 +226,7 @@ impl Log {
 
     /// Adopts a new snapshot. Snapshots that it makes superfluous are removed in the background; only then may the log
     /// release its segments.
-    fn take_up(&mut self, zxid: Zxid, installed: bool) {
+    fn take_up(&mut self, now: Instant, zxid: Zxid, installed: bool) {
         if installed {
             self.snapshots.clear();
             self.generation += 1;
@@ -232,12 +234,15 @@ impl Log {
         }
         self.snapshots.retain(|&z| z != zxid);
         self.snapshots.push(zxid);
-        let plan = task::plan(&self.snapshots, self.snapshot_config.keep);
+        self.retention.snapshot_taken(now, &self.snapshot_config);
+        let plan = task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
         self.snapshots.retain(|z| !plan.snapshots.contains(z));
         self.purging = Some(zxid);
         let (disk, defects) = (Arc::clone(&self.dirs.data), self.log_config.defects);
         let kept = self.snapshots.clone();
+        let (log, has_space) = (Arc::clone(&self.dirs.log), Arc::clone(&self.retention.has_space));
         let job = Job::once("purge", Arc::clone(&self.completions), move || {
+            has_space.store(disk.is_half_free() && log.is_half_free(), Ordering::Relaxed);
             Completion::Purged(task::purge(&*disk, &kept, defects).map_err(|e| e.to_string()))
         });
         if let Err(e) = self.background.start(job) {
@@ -249,7 +254,7 @@ impl Log {
         let Some(zxid) = self.purging.take() else { return };
         match result {
             Ok(()) => {
-                let plan = task::plan(&self.snapshots, self.snapshot_config.keep);
+                let plan = task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
                 self.writer.release_through(plan.log_through);
             }
             // The log keeps its segments, too, and the next snapshot comes with another attempt.

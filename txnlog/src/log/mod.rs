@@ -23,6 +23,7 @@
 
 mod files;
 mod history;
+mod retention;
 #[cfg(test)]
 mod tests;
 
@@ -84,6 +85,7 @@ pub struct Log {
     /// Snapshots that exist, oldest first. Invariant: none is of a later transaction than the log's last written one.
     snapshots: Vec<Zxid>,
     snapshot: Option<Snapshot>,
+    retention: retention::Retention,
     /// The newest snapshot, while the files that it makes superfluous are being removed.
     purging: Option<Zxid>,
     /// Reads in flight, and the number of the newest.
@@ -160,6 +162,7 @@ impl Log {
             files: Files::new(entered, now),
             snapshots: repaired.snapshots,
             snapshot: None,
+            retention: retention::Retention::new(now),
             purging: None,
             reads: 0,
             next_ticket: 0,
@@ -241,7 +244,7 @@ impl Log {
                 }
             }
             Completion::Epochs(epochs, result) => self.epochs_ended(now, epochs, result, events),
-            Completion::Snapshot(end) => self.snapshot_ended(end, events),
+            Completion::Snapshot(end) => self.snapshot_ended(now, end, events),
             Completion::Recorded => self.recorded(),
             Completion::Found(found) => self.files_found(found, events),
             Completion::Purged(result) => self.purged(result, events),

@@ -1,0 +1,51 @@
+//! Decides when old snapshots and their log are removed. Copies of a running server's files need them to stay for a while.
+
+use crate::config::SnapshotConfig;
+use ringkeeper_core::ids::Instant;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+pub(super) struct Retention {
+    last_purge: Instant,
+    /// True if the newest snapshot has removed nothing.
+    is_deferred: bool,
+    /// Set by the job that follows each snapshot, because asking a file system may block.
+    pub(super) has_space: Arc<AtomicBool>,
+}
+
+impl Retention {
+    /// A start purges, as in ZooKeeper.
+    pub(super) fn new(now: Instant) -> Retention {
+        Retention { last_purge: now, is_deferred: false, has_space: Arc::new(AtomicBool::new(true)) }
+    }
+
+    /// Decides whether a new snapshot removes older ones.
+    pub(super) fn snapshot_taken(&mut self, now: Instant, config: &SnapshotConfig) {
+        self.is_deferred = now.since(self.last_purge) < config.purge_interval && self.has_space.load(Ordering::Relaxed);
+        if !self.is_deferred {
+            self.last_purge = now;
+        }
+    }
+
+    /// Returns the number of snapshots to keep now.
+    pub(super) fn keep(&self, config: &SnapshotConfig) -> usize {
+        if self.is_deferred { usize::MAX } else { config.keep }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn files_stay_for_the_interval_unless_space_is_short() {
+        let config = SnapshotConfig { purge_interval: Duration::from_nanos(100), ..SnapshotConfig::default() };
+        let mut retention = Retention::new(Instant(0));
+        for (now, has_space, purges) in [(99, true, false), (100, true, true), (150, true, false), (160, false, true)] {
+            retention.has_space.store(has_space, Ordering::Relaxed);
+            retention.snapshot_taken(Instant(now), &config);
+            assert_eq!(retention.keep(&config) == config.keep, purges, "at {now}");
+        }
+    }
+}
