@@ -29,17 +29,16 @@ fn strangers_are_turned_away_and_peers_told_why() {
         damaged[20] ^= 1;
         let other_ensemble = greeting(9, 3, |bytes| bytes[24] = b'X');
         let long_name = greeting(9, 3, |bytes| bytes[56] ^= 1);
-        let cases: [(&str, &[u8], Option<u8>); 10] = [
+        let cases: [(&str, &[u8], Option<u8>); 9] = [
             ("not the protocol", b"GET / HTTP/1.1\r\n\r\n", None),
             ("zeros", &[0; 64], None),
             ("damaged", &damaged, None),
-            ("versions", &greeting(9, 3, |bytes| (bytes[8], bytes[10]) = (4, 7)), Some(1)),
+            ("versions", &greeting(9, 3, |bytes| (bytes[8], bytes[10]) = (5, 7)), Some(1)),
             ("ensemble", &other_ensemble, Some(2)),
             ("ensemble with a long name", &long_name, Some(2)),
             ("own id", &greeting(3, 3, |_| {}), Some(3)),
             ("receiver", &greeting(9, 4, |_| {}), Some(4)),
             ("unknown", &greeting(8, 3, |_| {}), Some(5)),
-            ("direction", &greeting(1, 3, |_| {}), Some(6)),
         ];
         for (name, bytes, code) in cases {
             let bytes = bytes.to_vec();
@@ -122,7 +121,7 @@ fn the_one_who_connects_judges_too() {
             (greeting(2, 2, |_| {}).to_vec(), "same id"),
         ];
         for (answer, expected) in cases {
-            assert_eq!(dial_to(answer, expected).await, greeting(2, 1, |_| {}));
+            crate::peers::assert_greets(&dial_to(answer, expected).await, 2, 1);
         }
     });
 }
@@ -210,15 +209,13 @@ fn two_processes_do_not_take_a_link_from_each_other_for_ever() {
 #[test]
 fn a_server_that_does_not_come_is_asked_why() {
     on_executor(|| async {
-        let ((listen1, addr1), (listen2, addr2)) = (port(), port());
-        let nowhere = port().1;
-        let one = start(impatient(1, incarnation(1), listen1, &[(2, addr2)]));
-        // Its list has another address for server 1.
-        let two = start(config(2, listen2, &[(1, nowhere)]));
+        let ((listen1, _), (listen2, addr2), (_silent, elsewhere)) = (port(), port(), port());
+        // Its list has another address for server 1, where its connection is accepted and gets no answer.
+        let two = start(config(2, listen2, &[(1, elsewhere)]));
+        let one = start(config(1, listen1, &[(2, addr2)]));
         tells(&one, &["server 2 at", "does not connect to this server as it should"]).await;
         assert!(one.nothing_seen() && two.nothing_seen());
         assert_eq!(two.links.contradictions(), [""; 0], "it has been asked, and no more");
-        let _ = addr1;
     });
 }
 

@@ -167,8 +167,10 @@ fn servers_with_different_lists_are_linked() {
                 Outdated => vec![(id, port().1)],
                 Missing => vec![],
             };
-            let one = start(open(1, listen1, &entry(2, addr2, of_two)));
-            let two = start(open(2, listen2, &entry(1, addr1, of_one)));
+            // A stale DNS cache gives outdated addresses to servers that take no guests, too.
+            let guests = [of_two, of_one].contains(&Missing);
+            let one = start(LinksConfig { guests, ..config(1, listen1, &entry(2, addr2, of_two)) });
+            let two = start(LinksConfig { guests, ..config(2, listen2, &entry(1, addr1, of_one)) });
             linked(&one, &two).await;
             exchange(&one, &two).await;
             assert_eq!(one.links.stats(TWO).unwrap().connects, 1, "server 1 has {of_two:?}, server 2 has {of_one:?}");
@@ -274,6 +276,39 @@ fn a_joining_server_cannot_take_the_id_of_a_linked_peer() {
         wait_until(&linked, told, |all| all.contains(&linked)).await;
         assert_eq!(refusal(addr5, 1, incarnation(1)).await, 6, "this server connects to that process");
         assert!(one.nothing_seen() && five.nothing_seen());
+    });
+}
+
+#[test]
+fn a_server_that_awaits_its_peer_does_not_dial_it() {
+    on_executor(|| async {
+        let ((listen1, addr1), (listen2, addr2), (listen3, addr3)) = (port(), port(), port());
+        let one = start(config(1, listen1, &[(2, port().1)]));
+        let two = start(config(2, listen2, &[(1, addr1), (3, addr3)]));
+        two.links.await_peers([ONE].into_iter().collect());
+        // Server 2 dials the higher ID later than it would have dialled the lower one.
+        let three = start(open(3, listen3, &[]));
+        three.expect(Seen::Up(2, incarnation(2))).await;
+        two.expect(Seen::Up(3, incarnation(3))).await;
+        assert!(one.nothing_seen());
+        one.links.set_peers(list(&[(2, addr2)]));
+        linked(&one, &two).await;
+    });
+}
+
+#[test]
+fn the_process_at_the_listed_address_takes_the_link_from_a_copy() {
+    on_executor(|| async {
+        let ((listen1, addr1), (listen2, addr2), (elsewhere, _)) = (port(), port(), port());
+        let one = start(config(1, listen1, &[(2, addr2)]));
+        one.links.await_peers([TWO].into_iter().collect());
+        let copy = start(LinksConfig { incarnation: 77, ..config(2, elsewhere, &[(1, addr1)]) });
+        one.expect(Seen::Up(2, 77)).await;
+        let two = start(config(2, listen2, &[(1, addr1)]));
+        assert_eq!(one.down(2).await, LinkDown::Replaced);
+        linked(&one, &two).await;
+        copy.refused(1, "id").await;
+        exchange(&one, &two).await;
     });
 }
 

@@ -274,7 +274,7 @@ pub fn greeting(sender: u8, receiver: u8, change: impl FnOnce(&mut [u8; 64])) ->
     let mut bytes = [0; 64];
     bytes[..6].copy_from_slice(b"RKPEER");
     bytes[8] = 1;
-    bytes[10] = 3;
+    bytes[10] = 4;
     bytes[12] = sender;
     bytes[13] = receiver;
     bytes[16..24].copy_from_slice(&incarnation(sender).to_le_bytes());
@@ -302,8 +302,14 @@ pub fn greet(addr: SocketAddr, sender: u8, receiver: u8, incarnation: u64) -> Tc
     stream.write_all(&ours).unwrap();
     let mut theirs = [0; 64];
     stream.read_exact(&mut theirs).unwrap();
-    assert_eq!(theirs, greeting(receiver, sender, |_| {}));
+    assert_greets(&theirs, receiver, sender);
     stream
+}
+
+/// Checks a server's greeting, whatever port it listens on.
+pub fn assert_greets(found: &[u8], sender: u8, receiver: u8) {
+    assert_ne!(found[14..16], [0, 0], "it names its port");
+    assert_eq!(found, greeting(sender, receiver, |bytes| bytes[14..16].copy_from_slice(&found[14..16])));
 }
 
 /// Returns all bytes until the other side closes; a reset counts as a close.

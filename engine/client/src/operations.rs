@@ -262,6 +262,12 @@ impl Client {
         self.call(&Request::Reconfig(Reconfig::to_lead(ServerId(server), seen)), None, None).map(drop)
     }
 
+    /// Finalizes an upgrade: the servers may write formats that the previous release cannot read. Only Ringkeeper's servers know the
+    /// request. It is rejected with `NoNode` while a member is unreachable or runs an older release.
+    pub fn finalize_upgrade(&self) -> Result<(), Error> {
+        self.call(&Request::Reconfig(Reconfig::to_finalize()), None, None).map(drop)
+    }
+
     /// Has the server of this session close the connections of idle clients, at most so many, so that they go to other servers. Only
     /// Ringkeeper's servers know the request.
     pub fn send_away(&self, clients: u16) -> Result<(), Error> {

@@ -84,6 +84,30 @@ pub enum Defect {
     GroupsForgotten,
     /// A server with a complete copy of another ensemble becomes a member before its disk has the end of the copy.
     CopyNotDurable,
+    /// A disk votes although another one has been admitted under its number.
+    SupersededDiskVotes,
+    /// A server whose data last ran at another address dials its former peers.
+    CopyDialsOriginal,
+    /// Restored data keeps the members of the ensemble that it came from.
+    ForeignMembersKept,
+    /// A server with a new disk bootstraps an ensemble although its own is running.
+    NewDiskBootstraps,
+    /// A follower sends its observers its own commit point, so that they do not see how far they lag.
+    FollowerHidesLag,
+    /// A server that has continued alone elects itself without the oracle.
+    OracleListLeads,
+    /// A server with a new disk, which may not vote, keeps the other one from continuing alone.
+    NewDiskBlocksOracle,
+    /// `ensemble.bootstrap` has no effect on replicated members.
+    BootstrapIgnored,
+    /// A voter whose disk is full or stalled counts towards the quorum of new members.
+    StuckVoterCounts,
+    /// A list of members is accepted that cannot be read back from its own text.
+    UnreadableMembers,
+    /// The first leader replicates the host 0.0.0.0 of its own entry.
+    WildcardReplicated,
+    /// A member whose configuration has no server entries leaves its ensemble without having been told to.
+    LeavesUnasked,
 }
 
 /// The planted defect, if any.

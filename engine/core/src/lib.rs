@@ -22,6 +22,7 @@ pub mod membership;
 pub mod memory;
 pub mod peer;
 pub mod prepare;
+pub mod relocation;
 pub mod replica;
 pub mod sasl;
 pub mod session;

@@ -52,6 +52,24 @@ impl Membership {
         parse(text).ok().filter(|(membership, _)| !membership.members.is_empty())
     }
 
+    /// Returns true if [`Membership::text`] is read as this membership again. Servers keep only that text.
+    pub fn reads_back(&self) -> bool {
+        Membership::read(&self.text(Zxid::ZERO)).is_some_and(|(read, _)| read == *self)
+    }
+
+    pub fn get(&self, id: ServerId) -> Option<&Member> {
+        self.members.get(&id)
+    }
+
+    /// Returns the same members, with other addresses for one of them.
+    #[must_use]
+    pub fn with_peers(mut self, id: ServerId, peers: &[QuorumAddress]) -> Membership {
+        if let Some(member) = self.members.get_mut(&id) {
+            member.peers = peers.to_vec();
+        }
+        self
+    }
+
     /// Returns the membership that the full form of a request asks for. `lines` are separated by commas or newlines. The caller
     /// calls [`Membership::check_voters`] next.
     pub fn replacement(lines: &str, standalone_enabled: bool) -> Result<Membership, ErrorCode> {
@@ -160,6 +178,22 @@ impl Membership {
 }
 
 impl Member {
+    /// Returns true if the host is `0.0.0.0` or `::`. That says where the server listens, but not how others reach it.
+    pub fn is_wildcard(&self) -> bool {
+        self.peers.iter().any(|peer| peer.host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()))
+    }
+
+    pub(crate) fn has_ip_address(&self) -> bool {
+        self.peers.iter().any(|peer| peer.host.parse::<IpAddr>().is_ok())
+    }
+
+    pub fn shares_address_with(&self, other: &Member) -> bool {
+        let is_same = |a: &QuorumAddress, b: &QuorumAddress| {
+            a.quorum_port == b.quorum_port && a.host.eq_ignore_ascii_case(&b.host)
+        };
+        self.peers.iter().any(|own| other.peers.iter().any(|peer| is_same(own, peer)))
+    }
+
     /// Returns all hosts and ports that no other member can have. Loopback and wildcard hosts are different on each machine.
     fn own_addresses(&self) -> impl Iterator<Item = (String, u16)> {
         let peers =
@@ -202,7 +236,7 @@ fn parse(text: &str) -> Result<(Membership, Option<Zxid>), ErrorCode> {
     for (key, value) in entries {
         let number: &str = key.split_once('.').map_or(key, |(_, number)| number);
         if key.starts_with("server.") {
-            members.insert(server_id(number)?, member(value)?);
+            once(members.insert(server_id(number)?, member(value)?))?;
         } else if key.starts_with("group") {
             let mut group = ServerSet::default();
             for id in value.split(':') {
@@ -216,7 +250,7 @@ fn parse(text: &str) -> Result<(Membership, Option<Zxid>), ErrorCode> {
             groups.insert(integer(number)?, group);
         } else if key.starts_with("weight") {
             let weight: u32 = integer(value)?.try_into().map_err(|_| ErrorCode::BadArguments)?;
-            weights.insert(server_id(number)?, weight);
+            once(weights.insert(server_id(number)?, weight))?;
         } else {
             let number: u64 = u64::from_str_radix(value, 16).map_err(|_| ErrorCode::MarshallingError)?;
             version = Some(Zxid(number));
@@ -235,6 +269,11 @@ fn parse(text: &str) -> Result<(Membership, Option<Zxid>), ErrorCode> {
         }
     }
     Ok((Membership { members, groups, weights }, version))
+}
+
+/// Rejects a number that has two spellings, such as `server.1` and `server.01`.
+fn once<T>(replaced: Option<T>) -> Result<(), ErrorCode> {
+    replaced.map_or(Ok(()), |_| Err(ErrorCode::BadArguments))
 }
 
 /// Splits a text into keys and values by the rules of Java's properties, without escapes. The last value of a key counts.
@@ -489,6 +528,8 @@ mod tests {
             ("server.1=a:1:2,server.2=b:1:2,group.1=1", -8, -8),
             ("server.1=a:1:2,server.2=b:1:2,group.1=1:2,group.2=2", -8, -8),
             ("server.1=a:1:2,server.2=b:1:2,weight.1=1", -8, -8),
+            ("server.1=a:1:2,server.2=b:1:2,server.+2=c:1:2", -8, -8),
+            ("server.1=a:1:2,server.2=b:1:2,group.1=1:2,weight.1=1,weight.01=2", -8, -8),
             ("server.1=a:1:2,server.2=b:1:2,group.1=1:2:9", -5, -5),
             ("server.1=a:1:2,server.2=b:1:2,group.1=1:2,weight.1=x", -5, -5),
             ("server.1=a:1:2,server.2=b:1:2,group.1=1:2,weight.1=-1", -8, -8),

@@ -13,7 +13,7 @@ use rkyv::rancor::Error as RkyvError;
 use thiserror::Error;
 
 numbered! {
-    /// Type of a transaction, in a frame's `txn_type`: ZooKeeper's opcodes, and two of our own.
+    /// Type of a transaction, in a frame's `txn_type`: ZooKeeper's opcodes, and some of our own.
     pub enum TxnType {
         /// All kinds of create: [`v1::Create`].
         Create = 1,
@@ -32,6 +32,10 @@ numbered! {
         MoveSession = -12,
         /// [`v1::Restore`]; not one of ZooKeeper's, whose servers are restored one by one.
         Restore = -13,
+        /// [`v1::Finalize`]: servers may write newer formats from now on.
+        Finalize = -14,
+        /// [`v1::Admit`]: a server has a new disk. Only after `Finalize`.
+        Admit = -15,
     }
 }
 
@@ -120,10 +124,23 @@ pub mod v1 {
     }
 
     /// Sets the ensemble's members: the text of `/zookeeper/config`, which ends with this transaction as its version.
+    /// An empty text drops the members: the servers' configurations name them again.
     #[derive(Archive, Serialize, Clone, Debug)]
     pub struct Reconfig<'a> {
         #[rkyv(with = InlineAsBox)]
         pub text: &'a str,
+    }
+
+    #[derive(Archive, Serialize, Clone, Debug)]
+    pub struct Finalize {
+        /// See [`FORMAT_LEVEL`](crate::tree::FORMAT_LEVEL).
+        pub level: u32,
+    }
+
+    /// Supersedes all disks of a server whose history ends before this transaction.
+    #[derive(Archive, Serialize, Clone, Debug)]
+    pub struct Admit {
+        pub server: u8,
     }
 
     /// One step of a multi. The leader has already made a check when the transaction is written; the check is kept
@@ -149,31 +166,33 @@ pub mod v1 {
 pub struct BadBody;
 
 macro_rules! bodies {
-    ($($write:ident, $read:ident, $type:ident, $archived:ident;)*) => {$(
+    ($($write:ident, $read:ident, $type:ident $(<$life:lifetime>)?, $archived:ident $(<$static:lifetime>)?;)*) => {$(
         #[doc = concat!("Appends the archived [`v1::", stringify!($type), "`] to a frame under construction.")]
-        pub fn $write(out: &mut FrameBuf, txn: &v1::$type<'_>) {
+        pub fn $write(out: &mut FrameBuf, txn: &v1::$type $(<$life>)?) {
             let buf = core::mem::take(out);
             // The only failures of serialising are those of the writer (memory, which aborts) and of shared pointers.
             *out = to_bytes_in::<_, RkyvError>(txn, buf).expect("archiving into memory cannot fail");
         }
 
         #[doc = concat!("Reads an archived [`v1::", stringify!($type), "`] in place, after checking its structure.")]
-        pub fn $read(body: &[u8]) -> Result<&v1::$archived<'static>, BadBody> {
-            rkyv::access::<v1::$archived<'static>, RkyvError>(body).map_err(|_| BadBody)
+        pub fn $read(body: &[u8]) -> Result<&v1::$archived $(<$static>)?, BadBody> {
+            rkyv::access::<v1::$archived $(<$static>)?, RkyvError>(body).map_err(|_| BadBody)
         }
     )*};
 }
 
 bodies! {
-    write_create, read_create, Create, ArchivedCreate;
-    write_delete, read_delete, Delete, ArchivedDelete;
-    write_set_data, read_set_data, SetData, ArchivedSetData;
-    write_set_acl, read_set_acl, SetAcl, ArchivedSetAcl;
-    write_multi, read_multi, Multi, ArchivedMulti;
-    write_create_session, read_create_session, CreateSession, ArchivedCreateSession;
-    write_move_session, read_move_session, MoveSession, ArchivedMoveSession;
-    write_restore, read_restore, Restore, ArchivedRestore;
-    write_reconfig, read_reconfig, Reconfig, ArchivedReconfig;
+    write_create, read_create, Create<'_>, ArchivedCreate<'static>;
+    write_delete, read_delete, Delete<'_>, ArchivedDelete<'static>;
+    write_set_data, read_set_data, SetData<'_>, ArchivedSetData<'static>;
+    write_set_acl, read_set_acl, SetAcl<'_>, ArchivedSetAcl<'static>;
+    write_multi, read_multi, Multi<'_>, ArchivedMulti<'static>;
+    write_create_session, read_create_session, CreateSession<'_>, ArchivedCreateSession<'static>;
+    write_move_session, read_move_session, MoveSession<'_>, ArchivedMoveSession<'static>;
+    write_restore, read_restore, Restore<'_>, ArchivedRestore<'static>;
+    write_reconfig, read_reconfig, Reconfig<'_>, ArchivedReconfig<'static>;
+    write_finalize, read_finalize, Finalize, ArchivedFinalize;
+    write_admit, read_admit, Admit, ArchivedAdmit;
 }
 
 #[cfg(test)]

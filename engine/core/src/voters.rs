@@ -10,6 +10,10 @@ pub struct ServerSet([u64; 4]);
 impl ServerSet {
     pub const BYTES: usize = 32;
 
+    pub fn all() -> ServerSet {
+        (0..=u8::MAX).map(ServerId).collect()
+    }
+
     pub fn insert(&mut self, id: ServerId) {
         self.0[usize::from(id.0) / 64] |= 1 << (id.0 % 64);
     }

@@ -245,6 +245,8 @@ fn all() -> Vec<(&'static str, String)> {
         ("reconfig", frame(TxnType::Reconfig, |b| txn::write_reconfig(b, &reconfig))),
         ("createSession", frame(TxnType::CreateSession, |b| txn::write_create_session(b, &session))),
         ("closeSession", frame(TxnType::CloseSession, |_| {})),
+        ("finalize", frame(TxnType::Finalize, |b| txn::write_finalize(b, &v1::Finalize { level: 1 }))),
+        ("admit", frame(TxnType::Admit, |b| txn::write_admit(b, &v1::Admit { server: 3 }))),
     ]
 }
 

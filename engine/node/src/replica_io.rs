@@ -12,7 +12,7 @@ use ringkeeper_core::ids::{Instant, ServerId, WallMs, Zxid};
 use ringkeeper_core::membership::Membership;
 use ringkeeper_core::replica::{Effect, Input, Replica};
 use ringkeeper_core::tree::Tree;
-use ringkeeper_core::zab::{Message, RoleChange};
+use ringkeeper_core::zab::{Message, Notice, RoleChange};
 use ringkeeper_txnlog::snapshot::SnapshotHead;
 use ringkeeper_txnlog::{Log, LogEvent};
 use std::collections::BTreeSet;
@@ -45,6 +45,14 @@ pub trait PeerLinks {
     fn flush(&self);
     /// Makes links to the members of the ensemble, which have changed.
     fn set_members(&self, _members: &Membership) {}
+    /// Makes links to the servers of the configuration again: the members in the data were dropped.
+    fn use_configured_members(&self) {}
+    /// Reports that this server, which has moved, may dial all peers from now on.
+    fn is_at_home(&self) {}
+    /// Ends the link to a server with a superseded disk, and rejects further connections of that process.
+    fn reject(&self, peer: ServerId) {
+        self.unlink(peer);
+    }
     /// Reports that this server is one of the members, and not about to join them.
     fn is_member(&self) {}
     /// Returns the problems of links that should be up, for operators: servers that are not the expected ones.
@@ -80,6 +88,8 @@ pub struct ReplicaIo {
     now: Instant,
     /// Members that the links were told of; `None` before the first turn.
     members: Option<KnownMembers>,
+    /// True while this server has moved, and no former peer has connected to it.
+    awaits_peers: bool,
     /// Links to the other servers, if there are any.
     pub(crate) peers: Option<Box<dyn PeerLinks>>,
     pub(crate) transfers: Transfers,
@@ -97,6 +107,7 @@ impl ReplicaIo {
     pub(crate) fn new(replica: Replica, log: Log) -> ReplicaIo {
         let (inbox, inputs, effects, events) = (Inbox::new(), Vec::new(), Vec::new(), Vec::new());
         ReplicaIo {
+            awaits_peers: !replica.awaited_peers().is_empty(),
             replica,
             inbox,
             inputs,
@@ -210,7 +221,12 @@ impl ReplicaIo {
                 Effect::TakeSnapshot => self.begin_snapshot(tree, copy, clock),
                 Effect::Synchronised(how) => self.role_log.synchronised(&how),
                 Effect::RoleEnded(ended) => self.role_log.ended(ended),
-                Effect::Notice(notice) => tracing::warn!("{notice}"),
+                Effect::Notice(notice) => {
+                    tracing::warn!("{notice}");
+                    if let Notice::Superseded { peer } = notice {
+                        self.peers().reject(peer);
+                    }
+                }
                 Effect::Halt(reason) => return Err(Halted(reason)),
             }
         }
@@ -236,6 +252,17 @@ impl ReplicaIo {
     /// Tells the links of members that have changed. Not while this server catches up: it applies former memberships then, and
     /// would leave the present members for addresses that are out of date.
     fn follow_members(&mut self) {
+        // The ports and addresses in the data of a copy are those of the original.
+        if !self.replica.awaited_peers().is_empty() {
+            return;
+        }
+        if std::mem::take(&mut self.awaits_peers) {
+            self.peers().is_at_home();
+        }
+        if matches!(self.members, Some(KnownMembers::Agreed(_))) && self.replica.membership().is_none() {
+            self.members = Some(KnownMembers::None);
+            self.peers().use_configured_members();
+        }
         let is_looking = self.replica.role() == RoleChange::Looking;
         let members = match self.replica.membership() {
             Some(current) => KnownMembers::Agreed(current.version),

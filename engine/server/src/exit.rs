@@ -158,6 +158,12 @@ pub enum ServerFailed {
     /// The stored state is damaged.
     #[error("{error}; {advice}")]
     Damaged { error: OpenError, advice: &'static str },
+    /// The server would leave its ensemble without having been told to.
+    #[error(
+        "the data belongs to an ensemble of several servers, but the configuration names no other voter: restore its server.N entries. \
+         To continue without the others, and never rejoin them with this data, start once with --leave {ensemble:016x}"
+    )]
+    WouldLeave { ensemble: u64 },
     /// An executor failed.
     #[error("the executor failed: {0}")]
     Executor(String),
@@ -174,6 +180,7 @@ impl ServerFailed {
             ServerFailed::Unusable(unusable) => unusable.status,
             ServerFailed::Resolve { .. } => Status::Name,
             ServerFailed::Listen { .. } | ServerFailed::ListenHttp { .. } => Status::Address,
+            ServerFailed::WouldLeave { .. } => Status::Foreign,
             ServerFailed::Damaged { .. } => Status::Damaged,
             ServerFailed::Storage(error) => match error {
                 OpenError::Corrupt(_) | OpenError::Incomplete(_) | OpenError::Refused(_) => Status::Damaged,

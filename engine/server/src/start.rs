@@ -2,7 +2,7 @@
 
 use crate::admin::{self, Access, AdminContext, Progress, Secure, Site};
 use crate::audit::AuditLog;
-use crate::config::key_type::Key;
+use crate::config::key_type::{Key, parse_ensemble_id};
 use crate::config::{Address, ClientAuth, Config, Ensemble, PeerSasl, PeerTls, keys};
 use crate::executor::{self, ClientPort, Clock, Executors, Plan, ServerStatus};
 use crate::exit::ServerFailed;
@@ -423,6 +423,7 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
         reap_interval: tree.container_check_interval,
         reap_per_minute: tree.container_max_per_minute,
         reap_never_used_ms: tree.container_max_never_used.map_or(0, |age| i64::from(millis(age))),
+        leave: config.settings.text(&keys::LEAVE).and_then(parse_ensemble_id),
         copies: !config.takeover.is_empty(),
         defects: defects(),
         ..within

@@ -1,6 +1,7 @@
 //! Storage settings, and recovery of the stored state.
 
-use crate::config::Config;
+use crate::config::key_type::parse_purge_interval;
+use crate::config::{Config, keys};
 use crate::directory::{Owner, Places};
 use crate::executor::Clock;
 use ringkeeper_node::{Clock as _, OnDamage, Recovered, recover_or_give_up};
@@ -70,6 +71,11 @@ impl StorageSettings {
             },
             snapshot: SnapshotConfig {
                 keep: snapshots.retain as usize,
+                purge_interval: config
+                    .settings
+                    .text(&keys::PURGE_INTERVAL)
+                    .and_then(parse_purge_interval)
+                    .unwrap_or_default(),
                 level: snapshots.zstd_level,
                 rate: snapshots.max_rate.unwrap_or(0),
                 ..SnapshotConfig::default()
@@ -95,14 +101,16 @@ impl StorageSettings {
         match self.peers {
             Peers::None => {
                 "this server stands alone, so nobody else has what is lost: keep its directories, and restore a backup into new ones; \
-                 `ringkeeper restore DATA_DIR NEW_DIR` saves the last good state of them"
+                 `ringkeeper restore DATA_DIR NEW_DIR` saves the last good state of them. If they were copied from a running \
+                 server, use `ringkeeper backup` for that: a slow copy can miss every snapshot"
             }
             Peers::NotAsked => {
                 "with ensemble.repair=auto this server would give up what is damaged and get it again from the others"
             }
             Peers::Asked => {
                 "this server cannot give up what is damaged, which may be the only copy: keep its directories, and give it new ones \
-                 to have it get everything from the others"
+                 to have it get everything from the others. If they were copied from a running server, use `ringkeeper backup` for \
+                 that: a slow copy can miss every snapshot"
             }
         }
     }

@@ -10,6 +10,7 @@
 //! Samples, the model and drawing are pure. The view shows only values that servers report: a missing one is `-`.
 
 pub mod clients;
+pub mod discovery;
 pub mod model;
 mod run;
 pub mod sample;

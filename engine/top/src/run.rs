@@ -1,7 +1,8 @@
 //! A run of the view: live on the terminal, or printed.
 
+use crate::discovery::Discovery;
 use crate::model::{Behind, Hot, HotPath, Model, Row, Summary};
-use crate::sample::{self, Heard, News, Polling};
+use crate::sample::{Heard, News, Polling};
 use crate::screen::{self, Choice};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
@@ -41,7 +42,7 @@ pub enum Form {
 /// Those of the terminal, and of the output.
 pub fn run(start: &Start) -> io::Result<bool> {
     let discover = start.discover && start.tls.is_none();
-    let servers = if discover { sample::others(&start.servers) } else { start.servers.names() };
+    let servers = if discover { Discovery::of(&start.servers).names() } else { start.servers.names() };
     let (news, answers) = channel();
     let polling = Polling { tls: start.tls.clone(), begun: Instant::now(), interval: start.interval, news };
     servers.iter().enumerate().for_each(|(number, server)| polling.start(number, server));

@@ -1,8 +1,9 @@
 //! Polls servers: parses their answers to `srvr`, `mntr`, `envi`, `hotp` and `hotc` into samples.
 
 use crate::clients::Clients;
+use crate::discovery::Discovery;
 use crate::model::{Answer, Hot};
-use ringkeeper_client::{Client, HostList, Options, Tls, Trouble, address_name, brief, four_letter};
+use ringkeeper_client::{HostList, Tls, Trouble, address_name, brief, four_letter};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::mpsc::Sender;
@@ -47,6 +48,8 @@ pub struct Sample {
     pub guests: Option<u64>,
     /// Problems of a server that serves, each with its remedy; only Ringkeeper's servers report them.
     pub warnings: Vec<String>,
+    /// True if the ensemble can still be downgraded; only Ringkeeper's servers report it.
+    pub is_upgrade_pending: bool,
 }
 
 /// Latency in milliseconds.
@@ -107,6 +110,7 @@ impl Sample {
         let of_latency = |at: usize| latency.as_ref().and_then(|parts| parts.get(at)?.parse::<f64>().ok());
         let warnings = srvr.lines().filter_map(|line| line.strip_prefix("Warning: "));
         Ok(Sample {
+            is_upgrade_pending: server.get("Upgrade") == Some(&"not finalized"),
             warnings: warnings.map(str::to_owned).collect(),
             version: version.map(|text| text.split([',', ' ']).next().unwrap_or(text).to_owned()),
             role: role.map(str::to_owned),
@@ -161,51 +165,14 @@ fn lines(text: &str, separator: char) -> HashMap<&str, &str> {
         .collect()
 }
 
-// Discovery of an ensemble's other servers, from the configuration that one of them reports.
-
-/// Timeout for an answer during discovery.
-const PATIENCE: Duration = Duration::from_secs(2);
-
-/// Returns the known servers and those that the ensemble's configuration names. A configuration that cannot be read, or
-/// that names no client ports, adds none.
-pub(crate) fn others(known: &HostList) -> Vec<String> {
-    with_members(known, members(known))
-}
-
-fn members(known: &HostList) -> Vec<String> {
-    of_conf(known).unwrap_or_else(|| of_node(known))
-}
-
-fn with_members(known: &HostList, members: Vec<String>) -> Vec<String> {
-    let mut servers = known.names();
-    for server in members {
-        if !servers.iter().any(|known| same(known, &server)) {
-            servers.push(server);
-        }
-    }
-    servers
-}
-
-/// Returns the members according to the first server whose `conf` names any; `None` if none does.
-fn of_conf(known: &HostList) -> Option<Vec<String>> {
-    let ask = |address: SocketAddr| Some((four_letter::ask(address, "conf", PATIENCE).ok()?, address.port()));
-    let answers = known.resolve().0.into_iter().filter_map(ask);
-    answers.map(|(conf, port)| clients(&conf, port)).find(|members| !members.is_empty())
-}
-
-/// Returns the members from the configuration node, which takes a session.
-fn of_node(known: &HostList) -> Vec<String> {
-    let mut options = Options::new(known.clone());
-    options.timeout = Duration::from_secs(5);
-    options.patience = PATIENCE;
-    let config = Client::open(options, |_| ()).config(false).ok().and_then(|(data, _)| data).unwrap_or_default();
-    clients(&String::from_utf8_lossy(&config), known.hosts().next().map_or(0, |(_, port)| port))
-}
-
 /// Returns the client addresses in a configuration: `server.1=host:2888:3888:participant;address:2181`. A wildcard
 /// address is replaced by the server's host. If no line has a client address, each host gets the port of the server
 /// that reported the lines, unless several servers share a host: then there are none.
 pub fn clients(config: &str, port: u16) -> Vec<String> {
+    clients_by_id(config, port).into_values().collect()
+}
+
+pub(crate) fn clients_by_id(config: &str, port: u16) -> BTreeMap<u64, String> {
     let mut found = BTreeMap::new();
     let mut ordinary = BTreeMap::new();
     for line in config.lines() {
@@ -227,9 +194,9 @@ pub fn clients(config: &str, port: u16) -> Vec<String> {
     }
     let hosts: BTreeSet<&String> = ordinary.values().collect();
     if found.is_empty() && hosts.len() == ordinary.len() {
-        return ordinary.values().map(|host| address_name(host, port)).collect();
+        return ordinary.iter().map(|(id, host)| (*id, address_name(host, port))).collect();
     }
-    found.into_values().collect()
+    found
 }
 
 /// The host at the beginning of `host:port:port`, which may be an IPv6 address in brackets.
@@ -239,12 +206,6 @@ fn host(address: &str) -> &str {
         Some(rest) => rest.split(']').next().unwrap_or(rest),
         None => address.split(':').next().unwrap_or(address),
     }
-}
-
-/// Returns true if two names are of one server, as far as names show it.
-fn same(one: &str, other: &str) -> bool {
-    let plain = |name: &str| name.replace("localhost:", "127.0.0.1:");
-    plain(one) == plain(other)
 }
 
 // Polling: one thread per server, so that a server that hangs delays no other.
@@ -300,9 +261,9 @@ impl Polling {
         let look_again_and_again = move || {
             loop {
                 std::thread::sleep(LOOK);
-                let members = members(&known);
+                let found = Discovery::of(&known);
                 // While no server tells them, the view keeps those that it has.
-                if !members.is_empty() && news.send(News::Servers(with_members(&known, members))).is_err() {
+                if found.has_members() && news.send(News::Servers(found.names())).is_err() {
                     return;
                 }
             }
@@ -455,11 +416,5 @@ mod tests {
         let ordinary = "clientPort=2185\nserver.1=zk1:2888:3888\nserver.2=[fd00::2]:2888:3888:observer\n";
         assert_eq!(clients(ordinary, 2185), ["zk1:2185", "[fd00::2]:2185"]);
         assert_eq!(clients("server.1=zk1:2888:3888\nserver.2=zk1:2889:3889\n", 2185), Vec::<String>::new());
-    }
-
-    #[test]
-    fn this_machine_has_two_names() {
-        assert!(same("localhost:2181", "127.0.0.1:2181"));
-        assert!(!same("localhost:2181", "127.0.0.1:2182"));
     }
 }

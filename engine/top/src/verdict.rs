@@ -1,5 +1,6 @@
 //! The state of an ensemble in a sentence, and the next steps if something is wrong.
 
+use crate::discovery::{Discovery, id_in_conf};
 use crate::model::Answer;
 use crate::sample::{self, Sample};
 use ringkeeper_client::{HostList, Tls, Trouble};
@@ -33,13 +34,25 @@ pub struct Verdict {
 
 /// Polls all servers in parallel.
 pub fn ask(servers: &HostList, discover: bool, tls: Option<&Tls>, patience: Duration) -> Verdict {
-    let names = if discover && tls.is_none() { sample::others(servers) } else { servers.names() };
+    let named = || servers.names().into_iter().map(|name| (name, None)).collect();
+    let names: Vec<(String, Option<u64>)> =
+        if discover && tls.is_none() { Discovery::of(servers).servers() } else { named() };
+    let ask = |(name, id): &(String, Option<u64>)| {
+        let answer = sample::ask(name, tls, patience);
+        let id = id.filter(|_| matches!(answer, Answer::Told(_)));
+        match id.and_then(|id| Some((id, id_in_conf(name, tls, patience)?))) {
+            Some((id, other)) if id != other => {
+                Answer::Unreachable(format!("server {other} answers there, not server {id}"))
+            }
+            _ => answer,
+        }
+    };
     let answers = thread::scope(|scope| {
-        let asked: Vec<_> = names.iter().map(|name| scope.spawn(|| sample::ask(name, tls, patience))).collect();
+        let asked: Vec<_> = names.iter().map(|server| scope.spawn(|| ask(server))).collect();
         let failed = || Answer::Unreachable("it could not be asked".to_owned());
         asked.into_iter().map(|thread| thread.join().unwrap_or_else(|_| failed())).collect::<Vec<_>>()
     });
-    Verdict::of(names.into_iter().zip(answers).collect())
+    Verdict::of(names.into_iter().map(|(name, _)| name).zip(answers).collect())
 }
 
 impl Verdict {
@@ -61,6 +74,17 @@ impl Verdict {
         if is_unnamed || servers.len() == 1 && role(&["leader"]).is_some() {
             next.push("name the other servers, too: the configuration does not tell their client ports".into());
         }
+        let leaders = serving.iter().filter(|(_, sample)| sample.role.as_deref() == Some("leader"));
+        let leaders: Vec<&str> = leaders.map(|(name, _)| *name).collect();
+        if leaders.len() > 1 {
+            next.insert(
+                0,
+                format!(
+                    "{} all lead: unless an election has just ended, they are different ensembles",
+                    leaders.join(", ")
+                ),
+            );
+        }
         let of = format!("{} of {} servers serve", serving.len(), servers.len());
         let (health, summary) = match (leader, servers.len()) {
             _ if serving.is_empty() => (Health::Down, "no server serves".to_owned()),
@@ -71,6 +95,10 @@ impl Verdict {
         };
         let health = if health == Health::Well && !next.is_empty() { Health::Impaired } else { health };
         Verdict { health, summary, next, servers }
+    }
+
+    fn is_upgrade_pending(&self) -> bool {
+        self.servers.iter().any(|(_, answer)| matches!(answer, Answer::Told(sample) if sample.is_upgrade_pending))
     }
 
     /// Returns the verdict as text for people.
@@ -84,6 +112,9 @@ impl Verdict {
         let mut text = format!("{word}: {}\n", self.summary);
         for (name, answer) in &self.servers {
             let _ = writeln!(text, "  {name:width$}  {}", state(answer));
+        }
+        if self.is_upgrade_pending() {
+            text += "upgrade: not finalized, so a downgrade is possible; `ringkeeper members finalize` enables the new formats\n";
         }
         for step in &self.next {
             let _ = writeln!(text, "next: {step}");
@@ -108,6 +139,7 @@ impl Verdict {
             "summary": self.summary,
             "servers": self.servers.iter().map(server).collect::<Vec<_>>(),
             "next": self.next,
+            "upgradePending": self.is_upgrade_pending(),
         })
     }
 }
@@ -175,6 +207,7 @@ mod tests {
             Answer::Told(Box::new(Sample { role: Some("leader".to_owned()), allowance: short, ..Sample::default() }));
         for (answers, health, summary, next) in [
             (vec![told("follower"), told("leader")], Health::Well, "2 of 2 servers serve; zk1:2181 leads", ""),
+            (vec![told("leader"), told("leader")], Health::Impaired, "2 of 2 servers serve", "different ensembles"),
             (vec![told("standalone")], Health::Well, "zk0:2181 serves", ""),
             (
                 vec![told("leader"), down()],

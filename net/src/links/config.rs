@@ -25,7 +25,7 @@ pub struct LinksConfig {
     pub ensemble: String,
     /// A random number of this run of the process.
     pub incarnation: u64,
-    /// Bound to this server's peer addresses, one socket for each port. Servers with higher ids connect to them.
+    /// Bound to this server's peer addresses, one socket for each port. Other servers connect to them.
     pub listen: Vec<TcpListener>,
     /// The servers of the ensemble; an entry for this server is ignored. [`crate::links::Links::set_peers`] changes
     /// them.
@@ -152,6 +152,9 @@ pub trait LinkService {
     /// process: if it has changed, the process has restarted.
     fn up(&self, peer: ServerId, incarnation: u64);
 
+    /// Follows [`LinkService::up`]: the version of the protocol, and whether the peer is known to be at its address in the list.
+    fn handshake(&self, _peer: ServerId, _version: u16, _is_at_listed_address: bool) {}
+
     /// A message, in the order in which the peer sent it. The tail is `None` if there is none; it is 16-aligned.
     fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>);
 
@@ -215,7 +218,7 @@ pub(crate) struct Entry {
     pub(crate) address: PeerAddress,
     /// Its hosts, of which its certificate must name one.
     pub(crate) names: Vec<ServerName<'static>>,
-    /// Schedules connections to it: at once if this server has the higher id; otherwise only to probe a peer that
+    /// Schedules connections to it: at once if this server has the higher id, otherwise after a pause in which the peer
     /// should have connected.
     pub(crate) dialler: RefCell<Dialler>,
 }
@@ -225,7 +228,7 @@ impl Entry {
         // Peers must not all get the same jitter.
         let (seed, now) = (links.seed ^ (u64::from(id.0) << 32), Instant::now());
         let dialler: Dialler = match id > links.identity.own {
-            true => Dialler::patient(&address, &links.limits, links.guests, seed, now),
+            true => Dialler::patient(&address, &links.limits, seed, now),
             false => Dialler::new(&address, &links.limits, seed, now),
         };
         Entry { names: address.names(), address, dialler: RefCell::new(dialler) }
@@ -246,8 +249,8 @@ pub(crate) struct Peer {
     pub(crate) id: ServerId,
     /// `None`: it is a guest.
     entry: RefCell<Option<Rc<Entry>>>,
-    /// The last attempt to connect did not find the peer at its address.
-    pub(crate) unreachable: Cell<bool>,
+    /// Process that [`Links::reject`] has turned away.
+    pub(crate) rejected: Cell<Option<u64>>,
     /// The peer has answered a probe, and has not connected since.
     pub(crate) stays_away: Cell<bool>,
     /// Processes of this peer that lost their link to another process with the same id.
@@ -269,7 +272,7 @@ impl Peer {
         Peer {
             id,
             entry: RefCell::default(),
-            unreachable: Cell::default(),
+            rejected: Cell::default(),
             stays_away: Cell::default(),
             ousted: RefCell::default(),
             link: RefCell::default(),
@@ -290,7 +293,6 @@ impl Peer {
     /// Lists the peer, or makes it a guest. Earlier failures say nothing about the new entry.
     pub(crate) fn set_entry(&self, entry: Option<Entry>) {
         *self.entry.borrow_mut() = entry.map(Rc::new);
-        self.unreachable.set(false);
         self.stays_away.set(false);
     }
 
@@ -300,9 +302,8 @@ impl Peer {
     }
 
     /// Notes the end of its link, or of an attempt to make one, and schedules the next attempt.
-    pub(crate) fn lost(&self, link: &Link, end: &End, now: Instant) {
+    pub(crate) fn lost(&self, end: &End, now: Instant) {
         *self.last_error.borrow_mut() = Some(end.to_string());
-        self.unreachable.set(!link.was_up.get() && end.is_absence());
         if let Some(entry) = self.entry() {
             let mut dialler = entry.dialler.borrow_mut();
             if end.is_answer() { dialler.refused(now) } else { dialler.failed(now) }

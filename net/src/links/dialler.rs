@@ -82,22 +82,13 @@ impl Dialler {
         }
     }
 
-    /// Creates the dialler for a peer that connects itself: this server probes it only if it has not connected for a
-    /// while, and seldom. (The pause is many times `retry_max`, the longest pause of a peer that connects, so that a
-    /// peer that is about to connect is not probed.)
-    ///
-    /// With `guests` the peer may not know this server, and then waits for its connection: the pause is only a little
-    /// longer than `retry_max`, until the peer has answered that it will connect.
-    pub(crate) fn patient(
-        address: &PeerAddress,
-        limits: &LinkLimits,
-        guests: bool,
-        seed: u64,
-        now: Instant,
-    ) -> Dialler {
+    /// Creates the dialler for a peer that should connect itself. It may not know this server, or have an outdated address, so
+    /// this server dials too: after a pause that is a little longer than the peer's, and seldom once the peer has answered that it
+    /// will connect.
+    pub(crate) fn patient(address: &PeerAddress, limits: &LinkLimits, seed: u64, now: Instant) -> Dialler {
         const TRIES: u32 = 12;
         let patience = limits.retry_max.saturating_mul(TRIES);
-        let pause = if guests { limits.retry_max.saturating_add(limits.retry_max / 4) } else { patience };
+        let pause = limits.retry_max.saturating_add(limits.retry_max / 4);
         Dialler {
             state: State::Waiting(now + pause),
             retry_min: pause,
@@ -132,8 +123,7 @@ impl Dialler {
             return None;
         }
         if self.untried.is_empty() {
-            if self.has_names && !self.resolving {
-                self.resolving = true;
+            if self.needs_resolving() {
                 return Some(Step::Resolve);
             }
             self.untried.extend(&self.known);
@@ -141,6 +131,11 @@ impl Dialler {
         let address = self.untried.pop_front();
         self.state = if address.is_some() { State::Connected } else { State::Resolving };
         address.map(Step::Connect)
+    }
+
+    /// Returns true if the names should be resolved now; then report the result to [`Dialler::resolved`].
+    pub(crate) fn needs_resolving(&mut self) -> bool {
+        self.has_names && !std::mem::replace(&mut self.resolving, true)
     }
 
     /// Takes the resolved addresses; none if the names could not be resolved.
@@ -210,14 +205,14 @@ impl Jitter {
     }
 }
 
-// Connects to the peers with lower ids, and probes the others.
+// Connects to the peers.
 
 impl Links {
     /// Takes the steps that are due towards peers without a link.
     pub(crate) fn dial_due(&self, now: Instant) {
         for peer in self.peers.borrow().values() {
             let Some(entry) = peer.entry() else { continue };
-            while peer.due().is_some_and(|due| due <= now) {
+            while self.due(peer).is_some_and(|due| due <= now) {
                 let step = entry.dialler.borrow_mut().step(now);
                 match step {
                     None => break,
@@ -229,6 +224,11 @@ impl Links {
                 }
             }
         }
+    }
+
+    /// Returns the time of the next step towards a link to a peer.
+    pub(crate) fn due(&self, peer: &Peer) -> Option<Instant> {
+        peer.due().filter(|_| !self.awaited.get().contains(peer.id))
     }
 
     pub(crate) fn take_resolved(&self) {
@@ -322,7 +322,6 @@ fn not_reached(peer: &Peer, address: SocketAddr, error: io::Error, now: Instant)
         tracing::warn!(server = peer.id.0, remote = %address, %error, "cannot reach a server: still trying");
     });
     *peer.last_error.borrow_mut() = Some(error.to_string());
-    peer.unreachable.set(true);
     if let Some(entry) = peer.entry() {
         entry.dialler.borrow_mut().failed(now);
     }
@@ -449,20 +448,9 @@ mod tests {
     }
 
     #[test]
-    fn who_connects_himself_is_asked_after_when_he_does_not() {
-        let now = Instant::now();
-        let mut dialler = Dialler::patient(&"10.0.0.1:1".parse().unwrap(), &LinkLimits::default(), false, 7, now);
-        let first = dialler.due().unwrap();
-        assert_eq!((first - now, dialler.step(now)), (Duration::from_secs(3), None));
-        assert_eq!(dialler.step(first), Some(Step::Connect(addr("10.0.0.1:1"))));
-        dialler.failed(first);
-        assert!(dialler.due().unwrap() - first >= Duration::from_millis(1500));
-    }
-
-    #[test]
-    fn a_server_that_may_be_a_guest_asks_early_and_then_waits() {
+    fn the_server_with_the_lower_id_dials_after_a_pause_and_then_waits() {
         let (now, limits) = (Instant::now(), LinkLimits::default());
-        let mut dialler = Dialler::patient(&"10.0.0.1:1|10.0.0.2:2".parse().unwrap(), &limits, true, 7, now);
+        let mut dialler = Dialler::patient(&"10.0.0.1:1|10.0.0.2:2".parse().unwrap(), &limits, 7, now);
         let first = dialler.due().unwrap();
         assert!(first - now > limits.retry_max && first - now < 2 * limits.retry_max);
         assert_eq!(dialler.step(first), Some(Step::Connect(addr("10.0.0.1:1"))));

@@ -9,7 +9,7 @@
 //!   10   2  version_max   the highest that both speak is used
 //!   12   1  sender        id of the server that sends this
 //!   13   1  receiver      id of the server that it is meant for
-//!   14   2  0
+//!   14   2  port          on which the sender listens for servers; 0 before version 4
 //!   16   8  incarnation   a random number of this run of the sender's process
 //!   24  32  ensemble      the first bytes of the ensemble's name, then zeros
 //!   56   4  ensemble_crc  CRC-32C of the whole name
@@ -30,7 +30,7 @@ pub(crate) const GREETING_BYTES: usize = 64;
 /// First bytes of every greeting.
 pub(crate) const MAGIC: [u8; 6] = *b"RKPEER";
 /// Versions of the link protocol that this program speaks.
-pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=3;
+pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=4;
 
 const NAME_BYTES: usize = 32;
 const SUMMED_BYTES: usize = 60;
@@ -67,6 +67,7 @@ pub(crate) struct Greeting {
     pub(crate) version_max: u16,
     pub(crate) sender: ServerId,
     pub(crate) receiver: ServerId,
+    pub(crate) port: u16,
     pub(crate) incarnation: u64,
     pub(crate) ensemble: Ensemble,
 }
@@ -88,6 +89,7 @@ impl Greeting {
         bytes[10..12].copy_from_slice(&self.version_max.to_le_bytes());
         bytes[12] = self.sender.0;
         bytes[13] = self.receiver.0;
+        bytes[14..16].copy_from_slice(&self.port.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.incarnation.to_le_bytes());
         bytes[24..56].copy_from_slice(&self.ensemble.start);
         bytes[56..60].copy_from_slice(&self.ensemble.crc.to_le_bytes());
@@ -110,6 +112,7 @@ impl Greeting {
             version_max: u16::from_le_bytes(part(bytes, 10)),
             sender: ServerId(bytes[12]),
             receiver: ServerId(bytes[13]),
+            port: u16::from_le_bytes(part(bytes, 14)),
             incarnation: u64::from_le_bytes(part(bytes, 16)),
             ensemble: Ensemble { start: part(bytes, 24), crc: u32::from_le_bytes(part(bytes, 56)) },
         })
@@ -293,6 +296,7 @@ mod tests {
             version_max: 0x0203,
             sender: ServerId(7),
             receiver: ServerId(8),
+            port: 2888,
             incarnation: 0x1122_3344_5566_7788,
             ensemble: Ensemble::new("a name that is longer than the thirty-two bytes"),
         }

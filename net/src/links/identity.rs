@@ -14,6 +14,8 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Identity {
     pub(crate) own: ServerId,
+    /// First port on which this server listens for others.
+    pub(crate) port: u16,
     pub(crate) incarnation: u64,
     pub(crate) ensemble: Ensemble,
 }
@@ -31,6 +33,8 @@ pub(crate) enum Origin {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Greeted {
     pub(crate) peer: ServerId,
+    /// Port on which it listens; 0 if it does not say.
+    pub(crate) port: u16,
     pub(crate) incarnation: u64,
     /// The version of the link protocol that both speak.
     pub(crate) version: u16,
@@ -72,6 +76,8 @@ pub(crate) enum Mismatch {
              correct server.id, or the file myid in dataDir, of one of them"
     )]
     Twice { server: u8, linked: SocketAddr },
+    #[error("it has a former disk of server {0}, and is not at that server's address: stop it")]
+    Superseded(u8),
     #[error(
         "it wants to talk to server {meant}, and this is server {own}: check ids and addresses in its list of servers"
     )]
@@ -159,13 +165,8 @@ impl Mismatch {
             Mismatch::WithoutTls => 8,
             Mismatch::WithoutLogin => 9,
             Mismatch::UnexpectedLogin => 10,
+            Mismatch::Superseded(_) => 11,
         }
-    }
-
-    /// Returns true if the peer is not at the address at which it was expected, but somebody else is.
-    pub(crate) fn is_absence(&self) -> bool {
-        let is_no_server = matches!(self, Mismatch::Magic(_) | Mismatch::Mute | Mismatch::Silent);
-        is_no_server || matches!(self, Mismatch::Unexpected { .. } | Mismatch::Itself)
     }
 
     /// Returns true if the mismatch is with a server, and not with a client or scanner that uses the wrong port.
@@ -227,6 +228,9 @@ fn refusal(code: u8) -> &'static str {
             "it insists on a login by SASL (quorum.auth.serverRequireSasl=true there): set quorum.auth.learnerRequireSasl=true here"
         }
         10 => "it knows of no login by SASL: set quorum.auth.enableSasl=true there",
+        11 => {
+            "another disk has replaced this one under its server ID: stop this server, or give it another ID and an empty data directory"
+        }
         _ => "of a reason that this version does not know",
     }
 }
@@ -234,9 +238,9 @@ fn refusal(code: u8) -> &'static str {
 impl Identity {
     /// Returns this server's greeting for `receiver`. `logs_in`: there is a login by SASL before the link is up.
     pub(crate) fn greeting(&self, receiver: ServerId, refusal: u8, logs_in: bool) -> [u8; GREETING_BYTES] {
-        let Identity { own: sender, incarnation, ensemble } = *self;
+        let Identity { own: sender, port, incarnation, ensemble } = *self;
         let (version_min, version_max) = (*VERSIONS.start(), *VERSIONS.end());
-        Greeting { refusal, logs_in, version_min, version_max, sender, receiver, incarnation, ensemble }.encode()
+        Greeting { refusal, logs_in, version_min, version_max, sender, receiver, port, incarnation, ensemble }.encode()
     }
 
     /// Checks the other side's greeting. A mismatch comes with the id of the sender, if it has one: that server can be
@@ -252,8 +256,8 @@ impl Identity {
             NoGreeting::Checksum => (Mismatch::Checksum, None),
         })?;
         let version = self.check(&greeting, origin, may_connect).map_err(|why| (why, Some(greeting.sender)))?;
-        let Greeting { sender: peer, incarnation, logs_in, .. } = greeting;
-        Ok(Greeted { peer, incarnation, version, logs_in })
+        let Greeting { sender: peer, port, incarnation, logs_in, .. } = greeting;
+        Ok(Greeted { peer, port, incarnation, version, logs_in })
     }
 
     /// The checks are in the order of their use to the operator: another ensemble explains a wrong id, and not the
@@ -377,7 +381,7 @@ mod tests {
     use super::*;
 
     fn identity(own: u8, ensemble: &str) -> Identity {
-        Identity { own: ServerId(own), incarnation: u64::from(own) * 11, ensemble: Ensemble::new(ensemble) }
+        Identity { own: ServerId(own), port: 2888, incarnation: u64::from(own) * 11, ensemble: Ensemble::new(ensemble) }
     }
 
     fn judge(bytes: &[u8; GREETING_BYTES], origin: Origin) -> Result<Greeted, Mismatch> {
@@ -395,9 +399,9 @@ mod tests {
 
     #[test]
     fn a_peer_is_welcome() {
-        let three = Greeted { peer: ServerId(3), incarnation: 33, version: 3, logs_in: false };
+        let three = Greeted { peer: ServerId(3), port: 2888, incarnation: 33, version: 4, logs_in: false };
         assert_eq!(judge(&from(3, "a", 2, 0), Origin::Accepted), Ok(three));
-        let one = Greeted { peer: ServerId(1), incarnation: 11, version: 3, logs_in: false };
+        let one = Greeted { peer: ServerId(1), port: 2888, incarnation: 11, version: 4, logs_in: false };
         assert_eq!(judge(&from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
     }
 
@@ -450,9 +454,9 @@ mod tests {
         };
         assert_eq!(with(1, 1), Ok(1));
         assert_eq!(with(1, 2), Ok(2));
-        assert_eq!(with(0, 9), Ok(3));
-        assert_eq!(with(3, 9), Ok(3));
-        assert_eq!(with(4, 9), Err(Mismatch::Versions { min: 4, max: 9 }));
+        assert_eq!(with(0, 9), Ok(4));
+        assert_eq!(with(1, 3), Ok(3));
+        assert_eq!(with(5, 9), Err(Mismatch::Versions { min: 5, max: 9 }));
         assert_eq!(with(0, 0), Err(Mismatch::Versions { min: 0, max: 0 }));
         assert_eq!(with(2, 1), Err(Mismatch::Versions { min: 2, max: 1 }));
     }

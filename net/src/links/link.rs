@@ -46,14 +46,6 @@ pub(crate) enum End {
 }
 
 impl End {
-    /// Returns true if an attempt to connect that ended so did not find the peer at the address.
-    pub(crate) fn is_absence(&self) -> bool {
-        match self {
-            End::Down(_) | End::ConnectTimeout => true,
-            End::Refused(mismatch) => mismatch.is_absence(),
-        }
-    }
-
     /// Returns true if the peer itself has refused an attempt to connect.
     pub(crate) fn is_answer(&self) -> bool {
         matches!(self, End::Refused(Mismatch::StaysAway | Mismatch::Refused(_)))
@@ -91,6 +83,10 @@ pub(crate) struct Link {
     pub(crate) unflushed: Cell<bool>,
     /// Number of looks at the link since it last brought something.
     pub(crate) silent_looks: Cell<u8>,
+    /// Time at which it last brought something.
+    pub(crate) heard: Cell<Instant>,
+    /// Port on which the peer listens, by its greeting.
+    pub(crate) peer_port: Cell<u16>,
     /// The link was reported up, so it has to be reported down.
     pub(crate) was_up: Cell<bool>,
     pub(crate) end: RefCell<Option<End>>,
@@ -133,6 +129,8 @@ impl Link {
             blocked: Cell::new(false),
             unflushed: Cell::new(false),
             silent_looks: Cell::default(),
+            heard: Cell::new(Instant::now()),
+            peer_port: Cell::default(),
             was_up: Cell::new(false),
             end: RefCell::default(),
             stage: Cell::new(stage),

@@ -3,8 +3,8 @@
 //!
 //! | This server's list has the other one | Link |
 //! |---|---|
-//! | with a lower id | this server dials; it accepts the other one's connection only while it cannot reach it (with guests) |
-//! | with a higher id | the other server dials; this one probes it, in case that its own list lacks this one |
+//! | with a lower id | this server dials; it accepts the other one's connection while its own gets nowhere |
+//! | with a higher id | the other server dials; so does this one after a pause, in case that the other has no or an outdated address |
 //! | not at all | the other one is a guest: it may connect if guests are allowed, and is never dialled |
 //!
 //! So both servers may have different lists for a while. If both connect at the same time, the server with the higher
@@ -17,6 +17,7 @@ use crate::links::greeting::LinkDown;
 use crate::links::identity::{Mismatch, Origin};
 use crate::links::link::{End, Link, Stage};
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::voters::ServerSet;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Instant;
@@ -48,6 +49,12 @@ impl Links {
         }
         self.forget_absent();
         // The task makes the connections that are due.
+        self.waker.wake();
+    }
+
+    /// Stops dialling these peers; they can still connect to this server. An empty set ends that.
+    pub fn await_peers(&self, peers: ServerSet) {
+        self.awaited.set(peers);
         self.waker.wake();
     }
 
@@ -88,23 +95,15 @@ impl Links {
         let Some(peer) = self.peer(id).filter(|peer| peer.entry().is_some()) else {
             return if self.guests { Ok(()) } else { Err(Mismatch::Unknown(id.0)) };
         };
-        if id > self.identity.own || self.guests && self.is_out_of_reach(&peer) {
-            return Ok(());
-        }
-        match peer.up.get() {
-            // Waiting for this server's connection would not help that process: another one has it.
-            Some(up) if self.guests && up.incarnation != incarnation => {
-                Err(Mismatch::Twice { server: id.0, linked: up.remote })
-            }
-            _ => Err(Mismatch::Asks(id.0)),
-        }
-    }
-
-    /// Returns true if this server cannot reach a peer that it should dial: its list may have an old address.
-    fn is_out_of_reach(&self, peer: &Peer) -> bool {
         let is_promising = |link: &Rc<Link>| {
-            link.origin == Origin::Dialled(peer.id) && (Stage::Securing..Stage::Ended).contains(&link.stage())
+            link.origin == Origin::Dialled(id) && (Stage::Securing..Stage::Ended).contains(&link.stage())
         };
-        peer.unreachable.get() && peer.link.borrow().is_none() && !self.table.borrow().values().any(is_promising)
+        let may = match peer.up.get().filter(|_| peer.link.borrow().is_some()) {
+            _ if id > self.identity.own => true,
+            // Another process has the link: see `rivals.rs`.
+            Some(up) => up.incarnation != incarnation,
+            None => !self.table.borrow().values().any(is_promising),
+        };
+        if may { Ok(()) } else { Err(Mismatch::Asks(id.0)) }
     }
 }

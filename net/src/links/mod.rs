@@ -2,7 +2,7 @@
 //! interpreting them.
 //!
 //! The server with the higher id connects to the one with the lower id, and retries for as long as it runs
-//! (`dialler.rs`). If it does not connect, the other server probes it. The list of servers may change while the links
+//! (`dialler.rs`). If it does not connect, the other server does. The list of servers may change while the links
 //! run, and servers outside it may be let in as guests (`members.rs`). A connection becomes a link in these steps:
 //!
 //! 1. TLS handshake, if links speak TLS (`receiving.rs`).
@@ -26,6 +26,7 @@ mod login;
 mod members;
 mod outbound;
 mod receiving;
+mod rivals;
 mod stream;
 mod timer;
 
@@ -51,6 +52,7 @@ use crate::tls::HandshakeSteps;
 use crate::wake::ThreadWaker;
 use ringkeeper_core::frame::FrameBatch;
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::voters::ServerSet;
 use socket2::SockRef;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -93,6 +95,8 @@ pub struct Links {
     pub(crate) peers: RefCell<BTreeMap<ServerId, Rc<Peer>>>,
     /// Servers outside the list may connect.
     pub(crate) guests: bool,
+    /// Peers that this server does not dial.
+    pub(crate) awaited: Cell<ServerSet>,
     /// Seed of the jitter between attempts to connect.
     pub(crate) seed: u64,
     /// All connections by token.
@@ -135,8 +139,9 @@ impl Links {
         let ports: Vec<Port> = ports.collect::<io::Result<_>>()?;
         readiness.add_listener(waker.fd(), WAKER_TOKEN)?;
         readiness.add_listener(timer.fd(), TIMER_TOKEN)?;
+        let port = ports.iter().find_map(Port::address).map_or(0, |address| address.port());
         let links = Links {
-            identity: Identity { own, incarnation, ensemble: Ensemble::new(&ensemble) },
+            identity: Identity { own, port, incarnation, ensemble: Ensemble::new(&ensemble) },
             limits,
             service,
             readiness,
@@ -152,6 +157,7 @@ impl Links {
             ports: RefCell::new(ports),
             peers: RefCell::default(),
             guests,
+            awaited: Cell::default(),
             seed,
             table: RefCell::default(),
             next_token: Cell::default(),
@@ -410,7 +416,7 @@ impl Links {
         self.dial_due(now);
         self.accept_again(now);
         let (peers, ports) = (self.peers.borrow(), self.ports.borrow());
-        let diallers = peers.values().filter_map(|peer| peer.due());
+        let diallers = peers.values().filter_map(|peer| self.due(peer));
         let paused = ports.iter().filter_map(Port::due);
         let table = self.table.borrow();
         let deadlines = table.values().filter(|link| link.stage() < Stage::Up).map(|link| link.deadline.get());
@@ -476,7 +482,7 @@ impl Links {
             if !link.was_up.get() && peer.link.borrow().is_some() {
                 return tracing::debug!(server = peer.id.0, reason = %end, "a connection that is not needed has ended");
             }
-            peer.lost(link, end, Instant::now());
+            peer.lost(end, Instant::now());
         }
         match (&peer, end) {
             (Some(peer), End::Down(down)) if link.was_up.get() => {

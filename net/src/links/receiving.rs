@@ -37,6 +37,7 @@ impl Links {
                 Ok(Some(0)) => return self.lost(link, LinkDown::Closed),
                 Ok(Some(n)) => {
                     link.silent_looks.set(0);
+                    link.heard.set(Instant::now());
                     if n < wanted && !ended {
                         return;
                     }
@@ -168,7 +169,7 @@ impl Links {
         };
         let judged = self.identity.judge(&bytes, link.origin, |id, incarnation| self.may_connect(id, incarnation));
         let judged = judged.and_then(|greeted| {
-            let checked = self.authenticate(link, greeted.peer).and_then(|()| self.check_rivals(&greeted));
+            let checked = self.authenticate(link, greeted.peer).and_then(|()| self.check_rivals(link, &greeted));
             let checked = checked.and_then(|()| self.must_log_in(link.origin, greeted.logs_in));
             checked.map(|logs_in| (greeted, logs_in)).map_err(|mismatch| (mismatch, Some(greeted.peer)))
         });
@@ -199,24 +200,12 @@ impl Links {
         }
     }
 
-    /// Refuses a process that has lost its link to another one with the same id, and is back. Both still run, and would
-    /// take the link from each other for ever; the one that has it keeps it.
-    fn check_rivals(&self, greeted: &Greeted) -> Result<(), Mismatch> {
-        let Some(peer) = self.peer(greeted.peer) else { return Ok(()) };
-        let linked = peer.up.get().filter(|up| up.incarnation != greeted.incarnation);
-        match linked {
-            Some(up) if peer.ousted.borrow().contains(&greeted.incarnation) => {
-                Err(Mismatch::Twice { server: peer.id.0, linked: up.remote })
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Makes the connection the link to its peer, in place of an older one.
     pub(crate) fn come_up(&self, link: &Rc<Link>, greeted: Greeted) {
         // The list, or the state of this server's own attempt, may have changed during the login.
         if link.origin == Origin::Accepted
-            && let Err(mismatch) = self.may_connect(greeted.peer, greeted.incarnation)
+            && let Err(mismatch) =
+                self.may_connect(greeted.peer, greeted.incarnation).and_then(|()| self.check_rivals(link, &greeted))
         {
             return self.end(link, End::Refused(mismatch));
         }
@@ -243,9 +232,9 @@ impl Links {
             entry.dialler.borrow_mut().up(Instant::now());
         }
         peer.stays_away.set(false);
-        peer.unreachable.set(false);
         self.contradictions.borrow_mut().settled(peer.id);
-        let Greeted { incarnation, version, .. } = greeted;
+        let Greeted { incarnation, version, port, .. } = greeted;
+        link.peer_port.set(port);
         peer.up.set(Some(UpLink { since: Instant::now(), remote: link.remote, incarnation, version }));
         peer.connects.set(peer.connects.get() + 1);
         link.advance(Stage::Up);
@@ -256,6 +245,7 @@ impl Links {
         tracing::info!(server = peer.id.0, remote = %link.remote, tls = !link.is_plain(), "link is up");
         self.called.set(true);
         self.service.up(peer.id, incarnation);
+        self.service.handshake(peer.id, version, peer.is_at_listed_address(link, port));
     }
 
     /// Ends the present link of a peer that has made a new connection.

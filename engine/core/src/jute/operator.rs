@@ -1,17 +1,31 @@
-//! Requests of operators that ZooKeeper does not have: to move the leadership to a named server, and to send clients to other
-//! servers. Each is a `reconfig` that removes a server like `leader=3`: ZooKeeper, and releases that do not know the request, refuse
+//! Requests of operators that ZooKeeper does not have: to move the leadership to a named server, to send clients to other
+//! servers, and to finalize an upgrade. Each is a `reconfig` that removes a server like `leader=3`: ZooKeeper, and releases that do not know the request, refuse
 //! that text and change nothing.
 
 use super::Reconfig;
 use crate::ids::{ServerId, Zxid};
+use crate::tree::FORMAT_LEVEL;
 use core::str::FromStr;
 
 /// Text before the number of the next leader, among the servers to remove.
 const NEXT: &str = "leader=";
 /// Text before the number of clients.
 const CLIENTS: &str = "clients=";
+/// Text before the format level.
+const FINALIZE: &str = "finalize=";
 
 impl Reconfig<'_> {
+    /// Creates the request to finalize the upgrade to the leader's release.
+    pub fn to_finalize() -> Reconfig<'static> {
+        let leaving = Some(format!("{FINALIZE}{FORMAT_LEVEL}").into());
+        Reconfig { joining: None, leaving, new_members: None, config_id: -1 }
+    }
+
+    /// Returns true if this is the request to finalize the upgrade to this release.
+    pub fn finalizes(&self) -> bool {
+        self.number_behind(FINALIZE) == Some(FORMAT_LEVEL)
+    }
+
     /// Creates the request that `server` leads. It concerns only the leader of the epoch that the transaction `seen` belongs to: the
     /// next leader gets the request once more, and must not hand over again.
     pub fn to_lead(server: ServerId, seen: Zxid) -> Reconfig<'static> {
@@ -59,7 +73,8 @@ mod tests {
         let departures = Reconfig::to_send_away(300);
         assert_eq!((departures.next_leader(), departures.departures()), (None, Some(300)));
         let (members, _) = Membership::read("server.1=a:1:2;3\nserver.2=b:1:2;3").unwrap();
-        for request in [&request, &departures] {
+        assert!(Reconfig::to_finalize().finalizes() && !request.finalizes());
+        for request in [&request, &departures, &Reconfig::to_finalize()] {
             let changed = members.changed(request.joining.as_deref(), request.leaving.as_deref());
             assert_eq!(changed.unwrap_err(), ErrorCode::MarshallingError);
         }

@@ -11,6 +11,7 @@ use crate::jute::OpCode;
 use crate::tree::{Applied, ENDED_PATH, OpResult, Restored, SessionEntry, Tree};
 use crate::txn::TxnType;
 use crate::work::{self, Cause, Work};
+use crate::zab::RoleChange;
 use std::sync::Arc;
 
 /// Bytes of results above which their buffers are freed after a transaction.
@@ -132,6 +133,11 @@ impl Replica {
         }
         if changes_members {
             self.take_membership(turn);
+        }
+        // A leader has noted its own proposals, of which some may not be in the backlog yet.
+        let concerns_servers = changes_members || frame.txn_type() == TxnType::Admit as i32;
+        if concerns_servers && self.leader.is_none() && self.role() != RoleChange::Looking {
+            self.summarize_history(turn.tree);
         }
         if changes_members && asker.is_some() {
             self.answer_when_decided(tag);

@@ -72,6 +72,11 @@ impl Backlog {
         self.batches.front().map(|batch| (batch, self.at))
     }
 
+    /// Returns all frames. Those of the first batch may be applied already.
+    pub(super) fn frames(&self) -> impl Iterator<Item = crate::frame::Frame<'_>> {
+        self.batches.iter().flat_map(|batch| batch.frames())
+    }
+
     /// Moves past a frame of `bytes` bytes.
     pub(super) fn advance(&mut self, bytes: usize) {
         self.at += bytes;

@@ -21,6 +21,8 @@ settings! {
         pub seed: u64 = 1,
         /// The ensemble is founded with this server's data, if the server has stood alone until now or is the last one with data.
         pub bootstrap: bool = false,
+        /// ID of an ensemble. If the data belongs to it, this server leaves it, and bootstraps a new one (`ensemble.leave`).
+        pub leave: Option<u64> = None,
         /// A server without an ensemble copies that of a ZooKeeper ensemble, until it takes over (`takeover.from`).
         pub copies: bool = false,
         /// The server serves clients while it leads (`leaderServes`).

@@ -9,6 +9,7 @@ mod config;
 mod copying;
 mod deletions;
 mod departures;
+mod identity;
 mod leader;
 mod leadership;
 mod listing;
@@ -20,6 +21,7 @@ mod reconfiguration;
 mod requests;
 mod roles;
 mod scheduling;
+mod startup;
 mod submitted;
 mod ticks;
 mod tree_replacement;
@@ -29,13 +31,14 @@ use crate::frame::{FrameBatch, FrameBuf};
 use crate::frontend::ResponseSize;
 use crate::histogram::Histogram;
 use crate::ids::{ConnId, Epoch, Instant, ServerId, SessionId, Tag, WallMs, Zxid};
+use crate::membership::Member;
 use crate::session::SessionIds;
 use crate::tree::{Applied, ENDED_PATH, Tree};
 use crate::voters::VoterList;
 use crate::work::Budget;
 use crate::zab::{
-    Completion, CopyStep, Epochs, LeaderChange, LearnerStatus, LogOutcome, LogRead, Message, Output, Quorum,
-    RoleChange, StateHead, Zab, ZabConfig,
+    Completion, CopyStep, Epochs, LeaderChange, LearnerStatus, LinkTraits, LogOutcome, LogRead, Message, Output,
+    RoleChange, StateHead, Zab,
 };
 use backlog::Backlog;
 pub use config::ReplicaConfig;
@@ -49,6 +52,7 @@ use local_sessions::{Local, LocalSessions};
 use messages::ReplicaMessage;
 pub use reconfiguration::{CurrentMembership, ReconfigConfig};
 use scheduling::Stages;
+use startup::Startup;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use submitted::Submitted;
@@ -73,6 +77,8 @@ pub enum Input {
     SnapshotEnded { done: bool },
     /// A link to this server is up.
     LinkUp(ServerId),
+    /// Result of the handshake of a link that has just come up.
+    LinkTraits(ServerId, LinkTraits),
     /// The link to this server is gone.
     LinkDown(ServerId),
     /// Time that a message takes to a server and back.
@@ -202,6 +208,10 @@ pub struct Replica {
     comparison: Comparison,
     /// Members of the ensemble, if the tree has them.
     membership: Option<CurrentMembership>,
+    /// Transaction that drops the members, if it is not applied yet.
+    members_dropped: Zxid,
+    /// This server's entry in the configuration of a follower.
+    known_as: Option<Member>,
     /// Changes of the members by this server's clients, which wait for the new voters.
     applied_changes: Vec<Tag>,
     departures: Departures,
@@ -223,29 +233,7 @@ impl Replica {
         tail: Vec<Arc<FrameBatch>>,
         replayed: u64,
     ) -> Replica {
-        // Data without an ensemble comes from a backup: its members are those of another ensemble.
-        let membership = tree.membership().filter(|_| config.reconfig.is_some() && epochs.ensemble != 0);
-        let membership = membership.map(|(members, version)| CurrentMembership { members: Arc::new(members), version });
-        // The tree may lack the newest membership, which is not known to be committed, or have one that no leader has begun an
-        // epoch with. The epoch record has the voters that decide.
-        let replicated =
-            membership.is_some() || config.reconfig.is_some() && reconfiguration::are_recorded(&epochs, &tail);
-        let in_force = epochs.lists.iter().last().filter(|_| replicated);
-        let agreement = ZabConfig {
-            id: config.id,
-            replicated,
-            reconfigurable: config.reconfig.is_some() && config.reconfig_enabled,
-            quorum: in_force.map_or_else(|| config.quorum.clone(), Quorum::of),
-            follows_followers: config.follows_followers,
-            timing: config.timing,
-            last_counter: config.last_counter,
-            history_bytes: config.history_bytes,
-            ensemble_seed: config.seed | 1,
-            bootstrap: config.bootstrap,
-            copies: config.copies,
-            defects: config.defects,
-        };
-        let zab = Zab::new(agreement, epochs, tree.last_zxid(), &tail);
+        let Startup { zab, membership, members_dropped } = Startup::of(&config, epochs, tree, &tail);
         let comparison = zab.copy_status().map_or_else(Comparison::default, |_| Comparison::begin(tree));
         Replica {
             zab,
@@ -276,6 +264,8 @@ impl Replica {
             has_ended: tree.get(ENDED_PATH).is_some(),
             comparison,
             membership,
+            members_dropped,
+            known_as: None,
             applied_changes: Vec::new(),
             departures: Departures::default(),
             turned: Instant::default(),
@@ -320,17 +310,21 @@ impl Replica {
             if installed {
                 self.comparison.restart(turn.tree.last_zxid());
                 self.has_ended = turn.tree.get(ENDED_PATH).is_some();
+                self.summarize_history(turn.tree);
                 self.take_membership(turn);
             }
         }
         turn.can_write = self.zab.can_write();
         self.take_requests(turn, inbox);
+        self.drop_foreign_members(turn);
         if has_news || self.zab.is_looking() {
             self.zab.settle();
         } else {
             self.zab.settle_again();
         }
         self.act_on_output(turn);
+        self.finalize_new_ensemble(turn);
+        self.admit_new_disks(turn);
         self.replace_tree_if_ready(turn);
         self.prepare_new(turn);
         self.replace_tree_if_ready(turn);
@@ -386,6 +380,7 @@ impl Replica {
             Input::Oracle { permits } => self.zab.set_oracle(permits),
             Input::SnapshotEnded { done } => self.snapshot_ended(done),
             Input::LinkUp(peer) => self.zab.link_up(peer),
+            Input::LinkTraits(peer, traits) => self.zab.link_traits(peer, traits),
             Input::LinkDown(peer) => self.zab.link_down(peer),
             Input::RoundTrip(peer, takes) => self.zab.round_trip(peer, takes),
             Input::Message(from, message) => {
@@ -455,6 +450,10 @@ impl Replica {
             }
             Output::Role(role) => {
                 self.role_changed(role);
+                // A follower that has caught up needs it to recognise superseded disks.
+                if !matches!(role, RoleChange::Leading { .. }) {
+                    self.summarize_history(turn.tree);
+                }
                 return self.apply_committed(turn, false);
             }
             Output::Payload { from, bytes } => self.message(turn.now, from, &bytes),

@@ -1,7 +1,7 @@
 //! Changes of the ensemble's members while it works, by the request `reconfig`.
 //!
 //! The membership is the text of `/zookeeper/config` in the tree, so every server has it, snapshots and learners included. The
-//! leader checks a request in ZooKeeper's order, and proposes the new text. If that changes the voters, agreement begins an
+//! leader checks a request, and proposes the new text. If that changes the voters, consensus begins an
 //! epoch with them (`zab/voter_change.rs`). The client gets its answer when they can go on without all other servers.
 
 use super::tree_replacement::TreeReplacement;
@@ -12,7 +12,7 @@ use crate::error_code::ErrorCode;
 use crate::frame::{FrameBatch, FrameHeader, encode};
 use crate::ids::{Epoch, Epochs, ServerId, SessionId, Tag, Zxid};
 use crate::jute::Reconfig;
-use crate::membership::Membership;
+use crate::membership::{Member, Membership};
 use crate::tree::CONFIG_PATH;
 use crate::txn::{self, TxnType, v1};
 use crate::voters::VoterList;
@@ -76,6 +76,7 @@ impl Replica {
         if self.zab.without_membership().contains(&tag.server()) {
             return Err(ErrorCode::ReconfigDisabled);
         }
+        self.check_right_to_reconfigure(turn, auth)?;
         // The tree gets its membership as soon as all servers in sight can read it.
         let Some(CurrentMembership { members, version }) = self.membership.clone() else {
             return Err(ErrorCode::NewConfigNoQuorum);
@@ -88,7 +89,8 @@ impl Replica {
             None => members.changed(request.joining.as_deref(), request.leaving.as_deref())?,
         };
         next.check_voters(standalone)?;
-        let voters = next.voter_list().ok_or(ErrorCode::BadArguments)?;
+        let reads_back = next.reads_back() || self.config.defects.has(Defect::UnreadableMembers);
+        let voters = next.voter_list().filter(|_| reads_back).ok_or(ErrorCode::BadArguments)?;
         // As in ZooKeeper, observers do not count, not even for their own promotion.
         let followed = self.zab.is_followed_by(voters, members.observers());
         let is_understood =
@@ -96,7 +98,6 @@ impl Replica {
         if !followed || !is_understood {
             return Err(ErrorCode::NewConfigNoQuorum);
         }
-        self.check_right_to_reconfigure(turn, auth)?;
         self.propose_membership(turn, &next, (tag, session, cxid));
         Ok(())
     }
@@ -125,8 +126,17 @@ impl Replica {
         if self.membership.is_some() || !self.can_propose() || !turn.can_write {
             return;
         }
-        let members = config.members.clone();
+        let mut members = config.members.clone();
         let learners = self.zab.learners();
+        let is_wildcard = members.get(self.config.id).is_some_and(Member::is_wildcard);
+        if is_wildcard && !self.config.defects.has(Defect::WildcardReplicated) {
+            match &self.known_as {
+                Some(known) => members = members.with_peers(self.config.id, &known.peers),
+                // Older releases do not tell it.
+                None if learners.iter().any(|learner| self.zab.can_finalize(learner.id)) => return,
+                None => {}
+            }
+        }
         let follows = |id: ServerId| id == self.config.id || learners.iter().any(|learner| learner.id == id);
         let all_are_there = members.members().all(|(id, _)| follows(id));
         let has_groups = members.voter_list().is_none_or(|voters| voters.is_weighed());
@@ -141,10 +151,32 @@ impl Replica {
         if self.config.reconfig.is_none() {
             return;
         }
-        self.membership =
-            turn.tree.membership().map(|(members, version)| CurrentMembership { members: Arc::new(members), version });
-        if let Some(current) = &self.membership {
-            self.zab.set_voters(current.voters());
+        let current = turn.tree.membership().filter(|(_, version)| *version > self.members_dropped);
+        let current = current.map(|(members, version)| CurrentMembership { members: Arc::new(members), version });
+        let former = core::mem::replace(&mut self.membership, current);
+        // A server that catches up applies former memberships. It takes the voters when it has a role.
+        match &self.membership {
+            Some(current) if self.zab.epochs().member => self.zab.set_voters(current.voters()),
+            None if former.is_some() => self.zab.use_configured_voters(),
+            _ => {}
+        }
+    }
+
+    /// Tells a new leader the address at which this server knows it, as long as the members are not replicated. Its own entry may
+    /// have the host 0.0.0.0.
+    pub(super) fn tell_leader_its_address(&mut self, role: RoleChange) {
+        let RoleChange::Following { leader, .. } = role else { return };
+        let entry = self.config.reconfig.as_ref().and_then(|config| config.members.get(leader));
+        if let Some(entry) = entry.filter(|_| self.membership.is_none() && self.zab.can_finalize(leader)) {
+            self.zab.send_payload(leader, format!("server.{}={entry}", leader.0).as_bytes().into());
+        }
+    }
+
+    /// Takes the message of [`Replica::tell_leader_its_address`].
+    pub(super) fn hear_own_address(&mut self, bytes: &[u8]) {
+        let members = core::str::from_utf8(bytes).ok().and_then(Membership::read);
+        if self.known_as.as_ref().is_none_or(Member::is_wildcard) {
+            self.known_as = members.and_then(|(members, _)| members.get(self.config.id).cloned());
         }
     }
 

@@ -184,6 +184,9 @@ impl Replica {
                 self.check_right_to_reconfigure(turn, &auth)?;
                 return Err(Outcome::Fulfilled);
             }
+            if change.finalizes() {
+                return Err(self.finalize(turn, &auth));
+            }
             if let Some(next) = change.next_leader() {
                 return self.move_leadership(turn, tag, &auth, (next, Zxid(change.config_id.cast_unsigned())));
             }
@@ -259,7 +262,7 @@ impl Replica {
     }
 
     pub(super) fn message(&mut self, now: Instant, from: ServerId, bytes: &[u8]) {
-        let Some(message) = ReplicaMessage::decode(bytes) else { return };
+        let Some(message) = ReplicaMessage::decode(bytes) else { return self.hear_own_address(bytes) };
         if let Some(leader) = &mut self.leader {
             for session in &message.touched {
                 leader.sessions.touch(now, SessionId(*session));

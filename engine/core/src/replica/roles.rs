@@ -35,9 +35,14 @@ impl Replica {
             assert!(self.backlog.is_empty(), "a new leader has applied everything that it brings");
             self.leader = Some(LeaderState::new(turn.now, &self.config, turn.tree));
         }
+        // A server that was restarted while it received its first snapshot has passed over the members in that.
+        if self.membership.is_none() && role != RoleChange::Looking {
+            self.take_membership(turn);
+        }
         if let Some(current) = &self.membership {
             self.zab.set_voters(current.voters());
         }
+        self.tell_leader_its_address(role);
         self.end_read_only(turn);
         self.release(turn, None);
         for (conn, session) in self.submitted.start_over() {

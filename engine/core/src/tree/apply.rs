@@ -48,6 +48,7 @@ impl Tree {
                 let text: &str = &txn::read_reconfig(frame.body())?.text;
                 self.put_data(stamp, super::CONFIG_PATH, Some(text.as_bytes()), MEMBERSHIP, out)?;
             }
+            TxnType::Finalize | TxnType::Admit => self.admissions.apply(frame)?,
             TxnType::SetAcl => self.set_acl(txn::read_set_acl(frame.body())?, out)?,
             TxnType::Multi => self.multi(stamp, txn::read_multi(frame.body())?, out)?,
             TxnType::CreateSession => self.create_session(frame, out)?,

@@ -4,7 +4,7 @@
 use super::node::{Kind, NAME_MAX, NONE, NodeRecord, ROOT, Slot};
 use super::path::{ROOT_HASH, child_hash};
 use super::snapshot::{self, NodeFields, Record};
-use super::{SessionEntry, Tree, digest, node};
+use super::{FORMAT_LEVEL, SessionEntry, Tree, digest, node};
 use crate::acl::Acl;
 use crate::ids::{SessionId, StateHead, Zxid};
 use std::collections::BTreeMap;
@@ -147,7 +147,7 @@ impl Loader {
             return Err(self.wrong("behind the end"));
         }
         match record {
-            Record::Head { format: snapshot::FORMAT | snapshot::FORMAT_RESTORED, head } if self.records == 0 => {
+            Record::Head { format: snapshot::FORMAT..=snapshot::FORMAT_FINALIZED, head } if self.records == 0 => {
                 self.head = Some(head);
             }
             Record::Head { format, .. } if self.records == 0 => return Err(LoadError::Format(format)),
@@ -166,6 +166,10 @@ impl Loader {
                 self.tree.digest = self.tree.digest.wrapping_add(digest::of_restore(zxid));
             }
             Record::Restored { .. } => return Err(self.wrong("a restore out of turn")),
+            Record::Admissions(admissions) if self.records <= 2 && (1..=FORMAT_LEVEL).contains(&admissions.level) => {
+                self.tree.admissions = admissions;
+            }
+            Record::Admissions(_) => return Err(self.wrong("admissions out of order, or of an unknown level")),
             Record::End { records, crc } => {
                 check("number of records", records, self.records)?;
                 check("checksum", crc.into(), self.crc.into())?;

@@ -15,6 +15,7 @@
 //! | `zookeeper_digest` | the number by which ZooKeeper's servers compare their trees |
 //! | `snapshot`, `loader` | the state of one zxid as bytes, and back; a tree built from nodes of another source |
 
+mod admissions;
 mod apply;
 mod digest;
 mod history;
@@ -32,6 +33,7 @@ mod view;
 pub mod zookeeper_digest;
 
 pub use crate::ids::{Stat, StateHead};
+pub use admissions::{Admissions, FORMAT_LEVEL};
 use apply::MEMBERSHIP;
 pub use apply::{Applied, ApplyError, Change, OpResult, Restored};
 pub use history::{History, Image, Pin};
@@ -89,6 +91,7 @@ pub struct Tree {
     /// Transaction by which this tree replaced another; zero if it never did. A client that has seen an older state may
     /// have seen nodes that were newer than they are now.
     restored_at: Zxid,
+    admissions: Admissions,
     snapshots_begun: u64,
     /// Number of [`Pin`]s, shared with the clones of this tree.
     pins: Arc<AtomicUsize>,
@@ -152,6 +155,7 @@ impl Tree {
             walk: None,
             replaced: None,
             restored_at: Zxid::ZERO,
+            admissions: Admissions::default(),
             snapshots_begun: 0,
             pins: Arc::default(),
             images: None,
@@ -416,7 +420,7 @@ impl<'a> Node<'a> {
 
     /// Returns true if the data is the ensemble's membership.
     pub fn is_membership(&self) -> bool {
-        self.record.version == MEMBERSHIP
+        self.record.version == MEMBERSHIP && self.record.data_len() > 0
     }
 
     pub fn acl(&self) -> &'a AclRef {

@@ -13,7 +13,7 @@ use super::apply::{Applied, ApplyError, Change, MEMBERSHIP, OpResult, Restored};
 use super::loader::{LoadError, Loader};
 use super::node::{NodeRecord, ROOT, Slot};
 use super::path::{Hashed, PathHash, ROOT_HASH, child_hash};
-use super::{CONFIG_PATH, SessionEntry, Tree, digest};
+use super::{Admissions, CONFIG_PATH, SessionEntry, Tree, digest};
 use crate::acl::AclRef;
 use crate::ids::{SessionId, Tag, Zxid};
 use crate::txn::v1;
@@ -46,6 +46,7 @@ impl Tree {
         tree.check_zxids()?;
         tree.inherit_sessions(self);
         tree.inherit_membership(self);
+        tree.admissions.clone_from(&self.admissions);
         tree.digest =
             tree.digest.wrapping_sub(digest::of_restore(tree.restored_at)).wrapping_add(digest::of_restore(zxid));
         (tree.restored_at, tree.last_zxid) = (zxid, zxid);
@@ -87,6 +88,17 @@ impl Tree {
         for (id, entry) in kept {
             self.set_session(id, Some(entry));
         }
+    }
+
+    /// Removes what belongs to the ensemble that the state came from: its members, and the admissions of their disks.
+    pub fn forget_ensemble(&mut self) {
+        self.inherit_membership(&Tree::new());
+        self.forget_admissions();
+    }
+
+    /// Makes the state one that every release can read.
+    pub fn forget_admissions(&mut self) {
+        self.admissions = Admissions::default();
     }
 
     /// Keeps the members of the ensemble, which need not be those of the snapshot.

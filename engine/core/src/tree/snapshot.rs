@@ -7,9 +7,9 @@
 //! node that it changes. A tree that is replaced as a whole stays until its snapshot has been taken.
 
 use super::node::{AclTable, Kind, NodeRecord, OPEN, Slot};
-use super::{NodeState, SessionEntry, Tree};
+use super::{Admissions, NodeState, SessionEntry, Tree};
 use crate::acl::Acl;
-use crate::ids::{SessionId, StateHead, Tag, Zxid};
+use crate::ids::{ServerId, SessionId, StateHead, Tag, Zxid};
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -78,11 +78,19 @@ impl Tree {
             sessions: self.sessions.len() as u64,
         };
         let (mut pending, mut records) = (Vec::new(), 1);
-        if self.restored_at == Zxid::ZERO {
-            write_head(&mut pending, FORMAT, &head);
-        } else {
-            write_head(&mut pending, FORMAT_RESTORED, &head);
+        let (is_restored, is_finalized) = (self.restored_at != Zxid::ZERO, self.admissions.level > 0);
+        let format = match (is_finalized, is_restored) {
+            (true, _) => FORMAT_FINALIZED,
+            (false, true) => FORMAT_RESTORED,
+            (false, false) => FORMAT,
+        };
+        write_head(&mut pending, format, &head);
+        if is_restored {
             write_restored(&mut pending, self.restored_at);
+            records += 1;
+        }
+        if is_finalized {
+            write_admissions(&mut pending, &self.admissions);
             records += 1;
         }
         self.walk = Some(Walk {
@@ -231,7 +239,7 @@ impl Tree {
 //   4    1  tag
 //
 // tag 1, head: first, once
-//   5    4  format       1; 2 if a record of tag 6 follows
+//   5    4  format       1; 2 if a record of tag 6 follows; 3 if one of tag 7 does
 //   9    8  zxid         of the last transaction in it
 //  17    8  digest       of nodes and sessions
 //  25    8  nodes        number of node records
@@ -270,6 +278,12 @@ impl Tree {
 // tag 6, restored: behind the head, once, if the tree was ever replaced by that of a snapshot
 //   5    8  zxid         of the transaction that did it
 //
+// tag 7, admissions: behind the head and tag 6, once, if the ensemble is finalized
+//   5    4  level        of the formats that servers may write
+//   9    4  servers      their number, then for each:
+//        1  id
+//        8  zxid         of the transaction that admitted its disk
+//
 // tag 5, end: last, once
 //   5    8  records      number of records before it
 //  13    4  crc          CRC-32C of all bytes before this record
@@ -279,6 +293,8 @@ impl Tree {
 pub(super) const FORMAT: u32 = 1;
 /// Format of a tree that was replaced. Programs that do not know the record of that must refuse the snapshot.
 pub(super) const FORMAT_RESTORED: u32 = 2;
+/// Format of a finalized ensemble.
+pub(super) const FORMAT_FINALIZED: u32 = 3;
 /// Longest record: a node whose name and data fill a frame.
 pub(super) const LEN_MAX: usize = crate::frame::MAX_LEN + 1024;
 /// Bytes of the length field.
@@ -290,6 +306,7 @@ const NODE: u8 = 3;
 const SESSION: u8 = 4;
 const END: u8 = 5;
 const RESTORED: u8 = 6;
+const ADMISSIONS: u8 = 7;
 const NULL_DATA: u32 = u32::MAX;
 
 /// A record, borrowed from the bytes that it was read from.
@@ -299,6 +316,7 @@ pub(super) enum Record<'a> {
     Node(NodeFields<'a>),
     Session { id: SessionId, entry: SessionEntry },
     Restored { zxid: Zxid },
+    Admissions(Admissions),
     End { records: u64, crc: u32 },
 }
 
@@ -367,6 +385,17 @@ pub(super) fn write_restored(out: &mut Vec<u8>, zxid: Zxid) {
     write(out, RESTORED, |out| out.extend_from_slice(&zxid.0.to_le_bytes()));
 }
 
+fn write_admissions(out: &mut Vec<u8>, admissions: &Admissions) {
+    write(out, ADMISSIONS, |out| {
+        out.extend_from_slice(&admissions.level.to_le_bytes());
+        out.extend_from_slice(&(admissions.by_server.len() as u32).to_le_bytes());
+        for (server, zxid) in &admissions.by_server {
+            out.push(server.0);
+            out.extend_from_slice(&zxid.0.to_le_bytes());
+        }
+    });
+}
+
 pub(super) fn write_end(out: &mut Vec<u8>, records: u64, crc: u32) {
     write(out, END, |out| {
         out.extend_from_slice(&records.to_le_bytes());
@@ -404,6 +433,12 @@ pub(super) fn read(bytes: &[u8]) -> Option<Record<'_>> {
             Record::Session { id, entry: SessionEntry { timeout_ms, passwd: from.array()?, owner: Tag(from.u64()?) } }
         }
         RESTORED => Record::Restored { zxid: Zxid(from.u64()?) },
+        ADMISSIONS => {
+            let (level, servers) = (from.u32()?, from.u32()?);
+            let by_server =
+                (0..servers).map(|_| Some((ServerId(from.u8()?), Zxid(from.u64()?)))).collect::<Option<_>>()?;
+            Record::Admissions(Admissions { level, by_server })
+        }
         END => Record::End { records: from.u64()?, crc: from.u32()? },
         _ => return None,
     };

@@ -189,7 +189,7 @@ impl<'a> ViewNode<'a> {
 
     /// Returns true if the data is the ensemble's membership.
     pub fn is_membership(&self) -> bool {
-        self.record.version == MEMBERSHIP
+        self.record.version == MEMBERSHIP && self.stat().data_length > 0
     }
 
     pub fn is_ephemeral(&self) -> bool {

@@ -144,6 +144,17 @@ pub enum Notice {
          and CPU quotas, or raise ensemble.silence.min.ms", .timeout.as_millis()
     )]
     TimeoutRaised { timeout: Duration },
+    /// The driver should end the link, and reject further connections of that process.
+    #[error(
+        "rejected a server that claims to be server {}: its disk was replaced, and it is not at that member's address. Stop it, or \
+         give it another server ID and an empty data directory", .peer.0
+    )]
+    Superseded { peer: ServerId },
+    #[error(
+        "server {} cannot join: this server's data last ran at another address, so it may be a copy. To make it an ensemble of its \
+         own, restart this server once with --leave {ensemble:016x}", .peer.0
+    )]
+    JoinsCopy { peer: ServerId, ensemble: u64 },
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! Explanations for the operator of a server that does not serve, each with a remedy.
 
+use super::election::sign_of_an_ensemble;
 use super::{Electorate, Quorum, Role, RoleStatus, Status, VotingRights, Zab};
 use crate::ids::ServerId;
+use crate::relocation::HAS_MOVED;
 use crate::voters::VoterLists;
 use std::collections::BTreeMap;
 
@@ -10,6 +12,8 @@ const FULL: &str = "the disk of this server's log is full: free some space";
 const OTHER_ALONE: &str = "the oracle permits this server to go on alone, but the other one may have done so while this one was down: \
                            start that one. If its data is lost, start it with an empty directory, and this one with \
                            ensemble.bootstrap=true";
+const ORACLE_FORBIDS: &str = "this server continues alone if its oracle file begins with 1: write that if the other server is stopped, \
+                              or has a new disk";
 
 impl Zab {
     /// Explains to the operator why this server has looked for a leader for long, or does not keep up with the one it has.
@@ -32,7 +36,14 @@ impl Zab {
         let promised = self.shared.epochs.accepted;
         let older = |status: &Status| status.role == RoleStatus::Leading && status.current < promised;
         let older_leader = peers.iter().find(|(_, status)| is_left_out && older(status)).map(|(id, _)| *id);
+        if !self.shared.identity.awaited.is_empty() {
+            return self.relocation();
+        }
         let (quorum, own) = (&self.shared.quorum, self.shared.id);
+        let sign =
+            sign_of_an_ensemble(quorum, own, &self.status(), &peers).filter(|_| electorate == Electorate::Founding);
+        let contradictions: Vec<String> = contradictions.iter().cloned().chain(sign.map(no_bootstrap)).collect();
+        let contradictions = &contradictions[..];
         let lists = self.shared.lists_to_lead();
         let view =
             View { quorum, own, stood_alone, seen, electorate, foreign_leader, older_leader, lists, contradictions };
@@ -43,11 +54,63 @@ impl Zab {
         if self.shared.is_permitted_in_vain() {
             said = format!("{said}; {OTHER_ALONE}");
         }
+        if self.shared.awaits_oracle() {
+            said = format!("{said}; {ORACLE_FORBIDS}");
+        }
+        if let Some(edited) = self.edited_voters() {
+            said = format!("{said}; {edited}");
+        }
         let others: Vec<ServerId> = peers.iter().filter(|(_, status)| status.full).map(|(id, _)| *id).collect();
         match others[..] {
             [] => said,
             _ => format!("{said}; the disk is full, and needs space, on {}", list(&others)),
         }
+    }
+
+    /// Returns the way to begin a new ensemble with this server's data.
+    fn way_out(&self) -> String {
+        let (ensemble, last) = (self.shared.epochs.ensemble, self.shared.history.last());
+        if self.shared.epochs.lapsed {
+            return "save what is left of this server's data with `ringkeeper restore DATA_DIR NEW_DIR`, and start once on that with \
+                    --bootstrap true, the others with empty data directories"
+                .to_owned();
+        }
+        format!(
+            "start the server with the highest zxid (this one has {last}) once with --leave {ensemble:016x}, and the others with \
+             empty data directories"
+        )
+    }
+
+    /// Explains why a server at another address has no links.
+    fn relocation(&self) -> String {
+        let how = match self.shared.replicated {
+            true => "`ringkeeper members add`",
+            false => "their server.N entries; if they wait, too, remove the file `addresses` from dataDir and restart",
+        };
+        format!(
+            "this server's {HAS_MOVED}, so it may be a copy: it waits for its former peers to connect, and does \
+             not dial them. If it is the original, give them its new address ({how}). If it is a copy, or no quorum is left at the \
+             former addresses, {}",
+            self.way_out()
+        )
+    }
+
+    /// Explains why editing the voters in the configuration has not restored a quorum.
+    fn edited_voters(&self) -> Option<String> {
+        let shared = &self.shared;
+        let (configured, recorded) = (shared.configured.list(), shared.epochs.lists);
+        let is_edited = recorded.voters().contains(shared.id) && !recorded.iter().any(|voters| *voters == *configured);
+        let reaches = shared.reaches();
+        let has_quorum = shared.quorum_to_lead().is_reached_by(|id| reaches.contains(id));
+        (shared.epochs.member && is_edited && !has_quorum && !shared.went_on_alone()).then(|| {
+            format!(
+                "the configuration has the voters {}, but the data has {}, whose majority is still needed. If the missing servers are \
+                 lost for good, {}",
+                *configured,
+                recorded.voters(),
+                self.way_out()
+            )
+        })
     }
 
     fn lateness(&self) -> String {
@@ -205,6 +268,15 @@ impl View<'_> {
             (false, false) => why,
         })
     }
+}
+
+/// Explains why voters without data do not bootstrap an ensemble.
+fn no_bootstrap(server: ServerId) -> String {
+    format!(
+        "no new ensemble is bootstrapped, because server {} has data of an existing one: start its other members, or empty that \
+         server's data directory if the ensemble is gone for good",
+        server.0
+    )
 }
 
 /// Explains that these servers have given up damaged data.

@@ -9,7 +9,7 @@
 //! Election makes a good choice; the steps after it (`Leading`) guarantee that no acknowledged transaction is lost.
 
 use super::{Defect, Defects, Epochs, Quorum, RoleStatus, Status};
-use crate::ids::ServerId;
+use crate::ids::{Epoch, ServerId, Zxid};
 use std::collections::BTreeMap;
 
 /// Result of an election round over the newest statuses.
@@ -48,7 +48,15 @@ pub fn look_for_leader(
     };
     let leader = peers.iter().filter(may_be_joined);
     let leader = leader.map(|(peer, status)| (status.current, *peer)).max().map(|(_, peer)| peer);
-    let electorate = Electorate::of(quorum, id, own.rights, peers);
+    let mut electorate = Electorate::of(quorum, id, own.rights, peers);
+    let is_standalone = !replicated && quorum.voters().all(|voter| voter == id);
+    if electorate == Electorate::Founding
+        && !is_standalone
+        && !defects.has(Defect::NewDiskBootstraps)
+        && sign_of_an_ensemble(quorum, id, own, peers).is_some()
+    {
+        electorate = Electorate::Unknown;
+    }
     let own_quorum = own.quorum(quorum);
     let seen = |server: ServerId| if server == id { Some(own) } else { peers.get(&server) };
     let votes = |server: ServerId| {
@@ -95,6 +103,22 @@ pub fn look_for_leader(
         needed.is_reached_by(votes_for_it).then_some(Elected { id: candidate, unanimous })
     });
     Outcome { vote, elected, leader }
+}
+
+/// Returns a server which shows that the voters belong to an ensemble, although none of them is a member: a voter that has received
+/// a part of a history, or a member that votes together with this server.
+pub(super) fn sign_of_an_ensemble(
+    quorum: &Quorum,
+    id: ServerId,
+    own: &Status,
+    peers: &BTreeMap<ServerId, Status>,
+) -> Option<ServerId> {
+    let shows_it = |(server, status): &(ServerId, &Status)| {
+        let has_part = quorum.is_voter(*server) && status.current == Epoch(0) && status.last > Zxid::ZERO;
+        let votes_with_us = status.configured().is_some_and(|voters| voters.contains(*server) && voters.contains(id));
+        has_part || status.rights.member && votes_with_us
+    };
+    peers.iter().map(|(server, status)| (*server, status)).chain([(id, own)]).find(shows_it).map(|(server, _)| server)
 }
 
 // Voting rights. A server whose disk is empty or was replaced has forgotten its acknowledgements and promises: its vote could
@@ -229,7 +253,6 @@ fn founded(
 mod tests {
     use super::super::Voters;
     use super::*;
-    use crate::ids::{Epoch, Zxid};
     use crate::voters::{ServerSet, VoterList, VoterLists};
 
     const BLANK: VotingRights =

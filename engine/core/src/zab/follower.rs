@@ -128,7 +128,10 @@ impl Following {
 
     /// Returns the epoch of the leader if this server can feed observers: it is up to date.
     pub(super) fn fed_epoch(&self, shared: &Shared) -> Option<LeaderEpoch> {
-        Some(LeaderEpoch { epoch: self.active_epoch()?, ensemble: self.ensemble, committed: shared.committed })
+        // If this server falls behind, its observers must see that they do, too.
+        let known = if shared.has(Defect::FollowerHidesLag) { Zxid::ZERO } else { self.leader_committed };
+        let committed = known.max(shared.committed);
+        Some(LeaderEpoch { epoch: self.active_epoch()?, ensemble: self.ensemble, committed })
     }
 
     /// Handles a message from the leader, from the source, or from an observer that this server feeds.

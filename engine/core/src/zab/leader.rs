@@ -8,8 +8,8 @@ use super::feeding::Source;
 use super::handover::Handover;
 use super::sync::{LeaderEpoch, Sync};
 use super::{
-    Defect, Effect, Electorate, Message, Output, Quorum, Role, RoleChange, RoleStatus, Shared, Status, StepDown,
-    Voters, Zab,
+    Defect, Effect, Electorate, Message, Notice, Output, Quorum, Role, RoleChange, RoleStatus, Shared, Status,
+    StepDown, Voters, Zab,
 };
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
 use crate::voters::VoterLists;
@@ -40,6 +40,8 @@ pub(super) struct Leading {
     /// Voters that decide. Until the leader is established, the lists of voters that were in force before it count, too.
     quorum: Quorum,
     pub(super) learners: BTreeMap<ServerId, Learner>,
+    /// Admissions of new disks that no learner has used yet; `None` until the transaction is proposed.
+    pub(super) admissions: BTreeMap<ServerId, Option<Zxid>>,
     /// The log cannot be read after this transaction: a learner that lacks more gets the whole state.
     pub(super) unreadable: Option<Zxid>,
     pub(super) broadcast: Option<Broadcast>,
@@ -81,6 +83,8 @@ pub(super) struct Learner {
     /// Follower that synchronises the learner in this leader's place, once the learner has the history.
     pub(super) fed_by: Option<Source>,
     pub(super) acked: Zxid,
+    /// A committed transaction that the learner has not acknowledged, and since when. Kept only where voters can change.
+    pub(super) behind: Option<(Zxid, Instant)>,
     asked: Asked,
     /// Last round that the learner confirmed.
     confirmed: u64,
@@ -133,6 +137,7 @@ impl Leading {
             start: shared.history.last(),
             quorum,
             learners: BTreeMap::new(),
+            admissions: BTreeMap::new(),
             unreadable: None,
             broadcast: None,
             rounds: Rounds::default(),
@@ -144,6 +149,15 @@ impl Leading {
 
     pub(super) fn established(&self) -> Option<Epoch> {
         self.epoch.filter(|_| self.phase == Phase::Broadcast)
+    }
+
+    /// Returns true if this leader's epoch is the first of a new ensemble.
+    pub(super) fn has_bootstrapped(&self) -> bool {
+        matches!(self.electorate, Electorate::FoundedBy(_)) || self.began_empty()
+    }
+
+    pub(super) fn began_empty(&self) -> bool {
+        self.electorate == Electorate::Founding && self.start == Zxid::ZERO
     }
 
     /// Returns the fields of this leader that its messages need, once it has an epoch.
@@ -162,6 +176,7 @@ impl Leading {
         if self.learners.remove(&learner).is_none() {
             return;
         }
+        self.admissions.retain(|id, proposed| *id != learner || proposed.is_some());
         if self.successor() == Some(learner) {
             self.handover = None;
         }
@@ -240,7 +255,8 @@ impl Leading {
 
     fn follower_info(&mut self, shared: &mut Shared, from: ServerId, accepted: Epoch) -> Result<(), StepDown> {
         self.lost(shared, from);
-        let rights = shared.peers.get(&from).and_then(|peer| peer.status.as_ref()).map(|status| status.rights);
+        let status = shared.peers.get(&from).and_then(|peer| peer.status.as_ref());
+        let rights = status.filter(|status| !shared.is_superseded(from, status)).map(|status| status.rights);
         // Servers without data could vote to found the ensemble, and only for that.
         let electorate = if self.phase == Phase::Broadcast { Electorate::Of(self.ensemble) } else { self.electorate };
         let admitted = rights.is_some_and(|rights| electorate.admits(rights));
@@ -257,6 +273,14 @@ impl Leading {
             if may_have_voted {
                 return Err(StepDown::Behind);
             }
+        }
+        if is_new && shared.may_be_a_copy() {
+            let ensemble = self.ensemble;
+            shared.emit(Effect::Notice(Notice::JoinsCopy { peer: from, ensemble }));
+            return Ok(());
+        }
+        if is_new {
+            self.require_admission(shared, from);
         }
         self.learners.insert(from, Learner { accepted, counts, is_new, ..Learner::default() });
         Ok(())
@@ -291,7 +315,7 @@ impl Leading {
         }
         match self.learners.get(&id) {
             Some(learner) => learner.counts && (learner.promise.is_none() || learner.vouches()),
-            None => shared.seen(id).is_some_and(|status| {
+            None => shared.seen(id).map(|status| shared.with_effective_rights(id, status)).is_some_and(|status| {
                 matches!(status.role, RoleStatus::Looking { .. }) && self.electorate.admits(status.rights)
             }),
         }
@@ -349,7 +373,8 @@ impl Leading {
 
     /// Asks learners to promise the epoch; new ones only after a quorum has confirmed this leader. A new server may have been in
     /// this ensemble before, with another disk, and have promised a newer epoch. If that promise has established another leader,
-    /// no quorum confirms this one any more.
+    /// no quorum confirms this one any more. Its admission must be committed, too, so that every quorum without it knows that the
+    /// former disk is superseded.
     ///
     /// A leader that is not established asks only servers whose promise counts. The others would be bound by a promise to a
     /// leader that may never be established, and could not follow the one that is.
@@ -358,8 +383,11 @@ impl Leading {
         let confirmed = self.rounds.confirmed;
         let established = self.phase == Phase::Broadcast || shared.has(Defect::LearnersPromiseEarly);
         for (id, learner) in &mut self.learners {
-            let welcome = !learner.is_new || learner.taken_up_after.is_some_and(|round| round <= confirmed);
-            if welcome && (learner.counts || established) && !learner.asked_to_promise {
+            let is_admitted = || self.admissions.get(id).is_none_or(|at| at.is_some_and(|at| at <= shared.committed));
+            let welcome =
+                || !learner.is_new || learner.taken_up_after.is_some_and(|round| round <= confirmed) && is_admitted();
+            if !learner.asked_to_promise && (learner.counts || established) && welcome() {
+                self.admissions.remove(id);
                 learner.asked_to_promise = true;
                 shared.send(*id, Message::LeaderInfo { epoch });
             }
@@ -548,6 +576,7 @@ impl Leading {
         if self.epoch.is_some() && !self.quorum.is_reached_by(|id| self.supports(shared, id)) {
             return Err(StepDown::QuorumLost);
         }
+        self.watch_learners(shared);
         self.heed_oracle(shared)?;
         self.watch_log(shared)
     }

@@ -22,6 +22,7 @@ mod feeding;
 mod follower;
 mod handover;
 mod history;
+mod identity;
 mod leader;
 mod liveness;
 mod message;
@@ -42,6 +43,7 @@ pub use copying::{Completion, CopyStatus, CopyStep};
 pub use election::{Elected, Electorate, Outcome, VotingRights, look_for_leader};
 pub use handover::NoSuccessor;
 pub use history::{History, Place};
+pub use identity::LinkTraits;
 pub use leader::LearnerStatus;
 pub use liveness::Timing;
 pub use message::{Message, RoleStatus, Status, SyncStart, Voters};
@@ -144,7 +146,7 @@ impl Zab {
     pub fn link_up(&mut self, peer: ServerId) {
         self.link_down(peer);
         let (liveness, sent) = (PeerLiveness::new(self.shared.now), self.shared.now);
-        self.shared.peers.insert(peer, Peer { liveness, status: None, sent, pace: 1, told: None });
+        self.shared.peers.insert(peer, Peer { liveness, status: None, sent, pace: 1, told: None, traits: None });
         self.shared.told = None;
     }
 
@@ -189,6 +191,7 @@ impl Zab {
             if let Some(theirs) = theirs.filter(differ) {
                 self.shared.emit(Effect::Notice(Notice::VotersDiffer { peer: from, theirs, ours }));
             }
+            self.check_identity(from, &status);
             return self.peer_became(from, role);
         }
         match &mut self.role {
@@ -391,12 +394,7 @@ impl Zab {
         if !matches!(self.role, Role::Looking(_)) || self.shared.installing.is_some() || self.copying.is_some() {
             return false;
         }
-        if self.shared.must_leave() || self.shared.is_last_member() {
-            if self.shared.epochs == self.shared.asked {
-                let last = self.shared.history.last();
-                self.shared.leave_ensemble();
-                self.shared.emit(Effect::Notice(Notice::FoundsAnew { last }));
-            }
+        if self.prepares_new_ensemble() {
             return false;
         }
         if self.go_on_alone() {

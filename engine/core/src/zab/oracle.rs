@@ -7,7 +7,7 @@
 //! one follows and has everything, both decide again, as after any change of the voters.
 
 use super::leader::Leading;
-use super::{Electorate, Quorum, Role, RoleChange, RoleStatus, Shared, Status, StepDown, Zab};
+use super::{Electorate, Quorum, Role, RoleChange, RoleStatus, Shared, Status, StepDown, Voters, Zab};
 use crate::defect::Defect;
 use crate::ids::{Instant, ServerId};
 use crate::voters::{VoterList, VoterLists};
@@ -35,9 +35,16 @@ impl Zab {
         let decide_together =
             self.shared.has_oracle() && both.len() == 2 && self.shared.epochs.lists == VoterLists::only(both);
         let has_leader = self.role() != RoleChange::Looking;
+        // Any other leader needs this server for every commit.
+        let went_on_alone = |leader: ServerId| match self.shared.seen(leader).map(|status| status.voters) {
+            Some(Voters::Told { in_force, .. }) => in_force.iter().any(|list| !list.contains(self.shared.id)),
+            _ => true,
+        };
         match &self.role {
-            _ if has_leader && decide_together => self.shared.oracle.has_all = true,
-            Role::Following(_) => self.shared.oracle.has_all = false,
+            _ if has_leader && (decide_together || self.shared.leads_alone()) => self.shared.oracle.has_all = true,
+            Role::Following(following) if self.shared.oracle.has_all && went_on_alone(following.leader) => {
+                self.shared.oracle.has_all = false;
+            }
             _ => {}
         }
     }
@@ -47,11 +54,17 @@ impl Zab {
         let shared = &mut self.shared;
         let both = shared.quorum.list();
         let other = both.iter().find(|id| *id != shared.id);
+        // A server that may not vote cannot lead either, and gets its vote only from a leader.
+        let may_vote = |id: ServerId| {
+            let rights = shared.seen(id).map(|status| shared.with_effective_rights(id, status).rights);
+            let admits = |rights| Electorate::Of(shared.epochs.ensemble).admits(rights);
+            rights.is_some_and(|rights| admits(rights) || shared.has(Defect::NewDiskBlocksOracle))
+        };
         let is_left = shared.has_oracle()
             && both.len() == 2
             && !both.is_weighed()
             && both.contains(shared.id)
-            && other.is_some_and(|other| shared.seen(other).is_none());
+            && other.is_some_and(|other| !may_vote(other));
         let since = is_left.then(|| *shared.oracle.left_since.get_or_insert(shared.now));
         shared.oracle.left_since = since;
         let has_waited = since.is_some_and(|since| shared.now.since(since) > shared.timing.join);
@@ -80,6 +93,16 @@ impl Shared {
     /// Returns true if this server has gone on alone, by the word of an oracle, and the other voter may lack what it wrote.
     pub(super) fn went_on_alone(&self) -> bool {
         self.epochs.shared && self.epochs.lists == VoterLists::only(self.alone())
+    }
+
+    /// Returns true for a voter set with which only the oracle lets this server lead.
+    pub(super) fn is_oracles(&self, voters: VoterList) -> bool {
+        voters == self.alone() && (self.has_oracle() || self.went_on_alone()) && !self.has(Defect::OracleListLeads)
+    }
+
+    /// Returns true if this server could continue alone, but the oracle does not permit it.
+    pub(super) fn awaits_oracle(&self) -> bool {
+        self.oracle.permits == Some(false) && self.quorum.list().len() == 2 && self.may_go_on_alone()
     }
 
     fn may_go_on_alone(&self) -> bool {

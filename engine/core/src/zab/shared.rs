@@ -1,5 +1,6 @@
 //! State of a server that does not depend on its role: settings, durable promises, history, links.
 
+use super::identity::{Identity, LinkTraits};
 use super::liveness::PeerLiveness;
 use super::oracle::Oracle;
 use super::status::Told;
@@ -49,6 +50,8 @@ pub(super) struct Peer {
     /// Number of heartbeat intervals after which an idle link gets a ping.
     pub(super) pace: u32,
     pub(super) told: Option<Status>,
+    /// `None` if the driver does not report them.
+    pub(super) traits: Option<LinkTraits>,
 }
 
 #[derive(Clone, Hash, Debug)]
@@ -62,12 +65,13 @@ pub(super) struct Shared {
     pub(super) reconfigurable: bool,
     pub(super) follows_followers: bool,
     pub(super) oracle: Oracle,
+    pub(super) identity: Identity,
     /// Voters of a membership that was committed while this server leads: they decide from the next epoch on.
     pub(super) next_quorum: Option<Quorum>,
     pub(super) timing: Timing,
     pub(super) last_counter: u32,
     pub(super) ensemble_seed: u64,
-    bootstrap: bool,
+    pub(super) bootstrap: bool,
     defects: Defects,
     pub(super) now: Instant,
     /// Epochs on disk.
@@ -119,6 +123,7 @@ impl Shared {
             reconfigurable: config.reconfigurable,
             follows_followers: config.follows_followers,
             oracle: Oracle::default(),
+            identity: Identity::default(),
             next_quorum: None,
             timing: config.timing,
             last_counter: config.last_counter,
@@ -239,7 +244,7 @@ impl Shared {
 
     /// Returns the statuses of the servers in sight.
     pub(super) fn in_sight(&self) -> BTreeMap<ServerId, Status> {
-        self.peers.keys().filter_map(|id| Some((*id, *self.seen(*id)?))).collect()
+        self.peers.keys().filter_map(|id| Some((*id, self.with_effective_rights(*id, self.seen(*id)?)))).collect()
     }
 
     /// Returns the status of a server that is in sight: it was heard from lately, and has sent its complete status.
@@ -249,7 +254,7 @@ impl Shared {
     }
 
     pub(super) fn rights(&self) -> VotingRights {
-        VotingRights { founder: self.bootstrap && self.stood_alone(), ..VotingRights::from(&self.epochs) }
+        VotingRights { founder: self.is_seed(), ..VotingRights::from(&self.epochs) }
     }
 
     /// Returns true if no other server has had a part in this server's data.
@@ -265,7 +270,8 @@ impl Shared {
     /// Returns the voters of all lists in force that this server has links to, and itself.
     pub(super) fn reaches(&self) -> ServerSet {
         let voters = self.quorum.list().union(self.lists_in_force().voters());
-        voters.iter().filter(|id| *id == self.id || self.seen(*id).is_some()).collect()
+        let counts = |id: ServerId| self.seen(id).is_some_and(|status| !self.is_superseded_candidate(id, status));
+        voters.iter().filter(|id| *id == self.id || counts(*id)).collect()
     }
 
     /// Quorum that this server needs in order to lead: a majority of the configured voters, and of each list that was in force in
@@ -313,10 +319,12 @@ impl Shared {
     }
 
     /// Returns true if this server belonged to an ensemble of several and is alone by its configuration now: it must found an
-    /// ensemble of its own. The others may go on, too, and neither history may pass for the other.
+    /// ensemble of its own. The others may go on, too, and neither history may pass for the other. Where members can
+    /// change, one entry may be all that a server's configuration has ever had.
     pub(super) fn must_leave(&self) -> bool {
         let Epochs { ensemble, member, shared, lapsed, .. } = self.epochs;
         !self.replicated
+            && !self.reconfigurable
             && self.is_alone()
             && ensemble != 0
             && !lapsed
@@ -333,16 +341,8 @@ impl Shared {
             looks && status.rights == VotingRights::default() && status.last == Zxid::ZERO
         };
         let others_blank = || self.quorum.voters().all(|id| id == self.id || self.seen(id).is_some_and(is_blank));
-        let by_operator = self.bootstrap && !self.replicated;
+        let by_operator = self.bootstrap && !(self.replicated && self.has(Defect::BootstrapIgnored));
         by_operator && self.epochs.member && self.epochs.shared && !self.is_alone() && others_blank()
-    }
-
-    /// Founds an ensemble of its own with the data that this server has.
-    pub(super) fn leave_ensemble(&mut self) {
-        let seed = self.ensemble_seed;
-        self.save(|epochs| {
-            *epochs = Epochs { ensemble: seed, member: true, shared: false, lists: VoterLists::default(), ..*epochs };
-        });
     }
 }
 

@@ -44,11 +44,11 @@ impl Zab {
         })
     }
 
-    /// Returns true if a quorum of `voters` follows this leader and is up to date. This server counts if it is one of
+    /// Returns true if a quorum of `voters` follows this leader and keeps up with it. This server counts if it is one of
     /// them; `excluded` servers do not.
     pub fn is_followed_by(&self, voters: VoterList, excluded: ServerSet) -> bool {
         let Role::Leading(leading) = &self.role else { return false };
-        let follows = |id: ServerId| id == self.shared.id || leading.is_up_to_date(&self.shared, id);
+        let follows = |id: ServerId| id == self.shared.id || leading.keeps_up(&self.shared, id);
         Quorum::of(voters).is_reached_by(|id| !excluded.contains(id) && follows(id))
     }
 
@@ -89,7 +89,8 @@ impl Shared {
     /// Looks for a leader with another list of voters that is in force, one with this server. Those of a new membership may be
     /// gone, not know of it yet, or have shorter histories. The next leader tries it again.
     pub(super) fn try_other_voters(&mut self) {
-        let other = |voters: &VoterList| voters.contains(self.id) && *voters != self.quorum.list();
+        let other =
+            |voters: &VoterList| voters.contains(self.id) && *voters != self.quorum.list() && !self.is_oracles(*voters);
         let may_try = self.replicated && !self.has(Defect::NewVotersInsisted);
         if let Some(voters) = self.epochs.lists.iter().find(other).filter(|_| may_try) {
             self.quorum = Quorum::of(voters);
@@ -122,12 +123,33 @@ impl Leading {
         self.learners.get(&follower).is_some_and(Learner::is_up_to_date) && !is_silent()
     }
 
+    /// Notes since when each learner has lacked a committed transaction.
+    pub(super) fn watch_learners(&mut self, shared: &Shared) {
+        if !shared.reconfigurable && shared.next_quorum.is_none() {
+            return;
+        }
+        // An observer that a follower feeds acknowledges to that follower.
+        for learner in self.learners.values_mut().filter(|learner| learner.fed_by.is_none()) {
+            let lacks = |zxid: Zxid| learner.is_up_to_date() && learner.acked < zxid;
+            let now_behind = lacks(shared.committed).then_some((shared.committed, shared.now));
+            learner.behind = learner.behind.filter(|(zxid, _)| lacks(*zxid)).or(now_behind);
+        }
+    }
+
+    /// Returns true if a follower is up to date, and its disk is neither full nor stalled. Writes must not wait for any other.
+    fn keeps_up(&self, shared: &Shared, follower: ServerId) -> bool {
+        let behind = self.learners.get(&follower).and_then(|learner| learner.behind);
+        let is_stalled = behind.is_some_and(|(_, since)| shared.now.since(since) > shared.timing.disk_stall);
+        let is_stuck = is_stalled || shared.seen(follower).is_some_and(|status| status.full);
+        self.is_up_to_date(shared, follower) && (!is_stuck || shared.has(Defect::StuckVoterCounts))
+    }
+
     /// Returns true if a quorum of the next voters follows this leader: it is about to step down, and proposes nothing more.
     pub(super) fn is_succeeded(&self, shared: &Shared) -> bool {
         let Some(next) = shared.next_quorum.as_ref().filter(|_| self.broadcast.is_some()) else { return false };
         // A new voter that a follower still feeds comes to this leader as soon as it knows that it votes.
         let is_fed = |id: ServerId| self.learners.get(&id).is_some_and(|learner| learner.fed_by.is_some());
-        next.is_reached_by(|id| id == shared.id || self.is_up_to_date(shared, id) && !is_fed(id))
+        next.is_reached_by(|id| id == shared.id || self.keeps_up(shared, id) && !is_fed(id))
     }
 
     /// Makes a leader step down when the next voters are known, and a quorum of them has everything that was proposed.

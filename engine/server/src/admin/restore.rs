@@ -243,6 +243,8 @@ impl<'a> Staging<'a> {
 
     /// Writes a whole tree, in pieces of this size.
     fn put(&mut self, mut tree: Tree, piece: usize) -> Result<(), Failed> {
+        // The ensemble keeps its own, and may not be finalized.
+        tree.forget_admissions();
         let mut bytes = Vec::new();
         tree.snapshot_begin();
         loop {

@@ -131,10 +131,17 @@ type Line = (Setting, Member);
 /// Reads the `server.N` lines and the settings that depend on them; `None` for a server that stands alone. A client address in
 /// this server's own line becomes a setting.
 pub(super) fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<Ensemble> {
-    let given: Vec<Setting> = settings.members(&keys::SERVER).cloned().collect();
+    let mut given: Vec<Setting> = settings.members(&keys::SERVER).cloned().collect();
     let reconfig = Reconfig::of(settings);
     if reconfig.enabled {
         reconfig::check_leftover(settings, problems);
+        let former = data.and_then(|data| reconfig::entry_of_removed_server(settings, data, &given));
+        given.extend(former);
+    }
+    if given.is_empty() && !reconfig.standalone && settings.given(&keys::DYNAMIC_CONFIG_FILE).is_some() {
+        let wrong = "has no server entries, and standaloneEnabled=false";
+        let remedy = "write the members into it, as `ringkeeper cli config` shows them on another server";
+        problems.refuse(settings.problem(&keys::DYNAMIC_CONFIG_FILE, wrong, remedy));
     }
     let mut lines = Vec::new();
     for line in &given {

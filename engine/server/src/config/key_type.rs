@@ -459,13 +459,27 @@ pub fn ensemble_name(text: &str) -> Result<(), String> {
     }
 }
 
-/// Checks ZooKeeper's purge interval. With 0 or less nothing is purged.
+/// Checks ZooKeeper's purge interval.
 pub fn purge_interval(text: &str) -> Result<(), String> {
-    let number = ["ms", "s", "m", "h", "d"].iter().find_map(|unit| text.strip_suffix(unit)).unwrap_or(text);
-    match parse_int(number) {
-        Some(_) => Ok(()),
-        None => Err("is not a whole number of hours".to_owned()),
-    }
+    parse_purge_interval(text).map(drop).ok_or_else(|| "is not an integer number of hours".to_owned())
+}
+
+/// Reads ZooKeeper's purge interval. With 0 or less nothing is purged.
+pub(crate) fn parse_purge_interval(text: &str) -> Option<Duration> {
+    const HOUR_MS: u64 = 3_600_000;
+    let units = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", HOUR_MS), ("d", 24 * HOUR_MS)];
+    let found = units.iter().find_map(|(unit, ms)| Some((text.strip_suffix(unit)?, *ms)));
+    let (number, ms) = found.unwrap_or((text, HOUR_MS));
+    let count = u64::try_from(parse_int(number)?).ok().filter(|count| *count > 0);
+    Some(count.map_or(Duration::MAX, |count| Duration::from_millis(count.saturating_mul(ms))))
+}
+
+pub(crate) fn ensemble_id(text: &str) -> Result<(), String> {
+    parse_ensemble_id(text).map(drop).ok_or_else(|| "is not the ID of an ensemble".to_owned())
+}
+
+pub(crate) fn parse_ensemble_id(text: &str) -> Option<u64> {
+    u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16).ok().filter(|id| *id != 0)
 }
 
 /// Checks a filter of log messages.

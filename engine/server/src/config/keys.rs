@@ -280,9 +280,7 @@ keys! {
     SNAP_RETAIN_COUNT = Key::int("autopurge.snapRetainCount", Group::Snapshots, 0, 1_000_000, "3").unit("snapshots")
         .means("Snapshots that are kept, with the log they need; fewer than 3 count as 3.");
     PURGE_INTERVAL = Key::shaped("autopurge.purgeInterval", Group::Snapshots, "hours, or a number with ms, s, m, h or d", "1", key_type::purge_interval)
-        .or("0")
-        .no_effect("Ringkeeper purges after each snapshot, so nothing is left for an interval to do")
-        .means("In ZooKeeper, the time between two purges.");
+        .means("Shortest time between two removals of old snapshots and their log; 0 keeps them until the next start. They are removed earlier when less than half of a disk is free. Unset, they are removed after every snapshot, unlike in ZooKeeper.");
     SNAPSHOT_RATE = Key::int("snapshot.rate.bytes", Group::Snapshots, 0, i64::MAX, "134217728").unit("bytes/s")
         .means("How fast a snapshot is written at most, so that it does not take the disk from the log. 0 means no limit.");
     SNAPSHOT_ZSTD_LEVEL = Key::int("snapshot.zstd.level", Group::Snapshots, -7, 19, "1")
@@ -426,6 +424,9 @@ keys! {
     BOOTSTRAP = Key::bool("ensemble.bootstrap", Group::Ensemble, "false")
         .flagged("bootstrap")
         .means("To be given once, as `--bootstrap true`, to a server that has stood alone and whose data is to be that of its new ensemble: with a majority of the voters, of which the others have no data, it founds the ensemble, and they get its data. Without it an ensemble is founded by servers that all have none. On a member of an ensemble of several it has an effect only if all other voters are there and have lost their data for good: then it founds the ensemble anew with what it has. Remove it afterwards.");
+    LEAVE = Key::shaped("ensemble.leave", Group::Ensemble, "an ensemble ID: up to 16 hexadecimal digits", "4f0c6b1de2a7930d", key_type::ensemble_id)
+        .flagged("leave")
+        .means("ID of an ensemble, as the server's messages name it. If the data belongs to that ensemble, this server leaves it for good, and bootstraps a new one with that data and the server entries of its configuration; the other servers need empty data directories. Has no effect on data of any other ensemble. See disaster-recovery.md.");
     TAKEOVER_FROM = Key::shaped("takeover.from", Group::Ensemble, "host:quorumPort:electionPort, with commas between", "zk1:2888:3888,zk2:2888:3888,zk3:2888:3888", takeover::check)
         .means("Servers of a running ZooKeeper ensemble. A server without data copies that ensemble, and serves clients that only read, until `ringkeeper takeover fence` has ended the old servers; then it goes on with the copy. Has no effect on a server with data of its own. See takeover.md.");
     REPAIR = Key::one_of("ensemble.repair", Group::Ensemble, &["auto", "refuse"]).or("auto")

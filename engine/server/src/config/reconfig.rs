@@ -1,9 +1,12 @@
 //! Checks a configuration for an ensemble whose members can change while it works (`reconfigEnabled`).
 
+use super::key_type::parse_int;
 use super::keys;
-use super::membership::Member;
+use super::membership::{Member, written_id};
 use super::problem::{Problem, Problems};
 use super::settings::{Setting, Settings, Source};
+use crate::directory::addresses;
+use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::Membership;
 use std::path::{Path, PathBuf};
 
@@ -32,6 +35,20 @@ impl Reconfig {
             false => format!("give the number of this server's line, or add a line server.{id} on every server"),
         }
     }
+}
+
+/// Returns the entry that this server last ran with, if its dynamic file has others but none for it: it was removed, and can follow
+/// at its former address.
+pub(super) fn entry_of_removed_server(settings: &Settings, data: &Path, given: &[Setting]) -> Option<Setting> {
+    settings.given(&keys::DYNAMIC_CONFIG_FILE).filter(|_| !given.is_empty())?;
+    let configured = settings.given(&keys::SERVER_ID).and_then(|id| u8::try_from(parse_int(&id.value)?).ok());
+    let id: u8 = configured.or_else(|| written_id(data))?;
+    if given.iter().any(|line| Member::parse(&line.name, &line.value).is_ok_and(|member| member.id == id)) {
+        return None;
+    }
+    let value = addresses::recorded(data)?.get(ServerId(id))?.to_string();
+    let source = Source::Derived(data.join(addresses::FILE).display().to_string());
+    Some(Setting { name: format!("{}{id}", keys::SERVER.name), value, source })
 }
 
 /// Refuses a server line that the replicated list of members cannot have: the first leader puts the lines there.

@@ -22,6 +22,7 @@ pub(crate) use status::ServerStatus;
 pub(crate) use status::{AdminCommand, Executors, Lane, Reader};
 
 use crate::admin::Progress;
+use crate::directory::addresses::Addresses;
 use crate::exit::ServerFailed;
 use crate::exit::Status;
 use crate::metrics::Loaded;
@@ -29,7 +30,9 @@ use crate::storage::{self, StorageSettings};
 use lifecycle::{StopRequest, established, tell_serving, until_stopped};
 use peer_links::Peers;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
+use ringkeeper_core::ids::Epochs;
 use ringkeeper_core::replica::{Replica, ReplicaConfig};
+use ringkeeper_core::voters::ServerSet;
 use ringkeeper_net::links::{LinkSasl, LinksConfig};
 use ringkeeper_net::{Handover, Listening, SocketsConfig};
 use ringkeeper_node::{ClientLoop, Clock as _, EventLoop, Halted, Queues, REPLICA, ReplicaLoop};
@@ -92,8 +95,14 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     plan.status.live.set_loaded(Loaded::of(&recovered, began.elapsed()));
     let heartbeat = plan.replica.timing.heartbeat;
     let (follows_followers, copies) = (plan.replica.follows_followers, plan.replica.copies);
-    let replica =
+    let mut replica =
         Replica::new(plan.replica, recovered.epochs, &recovered.tree, recovered.tail, recovered.summary.frames);
+    if let Some(ensemble) = replica.would_leave() {
+        log.close(|| clock.now()).await?;
+        return Err(ServerFailed::WouldLeave { ensemble });
+    }
+    let addresses = plan.status.ensemble.as_ref().and_then(|ensemble| Addresses::new(&plan.status.data.dir, ensemble));
+    let awaited = addresses.as_ref().map(|addresses| check_address(addresses, &mut replica, recovered.epochs));
     let queues = {
         let executors = plan.executors.clone();
         Queues::new(executors.for_clients(), move |executor| executors.wake(executor))
@@ -115,6 +124,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         .transpose()
         .map_err(failed("links to peers"))?;
     if let Some(peers) = &peers {
+        peers.await_peers(awaited.unwrap_or_default(), addresses);
         worker.link(peers.clone());
         spawn_local(peers.clone().run()).detach();
     }
@@ -172,6 +182,22 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     log.close(|| clock.now()).await?;
     tracing::info!("stopped");
     Ok(())
+}
+
+/// Records this server's address or, if its data has run at another one, returns the peers that it must not dial.
+fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -> ServerSet {
+    let awaited = addresses.peers_to_await(replica);
+    if !awaited.is_empty() {
+        tracing::warn!(
+            ensemble = format!("{:016x}", epochs.ensemble),
+            "the data last ran at another address: this server does not dial its former peers; see docs/disaster-recovery.md"
+        );
+    }
+    replica.await_peers(awaited);
+    if replica.awaited_peers().is_empty() {
+        addresses.record();
+    }
+    replica.awaited_peers()
 }
 
 fn client_loops(replica: &ReplicaLoop, config: &FrontendConfig, count: u8) -> Vec<ClientLoop> {

@@ -5,14 +5,17 @@ use super::own_ports::OwnPorts;
 use super::peer_clocks::{self, PeerClocks};
 use super::status::ServerStatus;
 use super::watchdog::WatchdogThread;
+use crate::directory::addresses::Addresses;
 use crate::reload::Live;
 use crate::reports::{self, LinkState, Reports};
 use ringkeeper_core::frame::FrameBuf;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Member, Membership, address};
 use ringkeeper_core::peer;
+use ringkeeper_core::relocation::peer_addresses;
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::zab::Message;
+use ringkeeper_core::voters::ServerSet;
+use ringkeeper_core::zab::{LinkTraits, Message};
 use ringkeeper_net::Signal;
 use ringkeeper_net::links::{LinkDown, LinkSasl, LinkService, Links, LinksConfig, PeerAddress, Tail};
 use ringkeeper_node::PeerLinks;
@@ -25,6 +28,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Interval between comparisons of the clocks.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
+/// Version of the link protocol whose servers read the formats of a finalized ensemble.
+const FINALIZES_SINCE_VERSION: u16 = 4;
 /// Origin of the monotonic clock.
 static BEGINNING: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
 
@@ -67,6 +72,8 @@ pub(crate) struct Peers {
     /// True if observers have no links to each other.
     follows_followers: bool,
     watchdog: Rc<WatchdogThread>,
+    /// Entries to record when the ensemble has accepted this server at its new address.
+    addresses: Rc<Cell<Option<Addresses>>>,
 }
 
 impl Peers {
@@ -100,7 +107,19 @@ impl Peers {
             live,
             follows_followers,
             watchdog,
+            addresses: Rc::default(),
         })
+    }
+
+    /// Keeps the links from dialling these peers, until [`PeerLinks::is_at_home`].
+    pub(crate) fn await_peers(&self, awaited: ServerSet, addresses: Option<Addresses>) {
+        self.links.await_peers(awaited);
+        self.addresses.set(addresses);
+    }
+
+    fn set_peers(&self, peers: Vec<(ServerId, PeerAddress)>) {
+        *self.others.borrow_mut() = peers.iter().map(|(id, _)| *id).collect();
+        self.links.set_peers(peers);
     }
 
     /// Tells the other servers the time, and compares this server's clock with theirs.
@@ -201,21 +220,29 @@ impl PeerLinks for Peers {
             let hosts = member.peers.iter().map(|peer| address(&peer.host, peer.quorum_port));
             hosts.collect::<Vec<_>>().join("|").parse::<PeerAddress>().expect("the leader has checked hosts and ports")
         };
-        let mut others: BTreeMap<ServerId, PeerAddress> =
-            members.members().map(|(id, member)| (id, address(member))).collect();
-        let own = members.members().find(|(id, _)| *id == self.own).map(|(_, member)| member);
+        let mut others: BTreeMap<ServerId, PeerAddress> = peer_addresses(self.own, members, &self.configured, address);
+        let own = members.get(self.own);
         self.ports.follow(own, &self.links.listening_ports());
         if self.follows_followers && own.is_some_and(|own| !own.votes) {
             let voters = members.voters();
-            others.retain(|id, _| voters.contains(*id) || *id == self.own);
+            others.retain(|id, _| voters.contains(*id));
         }
-        if others.remove(&self.own).is_none() {
-            for (id, address) in &*self.configured {
-                others.entry(*id).or_insert_with(|| address.clone());
-            }
-        }
-        *self.others.borrow_mut() = others.keys().copied().collect();
-        self.links.set_peers(others.into_iter().collect());
+        self.set_peers(others.into_iter().collect());
+    }
+
+    fn use_configured_members(&self) {
+        self.set_peers(self.configured.to_vec());
+    }
+
+    fn is_at_home(&self) {
+        self.links.await_peers(ServerSet::default());
+        let Some(addresses) = self.addresses.take() else { return };
+        // Without the record, the next start waits for its peers again.
+        let _ = std::thread::Builder::new().name("addresses".to_owned()).spawn(move || addresses.record());
+    }
+
+    fn reject(&self, peer: ServerId) {
+        self.links.reject(peer);
     }
 
     fn is_member(&self) {
@@ -243,6 +270,11 @@ impl LinkService for Arrivals {
         self.greets.set(true);
         self.inputs.borrow_mut().push(Input::LinkUp(peer));
         self.note_round_trip(peer, &self.clocks.borrow());
+    }
+
+    fn handshake(&self, peer: ServerId, version: u16, is_at_listed_address: bool) {
+        let traits = LinkTraits { can_finalize: version >= FINALIZES_SINCE_VERSION, is_at_listed_address };
+        self.inputs.borrow_mut().push(Input::LinkTraits(peer, traits));
     }
 
     fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>) {

@@ -58,6 +58,9 @@ fn body(server: &Snapshot, out: &mut String) {
     }
     // ZooKeeper has no such lines. They appear only while there is a problem.
     server.warnings.iter().for_each(|warning| line!(out, "Warning: {warning}"));
+    if server.is_upgrade_pending {
+        line!(out, "Upgrade: not finalized");
+    }
 }
 
 // conf and dirs.

@@ -170,6 +170,8 @@ pub struct Snapshot {
     pub server_id: u8,
     /// Members of the ensemble; `None` for a stand-alone server.
     pub members: Option<Members>,
+    /// True if the ensemble writes only formats that the previous release reads.
+    pub is_upgrade_pending: bool,
     /// The configuration in force.
     pub settings: Arc<Settings>,
 }

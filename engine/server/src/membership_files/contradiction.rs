@@ -17,17 +17,20 @@ pub(super) struct Configured {
 impl Configured {
     /// Returns `None` if the configuration has lines that no ensemble could agree on.
     pub(super) fn new(settings: &Settings, ensemble: &Ensemble) -> Option<Configured> {
-        let version = settings.text(&keys::DYNAMIC_CONFIG_FILE).and_then(|path| path.rsplit_once(".dynamic."));
         Some(Configured {
             own: ServerId(ensemble.id),
             members: Membership::read(&ensemble.zookeeper_text())?.0,
-            version: version.and_then(|(_, version)| u64::from_str_radix(version, 16).ok()).map(Zxid),
+            version: written_version(settings),
             source: settings.members(&keys::SERVER).next()?.source.clone(),
         })
     }
 
     /// Returns a warning if the operator has configured other members than the ensemble has.
     pub(super) fn contradiction(&self, members: &Membership, version: Zxid) -> Option<String> {
+        let members = &match self.members.get(self.own).filter(|own| own.is_wildcard()) {
+            Some(own) => members.clone().with_peers(self.own, &own.peers),
+            None => members.clone(),
+        };
         // The server was off or had no leader while the members changed, and writes them now.
         let is_older = self.version.is_some_and(|own| own < version);
         let is_member = members.members().any(|(id, _)| id == self.own);
@@ -44,6 +47,12 @@ impl Configured {
             shown(members.members()),
         ))
     }
+}
+
+/// Returns the version in the name of the dynamic file, if a server has written it.
+pub(super) fn written_version(settings: &Settings) -> Option<Zxid> {
+    let (_, version) = settings.text(&keys::DYNAMIC_CONFIG_FILE)?.rsplit_once(".dynamic.")?;
+    u64::from_str_radix(version, 16).ok().map(Zxid)
 }
 
 fn shown<'a>(members: impl Iterator<Item = (ServerId, &'a Member)>) -> String {

@@ -1,6 +1,7 @@
 //! Writes the files in steps. After a crash between any two of them the server starts with the files as they are.
 
 use crate::config::{Config, Inputs};
+use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::Membership;
 use rustix::fs::{Access, AtFlags, CWD, Gid, StatxAttributes, StatxFlags, Uid, access, fchown, statx};
 use std::fs::{self, File, OpenOptions};
@@ -76,9 +77,12 @@ fn check(inputs: &Inputs, members: &Membership) -> io::Result<()> {
     let refused = |why: String| io::Error::other(format!("the server could not start with the new content: {why}"));
     let (config, _) = Config::load(inputs, 1)
         .map_err(|problems| refused(problems.errors.first().map_or_else(String::new, ToString::to_string)))?;
-    let read = config.ensemble.and_then(|ensemble| Membership::read(&ensemble.zookeeper_text()));
+    let read =
+        config.ensemble.and_then(|ensemble| Some((ensemble.id, Membership::read(&ensemble.zookeeper_text())?.0)));
+    // A removed server has its own entry in addition.
+    let is_listed = |own: u8, id: ServerId| id.0 != own || members.get(id).is_some();
     match read {
-        Some((read, _)) if read.members().eq(members.members()) => Ok(()),
+        Some((own, read)) if read.members().filter(|(id, _)| is_listed(own, *id)).eq(members.members()) => Ok(()),
         _ => Err(refused("other settings change the list of members".to_owned())),
     }
 }

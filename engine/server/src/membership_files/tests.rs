@@ -1,6 +1,7 @@
 use super::steps::{Step, run};
 use super::*;
 use crate::config::{Config, Inputs, Member, Problems};
+use crate::directory::addresses::Addresses;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::PathBuf;
@@ -195,6 +196,18 @@ fn a_server_that_is_no_member_keeps_its_files() {
     place.writer().write(&members("server.2=b:1:2\nserver.3=c:1:2"), Zxid(7));
     assert_eq!((place.names("conf"), place.names("data").len()), (vec!["zoo.cfg".to_owned()], 0));
     assert_eq!(place.read("conf/zoo.cfg"), before);
+}
+
+#[test]
+fn a_removed_server_writes_the_members_without_itself_and_starts_with_them() {
+    let place = Place::new();
+    let config = place.load();
+    Addresses::new(&place.dir.path().join("data"), config.ensemble.as_ref().unwrap()).unwrap().record();
+    let mut writer = writer(&config);
+    writer.write(&members(NEW), Zxid(7));
+    writer.write(&members(NEW.split_once('\n').unwrap().1), Zxid(8));
+    assert!(!String::from_utf8(place.read("conf/zoo.cfg.dynamic.8")).unwrap().contains("server.1="));
+    assert_eq!(ids(&place.load()), [1, 2, 10], "its own entry comes from the data directory");
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Decides which files get the members of the ensemble.
 
+use super::contradiction::written_version;
 use super::static_file::{escaped, pointing_to};
 use super::steps::{Step, obstacle, run};
 use crate::config::{Ensemble, Inputs, Settings, Source, beside, keys};
 use ringkeeper_core::ids::{ServerId, Zxid};
-use ringkeeper_core::membership::Membership;
+use ringkeeper_core::membership::{Membership, QuorumAddress};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -18,6 +19,10 @@ pub(super) struct Writer {
     config: Option<PathBuf>,
     /// Directory for the members if the configuration file stays as it is.
     data_dir: PathBuf,
+    /// This server's addresses, if they are wildcards. It keeps listening on them, whatever the others know it as.
+    wildcard: Option<Vec<QuorumAddress>>,
+    /// True once this server has been a member. Until then, its files are those with which the operator made it join.
+    was_member: bool,
     /// True once the log has said why the configuration file stays as it is.
     has_explained: bool,
 }
@@ -29,7 +34,11 @@ impl Writer {
         let only_in_files = lists.all(|given| matches!(given.source, Source::File { .. }));
         let config = inputs.file.as_ref().filter(|_| only_in_files).map(|(path, _)| std::path::absolute(path));
         let data_dir: &str = settings.text(&keys::DATA_DIR).unwrap_or_default();
+        let own = Membership::read(&ensemble.me().zookeeper_line())
+            .and_then(|(own, _)| own.get(ServerId(ensemble.id)).cloned());
         Ok(Writer {
+            wildcard: own.filter(|own| own.is_wildcard()).map(|own| own.peers),
+            was_member: written_version(settings).is_some(),
             own: ServerId(ensemble.id),
             config: config.transpose()?,
             data_dir: std::path::absolute(data_dir)?,
@@ -38,12 +47,17 @@ impl Writer {
         })
     }
 
-    /// Writes the members to a new file, and its name to the configuration file. A server that is no member keeps its files: without
-    /// a line of its own it could not start again.
+    /// Writes the members to a new file, and its name to the configuration file. A removed server's file has no entry for
+    /// it, which operators' scripts rely on.
     pub(super) fn write(&mut self, members: &Membership, version: Zxid) {
-        if !members.members().any(|(id, _)| id == self.own) {
+        self.was_member |= members.get(self.own).is_some();
+        if !self.was_member {
             return;
         }
+        let members = &match &self.wildcard {
+            Some(wildcard) => members.clone().with_peers(self.own, wildcard),
+            None => members.clone(),
+        };
         if let Some(config) = self.config.clone() {
             let (shown, copies) = (config.display(), self.data_dir.display());
             let is_first: bool = !self.has_explained;

@@ -153,6 +153,8 @@ fn body(frame: &Frame<'_>) -> Option<Value> {
             let lines: Vec<&str> = txn::read_reconfig(body).ok()?.text.lines().collect();
             json!({"type": "reconfig", "members": lines})
         }
+        TxnType::Finalize => json!({"type": "finalize", "level": txn::read_finalize(body).ok()?.level.to_native()}),
+        TxnType::Admit => json!({"type": "admit", "server": txn::read_admit(body).ok()?.server}),
         TxnType::CloseSession => json!({"type": "closeSession"}),
         TxnType::MoveSession => {
             let timeout = txn::read_move_session(body).ok()?.timeout_ms.to_native();

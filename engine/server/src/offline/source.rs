@@ -318,8 +318,10 @@ const SLICE: usize = 4096;
 /// Small, since the log gets no transactions: the server creates segments of its own size.
 const SEGMENT_BYTES: u64 = 64 << 10;
 
-/// Writes the state into directories, which must be empty. `epoch` is the newest one in the state's past.
+/// Writes the state, without the members of its former ensemble, into directories, which must be empty. `epoch` is the newest one in
+/// the state's past.
 pub(crate) fn found(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
+    tree.forget_ensemble();
     let unfinished = Unfinished::begin(directories)?;
     let written = write(&unfinished.inside, tree, epoch).map_err(anyhow::Error::from);
     let complete = written.and_then(|()| Ok(unfinished.complete()?));

@@ -11,6 +11,7 @@ mod observers;
 mod oracle;
 mod peer_sasl;
 mod peer_tls;
+mod procedures;
 mod read_only;
 mod reconfig;
 mod upgrade;

@@ -6,11 +6,12 @@ use super::reconfig::operator;
 use crate::support::client::{Client, Fault, Reconfig};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check};
+use crate::support::network::Network;
 use crate::support::program::{fact, printed, refused};
 use crate::support::server::{SUPER, Server, Settings, Target, ringkeeper_binary};
-use crate::support::wait_until;
 use crate::support::wire::ConnectRequest;
 use crate::support::workload::{self, Seen, contents};
+use crate::support::{PATIENCE, skipped, wait_until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -35,8 +36,8 @@ fn changes_members(program: &Path) -> bool {
 }
 
 impl Fleet {
-    fn start(program: &Path) -> Fleet {
-        let settings = [HOLD, &[SUPER]].concat();
+    fn start(program: &Path, more: Settings<'_>) -> Fleet {
+        let settings = [HOLD, &[SUPER], more].concat();
         let mut ensemble = Ensemble::prepare(&Plan { settings: &settings, client_ports: true, ..Plan::default() });
         ensemble.iter_mut().for_each(|server| server.program = program.to_owned());
         ensemble.launch_all();
@@ -93,10 +94,54 @@ impl Fleet {
 #[test]
 fn servers_are_upgraded_and_downgraded_one_after_the_other_under_load() {
     let Some(old) = old_program() else { return };
-    let mut fleet = Fleet::start(&old);
+    let mut fleet = Fleet::start(&old, &[]);
     fleet.change_over(&ringkeeper_binary());
     fleet.change_over(&old);
     assert!(check(&fleet.ensemble, [fleet.clients]) > 0);
+}
+
+#[test]
+fn an_upgrade_with_replicated_members_is_rolled_back_until_it_is_finalized() {
+    let Some(old) = old_program().filter(|old| changes_members(old)) else { return };
+    let mut fleet = Fleet::start(&old, &[("reconfigEnabled", "true"), ("snapCount", "200")]);
+    let (hosts, new) = (fleet.ensemble.hosts(), ringkeeper_binary());
+    let is_pending = || fact(&[&"status", &hosts])["upgradePending"] == true;
+    fleet.change_over(&new);
+    assert!(is_pending());
+    fleet.change_over(&old);
+    for at in 0..3 {
+        fleet.ensemble[at].stop();
+        fleet.ensemble[at].program.clone_from(&new);
+        fleet.ensemble[at].restart();
+        if at < 2 {
+            fleet.make_lead(0);
+            refused(&[&"members", &"-s", &hosts, &"finalize"], "every member must be running this release");
+        }
+    }
+    fact(&[&"members", &"-s", &hosts, &"finalize"]);
+    wait_until("all servers know it", || !is_pending());
+    assert!(check(&fleet.ensemble, [fleet.clients]) > 0);
+}
+
+#[test]
+fn a_new_ensemble_is_finalized_and_one_with_older_data_only_on_request() {
+    let plan = Plan { settings: &[SUPER], client_ports: true, ..Plan::default() };
+    let is_pending = |ensemble: &Ensemble| fact(&[&"status", &ensemble.hosts()])["upgradePending"] == true;
+    let new = Ensemble::of(&plan);
+    wait_until("a new ensemble is finalized", || !is_pending(&new));
+
+    let mut upgraded = Ensemble::prepare(&plan);
+    Stored::of("d23616a", "ensemble").unpack(&upgraded[0]);
+    upgraded.launch_all();
+    assert!(is_pending(&upgraded));
+    let (away, hosts) = ((upgraded.leader() + 1) % 3, upgraded.hosts());
+    upgraded[away].stop();
+    refused(&[&"members", &"-s", &hosts, &"finalize"], "every member must be running this release");
+    upgraded[away].restart();
+    fact(&[&"members", &"-s", &hosts, &"finalize"]);
+    upgraded.iter_mut().for_each(Server::stop);
+    upgraded.launch_all();
+    assert!(!is_pending(&upgraded));
 }
 
 #[test]
@@ -104,7 +149,7 @@ fn members_can_be_changed_as_soon_as_the_last_server_is_upgraded() {
     const NO_QUORUM: i32 = -13;
     const DISABLED: i32 = -123;
     let Some(old) = old_program() else { return };
-    let mut fleet = Fleet::start(&old);
+    let mut fleet = Fleet::start(&old, &[]);
     for at in 0..3 {
         fleet.ensemble[at].stop();
         fleet.ensemble[at].program = ringkeeper_binary();
@@ -273,6 +318,59 @@ fn an_ensemble_opens_what_a_former_release_has_stored() {
     ensemble.addrs().into_iter().for_each(|addr| stored.check(addr));
 }
 
+/// Prepares servers with replicated members. Those have addresses, which are the same in every [`Network`].
+fn replicated(network: &Network, voters: usize) -> Ensemble {
+    let settings = [SMALL, &[SUPER, ("reconfigEnabled", "true")]].concat();
+    let plan = Plan { voters, settings: &settings, client_ports: true, network: Some(network), ..Plan::default() };
+    Ensemble::prepare(&plan)
+}
+
+/// Gives both servers an oracle. The first one's says this.
+fn set_oracles(pair: &mut Ensemble, first: &str) {
+    for (server, content) in pair.iter_mut().zip([first, "0"]) {
+        let file = server.data_dir().with_extension("oracle");
+        std::fs::write(&file, content).unwrap();
+        server.configure(&[("oraclePath", file.to_str().unwrap())]);
+    }
+}
+
+fn network(test: &str) -> Option<Network> {
+    Network::new(3).inspect_err(|why| skipped(test, why)).ok()
+}
+
+/// The first server has more weight than the others together.
+const WEIGHTS: &str = "group.1=1:2:3\nweight.1=3";
+
+#[test]
+fn replicated_members_with_groups_of_a_former_release_open() {
+    let Some(network) = network("stored members") else { return };
+    let (stored, mut ensemble) = (Stored::of("dc3f096", "groups"), replicated(&network, 3));
+    stored.unpack(&ensemble[0]);
+    // The files have no groups: only the data lets this server lead by itself.
+    ensemble[0].restart();
+    ensemble[1..].iter_mut().for_each(Server::restart);
+    ensemble.wait_until_equal();
+    assert_eq!(ensemble[0].told("hash").trim_end(), stored.hash);
+    ensemble.addrs().into_iter().for_each(|addr| stored.check(addr));
+    let (members, _) = operator(&ensemble[2]).get("/zookeeper/config", false).unwrap();
+    assert!(String::from_utf8(members.unwrap()).unwrap().contains(WEIGHTS));
+}
+
+#[test]
+fn data_of_a_former_release_that_has_continued_alone_opens() {
+    let Some(network) = network("stored oracle") else { return };
+    let (stored, mut pair) = (Stored::of("dc3f096", "oracle"), replicated(&network, 2));
+    stored.unpack(&pair[0]);
+    set_oracles(&mut pair, "0");
+    pair[0].launch();
+    wait_until("it waits for the oracle", || pair[0].word("srvr").contains("if its oracle file begins with 1"));
+    pair[1].launch();
+    pair.wait_until_serving();
+    pair.wait_until_equal();
+    assert_eq!(pair[1].told("hash").trim_end(), stored.hash);
+    pair.addrs().into_iter().for_each(|addr| stored.check(addr));
+}
+
 /// Fills servers with all kinds of data, before and after a restart, with several segments and snapshots each time.
 fn fill(addr: std::net::SocketAddr, seed: u64, restart: impl FnOnce()) -> Client {
     let request = ConnectRequest { timeout_ms: DAY_MS, ..ConnectRequest::default() };
@@ -300,17 +398,43 @@ fn list(client: &mut Client, hash: &str) -> String {
     head + &nodes(client).join("\n") + "\n"
 }
 
+fn pack(what: &str, server: &Server, names: &[&str], list: String) {
+    let commit = std::env::var("RINGKEEPER_STORE_AS").expect("the commit of the program that RINGKEEPER_BIN names");
+    let (archive, dir) = (place(&commit, &format!("{what}.tar.gz")), server.data_dir());
+    printed(Command::new("tar").arg("-czf").arg(archive).arg("-C").arg(dir.parent().unwrap()).args(names));
+    std::fs::write(place(&commit, &format!("{what}.txt")), list).unwrap();
+}
+
+#[test]
+#[ignore = "writes what the tests above read"]
+fn store_replicated_members() {
+    let network = Network::new(3).unwrap();
+    let mut ensemble = replicated(&network, 3);
+    ensemble.launch_all();
+    let lines = format!("{}{WEIGHTS}", ensemble[0].members);
+    let change = Reconfig { members: Some(&lines), ..Reconfig::default() };
+    wait_until("the groups", || operator(&ensemble[0]).reconfig(&change).is_ok());
+    let mut client = fill(ensemble[0].addr(), 3, || ());
+    ensemble.wait_until_equal();
+    let listed = list(&mut client, &ensemble[0].told("hash"));
+    ensemble.iter_mut().for_each(Server::stop);
+    pack("groups", &ensemble[0], &["0", "1", "2"], listed);
+
+    let mut pair = replicated(&network, 2);
+    set_oracles(&mut pair, "1");
+    pair.launch_all();
+    let mut client = fill(pair[0].addr(), 4, || {
+        pair[1].kill();
+        wait_until("it continues alone", || Client::try_connect(pair[0].addr(), &Default::default(), PATIENCE).is_ok());
+    });
+    let listed = list(&mut client, &pair[0].told("hash"));
+    pair[0].stop();
+    pack("oracle", &pair[0], &["0", "1"], listed);
+}
+
 #[test]
 #[ignore = "writes what the tests above read"]
 fn store() {
-    let commit = std::env::var("RINGKEEPER_STORE_AS").expect("the commit of the program that RINGKEEPER_BIN names");
-    std::fs::create_dir_all(place(&commit, "").parent().unwrap()).unwrap();
-    let pack = |what: &str, server: &Server, names: &[&str], list: String| {
-        let (archive, dir) = (place(&commit, &format!("{what}.tar.gz")), server.data_dir());
-        printed(Command::new("tar").arg("-czf").arg(archive).arg("-C").arg(dir.parent().unwrap()).args(names));
-        std::fs::write(place(&commit, &format!("{what}.txt")), list).unwrap();
-    };
-
     let mut server = Server::start(Target::Ringkeeper, SMALL);
     let mut client = fill(server.addr(), 1, || {
         server.stop();

@@ -12,9 +12,6 @@ sys.modules["kazoo.testing.common"] = types.SimpleNamespace(ZookeeperCluster=Non
 from kazoo.testing import harness
 from kazoo.tests.test_client import TestReconfig
 
-# This test adds a server 999. Ringkeeper has ids up to 255, and checks them before the client's rights.
-TestReconfig.test_no_super_auth = pytest.mark.xfail(strict=True, reason="id 999")(TestReconfig.test_no_super_auth)
-
 # `super:test` may do everything.
 SETTINGS = ["reconfigEnabled=true\n", "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n"]
 

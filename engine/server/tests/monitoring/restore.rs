@@ -4,7 +4,7 @@ use super::snapshot::{ask_for, start, state_of, url};
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::http::{AUTHORIZATION, Answer, ask, get, read_answer};
-use crate::support::program::{command, fact, facts, refused, run};
+use crate::support::program::{command, fact, facts, printed, refused, run};
 use crate::support::server::{ADMIN, SUPER, Server, Settings};
 use crate::support::wire::{ConnectRequest, Enc};
 use crate::support::{PATIENCE, SetOnDrop, wait_until};
@@ -249,6 +249,34 @@ fn from_the_command_line() {
 const VERSION: usize = 8;
 const DIGEST: usize = 24;
 const HEADER: usize = 4096;
+
+/// The usual case: a mistake is noticed before the next backup, and the first backup has used up the server's snapshot.
+#[test]
+fn a_time_after_the_backup_is_fetched_and_the_present_state_is_kept() {
+    let server = start(&[]);
+    let mut client = Client::connect(server.addr());
+    let dir = tempfile::tempdir().unwrap();
+    let (url, backup, file) = (url(&server), dir.path().join("backup"), dir.path().join("file"));
+    fact(&[&"backup", &"--server", &url, &"--to", &file]);
+    fact(&[&"backup", &"--server", &url, &"--into", &backup]);
+    let mut create_later = |path: &str| {
+        std::thread::sleep(std::time::Duration::from_millis(5));
+        client.create(path, b"", 0).unwrap();
+    };
+    create_later("/good");
+    create_later("/mistake");
+    let log = facts(&[&"log", &"dump", &server.data_dir()]);
+    let at = log.iter().find(|txn| txn["path"] == "/good").unwrap()["time"].as_str().unwrap();
+
+    refused(&[&"restore", &backup, &dir.path().join("new"), &"--to-time", &at], "run `ringkeeper backup` again");
+    refused(&[&"restore", &"--server", &url, &"--from", &file], "--no-safety-copy");
+    fact(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
+    client.sync("/").unwrap();
+    assert!(client.exists("/good", false).is_ok() && client.exists("/mistake", false).is_err());
+    let mut files = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+    let kept = files.find(|path| path.to_string_lossy().contains("before-restore")).expect("the safety copy");
+    assert!(printed(&mut command(&[&"snapshot", &"dump", &kept])).contains("/mistake"));
+}
 
 fn count(server: &Server, name: &str) -> u64 {
     let told = get(server.admin(), "/commands/monitor").json();

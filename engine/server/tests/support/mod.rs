@@ -8,6 +8,7 @@ pub mod client;
 pub mod ensemble;
 pub mod http;
 pub mod kerberos;
+pub mod ledger;
 pub mod load;
 pub mod network;
 pub mod pki;

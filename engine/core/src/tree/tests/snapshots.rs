@@ -264,8 +264,8 @@ fn nodes_that_are_no_tree_are_named() {
 fn a_snapshot_that_is_not_begun_with_a_head_of_this_format_is_refused() {
     let bytes = take(&mut Tree::new(), 100);
     let mut other = bytes.clone();
-    other[5] = 3;
-    assert_eq!(load(&other, 100).unwrap_err(), LoadError::Format(3));
+    other[5] = 4;
+    assert_eq!(load(&other, 100).unwrap_err(), LoadError::Format(4));
     let behind_head = borders(&bytes)[1];
     let wrong = |at, what| LoadError::Record { at, what };
     assert_eq!(load(&bytes[behind_head..], 100).unwrap_err(), wrong(0, "no head"));

@@ -4,7 +4,7 @@ use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::Membership;
 use ringkeeper_top::model::Answer;
-use ringkeeper_top::sample;
+use ringkeeper_top::{discovery, sample};
 use std::time::Duration;
 
 /// Session timeout to ask for. A session lives for one command.
@@ -58,6 +58,13 @@ impl Access {
         let client = Client::open(options, |_| ());
         client.wait_connected(self.patience)?;
         Ok(client)
+    }
+
+    /// Returns the ID of the server that answers at an address.
+    pub(super) fn id_at(&self, address: &str) -> Option<u8> {
+        let by_conf =
+            discovery::id_in_conf(address, self.tls.as_ref(), self.patience).and_then(|id| u8::try_from(id).ok());
+        by_conf.or_else(|| self.session_at(address).ok().map(|client| server_of(&client)))
     }
 
     /// Asks a server for its state, first with TLS if there is any.

@@ -7,7 +7,9 @@ use super::survey::{Survey, client_address};
 use ringkeeper_client::{Client, Error};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::Membership;
+use ringkeeper_core::relocation::HAS_MOVED;
 use ringkeeper_core::voters::ServerSet;
+use ringkeeper_top::verdict;
 
 /// Refuses a change if a joining server does not follow, or a majority of the next voters does not answer.
 pub(super) fn check(
@@ -23,6 +25,10 @@ pub(super) fn check(
     let joining = |id: ServerId, votes: bool| change.joining.contains_key(&id.0) && (votes || !old.contains(id));
     for (id, member) in next.members().filter(|(id, member)| joining(*id, member.votes)) {
         let Some(address) = client_address(member) else { continue };
+        // A member at a new address dials nobody, so it cannot follow before the change.
+        if old.contains(id) && verdict::state(&access.ask(&address)).contains(HAS_MOVED) {
+            continue;
+        }
         joins(access, id, &address, now.version)
             .map_err(|why| format!("server {} cannot join yet: {why}; --force leaves this check out", id.0))?;
         ready.insert(id);

@@ -5,6 +5,7 @@ mod access;
 mod balance;
 mod change;
 mod checks;
+mod finalize;
 mod lead;
 mod refusal;
 mod survey;
@@ -42,7 +43,7 @@ Examples:
   As the super user:
     RINGKEEPER_AUTH=digest:super:secret ringkeeper members remove 4 5
 
-All servers need reconfigEnabled=true, but for lead and balance. docs/members.md has each case step by step.
+All servers need reconfigEnabled=true, but for lead, balance and finalize. docs/members.md has each case step by step.
 
 Exit status: 0 done, 1 refused or failed, 2 wrong command line.";
 
@@ -81,6 +82,7 @@ pub(super) fn command() -> Command {
             change("demote", "Make voters observers").arg(ids().num_args(1..)),
             Command::new("lead").about("Move the leadership to a voter, without an error at any client").arg(ids()),
             Command::new("balance").about("Send idle clients of servers with too many to other servers, a few at a time"),
+            Command::new("finalize").alias("finalise").about("Finalize an upgrade: enables new formats, and rules out a downgrade"),
         ])
         .after_help(EXAMPLES)
 }
@@ -96,6 +98,7 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
     let done: Result<Report, String> = match arguments.subcommand() {
         None => list(&access),
         Some(("balance", _)) => balance::balance(&access),
+        Some(("finalize", _)) => finalize::finalize(&access),
         Some(("lead", given)) => lead::lead(&access, *given.get_one("id").expect("it is required")),
         Some((name, given)) => change_members(&access, wish(name, given), given.get_flag("force")),
     };

@@ -30,6 +30,8 @@ pub(super) struct Server {
     pub(super) address: Option<String>,
     /// `None` if the address is unknown.
     answer: Option<Answer>,
+    /// Another server that has answered at this one's client address.
+    answered_by: Option<u8>,
 }
 
 impl Survey {
@@ -42,16 +44,32 @@ impl Survey {
         let unknown = |name: &String| !resolved(name).iter().any(|address| known.contains(address));
         let others: Vec<String> = access.servers.names().into_iter().filter(unknown).collect();
         let answers: Vec<(u8, Answer)> = together(&addresses, |(id, address)| (*id, access.ask(address)));
-        let answers: BTreeMap<u8, Answer> = answers.into_iter().collect();
+        let mut answers: BTreeMap<u8, Answer> = answers.into_iter().collect();
+        // An address such as 127.0.0.1 or 0.0.0.0 leads to whichever server runs here.
+        let serving = addresses.iter().filter(|(id, _)| matches!(answers.get(id), Some(Answer::Told(_))));
+        let answered: Vec<(u8, Option<u8>)> = together(serving, |(id, address)| (*id, access.id_at(address)));
+        let misled =
+            answered.into_iter().filter_map(|(id, other)| Some((id, other.filter(|other| other % 255 != id % 255)?)));
+        let misled: BTreeMap<u8, u8> = misled.collect();
+        answers.retain(|id, _| !misled.contains_key(id));
+        let addresses: BTreeMap<u8, String> =
+            addresses.into_iter().filter(|(id, _)| !misled.contains_key(id)).collect();
         let others: Vec<Option<Server>> = together(&others, |name| {
             let id: u8 = server_of(&access.session_at(name).ok()?);
-            Some(Server { id, member: None, address: Some(name.clone()), answer: Some(access.ask(name)) })
+            Some(Server {
+                id,
+                member: None,
+                address: Some(name.clone()),
+                answer: Some(access.ask(name)),
+                answered_by: None,
+            })
         });
         let server = |(id, member): &(u8, &Member)| Server {
             id: *id,
             member: Some((*member).clone()),
             address: addresses.get(id).cloned(),
             answer: answers.get(id).cloned(),
+            answered_by: misled.get(id).copied(),
         };
         let mut servers: Vec<Server> = members.iter().map(server).collect();
         for other in others.into_iter().flatten() {
@@ -189,7 +207,10 @@ impl Server {
 
     fn state(&self) -> String {
         match &self.answer {
-            None => "unknown: its line has no client port".to_owned(),
+            None => match self.answered_by {
+                Some(other) => format!("unknown: from here, its client address leads to server {other}"),
+                None => "unknown: its line has no client port".to_owned(),
+            },
             Some(Answer::Told(_)) if self.member.is_none() => "follows without being a member".to_owned(),
             Some(Answer::Told(_)) => "serves".to_owned(),
             Some(answer) => verdict::state(answer),

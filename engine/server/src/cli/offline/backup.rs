@@ -58,7 +58,8 @@ Examples:
 
 Before anything changes, a plan goes to standard error: the state, what is undone, nodes and sessions that come and go. At a terminal it
 has to be agreed to. The present state of a running ensemble is kept beside the file or directory of --from, to be restored at once if this was a mistake.
---to-time finds the place in the history that the fewest times contradict: one wrong clock is outvoted.
+--to-time finds the place in the history that the fewest times contradict: one wrong clock is outvoted. For a time after the end of
+the backup, the newer transactions are fetched from the server. Into a directory, such a restore is refused.
 A running ensemble can only be taken back: the snapshot must be of one of its past transactions (or of no later zxid).
 Sessions that are younger than it end; clients are told of what is different by their watches.
 What is restored into a directory is a new ensemble: start one server on it, alone, or once with --bootstrap true beside servers with empty
@@ -179,6 +180,7 @@ pub(super) fn restore_command() -> Command {
                 .value_name("SNAPSHOT|BACKUP_DIR")
                 .requires("server"),
         )
+        .arg(switch("no-safety-copy", "With --server: do not save the present state first").requires("server"))
         .args([zxid, time, list, yes, super::json()])
         .after_help(RESTORE_EXAMPLES)
 }

@@ -6,12 +6,12 @@ use super::{Progress, counted, tell};
 use crate::cli::admin_client::{self, Address, Answer};
 use crate::cli::option;
 use crate::offline::Directories;
-use crate::offline::backup::{self, BackupDir, Chain, Piece, Taken, Target};
+use crate::offline::backup::{self, BackupDir, Chain, EndsEarlier, Piece, Taken, Target};
 use crate::offline::source::{create, found, read_snapshot};
 use crate::scratch::Scratch;
 use anyhow::Context as _;
 use clap::{Arg, ArgMatches};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_txnlog::snapshot::{snapshot_name, snapshot_zxid};
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -19,6 +19,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 const MIB: u64 = 1 << 20;
+/// HTTP status of a server that has sent a snapshot too recently.
+const TOO_SOON: u16 = 429;
 
 /// Defines the arguments that both commands have.
 pub(super) fn arguments() -> [Arg; 4] {
@@ -70,15 +72,18 @@ pub(super) fn backup(server: &Address, arguments: &ArgMatches) -> anyhow::Result
 pub(super) fn restore(server: &Address, arguments: &ArgMatches, target: Target) -> anyhow::Result<ExitCode> {
     let from = super::other_path(arguments, "from").context("from what? give --from SNAPSHOT, or --from BACKUP_DIR")?;
     let scratch;
-    let snapshot = if from.is_dir() {
+    let (snapshot, wall) = if from.is_dir() {
         scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-restore")?;
-        rebuilt(from, target, scratch.path())?
+        match rebuilt(from, target, scratch.path()) {
+            Err(error) if error.is::<EndsEarlier>() => with_the_rest(server, from, target, scratch.path())?,
+            rebuilt => rebuilt?,
+        }
     } else {
         let is_newest = target == Target::Newest;
         anyhow::ensure!(is_newest, "{} is one state: --to-zxid and --to-time are for backups", from.display());
-        from.to_owned()
+        (from.to_owned(), None)
     };
-    plan(server, &snapshot, from, arguments.get_flag("yes"))?;
+    plan(server, (&snapshot, wall), from, arguments)?;
     let mut progress = Progress::new("");
     let file = File::open(&snapshot).with_context(|| snapshot.display().to_string())?;
     let size = file.metadata()?.len();
@@ -101,8 +106,8 @@ pub(super) fn restore(server: &Address, arguments: &ArgMatches, target: Target) 
     tell([json!({"restored": from.display().to_string()}), json!(told)], arguments.get_flag("json"))
 }
 
-/// Writes a state of a backup as a snapshot into `dir`, and returns its path.
-fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<PathBuf> {
+/// Writes a state of a backup as a snapshot into `dir`. Returns its path, and the time of its last transaction.
+fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<(PathBuf, Option<WallMs>)> {
     let from = BackupDir::open(from)?;
     let mut restored = counted("reading:", |step| backup::rebuild(&from, target, step))?;
     super::backup::warn_of(&restored);
@@ -110,33 +115,65 @@ fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<PathBuf> {
     found(&Directories::new(dir, None), &mut restored.tree, epoch)?;
     let mut entries = fs::read_dir(dir)?.filter_map(Result::ok);
     let snapshot = entries.find(|entry| snapshot_zxid(&entry.file_name().to_string_lossy()).is_some());
-    Ok(snapshot.context("the backup has given no snapshot")?.path())
+    Ok((snapshot.context("the backup has given no snapshot")?.path(), restored.wall))
+}
+
+/// As [`rebuilt`], for a time after the end of the backup: first adds the transactions that the ensemble has since.
+fn with_the_rest(
+    server: &Address,
+    from: &Path,
+    target: Target,
+    dir: &Path,
+) -> anyhow::Result<(PathBuf, Option<WallMs>)> {
+    eprintln!("note: the backup ends before that time: fetching the newer transactions");
+    grow(server, from, &mut |_| {}).context("the backup ends before that time, and cannot be extended")?;
+    match rebuilt(from, target, dir) {
+        // The server has confirmed that nothing was written since.
+        Err(error) if error.is::<EndsEarlier>() => rebuilt(from, Target::Newest, dir),
+        rebuilt => rebuilt,
+    }
 }
 
 /// Shows the consequences of a restore, and saves the present state so that a mistake can be undone. At a terminal the user must
 /// confirm.
-fn plan(server: &Address, snapshot: &Path, beside: &Path, yes: bool) -> anyhow::Result<()> {
+fn plan(
+    server: &Address,
+    (snapshot, wall): (&Path, Option<WallMs>),
+    from: &Path,
+    arguments: &ArgMatches,
+) -> anyhow::Result<()> {
     let restored = read_snapshot(snapshot, &mut || ())?;
-    let mut plan = Plan { zxid: restored.last_zxid(), wall: None, newest: None, undone: None };
-    match keep_present(server, beside) {
-        Ok(kept) => {
-            let present = read_snapshot(&kept, &mut || ())?;
-            plan.newest = Some((present.last_zxid(), Difference::between(&present, &restored)));
-            eprintln!("note: the present state is kept in {}: `--from` this file undoes the restore", kept.display());
-        }
-        Err(error) => {
-            eprintln!("warning: the present state is not kept, and what becomes different is not known: {error:#}")
-        }
+    let mut plan = Plan { zxid: restored.last_zxid(), wall, newest: None, undone: None };
+    if arguments.get_flag("no-safety-copy") {
+        eprintln!("warning: the present state is not kept, and what becomes different is not known");
+    } else {
+        let kept = keep_present(server, from)
+            .context("nothing was changed: the present state cannot be saved first (--no-safety-copy does without)")?;
+        let present = read_snapshot(&kept, &mut || ())?;
+        plan.newest = Some((present.last_zxid(), Difference::between(&present, &restored)));
+        eprintln!("note: the present state is kept in {}: `--from` this file undoes the restore", kept.display());
     }
-    agree(&plan, yes)
+    agree(&plan, arguments.get_flag("yes"))
 }
 
-/// Saves the present state to a file beside another one.
-fn keep_present(server: &Address, beside: &Path) -> anyhow::Result<PathBuf> {
-    let mut answer = admin_client::ask(server, "GET", "snapshot", None, &mut |_| {})?.or_refusal()?;
-    let zxid = answer.last_zxid()?;
-    let dir = beside.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let kept = dir.join(format!("before-restore.{:016x}", zxid.0));
+/// Saves the present state to a file beside the source of the restore.
+fn keep_present(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
+    let dir = from.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let named = |zxid: Zxid| dir.join(format!("before-restore.{:016x}", zxid.0));
+    let answer = admin_client::ask(server, "GET", "snapshot", None, &mut |_| {})?;
+    // The backup may have used up the server's snapshot. Transactions have no such limit.
+    if answer.status == TOO_SOON && from.is_dir() {
+        let kept = named(grow(server, from, &mut |_| {})?.piece.last);
+        let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-present")?;
+        let (snapshot, _) = rebuilt(from, Target::Newest, scratch.path())?;
+        let mut file = create(&kept).with_context(|| kept.display().to_string())?;
+        std::io::copy(&mut File::open(snapshot)?, &mut file)
+            .with_context(|| format!("{} is not complete", kept.display()))?;
+        file.sync_all()?;
+        return Ok(kept);
+    }
+    let mut answer = answer.or_refusal()?;
+    let kept = named(answer.last_zxid()?);
     let mut file = create(&kept).with_context(|| kept.display().to_string())?;
     answer.save(&mut file, &mut |_| {}).with_context(|| format!("{} is not complete", kept.display()))?;
     file.sync_all()?;

@@ -239,7 +239,7 @@ fn what_would_weaken_security_is_refused_and_the_rest_only_warned_about() {
     for text in ["sslQuorum=false", "peerType=participant", "standaloneEnabled=true", "electionAlg=3"] {
         assert_eq!(valid(&format!("dataDir=/d\n{text}")).1, Vec::<String>::new(), "{text}");
     }
-    for text in ["admin.httpVersion=2", "nio.numWorkerThreads=4", "autopurge.purgeInterval=24", "preAllocSize=65536"] {
+    for text in ["admin.httpVersion=2", "nio.numWorkerThreads=4", "preAllocSize=65536"] {
         let (_, warnings) = valid(&format!("dataDir=/d\n{text}"));
         assert!(warnings[0].contains("has no effect"), "{warnings:?}");
     }
@@ -337,7 +337,6 @@ fn values_are_taken_as_zookeeper_takes_them() {
     assert_eq!(
         warnings,
         [
-            "zoo.cfg:4: autopurge.purgeInterval=-1 has no effect: Ringkeeper purges after each snapshot, so nothing is left for an interval to do",
             "zoo.cfg:6: snapCount=1 counts as 2",
             "zoo.cfg:7: skipACL=YES counts as no: ZooKeeper knows only `yes`, in small letters; write skipACL=yes if that is meant, or remove it",
             "zoo.cfg:8: forceSync=No counts as yes: ZooKeeper knows only `no`, in small letters; write forceSync=no if that is meant, or remove it",

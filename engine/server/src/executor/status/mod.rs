@@ -103,6 +103,7 @@ impl ServerStatus {
             client_port: self.client_port.open(),
             secure_client_port: self.secure_client_port,
             server_id: self.ensemble.as_ref().map_or(0, |ensemble| ensemble.id),
+            is_upgrade_pending: members.is_some() && status.serving && !tree.admissions().is_finalized(),
             members,
             settings: Arc::clone(&self.live.current().settings),
             runtime: Runtime::current().map_or("", Runtime::name),

@@ -15,7 +15,7 @@
 mod restore;
 
 pub(crate) use restore::Head as Piece;
-pub(crate) use restore::{Restored, Target, rebuild};
+pub(crate) use restore::{EndsEarlier, Restored, Target, rebuild};
 
 use crate::offline::Directories;
 use crate::offline::source::{create, must_be_empty};

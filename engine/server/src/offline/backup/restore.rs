@@ -22,6 +22,17 @@ pub(crate) enum Target {
     Time(WallMs),
 }
 
+/// The wanted time is after the last transaction that the backup has before it, so later ones may be missing.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the backup has the history through {last} of {at}, and cannot tell what was written from then until the given time: run \
+     `ringkeeper backup` again after a later write, or restore that state with --to-zxid {last}"
+)]
+pub(crate) struct EndsEarlier {
+    last: Zxid,
+    at: String,
+}
+
 /// Last transaction before a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Moment {
@@ -132,6 +143,12 @@ pub(crate) fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut
     }
     let mut restored = restored?;
     let zxid = restored.tree.last_zxid();
+    if let Target::Time(wanted) = target
+        && is_end
+        && chain.last_wall() < wanted
+    {
+        return Err(EndsEarlier { last, at: describe::moment(chain.last_wall()) }.into());
+    }
     let before =
         if zxid == Zxid::ZERO { "nor is there one before it".into() } else { format!("the one before it is {zxid}") };
     anyhow::ensure!(
@@ -419,6 +436,7 @@ mod tests {
         assert!(said(Target::Zxid(Zxid(2 << 32))).contains("does not have that state"));
         let at = |ms| restored(Target::Time(WallMs(ms))).unwrap().0;
         assert_eq!([at(1999), at(2000), at(3999), at(4000)], [1, 3, 3, 1 << 32 | 1].map(Zxid));
+        assert!(said(Target::Time(WallMs(4001))).contains("--to-zxid 0x100000001"), "later writes may be missing");
         assert!(said(Target::Time(WallMs(999))).contains("no transaction yet"));
     }
 

@@ -1,0 +1,76 @@
+//! The record of the server entries with which a data directory last ran. It shows that the directory was copied or moved, and has
+//! the own entry of a server that was removed from its ensemble.
+
+use super::record::{self, FORMAT};
+use crate::config::{Ensemble, properties};
+use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::membership::{Member, Membership};
+use ringkeeper_core::relocation::Entries;
+use ringkeeper_core::replica::Replica;
+use ringkeeper_core::voters::ServerSet;
+use std::fs;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::path::{Path, PathBuf};
+
+pub(crate) const FILE: &str = "addresses";
+
+/// The server entries of this start, and the place of their record.
+#[derive(Clone, Debug)]
+pub(crate) struct Addresses {
+    dir: PathBuf,
+    own: ServerId,
+    configured: Membership,
+}
+
+impl Addresses {
+    /// Returns `None` if the entries are of a form that no ensemble could replicate.
+    pub(crate) fn new(dir: &Path, ensemble: &Ensemble) -> Option<Addresses> {
+        let (configured, _) = Membership::read(&ensemble.zookeeper_text())?;
+        Some(Addresses { dir: dir.to_owned(), own: ServerId(ensemble.id), configured })
+    }
+
+    /// Returns the servers that this one must not dial, because its data has run at another address. May resolve host names.
+    pub(crate) fn peers_to_await(&self, replica: &Replica) -> ServerSet {
+        let recorded = recorded(&self.dir);
+        let awaited = replica.peers_to_await(&self.configured, recorded.as_ref());
+        let replicated = replica.membership().map(|current| &*current.members);
+        let entries = Entries { own: self.own, configured: &self.configured, recorded: recorded.as_ref(), replicated };
+        let is_renamed = || {
+            let own = self.configured.get(self.own).filter(|own| !own.is_wildcard()).map(resolve).unwrap_or_default();
+            entries.former(self.own).flat_map(resolve).any(|former| own.contains(&former))
+        };
+        if awaited.is_empty() || is_renamed() { ServerSet::default() } else { awaited }
+    }
+
+    /// Records the entries, durably. A server can work without the record, for example on a full disk.
+    pub(crate) fn record(&self) {
+        let lines: String =
+            self.configured.members().map(|(id, member)| format!("server.{}={member}\n", id.0)).collect();
+        let text = format!(
+            "# The server entries with which this directory last ran. A copy at another address does not dial them.\n\
+             format={FORMAT}\n{lines}"
+        );
+        if fs::read(self.dir.join(FILE)).is_ok_and(|before| before == text.as_bytes()) {
+            return;
+        }
+        if let Err(error) = record::write(&self.dir, FILE, &text) {
+            tracing::warn!(dir = %self.dir.display(), %error, "cannot record the server entries");
+        }
+    }
+}
+
+/// Reads the record; `None` if there is none, or it is corrupt.
+pub(crate) fn recorded(dir: &Path) -> Option<Membership> {
+    let text = properties::decode(&fs::read(dir.join(FILE)).ok()?).ok()?.text;
+    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("server.")).collect();
+    Some(Membership::read(&lines.join("\n"))?.0)
+}
+
+fn resolve(member: &Member) -> Vec<SocketAddr> {
+    member
+        .peers
+        .iter()
+        .filter_map(|peer| (peer.host.as_str(), peer.quorum_port).to_socket_addrs().ok())
+        .flatten()
+        .collect()
+}

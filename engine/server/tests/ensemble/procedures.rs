@@ -1,0 +1,283 @@
+//! The procedures of the manual on real processes, in a random order and under load: copies, restores, new disks, new addresses and
+//! edited files. No acknowledged write is lost, no zxid is acknowledged twice, and every refusal names a command that works.
+//!
+//! `RINGKEEPER_PROCEDURE_ROUNDS` sets how often each procedure is done.
+
+use crate::support::client::Client;
+use crate::support::ensemble::{Ensemble, Plan};
+use crate::support::ledger::Ledger;
+use crate::support::program::{command, fact, printed, run};
+use crate::support::server::{SUPER, Server, scratch};
+use crate::support::{Rng, env_number, seed, wait_for, wait_until};
+use std::mem::swap;
+use std::process::Command;
+
+/// Exit status of a server whose data belongs to another ensemble.
+const FOREIGN: i32 = 80;
+
+type Procedure = (&'static str, fn(&mut Production));
+
+const PROCEDURES: [Procedure; 9] = [
+    ("clone the volumes", Production::clone_volumes),
+    ("restore drill", Production::restore_drill),
+    ("replace a disk", Production::replace_disk),
+    ("reuse a number", Production::reuse_number),
+    ("move one server", Production::move_one),
+    ("move all servers", Production::move_all),
+    ("lose the quorum", Production::lose_quorum),
+    ("lose the entries", Production::lose_entries),
+    ("restart all", Production::restart_all),
+];
+
+#[test]
+fn procedures_lose_no_write_with_members_in_files() {
+    Production::start(false).operate();
+}
+
+#[test]
+fn procedures_lose_no_write_with_replicated_members() {
+    Production::start(true).operate();
+}
+
+struct Production {
+    servers: Ensemble,
+    ledger: Ledger,
+    reconfig: bool,
+    rng: Rng,
+}
+
+/// Prepares three servers at new addresses.
+fn machines(reconfig: bool) -> Ensemble {
+    let settings =
+        [SUPER, ("reconfigEnabled", if reconfig { "true" } else { "false" }), ("log.segment.bytes", "1048576")];
+    Ensemble::prepare(&Plan { settings: &settings, client_ports: true, ..Plan::default() })
+}
+
+fn copy_data(from: &Server, to: &Server) {
+    printed(Command::new("cp").arg("-a").arg(from.data_dir().join(".")).arg(to.data_dir()));
+}
+
+/// Gives every server the entries of all.
+fn relist(servers: &mut Ensemble) {
+    let lines: String = (0..servers.len()).map(|at| servers.line(at) + "\n").collect();
+    servers.iter_mut().for_each(|server| server.members.clone_from(&lines));
+}
+
+/// Returns the word that follows `before` in a message.
+fn word_after(message: &str, before: &str) -> Option<String> {
+    Some(message.split_once(before)?.1.chars().take_while(char::is_ascii_alphanumeric).collect())
+}
+
+/// Waits until the servers serve. If they name a command instead, runs it as they say.
+fn follow_advice(servers: &mut Ensemble) {
+    let names_command = |said: &String| said.contains("--leave ") || said.contains("--bootstrap true");
+    let advice: Vec<String> = wait_for("a leader, or a command", || {
+        let said: Vec<String> = servers.iter().map(|server| server.word("srvr")).collect();
+        let is_decided = said.iter().all(|said| said.contains("Mode: ")) || said.iter().any(names_command);
+        (is_decided && said.iter().all(|said| !said.is_empty())).then_some(said)
+    });
+    let zxid = |at: &usize| u64::from_str_radix(&word_after(&advice[*at], "this one has 0x")?, 16).ok();
+    let Some(seed) = (0..servers.len()).filter(|at| names_command(&advice[*at])).max_by_key(zxid) else { return };
+    for (at, server) in servers.iter_mut().enumerate() {
+        server.stop();
+        if at != seed {
+            server.wipe();
+        }
+    }
+    match word_after(&advice[seed], "--leave ") {
+        Some(ensemble) => servers[seed].configure(&[("ensemble.leave", &ensemble)]),
+        None => servers[seed].configure(&[("ensemble.bootstrap", "true")]),
+    }
+    servers.launch_all();
+    servers[seed].configure(&[("ensemble.bootstrap", "false")]);
+}
+
+impl Production {
+    fn start(reconfig: bool) -> Production {
+        let mut servers = machines(reconfig);
+        servers.launch_all();
+        let ledger = Ledger::start(&servers.addrs());
+        Production { servers, ledger, reconfig, rng: Rng::new(seed(51) + u64::from(reconfig)) }
+    }
+
+    fn operate(mut self) {
+        for _ in 0..env_number("RINGKEEPER_PROCEDURE_ROUNDS", 1) {
+            let mut left = PROCEDURES.to_vec();
+            while !left.is_empty() {
+                self.settle();
+                let (name, procedure) = left.swap_remove(self.rng.below(left.len() as u64) as usize);
+                eprintln!("{name}");
+                procedure(&mut self);
+            }
+        }
+        self.settle();
+    }
+
+    /// Waits until every server acknowledges writes, and checks that each has all earlier ones.
+    fn settle(&self) {
+        self.ledger.use_servers(&self.servers.addrs());
+        self.servers.wait_until_serving();
+        let mut client = Client::connect(self.servers[0].addr());
+        wait_until("the members are replicated", || {
+            !self.reconfig || client.get("/zookeeper/config", false).unwrap().1.mzxid != 0
+        });
+        self.ledger.progress_at(&self.servers.addrs());
+        self.servers.addrs().into_iter().for_each(|addr| self.ledger.check(addr));
+    }
+
+    fn any(&mut self) -> usize {
+        self.rng.below(3) as usize
+    }
+
+    /// Runs another ensemble beside this one, which must keep all its links and get none of the other's writes.
+    fn notices_nothing(&self, other: impl FnOnce() -> Ensemble) {
+        let links = || self.servers.iter().map(|server| server.output().matches("link is up").count()).sum::<usize>();
+        let before = links();
+        let other = other();
+        let mut client = Client::connect(other[0].addr());
+        assert!(!client.children("/ledger", false).unwrap().is_empty(), "it has the data");
+        client.create("/staging", b"", 0).unwrap();
+        self.ledger.progress_at(&self.servers.addrs());
+        let mut client = Client::connect(self.servers[0].addr());
+        client.sync("/").unwrap();
+        assert!(client.exists("/staging", false).is_err());
+        assert_eq!(links(), before);
+    }
+
+    fn clone_volumes(&mut self) {
+        let mut copies = machines(self.reconfig);
+        self.servers.iter().for_each(Server::pause);
+        self.servers.iter().zip(copies.iter()).for_each(|(from, to)| copy_data(from, to));
+        self.servers.iter().for_each(Server::resume);
+        self.notices_nothing(|| {
+            copies.iter_mut().for_each(Server::launch);
+            follow_advice(&mut copies);
+            copies
+        });
+    }
+
+    fn restore_drill(&mut self) {
+        let (dir, mut spares, at) = (scratch(), machines(self.reconfig), self.any());
+        let backup = dir.path().join("backup");
+        fact(&[&"backup", &self.servers[at].data_dir(), &backup]);
+        fact(&[&"restore", &backup, &spares[at].data_dir()]);
+        self.notices_nothing(|| {
+            spares.iter_mut().for_each(Server::launch);
+            follow_advice(&mut spares);
+            spares
+        });
+    }
+
+    fn replace_disk(&mut self) {
+        let at = self.any();
+        self.servers[at].kill();
+        self.servers[at].wipe();
+        self.servers[at].launch();
+    }
+
+    /// Puts a new machine in the place of a server, which is returned, and tells the others.
+    fn replace_machine(&mut self, at: usize, keeps_data: bool) -> Ensemble {
+        let mut former = machines(self.reconfig);
+        self.servers[at].kill();
+        swap(&mut self.servers[at], &mut former[at]);
+        if keeps_data {
+            copy_data(&former[at], &self.servers[at]);
+        }
+        relist(&mut self.servers);
+        self.servers[at].launch();
+        if self.reconfig {
+            self.members(&["add", &self.servers.line(at)["server.".len()..]]);
+        } else {
+            for other in (0..3).filter(|other| *other != at) {
+                self.servers[other].stop();
+                self.servers[other].launch();
+            }
+        }
+        former
+    }
+
+    /// Repeats a command until the servers are ready for it.
+    fn members(&self, words: &[&str]) {
+        let mut members = command(&[&"members", &"-s", &self.servers.hosts()]);
+        members.args(words).env("RINGKEEPER_AUTH", "digest:super:admin");
+        wait_until(&words.join(" "), || run(&mut members).status == Some(0));
+    }
+
+    /// The former machine comes back, and meets a server that lacks the newest writes.
+    fn reuse_number(&mut self) {
+        let at = self.any();
+        let (behind, third) = ((at + 1) % 3, (at + 2) % 3);
+        self.members(&["finalize"]);
+        let mut former = self.replace_machine(at, false);
+        self.settle();
+        self.servers[behind].kill();
+        self.ledger.progress_at(&[self.servers[third].addr()]);
+        self.servers.kill_all();
+        self.ledger.use_servers(&[self.servers.addrs(), vec![former[at].addr()]].concat());
+        let rejected = |server: &Server| server.output().matches("its disk was replaced").count();
+        let before = rejected(&self.servers[behind]);
+        self.servers[behind].launch();
+        former[at].launch();
+        wait_until("the former machine is rejected", || rejected(&self.servers[behind]) > before);
+        self.servers[at].launch();
+        self.servers[third].launch();
+        self.settle();
+    }
+
+    fn move_one(&mut self) {
+        let at = self.any();
+        self.replace_machine(at, true);
+    }
+
+    fn move_all(&mut self) {
+        let mut former = machines(self.reconfig);
+        self.servers.kill_all();
+        swap(&mut self.servers, &mut former);
+        former.iter().zip(self.servers.iter()).for_each(|(from, to)| copy_data(from, to));
+        self.servers.iter_mut().for_each(Server::launch);
+        follow_advice(&mut self.servers);
+    }
+
+    fn lose_quorum(&mut self) {
+        let (survivor, mut former) = (self.any(), machines(self.reconfig));
+        // Writes that only the lost servers have would be lost with them.
+        self.ledger.use_servers(&[]);
+        self.ledger.wait_until_idle();
+        self.servers.wait_until_equal();
+        self.servers[survivor].stop();
+        self.servers.kill_all();
+        (0..3).filter(|at| *at != survivor).for_each(|at| swap(&mut self.servers[at], &mut former[at]));
+        relist(&mut self.servers);
+        self.servers.iter_mut().for_each(Server::launch);
+        follow_advice(&mut self.servers);
+    }
+
+    /// A server starts without entries. It refuses, and the command that it names makes it a standalone server.
+    fn lose_entries(&mut self) {
+        let at = self.any();
+        let server = &mut self.servers[at];
+        server.stop();
+        let entries = std::mem::take(&mut server.members);
+        server.launch();
+        assert_eq!(server.wait_for_end(), Some(FOREIGN));
+        let output = server.output();
+        let ensemble = word_after(output.lines().last().unwrap(), "--leave ").expect("a command");
+        self.ledger.use_servers(&self.servers.addrs_without(at));
+        self.ledger.wait_until_idle_at(self.servers[at].addr());
+        let server = &mut self.servers[at];
+        server.configure(&[("ensemble.leave", &ensemble)]);
+        server.restart();
+        assert_eq!(server.mode().as_deref(), Some("standalone"));
+        server.stop();
+        server.wipe();
+        server.members = entries;
+        server.launch();
+        // The setting would make it leave again at its next start.
+        server.configure(&[("ensemble.leave", "1")]);
+    }
+
+    fn restart_all(&mut self) {
+        self.servers.kill_all();
+        self.servers.launch_all();
+    }
+}
