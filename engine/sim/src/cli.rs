@@ -2,9 +2,10 @@
 
 use clap::{Args, Parser, Subcommand};
 use ringkeeper_sim::exhaustive::Exhaustive;
+use ringkeeper_sim::operator;
 use ringkeeper_sim::plan::{Mode, Plan};
 use ringkeeper_sim::protocol;
-use ringkeeper_sim::scenario::{self, BUGS, Bug, SCENARIOS};
+use ringkeeper_sim::scenario::{self, BUGS, SCENARIOS};
 use ringkeeper_sim::trace::{MS, Seen};
 use ringkeeper_sim::world::Outcome;
 use std::collections::BTreeMap;
@@ -43,6 +44,8 @@ enum Command {
     Scenarios(Scenarios),
     /// Damage the files of one, two and three servers, and start them
     Damage(Damage),
+    /// Copy, restore, wipe and move servers, and edit their files, as operators do
+    Operators(Operators),
     /// Search everything that can happen to agreement in a small ensemble
     Exhaustive(Exhaustive),
     /// Print docs/protocol.md: the messages between servers, and runs in which they can be read
@@ -59,6 +62,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Bugs(bugs) => bugs.run(),
         Command::Scenarios(scenarios) => scenarios.run(),
         Command::Damage(damage) => damage.run(),
+        Command::Operators(operators) => operators.run(),
         Command::Exhaustive(exhaustive) => exhaustive.run(),
         Command::Protocol => {
             print!("{}", protocol::page());
@@ -93,29 +97,34 @@ impl Bugs {
             eprintln!("this program was built without debug assertions: there is nothing to plant");
             return false;
         }
-        let wanted = |bug: &&Bug| self.only.as_ref().is_none_or(|only| bug.name.contains(only.as_str()));
+        let wanted = |name: &str| self.only.as_ref().is_none_or(|only| name.contains(only.as_str()));
         let mut well = true;
-        for bug in BUGS.iter().filter(wanted) {
-            if self.rate {
-                self.print_rate(bug);
-                continue;
-            }
-            let began = Instant::now();
-            match (0..self.seeds).find_map(|seed| Some((seed, scenario::run(bug.plan(seed), false).err()?))) {
-                Some((seed, what)) => {
-                    let line = what.lines().next().unwrap_or_default();
-                    println!("{:<34} seed {:>5}, {:>6.1} s: {line}", bug.name, seed, began.elapsed().as_secs_f64());
-                }
-                None => {
-                    println!("{:<34} NOT FOUND in {} seeds", bug.name, self.seeds);
-                    well = false;
-                }
-            }
+        for bug in BUGS.iter().filter(|bug| wanted(bug.name)) {
+            well &= self.find(bug.name, |seed| scenario::run(bug.plan(seed), false).err());
+        }
+        for bug in operator::BUGS.iter().filter(|bug| wanted(bug.name)) {
+            well &= self.find(bug.name, |seed| operator::run(bug.plan(seed), false).err());
         }
         well
     }
 
-    fn print_rate(&self, bug: &Bug) {
+    /// Tries seeds until `failure` returns the message of a check. Returns false if none does.
+    fn find(&self, name: &str, failure: impl Fn(u64) -> Option<String> + Sync) -> bool {
+        if self.rate {
+            self.print_rate(name, failure);
+            return true;
+        }
+        let began = Instant::now();
+        let Some((seed, what)) = (0..self.seeds).find_map(|seed| Some((seed, failure(seed)?))) else {
+            println!("{name:<34} NOT FOUND in {} seeds", self.seeds);
+            return false;
+        };
+        let line = what.lines().next().unwrap_or_default();
+        println!("{name:<34} seed {seed:>5}, {:>6.1} s: {line}", began.elapsed().as_secs_f64());
+        true
+    }
+
+    fn print_rate(&self, name: &str, failure: impl Fn(u64) -> Option<String> + Sync) {
         let (next, finds, spent) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
         on_threads(cores(), || {
             loop {
@@ -124,14 +133,14 @@ impl Bugs {
                     return;
                 }
                 let began = Instant::now();
-                let found = scenario::run(bug.plan(seed), false).is_err();
+                let found = failure(seed).is_some();
                 spent.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
                 finds.fetch_add(found.into(), Ordering::Relaxed);
             }
         });
         let (finds, spent) = (finds.into_inner(), spent.into_inner() as f64 / 1e6);
         let percent = finds as f64 * 100.0 / self.seeds as f64;
-        println!("{:<34} {percent:>6.2} % of the seeds, one find in {:>8.3} s", bug.name, spent / finds as f64);
+        println!("{name:<34} {percent:>6.2} % of the seeds, one find in {:>8.3} s", spent / finds as f64);
     }
 }
 
@@ -191,6 +200,51 @@ impl Damage {
             println!("{times:>8}  {servers} of 3 servers damaged: the ensemble {what}");
         }
         outcomes.keys().all(|(_, outcome)| outcome.is_ok())
+    }
+}
+
+/// Copy, restore, wipe and move servers, and edit their files, as operators do.
+///
+/// No acknowledged write may be lost, no copy may reach its original, and every refusal must name a command that works.
+#[derive(Args)]
+struct Operators {
+    /// Number of seeds
+    #[arg(long, default_value_t = 1_000)]
+    seeds: u64,
+    /// The first seed
+    #[arg(long, default_value_t = 0)]
+    from: u64,
+    /// Run only the first seed, and print what happens
+    #[arg(long)]
+    trace: bool,
+}
+
+impl Operators {
+    fn run(&self) -> bool {
+        let end = self.from + if self.trace { 1 } else { self.seeds };
+        let (next, began, found) = (AtomicU64::new(self.from), Instant::now(), Mutex::new(Found::default()));
+        on_threads(cores(), || {
+            loop {
+                let seed = next.fetch_add(1, Ordering::Relaxed);
+                if seed >= end || lock(&found).failures.len() >= MOST_FAILURES {
+                    return;
+                }
+                match operator::run(operator::Plan::of(seed), self.trace) {
+                    Ok(seen) => lock(&found).seen.merge(&seen),
+                    Err(what) => {
+                        println!("seed {seed}: {what}\n  look at it: ringkeeper-sim operators --from {seed} --trace");
+                        lock(&found).failures.push((seed, what));
+                    }
+                }
+            }
+        });
+        let (found, seeds) = (lock(&found), next.into_inner().min(end) - self.from);
+        found.seen.iter().for_each(|(what, times)| println!("  {times:>12} {what}"));
+        let missing = if seeds >= ENOUGH { operator::never_done(&found.seen) } else { Vec::new() };
+        missing.iter().for_each(|what| println!("  never: {what}"));
+        let (failed, seconds) = (found.failures.len(), began.elapsed().as_secs_f64());
+        println!("operators: {failed} of {seeds} seeds failed, in {seconds:.1} s");
+        failed == 0 && missing.is_empty()
     }
 }
 

@@ -6,6 +6,8 @@
 //!   world  servers, network, disks, clocks, and the events that happen to them, one after the other
 //!   client sends requests, and compares every answer with the history
 //!   check  rules that must hold in every run
+//!
+//!   operator  a world of its own, with machines, addresses and files, for what operators do to an ensemble
 //! ```
 //!
 //! The simulator replaces the sockets, the executor and the device. Tests of real processes cover what it leaves out:
@@ -14,6 +16,7 @@
 pub mod check;
 pub mod client;
 pub mod exhaustive;
+pub mod operator;
 pub mod plan;
 pub mod protocol;
 pub mod scenario;

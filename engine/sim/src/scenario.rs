@@ -339,7 +339,7 @@ pub fn damage(seed: u64, servers: usize) -> Result<Outcome, String> {
     plan.limits.client_pause = MS;
     plan.calm = 200 * MS;
     let mut world = World::new(plan);
-    panic::catch_unwind(AssertUnwindSafe(|| world.run_damaged(servers))).map_err(|_| PANIC.with_borrow(Clone::clone))
+    catch(|| world.run_damaged(servers))
 }
 
 fn far_founder(plan: &mut Plan) {
@@ -511,13 +511,17 @@ thread_local! {
 }
 
 pub fn run(plan: Plan, printed: bool) -> Result<Ended, String> {
-    let result = panic::catch_unwind(AssertUnwindSafe(|| {
+    catch(|| {
         let mut world = World::new(plan);
         world.trace.printed = printed;
         world.run();
         Ended { hash: world.trace.hash(), events: world.trace.events(), seen: world.seen }
-    }));
-    result.map_err(|_| PANIC.with_borrow(Clone::clone))
+    })
+}
+
+/// Returns the result of a run, or the message of the check that has failed.
+pub(crate) fn catch<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+    panic::catch_unwind(AssertUnwindSafe(run)).map_err(|_| PANIC.with_borrow(Clone::clone))
 }
 
 /// Runs a plan and returns the trace as text, with the time of each line.

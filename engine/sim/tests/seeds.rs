@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "failing here is what a test is for")]
 
+use ringkeeper_sim::operator;
 use ringkeeper_sim::plan::{Mode, Plan};
 use ringkeeper_sim::scenario;
 use ringkeeper_sim::scenario::SCENARIOS;
@@ -54,6 +55,16 @@ fn seeds_that_have_found_a_mistake_find_it_no_more() {
     scenario::run_seed(51_858, Mode::Safety).unwrap();
     // A server that had lost its disk helped a leader whom it had deposed to commit.
     scenario::run_seed(7_008_076, Mode::Safety).unwrap();
+}
+
+#[test]
+fn operators_do_no_harm() {
+    // In the last one, a server that was restarted during its first catch-up went on without the replicated members.
+    for seed in (0..20).chain([1_666]) {
+        if let Err(what) = operator::run(operator::Plan::of(seed), false) {
+            panic!("seed {seed}: {what}");
+        }
+    }
 }
 
 #[test]

@@ -61,6 +61,8 @@ pub struct Plan {
     pub local_sessions: bool,
     /// Followers send observers what the leader proposes.
     pub follows_followers: bool,
+    /// The new ensemble finalizes its formats, so new disks need an admission. Otherwise it behaves as during an upgrade.
+    pub finalizes: bool,
     pub budgets: Budgets,
     pub defects: Defects,
 }
@@ -154,6 +156,7 @@ impl Plan {
             restless,
             local_sessions,
             follows_followers,
+            finalizes: !seed.is_multiple_of(3),
             budgets: Budgets::draw(&mut Rng::new(seed ^ 0xB0D6)),
             defects: Defects::default(),
         }
@@ -165,6 +168,7 @@ impl fmt::Display for Plan {
         writeln!(f, "seed {} ({:?}), {} clients, calm from {} ms", self.seed, self.mode, self.clients, self.calm / MS)?;
         writeln!(f, "client loops: {}, restless clients: {}", self.client_loops, self.restless)?;
         writeln!(f, "local sessions: {}, followers feed observers: {}", self.local_sessions, self.follows_followers)?;
+        writeln!(f, "finalized: {}", self.finalizes)?;
         writeln!(f, "{:?}", self.limits)?;
         writeln!(f, "{:?}", self.budgets)?;
         if let Some(founding) = &self.founding {

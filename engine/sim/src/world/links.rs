@@ -7,7 +7,7 @@ use ringkeeper_core::frame::{Frame, FrameBuf};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::peer;
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::zab::{Message, RoleStatus, Status, SyncStart, VotingRights};
+use ringkeeper_core::zab::{LinkTraits, Message, RoleStatus, Status, SyncStart, VotingRights};
 use ringkeeper_node::{BusyPeriod, PeerLinks};
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -260,6 +260,11 @@ impl World {
         self.trace.say(self.now, || format!("link {a} - {b}"));
         self.bring(a, Input::LinkUp(id(b)));
         self.bring(b, Input::LinkUp(id(a)));
+        if self.plan.finalizes {
+            let traits = LinkTraits { can_finalize: true, is_at_listed_address: true };
+            self.bring(a, Input::LinkTraits(id(b), traits));
+            self.bring(b, Input::LinkTraits(id(a), traits));
+        }
         // The servers measure whole milliseconds.
         let round_trip = 2 * self.plan.limits.delay(a, b) / MS * MS;
         if round_trip > 0 {
@@ -344,6 +349,8 @@ fn transaction(frame: &Frame<'_>) -> String {
         2 => format!("delete {path}"),
         5 => format!("setData {path}"),
         14 => "multi".to_owned(),
+        -14 => "finalize".to_owned(),
+        -15 => "admit".to_owned(),
         other => format!("type {other} {path}"),
     };
     format!("{} {what}, request {} of {}", frame.zxid(), frame.cxid(), frame.session())

@@ -1,0 +1,530 @@
+//! The operator's procedures. Each begins and ends with a production ensemble whose members all serve.
+
+use super::client::Operation;
+use super::datacenter::Datacenter;
+use super::deployment::{Deployment, Entry};
+use super::machine::{Files, LAG, Machine, Process, restored_disk};
+use super::plan::Action;
+use crate::trace::{MS, SECOND};
+use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::tree::Tree;
+use ringkeeper_txnlog::sim::SimDisk;
+
+impl Datacenter {
+    /// Installs the ensemble of the plan, and takes its actions.
+    pub(super) fn operate(&mut self) {
+        self.install();
+        for action in self.plan.actions.clone() {
+            self.say(|| format!("--- {action:?}"));
+            // These actions depend on which servers are running.
+            let is_exact = matches!(action, Action::Oracle | Action::AddFullDisk | Action::HangFeeder);
+            if !is_exact && self.rng.percent(40) {
+                self.faults_until = self.now + self.rng.below(800) * MS;
+            }
+            match self.act(action) {
+                Some(()) => {
+                    self.seen.note(action.name());
+                    self.settle(self.production);
+                }
+                None => self.faults_until = 0,
+            }
+        }
+    }
+
+    /// Returns `None`, without having done anything, if the ensemble is not of the kind that the action needs.
+    fn act(&mut self, action: Action) -> Option<()> {
+        match action {
+            Action::Clone => self.clone_volumes(),
+            Action::RestoreElsewhere => self.restore_elsewhere(),
+            Action::Wipe => self.wipe_one(),
+            Action::ReuseNumber => self.reuse_number(),
+            Action::MoveOne => self.move_one(),
+            Action::MoveAll => self.move_all(),
+            Action::StaleFile => self.use_stale_file(),
+            Action::EmptyFile => self.use_empty_file(),
+            Action::ToggleReconfig => self.toggle_reconfig(),
+            Action::Resize => self.resize(),
+            Action::LoseQuorum => self.lose_quorum(),
+            Action::Oracle => self.use_oracle(),
+            Action::AddFullDisk => self.add_full_disk(),
+            Action::UnreadableMembers => self.request_unreadable_members(),
+            Action::HangFeeder => self.hang_feeder(),
+        }
+    }
+
+    fn install(&mut self) {
+        self.deployments.push(Deployment { reconfig: self.plan.reconfig, ..Deployment::default() });
+        for id in 1..=self.plan.voters + self.plan.observers {
+            self.provision(0, ServerId(id), id <= self.plan.voters);
+        }
+        self.start_all(0);
+        self.settle(0);
+        if self.plan.voters == 1 {
+            self.add_member(ServerId(2));
+            self.add_member(ServerId(3));
+        }
+        if self.plan.groups {
+            self.current_mut().has_groups = true;
+            self.publish();
+        }
+        self.settle(0);
+    }
+
+    // Copies.
+
+    /// Starts copies of some or all volumes on other machines, whose entries are edited.
+    fn clone_volumes(&mut self) -> Option<()> {
+        let mut cloned: Vec<(ServerId, Entry)> = self.current().entries.clone().into_iter().collect();
+        // A single copy with the host 0.0.0.0 has the same files as its original.
+        let is_whole = self.plan.wildcard || cloned.len() == 1 || self.rng.percent(50);
+        if !is_whole {
+            for _ in 0..=self.rng.below(cloned.len() as u64 - 1) {
+                cloned.remove(self.rng.below(cloned.len() as u64) as usize);
+            }
+        }
+        let copy = self.fork(true);
+        let mut copies = Vec::new();
+        for (id, original) in &cloned {
+            let at = self.provision(copy, *id, original.votes);
+            self.machines[at].disk = self.machines[original.machine].disk.copy();
+            self.machines[at].recorded = self.machines[original.machine].recorded.clone();
+            copies.push(at);
+        }
+        copies.iter().for_each(|at| self.configure_and_start(*at));
+        // The copy must not take the place of an original that restarts.
+        self.restart(cloned[0].1.machine);
+        match is_whole {
+            true => self.follow_advice(copy),
+            false => self.run_for(500 * MS),
+        }
+        copies.into_iter().for_each(|at| self.switch_off(at));
+        Some(())
+    }
+
+    fn restore_elsewhere(&mut self) -> Option<()> {
+        let source = self.any_member();
+        let mut tree = self.process(source)?.with_tree(Tree::clone);
+        // Earlier releases leave the members in what they restore.
+        if self.rng.percent(50) {
+            tree.forget_ensemble();
+        }
+        let copy = self.fork(true);
+        self.deployments[copy].acknowledged.retain(|write| Deployment::missing(&[*write], &tree).is_none());
+        for (id, entry) in self.current().entries.clone() {
+            self.provision(copy, id, entry.votes);
+        }
+        let seed = self.rng.pick(&self.deployments[copy].voters());
+        let seed = self.deployments[copy].entries[&seed].machine;
+        self.machines[seed].disk = restored_disk(tree, &mut self.rng);
+        self.start_all(copy);
+        self.machines[seed].files.bootstrap = true;
+        self.settle(copy);
+        self.deployments[copy].machines().into_iter().for_each(|at| self.switch_off(at));
+        Some(())
+    }
+
+    // Disks and numbers.
+
+    fn wipe_one(&mut self) -> Option<()> {
+        let at = self.dispensable_machine()?;
+        let old_disk_returns = self.rng.percent(30);
+        if old_disk_returns {
+            self.insist(&Operation::Finalize);
+        }
+        self.switch_off(at);
+        let old = self.machines[at].disk.copy();
+        self.wipe(at);
+        self.configure_and_start(at);
+        if self.current().reconfig && self.rng.percent(50) {
+            self.machines[at].files.entries = self.machines[at].first_entries.clone();
+        }
+        if old_disk_returns {
+            self.settle(self.production);
+            self.switch_off(at);
+            self.machines[at].disk = old;
+            self.switch_on(at);
+        }
+        Some(())
+    }
+
+    /// Gives a member's number to a new machine. Then the old machine meets a server that lacks the newest writes.
+    fn reuse_number(&mut self) -> Option<()> {
+        let old = self.dispensable_machine()?;
+        let id = self.machines[old].id;
+        let votes = self.current().entries[&id].votes;
+        self.prepare_change();
+        self.insist(&Operation::Finalize);
+        self.switch_off(old);
+        if self.current().reconfig && self.current().voters().len() > 2 && self.rng.percent(50) {
+            self.current_mut().entries.remove(&id);
+            self.publish();
+        }
+        let new = self.provision(self.production, id, votes);
+        self.configure_and_start(new);
+        self.publish();
+        self.settle(self.production);
+
+        let Some(behind) = self.dispensable_machine().filter(|at| *at != new) else { return Some(()) };
+        self.switch_off(behind);
+        self.wait_for_writes(3);
+        let others: Vec<usize> = self.current().machines().into_iter().filter(|at| *at != behind).collect();
+        others.iter().for_each(|at| self.switch_off(*at));
+        self.switch_on(behind);
+        self.switch_on(old);
+        self.run_for(600 * MS);
+        others.iter().for_each(|at| self.switch_on(*at));
+        self.settle(self.production);
+        self.switch_off(old);
+        Some(())
+    }
+
+    // Addresses.
+
+    fn move_one(&mut self) -> Option<()> {
+        let old = self.dispensable_machine()?;
+        self.prepare_change();
+        let new = self.move_disk(old);
+        self.configure_and_start(new);
+        self.publish();
+        Some(())
+    }
+
+    fn move_all(&mut self) -> Option<()> {
+        for old in self.current().machines() {
+            self.move_disk(old);
+        }
+        self.start_all(self.production);
+        self.follow_advice(self.production);
+        Some(())
+    }
+
+    /// Moves the disk of a member to a new machine, and returns that.
+    fn move_disk(&mut self, old: usize) -> usize {
+        self.switch_off(old);
+        let id = self.machines[old].id;
+        let new = self.provision(self.production, id, self.current().entries[&id].votes);
+        self.machines[new].disk = self.machines[old].disk.clone();
+        self.machines[new].recorded = self.machines[old].recorded.take();
+        new
+    }
+
+    // Files.
+
+    fn use_stale_file(&mut self) -> Option<()> {
+        let at = self.any_member();
+        self.process(at)?.replica().membership()?;
+        self.machines[at].files.entries = self.machines[at].first_entries.clone();
+        self.restart(at);
+        Some(())
+    }
+
+    fn use_empty_file(&mut self) -> Option<()> {
+        let at = Some(self.any_member()).filter(|_| self.current().voters().len() > 1)?;
+        self.switch_off(at);
+        let entries = self.machines[at].files.entries.take();
+        self.switch_on(at);
+        self.run_for(300 * MS);
+        assert!(self.machines[at].refusal.is_some(), "machine {at} has left its ensemble because of an empty file");
+        self.machines[at].files.entries = entries;
+        self.switch_on(at);
+        Some(())
+    }
+
+    fn toggle_reconfig(&mut self) -> Option<()> {
+        // Groups need `reconfigEnabled`.
+        if self.current().has_groups {
+            return None;
+        }
+        self.current_mut().reconfig ^= true;
+        self.roll_out();
+        Some(())
+    }
+
+    // Members.
+
+    fn resize(&mut self) -> Option<()> {
+        let voters = self.current().voters();
+        if !self.current().reconfig || self.has_oracle() {
+            return None;
+        }
+        if voters.len() < 3 || voters.len() < 5 && self.rng.percent(50) {
+            self.add_member(self.unused_id());
+        } else {
+            let id = self.rng.pick(&voters);
+            let removed = self.current_mut().entries.remove(&id)?;
+            self.publish();
+            self.settle(self.production);
+            self.switch_off(removed.machine);
+        }
+        Some(())
+    }
+
+    fn add_member(&mut self, id: ServerId) {
+        let at = self.provision(self.production, id, true);
+        self.configure_and_start(at);
+        self.publish();
+        self.settle(self.production);
+    }
+
+    /// Asks to add a server whose disk is full while a voter is down. Writes must go on.
+    fn add_full_disk(&mut self) -> Option<()> {
+        let current = self.current();
+        if !current.reconfig || current.has_groups || current.voters().len() != 3 {
+            return None;
+        }
+        let (down, id) = (current.entries[&current.voters()[0]].machine, self.unused_id());
+        let at = self.provision(self.production, id, true);
+        self.configure_and_start(at);
+        let lines = self.current().lines(None);
+        self.current_mut().entries.remove(&id);
+        self.wait_until("the new server follows", |all| all.is_serving(at));
+        self.switch_off(down);
+        self.machines[at].disk.fill_for_good();
+        self.wait_for_writes(20);
+        self.request(Operation::Reconfig(lines));
+        self.wait_for_writes(10);
+        self.switch_off(at);
+        self.switch_on(down);
+        self.publish();
+        Some(())
+    }
+
+    fn request_unreadable_members(&mut self) -> Option<()> {
+        let current = self.current();
+        let ids: Vec<String> = current.voters().iter().map(|id| id.0.to_string()).collect();
+        let (first, others) = ids.split_first().filter(|_| current.reconfig && !current.has_groups && ids.len() > 1)?;
+        let lines = format!("{},group.1={first},group.01={}", current.lines(None), others.join(":"));
+        assert_ne!(self.request(Operation::Reconfig(lines)), Some(0), "one group has replaced the other");
+        Some(())
+    }
+
+    // Disasters.
+
+    /// All machines but one are lost. The operator edits the survivor's file, and follows its advice. Then the others come back.
+    fn lose_quorum(&mut self) -> Option<()> {
+        let voters = Some(self.current().voters()).filter(|voters| voters.len() > 1)?;
+        let id = self.rng.pick(&voters);
+        let (survivor, former) = (self.current().entries[&id].machine, self.production);
+        self.current_mut().is_paused = true;
+        self.run_for(self.faults_until.saturating_sub(self.now) + 100 * MS);
+        self.wait_until("the survivor has every write", |all| {
+            let has_all = |tree: &Tree| Deployment::missing(&all.current().acknowledged, tree).is_none();
+            all.process(survivor).is_some_and(|process| process.is_durable() && process.with_tree(has_all))
+        });
+        self.current().machines().into_iter().for_each(|at| self.switch_off(at));
+        self.current_mut().is_paused = false;
+        self.production = self.fork(false);
+        self.machines[survivor].deployment = self.production;
+        let stays_alone = !self.has_oracle() && self.rng.percent(30);
+        for (other, entry) in self.current().entries.clone().into_iter().filter(|(other, _)| *other != id) {
+            if stays_alone {
+                self.current_mut().entries.remove(&other);
+                self.current_mut().has_groups = false;
+            } else {
+                self.provision(self.production, other, entry.votes);
+            }
+        }
+        self.start_all(self.production);
+        self.follow_advice(self.production);
+        let lost: Vec<usize> = self.deployments[former].machines().into_iter().filter(|at| *at != survivor).collect();
+        lost.iter().for_each(|at| self.switch_on(*at));
+        self.restart(survivor);
+        self.run_for(300 * MS);
+        self.settle(self.production);
+        lost.iter().for_each(|at| self.switch_off(*at));
+        Some(())
+    }
+
+    fn use_oracle(&mut self) -> Option<()> {
+        let mut pair = Some(self.current().voters()).filter(|_| self.has_oracle())?;
+        pair.rotate_left(self.rng.below(2) as usize);
+        let [stays, lost] = [pair[0], pair[1]].map(|id| self.current().entries[&id].machine);
+        self.switch_off(lost);
+        let is_replaced = self.rng.percent(50);
+        if is_replaced {
+            self.wipe(lost);
+        }
+        if !is_replaced || self.rng.percent(50) {
+            self.machines[stays].set_oracle(true);
+            self.wait_for_writes(3);
+            self.machines[stays].set_oracle(false);
+            self.run_for(100 * MS);
+            self.current_mut().is_forbidden = true;
+            if self.rng.percent(30) {
+                self.restart(stays);
+            }
+            self.run_for(SECOND);
+            self.current_mut().is_forbidden = false;
+        }
+        self.configure_and_start(lost);
+        self.machines[stays].set_oracle(is_replaced);
+        self.settle(self.production);
+        self.machines[stays].set_oracle(false);
+        Some(())
+    }
+
+    /// The disk of the follower that feeds an observer hangs. The observer must catch up elsewhere, or stop serving.
+    fn hang_feeder(&mut self) -> Option<()> {
+        let observer = self.current().entries.values().find(|entry| !entry.votes)?.machine;
+        let source =
+            self.process(observer)?.replica().source().filter(|id| self.current().dispensable().contains(id))?;
+        let feeder = self.current().entries[&source].machine;
+        self.machines[feeder].disk_hangs = true;
+        self.write_bytes = 500_000;
+        self.wait_for_writes(24);
+        self.write_bytes = 4;
+        let written = self.current().acknowledged.clone();
+        self.run_for(3 * LAG);
+        let process = self.process(observer)?;
+        let is_stale = process.with_tree(|tree| Deployment::missing(&written, tree).is_some());
+        assert!(!is_stale || !process.is_serving(), "machine {observer} serves reads that are older than the limit");
+        self.machines[feeder].disk_hangs = false;
+        Some(())
+    }
+
+    // Steps that the procedures share.
+
+    fn current(&self) -> &Deployment {
+        &self.deployments[self.production]
+    }
+
+    fn current_mut(&mut self) -> &mut Deployment {
+        &mut self.deployments[self.production]
+    }
+
+    fn has_oracle(&self) -> bool {
+        self.plan.voters == 2
+    }
+
+    fn any_member(&mut self) -> usize {
+        let machines = self.current().machines();
+        self.rng.pick(&machines)
+    }
+
+    fn dispensable_machine(&mut self) -> Option<usize> {
+        let ids = Some(self.current().dispensable()).filter(|ids| !ids.is_empty())?;
+        let id = self.rng.pick(&ids);
+        Some(self.current().entries[&id].machine)
+    }
+
+    /// Returns the lowest number that no member has. A removed one may have had it.
+    fn unused_id(&self) -> ServerId {
+        (1..).map(ServerId).find(|id| !self.current().entries.contains_key(id)).expect("there are few members")
+    }
+
+    /// Adds a deployment that begins with the entries and the writes of the production one.
+    fn fork(&mut self, is_copy: bool) -> usize {
+        self.deployments.push(Deployment { is_copy, first_write: self.writers.len(), ..self.current().clone() });
+        self.deployments.len() - 1
+    }
+
+    /// Adds a machine with an empty disk, and gives it an entry in the operator's list.
+    fn provision(&mut self, deployment: usize, id: ServerId, votes: bool) -> usize {
+        self.deployments[deployment].entries.insert(id, Entry { machine: self.machines.len(), votes });
+        self.machines.push(Machine {
+            id,
+            deployment,
+            files: Files { oracle: (votes && self.has_oracle()).then_some(false), ..Files::default() },
+            first_entries: None,
+            disk: SimDisk::new(self.rng.next_u64()),
+            recorded: None,
+            disk_hangs: false,
+            starts: None,
+            process: None,
+            refusal: None,
+            wrote: 0,
+        });
+        self.machines.len() - 1
+    }
+
+    fn wipe(&mut self, at: usize) {
+        self.say(|| format!("machine {at} is wiped"));
+        (self.machines[at].disk, self.machines[at].recorded) = (SimDisk::new(self.rng.next_u64()), None);
+    }
+
+    /// Writes the operator's list into the file of a machine, and starts it or restarts it.
+    fn configure_and_start(&mut self, at: usize) {
+        let machine = &mut self.machines[at];
+        let deployment = &self.deployments[machine.deployment];
+        let entries = deployment.members(self.plan.wildcard.then_some(machine.id));
+        machine.first_entries.get_or_insert_with(|| entries.clone());
+        let (reconfig, oracle) = (deployment.reconfig, machine.files.oracle);
+        machine.files = Files { entries: Some(entries), reconfig, oracle, leave: None, bootstrap: false };
+        self.restart(at);
+    }
+
+    fn restart(&mut self, at: usize) {
+        self.switch_off(at);
+        self.switch_on(at);
+    }
+
+    fn start_all(&mut self, deployment: usize) {
+        self.deployments[deployment].machines().into_iter().for_each(|at| self.configure_and_start(at));
+    }
+
+    /// Restarts one member after the other with the operator's list.
+    fn roll_out(&mut self) {
+        for at in self.current().machines() {
+            self.configure_and_start(at);
+            self.happens_within(200 * MS, |all| all.is_serving(at));
+        }
+    }
+
+    /// Switches `reconfigEnabled` on if the members are replicated: their addresses cannot change in any other way.
+    fn prepare_change(&mut self) {
+        let is_replicated =
+            |at: &usize| self.process(*at).is_some_and(|process| process.replica().membership().is_some());
+        if !self.current().reconfig && self.current().machines().iter().any(is_replicated) {
+            self.current_mut().reconfig = true;
+            self.roll_out();
+            self.settle(self.production);
+        }
+    }
+
+    /// Makes the operator's list effective.
+    fn publish(&mut self) {
+        match self.current().reconfig {
+            true => self.insist(&Operation::Reconfig(self.current().lines(None))),
+            false => self.roll_out(),
+        }
+    }
+
+    fn wait_for_writes(&mut self, count: usize) {
+        let wanted = self.current().acknowledged.len() + count;
+        self.wait_until("writes are acknowledged", |all| all.current().acknowledged.len() >= wanted);
+    }
+
+    /// Waits until a deployment serves. If it does not, takes the command that the server with the highest zxid names.
+    fn follow_advice(&mut self, deployment: usize) {
+        self.run_for(self.faults_until.saturating_sub(self.now));
+        let machines = self.deployments[deployment].machines();
+        let serves = |all: &Datacenter| machines.iter().any(|at| all.is_serving(*at));
+        let has_started = |machine: &Machine| machine.process.is_some() || machine.refusal.is_some();
+        self.wait_until("all have started", |all| machines.iter().all(|at| has_started(&all.machines[*at])));
+        let advice = |all: &Datacenter, at: usize| {
+            let machine = &all.machines[at];
+            let text = machine.refusal.clone().or_else(|| Some(machine.process.as_ref()?.replica().why_no_leader()))?;
+            let leave = text.split_once("--leave ").and_then(|(_, rest)| u64::from_str_radix(&rest[..16], 16).ok());
+            (leave.is_some() || text.contains("--bootstrap true")).then_some(leave)
+        };
+        let zxid = |process: &Process| process.with_tree(|tree| process.replica().status(tree).proposed);
+        let voters = self.deployments[deployment].entries.values().filter(|entry| entry.votes);
+        let seed = voters.map(|entry| entry.machine).max_by_key(|at| self.process(*at).map(zxid)).expect("a voter");
+        self.happens_within(300 * MS, serves);
+        self.wait_until("it serves, or names a command", |all| serves(all) || advice(all, seed).is_some());
+        if let Some(leave) = advice(self, seed).filter(|_| !serves(self)) {
+            self.seen.note(if leave.is_some() { "advice followed: --leave" } else { "advice followed: --bootstrap" });
+            self.say(|| format!("machine {seed} is to bootstrap; --leave {leave:x?}"));
+            machines.iter().for_each(|at| self.switch_off(*at));
+            machines.iter().filter(|at| **at != seed).for_each(|at| self.wipe(*at));
+            self.start_all(deployment);
+            let files = &mut self.machines[seed].files;
+            (files.leave, files.bootstrap) = (leave, leave.is_none());
+            if self.rng.percent(30) {
+                self.faults_until = self.now + 300 * MS;
+            }
+        }
+        self.settle(deployment);
+        self.machines[seed].files.bootstrap = false;
+    }
+}

@@ -1,0 +1,358 @@
+//! All machines, the links between them, and time, which passes in equal steps.
+//!
+//! Links follow the rules of `ringkeeper_net::links`: either side dials the address that it has for the other, and a link that
+//! works is taken over only from the listed address. The other modes test how links break; here both ends notice at once.
+
+use super::client::{Operation, path_of};
+use super::deployment::Deployment;
+use super::machine::{Link, LinkRequest, Machine, Process};
+use super::plan::Plan;
+use crate::trace::{MS, SECOND, Seen, Time, Trace};
+use ringkeeper_core::ids::{ServerId, Zxid};
+use ringkeeper_core::replica::Input;
+use ringkeeper_core::zab::{LinkTraits, RoleChange};
+use ringkeeper_txnlog::sim::{CrashStyle, Rng};
+use std::collections::VecDeque;
+
+const STEP: Time = 2 * MS;
+/// Steps between two ticks of a process. It dials at each tick, and may write.
+const TICK_STEPS: u64 = 10;
+/// Longest time for anything that an operator waits for. It is much longer than usual, so that chance does not exceed it.
+const TIMEOUT: Time = 20 * SECOND;
+/// Number of the newest acknowledged writes that each acknowledgement checks.
+const RECENT: usize = 8;
+
+pub(super) struct Datacenter {
+    pub(super) plan: Plan,
+    pub(super) rng: Rng,
+    pub(super) now: Time,
+    pub(super) seen: Seen,
+    trace: Trace,
+    pub(super) machines: Vec<Machine>,
+    pub(super) deployments: Vec<Deployment>,
+    /// The deployment that the operator works on.
+    pub(super) production: usize,
+    /// For each write that was sent, the deployment of its client.
+    pub(super) writers: Vec<usize>,
+    pub(super) write_bytes: usize,
+    /// Time until which processes crash and links break.
+    pub(super) faults_until: Time,
+    /// The operator's request, until a client of the production deployment has sent it.
+    request: Option<Operation>,
+    /// Error code of the operator's last request.
+    answer: Option<i32>,
+}
+
+impl Datacenter {
+    pub(super) fn new(plan: Plan, printed: bool) -> Datacenter {
+        let mut trace = Trace::default();
+        trace.printed = printed;
+        trace.say(0, || format!("{plan:?}"));
+        Datacenter {
+            rng: Rng::new(plan.seed),
+            plan,
+            now: 0,
+            seen: Seen::default(),
+            trace,
+            machines: Vec::new(),
+            deployments: Vec::new(),
+            production: 0,
+            writers: Vec::new(),
+            write_bytes: 4,
+            faults_until: 0,
+            request: None,
+            answer: None,
+        }
+    }
+
+    pub(super) fn say(&self, text: impl FnOnce() -> String) {
+        self.trace.say(self.now, text);
+    }
+
+    pub(super) fn process(&self, at: usize) -> Option<&Process> {
+        self.machines[at].process.as_deref()
+    }
+
+    pub(super) fn is_serving(&self, at: usize) -> bool {
+        self.process(at).is_some_and(Process::is_serving)
+    }
+
+    pub(super) fn run_for(&mut self, time: Time) {
+        self.happens_within(time, |_| false);
+    }
+
+    pub(super) fn happens_within(&mut self, time: Time, condition: impl Fn(&Datacenter) -> bool) -> bool {
+        let until = self.now + time;
+        while !condition(self) {
+            if self.now >= until {
+                return false;
+            }
+            self.step();
+        }
+        true
+    }
+
+    pub(super) fn wait_until(&mut self, what: &str, condition: impl Fn(&Datacenter) -> bool) {
+        let has_happened = self.happens_within(TIMEOUT, condition);
+        assert!(has_happened, "timeout while waiting until {what}:\n{}", self.describe());
+    }
+
+    /// Sends an operator's request, and returns the error code; `None` if the connection was lost.
+    pub(super) fn request(&mut self, operation: Operation) -> Option<i32> {
+        self.say(|| format!("the operator requests {operation:?}"));
+        (self.request, self.answer) = (Some(operation), None);
+        self.wait_until("a client can send the request", |all| all.request.is_none());
+        self.happens_within(SECOND, |all| all.answer.is_some());
+        self.answer
+    }
+
+    /// Repeats an operator's request until it succeeds.
+    pub(super) fn insist(&mut self, operation: &Operation) {
+        let until = self.now + TIMEOUT;
+        while self.request(operation.clone()) != Some(0) {
+            assert!(self.now < until, "{operation:?} keeps failing with {:?}:\n{}", self.answer, self.describe());
+            self.run_for(40 * MS);
+        }
+    }
+
+    /// Waits until every member of a deployment has acknowledged a new write, and checks all their znodes.
+    pub(super) fn settle(&mut self, deployment: usize) {
+        self.run_for(self.faults_until.saturating_sub(self.now));
+        let (since, machines) = (self.now, self.deployments[deployment].machines());
+        let earlier = self.deployments[deployment].acknowledged.clone();
+        let has_members = |all: &Datacenter, at: usize| {
+            let is_replicated = all.process(at).is_some_and(|process| process.replica().membership().is_some());
+            is_replicated || !all.deployments[deployment].reconfig
+        };
+        self.wait_until("every member writes", |all| {
+            machines.iter().all(|at| all.machines[*at].wrote > since && has_members(all, *at) && all.is_serving(*at))
+        });
+        let wanted = &self.deployments[deployment];
+        let is_foreign = |write: &usize| self.writers[*write] != deployment;
+        for (at, process) in machines.iter().filter_map(|at| Some((at, self.process(*at)?))) {
+            let lost = process.with_tree(|tree| Deployment::missing(&earlier, tree));
+            assert_eq!(lost, None, "machine {at} lacks an acknowledged write");
+            let mut foreign = (wanted.first_write..self.writers.len()).filter(is_foreign);
+            let foreign = foreign.find(|write| process.with_tree(|tree| tree.get(&path_of(*write)).is_some()));
+            assert_eq!(foreign, None, "machine {at} has a write of another ensemble");
+            // Nobody can tell a single server its address.
+            if let Some(current) = process.replica().membership().filter(|_| machines.len() > 1) {
+                assert_eq!(*current.members, wanted.members(None), "machine {at} has other members than intended");
+            }
+        }
+    }
+
+    /// Ends a process. The machine stays off until [`Datacenter::switch_on`].
+    pub(super) fn switch_off(&mut self, at: usize) {
+        self.machines[at].starts = None;
+        let peers: Vec<ServerId> = self.process(at).iter().flat_map(|process| process.links.keys()).copied().collect();
+        peers.into_iter().for_each(|peer| self.unlink(at, peer));
+        if self.machines[at].process.take().is_some() {
+            self.say(|| format!("machine {at} is off"));
+            match self.rng.percent(50) {
+                true => self.machines[at].disk.restart(),
+                false => self.machines[at].disk.power_loss(self.rng.pick(&CrashStyle::ALL)),
+            }
+        }
+    }
+
+    pub(super) fn switch_on(&mut self, at: usize) {
+        self.machines[at].starts = Some(self.now + self.rng.below(60) * MS);
+    }
+
+    fn step(&mut self) {
+        self.now += STEP;
+        if self.now < self.faults_until && self.rng.below(80) == 0 {
+            self.inject_fault();
+        }
+        for at in 0..self.machines.len() {
+            let machine = &mut self.machines[at];
+            if machine.process.is_none() && machine.starts.is_some_and(|starts| starts <= self.now) {
+                machine.start(&self.plan, self.now, &mut self.rng);
+                let Machine { id, files, refusal, .. } = &self.machines[at];
+                let entries = || files.entries.as_ref().map(|entries| entries.text(Zxid::ZERO).replace('\n', " "));
+                self.say(|| format!("machine {at} starts as server {} with {:?}: {refusal:?}", id.0, entries()));
+            }
+            if self.machines[at].process.is_some() {
+                self.run_process(at);
+            }
+        }
+    }
+
+    fn inject_fault(&mut self) {
+        let running: Vec<usize> = (0..self.machines.len()).filter(|at| self.process(*at).is_some()).collect();
+        if running.is_empty() {
+            return;
+        }
+        let at = self.rng.pick(&running);
+        match self.process(at).and_then(|process| process.links.keys().next().copied()) {
+            Some(peer) if self.rng.percent(30) => self.unlink(at, peer),
+            _ => {
+                self.seen.note("crash during an action");
+                self.switch_off(at);
+                self.switch_on(at);
+            }
+        }
+    }
+
+    fn run_process(&mut self, at: usize) {
+        let now = self.now;
+        if (now / STEP + at as u64).is_multiple_of(TICK_STEPS) {
+            self.machines[at].write_files(&self.plan);
+            self.dial(at);
+            self.tick(at);
+        }
+        let machine = &mut self.machines[at];
+        let Some(process) = &mut machine.process else { return };
+        if !machine.disk_hangs {
+            process.use_disk(&mut self.rng);
+        }
+        let mut arrived = Vec::new();
+        for (peer, link) in &mut process.links {
+            while let Some((_, message)) = link.incoming.pop_front_if(|(arrives, _)| *arrives <= now) {
+                arrived.push(Input::Message(*peer, message));
+            }
+        }
+        arrived.into_iter().for_each(|input| process.bring(input));
+        if !process.is_due {
+            return;
+        }
+        let before = process.replica().role();
+        let answer = process.iterate(now).unwrap_or_else(|reason| panic!("machine {at} halts: {reason}"));
+        let (role, requests) = (process.replica().role(), std::mem::take(&mut process.peers.0.borrow_mut().requests));
+        if role != before {
+            let is_forbidden = self.deployments[self.machines[at].deployment].is_forbidden;
+            assert!(
+                !is_forbidden || role == RoleChange::Looking,
+                "machine {at} is {role:?} although the oracle forbids it"
+            );
+            self.say(|| format!("machine {at} is {role:?}"));
+        }
+        requests.into_iter().for_each(|(peer, request)| self.use_link(at, peer, request));
+        match answer {
+            Some((Operation::Write { number, floor, .. }, 0)) => self.acknowledged(at, number, floor),
+            Some((Operation::Write { .. }, _)) | None => {}
+            Some((_, code)) => self.answer = Some(code),
+        }
+    }
+
+    fn tick(&mut self, at: usize) {
+        let machine = &mut self.machines[at];
+        let Some(process) = &mut machine.process else { return };
+        process.tick(self.now);
+        let deployment = &self.deployments[machine.deployment];
+        if !process.client.is_idle() {
+            return;
+        }
+        let is_member = machine.deployment == self.production && deployment.machines().contains(&at);
+        if let Some(operation) = self.request.take_if(|_| is_member) {
+            process.send(self.now, operation);
+        } else if !deployment.is_paused && self.rng.percent(30) {
+            let (number, floor) = (self.writers.len(), deployment.acknowledged.len());
+            self.writers.push(machine.deployment);
+            process.send(self.now, Operation::Write { number, floor, bytes: self.write_bytes });
+        }
+    }
+
+    /// Checks that a server which acknowledges a write has those that were acknowledged before it was sent.
+    fn acknowledged(&mut self, at: usize, write: usize, floor: usize) {
+        let machine = &mut self.machines[at];
+        let deployment = &mut self.deployments[machine.deployment];
+        assert!(!deployment.is_forbidden, "machine {at} acknowledges a write although the oracle forbids it");
+        let before = &deployment.acknowledged[floor.saturating_sub(RECENT)..floor];
+        let lost =
+            machine.process.as_ref().and_then(|process| process.with_tree(|tree| Deployment::missing(before, tree)));
+        assert_eq!(lost, None, "machine {at} acknowledges a write, and lacks an earlier one");
+        deployment.acknowledged.push(write);
+        machine.wrote = self.now;
+        self.seen.note("acknowledged writes");
+    }
+
+    fn use_link(&mut self, at: usize, peer: ServerId, request: LinkRequest) {
+        let Some(other) = self.process(at).and_then(|process| Some(process.links.get(&peer)?.machine)) else { return };
+        match request {
+            LinkRequest::Send(message) => {
+                let (own, arrives) = (self.machines[at].id, self.now + self.rng.below(2 * STEP));
+                let link = self.machines[other].process.as_mut().and_then(|process| process.links.get_mut(&own));
+                link.expect("a link has two ends").incoming.push_back((arrives, message));
+            }
+            LinkRequest::Unlink => self.unlink(at, peer),
+            LinkRequest::Reject => {
+                self.seen.note("superseded disk rejected");
+                let started = self.process(other).map_or(0, |process| process.started);
+                self.machines[at].process.iter_mut().for_each(|process| process.rejected.push((other, started)));
+                self.unlink(at, peer);
+            }
+        }
+    }
+
+    fn unlink(&mut self, at: usize, peer: ServerId) {
+        let (own, process) = (self.machines[at].id, &mut self.machines[at].process);
+        let Some(link) = process.as_mut().and_then(|process| process.links.remove(&peer)) else { return };
+        for (machine, peer) in [(at, peer), (link.machine, own)] {
+            if let Some(process) = &mut self.machines[machine].process {
+                process.links.remove(&peer);
+                process.bring(Input::LinkDown(peer));
+            }
+        }
+    }
+
+    /// Dials the listed peers that have no link.
+    fn dial(&mut self, at: usize) {
+        let Some(process) = self.process(at) else { return };
+        let peers = process.peers.0.borrow();
+        let wanted =
+            peers.listed.iter().filter(|(id, _)| !peers.awaited.contains(**id) && !process.links.contains_key(id));
+        let wanted: Vec<(ServerId, usize)> = wanted.filter_map(|(id, address)| Some((*id, (*address)?))).collect();
+        drop(peers);
+        for (id, other) in wanted {
+            if self.machines[other].id == id && self.accepts(other, at) && self.rng.percent(70) {
+                self.link(at, other);
+            }
+        }
+    }
+
+    fn is_listed(&self, by: usize, at: usize) -> bool {
+        let id = self.machines[at].id;
+        self.process(by).is_some_and(|process| process.peers.0.borrow().listed.get(&id) == Some(&Some(at)))
+    }
+
+    fn accepts(&self, at: usize, caller: usize) -> bool {
+        let (Some(process), Some(calling)) = (self.process(at), self.process(caller)) else { return false };
+        let id = self.machines[caller].id;
+        let is_known = process.takes_guests || process.peers.0.borrow().listed.contains_key(&id);
+        let is_free = !process.links.contains_key(&id) && !process.rejected.contains(&(caller, calling.started));
+        // A standalone server has no port for peers.
+        self.machines[at].files.entries.is_some() && is_known && (is_free || self.is_listed(at, caller))
+    }
+
+    fn link(&mut self, caller: usize, called: usize) {
+        let [a, b] = [caller, called].map(|at| self.machines[at].deployment);
+        let is_apart = a != b && (self.deployments[a].is_copy || self.deployments[b].is_copy);
+        assert!(!is_apart, "a copy has a link to its original: machine {caller} has dialled machine {called}");
+        self.say(|| format!("machine {caller} connects to machine {called}"));
+        self.unlink(called, self.machines[caller].id);
+        for (at, machine) in [(caller, called), (called, caller)] {
+            let traits = LinkTraits { can_finalize: true, is_at_listed_address: self.is_listed(at, machine) };
+            let peer = self.machines[machine].id;
+            let process = self.machines[at].process.as_mut().expect("both run");
+            process.links.insert(peer, Link { machine, incoming: VecDeque::new() });
+            process.bring(Input::LinkUp(peer));
+            process.bring(Input::LinkTraits(peer, traits));
+        }
+    }
+
+    fn describe(&self) -> String {
+        let line = |(at, machine): (usize, &Machine)| {
+            let state = machine.process.as_ref().map(|process| {
+                let (role, last) = (process.replica().role(), process.with_tree(|tree| tree.last_zxid()));
+                let links: Vec<usize> = process.links.values().map(|link| link.machine).collect();
+                let why = if role == RoleChange::Looking { process.replica().why_no_leader() } else { String::new() };
+                format!("{role:?} at {last}, links to {links:?} {why}")
+            });
+            let state = state.or_else(|| machine.refusal.clone())?;
+            Some(format!("  machine {at}, server {} of deployment {}: {state}\n", machine.id.0, machine.deployment))
+        };
+        self.machines.iter().enumerate().filter_map(line).collect()
+    }
+}

@@ -1,0 +1,43 @@
+//! What operators do to an ensemble: they copy and restore its data, wipe and move servers, reuse numbers, and edit files.
+//!
+//! The other modes have one ensemble with fixed addresses. Here a machine has an address, files and a disk, several machines may
+//! claim one server ID, and several ensembles run side by side. The rules:
+//!
+//! - No ensemble loses an acknowledged write, or shows a write of another one.
+//! - A copy never gets a link to its original.
+//! - An ensemble that does not serve after an action names a command, and serves after that command.
+//!
+//! ```text
+//!   plan        what a seed stands for, and the injected bugs
+//!   actions     the operator's procedures
+//!   deployment  an ensemble as its operator sees it: entries, machines, acknowledged writes
+//!   datacenter  all machines, the links between them, and time
+//!   machine     files, disk and process of one server
+//!   client      the writer that each process has
+//! ```
+
+mod actions;
+mod client;
+mod datacenter;
+mod deployment;
+mod machine;
+mod plan;
+
+pub use plan::{BUGS, Bug, Plan};
+
+use crate::trace::Seen;
+use datacenter::Datacenter;
+
+/// Runs a plan. Returns the counts of what was done, or the message of the check that has failed.
+pub fn run(plan: Plan, printed: bool) -> Result<Seen, String> {
+    crate::scenario::catch(|| {
+        let mut datacenter = Datacenter::new(plan, printed);
+        datacenter.operate();
+        datacenter.seen
+    })
+}
+
+/// Returns the actions that no run has had the conditions for.
+pub fn never_done(seen: &Seen) -> Vec<&'static str> {
+    plan::ACTIONS.iter().map(|(action, _)| action.name()).filter(|name| seen.times(name) == 0).collect()
+}

@@ -1,0 +1,146 @@
+//! The ensemble and the sequence of actions that a seed stands for.
+
+use ringkeeper_core::defect::{Defect, Defects};
+use ringkeeper_txnlog::sim::Rng;
+
+#[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent settings")]
+pub struct Plan {
+    pub(super) seed: u64,
+    /// One voter grows to three before the actions. Two have an oracle.
+    pub(super) voters: u8,
+    pub(super) observers: u8,
+    /// `reconfigEnabled` at first.
+    pub(super) reconfig: bool,
+    /// The members get groups and weights before the actions.
+    pub(super) groups: bool,
+    pub(super) local_sessions: bool,
+    pub(super) follows_followers: bool,
+    /// Each server's own entry has the host 0.0.0.0.
+    pub(super) wildcard: bool,
+    /// Servers cannot write the replicated members to their files.
+    pub(super) read_only_files: bool,
+    pub(super) actions: Vec<Action>,
+    pub(super) defects: Defects,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Action {
+    Clone,
+    RestoreElsewhere,
+    Wipe,
+    ReuseNumber,
+    MoveOne,
+    MoveAll,
+    StaleFile,
+    EmptyFile,
+    ToggleReconfig,
+    Resize,
+    LoseQuorum,
+    Oracle,
+    AddFullDisk,
+    UnreadableMembers,
+    HangFeeder,
+}
+
+/// Each action with its weight.
+pub(super) const ACTIONS: [(Action, u64); 15] = [
+    (Action::Clone, 12),
+    (Action::RestoreElsewhere, 6),
+    (Action::Wipe, 12),
+    (Action::ReuseNumber, 12),
+    (Action::MoveOne, 8),
+    (Action::MoveAll, 8),
+    (Action::StaleFile, 8),
+    (Action::EmptyFile, 4),
+    (Action::ToggleReconfig, 10),
+    (Action::Resize, 10),
+    (Action::LoseQuorum, 8),
+    (Action::Oracle, 20),
+    (Action::AddFullDisk, 6),
+    (Action::UnreadableMembers, 2),
+    // It writes megabytes.
+    (Action::HangFeeder, 2),
+];
+
+impl Action {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Action::Clone => "volumes cloned",
+            Action::RestoreElsewhere => "restored elsewhere",
+            Action::Wipe => "disk wiped",
+            Action::ReuseNumber => "number reused",
+            Action::MoveOne => "one address changed",
+            Action::MoveAll => "all addresses changed",
+            Action::StaleFile => "stale file",
+            Action::EmptyFile => "empty file",
+            Action::ToggleReconfig => "reconfig switched on or off",
+            Action::Resize => "member added or removed",
+            Action::LoseQuorum => "quorum lost for good",
+            Action::Oracle => "oracle used",
+            Action::AddFullDisk => "server with a full disk added",
+            Action::UnreadableMembers => "unreadable members requested",
+            Action::HangFeeder => "disk of an observer's follower hung",
+        }
+    }
+
+    fn draw(rng: &mut Rng) -> Action {
+        let mut left = rng.below(ACTIONS.iter().map(|(_, weight)| weight).sum());
+        let is_it = |(_, weight): &&(Action, u64)| left.checked_sub(*weight).map(|rest| left = rest).is_none();
+        ACTIONS.iter().find(is_it).expect("the number is below the sum of the weights").0
+    }
+}
+
+impl Plan {
+    pub fn of(seed: u64) -> Plan {
+        let mut rng = Rng::new(seed ^ 0x09E2_A702);
+        let voters = rng.pick(&[1, 2, 2, 3, 3, 3, 3, 5]);
+        let reconfig = voters == 1 || rng.percent(60);
+        Plan {
+            seed,
+            voters,
+            observers: u8::from(voters > 1 && rng.percent(35)),
+            reconfig,
+            groups: reconfig && voters != 2 && rng.percent(20),
+            local_sessions: rng.percent(25),
+            follows_followers: rng.percent(50),
+            wildcard: rng.percent(20),
+            read_only_files: rng.percent(35),
+            actions: (0..2 + rng.below(3)).map(|_| Action::draw(&mut rng)).collect(),
+            defects: Defects::default(),
+        }
+    }
+}
+
+/// A mistake, and the action that shows it.
+pub struct Bug {
+    pub name: &'static str,
+    defect: Defect,
+    action: Action,
+}
+
+impl Bug {
+    /// Returns the plan of a seed, with servers that make the mistake.
+    pub fn plan(&self, seed: u64) -> Plan {
+        Plan { actions: vec![self.action], defects: Defects::planted(self.defect), ..Plan::of(seed) }
+    }
+}
+
+const fn bug(name: &'static str, defect: Defect, action: Action) -> Bug {
+    Bug { name, defect, action }
+}
+
+pub const BUGS: &[Bug] = &[
+    bug("copy dials its original", Defect::CopyDialsOriginal, Action::Clone),
+    bug("restore keeps foreign members", Defect::ForeignMembersKept, Action::RestoreElsewhere),
+    bug("new disk bootstraps", Defect::NewDiskBootstraps, Action::Wipe),
+    bug("follower hides its lag", Defect::FollowerHidesLag, Action::HangFeeder),
+    bug("leads without the oracle", Defect::OracleListLeads, Action::Oracle),
+    bug("new disk blocks the oracle", Defect::NewDiskBlocksOracle, Action::Oracle),
+    bug("superseded disk votes", Defect::SupersededDiskVotes, Action::ReuseNumber),
+    bug("bootstrap has no effect", Defect::BootstrapIgnored, Action::LoseQuorum),
+    bug("voter with a full disk counts", Defect::StuckVoterCounts, Action::AddFullDisk),
+    bug("unreadable members accepted", Defect::UnreadableMembers, Action::UnreadableMembers),
+    bug("wildcard replicated", Defect::WildcardReplicated, Action::StaleFile),
+    bug("empty file leaves the ensemble", Defect::LeavesUnasked, Action::EmptyFile),
+];
