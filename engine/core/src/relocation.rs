@@ -37,13 +37,15 @@ impl Entries<'_> {
         self.configured.members().filter(|(id, _)| *id != self.own)
     }
 
-    fn has_moved(&self) -> bool {
+    /// Returns true if the entries show that the data last ran elsewhere.
+    pub fn has_moved(&self) -> bool {
         let Some(own) = self.configured.get(self.own) else { return false };
         if self.is_unchanged(self.own, own) && !own.is_wildcard() {
             return false;
         }
         // A pod may have its present IP address in its own entry, while all know each other by name.
-        let is_alias = own.has_ip_address() && !self.others().any(|(_, member)| member.has_ip_address());
+        let uses_names = self.others().next().is_some() && !self.others().any(|(_, member)| member.has_ip_address());
+        let is_alias = own.has_ip_address() && uses_names;
         // Without a record, a file that has not followed a change of the port looks the same.
         let is_same_host = |former: &Member| former.peers.iter().zip(&own.peers).any(|(a, b)| a.host == b.host);
         let has_other_port = self.recorded.is_none() && self.former(self.own).any(is_same_host);
@@ -127,6 +129,7 @@ mod tests {
             ("0.0.0.0 y z", "0.0.0.0 b c", "a b c", 256, "copies with a wildcard"),
             ("a b c", "0.0.0.0 b c", "", 0, "the wildcard gets a name"),
             ("10.0.0.9 b c", "10.0.0.1 b c", "a b c", 0, "a pod with a new IP address"),
+            ("10.0.0.9", "10.0.0.1", "10.0.0.1", 256, "a copy of a single voter"),
             ("10.0.0.9 y z", "10.0.0.1 b c", "a b c", 256, "copies of such pods"),
             ("10.0.0.9 10.0.0.2", "10.0.0.1 10.0.0.2", "", 1, "a copy where all have IP addresses"),
         ] {

@@ -170,6 +170,9 @@ fn remedy(name: &str, answer: &Answer) -> Option<String> {
         Answer::Silent(Trouble::NotServing(reason)) if reason.starts_with("disk full") => {
             format!("make room on the disk of {name}: it goes on by itself then")
         }
+        Answer::Silent(Trouble::NotServing(reason)) if reason.contains("--leave ") => {
+            format!("{name} names a command above: docs/disaster-recovery.md says when to use it")
+        }
         Answer::Silent(Trouble::NotServing(_)) => {
             format!(
                 "see that {name} reaches a majority of the others on the ports of the server lines; its log says whom it misses"

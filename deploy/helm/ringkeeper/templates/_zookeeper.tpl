@@ -13,6 +13,8 @@ meaning: values.schema.json knows them, so that files of values need not be chan
   "ZOO_SNAPCOUNT" "snapCount"
   "ZOO_AUTOPURGE_SNAPRETAINCOUNT" "autopurge.snapRetainCount"
   "ZOO_AUTOPURGE_RETAIN_COUNT" "autopurge.snapRetainCount"
+  "ZOO_AUTOPURGE_PURGEINTERVAL" "autopurge.purgeInterval"
+  "ZOO_AUTOPURGE_INTERVAL" "autopurge.purgeInterval"
   "ZOO_4LW_COMMANDS_WHITELIST" "4lw.commands.whitelist"
 -}}
 {{- range $variable, $name := $variables -}}
@@ -24,6 +26,7 @@ meaning: values.schema.json knows them, so that files of values need not be chan
 {{- if not (or (kindIs "invalid" $value) (eq (toString $value) "")) }}{{ $_ := set $found $name $value }}{{ end -}}
 {{- end -}}
 {{- with ($values.autopurge | default dict).snapRetainCount }}{{ $_ := set $found "autopurge.snapRetainCount" . }}{{ end -}}
+{{- with ($values.autopurge | default dict).purgeInterval }}{{ $_ := set $found "autopurge.purgeInterval" . }}{{ end -}}
 {{- with $values.fourlwCommandsWhitelist }}{{ $_ := set $found "4lw.commands.whitelist" . }}{{ end -}}
 {{- with $values.logLevel }}{{ $_ := set $found "logging.level" (lower .) }}{{ end -}}
 {{- toYaml $found -}}

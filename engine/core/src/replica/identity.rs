@@ -67,6 +67,21 @@ impl Replica {
         self.zab.identify(self.config.quorum.clone(), self.config.leave, peers);
     }
 
+    /// Returns a warning for a server that serves although it has moved or is a copy.
+    pub fn copy_warning(&self) -> Option<String> {
+        self.zab.copy_warning()
+    }
+
+    /// Ends the restrictions of a server that has moved, if the members have no address left but its present one.
+    pub(super) fn check_own_entry(&mut self) {
+        let configured = self.config.reconfig.as_ref().and_then(|config| config.members.get(self.config.id));
+        let (Some(configured), Some(current)) = (configured, &self.membership) else { return };
+        if current.members.members().all(|(id, member)| id == self.config.id && member.shares_address_with(configured))
+        {
+            self.zab.stop_awaiting_peers();
+        }
+    }
+
     /// Returns the ensemble that this server would leave without having been told to: its configuration has no other voter.
     pub fn would_leave(&self) -> Option<u64> {
         let would_leave = self.zab.would_leave() && !self.config.defects.has(Defect::LeavesUnasked);

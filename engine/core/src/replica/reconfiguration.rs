@@ -154,6 +154,7 @@ impl Replica {
         let current = turn.tree.membership().filter(|(_, version)| *version > self.members_dropped);
         let current = current.map(|(members, version)| CurrentMembership { members: Arc::new(members), version });
         let former = core::mem::replace(&mut self.membership, current);
+        self.check_own_entry();
         // A server that catches up applies former memberships. It takes the voters when it has a role.
         match &self.membership {
             Some(current) if self.zab.epochs().member => self.zab.set_voters(current.voters()),

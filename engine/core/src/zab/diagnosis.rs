@@ -81,6 +81,17 @@ impl Zab {
         )
     }
 
+    /// Returns a warning for a server that serves although it has moved or is a copy.
+    pub fn copy_warning(&self) -> Option<String> {
+        self.shared.may_be_a_copy().then(|| {
+            let ensemble = self.shared.epochs.ensemble;
+            format!(
+                "its {HAS_MOVED}, so it may be a copy, and takes no new members: restart it once with --leave {ensemble:016x} to \
+                 make it an ensemble of its own"
+            )
+        })
+    }
+
     /// Explains why a server at another address has no links.
     fn relocation(&self) -> String {
         let how = match self.shared.replicated {
@@ -99,9 +110,11 @@ impl Zab {
     fn edited_voters(&self) -> Option<String> {
         let shared = &self.shared;
         let (configured, recorded) = (shared.configured.list(), shared.epochs.lists);
-        let is_edited = recorded.voters().contains(shared.id) && !recorded.iter().any(|voters| *voters == *configured);
-        let reaches = shared.reaches();
-        let has_quorum = shared.quorum_to_lead().is_reached_by(|id| reaches.contains(id));
+        let is_edited = !recorded.is_empty() && !recorded.iter().any(|voters| *voters == *configured);
+        let (peers, electorate) = (shared.in_sight(), Electorate::Of(shared.epochs.ensemble));
+        let may_vote =
+            |id: ServerId| id == shared.id || peers.get(&id).is_some_and(|peer| electorate.admits(peer.rights));
+        let has_quorum = shared.quorum_to_lead().is_reached_by(may_vote);
         (shared.epochs.member && is_edited && !has_quorum && !shared.went_on_alone()).then(|| {
             format!(
                 "the configuration has the voters {}, but the data has {}, whose majority is still needed. If the missing servers are \
@@ -229,7 +242,8 @@ impl View<'_> {
         if founders.len() > 1 {
             let founders = list(&founders);
             return Some(format!(
-                "ensemble.bootstrap is for the one server whose data is to be kept, and is set for {founders}"
+                "ensemble.bootstrap is for the one server whose data is to be kept, and is set for {founders}, or --leave is: stop \
+                 the others, and start them with empty data directories"
             ));
         }
         let strangers = self.of(|rights| ![0, founder.ensemble].contains(&rights.ensemble));
@@ -273,8 +287,8 @@ impl View<'_> {
 /// Explains why voters without data do not bootstrap an ensemble.
 fn no_bootstrap(server: ServerId) -> String {
     format!(
-        "no new ensemble is bootstrapped, because server {} has data of an existing one: start its other members, or empty that \
-         server's data directory if the ensemble is gone for good",
+        "no new ensemble is bootstrapped, because server {} has data of an existing one: start its other members. If they are \
+         gone for good, see docs/disaster-recovery.md to keep that data, or empty that server's data directory",
         server.0
     )
 }

@@ -106,7 +106,7 @@ pub fn look_for_leader(
 }
 
 /// Returns a server which shows that the voters belong to an ensemble, although none of them is a member: a voter that has received
-/// a part of a history, or a member that votes together with this server.
+/// a part of a history, or a member, perhaps an observer, that has this server among its voters.
 pub(super) fn sign_of_an_ensemble(
     quorum: &Quorum,
     id: ServerId,
@@ -115,8 +115,8 @@ pub(super) fn sign_of_an_ensemble(
 ) -> Option<ServerId> {
     let shows_it = |(server, status): &(ServerId, &Status)| {
         let has_part = quorum.is_voter(*server) && status.current == Epoch(0) && status.last > Zxid::ZERO;
-        let votes_with_us = status.configured().is_some_and(|voters| voters.contains(*server) && voters.contains(id));
-        has_part || status.rights.member && votes_with_us
+        let lists_us = status.configured().is_some_and(|voters| voters.contains(id));
+        has_part || status.rights.member && lists_us
     };
     peers.iter().map(|(server, status)| (*server, status)).chain([(id, own)]).find(shows_it).map(|(server, _)| server)
 }

@@ -67,6 +67,11 @@ impl Zab {
         self.shared.identity.awaited
     }
 
+    /// Notes that this server's ensemble knows it at its present address.
+    pub fn stop_awaiting_peers(&mut self) {
+        self.shared.identity.awaited = ServerSet::default();
+    }
+
     /// Returns true if there is a link to this server, and it reads the formats of a finalized ensemble.
     pub fn can_finalize(&self, peer: ServerId) -> bool {
         self.shared.peers.get(&peer).is_some_and(|peer| peer.traits.is_some_and(|traits| traits.can_finalize))

@@ -42,6 +42,13 @@ impl Addresses {
         if awaited.is_empty() || is_renamed() { ServerSet::default() } else { awaited }
     }
 
+    /// Returns true if the entries differ from the recorded ones as those of a copy would.
+    pub(crate) fn have_changed(&self) -> bool {
+        let recorded = recorded(&self.dir);
+        Entries { own: self.own, configured: &self.configured, recorded: recorded.as_ref(), replicated: None }
+            .has_moved()
+    }
+
     /// Records the entries, durably. A server can work without the record, for example on a full disk.
     pub(crate) fn record(&self) {
         let lines: String =

@@ -195,6 +195,13 @@ fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -
     }
     replica.await_peers(awaited);
     if replica.awaited_peers().is_empty() {
+        if epochs.shared && addresses.have_changed() {
+            tracing::warn!(
+                "the server entries have changed, and the ensemble ID stays. If this data is a copy, it can be mistaken for its \
+                 original: restart one server with --leave {:016x}, and the others with empty data directories",
+                epochs.ensemble
+            );
+        }
         addresses.record();
     }
     replica.awaited_peers()

@@ -3,7 +3,8 @@
 //!
 //! `RINGKEEPER_PROCEDURE_ROUNDS` sets how often each procedure is done.
 
-use crate::support::client::Client;
+use super::reconfig::operator;
+use crate::support::client::{Client, Reconfig};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::ledger::Ledger;
 use crate::support::program::{command, fact, printed, run};
@@ -37,6 +38,56 @@ fn procedures_lose_no_write_with_members_in_files() {
 #[test]
 fn procedures_lose_no_write_with_replicated_members() {
     Production::start(true).operate();
+}
+
+/// Only an observer's data is left. Empty voters must not serve an empty tree beside it.
+#[test]
+fn an_observer_that_survives_becomes_the_seed_of_fewer_voters() {
+    for reconfig in ["false", "true"] {
+        let settings = [("reconfigEnabled", reconfig)];
+        let mut servers =
+            Ensemble::of(&Plan { observers: 1, settings: &settings, client_ports: true, ..Plan::default() });
+        let mut client = Client::connect(servers[3].addr());
+        wait_until("members", || reconfig == "false" || client.get("/zookeeper/config", false).unwrap().1.mzxid != 0);
+        client.create("/kept", b"", 0).unwrap();
+        servers.iter_mut().rev().for_each(Server::stop);
+        servers[..3].iter().for_each(Server::wipe);
+        // All voters must be there for a bootstrap, so the observer is seen first.
+        [3, 0, 1].into_iter().for_each(|at| servers[at].launch());
+        wait_until("links", || servers[3].word("srvr").contains("in sight: 1 2;"));
+        servers[2].launch();
+        wait_until("a refusal", || servers[0].word("srvr").contains("no new ensemble is bootstrapped"));
+
+        servers.kill_all();
+        let entries = format!("{}\n{}\n", servers.line(0), servers.line(3).replace(":observer", ""));
+        for at in [0, 3] {
+            servers[at].members.clone_from(&entries);
+            servers[at].launch();
+        }
+        let ensemble = wait_for("a command", || word_after(&servers[3].word("srvr"), "--leave "));
+        servers[3].stop();
+        servers[3].configure(&[("ensemble.leave", &ensemble)]);
+        servers[3].restart();
+        servers[0].wait_until_serving();
+        Client::connect(servers[0].addr()).exists("/kept", false).unwrap();
+    }
+}
+
+#[test]
+fn a_single_voter_that_has_moved_warns_until_its_entry_is_changed() {
+    let settings = [SUPER, ("reconfigEnabled", "true"), ("standaloneEnabled", "false")];
+    let plan = Plan { voters: 1, settings: &settings, client_ports: true, ..Plan::default() };
+    let (mut former, mut moved) = (Ensemble::of(&plan), Ensemble::prepare(&plan));
+    Client::connect(former[0].addr()).create("/kept", b"", 0).unwrap();
+    former[0].stop();
+    copy_data(&former[0], &moved[0]);
+    moved.launch_all();
+    assert!(moved[0].told("srvr").contains("--leave "));
+    let line = moved.line(0);
+    operator(&moved[0]).reconfig(&Reconfig { joining: Some(&line), ..Reconfig::default() }).unwrap();
+    assert!(!moved[0].told("srvr").contains("--leave "));
+    let joiner = moved.launch_another(&plan);
+    moved[joiner].wait_until_serving();
 }
 
 struct Production {

@@ -257,6 +257,8 @@ fn a_time_after_the_backup_is_fetched_and_the_present_state_is_kept() {
     let mut client = Client::connect(server.addr());
     let dir = tempfile::tempdir().unwrap();
     let (url, backup, file) = (url(&server), dir.path().join("backup"), dir.path().join("file"));
+    // The log records that a transaction is committed when it writes the next one.
+    client.create("/earlier", b"", 0).unwrap();
     fact(&[&"backup", &"--server", &url, &"--to", &file]);
     fact(&[&"backup", &"--server", &url, &"--into", &backup]);
     let mut create_later = |path: &str| {
@@ -270,6 +272,7 @@ fn a_time_after_the_backup_is_fetched_and_the_present_state_is_kept() {
 
     refused(&[&"restore", &backup, &dir.path().join("new"), &"--to-time", &at], "run `ringkeeper backup` again");
     refused(&[&"restore", &"--server", &url, &"--from", &file], "--no-safety-copy");
+    refused(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &"2200-01-01T00:00:00Z"], "future");
     fact(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
     client.sync("/").unwrap();
     assert!(client.exists("/good", false).is_ok() && client.exists("/mistake", false).is_err());

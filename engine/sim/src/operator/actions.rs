@@ -213,6 +213,10 @@ impl Datacenter {
     fn use_stale_file(&mut self) -> Option<()> {
         let at = self.any_member();
         self.process(at)?.replica().membership()?;
+        // Without `reconfigEnabled`, a single voter is a standalone server, and its file decides.
+        if !self.current().reconfig && self.current().voters().len() == 1 {
+            return None;
+        }
         self.machines[at].files.entries = self.machines[at].first_entries.clone();
         self.restart(at);
         Some(())
@@ -498,7 +502,9 @@ impl Datacenter {
     fn follow_advice(&mut self, deployment: usize) {
         self.run_for(self.faults_until.saturating_sub(self.now));
         let machines = self.deployments[deployment].machines();
-        let serves = |all: &Datacenter| machines.iter().any(|at| all.is_serving(*at));
+        // A single voter at a new address serves, but takes no members until it gets the same command.
+        let is_at_home = |process: &Process| process.is_serving() && process.replica().awaited_peers().is_empty();
+        let serves = |all: &Datacenter| machines.iter().any(|at| all.process(*at).is_some_and(is_at_home));
         let has_started = |machine: &Machine| machine.process.is_some() || machine.refusal.is_some();
         self.wait_until("all have started", |all| machines.iter().all(|at| has_started(&all.machines[*at])));
         let advice = |all: &Datacenter, at: usize| {

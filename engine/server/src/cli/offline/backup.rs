@@ -57,7 +57,7 @@ Examples:
     ringkeeper restore --server http://zk1:8080 --from /backup/ringkeeper --to-time 2026-11-26T12:00:00Z
 
 Before anything changes, a plan goes to standard error: the state, what is undone, nodes and sessions that come and go. At a terminal it
-has to be agreed to. The present state of a running ensemble is kept beside the file or directory of --from, to be restored at once if this was a mistake.
+has to be agreed to. The present state of a running ensemble is kept beside the file or directory of --from, to be restored if this was a mistake.
 --to-time finds the place in the history that the fewest times contradict: one wrong clock is outvoted. For a time after the end of
 the backup, the newer transactions are fetched from the server. Into a directory, such a restore is refused.
 A running ensemble can only be taken back: the snapshot must be of one of its past transactions (or of no later zxid).

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 const MIB: u64 = 1 << 20;
 /// HTTP status of a server that has sent a snapshot too recently.
@@ -125,6 +126,9 @@ fn with_the_rest(
     target: Target,
     dir: &Path,
 ) -> anyhow::Result<(PathBuf, Option<WallMs>)> {
+    let now = WallMs(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64);
+    let is_future = matches!(target, Target::Time(wanted) if wanted > now);
+    anyhow::ensure!(!is_future, "nothing was changed: --to-time is in the future; check its date and its time zone");
     eprintln!("note: the backup ends before that time: fetching the newer transactions");
     grow(server, from, &mut |_| {}).context("the backup ends before that time, and cannot be extended")?;
     match rebuilt(from, target, dir) {
@@ -148,10 +152,13 @@ fn plan(
         eprintln!("warning: the present state is not kept, and what becomes different is not known");
     } else {
         let kept = keep_present(server, from)
-            .context("nothing was changed: the present state cannot be saved first (--no-safety-copy does without)")?;
+            .context("nothing was changed: the present state cannot be saved first (try another server; --no-safety-copy does without)")?;
         let present = read_snapshot(&kept, &mut || ())?;
         plan.newest = Some((present.last_zxid(), Difference::between(&present, &restored)));
-        eprintln!("note: the present state is kept in {}: `--from` this file undoes the restore", kept.display());
+        eprintln!(
+            "note: the present state is kept in {}: `--from` this file undoes the restore, at once through another server",
+            kept.display()
+        );
     }
     agree(&plan, arguments.get_flag("yes"))
 }

@@ -86,6 +86,7 @@ impl ServerStatus {
             source: status.source,
             epoch: status.epoch,
             why_no_leader: if status.serving { String::new() } else { io.why_no_leader() },
+            warnings: io.replica.copy_warning().into_iter().collect(),
             zxid: status.last_zxid,
             uptime_ms: now.millis() - started.millis(),
             node_count: tree.node_count() as u64,
@@ -144,7 +145,7 @@ impl ServerStatus {
     /// Adds the facts that the operating system provides. This reads files unless [`Lane::of`] is `None`, so only then may
     /// an executor call it.
     pub(crate) fn completed(&self, mut facts: Snapshot, needs: Needs) -> Snapshot {
-        facts.warnings = self.warnings(facts.log_room);
+        facts.warnings.extend(self.warnings(facts.log_room));
         facts.busiest_clients = self.reports.busiest_clients();
         if needs.directories {
             facts.directories = Directories::measure(self.data.dir.clone(), self.data.log_dir.clone());
