@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const MIB: u64 = 1 << 20;
 /// HTTP status of a server that has sent a snapshot too recently.
@@ -130,7 +130,7 @@ fn with_the_rest(
     let is_future = matches!(target, Target::Time(wanted) if wanted > now);
     anyhow::ensure!(!is_future, "nothing was changed: --to-time is in the future; check its date and its time zone");
     eprintln!("note: the backup ends before that time: fetching the newer transactions");
-    grow(server, from, &mut |_| {}).context("the backup ends before that time, and cannot be extended")?;
+    grow_to_present(server, from).context("the backup ends before that time, and cannot be extended")?;
     match rebuilt(from, target, dir) {
         // The server has confirmed that nothing was written since.
         Err(error) if error.is::<EndsEarlier>() => rebuilt(from, Target::Newest, dir),
@@ -170,7 +170,7 @@ fn keep_present(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     let answer = admin_client::ask(server, "GET", "snapshot", None, &mut |_| {})?;
     // The backup may have used up the server's snapshot. Transactions have no such limit.
     if answer.status == TOO_SOON && from.is_dir() {
-        let kept = named(grow(server, from, &mut |_| {})?.piece.last);
+        let kept = named(grow_to_present(server, from)?);
         let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-present")?;
         let (snapshot, _) = rebuilt(from, Target::Newest, scratch.path())?;
         let mut file = create(&kept).with_context(|| kept.display().to_string())?;
@@ -218,6 +218,24 @@ fn grow(server: &Address, to: &Path, progress: &mut dyn FnMut(u64)) -> anyhow::R
     let piece = receive_piece(answer, &dir, after, progress)?;
     dir.reaches(piece.last)?;
     Ok(Taken { damaged, snapshot, before, piece })
+}
+
+/// Extends a backup until it has everything that the server has applied, and returns its last zxid. The server sends a
+/// transaction only when its log records the commit, which takes a moment.
+fn grow_to_present(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
+    const ATTEMPTS: u32 = 50;
+    const PAUSE: Duration = Duration::from_millis(100);
+    let stats = admin_client::ask(server, "GET", "server_stats", None, &mut |_| {})?.or_refusal()?.json()?;
+    let present = stats["server_stats"]["last_processed_zxid"].as_u64().map(Zxid);
+    let present = present.context("the server does not report its last zxid")?;
+    for _ in 0..ATTEMPTS {
+        let last = grow(server, to, &mut |_| {})?.piece.last;
+        if last >= present {
+            return Ok(last);
+        }
+        std::thread::sleep(PAUSE);
+    }
+    anyhow::bail!("the server does not send its transactions through {present}: try another one")
 }
 
 /// Asks for the transactions after a zxid. The status [`GONE`] counts as an answer, not as an error.
