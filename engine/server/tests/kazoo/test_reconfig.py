@@ -10,7 +10,7 @@ from servers import Servers
 sys.modules["kazoo.testing.common"] = types.SimpleNamespace(ZookeeperCluster=None)
 
 from kazoo.testing import harness
-from kazoo.tests.test_client import TestReconfig
+from kazoo.tests.test_client import TestReconfig  # noqa: F401 (pytest collects it)
 
 # `super:test` may do everything.
 SETTINGS = ["reconfigEnabled=true\n", "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n"]
