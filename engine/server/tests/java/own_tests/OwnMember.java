@@ -77,10 +77,18 @@ public final class OwnMember {
     private static QuorumVerifier members(File file) throws Exception {
         Properties settings = settings(file);
         String other = settings.getProperty("dynamicConfigFile");
-        if (other != null) {
-            return members(new File(other));
+        if (other == null) {
+            return members(settings);
         }
-        return members(settings);
+        // The file of a removed server has no entry for it. The server takes that from its data directory.
+        Path data = Path.of(settings.getProperty("dataDir"));
+        String id = settings.getProperty("server.id");
+        String own = "server." + (id != null ? id : Files.readString(data.resolve("myid")).trim());
+        Properties entries = settings(new File(other));
+        if (!entries.containsKey(own)) {
+            entries.setProperty(own, settings(data.resolve("addresses").toFile()).getProperty(own));
+        }
+        return members(entries);
     }
 
     private static QuorumVerifier members(Properties settings) throws Exception {
