@@ -1,7 +1,7 @@
 //! Ringkeeper's disk: the transaction log, snapshots and the epoch record.
 //!
-//! Acknowledged transactions survive. Writes torn by a crash are cut off. Any other damage is reported, and the start
-//! is refused.
+//! Acknowledged transactions survive. Writes torn by a crash are truncated. Any other corruption is reported: a standalone
+//! server then does not start, and a member of an ensemble discards the corrupt part and gets it from the leader.
 //!
 //! ```text
 //!   Recovery  ──replay──►  your state      reads snapshots and segments, judges what it finds

@@ -11,13 +11,13 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Stdio};
 
 /// A running `ringkeeper dev`; killed when dropped, and then its servers are told to stop by the kernel.
-struct Dev {
+pub struct Dev {
     child: Child,
     said: BufReader<ChildStdout>,
 }
 
 impl Dev {
-    fn start(dir: &Path, arguments: &[&str]) -> Dev {
+    pub fn start(dir: &Path, arguments: &[&str]) -> Dev {
         let mut command = command(&[&"dev"]);
         command.args(arguments).current_dir(dir).env("TMPDIR", dir).stdin(Stdio::null()).stdout(Stdio::piped());
         // SAFETY: asks that the kernel ends the program with the test; nothing else happens between fork and exec.
@@ -28,7 +28,7 @@ impl Dev {
     }
 
     /// Returns the next line that contains `text`.
-    fn wait_for(&mut self, text: &str) -> String {
+    pub fn wait_for(&mut self, text: &str) -> String {
         let mut lines = self.said.by_ref().lines().map(Result::unwrap);
         lines.find(|line| line.contains(text)).unwrap_or_else(|| panic!("ended without saying {text:?}"))
     }
@@ -40,7 +40,7 @@ impl Dev {
         (after("(pid ").parse().unwrap(), after(" on ").trim_end_matches(':').parse().unwrap())
     }
 
-    fn stop(&mut self) {
+    pub fn stop(&mut self) {
         assert!(signal(i32::try_from(self.child.id()).unwrap(), libc::SIGTERM));
         assert!(self.child.wait().unwrap().success());
     }

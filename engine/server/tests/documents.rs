@@ -259,3 +259,42 @@ fn pages_of_the_manual_fit_a_terminal() {
     }
     assert!(long.is_empty(), "{long:#?}");
 }
+
+/// Returns the anchor that a Markdown renderer gives to a heading.
+fn anchor(heading: &str) -> String {
+    let kept = heading.trim_start_matches('#').trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+    kept.collect::<String>().to_lowercase().replace(' ', "-")
+}
+
+fn manual() -> impl Iterator<Item = PathBuf> {
+    let files = fs::read_dir(root().join("docs")).unwrap().map(|page| page.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
+}
+
+#[test]
+fn links_lead_to_pages_and_headings_that_exist() {
+    let mut broken = Vec::new();
+    let others = ["README.md", "bench-results/README.md", "deploy/README.md"].map(|page| root().join(page));
+    for page in manual().chain(others) {
+        let text = fs::read_to_string(&page).unwrap();
+        let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, wanted) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            let has_heading = |text: String| text.lines().any(|line| line.starts_with('#') && anchor(line) == wanted);
+            if !target.exists() || !wanted.is_empty() && !fs::read_to_string(&target).is_ok_and(has_heading) {
+                broken.push(format!("{}: {link}", page.file_name().unwrap().display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let index = fs::read_to_string(root().join("docs/index.md")).unwrap();
+    let names = manual().map(|page| page.file_name().unwrap().to_str().unwrap().to_owned());
+    let missing: Vec<String> =
+        names.filter(|name| name != "index.md" && !index.contains(&format!("({name}"))).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}

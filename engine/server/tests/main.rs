@@ -12,6 +12,7 @@ mod deploy;
 mod differential;
 mod documents;
 mod ensemble;
+mod getting_started;
 mod identities;
 mod interrupted;
 mod keeper;

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 const HEAD: &str = "\
 # The protocol between servers
 
-Made by `cargo run -p ringkeeper-sim -- protocol > docs/protocol.md`; a test compares it. The reasons are in [architecture.md](architecture.md#agreement),
+Made by `cargo run -p ringkeeper-sim -- protocol > docs/protocol.md`; a test compares it. The reasons are in [consensus.md](consensus.md),
 the bytes in `engine/core/src/peer`, the state machine in `engine/core/src/zab`.
 
 A *learner* is a follower or an observer. Names are ZooKeeper's. *On disk* means as durable as `log.durability` demands.

@@ -17,14 +17,14 @@
 {{- $before := $labels.servers }}
 {{- $file := dig "data" "zoo.cfg" "" (lookup "v1" "ConfigMap" $.Release.Namespace $name) }}
 {{- if not (or $before (eq (get $labels "app.kubernetes.io/component") "server")) }}
-{{- fail (printf "\n\nThere is a StatefulSet %s that is not this chart's. Uninstall its release, or install under another name; docs/kubernetes.md, \"Begin with data\", says how ZooKeeper's data are taken over.\n" $name) }}
+{{- fail (printf "\n\nThere is a StatefulSet %s that is not this chart's. Uninstall its release, or install under another name; docs/kubernetes.md, \"Bootstrapping from existing data\", says how ZooKeeper's data are taken over.\n" $name) }}
 {{- else if and $reconfig (or (not $before) (regexMatch "(?mi)^reconfigEnabled=true$" $file)) }}
 {{- /* A selector never changes: it keeps the numbers of the time without the setting. */}}
 {{- $label = $before }}
 {{- else if not $before }}
 {{- fail "\n\nconfig.reconfigEnabled: stays true, the servers' files no longer say who the members are.\n" }}
 {{- else if ne $before $servers }}
-{{- $remedy := eq $reconfig "yes" | ternary "Set config.reconfigEnabled=true with the present number first, and change it in the next upgrade." "Members change only with config.reconfigEnabled=true: docs/kubernetes.md, \"Another number of servers\", has the steps." }}
+{{- $remedy := eq $reconfig "yes" | ternary "Set config.reconfigEnabled=true with the present number first, and change it in the next upgrade." "Members change only with config.reconfigEnabled=true: docs/kubernetes.md, \"Resizing the ensemble\", has the steps." }}
 {{- fail (printf "\n\nreplicaCount, minServerId: this ensemble has the servers %s, and %s are asked for. %s\n" $before $servers $remedy) }}
 {{- else }}
 {{- $label = $before }}
