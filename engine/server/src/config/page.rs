@@ -131,9 +131,9 @@ fn default(key: &Key) -> String {
     }
 }
 
-/// Escapes bars, which would end the cell of a table.
+/// Escapes bars, which would end the cell of a table, and brackets that would begin a link.
 fn cell(text: &str) -> String {
-    text.replace('|', "\\|")
+    text.replace('|', "\\|").replace("](", "]\\(")
 }
 
 #[cfg(test)]
