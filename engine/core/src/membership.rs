@@ -116,6 +116,13 @@ impl Membership {
         Ok(next)
     }
 
+    /// Returns true if a list in a request names a server ID outside 0 to 255, which ZooKeeper would accept.
+    pub(crate) fn has_unsupported_id(list: &str) -> bool {
+        let keys = entries(list).into_keys().filter(|key| !key.starts_with("group"));
+        let mut ids = keys.filter_map(|key| integer(key.rsplit('.').next()?).ok());
+        ids.any(|id| u8::try_from(id).is_err())
+    }
+
     /// Refuses a requested membership with fewer than 2 voters, or with none if `standaloneEnabled` is false.
     pub fn check_voters(&self, standalone_enabled: bool) -> Result<(), ErrorCode> {
         let voters_min = if standalone_enabled { 2 } else { 1 };

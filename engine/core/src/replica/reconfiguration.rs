@@ -76,13 +76,20 @@ impl Replica {
         if self.zab.without_membership().contains(&tag.server()) {
             return Err(ErrorCode::ReconfigDisabled);
         }
-        self.check_right_to_reconfigure(turn, auth)?;
-        // The tree gets its membership as soon as all servers in sight can read it.
+        // Clients depend on ZooKeeper's order: version, arguments, quorum, and only then the permission. The limits that ZooKeeper
+        // does not have come after the permission, so that an unauthorized client gets the same error from both.
+        let permission = self.check_right_to_reconfigure(turn, auth);
+        let beyond_own_limit = permission.err().unwrap_or(ErrorCode::BadArguments);
+        // The tree gets its membership as soon as all reachable servers can read it.
         let Some(CurrentMembership { members, version }) = self.membership.clone() else {
             return Err(ErrorCode::NewConfigNoQuorum);
         };
         if request.config_id != -1 && request.config_id != version.wire() {
             return Err(ErrorCode::BadVersion);
+        }
+        let lists = [&request.joining, &request.leaving, &request.new_members];
+        if permission.is_err() && lists.into_iter().flatten().any(|list| Membership::has_unsupported_id(list)) {
+            return Err(beyond_own_limit);
         }
         let next = match request.new_members.as_deref() {
             Some(lines) => Membership::replacement(lines, standalone)?,
@@ -90,7 +97,7 @@ impl Replica {
         };
         next.check_voters(standalone)?;
         let reads_back = next.reads_back() || self.config.defects.has(Defect::UnreadableMembers);
-        let voters = next.voter_list().filter(|_| reads_back).ok_or(ErrorCode::BadArguments)?;
+        let voters = next.voter_list().filter(|_| reads_back).ok_or(beyond_own_limit)?;
         // As in ZooKeeper, observers do not count, not even for their own promotion.
         let followed = self.zab.is_followed_by(voters, members.observers());
         let is_understood =
@@ -98,6 +105,7 @@ impl Replica {
         if !followed || !is_understood {
             return Err(ErrorCode::NewConfigNoQuorum);
         }
+        permission?;
         self.propose_membership(turn, &next, (tag, session, cxid));
         Ok(())
     }

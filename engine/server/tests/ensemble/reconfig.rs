@@ -86,23 +86,26 @@ fn answers_are_those_of_zookeeper() {
     let [four, five, six] = [4, 5, 6].map(|id| format!("server.{id}=127.0.0.1:{quorum}:{election};{clients}"));
     let (two_more, three_more) = (format!("{four},{five}"), format!("{four},{five},{six}"));
     let unreadable = format!("{},group.1=1:2,group.01=3", [0, 1, 2].map(|at| ensemble.line(at)).join(","));
-    for (change, to_operator) in [
-        (Reconfig::default(), 0),
-        (Reconfig { version: 1, ..add("nonsense") }, -103),
-        (remove("abc"), -5),
-        (remove("77"), 0),
-        (add("server.4=127.0.0.1:2888:3888"), BAD_ARGUMENTS),
-        (add("server.4=127.0.0.1:2888:3888;70000"), -5),
-        (add(&three_more), NO_QUORUM),
+    // The responses to a client without permission, and to the super user.
+    for (change, to_guest, to_operator) in [
+        (Reconfig::default(), NO_AUTH, 0),
+        (Reconfig { version: 1, ..add("nonsense") }, -103, -103),
+        (remove("abc"), -5, -5),
+        (remove("77"), NO_AUTH, 0),
+        (add("server.4=127.0.0.1:2888:3888"), BAD_ARGUMENTS, BAD_ARGUMENTS),
+        (add("server.4=127.0.0.1:2888:3888;70000"), -5, -5),
+        (add(&three_more), NO_QUORUM, NO_QUORUM),
         // Three of five are there.
-        (add(&two_more), 0),
-        (remove("4,5"), 0),
-        (remove("2,3"), BAD_ARGUMENTS),
-        (replace(&unreadable), BAD_ARGUMENTS),
-        (replace(""), BAD_ARGUMENTS),
+        (add(&two_more), NO_AUTH, 0),
+        (remove("4,5"), NO_AUTH, 0),
+        (remove("2,3"), BAD_ARGUMENTS, BAD_ARGUMENTS),
+        (replace(""), BAD_ARGUMENTS, BAD_ARGUMENTS),
+        // Limits that ZooKeeper does not have are checked after the permission.
+        (add("server.999=127.0.0.1:2888:3888:observer;2181"), NO_AUTH, BAD_ARGUMENTS),
+        (remove("256"), NO_AUTH, BAD_ARGUMENTS),
+        (replace(&unreadable), NO_AUTH, BAD_ARGUMENTS),
     ] {
-        // ZooKeeper checks some arguments first, and so tells a client without permission about them.
-        assert_eq!(code(guest.reconfig(&change)), NO_AUTH, "without rights: {change:?}");
+        assert_eq!(code(guest.reconfig(&change)), to_guest, "without permission: {change:?}");
         assert_eq!(code(operator.reconfig(&change)), to_operator, "{change:?}");
     }
 
