@@ -22,7 +22,7 @@ static ZOOKEEPER: LazyLock<String> =
 static LONG: LazyLock<String> =
     LazyLock::new(|| format!("{NUMBER} (commit {COMMIT}, {} UTC; clients see ZooKeeper {COMPATIBLE_WITH})", built()));
 
-/// Returns the version as four-letter words show it: `3.9.5-ringkeeper-0.1.0-<commit>, built on 2026-01-01 00:00 UTC`.
+/// Returns the version as four-letter words show it: `3.9.5-ringkeeper-0.2.0-<commit>, built on 2026-01-01 00:00 UTC`.
 pub fn zookeeper() -> &'static str {
     &ZOOKEEPER
 }
@@ -39,7 +39,7 @@ pub fn day() -> String {
 
 /// Returns date and minute of the commit.
 fn built() -> String {
-    let seconds: i64 = env!("VERSION_SECONDS").parse().expect("the build script writes a whole number");
+    let seconds: i64 = env!("VERSION_SECONDS").parse().expect("the build script writes an integer");
     date::minute(WallMs(seconds.saturating_mul(1000)))
 }
 

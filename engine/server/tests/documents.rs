@@ -274,7 +274,7 @@ fn manual() -> impl Iterator<Item = PathBuf> {
 #[test]
 fn links_lead_to_pages_and_headings_that_exist() {
     let mut broken = Vec::new();
-    let others = ["README.md", "bench-results/README.md", "deploy/README.md"].map(|page| root().join(page));
+    let others = ["README.md", "bench-results/README.md", "deploy/README.md", "CHANGELOG.md"].map(|page| root().join(page));
     for page in manual().chain(others) {
         let text = fs::read_to_string(&page).unwrap();
         let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
@@ -297,4 +297,26 @@ fn the_index_lists_every_page() {
     let missing: Vec<String> =
         names.filter(|name| name != "index.md" && !index.contains(&format!("({name}"))).collect();
     assert!(missing.is_empty(), "{missing:?}");
+}
+
+/// A format or protocol cannot change without a new row in the table, and so not without a new version.
+#[test]
+fn the_table_of_versions_starts_with_this_version() {
+    let read = |file: &str| fs::read_to_string(root().join(file)).unwrap();
+    let version = env!("CARGO_PKG_VERSION");
+    let handshake = read("net/src/links/greeting.rs");
+    let (_, range) = handshake.split_once("const VERSIONS: RangeInclusive<u16> = 1..=").unwrap();
+    let (link_protocol, _) = range.split_once(';').unwrap();
+
+    let formats = read("docs/formats.md");
+    let newest = formats.lines().skip_while(|line| !line.starts_with("| Version | Commit |")).nth(2).unwrap();
+    let cells: Vec<&str> = newest.split('|').map(str::trim).collect();
+    let format_level = ringkeeper_core::tree::FORMAT_LEVEL.to_string();
+    assert_eq!([cells[1], cells[3], cells[4]], [version, &format_level, link_protocol]);
+
+    let changelog = read("CHANGELOG.md");
+    let section = changelog.lines().find_map(|line| line.strip_prefix("## ")).unwrap();
+    assert_eq!(section.split(' ').next(), Some(version));
+    assert!(read("deploy/helm/ringkeeper/Chart.yaml").contains(&format!("appVersion: {version}\n")));
+    assert!(read("deploy/kubernetes/ringkeeper.yaml").contains(&format!("image: ringkeeper:{version}\n")));
 }
