@@ -203,7 +203,7 @@ impl Writer {
         let lost = self.shared.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
             self.complained = Some(Instant::now());
-            tracing::error!(lost, "records of the audit log are lost: {why}");
+            tracing::error!(lost, "audit log records were dropped: {why}");
         }
     }
 }

@@ -97,7 +97,7 @@ impl Report {
         for finding in &self.findings {
             if finding.area != area {
                 area = finding.area;
-                let _ = writeln!(text, "\n{area}");
+                let _ = writeln!(text, "\n{}", display_name(area));
             }
             text += &said(finding);
         }
@@ -201,13 +201,34 @@ fn head(facts: &Facts) -> String {
     let dirs: Vec<&str> = facts.storage.iter().map(|storage| storage.dir.as_str()).collect();
     let memory = facts.memory.total.map_or(String::new(), |total| format!(", {}", bytes(total)));
     let cores = facts.processors.usable();
-    format!("A server in {} on this host ({cores} usable cores{memory})\n", dirs.join(" and "))
+    format!("Host check for a server in {} ({cores} usable cores{memory})\n", dirs.join(" and "))
+}
+
+/// Returns the name of an area or a check in the text report. The names in JSON are stable, so they may differ.
+fn display_name(name: &str) -> &str {
+    match name {
+        "time of day" => "system clock",
+        "processors" => "CPU",
+        "quota" => "CPU quota",
+        "other load" => "CPU contention",
+        "frequency" => "frequency governor",
+        "room" => "capacity",
+        "huge pages" => "transparent huge pages",
+        "scheduler" => "I/O scheduler",
+        "space" => "disk space",
+        "log device" => "transaction log device",
+        "log writes" => "transaction log writes",
+        "own ports" => "listening ports",
+        "connection queue" => "listen backlog",
+        "other servers" => "peers",
+        name => name,
+    }
 }
 
 fn said(finding: &Finding) -> String {
     let verdict = &finding.verdict;
     let mut text = format!("  {:<INDENT$}", verdict.severity.name(), INDENT = INDENT - 2);
-    text += wrapped(&format!("{}: {}", finding.check, verdict.found), INDENT, INDENT).trim_start();
+    text += wrapped(&format!("{}: {}", display_name(finding.check), verdict.found), INDENT, INDENT).trim_start();
     if !verdict.why.is_empty() {
         text += &wrapped(&sentence(&verdict.why), INDENT, INDENT);
     }
@@ -243,8 +264,8 @@ fn timings(log: &[Timing]) -> String {
     if log.iter().all(|timing| timing.latency_us.is_none()) {
         return String::new();
     }
-    let mut text = "\none small write of the log, until it is on the disk\n".to_owned();
-    let _ = writeln!(text, "  {:<18}{:>10}{:>10}{:>10}{:>10}{:>9}", "driver", "p50", "p90", "p99", "longest", "writes");
+    let mut text = "\ntransaction log: latency of one small durable write\n".to_owned();
+    let _ = writeln!(text, "  {:<18}{:>10}{:>10}{:>10}{:>10}{:>9}", "driver", "p50", "p90", "p99", "max", "writes");
     for timing in log {
         let Some(times) = timing.latency_us else { continue };
         let cells = [times.p50, times.p90, times.p99, times.max].map(|us| format!("{:>10}", micros(us))).concat();
@@ -259,18 +280,18 @@ fn recommended(advice: &Recommendation) -> String {
         let _ = writeln!(text, "  {}={}", setting.key, setting.value);
         let mut why = sentence(&setting.why);
         if let Some(value) = &setting.in_force {
-            let _ = write!(why, " In force is {value}.");
+            let _ = write!(why, " Current value: {value}.");
         }
         text += &wrapped(&why, 6, 6);
     }
-    text + "  everything else at its default\n"
+    text + "  leave all other settings at their defaults\n"
 }
 
 fn summary(findings: &[Finding]) -> String {
     let count = |severity| findings.iter().filter(|finding| finding.verdict.severity == severity).count();
     let plural = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     format!(
-        "\n{}, {}, {}; {} as it should be\n",
+        "\n{}, {}, {}, {} ok\n",
         plural(count(Severity::Error), "error"),
         plural(count(Severity::Warning), "warning"),
         plural(count(Severity::Note), "note"),
@@ -300,9 +321,16 @@ mod tests {
     }
 
     #[test]
+    fn text_has_display_names_and_json_has_stable_names() {
+        let finding = Finding { area: "storage", check: "space", verdict: Verdict::ok("1 GiB") };
+        assert_eq!(said(&finding), "  ok       disk space: 1 GiB\n");
+        assert_eq!(serde_json::to_value(&finding).unwrap()["check"], "space");
+    }
+
+    #[test]
     fn the_last_line_counts() {
         let of = |verdict| Finding { area: "a", check: "b", verdict };
         let findings = [of(Verdict::error("x")), of(Verdict::note("y")), of(Verdict::note("z")), of(Verdict::ok(""))];
-        assert_eq!(summary(&findings), "\n1 error, 0 warnings, 2 notes; 1 as it should be\n");
+        assert_eq!(summary(&findings), "\n1 error, 0 warnings, 2 notes, 1 ok\n");
     }
 }

@@ -10,7 +10,7 @@ const DEDICATED_CORES: usize = 4;
 /// Largest number of client executors that was ever tried.
 const MOST_CLIENT_CORES: usize = 4;
 /// Another driver is recommended only if its writes take less than this share of the time with uring-dsync, the first choice of
-/// `auto`. It also takes more processor time (bench-results/README.md).
+/// `auto`. It also takes more CPU time (bench-results/README.md).
 const CLEARLY_FASTER: f64 = 0.6;
 /// With less memory than this the tree is not held twice, as client executors need it.
 const MUCH_MEMORY: u64 = 2 << 30;
@@ -33,7 +33,7 @@ pub(super) struct Advice {
     pub key: &'static str,
     pub value: String,
     pub why: String,
-    /// Value in force, if it differs.
+    /// Effective value, if it differs.
     pub in_force: Option<String>,
 }
 
@@ -58,35 +58,39 @@ fn profile(processors: &Processors) -> (&'static str, String) {
     let usable = processors.usable();
     let cores = if usable == 1 { "1 core".to_owned() } else { format!("{usable} cores") };
     match usable < DEDICATED_CORES {
-        true => ("shared", format!("{cores} for this server, its disk's completions and everything else")),
-        false => ("dedicated", format!("{cores}, enough to give some to clients alone")),
+        true => ("shared", format!("{cores}, shared by the server, disk I/O completions and all other work")),
+        false => ("dedicated", format!("{cores}, enough to dedicate some to client connections")),
     }
 }
 
 fn log_driver(facts: &Facts) -> Advice {
     let driver = |value, why: String| advice("log.driver", value, why);
     if facts.log_storage().is_some_and(|storage| storage.direct == Some(false)) {
-        return driver("auto", "the file system has no direct I/O, so auto means a thread here".into());
+        return driver("auto", "the file system does not support direct I/O, so auto selects the thread driver".into());
     }
     if facts.kernel.uring.refused.is_some() {
-        return driver("auto", "there is no io_uring, so auto means a thread here".into());
+        return driver("auto", "io_uring is not available, so auto selects the thread driver".into());
     }
     let median = |name| facts.log.iter().find(|timing| timing.driver == name)?.latency_us.map(|times| times.p50);
     let (Some(first), Some((name, Percentiles { p50, .. }))) = (median("uring-dsync"), best(&facts.log)) else {
-        return driver("auto", "the default; nothing was measured here".into());
+        return driver("auto", "this is the default; write latency was not measured".into());
     };
     if facts.processors.are_busy() {
-        let why =
-            "the default; the cores had other work while writes were timed, so the figures say little about the disk";
+        let why = "this is the default; the CPUs were busy during the measurement, so the results say little about \
+                   the disk";
         return driver("auto", why.into());
     }
     if p50 < first * CLEARLY_FASTER {
-        let why = format!("a write takes {} with it, {} with uring-dsync (medians)", micros(p50), micros(first));
+        let why = format!(
+            "median write latency is {} with this driver, compared with {} with uring-dsync",
+            micros(p50),
+            micros(first)
+        );
         return driver(name, why);
     }
-    let thread = median("thread").map_or(String::new(), |us| format!(", by a thread {}", micros(us)));
+    let thread = median("thread").map_or(String::new(), |us| format!(" and {} with the thread driver", micros(us)));
     let why = format!(
-        "a write takes {} by uring-dsync{thread} (medians); auto is the first where the kernel has it",
+        "median write latency is {} with uring-dsync{thread}; auto selects uring-dsync if the kernel supports it",
         micros(first)
     );
     driver("auto", why)
@@ -96,7 +100,8 @@ fn log_driver(facts: &Facts) -> Advice {
 fn batching() -> [Advice; 2] {
     [
         advice("log.batch.max.delay.us", 0, {
-            "what arrives during a write forms the next batch; a delay only adds to the latency of every write"
+            "transactions that arrive during one fsync form the next batch (group commit); a delay only adds latency \
+             to every write"
         }),
         advice("log.batch.max.bytes", 256 << 10, {
             "smaller batches need more fsyncs for the same writes, which limits throughput"
@@ -108,12 +113,17 @@ fn client_cores(facts: &Facts) -> Advice {
     let usable = facts.processors.usable();
     let has_room = facts.memory.usable().is_none_or(|bytes| bytes >= MUCH_MEMORY);
     let (value, why) = match usable {
-        n if n < DEDICATED_CORES => (0, "with few cores a hop between executors costs more than it gains".to_owned()),
-        _ if !has_room => (0, "the tree would be in memory twice, and there is little".to_owned()),
+        n if n < DEDICATED_CORES => {
+            (0, "with few cores, passing requests between threads costs more than it gains".to_owned())
+        }
+        _ if !has_room => {
+            (0, "client executors need a second copy of the data tree, and this host has too little memory".to_owned())
+        }
         n => {
             let value = ((n - 2) / 2).min(MOST_CLIENT_CORES);
-            let why = "one core orders and logs, one is left to the kernel; expected, not measured on such a machine: \
-                 compare with loadgen compare before you rely on it, and take 0 if clients are few";
+            let why = "this leaves one core to order and log writes, and one for the kernel. The value is an \
+                       estimate, not measured on this kind of machine: verify it with loadgen compare, and use 0 if \
+                       there are few clients";
             (value, why.to_owned())
         }
     };
@@ -122,13 +132,17 @@ fn client_cores(facts: &Facts) -> Advice {
 
 fn history(facts: &Facts) -> Option<Advice> {
     let little = facts.memory.usable().is_some_and(|bytes| bytes < LITTLE_MEMORY);
-    let why = "memory is short; followers that missed more get it from the log on disk";
+    let why =
+        "this host has little memory; followers that lag further behind catch up from the transaction log on disk";
     (little && facts.wanted.history_bytes > 0).then(|| advice("ensemble.history.bytes", 16 << 20, why))
 }
 
 fn snapshot_rate(facts: &Facts) -> Option<Advice> {
     let (_, times) = best(&facts.log)?;
-    let why = format!("a write takes {}: snapshots should leave the disk to the log", micros(times.p50));
+    let why = format!(
+        "median write latency is {}: limit the snapshot rate to leave disk bandwidth for the transaction log",
+        micros(times.p50)
+    );
     (times.p50 > SLOW_SYNC_US).then(|| advice("snapshot.rate.bytes", 32 << 20, why))
 }
 
@@ -137,7 +151,7 @@ fn silence(facts: &Facts) -> Option<Advice> {
     let peers = facts.network.peers.iter().filter(|peer| matches!(peer.outcome, Reached::Open | Reached::Refused));
     let farthest = peers.max_by_key(|peer| peer.longest_silence_ms(&facts.wanted))?;
     let needed = farthest.longest_silence_ms(&facts.wanted);
-    let why = format!("the farthest server is {} away", micros(farthest.round_trip_us?));
+    let why = format!("the round-trip time to the farthest server is {}", micros(farthest.round_trip_us?));
     (needed > facts.wanted.silence_max_ms).then(|| advice("ensemble.silence.max.ms", needed.next_multiple_of(500), why))
 }
 

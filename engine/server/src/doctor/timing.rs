@@ -1,5 +1,5 @@
 //! Measures the time until a write is on the disk, for each driver of the log. It times the real log, in a directory of its own
-//! beside the server's files, with one small transaction at a time, as a lone client sees it.
+//! beside the server's files, with one small transaction at a time, as a single client sees it.
 
 use crate::executor;
 use crate::scratch::Scratch;
@@ -74,7 +74,7 @@ pub(super) fn measure(
     mut progress: impl FnMut(u32, u32),
 ) -> Result<Vec<Timing>> {
     let scratch =
-        Scratch::new(dir, ".ringkeeper-doctor").with_context(|| format!("cannot write in {}", dir.display()))?;
+        Scratch::new(dir, ".ringkeeper-doctor").with_context(|| format!("cannot write to {}", dir.display()))?;
     let (path, stop) = (scratch.path().to_path_buf(), Arc::clone(stop));
     let (tell, told) = channel();
     let thread = std::thread::spawn(move || {
@@ -87,13 +87,17 @@ pub(super) fn measure(
             // The thread has ended, well or not.
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
-                bail!("a write in {} has not ended after {} s: the disk hangs", dir.display(), PATIENCE.as_secs())
+                bail!(
+                    "a write to {} did not complete within {} s: the disk is not responding",
+                    dir.display(),
+                    PATIENCE.as_secs()
+                )
             }
         }
     }
     match thread.join() {
         Ok(result) => Ok(result?),
-        Err(_) => bail!("timing the log in {} ended by a panic", dir.display()),
+        Err(_) => bail!("the write latency test in {} panicked", dir.display()),
     }
 }
 

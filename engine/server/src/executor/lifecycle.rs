@@ -49,7 +49,7 @@ pub(super) fn tell_serving() {
 
 fn tell(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
-        tracing::warn!(%error, "NOTIFY_SOCKET is set, but nobody can be told there");
+        tracing::warn!(%error, "cannot send a systemd notification to NOTIFY_SOCKET");
     }
 }
 
@@ -90,7 +90,9 @@ pub(super) async fn until_stopped(stop: StopRequest, worker: &Worker) {
             }
             Some(_) if worker.has_stopped() => return,
             Some(deadline) if Instant::now() >= deadline => {
-                tracing::warn!("stopping although some clients have not taken their replies");
+                tracing::warn!(
+                    "shutdown grace period expired; stopping although some clients have not read their responses"
+                );
                 return;
             }
             _ => {}

@@ -122,7 +122,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         .links
         .map(|links| Peers::new(links, plan.peer_sasl, worker.due(), &plan.status, follows_followers, heartbeat, clock))
         .transpose()
-        .map_err(failed("links to peers"))?;
+        .map_err(failed("peer connections"))?;
     if let Some(peers) = &peers {
         peers.await_peers(awaited.unwrap_or_default(), addresses);
         worker.link(peers.clone());
@@ -131,7 +131,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     if let Some(takeover) = &plan.status.takeover {
         takeover
             .start(plan.executors.clone(), worker.copied_sessions())
-            .map_err(failed("the thread that copies a ZooKeeper ensemble"))?;
+            .map_err(failed("the thread that replicates from the ZooKeeper ensemble"))?;
     }
     let turns = spawn_local(Rc::clone(&worker).run());
     let log = spawn_local(Rc::clone(&worker).watch_log());
@@ -190,15 +190,17 @@ fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -
     if !awaited.is_empty() {
         tracing::warn!(
             ensemble = format!("{:016x}", epochs.ensemble),
-            "the data last ran at another address: this server does not dial its former peers; see docs/disaster-recovery.md"
+            "the data directory was last used at another address: this server will not connect to its former peers; \
+             see docs/disaster-recovery.md"
         );
     }
     replica.await_peers(awaited);
     if replica.awaited_peers().is_empty() {
         if epochs.shared && addresses.have_changed() {
             tracing::warn!(
-                "the server entries have changed, and the ensemble ID stays. If this data is a copy, it can be mistaken for its \
-                 original: restart one server with --leave {:016x}, and the others with empty data directories",
+                "the server.N entries have changed, but the ensemble ID has not. If this data is a copy, it can be \
+                 mistaken for the original: restart one server with --leave {:016x}, and the others with empty data \
+                 directories",
                 epochs.ensemble
             );
         }

@@ -63,13 +63,14 @@ impl OwnPorts {
             let opened = Arc::clone(&self.opened);
             open_apart(address, DEFAULT_BACKLOG, move |address, listener| match listener {
                 Ok(listener) => {
-                    tracing::info!(%address, "listening for the other servers on another port, too");
+                    tracing::info!(%address, "listening for peer connections on an additional port");
                     opened.push(Ok(listener));
                 }
                 Err(error) => {
                     tracing::error!(
                         %address, %error,
-                        "cannot listen on the port that the members give this server: the others may not reach it"
+                        "cannot listen on the quorum port that the membership assigns to this server; other servers \
+                         may be unable to connect"
                     );
                     opened.push(Err(address.port));
                 }
@@ -92,7 +93,7 @@ impl OwnPorts {
             };
             match port {
                 Ok(port) => _ = self.requested.borrow_mut().remove(&port),
-                Err(error) => tracing::error!(%error, "cannot accept other servers on another port"),
+                Err(error) => tracing::error!(%error, "cannot accept peer connections on the additional port"),
             }
         }
     }
@@ -149,7 +150,8 @@ impl ClientPort {
                 Ok(_) => {}
                 Err(error) => tracing::error!(
                     %address, %error,
-                    "cannot listen on the client port that the members give this server: the former one stays open"
+                    "cannot listen on the client port that the membership assigns to this server; the previous port \
+                     stays open"
                 ),
             }
         });
@@ -185,9 +187,11 @@ impl ClientPort {
             Ok(()) => {
                 let given = state.given;
                 let former = std::mem::replace(&mut state.open, given);
-                tracing::info!(port = state.open, former, "clients are accepted on another port");
+                tracing::info!(port = state.open, former, "client port changed");
             }
-            Err(error) => tracing::error!(%error, "cannot accept clients on another port: the former one stays open"),
+            Err(error) => {
+                tracing::error!(%error, "cannot accept clients on the new port; the previous port stays open")
+            }
         }
     }
 }
@@ -200,6 +204,6 @@ fn open_apart(address: Address, backlog: i32, then: impl FnOnce(&Address, io::Re
         then(&address, listener);
     };
     if let Err(error) = std::thread::Builder::new().name("ports".to_owned()).spawn(work) {
-        tracing::error!(address = named, %error, "cannot start a thread that opens a port");
+        tracing::error!(address = named, %error, "cannot start a thread to open the port");
     }
 }

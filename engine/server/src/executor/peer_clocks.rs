@@ -115,10 +115,10 @@ impl PeerClocks {
         self.told = correction;
         let seconds = correction.unsigned_abs() as f64 / 1_000.0;
         Some(match correction {
-            0 => "the clock of this server agrees with those of the other servers again".to_owned(),
+            0 => "clock skew resolved: this server's clock matches the other servers again".to_owned(),
             _ => format!(
-                "the clock of this server is {seconds:.1} s {} those of most servers: correct it (NTP). If this server leads, it goes by the \
-                 others' time",
+                "clock skew: this server's clock is {seconds:.1} s {} the majority of servers; synchronize it (NTP). \
+                 While this server is the leader, it uses the other servers' time",
                 if correction > 0 { "behind" } else { "ahead of" }
             ),
         })

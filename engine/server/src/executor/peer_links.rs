@@ -289,7 +289,7 @@ impl LinkService for Arrivals {
         match peer::decode(head, tail) {
             Ok(message) => self.inputs.borrow_mut().push(Input::Message(peer, message)),
             Err(error) => {
-                tracing::error!(peer = peer.0, %error, "ending the link to a server that sends nonsense");
+                tracing::error!(peer = peer.0, %error, "disconnecting a peer that sent a malformed message");
                 self.faulty.borrow_mut().push(peer);
             }
         }

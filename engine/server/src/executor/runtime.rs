@@ -19,16 +19,20 @@ pub struct Unfit {
 fn remedy(cause: &Unavailable, is_runtime: bool) -> String {
     let remedy = match cause {
         Unavailable::Refused(_) => {
-            "In a container its seccomp profile usually is the reason: allow io_uring_setup, io_uring_enter and \
-             io_uring_register (docker run --security-opt seccomp=PROFILE, or =unconfined to try). Outside one, look at \
-             sysctl kernel.io_uring_disabled (0 allows it) and at the kernel's version (5.8 or later)"
+            "In a container, the usual cause is the seccomp profile: allow io_uring_setup, io_uring_enter and \
+             io_uring_register (docker run --security-opt seccomp=PROFILE, or =unconfined for a test). Otherwise, \
+             check sysctl kernel.io_uring_disabled (0 allows io_uring) and the kernel version (5.8 or later)"
         }
-        Unavailable::TooOld(_) => "Linux 5.8 or later has it",
+        Unavailable::TooOld(_) => "Upgrade to Linux 5.8 or later",
         Unavailable::Memlock(_) => {
             "Raise the limit with ulimit -l, LimitMEMLOCK= in a systemd unit, or docker run --ulimit memlock=-1"
         }
     };
-    let without = if is_runtime { "runtime=auto runs on epoll" } else { "log.driver=auto needs no io_uring" };
+    let without = if is_runtime {
+        "Alternatively, set runtime=auto, which uses epoll"
+    } else {
+        "Alternatively, set log.driver=auto, which does not require io_uring"
+    };
     format!("{remedy}. {without}")
 }
 

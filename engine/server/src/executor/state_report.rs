@@ -22,7 +22,9 @@ pub(super) fn start(executors: Executors) -> io::Result<()> {
             match executors.ask(Needs::default(), None).wait(PATIENCE) {
                 Some(server) => tell(&server),
                 None => {
-                    tracing::warn!("SIGQUIT: not all executors answer: the server is starting, or one of them hangs")
+                    tracing::warn!(
+                        "SIGQUIT: not all executors responded: the server is still starting, or an executor is hung"
+                    )
                 }
             }
         }
@@ -37,7 +39,7 @@ fn tell(server: &Snapshot) {
         last_zxid = %server.zxid,
         connections = server.alive_connections,
         outstanding_requests = server.outstanding,
-        "SIGQUIT: the state of this server"
+        "SIGQUIT: server state"
     );
 }
 
@@ -48,7 +50,7 @@ struct Thread {
     state: &'static str,
     /// Kernel function in which the thread waits; empty if it runs, or if the kernel does not tell.
     waits_in: String,
-    /// Processor time in hundredths of a second.
+    /// CPU time in hundredths of a second.
     used: u64,
 }
 
@@ -69,7 +71,7 @@ impl Thread {
             "S" => "sleeping",
             "D" => "waiting for a device",
             "T" | "t" => "stopped",
-            _ => "ending",
+            _ => "exiting",
         };
         let used = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
         Some(Thread { name: name.to_owned(), id: id.parse().ok()?, state, waits_in: waits_in.to_owned(), used })

@@ -149,7 +149,7 @@ impl Reports {
             _ => return false,
         };
         if let Err(error) = taken {
-            tracing::debug!(peer = from.0, %error, "a server's report cannot be read");
+            tracing::debug!(peer = from.0, %error, "cannot parse a peer's status report");
         }
         true
     }

@@ -133,7 +133,7 @@ pub(crate) fn answer(status: &ServerStatus, executors: &Executors, wanted: &Want
         Wanted::Requests { sees_all } => {
             let server = status.collect(executors, Needs { paths: true, ..Needs::default() }, None, PATIENCE)?;
             let refused = Some(server.measures.sockets.refused).filter(|refused| *refused > 0);
-            let refused = refused.map(|n| format!("{n} connections closed: maxClientCnxns or maxCnxns allows no more"));
+            let refused = refused.map(|n| format!("{n} connections closed: maxClientCnxns or maxCnxns reached"));
             let others = limit_lines(&LimitCounts::default(), &server.measures.limits);
             let audit = status.audit.as_ref().filter(|_| *sees_all);
             Some(Answer {

@@ -56,7 +56,7 @@ pub(crate) struct Lag {
     pub(crate) ms: u64,
 }
 
-/// Used and whole number of bytes of a resource.
+/// Used and total bytes of a resource.
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Room {
     pub(crate) used: u64,

@@ -19,14 +19,16 @@ impl LoginFailures {
     pub(crate) fn tell(&mut self, now: Instant, failures: Vec<AuthFailure>) {
         let (untold, told) = self.due(now, failures);
         if untold > 0 {
-            tracing::warn!("{untold} more clients have failed to log in, or would be refused");
+            tracing::warn!(
+                "suppressed {untold} more messages about clients that failed authentication or would be rejected"
+            );
         }
         for AuthFailure { client, scheme, why } in told {
             if scheme.is_empty() {
                 tracing::warn!(%client, "{why}");
                 continue;
             }
-            tracing::warn!(%client, "a client has failed to log in by {scheme}: {why}");
+            tracing::warn!(%client, "client authentication failed ({scheme}): {why}");
         }
     }
 

@@ -169,7 +169,7 @@ impl Kerberos {
     pub(crate) fn open(principal: &str, key_table: &Path) -> Result<Kerberos, String> {
         let table = path(key_table)?;
         let credential = Credential::acquire(principal, ACCEPT, &[(c"keytab", &table)]);
-        let explain = |error| format!("no key of {principal} in {}: {error}", key_table.display());
+        let explain = |error| format!("no key for {principal} in keytab {}: {error}", key_table.display());
         Ok(Kerberos(Arc::new(credential?.map_err(explain)?)))
     }
 }
@@ -273,15 +273,15 @@ impl Exchange for Conversation {
                 answer(reply)
             }
             Next::Nothing { client } if token.is_empty() => self.offer(client),
-            Next::Nothing { .. } => Err("an empty token should have come".to_owned()),
+            Next::Nothing { .. } => Err("expected an empty token".to_owned()),
             Next::Layer { client } => {
                 let chosen = self.server.gss.unwrap(self.context, token)?;
                 match chosen.first() {
                     Some(1) => Ok(Answer { token: None, principal: Some(client) }),
-                    _ => Err("the client wants a security layer, and there is none".to_owned()),
+                    _ => Err("the client requested a SASL security layer, which is not supported".to_owned()),
                 }
             }
-            Next::Over => Err("the exchange is over".to_owned()),
+            Next::Over => Err("unexpected token: the SASL exchange is already finished".to_owned()),
         }
     }
 }
@@ -320,7 +320,7 @@ impl Conversation {
         });
         let name = gss.take(name);
         shown?;
-        Ok((reply, Some(String::from_utf8(name).map_err(|_| "the principal's name is not UTF-8")?)))
+        Ok((reply, Some(String::from_utf8(name).map_err(|_| "the principal name is not valid UTF-8")?)))
     }
 
     fn offer(&mut self, client: String) -> Result<Answer, String> {
@@ -385,7 +385,7 @@ impl TicketLogin {
                 let table = path(&self.key_table)?;
                 // Tickets belong to this process alone, and stay in its memory.
                 let store = [(c"client_keytab", &*table), (c"ccache", c"MEMORY:ringkeeper-quorum")];
-                let explain = |error| format!("no ticket for {}: {error}", self.principal);
+                let explain = |error| format!("cannot get a Kerberos ticket for {}: {error}", self.principal);
                 let credential = Credential::acquire(&self.principal, INITIATE, &store)?.map_err(explain)?;
                 self.context.insert((credential, null_mut()))
             }
@@ -412,8 +412,9 @@ impl TicketLogin {
         });
         gss.release(service);
         let reply = gss.take(reply);
-        let status =
-            status.map_err(|error| format!("no ticket for {} as {}: {error}", self.service, self.principal))?;
+        let status = status.map_err(|error| {
+            format!("cannot get a Kerberos ticket for {} as {}: {error}", self.service, self.principal)
+        })?;
         Ok((reply, status != CONTINUE))
     }
 }
@@ -452,7 +453,7 @@ impl Initiator for TicketLogin {
                 self.next = Step::Done;
                 Ok(answer)
             }
-            _ => Err("the exchange should be over".to_owned()),
+            _ => Err("unexpected token: the SASL exchange is already finished".to_owned()),
         }
     }
 
@@ -462,6 +463,10 @@ impl Initiator for TicketLogin {
 
     fn finish(&mut self, _token: &[u8]) -> Result<(), String> {
         // The other server has proved with its ticket that it has the key.
-        if self.next == Step::Done { Ok(()) } else { Err("the other side has not proved who it is".to_owned()) }
+        if self.next == Step::Done {
+            Ok(())
+        } else {
+            Err("the server did not complete mutual authentication".to_owned())
+        }
     }
 }

@@ -32,7 +32,7 @@ pub(crate) fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
             if required {
                 return Err(ServerFailed::Start { what: "Kerberos", source: io::Error::other(error) });
             }
-            tracing::error!("{place}: clients cannot log in by Kerberos: {error}");
+            tracing::error!("{place}: Kerberos authentication is unavailable for clients: {error}");
             return Ok(None);
         }
     };
@@ -81,7 +81,7 @@ fn mechanism(logins: &Logins) -> Result<Box<dyn Mechanism>, String> {
     })
 }
 
-/// Logins of clients and servers in force. Their file is read again on SIGHUP.
+/// Active credentials of clients and servers. Their file is read again on SIGHUP.
 pub(crate) struct Users {
     clients: Option<(Logins, Arc<Sasl>)>,
     servers: Option<(PeerSasl, Arc<PeerLogin>)>,
@@ -96,7 +96,7 @@ impl Users {
         }
     }
 
-    /// Applies changed logins. If the new ones are unusable, the old ones stay in force, so that a typing error cannot lock all
+    /// Applies changed logins. If the new ones are unusable, the old ones stay active, so that a typing error cannot lock all
     /// users out. Returns the new SASL settings for clients if they have changed.
     pub(crate) fn renew(&mut self, config: &Config) -> Option<Arc<Sasl>> {
         if let Some((running, login)) = &mut self.servers {
@@ -105,15 +105,19 @@ impl Users {
                 match login.renew(sasl) {
                     Ok(()) => {
                         *running = sasl.clone();
-                        tracing::info!("logins between servers are as the file has them now");
+                        tracing::info!("reloaded the server-to-server SASL credentials from the JAAS file");
                     }
-                    Err(error) => tracing::error!("logins between servers stay as they were: {error}"),
+                    Err(error) => tracing::error!(
+                        "cannot reload the server-to-server SASL credentials; keeping the previous ones: {error}"
+                    ),
                 }
             }
         }
         let (running, before) = self.clients.as_mut()?;
         let Some(logins) = config.access.sasl.as_ref().map(|sasl| &sasl.logins) else {
-            tracing::error!("clients log in as before");
+            tracing::error!(
+                "the reloaded configuration has no usable client SASL credentials; keeping the previous ones"
+            );
             return None;
         };
         if running == logins {
@@ -122,7 +126,7 @@ impl Users {
         let mechanism = match mechanism(logins) {
             Ok(mechanism) => mechanism,
             Err(error) => {
-                tracing::error!("clients log in as before: {error}");
+                tracing::error!("cannot reload the client SASL credentials; keeping the previous ones: {error}");
                 return None;
             }
         };

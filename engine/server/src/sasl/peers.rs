@@ -35,7 +35,7 @@ impl PeerLogin {
     /// # Errors
     /// The key of this server is not available.
     pub(crate) fn new(config: &PeerSasl) -> Result<Arc<PeerLogin>, ServerFailed> {
-        let failed = |error| ServerFailed::Start { what: "SASL between servers", source: io::Error::other(error) };
+        let failed = |error| ServerFailed::Start { what: "server-to-server SASL", source: io::Error::other(error) };
         Ok(Arc::new(PeerLogin(Mutex::new(Inner::new(config).map_err(failed)?))))
     }
 
@@ -78,7 +78,7 @@ impl LinkLogin for PeerLogin {
 /// share one principal, and only that is accepted. (ZooKeeper checks the host alone, and accepts every principal without one.)
 fn may_be_server(principal: &str, own: &str, hosts: &[String]) -> Result<(), String> {
     let (Some(theirs), Some(ours)) = (Principal::parse(principal), Principal::parse(own)) else {
-        return Err("which is no principal".to_owned());
+        return Err("which is not a valid Kerberos principal".to_owned());
     };
     let is_of_us = theirs.first == ours.first && (ours.realm.is_none() || theirs.realm == ours.realm);
     let is_there = match (theirs.host, ours.host) {
@@ -88,8 +88,8 @@ fn may_be_server(principal: &str, own: &str, hosts: &[String]) -> Result<(), Str
     };
     match (is_of_us, is_there) {
         (true, true) => Ok(()),
-        (false, _) => Err(format!("and servers are called as this one is ({own})")),
-        (true, false) => Err(format!("and the server line has the host {}", hosts.join(" or "))),
+        (false, _) => Err(format!("but a peer must have the same service name and realm as this server ({own})")),
+        (true, false) => Err(format!("but the host in its server.N entry is {}", hosts.join(" or "))),
     }
 }
 

@@ -210,11 +210,11 @@ pub(super) struct Jks {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BadJks {
-    #[error("the password is wrong, or the file is damaged")]
+    #[error("the password is wrong, or the file is corrupt")]
     Password,
-    #[error("the key in it has another password than the store")]
+    #[error("the key password differs from the store password")]
     KeyPassword,
-    #[error("the file is damaged")]
+    #[error("the file is corrupt")]
     Damaged,
 }
 

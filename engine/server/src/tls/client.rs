@@ -53,7 +53,7 @@ impl ClientTls {
 
     pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, Unusable> {
         let unusable = |why: &dyn std::fmt::Display| {
-            Unusable::file(&self.trust_store.setting, format!("cannot be used: {why}"), "give other certificates")
+            Unusable::file(&self.trust_store.setting, format!("cannot be used: {why}"), "provide valid CA certificates")
         };
         let provider = Arc::new(crypto_provider());
         let trust = Trust::new(self.trust_store.certificates()?, &provider).map_err(|why| unusable(&why))?;
@@ -80,9 +80,11 @@ fn of_entries(entries: &BTreeMap<String, String>, path: &Path) -> Result<Option<
         return Ok(None);
     }
     if is("ssl.hostnameVerification", "false") {
-        return Err("zookeeper.ssl.hostnameVerification=false is not honoured: anybody with some certificate of the \
-                    authority could pretend to be the server; give the server a certificate for the name that is connected to"
-            .to_owned());
+        return Err(
+            "zookeeper.ssl.hostnameVerification=false is not supported: anyone with a certificate from the same CA \
+             could impersonate the server; issue the server a certificate for the host name that clients connect to"
+                .to_owned(),
+        );
     }
     let store = |which: &str| {
         let location = get(&format!("ssl.{which}.location"))?;
@@ -94,8 +96,8 @@ fn of_entries(entries: &BTreeMap<String, String>, path: &Path) -> Result<Option<
         let setting = format!("{}: zookeeper.ssl.{which}.location={location}", path.display());
         Some(Store { path: location.into(), password, setting })
     };
-    let trust_store =
-        store("trustStore").ok_or("needs zookeeper.ssl.trustStore.location, the authorities of servers")?;
+    let trust_store = store("trustStore")
+        .ok_or("needs zookeeper.ssl.trustStore.location, with the CA certificates that verify the servers")?;
     Ok(Some(ClientTls { trust_store, key_store: store("keyStore") }))
 }
 
@@ -123,7 +125,10 @@ pub(crate) fn load(tls: &Tls, now: WallMs) -> Result<Loaded, Unusable> {
         warnings.extend(objections(tls, trust, &certified.cert, now));
     }
     let nothing_to_speak = |why: rustls::Error| {
-        unusable(format!("leaves nothing to speak: {why}"), "allow more cipher suites, or another protocol")
+        unusable(
+            format!("cannot be used with the configured TLS protocols and cipher suites: {why}"),
+            "enable more cipher suites, or another protocol version",
+        )
     };
     let certified = Arc::new(SingleCertAndKey::from(certified));
     let mut accept = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -170,10 +175,10 @@ fn validity(facts: &Facts, now: WallMs, whom: Whom) -> Option<String> {
     let Facts { subject, begins, ends } = facts;
     if now.0 >= ends.0 {
         let at = date::minute(*ends);
-        return Some(format!("has a certificate ({subject}) that expired on {at} UTC: {} refuse it", whom.name()));
+        return Some(format!("has a certificate ({subject}) that expired on {at} UTC: {} will reject it", whom.name()));
     }
     if now.0 < begins.0 {
-        return Some(format!("has a certificate ({subject}) that is valid from {} UTC on", date::minute(*begins)));
+        return Some(format!("has a certificate ({subject}) that is not valid before {} UTC", date::minute(*begins)));
     }
     let soon = ends.0 - now.0 < SOON_MS;
     soon.then(|| format!("has a certificate ({subject}) that expires on {} UTC: renew it", date::minute(*ends)))
@@ -190,7 +195,7 @@ fn trust(
     let certificates = store.certificates()?;
     let names = certificates.iter().filter_map(|der| facts(der)).map(|facts| facts.subject).collect();
     let trust = Trust::with_revocations(certificates, provider, revocations).map_err(|why| {
-        let remedy = format!("give the certificates of the authorities that stand for {}", tls.whom.name());
+        let remedy = format!("provide the certificates of the CAs that issue certificates to {}", tls.whom.name());
         Unusable::file(&store.setting, format!("cannot be used: {why}"), remedy)
     })?;
     Ok((Some(trust), names))
@@ -216,11 +221,15 @@ fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, Unu
     let missing: Vec<&str> = missing.into_iter().map(|(name, _)| name.as_str()).collect();
     let known = || all.cipher_suites.iter().map(java_name).collect::<Vec<_>>().join(", ");
     if suites.is_empty() {
-        let (setting, remedy) = (format!("{name}={}", wanted.join(",")), format!("give some of {}", known()));
-        return Err(Unusable::file(&setting, "has no cipher suite that is known here", remedy));
+        let (setting, remedy) = (format!("{name}={}", wanted.join(",")), format!("use one or more of {}", known()));
+        return Err(Unusable::file(&setting, "contains no supported cipher suite", remedy));
     }
     if !missing.is_empty() {
-        warnings.push(format!("{name} has {}, which are left out; known are {}", missing.join(", "), known()));
+        warnings.push(format!(
+            "{name} contains {}, which are unsupported and ignored; supported cipher suites: {}",
+            missing.join(", "),
+            known()
+        ));
     }
     Ok(CryptoProvider { cipher_suites: suites.into_iter().filter_map(|(_, suite)| suite).collect(), ..all })
 }
@@ -237,15 +246,15 @@ impl Store {
     pub(super) fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Unusable> {
         let Identity { certificates, key } = self.identity()?;
         let key = provider.key_provider.load_private_key(key);
-        let key = key.map_err(|why| self.unusable(format!("holds a key that cannot be used: {why}"), KINDS))?;
+        let key = key.map_err(|why| self.unusable(format!("contains a key that cannot be used: {why}"), KINDS))?;
         let Some(first) = facts(&certificates[0]) else {
-            return Err(self.unusable("begins with something that is no certificate", "make the file anew"));
+            return Err(self.unusable("does not begin with a valid certificate", "recreate the file"));
         };
         chain(&certificates, &key).map(|chain| CertifiedKey::new(chain, key)).ok_or_else(|| {
-            let wrong = "has a key that is not that of its first certificate";
-            let wrong = format!("{wrong} ({}), nor of another one in it", first.subject);
+            let wrong = "has a private key that does not match its first certificate";
+            let wrong = format!("{wrong} ({}) or any other certificate in the file", first.subject);
             let remedy =
-                "put the server's own certificate and its key into it, and the certificates of the authorities between";
+                "put the server's certificate, its private key and any intermediate CA certificates in the file";
             self.unusable(wrong, remedy)
         })
     }

@@ -53,7 +53,7 @@ impl fmt::Display for Served {
         write!(f, "certificate of {}, valid until {until} UTC; ", self.subject)?;
         match self.authorities.as_slice() {
             [] => write!(f, "{} need no certificates", self.whom.name()),
-            all => write!(f, "{} by {}", self.whom.name(), all.join(" and ")),
+            all => write!(f, "trusted CAs for {}: {}", self.whom.name(), all.join(" and ")),
         }
     }
 }
@@ -64,7 +64,7 @@ pub(crate) fn now() -> WallMs {
     WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-// Settings in force, and their replacement when files or the configuration change. Unusable files are never put into force.
+// Active settings, and their replacement when files or the configuration change. Unusable files are never applied.
 
 /// Interval between checks of the files.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -101,7 +101,7 @@ impl Renewals {
         self.metrics.as_ref().map(|renewal| renewal.endpoint.clone())
     }
 
-    /// Returns the first expiry time of the certificates in force, if there is one.
+    /// Returns the first expiry time of the active certificates, if there is one.
     pub(crate) fn ends(&self) -> Option<WallMs> {
         [&self.clients, &self.peers, &self.admin, &self.metrics]
             .into_iter()
@@ -203,8 +203,8 @@ impl Renewal {
         warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         self.endpoint.replace(terms);
         match served == self.served {
-            true => tracing::info!("TLS: read again, and the same as before: {served}"),
-            false => tracing::info!("TLS: new connections get the {served}; before: {}", self.served),
+            true => tracing::info!("TLS: read again, certificate unchanged: {served}"),
+            false => tracing::info!("TLS: reloaded; new connections get the {served}; previously: {}", self.served),
         }
         self.served = served;
         self.config = config.clone();
@@ -224,7 +224,7 @@ impl Renewal {
         let rest = stamps == self.seen;
         self.seen.clone_from(&stamps);
         if rest && stamps != self.read {
-            tracing::info!("files of TLS have changed: reading them again");
+            tracing::info!("TLS files have changed; reloading");
             let config = self.config.clone();
             match Read::of(&config) {
                 Ok(read) => self.renew(&config, read),
@@ -233,7 +233,7 @@ impl Renewal {
                     self.read.clone_from(&stamps);
                     tracing::error!("{unusable}");
                     tracing::error!(
-                        "TLS goes on with the {}; mend the files, or have them read by SIGHUP",
+                        "TLS reload failed; still using the {}; fix the files, or send SIGHUP to retry",
                         self.served
                     );
                 }

@@ -30,11 +30,14 @@ pub(super) fn read(config: &Revocation) -> Result<Arc<Revocations>, Unusable> {
     let unusable = |wrong: String, remedy: &str| Unusable::file(&config.setting, wrong, remedy);
     let bytes = fs::metadata(path).and_then(|file| match file.len() {
         0..=MAX_BYTES => fs::read(path),
-        _ => Err(std::io::Error::other("it is too large")),
+        _ => Err(std::io::Error::other("the file is too large")),
     });
     let bytes = bytes.map_err(|error| unusable(format!("cannot be read: {error}"), "correct the path"))?;
     let lists = parse(&bytes).map_err(|why| {
-        unusable(format!("cannot be used: {why}"), "give whole lists of the authorities, in PEM or DER")
+        unusable(
+            format!("cannot be used: {why}"),
+            "provide the CAs' complete certificate revocation lists (CRLs), in PEM or DER format",
+        )
     })?;
     lists.into_iter().for_each(|list| revocations.add(list));
     Ok(revocations)
@@ -100,7 +103,7 @@ impl Fetching {
                     .and_then(|answer| revocations.answered(&inquiry, &answer, seconds, &crypto_provider()));
                 if let Err(why) = &answered {
                     let place = &inquiry.place;
-                    tracing::error!(place, "cannot find out whether a certificate is revoked: {why}");
+                    tracing::error!(place, "cannot check a certificate's revocation status (OCSP): {why}");
                 }
                 inquired.lock().unwrap_or_else(PoisonError::into_inner).insert(name(&inquiry), (now, answered.is_ok()));
             }
@@ -109,12 +112,13 @@ impl Fetching {
                 let found = fetched.is_ok();
                 match fetched {
                     Ok(lists) => {
-                        tracing::info!(place, "read a list of revoked certificates");
+                        tracing::info!(place, "loaded a certificate revocation list (CRL)");
                         lists.into_iter().for_each(|list| revocations.add(list));
                     }
                     Err(why) => tracing::error!(
                         place,
-                        "cannot get a list of revoked certificates: {why}; certificates that it is for are refused"
+                        "cannot fetch a certificate revocation list (CRL): {why}; certificates that it covers are \
+                         rejected"
                     ),
                 }
                 asked.lock().unwrap_or_else(PoisonError::into_inner).insert(place, (now, found));
@@ -123,7 +127,7 @@ impl Fetching {
         };
         if let Err(error) = std::thread::Builder::new().name("revocation".to_owned()).spawn(work) {
             self.busy.store(false, Ordering::Relaxed);
-            tracing::warn!(%error, "no thread to get a list of revoked certificates");
+            tracing::warn!(%error, "cannot start a thread to fetch certificate revocation lists (CRLs)");
         }
     }
 }

@@ -48,7 +48,7 @@ impl Store {
         };
         if identity.certificates.is_empty() {
             let remedy = "put the server's certificate before its key: cat cert.pem key.pem > FILE";
-            return Err(self.unusable("holds no certificate", remedy));
+            return Err(self.unusable("contains no certificate", remedy));
         }
         Ok(identity)
     }
@@ -64,7 +64,7 @@ impl Store {
             Contents::Jks(jks) => jks.trusted,
         };
         match all.is_empty() {
-            true => Err(self.unusable("holds no certificates", "put those of the trusted authorities into it")),
+            true => Err(self.unusable("contains no certificates", "add the certificates of the trusted CAs")),
             false => Ok(all),
         }
     }
@@ -72,7 +72,7 @@ impl Store {
     fn read(&self) -> Result<Contents, Unusable> {
         let bytes = read_bounded(&self.path).map_err(|error| {
             let remedy = match error.kind() {
-                io::ErrorKind::PermissionDenied => "let the user that the server runs as read it",
+                io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
                 _ => "correct the path",
             };
             self.unusable(format!("cannot be read: {error}"), remedy)
@@ -85,7 +85,7 @@ impl Store {
             }
             Some(&SEQUENCE) => self.pkcs12(&bytes).map(Contents::Pkcs12),
             _ => Pem::read(&bytes).map(Contents::Pem).ok_or_else(|| {
-                self.unusable("is neither PEM nor PKCS12 nor JKS", "give a file in one of these formats")
+                self.unusable("is neither PEM nor PKCS12 nor JKS", "provide a file in one of these formats")
             }),
         }
     }
@@ -95,8 +95,10 @@ impl Store {
         Jks::read(bytes, password.as_deref()).map_err(|why| {
             let remedy = match why {
                 BadJks::Password => "correct its password",
-                BadJks::KeyPassword => "give both the same: keytool -keypasswd -alias ALIAS -keystore FILE",
-                BadJks::Damaged => "make it anew",
+                BadJks::KeyPassword => {
+                    "set the key password to the store password: keytool -keypasswd -alias ALIAS -keystore FILE"
+                }
+                BadJks::Damaged => "recreate the file",
             };
             self.unusable(format!("cannot be opened as JKS: {why}"), remedy)
         })
@@ -120,7 +122,7 @@ impl Store {
                 let bare = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
                 fs::read_to_string(path).map(|text| Some(bare(text))).map_err(|error| {
                     let wrong = format!("has its password in {}, which cannot be read: {error}", path.display());
-                    self.unusable(wrong, "correct the path, or let the server read it")
+                    self.unusable(wrong, "correct the path, or make the file readable by the server")
                 })
             }
         }
@@ -132,34 +134,34 @@ impl Store {
         certificates: Vec<CertificateDer<'static>>,
     ) -> Result<Identity, Unusable> {
         let Some(key) = keys.next() else {
-            let needs = if matches!(self.password, Password::None) { ", and give its password" } else { "" };
-            let remedy = format!("put the server's key and certificate into it{needs}");
-            return Err(self.unusable("holds no private key", &remedy));
+            let needs = if matches!(self.password, Password::None) { ", and set its password" } else { "" };
+            let remedy = format!("add the server's private key and certificate{needs}");
+            return Err(self.unusable("contains no private key", &remedy));
         };
         let key = PrivateKeyDer::try_from(key);
-        let key = key.map_err(|why| self.unusable(format!("holds a key of an unknown kind: {why}"), KINDS))?;
+        let key = key.map_err(|why| self.unusable(format!("contains a key of an unsupported type: {why}"), KINDS))?;
         Ok(Identity { certificates, key })
     }
 
     fn pem_certificates(&self, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, Unusable> {
-        pem.certificates().map_err(|why| self.unusable(format!("is not valid PEM: {why}"), "make the file anew"))
+        pem.certificates().map_err(|why| self.unusable(format!("is not valid PEM: {why}"), "recreate the file"))
     }
 
     fn pem_identity(&self, pem: &Pem) -> Result<Identity, Unusable> {
         let certificates = self.pem_certificates(pem)?;
-        let key = pem.key().map_err(|why| self.unusable(format!("holds no readable private key: {why}"), KINDS))?;
+        let key = pem.key().map_err(|why| self.unusable(format!("contains no readable private key: {why}"), KINDS))?;
         let key = match key {
             Some(Key::Plain(key)) => key,
             Some(Key::Encrypted(block)) => self.decrypted(block)?,
             Some(Key::Old) => {
-                let remedy = "write the key anew: openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out KEY.new";
-                return Err(self.unusable("holds a key that is encrypted in OpenSSL's old way", remedy));
+                let remedy = "convert the key to PKCS8: openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out KEY.new";
+                return Err(self.unusable("contains a key encrypted in OpenSSL's legacy PEM format", remedy));
             }
             None if certificates.is_empty() => {
-                let remedy = "give a file with the server's certificate and its key";
-                return Err(self.unusable("holds no certificate", remedy));
+                let remedy = "provide a file with the server's certificate and its private key";
+                return Err(self.unusable("contains no certificate", remedy));
             }
-            None => return Err(self.unusable("holds no private key", "add it: cat cert.pem key.pem > FILE")),
+            None => return Err(self.unusable("contains no private key", "add it: cat cert.pem key.pem > FILE")),
         };
         Ok(Identity { certificates, key })
     }
@@ -168,12 +170,12 @@ impl Store {
         let password = self.password()?;
         let refused = |why: String| match &password {
             None => self.unusable(
-                "holds an encrypted key, and there is no password",
-                "give it by passwordPath=FILE or password, beside the store's location",
+                "contains an encrypted key, but no password is configured",
+                "set passwordPath=FILE or password, with the same prefix as the store's location setting",
             ),
             Some(_) => self.unusable(
-                format!("holds an encrypted key that cannot be opened: {why}"),
-                "correct the password; if it is right, encrypt the key anew: openssl pkcs8 -topk8 -v2 aes-256-cbc",
+                format!("contains an encrypted key that cannot be decrypted: {why}"),
+                "correct the password; if it is right, re-encrypt the key: openssl pkcs8 -topk8 -v2 aes-256-cbc",
             ),
         };
         let (_, document) = SecretDocument::from_pem(block).map_err(|why| refused(why.to_string()))?;
@@ -187,7 +189,7 @@ impl Store {
 
 /// Kinds of keys that the server can use.
 pub(super) const KINDS: &str =
-    "give an RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519 key in PKCS8, PKCS1 or SEC1";
+    "use an RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519 key in PKCS8, PKCS1 or SEC1 format";
 
 enum Contents {
     Pem(Pem),
@@ -201,7 +203,7 @@ fn der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
 
 fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     if fs::metadata(path)?.len() > MAX_BYTES {
-        return Err(io::Error::other("it is too large to be one"));
+        return Err(io::Error::other("the file is too large"));
     }
     fs::read(path)
 }
@@ -215,8 +217,9 @@ pub(super) fn objections(tls: &Tls, trust: &Arc<Trust>, chain: &[CertificateDer<
     let refused = verify(trust, chain, now).err().filter(|why| !is_of_time(why) && !is_self_signed(&chain[0]));
     let refused = refused.map(|why| {
         format!(
-            "{setting} has a certificate that servers with the same trust store as this one refuse ({why}): give a \
-             certificate of an authority in ssl.quorum.trustStore.location, for servers and clients (extended key usage)"
+            "{setting} has a certificate that servers with the same trust store will reject ({why}): use a \
+             certificate issued by a CA in ssl.quorum.trustStore.location, with the extended key usages serverAuth \
+             and clientAuth"
         )
     });
     refused.into_iter().chain(elsewhere(tls, &chain[0])).collect()
@@ -259,8 +262,8 @@ fn elsewhere(tls: &Tls, certificate: &CertificateDer<'_>) -> Option<String> {
         return None;
     }
     Some(format!(
-        "{} has a certificate for {is_for}, and the other servers know this one as {}: they refuse it; give it a certificate \
-         with that host as subjectAltName, or all servers ssl.quorum.hostnameVerification=false",
+        "{} has a certificate for {is_for}, but the other servers know this one as {} and will reject it: issue a \
+         certificate with that host as subjectAltName, or set ssl.quorum.hostnameVerification=false on all servers",
         tls.key_store.setting,
         hosts.join(" and ")
     ))
@@ -317,8 +320,8 @@ mod tests {
         for password in [is("changeit"), Password::None] {
             assert_eq!(Bench::new(TRUSTED, password).trusted(), Ok(vec!["CN=jks".to_owned()]));
         }
-        assert!(Bench::new(JKS, Password::None).owner().unwrap_err().contains("give its password"));
-        assert!(Bench::new(JKS, is("changeit")).trusted().unwrap_err().contains("holds no certificates"));
+        assert!(Bench::new(JKS, Password::None).owner().unwrap_err().contains("set its password"));
+        assert!(Bench::new(JKS, is("changeit")).trusted().unwrap_err().contains("contains no certificates"));
     }
 
     #[test]
@@ -383,9 +386,9 @@ mod tests {
         for key in [include_str!("fixtures/des3.pem"), include_str!("fixtures/sha1.pem")] {
             // The key is decrypted, and found to belong to another certificate.
             let other = with(key, is("secret"));
-            assert!(other.contains("not that of its first certificate"), "{other}");
+            assert!(other.contains("does not match its first certificate"), "{other}");
             assert!(with(key, is("wrong")).contains("correct the password"));
-            assert!(with(key, Password::None).contains("there is no password"));
+            assert!(with(key, Password::None).contains("no password is configured"));
         }
         let old = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAA==\n-----END EC PRIVATE KEY-----\n";
         assert!(with(old, is("secret")).contains("openssl pkcs8 -topk8"), "{}", with(old, is("secret")));

@@ -101,10 +101,10 @@ fn what_is_wrong_with_files_is_said() {
     let (certificate, key) = bench.certificate(server_name(), 2040);
     let (_, other) = bench.certificate(server_name(), 2040);
     let said = |file: &str, text: &str| load(&bench.tls(bench.file(file, text)), NOW).unwrap_err().to_string();
-    assert!(said("a", &certificate).contains("holds no private key"));
-    assert!(said("b", &key).contains("holds no certificate"));
+    assert!(said("a", &certificate).contains("contains no private key"));
+    assert!(said("b", &key).contains("contains no certificate"));
     let wrong = said("c", &format!("{certificate}{other}"));
-    assert!(wrong.contains("not that of its first certificate (CN=server)"), "{wrong}");
+    assert!(wrong.contains("does not match its first certificate (CN=server)"), "{wrong}");
     assert!(said("d", "hello").contains("neither PEM nor PKCS12"));
     assert!(said("e", "-----BEGIN CERTIFICATE-----\nhello").contains("is not valid PEM"));
     assert!(said("f", "0 is how ASN.1 begins").contains("cannot be opened as PKCS12"));
@@ -132,14 +132,14 @@ fn what_the_other_servers_will_refuse_is_said_before_they_do() {
     assert_eq!(said("0.0.0.0", &|_| {}), "", "the others know it under a name of their own");
     let elsewhere = said("zk1", &|_| {});
     assert!(
-        elsewhere.contains("for DnsName(\"localhost\"), and the other servers know this one as zk1"),
+        elsewhere.contains("for DnsName(\"localhost\"), but the other servers know this one as zk1"),
         "{elsewhere}"
     );
     assert_eq!(said("zk1", &|tls| tls.verify_connected = false), "");
     let stranger = Bench::new();
     let foreign = stranger.tls(key_store.clone()).trust_store;
     let refused = said("localhost", &|tls| tls.trust_store.clone_from(&foreign));
-    assert!(refused.contains("servers with the same trust store as this one refuse ("), "{refused}");
+    assert!(refused.contains("servers with the same trust store will reject ("), "{refused}");
 }
 
 #[test]
@@ -200,8 +200,8 @@ fn cipher_suites_have_javas_names() {
     let known = ["TLS_AES_256_GCM_SHA384", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"];
     assert_eq!(with(&known), Ok(vec![]));
     let warnings = with(&[known[0], "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256"]).unwrap();
-    assert!(warnings[0].contains("CBC_SHA256, which are left out"), "{warnings:?}");
-    assert!(with(&["TLS_NULL"]).unwrap_err().contains("no cipher suite that is known here"));
+    assert!(warnings[0].contains("CBC_SHA256, which are unsupported and ignored"), "{warnings:?}");
+    assert!(with(&["TLS_NULL"]).unwrap_err().contains("no supported cipher suite"));
 }
 
 /// The texts are those of `X500Principal.getName` of Java 17 for the same subjects.
@@ -294,7 +294,11 @@ fn servers_connect_and_have_to_know_whom_they_reach() {
     assert!(terms.connect.is_some() && terms.verify_connected && !terms.verify_accepted);
     assert!(served.to_string().ends_with("servers need no certificates"), "{served}");
     let loaded = of(Whom::Servers, ClientAuth::Need, true);
-    assert!(loaded.terms.verify_accepted && loaded.served.to_string().contains("servers by CN="), "{}", loaded.served);
+    assert!(
+        loaded.terms.verify_accepted && loaded.served.to_string().contains("trusted CAs for servers: CN="),
+        "{}",
+        loaded.served
+    );
 }
 
 /// Returns the settings of an ensemble with certificates for clients and servers, and additional lines.

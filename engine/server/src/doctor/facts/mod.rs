@@ -84,7 +84,7 @@ pub(in crate::doctor) struct Wanted {
     pub client_cores: u16,
     /// Size of a log file, bytes.
     pub segment_bytes: u64,
-    /// Recent transactions in memory, bytes; 0 for a server that stands alone.
+    /// Recent transactions in memory, bytes; 0 for a standalone server.
     pub history_bytes: u64,
     /// Other members of the ensemble.
     pub peers: usize,
@@ -169,16 +169,16 @@ impl Wanted {
     }
 }
 
-// Processors: their number, their other users, and their time to wake up.
+// CPUs: their number, their other users, and their time to wake up.
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(in crate::doctor) struct Processors {
     pub online: Vec<usize>,
-    /// Processors on which this process may run.
+    /// CPUs on which this process may run.
     pub allowed: Vec<usize>,
-    /// Processors that are kept free of other work.
+    /// CPUs that are kept free of other work.
     pub isolated: Vec<usize>,
-    /// Limit of the control group, in processors.
+    /// Limit of the cgroup, in CPUs.
     pub quota: Option<f64>,
     /// Number of times that this limit made the group wait.
     pub throttled: Option<u64>,
@@ -186,17 +186,17 @@ pub(in crate::doctor) struct Processors {
     pub governors: Vec<String>,
     /// Longest time to wake from an enabled idle state, microseconds.
     pub wake_up_us: Option<u64>,
-    /// NUMA nodes with processors or memory.
+    /// NUMA nodes with CPUs or memory.
     pub nodes: usize,
     /// True if the kernel moves memory between nodes by itself.
     pub numa_balancing: bool,
     /// Average number of processes that ran or waited in the last minute.
     pub load: Option<f64>,
-    /// Share of the last minute in which a process waited for a processor, percent.
+    /// Share of the last minute in which a process waited for a CPU, percent.
     pub pressure: Option<f64>,
     /// Share of the time since boot that the hypervisor gave to other machines, percent.
     pub stolen: Option<f64>,
-    /// Number of device interrupts since boot, by processor.
+    /// Number of device interrupts since boot, by CPU.
     pub interrupts: Vec<u64>,
     /// True if irqbalance runs.
     pub irqbalance: bool,
@@ -226,14 +226,14 @@ impl Processors {
         }
     }
 
-    /// Returns true if other work leaves little processor time: completions of the disk then wait for a time slice.
+    /// Returns true if other work leaves little CPU time: completions of the disk then wait for a time slice.
     pub(in crate::doctor) fn are_busy(&self) -> bool {
         self.load.is_some_and(|load| load > self.online.len() as f64 * 0.8)
             || self.pressure.is_some_and(|share| share > 25.0)
             || self.stolen.is_some_and(|share| share > 3.0)
     }
 
-    /// Returns the number of processors that a server can use here.
+    /// Returns the number of CPUs that a server can use here.
     pub(in crate::doctor) fn usable(&self) -> usize {
         let allowed = if self.allowed.is_empty() { self.online.len() } else { self.allowed.len() };
         let quota = self.quota.map_or(usize::MAX, |quota| quota.floor() as usize);
@@ -243,7 +243,7 @@ impl Processors {
 
 /// Parses a list such as `0-3,8`.
 fn numbers(list: &str) -> Vec<usize> {
-    /// More processors than any machine has, so that a broken file cannot fill the memory.
+    /// More CPUs than any machine has, so that a broken file cannot fill the memory.
     const MOST: usize = 8192;
     let ranges = list.trim().split(',').filter_map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
@@ -281,8 +281,8 @@ fn stolen(text: &str) -> Option<f64> {
     (all > 0.0).then(|| times.get(7).map(|stolen| stolen / all * 100.0))?
 }
 
-/// Adds up the interrupts of devices, by processor: the lines that begin with a number. The head has one column for each
-/// processor.
+/// Adds up the interrupts of devices, by CPU: the lines that begin with a number. The head has one column for each
+/// CPU.
 fn interrupts(text: &str) -> Vec<u64> {
     let mut lines = text.lines();
     let processors = lines.next().map_or(0, |head| head.split_ascii_whitespace().count());
@@ -304,12 +304,12 @@ fn runs(files: &dyn Files, name: &str) -> bool {
     processes.map(|pid| format!("/proc/{pid}/comm")).any(|path| files.text(&path).is_some_and(|comm| comm == name))
 }
 
-// Control groups of versions 2 and 1: limits of this process's group and of those above it.
+// cgroups v2 and v1: limits of this process's group and of those above it.
 
 /// Version 1 reports "no limit" as the largest number of pages.
 const UNLIMITED: u64 = 1 << 60;
 
-/// Returns the limit on processor time, in processors; `None` if there is none.
+/// Returns the CPU quota, in CPUs; `None` if there is none.
 fn quota(files: &dyn Files) -> Option<f64> {
     let unified = groups(files, "").into_iter().filter_map(|group| {
         let text = files.text(&format!("{group}/cpu.max"))?;
@@ -324,7 +324,7 @@ fn quota(files: &dyn Files) -> Option<f64> {
     unified.chain(split).filter(|processors| processors.is_finite()).min_by(f64::total_cmp)
 }
 
-/// Returns the number of times that the group had used up its processor time and had to wait.
+/// Returns the number of times that the group was throttled for exhausting its CPU quota.
 fn throttled(files: &dyn Files) -> Option<u64> {
     let groups = groups(files, "").into_iter().chain(groups(files, "cpu"));
     let counts = groups.filter_map(|group| field(&files.text(&format!("{group}/cpu.stat"))?, "nr_throttled"));
@@ -342,7 +342,7 @@ fn memory(files: &dyn Files, names: &[&str]) -> Option<u64> {
     unified.chain(split).filter_map(|path| files.number(&path)).filter(|bytes| *bytes < UNLIMITED).min()
 }
 
-/// Returns the bytes that this process may use: the lowest limit of its control groups, or else the memory of the machine.
+/// Returns the bytes that this process may use: the lowest limit of its cgroups, or else the memory of the machine.
 pub(crate) fn memory_limit() -> Option<u64> {
     let machine = kib(&Host.text("/proc/meminfo").unwrap_or_default(), "MemTotal");
     memory(&Host, &MEMORY[..1]).into_iter().chain(machine).min()
@@ -380,7 +380,7 @@ pub(in crate::doctor) struct Memory {
     pub total: Option<u64>,
     /// Memory that a new program could get, bytes.
     pub available: Option<u64>,
-    /// Limit of the control group, bytes.
+    /// Limit of the cgroup, bytes.
     pub limit: Option<u64>,
     /// Swap space, bytes.
     pub swap: Option<u64>,

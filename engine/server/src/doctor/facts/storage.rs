@@ -311,7 +311,7 @@ impl Peer {
 }
 
 fn reach(addresses: &[SocketAddr]) -> (Reached, Option<f64>) {
-    let mut outcome = Reached::Unreachable("it has no address".to_owned());
+    let mut outcome = Reached::Unreachable("the host name resolves to no address".to_owned());
     for address in addresses {
         let mut trips = Vec::new();
         for _ in 0..TRIPS {

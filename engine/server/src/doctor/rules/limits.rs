@@ -14,8 +14,8 @@ const OWN_FILES: u64 = 128;
 /// Returns a limit and its origin: the unit's if it sets one, else that of this shell.
 fn in_force(facts: &Facts, key: &str, own: Option<u64>) -> (Option<u64>, &'static str) {
     match facts.limits.unit.as_ref().map(|unit| unit.limit(key)) {
-        Some(Ok(limit)) => (limit, "of the unit"),
-        _ => (own, "of this shell"),
+        Some(Ok(limit)) => (limit, "in the systemd unit"),
+        _ => (own, "in this shell"),
     }
 }
 
@@ -27,13 +27,15 @@ pub(super) fn locked_memory(facts: &Facts) -> Vec<Verdict> {
     // Only old kernels count the rings, which need the same amount again.
     let need = MEMLOCK_BYTES * executors * if facts.kernel.version < Some((5, 12)) { 2 } else { 1 };
     let (limit, whose) = in_force(facts, "LimitMEMLOCK", facts.limits.locked_memory);
-    let Some(limit) = limit else { return vec![Verdict::ok(format!("no limit, {whose}"))] };
+    let Some(limit) = limit else { return vec![Verdict::ok(format!("unlimited {whose}"))] };
     let found = format!("{} {whose}, {} needed", bytes(limit), bytes(need));
     vec![match limit < need {
         false => Verdict::ok(found),
         // With io_uring each executor locks the memory of its rings and buffers.
-        true => lacks_uring(facts, found)
-            .remedy("LimitMEMLOCK=64M in the unit; ulimit -l 65536 in a shell; --ulimit memlock=-1 for docker run"),
+        true => lacks_uring(facts, found).remedy(
+            "raise the limit: LimitMEMLOCK=64M in the systemd unit, ulimit -l 65536 in a shell, or docker run \
+             --ulimit memlock=-1",
+        ),
     }]
 }
 
@@ -42,17 +44,19 @@ pub(super) fn open_files(facts: &Facts) -> Vec<Verdict> {
     let limit = limit.or(facts.limits.most_open_files);
     let Some(limit) = limit else { return Vec::new() };
     let need = facts.wanted.connections.map_or(FEW_FILES, |n| u64::from(n) + OWN_FILES);
-    let found = format!("{limit} {whose}, for connections and files");
+    let found = format!("limit {limit} {whose}, for connections and files");
     vec![match limit < need {
         false => Verdict::ok(found),
-        true => Verdict::warning(format!("{limit} {whose}, {need} wanted"))
-            .because("every connection is an open file; further ones are closed at once")
-            .remedy("LimitNOFILE=1048576 in the unit; a higher nofile in /etc/security/limits.d for a shell"),
+        true => Verdict::warning(format!("limit {limit} {whose}, {need} recommended"))
+            .because("every connection uses a file descriptor; connections beyond the limit are closed immediately")
+            .remedy(
+                "set LimitNOFILE=1048576 in the systemd unit, or raise nofile in /etc/security/limits.d for a shell",
+            ),
     }]
 }
 
 pub(super) fn unit(facts: &Facts) -> Vec<Verdict> {
-    let Some(unit) = &facts.limits.unit else { return vec![Verdict::ok("none; deploy/systemd has one")] };
+    let Some(unit) = &facts.limits.unit else { return vec![Verdict::ok("not found; deploy/systemd provides one")] };
     let verdicts: Vec<Verdict> = [filter(facts, unit), restart(unit), devices(unit)].into_iter().flatten().collect();
     if verdicts.is_empty() { vec![Verdict::ok(unit.files.join(", "))] } else { verdicts }
 }
@@ -62,7 +66,7 @@ fn filter(facts: &Facts, unit: &Unit) -> Option<Verdict> {
     let allows = filter.starts_with('~') || filter.contains("io_uring_setup");
     (!allows).then(|| {
         // Older releases of systemd have io_uring's calls in no group.
-        lacks_uring(facts, format!("SystemCallFilter={filter} does not name io_uring's calls"))
+        lacks_uring(facts, format!("SystemCallFilter={filter} does not list the io_uring system calls"))
             .remedy("SystemCallFilter=@system-service io_uring_setup io_uring_enter io_uring_register")
     })
 }
@@ -70,21 +74,21 @@ fn filter(facts: &Facts, unit: &Unit) -> Option<Verdict> {
 fn restart(unit: &Unit) -> Option<Verdict> {
     let restarts = unit.settings.get("Restart").is_some_and(|when| when != "no");
     (!restarts).then(|| {
-        Verdict::warning("the unit does not start a server again that has failed")
+        Verdict::warning("the unit does not restart the server after a failure")
             .because(
-                "a server that fails ends itself, as after a failed sync; until it is started again the \
-                 ensemble has one less",
+                "the server exits on a fatal error, such as a failed fsync; the ensemble is one server short until \
+                 it is restarted",
             )
-            .remedy("Restart=on-failure in the unit, with RestartPreventExitStatus= as in deploy/systemd")
+            .remedy("set Restart=on-failure in the unit, with RestartPreventExitStatus= as in deploy/systemd")
     })
 }
 
-/// The quota of a unit is that of its control group; this process may be in another one.
+/// The quota of a unit is that of its cgroup; this process may be in another one.
 fn devices(unit: &Unit) -> Option<Verdict> {
     let quota = unit.settings.get("CPUQuota").filter(|quota| !quota.is_empty())?;
     Some(
         Verdict::warning(format!("CPUQuota={quota} in the unit"))
-            .because("a group that has used up its quota stands still for the rest of the period")
-            .remedy("CPUWeight= in place of CPUQuota="),
+            .because("a cgroup that exhausts its CPU quota is throttled for the rest of the period")
+            .remedy("use CPUWeight= instead of CPUQuota="),
     )
 }

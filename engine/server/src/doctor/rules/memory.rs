@@ -15,20 +15,20 @@ pub(super) fn room(facts: &Facts) -> Vec<Verdict> {
     let base = BASE_BYTES + wanted.history_bytes;
     let copies = if wanted.client_cores > 0 { 2 } else { 1 };
     let nodes = usable.saturating_sub(base) / (NODE_BYTES * copies);
-    let whose = if memory.limit == Some(usable) { "within the control group's limit" } else { "available" };
+    let whose = if memory.limit == Some(usable) { "within the cgroup limit" } else { "available" };
     let found = format!("{} {whose}", bytes(usable));
-    let why = "the whole tree is in memory; a server that the kernel kills for want of it takes its clients' \
-         connections with it";
-    let remedy = "more memory, a higher limit (MemoryMax= in the unit, the memory limit of the container), or a \
-         smaller ensemble.history.bytes";
+    let why = "the entire data tree is held in memory; if the kernel's OOM killer terminates the server, all its \
+               clients are disconnected";
+    let remedy = "add memory, raise the limit (MemoryMax= in the systemd unit, or the container's memory limit), or \
+                  lower ensemble.history.bytes";
     vec![match nodes {
-        0 => Verdict::error(format!("{found}; {} are needed before the first node", bytes(base)))
+        0 => Verdict::error(format!("{found}; the server needs {} even with no znodes", bytes(base)))
             .because(why)
             .remedy(remedy),
         n if n < 100_000 => {
-            Verdict::warning(format!("{found}: room for about {n} nodes of 100 bytes")).because(why).remedy(remedy)
+            Verdict::warning(format!("{found}: enough for about {n} znodes of 100 bytes")).because(why).remedy(remedy)
         }
-        n => Verdict::ok(format!("{found}: room for about {} nodes of 100 bytes", count(n))),
+        n => Verdict::ok(format!("{found}: enough for about {} znodes of 100 bytes", count(n))),
     }]
 }
 
@@ -40,17 +40,20 @@ pub(super) fn swap(facts: &Facts) -> Vec<Verdict> {
     let found = format!("{}, vm.swappiness={}", bytes(swap), swappiness.map_or("?".to_owned(), |n| n.to_string()));
     let unit = facts.limits.unit.as_ref().and_then(|unit| unit.settings.get("MemorySwapMax"));
     if unit.is_some_and(|max| max == "0") {
-        return vec![Verdict::ok(format!("{found}; the unit keeps the server out of it"))];
+        return vec![Verdict::ok(format!("{found}; the systemd unit disables swap for the server"))];
     }
     vec![match swappiness {
         Some(0 | 1) => Verdict::ok(found),
         _ => Verdict::warning(found)
             .because(
-                "a part of the tree that was swapped out comes back at the pace of the disk, and meanwhile \
-                 the server stands still: sessions expire, a leader is deposed",
+                "the server stalls while swapped-out data is read back from disk, which can expire sessions and \
+                 trigger a leader election",
             )
-            .remedy("MemorySwapMax=0 in the unit, as deploy/systemd has it")
-            .remedy("or for the whole host: sysctl -w vm.swappiness=1, and the same line in /etc/sysctl.d; swapoff -a"),
+            .remedy("set MemorySwapMax=0 in the systemd unit, as in deploy/systemd")
+            .remedy(
+                "or for the whole host: sysctl -w vm.swappiness=1 (add it to /etc/sysctl.d to persist it), or \
+                 swapoff -a",
+            ),
     }]
 }
 
@@ -65,12 +68,12 @@ pub(super) fn huge_pages(facts: &Facts) -> Vec<Verdict> {
     vec![
         verdict
             .because(
-                "the kernel may stop the server to make a large page out of small ones, and small nodes \
-                 spread over large pages take more memory",
+                "the kernel may stall the server to assemble a huge page, and small znodes spread over huge pages \
+                 use more memory",
             )
             .remedy("echo madvise > /sys/kernel/mm/transparent_hugepage/enabled")
             .remedy(
-                "to keep it: transparent_hugepage=madvise on the kernel's command line, or \
+                "to persist it: add transparent_hugepage=madvise to the kernel command line, or install \
                  deploy/sysctl/ringkeeper-tmpfiles.conf",
             ),
     ]

@@ -61,8 +61,8 @@ fn configuration(facts: &Facts) -> Vec<Verdict> {
     let wanted = &facts.wanted;
     let refused = wanted.refused.iter().map(|problem| {
         Verdict::error(problem.as_str())
-            .because("the server does not start with this")
-            .remedy("ringkeeper config --check shows all that is wrong")
+            .because("the server will not start with this configuration")
+            .remedy("run ringkeeper config --check to list all problems")
     });
     let warned = wanted.warned.iter().map(|problem| Verdict::note(problem.as_str()));
     let verdicts: Vec<_> = refused.chain(warned).collect();

@@ -17,8 +17,8 @@ pub(super) fn own_ports(facts: &Facts) -> Vec<Verdict> {
         let is_outgoing = network.ephemeral.is_some_and(|(first, last)| (first..=last).contains(&own.port));
         if is_outgoing && !network.reserved.contains(&own.port) {
             verdicts.push(
-                Verdict::note(format!("{} is among the ports of outgoing connections", own.port))
-                    .because("a connection that this machine makes may have it when the server wants to start")
+                Verdict::note(format!("port {} is in the ephemeral port range", own.port))
+                    .because("an outgoing connection may be using the port when the server starts")
                     .remedy(format!("sysctl -w net.ipv4.ip_local_reserved_ports={}", own.port)),
             );
         }
@@ -29,21 +29,21 @@ pub(super) fn own_ports(facts: &Facts) -> Vec<Verdict> {
 fn port(own: &Listening, running: Option<u32>) -> Verdict {
     let Listening { purpose, address, port, refused, taken } = own;
     match (refused, running) {
-        (None, _) => Verdict::ok(format!("{address} is free, for {purpose}")),
+        (None, _) => Verdict::ok(format!("{address} is available for {purpose}")),
         (Some(_), Some(pid)) if *taken => {
-            Verdict::ok(format!("{address} is taken, as it should be: process {pid} runs"))
+            Verdict::ok(format!("{address} is in use, as expected: the server is running (process {pid})"))
         }
-        (Some(_), _) if *taken => Verdict::error(format!("{address} for {purpose} is taken by another process"))
-            .because("the server does not start: it listens there or nowhere")
-            .remedy(format!("ss -ltnp 'sport = :{port}' tells by whom; stop it, or choose another port")),
+        (Some(_), _) if *taken => Verdict::error(format!("{address} for {purpose} is in use by another process"))
+            .because("the server will not start if it cannot bind this address")
+            .remedy(format!("find the process with ss -ltnp 'sport = :{port}' and stop it, or choose another port")),
         (Some(reason), _) => Verdict::error(format!("{address} for {purpose}: {reason}"))
             .because(
-                "the server cannot listen on an address that this machine does not have, or a port that needs \
-                 a privilege",
+                "the server cannot bind an address that does not belong to this host, or a privileged port without \
+                 permission",
             )
             .remedy(
-                "for peers behind address translation: quorumListenOnAllIPs=true; for a port below 1024: \
-                 AmbientCapabilities=CAP_NET_BIND_SERVICE in the unit",
+                "behind NAT, set quorumListenOnAllIPs=true; for a port below 1024, set \
+                 AmbientCapabilities=CAP_NET_BIND_SERVICE in the systemd unit",
             ),
     }
 }
@@ -51,15 +51,15 @@ fn port(own: &Listening, running: Option<u32>) -> Verdict {
 pub(super) fn queue(facts: &Facts) -> Vec<Verdict> {
     let Some(longest) = facts.network.somaxconn else { return Vec::new() };
     let wanted = u64::from(facts.wanted.backlog);
-    let found = format!("net.core.somaxconn={longest}, {wanted} wanted");
+    let found = format!("net.core.somaxconn={longest}, the server requests {wanted}");
     vec![match longest < wanted {
         false => Verdict::ok(found),
         true => Verdict::note(found)
             .because(
-                "when a server dies, all its clients come to the others at once; who finds no place in the \
-                 queue waits a second or longer",
+                "when a server fails, all its clients reconnect to the others at once; connections that overflow the \
+                 backlog are delayed by a second or more",
             )
-            .remedy(format!("sysctl -w net.core.somaxconn={wanted}, and the same line in /etc/sysctl.d")),
+            .remedy(format!("sysctl -w net.core.somaxconn={wanted}; add the setting to /etc/sysctl.d to persist it")),
     }]
 }
 
@@ -69,32 +69,35 @@ pub(super) fn peers(facts: &Facts) -> Vec<Verdict> {
 
 fn reachable(peer: &Peer, wanted: &Wanted) -> Verdict {
     let name = format!("server.{} at {}", peer.id, peer.address);
-    let trip = peer.round_trip_us.map_or(String::new(), |us| format!(", {} away", micros(us)));
+    let trip = peer.round_trip_us.map_or(String::new(), |us| format!(", round-trip time {}", micros(us)));
     match &peer.outcome {
-        Reached::Unresolved(reason) => Verdict::error(format!("{name}: its name is not resolved: {reason}"))
-            .because("this server cannot reach it")
+        Reached::Unresolved(reason) => Verdict::error(format!("{name}: cannot resolve the host name: {reason}"))
+            .because("this server cannot connect to that peer")
             .remedy(
-                "getent hosts NAME shows what this machine knows; add it to DNS or /etc/hosts, the same on \
-                 every server",
+                "check the name with getent hosts NAME; add it to DNS or /etc/hosts, with the same address on every \
+                 server",
             ),
         Reached::Unreachable(reason) => Verdict::error(format!("{name}: {reason}"))
-            .because("with a majority out of reach nothing can be written")
-            .remedy("is the machine on, and does its firewall let this one connect to that port?"),
+            .because("writes fail if a majority of the servers is unreachable")
+            .remedy("check that the host is up, and that its firewall allows connections from this host to that port"),
         _ if peer.resolve_us > SLOW_NAME_US => {
-            Verdict::warning(format!("{name}: its name took {} to resolve", micros(peer.resolve_us)))
-                .because("after a lost connection the others are looked up again, and meanwhile are not there")
-                .remedy("addresses in /etc/hosts, or a caching resolver on this machine")
+            Verdict::warning(format!("{name}: the DNS lookup took {}", micros(peer.resolve_us)))
+                .because(
+                    "host names are resolved again after a lost connection, and the peer is unreachable until the \
+                     lookup completes",
+                )
+                .remedy("add the addresses to /etc/hosts, or run a caching resolver on this host")
         }
         _ if peer.longest_silence_ms(wanted) > wanted.silence_max_ms => Verdict::warning(format!("{name}{trip}"))
             .because(format!(
-                "with ensemble.silence.max.ms={}, a few lost packets look like a dead server",
+                "with ensemble.silence.max.ms={}, a few lost packets are enough to declare this peer failed",
                 wanted.silence_max_ms
             ))
             .remedy(format!("ensemble.silence.max.ms={}", peer.longest_silence_ms(wanted).next_multiple_of(500))),
         _ if peer.round_trip_us.is_some_and(|us| us > FAR_US) => {
-            Verdict::note(format!("{name}{trip}")).because("a write waits for the round trip to the nearest majority")
+            Verdict::note(format!("{name}{trip}")).because("every write waits for a round trip to the nearest quorum")
         }
-        Reached::Refused => Verdict::ok(format!("{name} is there{trip}; nobody listens yet")),
-        Reached::Open => Verdict::ok(format!("{name} listens{trip}")),
+        Reached::Refused => Verdict::ok(format!("{name} is reachable{trip}; nothing is listening on the port yet")),
+        Reached::Open => Verdict::ok(format!("{name} is listening{trip}")),
     }
 }

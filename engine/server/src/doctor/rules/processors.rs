@@ -1,4 +1,4 @@
-//! Rules about processors.
+//! Rules about CPUs.
 
 use crate::doctor::Verdict;
 use crate::doctor::facts::Facts;
@@ -16,18 +16,24 @@ pub(super) fn cores(facts: &Facts) -> Vec<Verdict> {
     let of = if usable < cpus.online.len() { format!(" of {} online", cpus.online.len()) } else { String::new() };
     let mut verdicts = vec![match usable {
         1 => Verdict::note(format!("1{of}")).because(
-            "the disk's completions, interrupts and the server wait for each other; two cores are a better start",
+            "the server, disk I/O completions and interrupts compete for one core; at least two cores are recommended",
         ),
         n => Verdict::ok(format!("{n}{of}")),
     }];
     if !cpus.isolated.is_empty() && !cpus.isolated.iter().any(|core| cpus.allowed.contains(core)) {
         verdicts.push(
-            Verdict::note(format!("{} isolated, which this process may not use", list(&cpus.isolated)))
-                .because(
-                    "cores without other work are what a server of steady latency is best off with; nothing \
-                     runs there unless it is told to",
-                )
-                .remedy(format!("CPUAffinity={} in the unit, if they are meant for this server", list(&cpus.isolated))),
+            Verdict::note(format!(
+                "isolated cores ({}) are outside the CPU affinity of this process",
+                list(&cpus.isolated)
+            ))
+            .because(
+                "isolated cores give the most consistent latency, but a process runs on them only if it is assigned \
+                 to them",
+            )
+            .remedy(format!(
+                "set CPUAffinity={} in the systemd unit if these cores are meant for this server",
+                list(&cpus.isolated)
+            )),
         );
     }
     verdicts
@@ -35,16 +41,16 @@ pub(super) fn cores(facts: &Facts) -> Vec<Verdict> {
 
 pub(super) fn quota(facts: &Facts) -> Vec<Verdict> {
     let Some(quota) = facts.processors.quota else { return vec![Verdict::ok("none")] };
-    let why = "a group that has used up its quota stands still for the rest of the period, as a rule up to 100 ms: \
-         replies are late, and a leader can be taken for dead";
-    let remedy =
-        "weights in place of quotas: CPUWeight= in the unit; in Kubernetes a request for processors without a limit";
+    let why = "a cgroup that exhausts its CPU quota is throttled for the rest of the period, typically up to 100 ms: \
+               responses are delayed, and a leader can be declared failed";
+    let remedy = "use CPU weights instead of quotas: CPUWeight= in the systemd unit; in Kubernetes, a CPU request \
+                  without a limit";
     let verdict = match facts.processors.throttled {
         Some(times) if times > 0 => {
-            Verdict::warning(format!("{quota:.1} processors; the group had to wait {times} times"))
+            Verdict::warning(format!("{quota:.1} CPUs; the cgroup was throttled {times} times"))
         }
-        _ if quota < 1.0 => Verdict::warning(format!("{quota:.2} processors")),
-        _ => Verdict::note(format!("{quota:.1} processors")),
+        _ if quota < 1.0 => Verdict::warning(format!("{quota:.2} CPUs")),
+        _ => Verdict::note(format!("{quota:.1} CPUs")),
     };
     vec![verdict.because(why).remedy(remedy)]
 }
@@ -53,13 +59,13 @@ pub(super) fn other_load(facts: &Facts) -> Vec<Verdict> {
     let cpus = &facts.processors;
     let mut found = Vec::new();
     if let Some(load) = cpus.load {
-        found.push(format!("load {load:.1} on {} cores", cpus.online.len()));
+        found.push(format!("load average {load:.1} on {} cores", cpus.online.len()));
     }
     if let Some(pressure) = cpus.pressure {
-        found.push(format!("somebody waited for a processor in {pressure:.0} % of the last minute"));
+        found.push(format!("CPU pressure {pressure:.0} % over the last minute"));
     }
     if let Some(stolen) = cpus.stolen.filter(|stolen| *stolen >= 0.5) {
-        found.push(format!("the hypervisor gave {stolen:.1} % to others"));
+        found.push(format!("CPU steal time {stolen:.1} %"));
     }
     if found.is_empty() {
         return Vec::new();
@@ -69,12 +75,12 @@ pub(super) fn other_load(facts: &Facts) -> Vec<Verdict> {
         false => Verdict::ok(found),
         true => Verdict::warning(found)
             .because(
-                "completions of the disk wait for a time slice: with a hog on each core a lone write took 4 ms in place \
-                 of 0.3",
+                "disk I/O completions wait for a time slice: in a test with a CPU-bound process on every core, \
+                 single-client write latency rose from 0.3 ms to 4 ms",
             )
             .remedy(
-                "keep other work away, or give the server more weight: CPUWeight=1000 in the unit, as \
-                 deploy/systemd has it",
+                "move other workloads off this host, or raise the server's CPU weight: CPUWeight=1000 in the systemd \
+                 unit, as in deploy/systemd",
             ),
     }]
 }
@@ -82,30 +88,34 @@ pub(super) fn other_load(facts: &Facts) -> Vec<Verdict> {
 pub(super) fn frequency(facts: &Facts) -> Vec<Verdict> {
     let governors = &facts.processors.governors;
     if governors.is_empty() {
-        return vec![Verdict::ok("not told, as is usual in a virtual machine")];
+        return vec![Verdict::ok("not reported, which is normal in a virtual machine")];
     }
     vec![match governors.iter().all(|governor| governor == "performance") {
-        true => Verdict::ok("governed by performance"),
-        false => Verdict::note(format!("governed by {}", governors.join(" and ")))
+        true => Verdict::ok("performance"),
+        false => Verdict::note(governors.join(" and "))
             .because(
-                "a server that waits for the disk most of the time is taken for idle, and computes slowly \
-                 when the answer comes",
+                "a server that mostly waits for the disk appears idle, so the CPU runs at a low frequency when the \
+                 I/O completes",
             )
             .remedy("cpupower frequency-set -g performance")
-            .remedy("to keep it: tuned-adm profile latency-performance, or a unit that runs the command at boot"),
+            .remedy(
+                "to persist it: tuned-adm profile latency-performance, or a systemd unit that runs the command at \
+                 boot",
+            ),
     }]
 }
 
 pub(super) fn idle_states(facts: &Facts) -> Vec<Verdict> {
     let Some(us) = facts.processors.wake_up_us else { return Vec::new() };
     vec![match us > SLOW_WAKE_UP_US {
-        false => Verdict::ok(format!("the deepest takes {us} µs to leave")),
-        true => Verdict::note(format!("the deepest takes {us} µs to leave"))
+        false => Verdict::ok(format!("the deepest state has an exit latency of {us} µs")),
+        true => Verdict::note(format!("the deepest state has an exit latency of {us} µs"))
             .because(
-                "a lone write wakes a processor several times in a row on each server, and each may come out of it",
+                "a single write wakes a core several times in a row on each server, and each wake-up can add this \
+                 latency",
             )
             .remedy("cpupower idle-set --disable-by-latency 50")
-            .remedy("to keep it: tuned-adm profile latency-performance"),
+            .remedy("to persist it: tuned-adm profile latency-performance"),
     }]
 }
 
@@ -114,13 +124,16 @@ pub(super) fn numa(facts: &Facts) -> Vec<Verdict> {
     if cpus.nodes <= 1 {
         return vec![Verdict::ok("one node")];
     }
-    let balancing = if cpus.numa_balancing { ", and the kernel moves memory between them" } else { "" };
+    let balancing = if cpus.numa_balancing { ", automatic NUMA balancing is enabled" } else { "" };
     vec![
         Verdict::note(format!("{} nodes{balancing}", cpus.nodes))
-            .because("memory of another node takes about twice as long to reach; moving it interrupts the server")
+            .because(
+                "access to memory on another NUMA node takes about twice as long, and page migration stalls the \
+                 server",
+            )
             .remedy(
-                "keep the server on the node of its disk and network card: NUMAPolicy=bind, NUMAMask=0 and \
-                 CPUAffinity= in the unit",
+                "bind the server to the NUMA node of its disk and network card: NUMAPolicy=bind, NUMAMask=0 and \
+                 CPUAffinity= in the systemd unit",
             )
             .remedy("sysctl -w kernel.numa_balancing=0"),
     ]
@@ -133,13 +146,13 @@ pub(super) fn interrupts(facts: &Facts) -> Vec<Verdict> {
         return Vec::new();
     }
     let share = most as f64 / all as f64 * 100.0;
-    let found = format!("{share:.0} % of the devices' on one processor of {}", counts.len());
+    let found = format!("{share:.0} % of device interrupts are handled by one of {} cores", counts.len());
     vec![match share > 80.0 && counts.len() >= 4 && !cpus.irqbalance {
         false => Verdict::ok(found),
         true => Verdict::note(found)
-            .because("that processor serves disk and network for all, and whatever runs there is interrupted")
+            .because("that core handles most disk and network interrupts, which delays any thread that runs on it")
             .remedy(
-                "apt install irqbalance, or put interrupts where the server does not run: \
+                "apt install irqbalance, or route interrupts to cores that the server does not use: \
                  /proc/irq/N/smp_affinity_list",
             ),
     }]

@@ -23,32 +23,32 @@ const CONCERNS: [(&[&str], Severity, &str, &str); 5] = [
     (
         &["tmpfs", "ramfs"],
         Severity::Error,
-        "this is memory: nothing survives a restart of the machine",
+        "this file system is in memory: all data is lost on reboot",
         "choose a directory on a disk",
     ),
     (
         &["overlay", "aufs"],
         Severity::Warning,
-        "this is a container's own layer: it goes with the container, and its writes take a longer way",
+        "this is the container's writable layer: it is deleted with the container, and writes have extra overhead",
         "mount a volume there: docker run -v /srv/ringkeeper:/var/lib/ringkeeper, or a volumeClaimTemplate",
     ),
     (
         &["nfs", "nfs4", "cifs", "smb3", "9p", "virtiofs", "ceph", "glusterfs", "lustre"],
         Severity::Warning,
-        "what a sync is worth, and how long it takes, is up to another machine; when that is away, so is this server",
-        "use a local disk: the ensemble keeps copies by itself",
+        "fsync durability and latency depend on a remote machine; if that machine is unavailable, so is this server",
+        "use a local disk: the ensemble already replicates the data",
     ),
     (
         &["fuse", "fuseblk", "fuse."],
         Severity::Warning,
-        "a program in user space decides what a sync is worth",
+        "fsync durability depends on a user-space (FUSE) program",
         "use a local disk with ext4 or xfs",
     ),
     (
         &["btrfs", "zfs", "bcachefs"],
         Severity::Warning,
-        "it writes every block to a new place, so each log write is also a change of its metadata",
-        "use ext4 or xfs for the log, with dataLogDir; on btrfs, chattr +C on the empty directory helps",
+        "this file system is copy-on-write, so every transaction log write also updates file system metadata",
+        "put the transaction log on ext4 or xfs (dataLogDir); on btrfs, chattr +C on the empty directory helps",
     ),
 ];
 
@@ -70,15 +70,20 @@ pub(super) fn directory(facts: &Facts) -> Vec<Verdict> {
             let owner = "install -d -o ringkeeper -g ringkeeper -m 750";
             return Some(
                 Verdict::error(format!("{}: {reason}", storage.examined))
-                    .because("this user cannot write there; if the server runs as another one, that may be right")
+                    .because(
+                        "the current user cannot write to this directory; this may be expected if the server runs as \
+                         another user",
+                    )
                     .remedy(format!("{owner} {dir}"))
-                    .remedy("look again as the server's user: sudo -u ringkeeper ringkeeper doctor"),
+                    .remedy("run the check as the server's user: sudo -u ringkeeper ringkeeper doctor"),
             );
         }
         Some(match storage.in_use_by {
             Some(pid) => Verdict::note(format!("{dir} is in use by process {pid}"))
-                .because("the figures below are those of a disk that has work"),
-            None if !storage.exists => Verdict::ok(format!("{dir} will be made; {} was examined", storage.examined)),
+                .because("the results below were measured on a disk that is in use"),
+            None if !storage.exists => {
+                Verdict::ok(format!("{dir} will be created; checked {} instead", storage.examined))
+            }
             None => Verdict::ok(dir.as_str()),
         })
     })
@@ -94,10 +99,10 @@ fn check_mount(mount: &Mount, durable: bool) -> Verdict {
     let found = format!("{kind} on {source}, mounted at {point}");
     let has = |option: &str| options.iter().any(|one| one == option);
     if has("nobarrier") || has("barrier=0") {
-        let found = format!("{found} without barriers");
+        let found = format!("{found} without write barriers");
         let verdict = if durable { Verdict::error(found) } else { Verdict::note(found) };
         return verdict
-            .because("a sync does not flush the device's cache, so a loss of power takes writes that were acknowledged")
+            .because("fsync does not flush the device's write cache, so a power failure can lose acknowledged writes")
             .remedy(format!("mount -o remount,barrier {point}, and remove nobarrier from /etc/fstab"));
     }
     if GOOD.contains(&kind.as_str()) {
@@ -109,7 +114,7 @@ fn check_mount(mount: &Mount, durable: bool) -> Verdict {
     match CONCERNS.iter().find(|(names, ..)| is_of(names)) {
         Some((_, severity, why, remedy)) => Verdict::new(*severity, found).because(*why).remedy(*remedy),
         None => Verdict::note(found)
-            .because("nothing is known here about the log on this file system; ext4 and xfs are tested"),
+            .because("the transaction log has not been tested on this file system; ext4 and xfs are tested"),
     }
 }
 
@@ -119,18 +124,18 @@ pub(super) fn direct(facts: &Facts) -> Vec<Verdict> {
         let coarse = coarse.max().filter(|bytes| *bytes > BLOCK);
         if let Some(unit) = coarse {
             return Some(
-                Verdict::error(format!("only in units of {}", bytes(unit)))
-                    .because("the log writes in units of 4 KiB")
+                Verdict::error(format!("requires a block size of {}", bytes(unit)))
+                    .because("the transaction log is written in 4 KiB blocks")
                     .remedy("use a device or file system with blocks of 4 KiB or less"),
             );
         }
         let unit = storage.alignment.map_or(String::new(), |unit| format!(", aligned to {unit} bytes"));
         Some(match storage.direct? {
-            true => Verdict::ok(format!("works{unit}")),
-            false => Verdict::warning("not accepted by this file system")
+            true => Verdict::ok(format!("supported{unit}")),
+            false => Verdict::warning("not supported by this file system")
                 .because(
-                    "the log goes through the page cache, by a thread: every write is copied, and a failed \
-                     write can look well until the next start",
+                    "a thread writes the transaction log through the page cache: every write is copied, and a failed \
+                     write can go unnoticed until the next start",
                 )
                 .remedy("use ext4 or xfs"),
         })
@@ -145,7 +150,7 @@ pub(super) fn write_cache(facts: &Facts) -> Vec<Verdict> {
             return None;
         }
         let is_volatile = devices.into_iter().any(|(_, cache)| cache == "write back");
-        let what = if is_volatile { "a volatile cache, which each sync flushes" } else { "what is written is safe" };
+        let what = if is_volatile { "volatile cache, flushed by every fsync" } else { "completed writes are durable" };
         Some(Verdict::ok(format!("{}: {what}", told.join(", "))))
     })
 }
@@ -158,12 +163,12 @@ pub(super) fn scheduler(facts: &Facts) -> Vec<Verdict> {
             return Some(
                 Verdict::note(format!("{name} {}", device.scheduler.as_deref().unwrap_or_default()))
                     .because(
-                        "it waits for more requests of one process while others are due; a log writes one \
-                         small request after the other",
+                        "this scheduler idles, waiting for more requests from one process while others are queued; \
+                         the transaction log issues small writes one after another",
                     )
                     .remedy(format!("echo mq-deadline > /sys/block/{name}/queue/scheduler"))
                     .remedy(
-                        "to keep it, a rule of udev: ACTION==\"add|change\", KERNEL==\"sd*|vd*|nvme*\", \
+                        "to persist it, add a udev rule: ACTION==\"add|change\", KERNEL==\"sd*|vd*|nvme*\", \
                          ATTR{queue/scheduler}=\"mq-deadline\"",
                     ),
             );
@@ -182,17 +187,17 @@ pub(super) fn space(facts: &Facts) -> Vec<Verdict> {
         // A new snapshot is written before an older one is removed, beside those that are kept.
         let snapshots = storage.snapshot.unwrap_or(0) * 2;
         let need = facts.wanted.segment_bytes * FEW_SEGMENTS + snapshots;
-        let why = "a full disk stops writes: the server refuses them and goes on with reads";
+        let why = "when the disk is full, the server rejects writes and continues to serve reads";
         Some(if free < need {
-            Verdict::error(format!("{found}; the log and its snapshots need {}", bytes(need)))
+            Verdict::error(format!("{found}; the transaction log and snapshots need {}", bytes(need)))
                 .because(why)
-                .remedy(format!("make room in {}, or choose another directory", storage.examined))
+                .remedy(format!("free disk space in {}, or choose another directory", storage.examined))
         } else if (free as f64) < size as f64 * LITTLE_SPACE {
-            Verdict::warning(found).because(why).remedy("make room: a full file system is also a slow one")
+            Verdict::warning(found).because(why).remedy("free disk space: a nearly full file system is also slower")
         } else if storage.free_inodes.is_some_and(|inodes| inodes < FEW_INODES) {
-            Verdict::warning(format!("{found}, and {} inodes", storage.free_inodes.unwrap_or(0)))
-                .because("without a free inode no file can be made, however much space there is")
-                .remedy("remove small files: df -i shows where")
+            Verdict::warning(format!("{found}, but only {} free inodes", storage.free_inodes.unwrap_or(0)))
+                .because("no file can be created without a free inode, even if there is free space")
+                .remedy("delete unneeded small files; df -i shows inode usage")
         } else {
             Verdict::ok(found)
         })
@@ -207,19 +212,19 @@ pub(super) fn log_device(facts: &Facts) -> Vec<Verdict> {
         return Vec::new();
     }
     if !of_log.iter().any(|name| of_data.contains(name)) {
-        return vec![Verdict::ok(format!("{}, apart from the data's", of_log.join(", ")))];
+        return vec![Verdict::ok(format!("{}, separate from the data directory", of_log.join(", ")))];
     }
     let turns = log.devices.iter().any(|device| device.rotational == Some(true)) && !facts.kernel.virtual_machine;
-    let found = format!("{}, with the data", of_log.join(", "));
+    let found = format!("{}, shared with the data directory", of_log.join(", "));
     vec![match turns {
         false => Verdict::ok(found),
-        true => Verdict::warning(format!("{found}; it turns"))
-            .because("the head leaves the log for each snapshot and comes back for the next write")
-            .remedy("dataLogDir=DIR on a device of its own, best of all a solid-state one"),
+        true => Verdict::warning(format!("{found}; rotational disk"))
+            .because("snapshots make the disk seek away from the transaction log, which delays the next write")
+            .remedy("set dataLogDir to a directory on a dedicated device, preferably an SSD"),
     }]
 }
 
-/// Median from which on clients notice the disk more than anything else: every lone write waits for it.
+/// Median from which on clients notice the disk more than anything else: every durable write waits for it.
 const SLOW_P50_US: f64 = 5_000.0;
 /// 99th percentile from which on the slowest writes bother clients.
 const SLOW_P99_US: f64 = 20_000.0;
@@ -237,14 +242,14 @@ pub(super) fn log_writes(facts: &Facts) -> Vec<Verdict> {
     let mut verdicts: Vec<Verdict> = failed
         .map(|(driver, reason)| {
             Verdict::note(format!("{driver} cannot be used: {reason}"))
-                .because("the server does not start with it; auto uses a thread then")
-                .remedy("log.driver=auto, which is the default")
+                .because("the server will not start with this driver; log.driver=auto falls back to the thread driver")
+                .remedy("use log.driver=auto (the default)")
         })
         .collect();
     verdicts.extend(facts.log_failure.as_ref().map(|reason| {
         Verdict::error(reason.as_str())
-            .because("the log could not be written as the server would write it")
-            .remedy("look at the kernel's messages: dmesg | tail")
+            .because("a test write to a transaction log failed, and the server writes its log the same way")
+            .remedy("check the kernel log: dmesg | tail")
     }));
     if let Some((driver, times)) = best(&facts.log) {
         verdicts.push(speed(facts, driver, times));
@@ -255,25 +260,25 @@ pub(super) fn log_writes(facts: &Facts) -> Vec<Verdict> {
 
 fn speed(facts: &Facts, driver: &str, times: Percentiles) -> Verdict {
     let Percentiles { p50, p99, max, .. } = times;
-    let found = format!("{} by {driver}, 99 % within {}, the longest {}", micros(p50), micros(p99), micros(max));
-    let why = "no durable write is answered sooner than a quorum's disks allow";
-    let remedy = "a device with power-loss protection (enterprise NVMe) syncs in 20 to 50 µs; put the log on one \
-         with dataLogDir";
+    let found = format!("p50 {} with {driver}, p99 {}, max {}", micros(p50), micros(p99), micros(max));
+    let why = "a durable write is acknowledged only after an fsync on a quorum, so disk latency adds to every write";
+    let remedy = "put the transaction log (dataLogDir) on a device with power-loss protection (enterprise NVMe), \
+                  where an fsync takes 20 to 50 µs";
     if max > facts.wanted.silence_min_ms as f64 * 1e3 && facts.wanted.peers > 0 {
         return Verdict::warning(found)
             .because(format!(
-                "a leader whose disk hangs longer than ensemble.silence.min.ms={} slows the ensemble \
-                 down until others have voted",
+                "if the leader's disk stalls for longer than ensemble.silence.min.ms={}, the ensemble slows down \
+                 until the other servers elect a new leader",
                 facts.wanted.silence_min_ms
             ))
-            .remedy("look for what else uses the disk (iostat -x 1), or for a failing one (smartctl -a, dmesg)")
+            .remedy("check for other I/O on the disk (iostat -x 1), or for a failing disk (smartctl -a, dmesg)")
             .remedy(remedy);
     }
     if p50 > SLOW_P50_US || p99 > SLOW_P99_US {
         return Verdict::warning(found)
             .because(why)
             .remedy(remedy)
-            .remedy("look for what else uses the disk: iostat -x 1");
+            .remedy("check for other I/O on the disk: iostat -x 1");
     }
     Verdict::ok(found)
 }
@@ -283,13 +288,14 @@ fn honesty(facts: &Facts, times: Percentiles) -> Option<Verdict> {
     let devices = &facts.log_storage()?.devices;
     let is_volatile = devices.iter().any(|device| device.write_cache.as_deref() == Some("write back"));
     (is_volatile && times.p50 < TOO_QUICK_US).then(|| {
-        Verdict::warning(format!("a sync takes {}, although the device has a volatile cache", micros(times.p50)))
+        Verdict::warning(format!("an fsync takes only {}, although the device has a volatile cache", micros(times.p50)))
             .because(
-                "no such cache is flushed so quickly: the device, or the hypervisor below (cache=unsafe), may \
-                 ignore it, and a loss of power would take acknowledged writes",
+                "a volatile cache cannot be flushed that quickly: the device or the hypervisor (cache=unsafe) may be \
+                 ignoring flushes, so a power failure could lose acknowledged writes",
             )
             .remedy(
-                "ask who runs the hypervisor or array what a flush is worth; test it by cutting the power under load",
+                "ask the operator of the hypervisor or storage array whether flushes are honored; test it by cutting \
+                 the power under load",
             )
     })
 }

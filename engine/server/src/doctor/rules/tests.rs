@@ -102,7 +102,7 @@ fn why_a_ring_is_refused() {
         assert_eq!(says(&facts, "io_uring").0, Error, "without it the server does not start");
     };
     case(libc::EPERM, Some(2), false, "sysctl -w kernel.io_uring_disabled=0");
-    case(libc::EPERM, Some(0), true, "a seccomp filter is in force");
+    case(libc::EPERM, Some(0), true, "a seccomp filter is active");
     case(libc::EPERM, None, true, "deploy/container/seccomp.json");
     case(libc::ENOSYS, None, false, "no io_uring");
     case(libc::ENOMEM, Some(0), false, "LimitMEMLOCK");
@@ -142,8 +142,8 @@ fn memory_by_what_is_kept_in_it() {
     assert_eq!(with(128 << 20, 0, 0).0, Error);
     assert_eq!(with(140 << 20, 0, 0).0, Warning);
     let (severity, text) = with(1 << 30, 0, 64 << 20);
-    assert!(severity == Ok && text.contains("about 3.4 million nodes"), "{text}");
-    assert!(with(1 << 30, 2, 64 << 20).1.contains("about 1.7 million nodes"), "two copies");
+    assert!(severity == Ok && text.contains("about 3.4 million znodes"), "{text}");
+    assert!(with(1 << 30, 2, 64 << 20).1.contains("about 1.7 million znodes"), "two copies");
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn log_writes() {
         says(&facts, "log writes")
     };
     let (severity, text) = with(210.0, 900.0, 3_000.0, 2);
-    assert!(severity == Ok && text.contains("210 µs by uring-dsync, 99 % within 900 µs"), "{text}");
+    assert!(severity == Ok && text.contains("p50 210 µs with uring-dsync, p99 900 µs"), "{text}");
     assert_eq!(with(8_000.0, 9_000.0, 12_000.0, 0).0, Warning, "slow");
     assert_eq!(with(210.0, 40_000.0, 50_000.0, 0).0, Warning, "a long tail");
     let (severity, text) = with(210.0, 900.0, 300_000.0, 2);

@@ -130,14 +130,17 @@ impl ServerStatus {
     fn warnings(&self, log_room: bool) -> Vec<String> {
         let mut warnings = Vec::new();
         if !log_room {
-            warnings.push("its disk is full, writes are refused: free some space".to_owned());
+            warnings.push("disk full, writes are rejected: free disk space".to_owned());
         }
         if self.live.memory().short {
-            warnings.push("memory is short: delete nodes, or give it more (memory.limit.bytes)".to_owned());
+            warnings
+                .push("memory pressure: delete znodes, or give the server more memory (memory.limit.bytes)".to_owned());
         }
         let ahead = self.live.clock_difference();
         if self.ensemble.is_some() && ahead.abs() > TOLERATED_MS {
-            warnings.push(format!("its clock differs by {ahead} ms from most others: correct it"));
+            warnings.push(format!(
+                "clock skew: the clock differs by {ahead} ms from the majority of servers; synchronize it (NTP)"
+            ));
         }
         warnings
     }

@@ -193,7 +193,9 @@ impl Worker {
         if let Some(ensemble) = &self.status.ensemble {
             match MembershipFiles::start(&self.status.live.current().settings, ensemble) {
                 Ok(files) => assert!(self.membership_files.set(files).is_ok(), "links are made once"),
-                Err(error) => tracing::error!(%error, "changed members will not be written to files"),
+                Err(error) => {
+                    tracing::error!(%error, "membership changes will not be written to the configuration files")
+                }
             }
         }
         self.with_replica(|replica| replica.io.link(Box::new(peers)));

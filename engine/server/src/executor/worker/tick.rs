@@ -38,7 +38,8 @@ impl Worker {
             self.warnings.tell(now, frontend.limit_counts());
             self.login_failures.borrow_mut().tell(now, frontend.take_auth_failures());
             for client in frontend.take_confused() {
-                tracing::error!(%client, "an answer did not fit what the client had asked: its connection was closed. Please report this");
+                tracing::error!(%client, "internal error: a response did not match the client's request; closed the \
+                                          connection. Please report this bug");
             }
             sockets.tick(now);
             sockets.keep_waiting_alive(now, |conn| frontend.heard(conn));

@@ -91,7 +91,7 @@ impl Worker {
             drop((response, permit));
         };
         if let Err(error) = std::thread::Builder::new().name("four-letter".to_owned()).spawn(build) {
-            tracing::warn!(%error, word = request.word.name(), "cannot start a thread for a four-letter word");
+            tracing::warn!(%error, word = request.word.name(), "cannot start a thread for a four-letter command");
             return None;
         }
         let sockets = self.sockets.get()?;
