@@ -199,7 +199,7 @@ mod tests {
         servers.now += 1_000;
         servers.clocks[1].look(Duration::from_millis(servers.now as u64), servers.now);
         assert_eq!(servers.clocks[1].correction(), 0);
-        assert!(servers.clocks[1].news().is_some_and(|said| said.contains("agrees")));
+        assert!(servers.clocks[1].news().is_some_and(|said| said.contains("resolved")));
     }
 
     #[test]

@@ -299,7 +299,9 @@ mod tests {
         let tls = read(&format!("{secure}{more}")).unwrap().unwrap();
         assert_eq!(tls.key_store.unwrap().password, Password::Is("p".to_owned()));
         assert!(read("zookeeper.client.secure=true").unwrap_err().contains("trustStore"));
-        assert!(read(&format!("{secure}zookeeper.ssl.hostnameVerification=false")).unwrap_err().contains("pretend"));
+        assert!(
+            read(&format!("{secure}zookeeper.ssl.hostnameVerification=false")).unwrap_err().contains("impersonate")
+        );
         assert_eq!(read("zookeeper.sasl.client=true"), Ok(None));
     }
 }
