@@ -54,10 +54,22 @@ pub struct Row {
     pub others: u64,
     /// Transactions that the leader has applied and this server has not yet.
     pub behind: Option<Behind>,
-    /// Requests a second, since the answer before.
+    /// Requests per second since the previous response.
     pub requests: Option<f64>,
     /// Replies and events a second.
     pub replies: Option<f64>,
+}
+
+impl Row {
+    /// Returns the state for display. JSON output has `state` itself.
+    pub(crate) fn state_label(&self) -> &str {
+        match self.state.as_str() {
+            "asking" => "connecting",
+            "serves" => "serving",
+            "speaks TLS" => "requires TLS",
+            state => state,
+        }
+    }
 }
 
 /// Lag of a server behind the leader. Servers are polled at slightly different times: a few transactions under load are no lag.
@@ -73,7 +85,7 @@ pub enum Behind {
 pub struct Summary {
     pub servers: usize,
     pub serving: usize,
-    /// The leader, or the server that stands alone.
+    /// The leader, or the standalone server.
     pub leader: Option<String>,
     /// True if a polled server follows a leader, but no polled server leads.
     pub led_by_another: bool,
@@ -81,7 +93,7 @@ pub struct Summary {
     pub epoch: Option<u64>,
     /// Transactions a second.
     pub transactions: Option<f64>,
-    /// Requests a second at all servers.
+    /// Requests per second across all servers.
     pub requests: f64,
     pub connections: u64,
     /// The server whose clock is most wrong, and its milliseconds ahead of most others. `None` if all are right to a second.
@@ -164,7 +176,7 @@ impl Model {
         }
     }
 
-    /// Returns the hottest paths of all servers together; `None` if no server serves.
+    /// Returns the hottest paths of all servers together; `None` if no server is serving.
     pub fn hot(&self) -> Option<Hot> {
         let mut told = self.shown().filter_map(|server| Some(&server.sample()?.hot)).peekable();
         told.peek().is_some().then(|| Hot::together(told))
@@ -406,6 +418,7 @@ mod tests {
         model.take(1, SECOND, Answer::Silent(Trouble::NotServing(String::new())));
         let states: Vec<_> = model.rows().into_iter().map(|row| row.state).collect();
         assert_eq!(states, ["down: Connection refused", "no leader", "asking"]);
+        assert_eq!(model.rows()[2].state_label(), "connecting");
         let summary = model.summary();
         assert_eq!((summary.serving, summary.servers, summary.leader), (0, 3, None));
     }

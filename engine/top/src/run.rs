@@ -36,7 +36,7 @@ pub enum Form {
     Json,
 }
 
-/// Shows the view. Returns true if at least one server serves.
+/// Shows the view. Returns true if at least one server is serving.
 ///
 /// # Errors
 /// Those of the terminal, and of the output.
@@ -163,13 +163,13 @@ fn wrong_clock((server, ms): &(String, i64)) -> String {
 pub(crate) fn headlines(summary: &Summary) -> [String; 2] {
     let leader = match &summary.leader {
         Some(leader) => format!("leader {leader}"),
-        None if summary.led_by_another => "the leader is not among them (name all servers)".to_owned(),
+        None if summary.led_by_another => "leader not listed (specify all servers)".to_owned(),
         None => "no leader".to_owned(),
     };
     let epoch = summary.epoch.map_or_else(String::new, |epoch| format!(", epoch {epoch}"));
     let rate = |rate: Option<f64>| rate.map_or_else(|| "-".to_owned(), screen::rate);
     [
-        format!("{} of {} servers serve, {leader}{epoch}", summary.serving, summary.servers),
+        format!("{} of {} servers serving, {leader}{epoch}", summary.serving, summary.servers),
         format!(
             "{} txn/s, {} req/s, {} connections{}",
             rate(summary.transactions),
@@ -184,12 +184,16 @@ pub(crate) fn headlines(summary: &Summary) -> [String; 2] {
 pub(crate) fn hottest(hot: Option<&Hot>, most: usize) -> Vec<String> {
     match hot {
         None => Vec::new(),
-        Some(Hot::Unknown) => vec!["hottest paths: only Ringkeeper's servers tell them".to_owned()],
+        Some(Hot::Unknown) => vec!["hottest paths: only Ringkeeper servers report them".to_owned()],
         Some(Hot::NotAllowed) => {
-            vec!["hottest paths: not told; add hotp to 4lw.commands.whitelist on each server, and mntr and conf for the columns that are empty".to_owned()]
+            vec![
+                "hottest paths: unavailable; add hotp to 4lw.commands.whitelist on each server \
+                 (and mntr and conf to fill the empty columns)"
+                    .to_owned(),
+            ]
         }
         Some(Hot::Told(paths)) if paths.is_empty() => {
-            vec!["hottest paths: none yet (one request of 32 is looked at)".to_owned()]
+            vec!["hottest paths: none yet (1 in 32 requests is sampled)".to_owned()]
         }
         Some(Hot::Told(paths)) => {
             let line = |path: &HotPath| {
@@ -302,7 +306,7 @@ mod tests {
         let text = text(&ensemble());
         assert!(
             text.starts_with(
-                "2 of 3 servers serve, leader zk1.example.com:2181, epoch 5\n4096 txn/s, 60000 req/s, 240 connections\nSERVER"
+                "2 of 3 servers serving, leader zk1.example.com:2181, epoch 5\n4096 txn/s, 60000 req/s, 240 connections\nSERVER"
             ),
             "{text}"
         );

@@ -319,7 +319,10 @@ fn words(tls: Option<&Tls>, server: (&str, SocketAddr), patience: Duration) -> s
 }
 
 fn resolve(server: &str) -> std::io::Result<SocketAddr> {
-    server.to_socket_addrs()?.next().ok_or_else(|| std::io::Error::other("the name has no address"))
+    server
+        .to_socket_addrs()?
+        .next()
+        .ok_or_else(|| std::io::Error::other("the host name does not resolve to an address"))
 }
 
 #[cfg(test)]

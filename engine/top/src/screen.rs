@@ -59,7 +59,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, choice: &Choice) {
     frame.render_widget(Paragraph::new(paths), Rect { height: hot.height.saturating_sub(1), ..hot });
     frame.render_widget(Paragraph::new(clients), Rect { height: busy.height.saturating_sub(1), ..busy });
     draw_history(frame, model, history, choice);
-    frame.render_widget(Paragraph::new("q leaves   ↑ ↓ another server   space stands still"), keys);
+    frame.render_widget(Paragraph::new("q quit   ↑ ↓ select server   space pause"), keys);
 }
 
 /// Returns the hottest paths under a title, or the reason for having none.
@@ -84,7 +84,7 @@ fn busiest(clients: &Clients) -> Vec<Line<'static>> {
 
 fn headline(model: &Model, choice: &Choice) -> Paragraph<'static> {
     let summary = model.summary();
-    let title = if choice.paused { "ringkeeper top (standing still)" } else { "ringkeeper top" };
+    let title = if choice.paused { "ringkeeper top (paused)" } else { "ringkeeper top" };
     let whole = summary.serving == summary.servers && summary.leader.is_some();
     let style = if whole { Style::new() } else { alarm(choice) };
     let [who, what] = run::headlines(&summary);
@@ -123,7 +123,7 @@ fn details(row: &Row) -> Vec<Line<'static>> {
     let version = row.sample.as_ref().and_then(|sample| sample.version.clone()).unwrap_or_default();
     let mut lines = vec![Line::from(format!("{}  {version}", row.server))];
     if !row.serves {
-        lines.push(Line::from(format!("  {}", row.state)));
+        lines.push(Line::from(format!("  {}", row.state_label())));
         return lines;
     }
     let named = |title: &str| {
@@ -156,7 +156,7 @@ fn details(row: &Row) -> Vec<Line<'static>> {
 /// that the system could reclaim.
 fn memory(resident: &str, sample: &Sample) -> String {
     let Some(Allowance { used, limit, short }) = sample.allowance else { return resident.to_owned() };
-    let short = if short { " (short)" } else { "" };
+    let short = if short { " (memory pressure)" } else { "" };
     format!("{resident}, {} of {} allowed{short}", bytes(used), bytes(limit))
 }
 
@@ -170,7 +170,7 @@ fn draw_history(frame: &mut Frame<'_>, model: &Model, area: Rect, choice: &Choic
     let rates: Vec<u64> = rates.into_iter().rev().collect();
     let most = rates.iter().copied().max().unwrap_or(0);
     frame.render_widget(
-        Paragraph::new(format!("transactions a second, the latest at the right; at most {}", rate(most as f64))),
+        Paragraph::new(format!("transactions per second (newest on the right), peak {}", rate(most as f64))),
         title,
     );
     let style = if choice.colours { Style::new().fg(Color::Cyan) } else { Style::new() };
@@ -197,7 +197,7 @@ const fn column(title: &'static str, width: usize, text: bool, value: fn(&Row) -
 /// All columns, the most important ones first.
 pub const COLUMNS: [Column; 19] = [
     column("SERVER", 15, true, |row| Some(row.server.clone())),
-    column("ROLE", 9, true, |row| Some(row.state.clone())),
+    column("ROLE", 9, true, |row| Some(row.state_label().to_owned())),
     column("BEHIND", 6, false, |row| row.behind.map(lag)),
     column("REQ/S", 7, false, |row| row.requests.map(rate)),
     column("REPLY/S", 7, false, |row| row.replies.map(rate)),
@@ -254,7 +254,7 @@ fn wide(column: &Column, rows: &[Row]) -> usize {
 /// Returns a line of the table. A server that does not serve has only its name and the reason.
 pub fn line(cells: &[String], row: Option<&Row>) -> String {
     match row {
-        Some(row) if !row.serves => format!("{} {}", cells.first().map_or("", String::as_str), row.state),
+        Some(row) if !row.serves => format!("{} {}", cells.first().map_or("", String::as_str), row.state_label()),
         _ => cells.join(" ").trim_end().to_owned(),
     }
 }
@@ -278,7 +278,7 @@ fn sync(row: &Row) -> String {
         // The leader reports only connected learners.
         (Some(followers), _) => format!("{} of {} synced", followers.synced, followers.learners.max(row.others)),
         (None, Some(Behind::Epochs(_))) => "old epoch".to_owned(),
-        (None, _) if sample.role.as_deref() == Some("read-only") => "no majority".to_owned(),
+        (None, _) if sample.role.as_deref() == Some("read-only") => "no quorum".to_owned(),
         (None, _) => "serving".to_owned(),
     }
 }
@@ -438,7 +438,7 @@ pub(crate) mod tests {
     fn a_small_terminal_shows_the_important_things() {
         let screen = drawn(80, 24);
         let lines: Vec<&str> = screen.lines().collect();
-        assert_eq!(lines[1], "2 of 3 servers serve, leader zk1.example.com:2181, epoch 5");
+        assert_eq!(lines[1], "2 of 3 servers serving, leader zk1.example.com:2181, epoch 5");
         assert!(lines[3].ends_with("CONN"), "{screen}");
         assert!(lines[5].starts_with("> zk2.example.com:2181 follower       2   20000"), "{screen}");
         assert_eq!(lines[6], "  10.0.0.3:2181        down: Connection refused");
@@ -446,7 +446,7 @@ pub(crate) mod tests {
         assert!(screen.contains("memory -, 230M of 1024M allowed   descriptors 200"), "{screen}");
         assert_eq!(lines[13..15], ["READS/S WRITES/S  HOTTEST PATH", "   2500      0.8  /app/config"], "{screen}");
         assert!(lines[16].contains("BUSIEST CLIENT") && lines[17] == "  50.0%        6  10.0.0.7", "{screen}");
-        assert!(lines[23].starts_with("q leaves"), "{screen}");
+        assert!(lines[23].starts_with("q quit"), "{screen}");
     }
 
     #[test]

@@ -12,11 +12,11 @@ use std::time::Duration;
 /// Health of an ensemble.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Health {
-    /// All servers serve, and none needs attention.
+    /// All servers are serving, and none needs attention.
     Well,
     /// The ensemble serves, but something is wrong.
     Impaired,
-    /// No server serves.
+    /// No server is serving.
     Down,
 }
 
@@ -42,14 +42,14 @@ pub fn ask(servers: &HostList, discover: bool, tls: Option<&Tls>, patience: Dura
         let id = id.filter(|_| matches!(answer, Answer::Told(_)));
         match id.and_then(|id| Some((id, id_in_conf(name, tls, patience)?))) {
             Some((id, other)) if id != other => {
-                Answer::Unreachable(format!("server {other} answers there, not server {id}"))
+                Answer::Unreachable(format!("this address belongs to server {other}, not server {id}"))
             }
             _ => answer,
         }
     };
     let answers = thread::scope(|scope| {
         let asked: Vec<_> = names.iter().map(|server| scope.spawn(|| ask(server))).collect();
-        let failed = || Answer::Unreachable("it could not be asked".to_owned());
+        let failed = || Answer::Unreachable("the query failed".to_owned());
         asked.into_iter().map(|thread| thread.join().unwrap_or_else(|_| failed())).collect::<Vec<_>>()
     });
     Verdict::of(names.into_iter().map(|(name, _)| name).zip(answers).collect())
@@ -69,10 +69,15 @@ impl Verdict {
             serving.iter().find(|(_, sample)| has(sample)).map(|(name, _)| *name)
         };
         let leader = role(&["leader", "standalone"]);
-        let mut next: Vec<String> = servers.iter().filter_map(|(name, answer)| remedy(name, answer)).collect();
+        let is_quorum_lost = serving.is_empty() && servers.iter().any(|(_, answer)| has_no_leader(answer));
+        let mut next: Vec<String> = if is_quorum_lost {
+            quorum_recovery_steps(&servers)
+        } else {
+            servers.iter().filter_map(|(name, answer)| remedy(name, answer)).collect()
+        };
         let is_unnamed = leader.is_none() && role(&["follower", "observer"]).is_some();
         if is_unnamed || servers.len() == 1 && role(&["leader"]).is_some() {
-            next.push("name the other servers, too: the configuration does not tell their client ports".into());
+            next.push("specify the other servers too: the configuration does not list their client ports".into());
         }
         let leaders = serving.iter().filter(|(_, sample)| sample.role.as_deref() == Some("leader"));
         let leaders: Vec<&str> = leaders.map(|(name, _)| *name).collect();
@@ -80,18 +85,21 @@ impl Verdict {
             next.insert(
                 0,
                 format!(
-                    "{} all lead: unless an election has just ended, they are different ensembles",
+                    "multiple leaders ({}): unless an election has just finished, they belong to different ensembles",
                     leaders.join(", ")
                 ),
             );
         }
-        let of = format!("{} of {} servers serve", serving.len(), servers.len());
+        let of = format!("{} of {} servers serving", serving.len(), servers.len());
         let (health, summary) = match (leader, servers.len()) {
-            _ if serving.is_empty() => (Health::Down, "no server serves".to_owned()),
-            (Some(alone), 1) => (Health::Well, format!("{alone} serves")),
-            (Some(leader), _) => (Health::Well, format!("{of}; {leader} leads")),
-            (None, _) if is_unnamed => (Health::Well, format!("{of}, and follow a leader")),
-            (None, _) => (Health::Impaired, format!("{of}, to clients that only read: there is no leader")),
+            _ if is_quorum_lost => {
+                (Health::Down, format!("quorum lost, {} of {} servers running", running(&servers), servers.len()))
+            }
+            _ if serving.is_empty() => (Health::Down, "no server is serving".to_owned()),
+            (Some(alone), 1) => (Health::Well, format!("{alone} is serving")),
+            (Some(leader), _) => (Health::Well, format!("{of}; leader is {leader}")),
+            (None, _) if is_unnamed => (Health::Well, format!("{of}; the leader is not listed")),
+            (None, _) => (Health::Impaired, format!("{of}, in read-only mode: there is no leader")),
         };
         let health = if health == Health::Well && !next.is_empty() { Health::Impaired } else { health };
         Verdict { health, summary, next, servers }
@@ -104,7 +112,7 @@ impl Verdict {
     /// Returns the verdict as text for people.
     pub fn text(&self) -> String {
         let word = match self.health {
-            Health::Well => "well",
+            Health::Well => "healthy",
             Health::Impaired => "impaired",
             Health::Down => "down",
         };
@@ -128,7 +136,10 @@ impl Verdict {
                 Answer::Told(sample) => (true, sample.zxid.map(|zxid| format!("{zxid:#x}"))),
                 _ => (false, None),
             };
-            json!({"server": name, "serves": serves, "state": state(answer), "zxid": zxid})
+            // The JSON value of a server without a known role differs from the displayed one.
+            let has_no_role = matches!(answer, Answer::Told(sample) if sample.role.is_none());
+            let state = if has_no_role { "serves".to_owned() } else { state(answer) };
+            json!({"server": name, "serves": serves, "state": state, "zxid": zxid})
         };
         json!({
             "health": match self.health {
@@ -147,10 +158,50 @@ impl Verdict {
 /// Returns the role of a server, or the reason why it does not serve.
 pub fn state(answer: &Answer) -> String {
     match answer {
-        Answer::Told(sample) => sample.role.clone().unwrap_or_else(|| "serves".to_owned()),
+        Answer::Told(sample) => sample.role.clone().unwrap_or_else(|| "serving".to_owned()),
         Answer::Silent(trouble) => trouble.to_string(),
-        Answer::Unreachable(why) => format!("cannot be reached: {why}"),
+        Answer::Unreachable(why) => format!("unreachable: {why}"),
     }
+}
+
+/// Returns true if a server is running without a leader. With `leaderServes=no`, the leader does not serve either.
+fn has_no_leader(answer: &Answer) -> bool {
+    let Answer::Silent(Trouble::NotServing(reason)) = answer else { return false };
+    reason.is_empty() || reason.starts_with("no leader") && !reason.contains("leaderServes=no")
+}
+
+/// Counts the servers that are running, whether or not they are serving.
+fn running(servers: &[(String, Answer)]) -> usize {
+    let is_running = |answer: &Answer| !matches!(answer, Answer::Unreachable(_) | Answer::Silent(Trouble::Foreign));
+    servers.iter().filter(|(_, answer)| is_running(answer)).count()
+}
+
+/// Returns the next steps after quorum loss. A server without a leader does not report which members vote, so the
+/// number of servers to start assumes that the listed servers are the voters.
+fn quorum_recovery_steps(servers: &[(String, Answer)]) -> Vec<String> {
+    const NETWORK: &str = "check the network between the quorum ports (server.N in zoo.cfg)";
+    let (mut steps, mut stopped) = (Vec::new(), Vec::new());
+    for (name, answer) in servers {
+        match answer {
+            Answer::Unreachable(_) => stopped.push(name.as_str()),
+            Answer::Silent(Trouble::NotServing(reason)) if has_no_leader(answer) && !reason.contains("--leave ") => {}
+            _ => steps.extend(remedy(name, answer)),
+        }
+    }
+    if stopped.is_empty() {
+        steps.push(format!("check that a majority of the voters are running; if they are, {NETWORK}"));
+        return steps;
+    }
+    let needed = (servers.len() / 2 + 1).saturating_sub(running(servers)).clamp(1, stopped.len());
+    let which = match needed {
+        1 => stopped.join(" or "),
+        _ => format!("{needed} of {}", stopped.join(", ")),
+    };
+    let caveat = if servers.len() > 3 { " (observers do not count toward the quorum)" } else { "" };
+    let subject = if needed == 1 { "it" } else { "one" };
+    steps.push(format!("start {which}{caveat}; if {subject} exits, check its log"));
+    steps.push(format!("if {} running, {NETWORK}", if stopped.len() == 1 { "it is" } else { "they are" }));
+    steps
 }
 
 /// Returns the next step for one server, if anything is wrong with it.
@@ -160,31 +211,32 @@ fn remedy(name: &str, answer: &Answer) -> Option<String> {
         // Servers of earlier releases report figures without warnings.
         Answer::Told(sample) => {
             if sample.allowance.is_some_and(|allowance| allowance.short) {
-                format!("{name} is short of memory: delete nodes, or give it more (memory.limit.bytes)")
+                format!("{name} is under memory pressure: delete znodes, or give it more memory (memory.limit.bytes)")
             } else if let Some(ms) = sample.clock_ms.filter(|ms| ms.abs() > 1_000) {
-                format!("set the clock of {name}: it differs by {ms} ms from most others")
+                format!("synchronize the clock of {name}: it differs from most other servers by {ms} ms")
             } else {
                 return None;
             }
         }
         Answer::Silent(Trouble::NotServing(reason)) if reason.starts_with("disk full") => {
-            format!("make room on the disk of {name}: it goes on by itself then")
+            format!("free up disk space on {name}; the server then resumes automatically")
         }
         Answer::Silent(Trouble::NotServing(reason)) if reason.contains("--leave ") => {
-            format!("{name} names a command above: docs/disaster-recovery.md says when to use it")
+            format!("{name} suggests a recovery command above; see docs/disaster-recovery.md before you run it")
         }
         Answer::Silent(Trouble::NotServing(_)) => {
             format!(
-                "see that {name} reaches a majority of the others on the ports of the server lines; its log says whom it misses"
+                "check that {name} can reach a majority of the voters (counting itself) on the quorum ports \
+                 (server.N in zoo.cfg); its log lists the unreachable servers"
             )
         }
         Answer::Silent(Trouble::TooManyConnections) => {
             format!("close connections to {name}, or raise maxClientCnxns")
         }
-        Answer::Silent(Trouble::Tls) => format!("give --tls-ca FILE for {name}"),
-        Answer::Silent(Trouble::NotAllowed) => format!("add srvr to 4lw.commands.whitelist of {name}"),
-        Answer::Silent(Trouble::Foreign) => format!("look whether {name} is the client port"),
-        Answer::Unreachable(_) => format!("start the server of {name}, or look at its log if it does not stay"),
+        Answer::Silent(Trouble::Tls) => format!("pass --tls-ca FILE to connect to {name}"),
+        Answer::Silent(Trouble::NotAllowed) => format!("add srvr to 4lw.commands.whitelist on {name}"),
+        Answer::Silent(Trouble::Foreign) => format!("check that {name} is the client port"),
+        Answer::Unreachable(_) => format!("start {name}; if it exits, check its log"),
     })
 }
 
@@ -209,21 +261,31 @@ mod tests {
         let short =
             Answer::Told(Box::new(Sample { role: Some("leader".to_owned()), allowance: short, ..Sample::default() }));
         for (answers, health, summary, next) in [
-            (vec![told("follower"), told("leader")], Health::Well, "2 of 2 servers serve; zk1:2181 leads", ""),
-            (vec![told("leader"), told("leader")], Health::Impaired, "2 of 2 servers serve", "different ensembles"),
-            (vec![told("standalone")], Health::Well, "zk0:2181 serves", ""),
+            (vec![told("follower"), told("leader")], Health::Well, "2 of 2 servers serving; leader is zk1:2181", ""),
+            (vec![told("leader"), told("leader")], Health::Impaired, "2 of 2 servers serving", "different ensembles"),
+            (vec![told("standalone")], Health::Well, "zk0:2181 is serving", ""),
             (
                 vec![told("leader"), down()],
                 Health::Impaired,
-                "1 of 2 servers serve; zk0:2181 leads",
-                "start the server",
+                "1 of 2 servers serving; leader is zk0:2181",
+                "start zk1:2181;",
             ),
-            (vec![told("leader"), full()], Health::Impaired, "1 of 2 servers serve; zk0:2181 leads", "make room"),
-            (vec![short], Health::Impaired, "zk0:2181 serves", "short of memory"),
-            (vec![down(), full()], Health::Down, "no server serves", "start the server"),
-            (vec![told("read-only")], Health::Impaired, "1 of 1 servers serve, to clients that only read", ""),
-            (vec![told("follower")], Health::Impaired, "1 of 1 servers serve, and follow a leader", "name the other"),
-            (vec![told("leader")], Health::Impaired, "zk0:2181 serves", "name the other"),
+            (
+                vec![told("leader"), full()],
+                Health::Impaired,
+                "1 of 2 servers serving; leader is zk0:2181",
+                "free up disk space",
+            ),
+            (vec![short], Health::Impaired, "zk0:2181 is serving", "memory pressure"),
+            (vec![down(), full()], Health::Down, "no server is serving", "start zk0:2181;"),
+            (vec![told("read-only")], Health::Impaired, "1 of 1 servers serving, in read-only mode", ""),
+            (
+                vec![told("follower")],
+                Health::Impaired,
+                "1 of 1 servers serving; the leader is not listed",
+                "specify the other",
+            ),
+            (vec![told("leader")], Health::Impaired, "zk0:2181 is serving", "specify the other"),
         ] {
             let found = verdict(&answers);
             assert!(found.health == health && found.summary.starts_with(summary), "{found:?}");
@@ -231,8 +293,66 @@ mod tests {
         }
         let text = verdict(&[told("leader"), full()]).text();
         assert!(
-            text.starts_with("impaired: ") && text.contains("  zk1:2181  it runs and does not serve: disk full"),
+            text.starts_with("impaired: ") && text.contains("  zk1:2181  server is running but not serving: disk full"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn text_says_healthy_and_json_says_well() {
+        let found = verdict(&[told("standalone")]);
+        assert!(found.text().starts_with("healthy: zk0:2181 is serving\n"), "{found:?}");
+        assert_eq!(found.json()["health"], "well");
+    }
+
+    fn not_serving(reason: &str) -> Answer {
+        Answer::Silent(Trouble::NotServing(reason.to_owned()))
+    }
+
+    fn stopped() -> Answer {
+        Answer::Unreachable("Connection refused".to_owned())
+    }
+
+    #[test]
+    fn one_more_server_restores_the_quorum_of_three() {
+        // ZooKeeper gives no reason.
+        for reason in ["", "no leader: no quorum"] {
+            let found = verdict(&[not_serving(reason), stopped(), stopped()]);
+            assert!(found.text().starts_with("down: quorum lost, 1 of 3 servers running\n"), "{found:?}");
+            assert_eq!(
+                found.next,
+                [
+                    "start zk1:2181 or zk2:2181; if it exits, check its log",
+                    "if they are running, check the network between the quorum ports (server.N in zoo.cfg)",
+                ]
+            );
+        }
+    }
+
+    #[test]
+    fn the_first_step_after_quorum_loss_depends_on_the_running_servers() {
+        let up = || not_serving("");
+        for (answers, step) in [
+            (
+                vec![up(), stopped(), stopped(), stopped(), stopped()],
+                "start 2 of zk1:2181, zk2:2181, zk3:2181, zk4:2181 (",
+            ),
+            (vec![up(), up(), stopped(), stopped(), stopped()], "start zk2:2181 or zk3:2181 or zk4:2181 ("),
+            (vec![up(), up(), stopped()], "start zk2:2181;"),
+            (vec![up(), up(), up()], "check that a majority of the voters are running"),
+            (vec![up()], "check that a majority of the voters are running"),
+            (vec![up(), not_serving("disk full"), stopped()], "free up disk space on zk1:2181"),
+            (vec![not_serving("no leader: restart with --leave 1"), stopped()], "zk0:2181 suggests a recovery command"),
+        ] {
+            let found = verdict(&answers);
+            assert!(found.summary.starts_with("quorum lost") && found.next[0].starts_with(step), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn quorum_loss_is_reported_only_if_a_server_has_no_leader() {
+        for answer in [stopped(), not_serving("disk full"), not_serving("no leader: leaderServes=no")] {
+            assert_eq!(verdict(&[answer]).summary, "no server is serving");
+        }
     }
 }
