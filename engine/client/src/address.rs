@@ -19,15 +19,13 @@ pub struct HostList {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum AddressError {
     /// No host between two commas, or none at all.
-    #[error("'{0}' names no server; the form is host:port,host:port/path")]
+    #[error("missing host in '{0}'; expected host:port,host:port/path")]
     NoHost(String),
     /// The text after the colon is not a port.
-    #[error(
-        "'{0}' has no valid port behind the colon; the form is host:port (an IPv6 address in brackets: [::1]:2181)"
-    )]
+    #[error("invalid port in '{0}'; expected host:port (put an IPv6 address in brackets: [::1]:2181)")]
     Port(String),
     /// The text after the hosts is not a path.
-    #[error("the path behind the servers is not valid: {0}")]
+    #[error("invalid chroot path in the connect string: {0}")]
     Chroot(#[from] path::PathError),
 }
 

@@ -31,7 +31,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Creates options with ZooKeeper's default session timeout (30 s), and a second of patience.
+    /// Creates options with ZooKeeper's default session timeout (30 s), and a 1 s wait for a connection.
     pub const fn new(servers: HostList) -> Options {
         Options {
             servers,

@@ -58,7 +58,7 @@ impl Connection {
         connection.wire.write_all(&out)?;
         let frame = connection
             .frame_before(deadline)?
-            .ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "it accepts connections but does not answer"))?;
+            .ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "server accepts connections but does not respond"))?;
         let response = ConnectResponse::decode(&frame).map_err(foreign)?;
         let Ok(timeout @ 1..) = u64::try_from(response.timeout_ms) else { return Ok(Opened::Expired) };
         let granted = Granted {
@@ -90,17 +90,19 @@ impl Connection {
             append_request(&mut out, 0, &Request::Sasl { token: Some(&said) });
             self.wire.write_all(&out)?;
             let frame = self.frame_before(deadline)?;
-            let frame =
-                frame.ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "it does not answer a login by SASL"))?;
+            let frame = frame
+                .ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "server does not respond to SASL authentication"))?;
             let (header, body) = ReplyHeader::decode(&frame).map_err(foreign)?;
             if header.err != 0 {
-                return Ok(Err("wrong name, password or ticket".to_owned()));
+                return Ok(Err("wrong user name, password or ticket".to_owned()));
             }
             let token = Reader::new(body).buffer().map_err(foreign)?;
             if initiator.has_said_all() {
                 return Ok(initiator.finish(token.unwrap_or_default()));
             }
-            let Some(token) = token else { return Ok(Err("nobody can log in by SASL there".to_owned())) };
+            let Some(token) = token else {
+                return Ok(Err("SASL authentication is not enabled on the server".to_owned()));
+            };
             heard = token.to_vec();
         }
     }
@@ -137,7 +139,7 @@ impl Connection {
 }
 
 fn foreign(error: impl fmt::Display) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("not ZooKeeper's protocol: {error}"))
+    io::Error::new(ErrorKind::InvalidData, format!("not the ZooKeeper protocol: {error}"))
 }
 
 type Begin = dyn Fn(&str) -> Result<Box<dyn Initiator>, String> + Send + Sync;
@@ -198,15 +200,15 @@ impl Wire {
     /// timeouts give it.
     pub(crate) fn over(mut tcp: TcpStream, tls: Option<&Tls>, host: &str, patience: Duration) -> io::Result<Wire> {
         let Some(Tls(config)) = tls else { return Ok(Wire::Plain(Arc::new(tcp))) };
-        let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            io::Error::new(ErrorKind::InvalidInput, format!("{host} is no name that a certificate could have"))
-        })?;
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host} is not a valid TLS server name")))?;
         let mut session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
         tcp.set_read_timeout(Some(patience))?;
         session.complete_io(&mut tcp).map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => {
-                io::Error::new(ErrorKind::TimedOut, "it accepts connections but does not speak TLS")
-            }
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => io::Error::new(
+                ErrorKind::TimedOut,
+                "server accepts connections but does not respond to the TLS handshake",
+            ),
             kind => io::Error::new(kind, format!("TLS: {error}")),
         })?;
         // No limit is needed: the amount of buffered data is bounded elsewhere.

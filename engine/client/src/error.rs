@@ -46,10 +46,10 @@ pub enum Error {
     #[error(transparent)]
     Address(#[from] AddressError),
     /// The server's answer cannot be decoded.
-    #[error("the server's answer cannot be read: {0}")]
+    #[error("cannot decode the server's response: {0}")]
     Protocol(#[from] ReadError),
     /// The answer does not belong to the request: the server speaks another protocol.
-    #[error("the server's answer does not belong to the request")]
+    #[error("the server's response does not match the request")]
     Mismatch,
 }
 

@@ -36,13 +36,13 @@ pub fn ask_over(
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "no complete answer"));
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a complete response"));
         }
         stream.set_read_timeout(left)?;
         match stream.read(&mut chunk) {
             Ok(0) => return Ok(String::from_utf8_lossy(&answer).into_owned()),
             Ok(n) if answer.len() as u64 + n as u64 <= MAX_ANSWER => answer.extend_from_slice(&chunk[..n]),
-            Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "the answer has no end")),
+            Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "the response exceeds 64 MiB")),
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
             // Some servers reset a connection after their answer.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset && !answer.is_empty() => {

@@ -142,11 +142,10 @@ impl Session {
             None if error.kind() == ErrorKind::UnexpectedEof
                 && four_letter::ask(address, "srvr", ATTEMPT.0).is_ok_and(|told| told.contains("Mode: read-only")) =>
             {
-                "it has no leader, and serves only clients that read (with -r)".to_owned()
+                "server has no leader and accepts only read-only clients (-r)".to_owned()
             }
             None if error.kind() == ErrorKind::UnexpectedEof => {
-                "it serves others, and gives no new session now: it is short of memory, or has enough sessions"
-                    .to_owned()
+                "server is rejecting new sessions: it is under memory pressure or at its session limit".to_owned()
             }
             None => brief(error),
         }
@@ -229,7 +228,7 @@ impl Session {
                     }
                 }
                 Ok(None) if Instant::now() >= dead_at => {
-                    return io::Error::new(io::ErrorKind::TimedOut, "the server has fallen silent");
+                    return io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the server to respond");
                 }
                 Ok(None) => {
                     let mut out = Vec::new();

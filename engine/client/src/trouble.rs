@@ -25,7 +25,7 @@ pub enum Trouble {
 }
 
 impl Trouble {
-    /// Evaluates the answer to `srvr`. `None`: the server serves.
+    /// Evaluates the answer to `srvr`. `None`: the server is serving.
     pub fn of(srvr: &str) -> Option<Trouble> {
         if srvr.contains("not currently serving requests") {
             let reason = srvr.lines().find_map(|line| line.strip_prefix("Reason: "));
@@ -88,15 +88,15 @@ impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Trouble::NotServing(reason) if reason.is_empty() => {
-                "it runs and has no leader, or is still starting: a majority of the servers must run and reach each other"
+                "server has no leader or is still starting: a majority of the voters must be running and connected"
             }
-            Trouble::NotServing(reason) => return write!(f, "it runs and does not serve: {reason}"),
+            Trouble::NotServing(reason) => return write!(f, "server is running but not serving: {reason}"),
             Trouble::TooManyConnections => {
-                "it closes new connections at once: there are too many, from this address (maxClientCnxns) or in all"
+                "server closes new connections: too many connections from this address (maxClientCnxns) or in total"
             }
-            Trouble::Tls => "it speaks TLS on this port",
-            Trouble::NotAllowed => "it does not say how it is: 4lw.commands.whitelist does not have srvr",
-            Trouble::Foreign => "this is no client port of a server without TLS",
+            Trouble::Tls => "server requires TLS on this port",
+            Trouble::NotAllowed => "server does not report its status: srvr is not in 4lw.commands.whitelist",
+            Trouble::Foreign => "not a plaintext ZooKeeper client port",
         })
     }
 }

@@ -114,7 +114,7 @@ fn delete_all(client: &Client, path: &str, batch: usize, tell: Tell<'_>) -> Resu
             Err(Failure {
                 words: "Failed to delete some node(s) in the subtree!".to_owned(),
                 hint: Some(format!(
-                    "{}: a node was made or is protected; `ls -R {path}` shows what is left",
+                    "{}: a znode was created concurrently or is protected; `ls -R {path}` shows what is left",
                     why.words
                 )),
                 ..why
@@ -165,7 +165,7 @@ fn set_acls(client: &Client, root: &str, acl: &[Acl], version: i32) -> Result<()
     })?;
     let Some(error) = first else { return Ok(()) };
     let mut failure = Failure::from(error);
-    failure.words += &format!(" ({refused} nodes keep their ACL)");
+    failure.words += &format!(" (ACL unchanged on {refused} znodes)");
     Err(failure)
 }
 
@@ -179,7 +179,7 @@ fn reconfigure(
     let of_file = match change {
         Membership::File(file) => {
             let text = std::fs::read_to_string(file).map_err(|error| {
-                let hint = Some("it needs the server.N= lines of all members, as in zoo.cfg");
+                let hint = Some("the file must contain the server.N entries of all members, as in zoo.cfg");
                 Failure::new(status::USAGE, format!("Error processing {file}: {error}"), hint)
             })?;
             members(&text)

@@ -23,12 +23,12 @@ pub mod status {
 
 /// Exit statuses in words, for `--help`.
 pub const EXIT_STATUSES: &str = "\
-Exit status (of several commands, that of the first one that failed):
-    0  done                            5  the node exists
-    1  refused or failed               6  the node has children
-    2  wrong command line or flags     7  the version does not match
-    3  no connection, or it was lost   8  no permission
-    4  no such node                  127  no such command";
+Exit status (with several commands, that of the first failure):
+    0  success                         5  znode already exists
+    1  rejected or failed              6  znode has children
+    2  invalid command line or flags   7  version mismatch
+    3  connection failed or lost       8  permission denied
+    4  znode does not exist          127  unknown command";
 
 /// Converts an exit status to zkCli.sh's, which does not tell reasons apart.
 pub(crate) fn of_zkcli(status: u8) -> u8 {
@@ -108,28 +108,30 @@ fn words(error: &Error) -> String {
 
 fn hint(error: &Error) -> Option<String> {
     Some(match error {
-        Error::NoServer { tried, .. } if tried.contains(": it ") => {
-            format!("{tried}; `ringkeeper status` tells of all servers")
+        // The client's diagnoses of a reachable server begin with "server".
+        Error::NoServer { tried, .. } if tried.contains(": server ") => {
+            format!("{tried}; `ringkeeper status` shows the state of all servers")
         }
         Error::NoServer { tried, .. } => {
-            let tried = if tried.is_empty() { "no server answered" } else { tried };
+            let tried = if tried.is_empty() { "no server responded" } else { tried };
             format!(
-                "{tried}; is it the client port of a running server? Another one is named by --server host:port; one that \
-                 speaks TLS wants --tls-ca FILE, too, and mostly a certificate of yours (--tls-cert FILE)"
+                "{tried}; check that this is the client port of a running server, or choose another with \
+                 --server host:port; a TLS port also needs --tls-ca FILE, and usually a client certificate \
+                 (--tls-cert FILE)"
             )
         }
         Error::ConnectionLost { .. } => {
-            "the connection was lost before the answer came: look whether it was done before you repeat it; a server also \
-             closes it on a request that is larger than its jute.maxbuffer (1 MiB by default)"
+            "the connection was lost before the response arrived: check whether the request was applied before you \
+             retry; a server also closes the connection if a request exceeds its jute.maxbuffer (1 MiB by default)"
                 .to_owned()
         }
-        Error::SessionExpired => "the session's ephemeral nodes are gone; `connect` begins a new session".to_owned(),
+        Error::SessionExpired => "the session's ephemeral znodes are gone; `connect` opens a new session".to_owned(),
         Error::AuthFailed => {
-            "the server does not know the scheme or did not accept the identity, which ends the session; `connect` begins a new one"
+            "unknown authentication scheme or rejected credentials: the session is closed; `connect` opens a new one"
                 .to_owned()
         }
-        Error::Closed => "`connect` begins a new session".to_owned(),
-        Error::Path(_) => "a path is absolute and has no slash at its end, as in /app/config".to_owned(),
+        Error::Closed => "`connect` opens a new session".to_owned(),
+        Error::Path(_) => "a path must be absolute and have no trailing slash, as in /app/config".to_owned(),
         Error::Refused { code, path } => return of_code(*code, path.as_deref().unwrap_or("/")),
         Error::Address(_) | Error::Protocol(_) | Error::Mismatch => return None,
     })
@@ -138,31 +140,32 @@ fn hint(error: &Error) -> Option<String> {
 fn of_code(code: i32, path: &str) -> Option<String> {
     let parent = parent(path);
     Some(match code {
-        code::NO_NODE => format!("`ls {parent}` shows what is there"),
+        code::NO_NODE => format!("`ls {parent}` shows which znodes exist"),
         code::NO_CHILDREN_FOR_EPHEMERALS => {
-            format!("{parent} goes with its session; only nodes that stay have children")
+            format!("{parent} is ephemeral (deleted with its session); only persistent znodes can have children")
         }
         code::NODE_EXISTS => format!("`set {path} DATA` changes its data; `create -s` appends a number to the name"),
-        code::NOT_EMPTY => format!("`deleteall {path}` deletes it with everything below it"),
-        code::BAD_VERSION => format!("`stat {path}` shows the versions; without -v any will do"),
+        code::NOT_EMPTY => format!("`deleteall {path}` deletes it recursively"),
+        code::BAD_VERSION => format!("`stat {path}` shows the current versions; omit -v to match any version"),
         code::NO_AUTH => {
-            format!("`getAcl {path}` shows who may; `addauth scheme auth` adds an identity to this session")
+            format!("`getAcl {path}` shows the ACL; `addauth scheme auth` adds an identity to this session")
         }
         code::INVALID_ACL => {
-            "a digest is digest:user:BASE64:perms; auth::perms needs an `addauth` before; an empty ACL is none"
+            "a digest entry is digest:user:BASE64:perms; auth::perms requires `addauth` first; an ACL cannot be empty"
                 .to_owned()
         }
-        code::QUOTA_EXCEEDED => format!("`listquota` of {parent} or a node above it shows the limit"),
-        code::NOT_READ_ONLY => "this server has lost the majority and takes no writes; try another one".to_owned(),
-        code::NO_WATCHER => "this session has left no such watch on it".to_owned(),
-        code::UNIMPLEMENTED => "this server, or its configuration, does not know this request".to_owned(),
+        code::QUOTA_EXCEEDED => format!("`listquota` on {parent} or one of its ancestors shows the limit"),
+        code::NOT_READ_ONLY => "this server has lost quorum and is read-only; try another server".to_owned(),
+        code::NO_WATCHER => "this session has no such watch on the znode".to_owned(),
+        code::UNIMPLEMENTED => "this server does not support the request, or its configuration disables it".to_owned(),
         code::RECONFIG_DISABLED => {
-            "give every server reconfigEnabled=true, and restart them one after the other; until then members change by \
-             their server lines and such restarts"
+            "set reconfigEnabled=true on every server and do a rolling restart; without it, change the membership by \
+             editing the server.N entries and doing a rolling restart"
                 .to_owned()
         }
         code::THROTTLED_OP => {
-            "the server is short of memory, or overloaded, and has not done it; reading and deleting still work"
+            "the server is under memory pressure or overloaded and did not apply the request; reads and deletes \
+             still work"
                 .to_owned()
         }
         _ => return None,
@@ -178,18 +181,20 @@ pub fn of_command(command: &Command, error: Error) -> Failure {
             failure.hint = Some(format!("its parent does not exist: `create {}` first", parent(path)));
         }
         (Command::DeleteAtOnce { path, .. }, Some(code::NOT_EMPTY)) => {
-            failure.words = format!("Too many nodes to delete at once: {path}");
-            failure.hint = Some(format!("none was deleted; without -n, `deleteall {path}` deletes them in batches"));
+            failure.words = format!("Too many znodes to delete in one request: {path}");
+            failure.hint = Some(format!("nothing was deleted; without -n, `deleteall {path}` deletes them in batches"));
         }
         (Command::DeleteAtOnce { path, .. }, Some(code::UNIMPLEMENTED)) => {
-            failure.hint =
-                Some(format!("this server cannot do that at once; without -n, `deleteall {path}` deletes in batches"));
+            failure.hint = Some(format!(
+                "this server cannot delete a subtree in one request; without -n, `deleteall {path}` deletes in batches"
+            ));
         }
         (Command::Create { mode, .. }, Some(code::UNIMPLEMENTED))
             if *mode != ringkeeper_client::CreateMode::Persistent =>
         {
             failure.hint = Some(
-                "this server has no such nodes: a TTL needs zookeeper.extendedTypesEnabled=true on every server"
+                "this server does not support this znode type: a TTL requires zookeeper.extendedTypesEnabled=true \
+                 on every server"
                     .to_owned(),
             );
         }
@@ -223,7 +228,12 @@ mod tests {
             (code::BAD_VERSION, "version No is not valid : /a/b", "`stat /a/b`", status::BAD_VERSION),
             (code::NO_AUTH, "Insufficient permission : /a/b", "`getAcl /a/b`", status::NO_AUTH),
             (code::INVALID_ACL, "Acl is not valid : /a/b", "digest:user", status::FAILED),
-            (code::NO_CHILDREN_FOR_EPHEMERALS, "Ephemerals cannot have children: /a/b", "/a goes", status::FAILED),
+            (
+                code::NO_CHILDREN_FOR_EPHEMERALS,
+                "Ephemerals cannot have children: /a/b",
+                "/a is ephemeral",
+                status::FAILED,
+            ),
             (code::NO_WATCHER, "KeeperErrorCode = No such watcher for /a/b", "no such watch", status::FAILED),
         ];
         for (code, words, hint, status) in cases {
@@ -245,7 +255,7 @@ mod tests {
             hint.starts_with("127.0.0.1:1: refused") && hint.contains("--server") && hint.contains("--tls-cert"),
             "{hint}"
         );
-        let tried = "127.0.0.1:1: it speaks TLS on this port";
+        let tried = "127.0.0.1:1: server requires TLS on this port";
         let hint = Failure::from(Error::NoServer { path: None, tried: tried.into() }).hint.unwrap();
         assert!(hint.starts_with(tried) && !hint.contains("--tls-cert"), "{hint}");
         assert_eq!(Failure::from(Error::Closed).status, status::NO_CONNECTION);

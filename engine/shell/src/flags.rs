@@ -107,7 +107,7 @@ fn one<'w>(
 
 /// A quote without its counterpart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("the {quote} at column {column} has no counterpart")]
+#[error("unterminated quote: {quote} at column {column}")]
 pub struct Unterminated {
     quote: char,
     column: usize,
@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn a_lone_quote_is_told() {
         let error = split("create /ü \"open").unwrap_err();
-        assert_eq!(error.to_string(), "the \" at column 11 has no counterpart");
+        assert_eq!(error.to_string(), "unterminated quote: \" at column 11");
     }
 
     #[test]

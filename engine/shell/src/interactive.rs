@@ -36,7 +36,7 @@ pub(crate) fn run(shell: &mut Shell, screen: &Screen, start: &Start) -> u8 {
         return failure.status;
     }
     shell.settle();
-    println!("`help` lists the commands, Tab completes commands and paths, Ctrl-D leaves.");
+    println!("`help` lists the commands, Tab completes commands and paths, Ctrl-D exits.");
     let file = history_file();
     if let Some(file) = &file {
         // The file does not exist the first time.

@@ -77,7 +77,7 @@ impl Arguments {
     /// Returns advice on a flag that has no effect, as with zkCli.sh.
     fn without_effect(&self) -> Option<&'static str> {
         let is_recursive = matches!(self.spec.name, "ls" | "setAcl") && self.has("R");
-        (is_recursive && self.has("s")).then_some("-s has no effect with -R: 'stat path' prints the stat of a node")
+        (is_recursive && self.has("s")).then_some("-s has no effect with -R: 'stat path' prints the stat of a znode")
     }
 
     /// Returns true if a watch is requested, by the flag or by zkCli.sh's word of 3.4 after the path.
@@ -117,13 +117,13 @@ impl Arguments {
             "history" => Command::History,
             "listquota" => Command::ListQuota { path: self.path()? },
             "ls" if self.has("l") => match ["R", "s", "w"].into_iter().find(|flag| self.has(flag)) {
-                Some(other) => return Err(self.bad(&format!("-l and -{other} cannot stand together"))),
+                Some(other) => return Err(self.bad(&format!("-l cannot be combined with -{other}"))),
                 None => Command::LsLong { path: self.path()? },
             },
             "ls" => Command::Ls { path: self.path()?, watch, stat, recursive: self.has("R") },
             "printwatches" => Command::PrintWatches { on: self.on_or_off()? },
             "reconfig" => self.reconfig()?,
-            "redo" => Command::Redo { number: self.number(self.optional(0).as_deref(), "the number of a command")? },
+            "redo" => Command::Redo { number: self.number(self.optional(0).as_deref(), "a command number")? },
             "removewatches" => {
                 Command::RemoveWatches { path: self.path()?, removal: self.removal()?, local: self.has("l") }
             }
@@ -239,7 +239,7 @@ impl Arguments {
         match self.value("m")?.map(str::to_uppercase).as_deref() {
             None | Some("PERSISTENT_RECURSIVE") => Ok(true),
             Some("PERSISTENT") => Ok(false),
-            Some(_) => Err(self.bad("the mode is one of [PERSISTENT, PERSISTENT_RECURSIVE]")),
+            Some(_) => Err(self.bad("the mode must be one of [PERSISTENT, PERSISTENT_RECURSIVE]")),
         }
     }
 
@@ -263,9 +263,9 @@ impl Arguments {
         let first = given.next().map_or(Removal::Any, |(_, removal)| removal);
         match given.next() {
             None => Ok(first),
-            Some((name, _)) => {
-                Err(self.bad(&format!("-{name} is one kind too many: without any, watches of all kinds go")))
-            }
+            Some((name, _)) => Err(self.bad(&format!(
+                "-{name} cannot be combined with another watch type; omit the type to remove watches of all types"
+            ))),
         }
     }
 
@@ -310,10 +310,10 @@ impl Arguments {
     /// Returns the largest number of nodes that may be deleted at once.
     fn most(&self) -> Result<u32, ParseError> {
         if self.has("b") {
-            return Err(self.bad("-b and -n cannot stand together: with -n all nodes go at once"));
+            return Err(self.bad("-b cannot be combined with -n, which deletes all znodes in one transaction"));
         }
         let text = self.value("n")?.unwrap_or_default();
-        text.parse().map_err(|_| self.bad(&format!("-n takes a number of nodes, not {text:?}")))
+        text.parse().map_err(|_| self.bad(&format!("-n takes a number of znodes, not {text:?}")))
     }
 
     /// Returns the value of a flag that takes one. Two different values are an error, since one of them would be ignored.
@@ -383,10 +383,10 @@ impl ParseError {
         let usage = |name: &str| table::find(name).map_or_else(String::new, |spec| format!("usage: {}", spec.usage()));
         match self {
             ParseError::Unknown(words) if is_whole_command(words) => {
-                "each word of a command is an argument of its own: leave out the quotes around all of them".to_owned()
+                "pass the command and its arguments separately: leave out the quotes around the command".to_owned()
             }
-            ParseError::Unknown(word) if word == "rmr" => "`deleteall` has taken its place".to_owned(),
-            ParseError::Unknown(word) if word == "ls2" => "`ls -s` has taken its place".to_owned(),
+            ParseError::Unknown(word) if word == "rmr" => "use `deleteall` instead".to_owned(),
+            ParseError::Unknown(word) if word == "ls2" => "use `ls -s` instead".to_owned(),
             ParseError::Unknown(word) => {
                 let nearest = || interactive::nearest(word, COMMANDS.iter().map(|spec| spec.name));
                 match elsewhere(word).or_else(nearest) {
@@ -403,14 +403,14 @@ impl ParseError {
                 let other = other.trim_start_matches('-');
                 let known = table::find(name).is_some_and(|spec| spec.flags.iter().any(|flag| flag.name == other));
                 let meant = if known { format!("did you mean -{other}? ") } else { String::new() };
-                format!("{meant}{}; data that begins with a dash goes behind --", usage(name))
+                format!("{meant}{}; put -- before data that begins with a dash", usage(name))
             }
             ParseError::Flag(name, _) | ParseError::Usage(name, _) => usage(name),
             ParseError::Value(name, _) => format!("`help {name}` explains the flags"),
             ParseError::Acl(_) => {
-                "an ACL is scheme:id:perms,..., with perms out of cdrwa (create delete read write admin): \
-                 world:anyone:r or auth::cdrwa; data with blanks goes in quotes, and if it has quotes itself, in the \
-                 other kind: '{\"a\": 1}'"
+                "an ACL is scheme:id:perms,..., where perms is a subset of cdrwa (create delete read write admin): \
+                 world:anyone:r or auth::cdrwa; quote data that contains spaces, and if it contains quotes, \
+                 wrap it in the other kind: '{\"a\": 1}'"
                     .to_owned()
             }
         }
@@ -449,9 +449,9 @@ fn behind(spec: &Spec, operands: &[String], taken: usize) -> ParseError {
     let (taken, surplus) = operands.split_at(taken);
     let what = match (spec.name, surplus) {
         // The words may be parts of a password.
-        ("addauth", _) => "there are words behind the identity".to_owned(),
-        (_, [word]) => format!("there is one word too many: {word}"),
-        (_, words) => format!("there are {} words too many: {}", words.len(), words.join(" ")),
+        ("addauth", _) => "unexpected arguments after the credentials".to_owned(),
+        (_, [word]) => format!("unexpected argument: {word}"),
+        (_, words) => format!("{} unexpected arguments: {}", words.len(), words.join(" ")),
     };
     let instead = instead(spec.name, taken, surplus).map_or_else(String::new, |instead| format!("; {instead}"));
     ParseError::Usage(spec.name, what + &instead)
@@ -471,28 +471,28 @@ fn places(name: &str) -> usize {
 fn instead(name: &str, taken: &[String], surplus: &[String]) -> Option<String> {
     let joined = |words: &[String], more: &[String]| quoted(&[words, more].concat().join(" "));
     match (name, taken) {
-        ("addauth", _) => Some("one with blanks goes in quotes".to_owned()),
+        ("addauth", _) => Some("quote credentials that contain spaces".to_owned()),
         ("set", [path, data]) => {
             let path = quoted(path);
-            let whole = format!("data with blanks goes in quotes: set {path} {}", joined(&taken[1..], surplus));
+            let whole = format!("quote data that contains spaces: set {path} {}", joined(&taken[1..], surplus));
             Some(match surplus {
                 [version] if version.parse::<i32>().is_ok() => {
-                    format!("{whole}; a version goes behind -v: set {path} {} -v {version}", quoted(data))
+                    format!("{whole}; to specify a version, use -v: set {path} {} -v {version}", quoted(data))
                 }
                 _ => whole,
             })
         }
         ("create", [_, _, acl]) if crate::text::parse(acl).is_ok() => {
-            Some("the entries of an ACL are separated by commas".to_owned())
+            Some("ACL entries are separated by commas".to_owned())
         }
         ("create", [path, ..]) => {
-            Some(format!("data with blanks goes in quotes: create {} {}", quoted(path), joined(&taken[1..], surplus)))
+            Some(format!("quote data that contains spaces: create {} {}", quoted(path), joined(&taken[1..], surplus)))
         }
-        ("setAcl", _) => Some("the entries of an ACL are separated by commas, and a version goes behind -v".to_owned()),
+        ("setAcl", _) => Some("ACL entries are separated by commas; to specify a version, use -v".to_owned()),
         ("connect", _) => Some("servers are separated by commas".to_owned()),
         (_, [path, ..]) if path.starts_with('/') => Some(match surplus.iter().any(|word| word.starts_with('/')) {
-            true => "it takes one path at a time".to_owned(),
-            false => format!("a path with blanks goes in quotes: {name} {}", joined(taken, surplus)),
+            true => "the command takes only one path".to_owned(),
+            false => format!("quote a path that contains spaces: {name} {}", joined(taken, surplus)),
         }),
         _ => None,
     }

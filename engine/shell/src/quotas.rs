@@ -130,7 +130,7 @@ fn none(path: &str, error: Error) -> Failure {
             ..Failure::new(
                 status::NO_NODE,
                 format!("quota for {path} does not exist."),
-                Some("`setquota -n 1000 path` makes one"),
+                Some("`setquota -n 1000 path` creates one"),
             )
         },
         other => other.into(),

@@ -114,7 +114,7 @@ impl Shell {
     fn line_at(&mut self, line: &str, number: usize) -> Result<Next, Failure> {
         let wrong = |words: &str, hint| Failure::new(status::USAGE, words, hint);
         let words = flags::split(line).map_err(|error| {
-            wrong(&error.to_string(), Some("a word that begins with a quote ends with the same quote"))
+            wrong(&error.to_string(), Some("an argument that begins with a quote must end with the same quote"))
         })?;
         match self.read(&words)? {
             Command::Redo { number: of } => {
@@ -186,7 +186,7 @@ impl Shell {
                 return self.tell(Output::Text(self.start.version.clone()));
             }
             Command::Redo { .. } | Command::History => {
-                let hint = Some("from a command line there is one command and no history");
+                let hint = Some("there is no history when the command is given on the command line");
                 return Err(Failure::new(status::USAGE, "Command index out of range", hint));
             }
             other => {
@@ -340,7 +340,7 @@ fn script(shell: &mut Shell, screen: &Screen, lines: Box<dyn BufRead>, stop: boo
             Ok(line) if number == 0 => line.trim_start_matches('\u{feff}').to_owned(),
             Ok(line) => line,
             Err(error) => {
-                let hint = Some("commands are UTF-8 text, one a line");
+                let hint = Some("commands must be UTF-8 text, one per line");
                 screen.failure(&Failure::new(status::FAILED, format!("cannot read the commands: {error}"), hint));
                 return if status == 0 { status::FAILED } else { status };
             }

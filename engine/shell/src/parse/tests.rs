@@ -174,9 +174,9 @@ fn what_is_missing_is_named_and_the_usage_shown() {
         assert!(error.hint().starts_with(&format!("usage: {} ", spec.name)), "{}", error.hint());
     }
     assert_eq!(refusal("set /a"), "set needs data ('' for none)");
-    assert_eq!(refusal("addWatch /a /b"), "there is one word too many: /b; it takes one path at a time");
-    assert_eq!(refusal("redo"), "redo needs the number of a command");
-    assert_eq!(refusal("redo x"), "'x' is not the number of a command");
+    assert_eq!(refusal("addWatch /a /b"), "unexpected argument: /b; the command takes only one path");
+    assert_eq!(refusal("redo"), "redo needs a command number");
+    assert_eq!(refusal("redo x"), "'x' is not a command number");
     assert_eq!(refusal("set /a x -v y"), "'y' is not a version");
     assert!(refusal("set -b /a @@").starts_with("the data is not base64"));
 }
@@ -184,23 +184,23 @@ fn what_is_missing_is_named_and_the_usage_shown() {
 #[test]
 fn no_word_is_left_out() {
     let cases = [
-        ("set /a hello world", "data with blanks goes in quotes: set /a 'hello world'"),
+        ("set /a hello world", "quote data that contains spaces: set /a 'hello world'"),
         ("set /a it's late", "set /a \"it's late\""),
-        ("set /a new 7", "set /a 'new 7'; a version goes behind -v: set /a new -v 7"),
-        ("create /a hello big world", "data with blanks goes in quotes: create /a 'hello big world'"),
-        ("create /a x world:anyone:r more", "there is one word too many: more"),
+        ("set /a new 7", "set /a 'new 7'; to specify a version, use -v: set /a new -v 7"),
+        ("create /a hello big world", "quote data that contains spaces: create /a 'hello big world'"),
+        ("create /a x world:anyone:r more", "unexpected argument: more"),
         ("setAcl /a world:anyone:r ip:::1:r", "separated by commas"),
-        ("deleteall /a /b", "it takes one path at a time"),
-        ("deleteall /my node", "a path with blanks goes in quotes: deleteall '/my node'"),
-        ("get /a /b", "it takes one path at a time"),
-        ("ls /my node", "a path with blanks goes in quotes: ls '/my node'"),
-        ("stat /a true /b", "it takes one path at a time"),
-        ("delete /a 3 4", "there is one word too many: 4"),
-        ("setquota -n 5 /a /b /c", "there are 2 words too many: /b /c"),
+        ("deleteall /a /b", "the command takes only one path"),
+        ("deleteall /my node", "quote a path that contains spaces: deleteall '/my node'"),
+        ("get /a /b", "the command takes only one path"),
+        ("ls /my node", "quote a path that contains spaces: ls '/my node'"),
+        ("stat /a true /b", "the command takes only one path"),
+        ("delete /a 3 4", "unexpected argument: 4"),
+        ("setquota -n 5 /a /b /c", "2 unexpected arguments: /b /c"),
         ("connect h:1 h:2", "servers are separated by commas"),
-        ("close now", "there is one word too many: now"),
+        ("close now", "unexpected argument: now"),
         ("printwatches maybe", "'maybe' is neither on nor off"),
-        ("removewatches /a -c -d", "-d is one kind too many"),
+        ("removewatches /a -c -d", "-d cannot be combined with another watch type"),
         ("set -v 1 /a x -v 2", "-v has two values: 1 and 2"),
     ];
     for (line, expected) in cases {
@@ -237,8 +237,8 @@ fn slips_get_a_hint() {
     assert!(hint("ls -r /a").starts_with("did you mean -R? usage: ls"));
     assert!(hint("delete -R /a").starts_with("usage: delete"));
     assert_eq!(hint("frobnicate"), "`help` lists the commands");
-    assert_eq!(hint("rmr /a"), "`deleteall` has taken its place");
-    assert_eq!(hint("ls2 /a"), "`ls -s` has taken its place");
+    assert_eq!(hint("rmr /a"), "use `deleteall` instead");
+    assert_eq!(hint("ls2 /a"), "use `ls -s` instead");
     assert!(hint("ls / --json").starts_with("--json goes before the command"));
     assert!(hint("stat / -server=h:1").starts_with("-server=h:1 goes before the command"));
     assert!(hint("'ls /'").contains("leave out the quotes"));
