@@ -58,10 +58,10 @@ impl DataTree {
             Item::Node(node) => {
                 let parent_missing = parent(&node.path).is_some_and(|parent| !self.nodes.contains_key(parent));
                 if parent_missing {
-                    return Err(format!("node {} has no parent", node.path));
+                    return Err(format!("znode {} has no parent", node.path));
                 }
                 if node.path.is_empty() == self.nodes.contains_key("") {
-                    return Err(format!("node {:?} before the root, or a second root", node.path));
+                    return Err(format!("znode {:?} precedes the root or is a second root", node.path));
                 }
                 self.acls.add_user(node.acl);
                 self.own(node.stat.owner, &node.path);

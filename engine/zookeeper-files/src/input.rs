@@ -92,10 +92,10 @@ impl<R: BufRead> Input<R> {
 
     fn failed(&self, source: io::Error) -> FileError {
         match source.kind() {
-            io::ErrorKind::UnexpectedEof => self.damaged("the file ends in the middle of something"),
+            io::ErrorKind::UnexpectedEof => self.damaged("unexpected end of file"),
             // Decompressors report corrupt bytes this way.
             io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => {
-                self.damaged(format!("does not decompress: {source}"))
+                self.damaged(format!("decompression failed: {source}"))
             }
             _ => FileError::Io { file: self.file.clone(), source },
         }
@@ -125,7 +125,7 @@ impl<R: BufRead> Input<R> {
         let start = self.at;
         let bytes = self.up_to(len as u64)?;
         if bytes.len() < len {
-            return Err(self.damaged_at(start, format!("{len} bytes should follow, {} do", bytes.len())));
+            return Err(self.damaged_at(start, format!("expected {len} bytes, found {}", bytes.len())));
         }
         Ok(bytes)
     }
@@ -147,7 +147,7 @@ impl<R: BufRead> Input<R> {
         let start = self.at;
         match self.int()? {
             -1 => Ok(None),
-            len => usize::try_from(len).map(Some).map_err(|_| self.damaged_at(start, format!("the length {len}"))),
+            len => usize::try_from(len).map(Some).map_err(|_| self.damaged_at(start, format!("invalid length {len}"))),
         }
     }
 
@@ -161,7 +161,7 @@ impl<R: BufRead> Input<R> {
         let bytes = self.buffer()?.unwrap_or_default();
         match String::from_utf8(bytes) {
             Ok(text) => Ok(text),
-            Err(error) => javas(error.as_bytes()).ok_or_else(|| self.damaged_at(start, "a string that is not UTF-8")),
+            Err(error) => javas(error.as_bytes()).ok_or_else(|| self.damaged_at(start, "string is not valid UTF-8")),
         }
     }
 
@@ -261,7 +261,7 @@ impl<R: BufRead> Snappy<R> {
         let mut header = [0; 16];
         self.from.read_exact(&mut header)?;
         if header[..8] != *MAGIC || header[12..16] != [0, 0, 0, 1] {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "no snappy stream of a known version"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "not a snappy stream of a supported version"));
         }
         Ok(())
     }
@@ -286,7 +286,7 @@ impl<R: BufRead> Snappy<R> {
         }
         let bad = |e: snap::Error| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
         if snap::raw::decompress_len(&compressed).map_err(bad)? > MAX_CHUNK {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "a chunk of impossible length"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid chunk length"));
         }
         self.chunk = snap::raw::Decoder::new().decompress_vec(&compressed).map_err(bad)?;
         Ok(())

@@ -95,7 +95,7 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
         match read_snapshot(files, name, zxid, progress) {
             Ok((tree, tail)) => match seen(&tree, &tail) {
                 seen if seen > through => {
-                    passed_over.push(format!("{name} has seen transactions that are not wanted"));
+                    passed_over.push(format!("{name} contains transactions after the requested zxid"));
                 }
                 seen => {
                     let replay = Replay::new(tree, name, seen, passed_over, through);
@@ -108,7 +108,9 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
     }
     if let Some((first, _)) = logs.first() {
         if *first > through {
-            let what = format!("there is no state of 0x{through:x} any more: the logs begin with 0x{first:x}");
+            let what = format!(
+                "the state at zxid 0x{through:x} is no longer available: the transaction logs begin at 0x{first:x}"
+            );
             return Err(FileError::Incomplete(what));
         }
         let replay = Replay::new(DataTree::before_the_first_transaction(), "", 0, passed_over, through);
@@ -117,8 +119,10 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
     let oldest = sorted(&names, snapshot_zxid).first().map(|(zxid, _)| *zxid);
     Err(FileError::Incomplete(match oldest {
         Some(_) if !passed_over.is_empty() => format!("no snapshot can be used: {}", passed_over.join("; ")),
-        Some(oldest) => format!("there is no state of 0x{through:x} any more: the oldest snapshot is of 0x{oldest:x}"),
-        None => "there are neither snapshots (snapshot.*) nor logs (log.*) of ZooKeeper's".to_owned(),
+        Some(oldest) => {
+            format!("the state at zxid 0x{through:x} is no longer available: the oldest snapshot is at 0x{oldest:x}")
+        }
+        None => "found neither snapshots (snapshot.*) nor transaction logs (log.*) in ZooKeeper format".to_owned(),
     }))
 }
 
@@ -195,9 +199,10 @@ fn drop_orphans(from: &mut DataTree) -> Result<usize, FileError> {
             Some(Kind::Ephemeral(_)) if !from.sessions.contains_key(&owner) => gone.push(owner),
             Some(Kind::Ttl(_)) if from.sessions.contains_key(&owner) => {
                 let what = format!(
-                    "session 0x{owner:x} was made by server 255, whose ids are those of TTL nodes: close it before"
+                    "session 0x{owner:x} was created by server 255, whose session IDs collide with the owner field \
+                     of TTL znodes: close the session first"
                 );
-                return Err(FileError::Node { path: "(of that session)".to_owned(), what });
+                return Err(FileError::Node { path: "(ephemeral)".to_owned(), what });
             }
             _ => {}
         }
@@ -251,12 +256,12 @@ fn build(from: &DataTree) -> Result<Tree, FileError> {
         let acl = match lists.get(&node.acl) {
             Some(number) => *number,
             None => {
-                let acl = from.acls.get(node.acl).ok_or_else(|| wrong("its access control list is not there"))?;
+                let acl = from.acls.get(node.acl).ok_or_else(|| wrong("its ACL is missing"))?;
                 *lists.entry(node.acl).or_insert(builder.list(acl))
             }
         };
         let above = match parent(path) {
-            Some(parent) => *numbers.get(parent).ok_or_else(|| wrong("there is no node above it"))?,
+            Some(parent) => *numbers.get(parent).ok_or_else(|| wrong("its parent is missing"))?,
             None => 0,
         };
         if path.len() + node.data.as_ref().map_or(0, Vec::len) > MAX_LEN - NODE_OVERHEAD {
@@ -277,7 +282,7 @@ fn build(from: &DataTree) -> Result<Tree, FileError> {
 fn reason(error: &LoadError) -> &'static str {
     match error {
         LoadError::Record { what, .. } | LoadError::Structure { what, .. } => what,
-        _ => "it does not fit in",
+        _ => "it is inconsistent with the rest of the tree",
     }
 }
 

@@ -72,14 +72,14 @@ impl<R: BufRead> LogReader<R> {
         let mut input = Input::new(Ahead::new(from), file, 0);
         let header = input.up_to(FILE_HEADER as u64)?;
         if !header.starts_with(&MAGIC[..header.len().min(MAGIC.len())]) {
-            let what = "no transaction log of ZooKeeper's: it does not begin with ZKLG".to_owned();
+            let what = "not a ZooKeeper transaction log: it does not begin with ZKLG".to_owned();
             return Err(FileError::Foreign { file: file.to_owned(), what });
         }
         // The header is short if the server crashed just after it had created the file.
         let end = match header.len() {
             0 => Some(LogEnd::Clean),
             FILE_HEADER => None,
-            len => Some(LogEnd::Torn { offset: 0, what: format!("a header of {len} bytes") }),
+            len => Some(LogEnd::Torn { offset: 0, what: format!("truncated file header ({len} bytes)") }),
         };
         if let Some(version) = header[MAGIC.len().min(header.len())..].first_chunk().map(|n| i32::from_be_bytes(*n))
             && version != VERSION
@@ -111,7 +111,7 @@ impl<R: BufRead> LogReader<R> {
             }
             let found = i64::from(simd_adler32::adler32(&&payload[..len]));
             if adler != found {
-                let what = format!("a transaction's checksum is {adler:x}, its bytes give {found:x}");
+                let what = format!("transaction checksum mismatch: stored {adler:x}, computed {found:x}");
                 self.damaged(offset, [prefix, payload].concat(), what)?;
                 continue;
             }
@@ -160,15 +160,15 @@ impl<R: BufRead> LogReader<R> {
         let what = match (taken.len(), len) {
             (0, _) => None,
             (_, 0) if taken.iter().all(|byte| *byte == 0) => None,
-            (_, 0) => Some("the beginning of a transaction".to_owned()),
-            (there, _) => Some(format!("a transaction of {len} bytes that is not whole ({there} bytes were read)")),
+            (_, 0) => Some("incomplete transaction header".to_owned()),
+            (there, _) => Some(format!("incomplete transaction of {len} bytes ({there} bytes were read)")),
         };
         let Some(next) = self.found_behind(offset, taken)? else {
             self.end = Some(what.map_or(LogEnd::Clean, |what| LogEnd::Torn { offset, what }));
             return Ok(());
         };
         let what = what.unwrap_or_else(|| "zeros".to_owned());
-        let what = format!("{what}, but transaction 0x{:x} stands behind that, at offset {}", next.zxid, next.at);
+        let what = format!("{what}, but transaction 0x{:x} follows at offset {}", next.zxid, next.at);
         self.go_on(offset, what, next)
     }
 
@@ -334,10 +334,13 @@ impl Replay {
             } else if !follows(last, zxid) {
                 let what = match last {
                     0 => format!(
-                        "the logs begin with transaction 0x{zxid:x}, and there is no snapshot of what was before"
+                        "the logs begin with transaction 0x{zxid:x}, and there is no snapshot of the earlier state"
                     ),
                     _ => {
-                        format!("transaction 0x{zxid:x} follows 0x{last:x}: what comes between, or its order, is lost")
+                        format!(
+                            "transaction 0x{zxid:x} follows 0x{last:x}: the transactions in between are missing \
+                             or out of order"
+                        )
                     }
                 };
                 return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
@@ -345,7 +348,8 @@ impl Replay {
             self.tree.apply(&entry.header, &entry.txn);
             if let Some(path) = self.tree.take_missing().filter(|_| self.report.snapshot.is_empty() && zxid > last) {
                 let what = format!(
-                    "transaction 0x{zxid:x} is about {path}, which is not there: a snapshot of what was before is missing"
+                    "transaction 0x{zxid:x} refers to {path}, which does not exist: a snapshot of the earlier \
+                     state is missing"
                 );
                 return Err(FileError::Damaged { file: name.to_owned(), offset: entry.offset, what });
             }
@@ -366,10 +370,10 @@ impl Replay {
     fn explained(&self, error: FileError) -> FileError {
         let FileError::Damaged { file, offset, mut what } = error else { return error };
         if let last @ 1.. = self.tree.last_zxid() {
-            what += &format!("; through 0x{last:x} everything is there");
+            what += &format!("; the data is complete through 0x{last:x}");
         }
         if !self.report.passed_over.is_empty() {
-            what += &format!("; newer snapshots are of no use: {}", self.report.passed_over.join("; "));
+            what += &format!("; newer snapshots are unusable: {}", self.report.passed_over.join("; "));
         }
         FileError::Damaged { file, offset, what }
     }
@@ -476,7 +480,7 @@ pub(crate) fn read(file: &str, at: u64, payload: &[u8]) -> Result<(TxnHeader, Tx
     let digest = match rest {
         0 => None,
         DIGEST_LEN => Some(TreeDigest { version: input.int()?, value: input.long()? as u64 }),
-        _ => return Err(input.damaged(format!("{rest} bytes behind a transaction of type {}", header.kind))),
+        _ => return Err(input.damaged(format!("{rest} unexpected bytes after a transaction of type {}", header.kind))),
     };
     Ok((header, txn, digest))
 }
@@ -508,7 +512,7 @@ fn record(input: &mut Input<&[u8]>, kind: i32, session: i64, body: &[u8]) -> Res
             let (path, data, acl) = (input.string()?, input.buffer()?, input.acl()?);
             let (parent_cversion, ttl) = (input.int()?, input.long()?);
             if !(1..=TTL_MAX).contains(&ttl) {
-                return Err(input.damaged(format!("a TTL of {ttl} ms")));
+                return Err(input.damaged(format!("invalid TTL of {ttl} ms")));
             }
             Txn::Create { path, data, acl, owner: TTL | ttl, parent_cversion }
         }
@@ -519,7 +523,11 @@ fn record(input: &mut Input<&[u8]>, kind: i32, session: i64, body: &[u8]) -> Res
         14 => Txn::Multi(steps(input, session)?),
         -1 => Txn::Error(input.int()?),
         -10 => Txn::CreateSession { timeout_ms: input.int()? },
-        _ => return Err(input.damaged(format!("transaction type {kind} is not known: is it of a newer ZooKeeper?"))),
+        _ => {
+            return Err(
+                input.damaged(format!("unknown transaction type {kind}, possibly from a newer ZooKeeper version"))
+            );
+        }
     })
 }
 
@@ -538,7 +546,7 @@ fn steps(input: &mut Input<&[u8]>, session: i64) -> Result<Vec<Txn>, FileError> 
         let (kind, at) = (input.int()?, input.at());
         let bytes = input.buffer()?.unwrap_or_default();
         if matches!(kind, 14 | -10 | -11 | 7 | 16) {
-            return Err(input.damaged_at(at, format!("a transaction of type {kind} within a multi")));
+            return Err(input.damaged_at(at, format!("transaction type {kind} is not allowed within a multi")));
         }
         // Its own length stands before it.
         record(&mut Input::new(&bytes[..], input.file(), at + 4), kind, session, &bytes)

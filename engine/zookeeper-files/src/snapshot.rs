@@ -32,7 +32,7 @@ const DIGEST: usize = 8 + 4 + 8 + SEAL;
 const LAST_ZXID: usize = 8 + SEAL;
 /// Largest length of the part after the nodes; no version writes as much.
 const TAIL: u64 = 1 << 20;
-const UNKNOWN: &str = "something unknown behind the nodes and their checksum";
+const UNKNOWN: &str = "unrecognized data after the znodes and their checksum";
 
 /// A node of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -86,7 +86,7 @@ impl<R: BufRead> SnapshotReader<R> {
     pub fn open(file: &str, from: R) -> Result<SnapshotReader<R>, FileError> {
         let mut input = Input::new(from, file, 0);
         if input.array()? != MAGIC {
-            let what = "no snapshot of ZooKeeper's: it does not begin with ZKSN".to_owned();
+            let what = "not a ZooKeeper snapshot: it does not begin with ZKSN".to_owned();
             return Err(FileError::Foreign { file: file.to_owned(), what });
         }
         let version = input.int()?;
@@ -119,7 +119,7 @@ impl<R: BufRead> SnapshotReader<R> {
                 Part::Acls(left) => {
                     *left -= 1;
                     let number = self.input.long()?;
-                    let acl = self.input.acl()?.ok_or_else(|| self.input.damaged("a list that is null"))?;
+                    let acl = self.input.acl()?.ok_or_else(|| self.input.damaged("null ACL"))?;
                     return Ok(Some(Item::Acl(number, acl)));
                 }
                 Part::Nodes => {
@@ -210,11 +210,11 @@ impl<R: BufRead> SnapshotReader<R> {
         let (found, stated) =
             (u64::from(sum.finish()), u64::from_be_bytes(*seal.first_chunk().expect("a seal is longer")));
         if stated != found {
-            let what = format!("the checksum is {stated:x}, the bytes before it give {found:x}");
+            let what = format!("checksum mismatch: stored {stated:x}, computed {found:x}");
             return Err(self.input.damaged_at(at, what));
         }
         if seal[8..] != *b"\0\0\0\x01/" {
-            return Err(self.input.damaged_at(at + 8, "no end behind the checksum"));
+            return Err(self.input.damaged_at(at + 8, "missing end marker after the checksum"));
         }
         sum.write(seal);
         Ok(())
@@ -224,7 +224,7 @@ impl<R: BufRead> SnapshotReader<R> {
 fn count<R: BufRead>(input: &mut Input<R>) -> Result<i32, FileError> {
     let at = input.at();
     let count = input.int()?;
-    if count < 0 { Err(input.damaged_at(at, format!("the count {count}"))) } else { Ok(count) }
+    if count < 0 { Err(input.damaged_at(at, format!("invalid count {count}"))) } else { Ok(count) }
 }
 
 // Errors of ZooKeeper's files.
@@ -239,13 +239,13 @@ pub enum FileError {
     #[error("{file} is {what}")]
     Foreign { file: String, what: String },
     /// A format version that this program does not know.
-    #[error("{file} has format version {version}, this program reads version {known}: it is of a newer ZooKeeper")]
+    #[error("{file} has format version {version}, but only version {known} is supported: a newer ZooKeeper wrote it")]
     Version { file: String, version: i32, known: i32 },
     /// Files that do not fit together, or are not there.
     #[error("{0}")]
     Incomplete(String),
     /// A tree that Ringkeeper cannot hold.
-    #[error("node {path}: {what}")]
+    #[error("znode {path}: {what}")]
     Node { path: String, what: String },
     /// The operating system failed.
     #[error("reading {file}: {source}")]

@@ -145,8 +145,9 @@ impl<W: Write> Output<W> {
     }
 
     pub fn count(&mut self, n: usize) -> io::Result<()> {
-        let too_many =
-            |_| io::Error::new(io::ErrorKind::InvalidInput, format!("{n} are more than the format can count"));
+        let too_many = |_| {
+            io::Error::new(io::ErrorKind::InvalidInput, format!("count {n} exceeds the limit of the snapshot format"))
+        };
         self.int(i32::try_from(n).map_err(too_many)?)
     }
 

@@ -64,7 +64,7 @@ pub fn ask(mut stream: impl Read + Write, own: i64, login: Option<&mut dyn Initi
         1 => State::Following,
         2 => State::Leading,
         3 => State::Observing,
-        other => return Err(io::Error::new(io::ErrorKind::InvalidData, format!("state {other} is not known"))),
+        other => return Err(io::Error::new(io::ErrorKind::InvalidData, format!("unknown election state {other}"))),
     };
     let (leader, zxid) = (long(from)?, long(from)?);
     let (_round, epoch) = (long(from)?, long(from)?);

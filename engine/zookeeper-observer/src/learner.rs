@@ -1,4 +1,4 @@
-//! A learner without a vote. It tells the leader its last transaction, and gets what it lacks: transactions, or the whole state.
+//! A non-voting learner. It sends its last zxid to the leader, and receives the missing transactions or a snapshot.
 //!
 //! A new leader sends its whole history before it knows that a majority has it. So nothing counts as committed before the leader
 //! says that the learner is up to date.
@@ -25,7 +25,7 @@ const MOST: usize = 1000;
 
 #[derive(Debug, Error)]
 pub enum Error {
-    #[error("the connection has ended")]
+    #[error("connection lost")]
     Lost(#[from] io::Error),
     #[error("{0}")]
     Protocol(String),
@@ -33,14 +33,15 @@ pub enum Error {
     Data(#[from] FileError),
     /// The ensemble does not have the learner's last transaction any more.
     #[error(
-        "the ensemble goes back to 0x{to:x}, and this copy has 0x{last:x}: it has lost what it had committed, or is another one"
+        "the leader requests truncation to 0x{to:x}, but this copy is at 0x{last:x}: the ensemble has lost committed \
+         transactions or is a different ensemble"
     )]
     Diverged { to: i64, last: i64 },
 }
 
 /// First news of a connection.
 pub enum Start {
-    /// The whole state as of its last transaction.
+    /// A snapshot as of its last transaction.
     State(Box<DataTree>),
     /// The committed transactions that the learner lacked.
     Transactions(Vec<Entry>),
@@ -167,8 +168,9 @@ impl CatchingUp {
             PROPOSAL => drop(self.proposed.insert(packet.zxid, packet)),
             COMMIT => {
                 let proposed = self.proposed.remove(&packet.zxid);
-                let proposed = proposed
-                    .ok_or_else(|| Error::Protocol(format!("0x{:x} is committed and was not proposed", packet.zxid)))?;
+                let proposed = proposed.ok_or_else(|| {
+                    Error::Protocol(format!("transaction 0x{:x} was committed without a proposal", packet.zxid))
+                })?;
                 self.committed(entry(&proposed, 0)?)?;
             }
             INFORM => self.committed(entry(&packet, 0)?)?,
@@ -202,7 +204,9 @@ fn succeeds(last: &mut i64, entry: &Entry) -> Result<bool, Error> {
         return Ok(false);
     }
     if *last > 0 && !follows(*last, zxid) {
-        return Err(Error::Protocol(format!("0x{zxid:x} follows 0x{last:x}: something is missing")));
+        return Err(Error::Protocol(format!(
+            "transaction 0x{zxid:x} follows 0x{last:x}: the transactions in between are missing"
+        )));
     }
     *last = zxid;
     Ok(true)
@@ -224,11 +228,11 @@ fn read_state<S: Read + Write>(packets: &mut Packets<S>, zxid: i64) -> Result<Da
     tree.taken(zxid);
     let signature = crate::packet::buffer(packets.reader())?;
     if signature.as_deref() != Some(SIGNATURE) {
-        return Err(Error::Protocol("the state does not end as it should".to_owned()));
+        return Err(Error::Protocol("the leader's snapshot does not end with the expected signature".to_owned()));
     }
     Ok(tree)
 }
 
 fn unexpected(packet: &Packet) -> Error {
-    Error::Protocol(format!("the leader sends a packet of type {}, which has no place here", packet.kind))
+    Error::Protocol(format!("unexpected packet of type {} from the leader", packet.kind))
 }

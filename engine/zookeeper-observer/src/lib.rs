@@ -5,7 +5,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `election` | what a server says about the leader, at its election port |
-//! | `learner` | a connection to the leader: the whole state or the missing transactions, then each new one |
+//! | `learner` | a connection to the leader: a snapshot or the missing transactions, then each new one |
 //! | `login` | SASL on a connection to either port |
 //! | `packet` | messages between leader and learners as bytes |
 

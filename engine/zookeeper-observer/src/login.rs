@@ -15,20 +15,21 @@ const IS_DONE: i32 = 1;
 /// # Errors
 /// The connection fails, or either side refuses the other.
 pub fn log_in(stream: &mut (impl Read + Write), login: &mut dyn Initiator) -> io::Result<()> {
-    let refused = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, format!("login by SASL: {why}"));
+    let refused =
+        |why: String| io::Error::new(io::ErrorKind::PermissionDenied, format!("SASL authentication failed: {why}"));
     let mut token = login.answer(&[]).map_err(refused)?;
     loop {
         let (status, length) = (GOES_ON.to_be_bytes(), (token.len() as i32).to_be_bytes());
         stream.write_all(&[&MAGIC.to_be_bytes()[..], &status, &length, &token].concat())?;
         stream.flush()?;
         if long(stream)? != MAGIC {
-            return Err(refused("the server wants none".to_owned()));
+            return Err(refused("the server does not use SASL".to_owned()));
         }
         let (status, answer) = (int(stream)?, buffer(stream)?.unwrap_or_default());
         match status {
             IS_DONE => return login.finish(&answer).map_err(refused),
             GOES_ON => token = login.answer(&answer).map_err(refused)?,
-            _ => return Err(refused("the server refuses this user".to_owned())),
+            _ => return Err(refused("the server rejected this user".to_owned())),
         }
     }
 }

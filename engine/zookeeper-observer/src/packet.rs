@@ -54,7 +54,10 @@ impl<S: Read + Write> Packets<S> {
         let data = buffer(&mut self.0)?;
         let identities = int(&mut self.0)?;
         if identities > MOST_IDENTITIES {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{identities} identities in a packet")));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("too many identities in a packet: {identities}"),
+            ));
         }
         for _ in 0..2 * identities.max(0) {
             buffer(&mut self.0)?;

@@ -112,7 +112,7 @@ fn a_new_learner_gets_the_state_and_what_is_committed_meanwhile() {
     assert!(membership.unwrap().starts_with("server.1=a"));
     assert_eq!(zxids(&learner.news().unwrap()), [E1 + 5, E1 + 6], "what comes again is left out");
     assert!(matches!(learner.news().unwrap(), News::Proposed(zxid) if zxid == E1 + 9));
-    assert!(matches!(learner.news().unwrap_err(), Error::Protocol(why) if why.contains("something is missing")));
+    assert!(matches!(learner.news().unwrap_err(), Error::Protocol(why) if why.contains("in between are missing")));
     drop(learner);
     let expected = [(OBSERVER_INFO, 0), (ACK_EPOCH, 0), (ACK, E1), (ACK, E1), (PING, E1 + 9)];
     assert_eq!(heard(&wire.heard), expected);

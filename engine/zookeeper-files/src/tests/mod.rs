@@ -51,7 +51,7 @@ fn a_torn_end_is_left_out_and_damage_in_the_middle_is_not() {
         }
     }
     let behind = [&whole[..last - 3], &[0; 3][..], &whole[last..]].concat();
-    assert!(refusal(&files(&[("log.1", behind)])).contains("transaction 0x3 stands behind that"));
+    assert!(refusal(&files(&[("log.1", behind)])).contains("transaction 0x3 follows at offset"));
     let gap = [&whole[..last], &[0; 5000][..], &whole[last..]].concat();
     let refusal = refusal(&files(&[("log.1", gap)]));
     assert!(refusal.contains("log.1 at offset") && refusal.contains("zeros, but transaction 0x3"), "{refusal}");
@@ -66,7 +66,7 @@ fn a_transaction_behind_zeros_is_found_wherever_it_begins() {
     // The first block that is read ends within the zeros at the beginning of the checksum.
     for zeros in (1 << 20) + 4..(1 << 20) + 14 {
         let gap = [&whole[..last], &vec![0; zeros], &whole[last..]].concat();
-        assert!(refusal(&files(&[("log.1", gap)])).contains("transaction 0x2 stands behind"), "{zeros}");
+        assert!(refusal(&files(&[("log.1", gap)])).contains("transaction 0x2 follows at offset"), "{zeros}");
     }
 }
 
@@ -105,7 +105,7 @@ fn an_older_snapshot_does_if_the_log_reaches_back_to_it() {
     assert!(matches!(all.load(), Err(FileError::Version { version: 3, .. })), "a newer format is not damage");
     all.0.remove("snapshot.2");
     assert!(refusal(&Memory::default()).contains("neither snapshots"));
-    assert!(refusal(&files(&[("log.1", b"ZKSNxxxxxxxxxxxx".to_vec())])).contains("no transaction log"));
+    assert!(refusal(&files(&[("log.1", b"ZKSNxxxxxxxxxxxx".to_vec())])).contains("not a ZooKeeper transaction log"));
     let empty = files(&[("log.1", log(&nodes(1..4))), ("log.4", Vec::new())]);
     assert_eq!(empty.load().unwrap().tree.last_zxid(), 3, "made just before a crash");
     for len in 1..16 {
@@ -174,10 +174,10 @@ fn transactions_that_no_zookeeper_writes_are_refused() {
         assert!(says(14, &step).contains("within a multi"), "{kind}");
     }
     // Only 3.3's create, and no later kind of it, leaves the count of the parent out.
-    assert!(says(15, &create_of_3_3("/a", false)).contains("ends in the middle"));
+    assert!(says(15, &create_of_3_3("/a", false)).contains("unexpected end of file"));
     for ttl in [-1_i64, 0, 1 << 40] {
         let body = [string("/t"), string(""), open_acl(), vec![0; 4], ttl.to_be_bytes().to_vec()].concat();
-        assert!(says(21, &body).contains("a TTL of"), "{ttl}");
+        assert!(says(21, &body).contains("invalid TTL of"), "{ttl}");
     }
 }
 
@@ -232,7 +232,7 @@ fn transactions_do_what_they_did() {
     assert!(tree.get("/m").is_none());
     assert_eq!((tree.get("/").unwrap().data(), stat("/").version, stat("/").pzxid), (Some(&b"root"[..]), 3, 11));
     assert_eq!(tree.get("/").unwrap().create_count(), 5);
-    assert!(refusal(&files(&[("log.1", log(&[payload(1, 21, &ttl(0))]))])).contains("a TTL of 0"));
+    assert!(refusal(&files(&[("log.1", log(&[payload(1, 21, &ttl(0))]))])).contains("invalid TTL of 0"));
     assert!(refusal(&files(&[("log.1", log(&[payload(1, 22, &[])]))])).contains("type 22"));
 }
 
@@ -338,14 +338,14 @@ fn logs_without_a_snapshot_have_everything_if_they_begin_with_the_first_transact
 fn logs_that_begin_later_need_the_snapshot_that_is_gone() {
     let later = Memory::with(&[("log.5", &log(&nodes(5..=9)))]);
     assert!(refused(later.load()).contains("the logs begin with transaction 0x5, and there is no snapshot"));
-    assert!(refused(through(&later, 4)).contains("no state of 0x4 any more: the logs begin with 0x5"));
+    assert!(refused(through(&later, 4)).contains("0x4 is no longer available: the transaction logs begin at 0x5"));
     let newer = Memory::with(&[("snapshot.5", &first_snapshot())]);
-    assert!(refused(through(&newer, 3)).contains("no state of 0x3 any more: the oldest snapshot is of 0x5"));
+    assert!(refused(through(&newer, 3)).contains("0x3 is no longer available: the oldest snapshot is at 0x5"));
     // The first transaction of an epoch does not show that earlier ones are missing; the node that it needs does.
     let zxid = (7 << 32) + 1;
     let orphan = payload(zxid, 5, &set_data("/app/config", "new", 3));
     let epoch = Memory::with(&[(&format!("log.{zxid:x}"), &log(&[orphan]))]);
-    assert!(refused(epoch.load()).contains("is about /app/config, which is not there"));
+    assert!(refused(epoch.load()).contains("refers to /app/config, which does not exist"));
 }
 
 #[test]
@@ -395,7 +395,7 @@ fn damage_in_an_old_log_does_no_harm_if_the_snapshot_is_newer() {
             assert_eq!((loaded.tree.last_zxid(), imported(loaded.tree).digest()), (9, expected));
         }
         let said = refused(load(3, bytes));
-        assert!(said.contains("log.1 at offset") && said.contains("through 0x3 everything is there"), "{said}");
+        assert!(said.contains("log.1 at offset") && said.contains("the data is complete through 0x3"), "{said}");
     }
     // Here the damaged transaction is the last one of the log.
     let cut = |bytes: &[u8]| bytes[..at(5)].to_vec();
@@ -410,7 +410,7 @@ fn what_is_behind_the_last_one_that_is_wanted_may_be_damaged() {
     bytes[16 + 5 * size + 50] ^= 1;
     let files = Memory::with(&[("snapshot.0", &first_snapshot()), ("log.1", &bytes)]);
     let said = refused(files.load());
-    assert!(said.contains("through 0x5 everything is there"), "{said}");
+    assert!(said.contains("the data is complete through 0x5"), "{said}");
     assert_eq!(through(&files, 5).unwrap().tree.last_zxid(), 5, "exactly what it says");
     assert!(through(&files, 6).is_err());
 }
