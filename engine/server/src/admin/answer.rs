@@ -10,7 +10,7 @@ pub(super) struct Asked<'a> {
     pub(super) server: &'a Snapshot,
     pub(super) status: &'a ServerStatus,
     pub(super) request: &'a Request,
-    /// The caller has proved the right to read the whole state.
+    /// The caller has proved the right to read all data.
     pub(super) may_see_all: bool,
 }
 

@@ -123,7 +123,7 @@ fn answer(name: &str, request: &Request, upload: &mut Upload<'_>, caller: &Calle
         return snapshot::transactions(TRANSACTIONS, request, caller, context);
     }
     if request.method == Method::Post {
-        return Response::text(status::METHOD_NOT_ALLOWED, "ask for this with GET\n");
+        return Response::text(status::METHOD_NOT_ALLOWED, "method not allowed: use GET\n");
     }
     if name == LOG {
         return log(request, caller, context);
@@ -157,9 +157,9 @@ fn run(command: &Command, name: &str, request: &Request, caller: &Caller, contex
     }
 }
 
-/// Returns the newest lines of the server's log. They may contain any path, so the caller needs access to the whole state.
+/// Returns the newest lines of the server's log. They may contain any path, so the caller needs access to all data.
 fn log(request: &Request, caller: &Caller, context: &AdminContext) -> Response {
-    // A server that is starting or stuck cannot give the access list of the root. The super user still gets the log, which is
+    // A server that is starting or stuck cannot give the ACL of the root. The super user still gets the log, which is
     // needed most then.
     let server = context.ask(Needs { root_acl: true, ..NOTHING }, None).unwrap_or_default();
     match context.check(request, caller, &server) {
@@ -191,7 +191,7 @@ pub(super) fn route(
         return only_told(request, || metrics(context));
     }
     if site == Site::Metrics {
-        return Response::text(status::NOT_FOUND, "here is /metrics, and nothing else\n");
+        return Response::text(status::NOT_FOUND, "not found: this port serves only /metrics\n");
     }
     let in_console = request.path.strip_prefix(console::ROOT).filter(|_| context.settings.console);
     if let Some(below) = in_console.filter(|below| below.is_empty() || below.starts_with('/')) {
@@ -205,7 +205,7 @@ pub(super) fn route(
         _ if path == url => only_told(request, || list(url)),
         _ => match path.strip_prefix(url).and_then(|rest| rest.strip_prefix('/')) {
             Some(name) => answer(name, request, upload, caller, context),
-            None => Response::text(status::NOT_FOUND, format!("nothing is here; the commands are at {url}\n")),
+            None => Response::text(status::NOT_FOUND, format!("not found: the admin commands are at {url}\n")),
         },
     }
 }
@@ -214,7 +214,7 @@ pub(super) fn route(
 fn only_told(request: &Request, route: impl FnOnce() -> Response) -> Response {
     match request.method {
         Method::Get | Method::Head => route(),
-        Method::Post => Response::text(status::METHOD_NOT_ALLOWED, "ask for this with GET\n"),
+        Method::Post => Response::text(status::METHOD_NOT_ALLOWED, "method not allowed: use GET\n"),
     }
 }
 
@@ -224,7 +224,7 @@ fn metrics(context: &AdminContext) -> Response {
             let text = prometheus::text(&metrics::families(&server));
             Response::new(status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
         }
-        Err(why) => Response::text(status::SERVICE_UNAVAILABLE, format!("no metrics: {why}\n")),
+        Err(why) => Response::text(status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {why}\n")),
     }
 }
 
@@ -267,7 +267,7 @@ fn readiness(server: &Snapshot) -> Response {
         return Response::text(status::OK, format!("ready: {}\n", server.mode.name()));
     }
     let why = match server.why_no_leader.as_str() {
-        "" => "no leader; the first epoch is not on disk yet".to_owned(),
+        "" => "no leader; the first epoch has not been written to disk yet".to_owned(),
         why if matches!(server.role, Some(RoleChange::Following { .. })) => why.to_owned(),
         why => format!("no leader; {why}"),
     };
@@ -303,8 +303,8 @@ mod tests {
     fn a_server_is_ready_when_it_serves() {
         let server = Snapshot { serving: true, ..Snapshot::default() };
         assert_eq!(told(&server), (status::OK, "ready: standalone\n".to_owned()));
-        let server = Snapshot { why_no_leader: "voters in sight: 1".to_owned(), ..Snapshot::default() };
+        let server = Snapshot { why_no_leader: "no quorum".to_owned(), ..Snapshot::default() };
         let (status, text) = told(&server);
-        assert!(status == status::SERVICE_UNAVAILABLE && text.contains("no leader; voters in sight: 1"), "{text}");
+        assert!(status == status::SERVICE_UNAVAILABLE && text.contains("no leader; no quorum"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! Asks the executors for facts, and decides which callers may read or replace the whole state.
+//! Asks the executors for facts, and decides which callers may read or replace all data.
 
 use super::answer;
 use super::console::Console;
@@ -44,9 +44,9 @@ impl Progress {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(crate) enum NoFacts {
-    #[error("the server is starting: it takes up what is stored")]
+    #[error("the server is starting: loading data from disk")]
     Starting,
-    #[error("an executor has not answered for {} s", PATIENCE.as_secs())]
+    #[error("an executor has not responded for {} s", PATIENCE.as_secs())]
     Silent,
     #[error("earlier listings of this kind have not finished within {} s: try again", LANE_TIMEOUT.as_secs())]
     Busy,
@@ -54,7 +54,7 @@ pub(crate) enum NoFacts {
     TooLarge,
 }
 
-/// Settings that identify callers who may read or replace the whole state.
+/// Settings that identify callers who may read or replace all data.
 #[derive(Debug, Clone)]
 pub(crate) struct Access {
     pub(crate) super_digest: Option<String>,
@@ -121,8 +121,8 @@ impl AdminContext {
         &self.status.data
     }
 
-    /// Checks that the server serves clients and that the caller may access the whole state. `idle` is the error for a server
-    /// that does not serve.
+    /// Checks that the server is serving clients and that the caller may access all data. `idle` is the error for a
+    /// server that is not serving.
     pub(super) fn admit(&self, request: &Request, caller: &Caller, idle: &str) -> Result<(), Refusal> {
         let server = self.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
         if !server.serving {
@@ -136,7 +136,7 @@ impl AdminContext {
         check(request.authorization.as_deref(), caller, &server.root_acl, super_digest, digest)
     }
 
-    /// Returns true if the caller may access the whole state. The facts must include the access list of the root.
+    /// Returns true if the caller may access all data. The facts must include the ACL of the root.
     pub(super) fn may_see_all(&self, request: &Request, caller: &Caller, server: &Snapshot) -> bool {
         self.check(request, caller, server).is_ok()
     }
@@ -144,12 +144,12 @@ impl AdminContext {
     /// Refuses a request that comes too soon. `most` names the permitted number of operations.
     pub(super) fn too_often(&self, most: &str) -> Refusal {
         let seconds = self.settings.interval.as_secs_f64();
-        let why = format!("{most} in {seconds} s at most (admin.rateLimiterIntervalInMS)");
+        let why = format!("rate limit exceeded: at most {most} every {seconds} s (admin.rateLimiterIntervalInMS)");
         Refusal::new(status::TOO_MANY_REQUESTS, why)
     }
 }
 
-/// Refusal of a command that reads or replaces the whole state.
+/// Refusal of a command that reads or replaces all data.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) status: Status,
@@ -164,7 +164,7 @@ impl Refusal {
 
     /// Logs the refusal and returns it as the answer to this command.
     pub(super) fn response(self, name: &str, caller: &Caller) -> Response {
-        tracing::warn!(peer = %caller.addr, error = self.why, "no {name} for the admin server");
+        tracing::warn!(peer = %caller.addr, error = self.why, "admin command {name} failed");
         let headers = self.header.into_iter().collect();
         Response { headers, ..answer::response(name, self.status, Some(self.why), Value::Null) }
     }
@@ -197,7 +197,7 @@ pub(super) fn alone<'a>(door: &'a Mutex<()>, busy: &str) -> Result<MutexGuard<'a
     }
 }
 
-// Access to the whole state: the header `Authorization: <scheme> <credential>` is checked against the access list of the root.
+// Access to all data: the header `Authorization: <scheme> <credential>` is checked against the ACL of the root.
 //
 // ZooKeeper accepts every caller if that list grants all permissions to everyone, as on a new server. Then any client that
 // reaches the port gets all data. Here the list must name the caller, unless it is the super user.
@@ -213,16 +213,19 @@ pub(super) struct Caller {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(super) enum Denied {
-    #[error("say who asks: Authorization: digest <user>:<password>, or ip, or x509 with a certificate")]
+    #[error(
+        "authentication required: set the Authorization header to `digest <user>:<password>`, `ip`, or `x509` (with a \
+         client certificate)"
+    )]
     Unknown,
     #[error(
-        "this identity may not: it must be the super user, or the access list of / must give it all permissions (cdrwa) \
-         by name"
+        "permission denied: the caller must be the super user, or the ACL of / must grant it all permissions (cdrwa) \
+         explicitly, not through world:anyone"
     )]
     NotGranted,
 }
 
-/// Checks that the caller may access the whole state.
+/// Checks that the caller may access all data.
 fn check(
     authorization: Option<&str>,
     caller: &Caller,

@@ -56,9 +56,10 @@ impl Request {
 /// Status and text of the response to a request that is refused.
 pub type BadRequest = (Status, &'static str);
 
-const MALFORMED: BadRequest = (status::BAD_REQUEST, "this is no HTTP request\n");
-pub const TOO_LONG: BadRequest = (status::HEAD_TOO_LONG, "the head of the request is too long\n");
-const OTHER_METHOD: BadRequest = (status::METHOD_NOT_ALLOWED, "there are GET, HEAD and POST\n");
+const MALFORMED: BadRequest = (status::BAD_REQUEST, "malformed HTTP request\n");
+pub const TOO_LONG: BadRequest = (status::HEAD_TOO_LONG, "the request headers are too large\n");
+const OTHER_METHOD: BadRequest =
+    (status::METHOD_NOT_ALLOWED, "method not allowed: only GET, HEAD and POST are supported\n");
 
 /// Parses the head of a request; `None` if it is not complete yet.
 pub fn parse(bytes: &[u8]) -> Result<Option<Request>, BadRequest> {
@@ -219,7 +220,10 @@ impl Response {
             Body::File(file, length) => {
                 let sent = io::copy(&mut io::Read::take(file, length), out)?;
                 if sent < length {
-                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file became shorter"));
+                    return Err(io::Error::new(
+                        io::ErrorKind::UnexpectedEof,
+                        "the file was truncated while it was being sent",
+                    ));
                 }
             }
         }
@@ -261,7 +265,10 @@ impl<'a> Upload<'a> {
             let most = piece.len().min(usize::try_from(left).unwrap_or(usize::MAX));
             let read = self.wire.read(&mut piece[..most])?;
             if read == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed before the end"));
+                return Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    "the connection was closed before the request body was complete",
+                ));
             }
             to.write_all(&piece[..read])?;
             left -= read as u64;

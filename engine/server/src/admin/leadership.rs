@@ -19,13 +19,13 @@ pub(crate) fn move_to(servers: Vec<ServerId>, progress: &Arc<Progress>) {
     let progress = Arc::clone(progress);
     let work = move || match ask(&servers, &progress) {
         Ok(Some(server)) => {
-            tracing::info!(server = server.0, "the leadership has moved, as a four-letter word had asked")
+            tracing::info!(server = server.0, "leadership transferred, as requested by a four-letter word")
         }
-        Ok(None) => tracing::warn!("the leadership stays: no other server can take it"),
-        Err(error) => tracing::warn!(%error, "the leadership may not have moved"),
+        Ok(None) => tracing::warn!("leadership not transferred: no other server can take over"),
+        Err(error) => tracing::warn!(%error, "leadership transfer may have failed"),
     };
     if let Err(error) = thread::Builder::new().name("leadership".to_owned()).spawn(work) {
-        tracing::warn!(%error, "the leadership stays: no thread could be started");
+        tracing::warn!(%error, "leadership not transferred: cannot start a thread");
     }
 }
 
@@ -42,7 +42,7 @@ fn ask(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, Fa
                     thread::sleep(PAUSE);
                 }
                 Err(Failed::Refused { what, code }) => {
-                    tracing::info!(?code, "{what} was refused");
+                    tracing::info!(?code, "{what} was rejected");
                     break;
                 }
                 Err(lost) => return Err(lost),
@@ -56,7 +56,7 @@ fn hand_over(to: ServerId, progress: &Progress) -> Result<(), Failed> {
     let mut session = OwnSession::open(progress)?;
     session.ask(&Request::Sync { path: Some("/".into()) })?;
     // The request is for the leader of this epoch.
-    let seen = Zxid(session.reply(|| "a sync".to_owned())?.zxid.cast_unsigned());
+    let seen = Zxid(session.reply(|| "sync()".to_owned())?.zxid.cast_unsigned());
     session.ask(&Request::Reconfig(Reconfig::to_lead(to, seen)))?;
-    session.reply(|| format!("moving the leadership to server {}", to.0)).map(drop)
+    session.reply(|| format!("leadership transfer to server {}", to.0)).map(drop)
 }

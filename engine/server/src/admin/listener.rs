@@ -40,7 +40,7 @@ pub(crate) fn serve(
             match listener.accept() {
                 Ok((stream, peer)) => admit(stream, peer, site, &context, &secure, &places),
                 Err(error) => {
-                    tracing::debug!(%error, "a connection to the admin server could not be accepted");
+                    tracing::debug!(%error, "cannot accept a connection to the admin server");
                     std::thread::sleep(PAUSE);
                 }
             }
@@ -67,11 +67,11 @@ fn admit(
     let started = std::thread::Builder::new().name("admin-connection".into()).spawn(move || {
         let _place = place;
         if let Err(error) = answer(stream, peer, site, &context, secure.as_ref().as_ref()) {
-            tracing::debug!(%peer, %error, "a connection to the admin server has failed");
+            tracing::debug!(%peer, %error, "admin server connection failed");
         }
     });
     if let Err(error) = started {
-        tracing::warn!(%error, "no thread for a connection to the admin server");
+        tracing::warn!(%error, "cannot start a thread for an admin server connection");
     }
 }
 
@@ -92,7 +92,7 @@ fn answer(
         match wire.begins_tls()? {
             Some(true) => wire = wire.over_tls(&secure.endpoint)?,
             Some(false) if !secure.or_plain => {
-                let response = Response::text(status::BAD_REQUEST, "only TLS is spoken here: ask with https://\n");
+                let response = Response::text(status::BAD_REQUEST, "this port requires TLS: use https://\n");
                 response.write(Method::Get, &mut wire)?;
                 return wire.close(PAUSE);
             }
@@ -100,7 +100,7 @@ fn answer(
             None => return Ok(()),
         }
         if let Err(error) = wire.shake_hands() {
-            tracing::info!(%addr, %error, "TLS connection to the admin server refused");
+            tracing::info!(%addr, %error, "TLS handshake failed on the admin server");
             return wire.close(PAUSE);
         }
         wire.set_deadline(Some(Instant::now() + HEAD_TIME));
@@ -241,7 +241,7 @@ impl Wire {
             tls.conn.complete_io(&mut tls.sock).map_err(|error| match error.kind() {
                 // The read timed out, or the deadline has passed.
                 io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-                    io::Error::new(io::ErrorKind::TimedOut, "the handshake took too long")
+                    io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out")
                 }
                 _ => error,
             })?;

@@ -24,14 +24,14 @@ const MAX_REPLY: usize = 32 << 20;
 #[derive(Debug, Error)]
 pub(super) enum Failed {
     /// The leader refused the request.
-    #[error("{what}: {}", .code.map_or_else(|| "refused".to_owned(), |code| format!("{code:?}")))]
+    #[error("{what}: {}", .code.map_or_else(|| "request rejected".to_owned(), |code| format!("{code:?}")))]
     Refused {
         what: String,
         /// Error code; `None` if the number is unknown.
         code: Option<ErrorCode>,
     },
     /// The session ended before the reply, so the outcome is unknown.
-    #[error("the server has ended the session, perhaps because it lost its leader: {0}")]
+    #[error("the server closed the internal session, possibly because it lost its leader: {0}")]
     Lost(#[from] io::Error),
 }
 
@@ -52,7 +52,7 @@ pub(super) struct OwnSession {
 impl OwnSession {
     pub(super) fn open(progress: &Progress) -> Result<OwnSession, Failed> {
         let session = OwnSession::connect(progress, PATIENCE, SessionId::NONE, &[0; 16])?;
-        session.ok_or_else(|| io::Error::other("no session was opened").into())
+        session.ok_or_else(|| io::Error::other("cannot open an internal session").into())
     }
 
     /// Opens a session in which the server acts for a client with this address and these identities, and has no other rights.
@@ -63,12 +63,12 @@ impl OwnSession {
         who: &[Id],
     ) -> Result<OwnSession, Failed> {
         let session = OwnSession::connect(progress, patience, SessionId::NONE, &[0; 16])?;
-        let mut session = session.ok_or_else(|| io::Error::other("no session was opened"))?;
+        let mut session = session.ok_or_else(|| io::Error::other("cannot open an internal session"))?;
         let mut bytes = Vec::new();
         session.xid += 1;
         append_act_for_request(&mut bytes, session.xid, client, who);
         session.stream.write_all(&bytes)?;
-        session.reply(|| "acting for a client".to_owned())?;
+        session.reply(|| "acting on behalf of a client".to_owned())?;
         Ok(session)
     }
 
@@ -85,7 +85,7 @@ impl OwnSession {
     /// Ends the session, and waits until it has ended.
     pub(super) fn end(mut self) -> Result<(), Failed> {
         self.ask(&jute::Request::CloseSession)?;
-        self.reply(|| "ending the session".to_owned()).map(drop)
+        self.reply(|| "closing the session".to_owned()).map(drop)
     }
 
     fn connect(
@@ -144,7 +144,7 @@ impl OwnSession {
         self.xid += 1;
         append_end_request(&mut bytes, self.xid);
         self.stream.write_all(&bytes)?;
-        self.reply(|| "ending the service".to_owned())
+        self.reply(|| "permanently stopping the service".to_owned())
     }
 
     /// Waits for the reply to the oldest unanswered request. `what` describes it in the error if it was refused.
@@ -166,7 +166,7 @@ impl OwnSession {
         };
         match jute::Response::decode(OpCode::GetChildren, &reply.body) {
             Ok(jute::Response::Strings(names)) => Ok(names.iter().map(std::borrow::Cow::into_owned).collect()),
-            other => Err(io::Error::other(format!("no list of children: {other:?}")).into()),
+            other => Err(io::Error::other(format!("unexpected response to getChildren: {other:?}")).into()),
         }
     }
 
@@ -175,7 +175,7 @@ impl OwnSession {
         self.stream.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;
         if length > MAX_REPLY {
-            return Err(io::Error::other("a reply of impossible length"));
+            return Err(io::Error::other("invalid response length"));
         }
         let mut payload = vec![0; length];
         self.stream.read_exact(&mut payload)?;

@@ -34,7 +34,7 @@ pub(super) fn answer(
 ) -> Response {
     match restore(request, upload, caller, context) {
         Ok(fields) => {
-            tracing::info!(peer = %caller.addr, %fields, "the state was replaced by that of a snapshot");
+            tracing::info!(peer = %caller.addr, %fields, "state restored from a snapshot");
             answer::response(name, status::OK, None, fields)
         }
         Err(refusal) => refusal.response(name, caller),
@@ -48,17 +48,20 @@ fn restore(
     context: &AdminContext,
 ) -> Result<Value, Refusal> {
     if !context.settings.restores {
-        let why = "restores over HTTP are switched off (admin.restore.enabled=false)";
+        let why = "restores over HTTP are disabled (admin.restore.enabled=false)";
         return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
     }
     if request.method != Method::Post {
         return Err(Refusal::new(status::METHOD_NOT_ALLOWED, "send the snapshot with POST"));
     }
-    context.admit(request, caller, "the server has no leader: nothing can be replaced")?;
+    context.admit(request, caller, "cannot restore: the server has no leader")?;
     if upload.length.is_none() {
-        return Err(Refusal::new(status::LENGTH_REQUIRED, "say how long the snapshot is: Content-Length"));
+        return Err(Refusal::new(
+            status::LENGTH_REQUIRED,
+            "the Content-Length header is required to upload a snapshot",
+        ));
     }
-    let _alone = alone(&context.restoring, "another restore is under way")?;
+    let _alone = alone(&context.restoring, "another restore is in progress")?;
     let begun = Instant::now();
     if !context.restores.take(begun) {
         context.status.live.count_admin(|measures| measures.restores_too_soon += 1);
@@ -77,9 +80,9 @@ fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Resul
     let (snapshot, here) = (tree.last_zxid(), context.ask(Needs::default(), None)?.zxid);
     if snapshot > here {
         let why = format!(
-            "the snapshot is of transaction {snapshot}, but this ensemble is only at {here}: transactions to come would be \
-             older than nodes that are there. Stop the servers, make a data directory of the snapshot with `ringkeeper \
-             restore`, and found a new ensemble from it"
+            "the snapshot is at zxid {snapshot}, but this ensemble is only at {here}: new transactions would get lower \
+             zxids than existing znodes. Stop the servers, create a data directory from the snapshot with `ringkeeper \
+             restore`, and bootstrap a new ensemble from it"
         );
         return Err(Refusal::new(status::CONFLICT, why));
     }
@@ -104,8 +107,8 @@ fn has_room(needed: u64, memory: MemoryUse, percent: u8) -> Result<(), Refusal> 
         return Ok(());
     }
     let why = format!(
-        "about {needed} bytes of memory are needed while the tree is replaced, and {free} are free: give the server more \
-         (memory.limit.bytes, memory.refuse.percent), or restore into a new ensemble with `ringkeeper restore`"
+        "about {needed} bytes of memory are needed for the restore, but only {free} are free: give the server more \
+         memory (memory.limit.bytes, memory.refuse.percent), or restore into a new ensemble with `ringkeeper restore`"
     );
     Err(Refusal::new(status::CONTENT_TOO_LARGE, why))
 }
@@ -119,14 +122,17 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Refusal> {
     let (zxid, told) = match staging.put(tree, PIECE.min(largest / 2)).map(|()| staging.take_over()) {
         Ok(Ok(told)) => told,
         Ok(Err(lost @ Failed::Lost(_))) => {
-            let why = format!("whether the state was replaced is not known; look at `srvr` and the tree: {lost}");
+            let why = format!(
+                "the outcome of the restore is unknown; check `srvr` and the znodes to see whether the state was \
+                 replaced: {lost}"
+            );
             return Err(Refusal::new(status::INTERNAL_SERVER_ERROR, why));
         }
         Err(error) | Ok(Err(error)) => {
             // Removes the pieces from the tree. If that fails, the next restore removes them.
             let path = staging.path.clone();
             if let Err(error) = staging.give_up() {
-                tracing::warn!(path, %error, "what was put into the tree for a restore is still there");
+                tracing::warn!(path, %error, "cannot remove the temporary znodes of a failed restore");
             }
             return Err(nothing_replaced(error));
         }
@@ -173,20 +179,20 @@ fn receive(upload: &mut Upload<'_>, data_dir: &Path) -> Result<Tree, Refusal> {
     let folder = Folder::new(data_dir, FOLDER).map_err(in_folder)?;
     let path = folder.path().join("received");
     let mut file = File::create(&path).map_err(in_folder)?;
-    upload.save(&mut file).map_err(|error| bad(format!("the snapshot could not be received: {error}")))?;
+    upload.save(&mut file).map_err(|error| bad(format!("cannot receive the snapshot: {error}")))?;
     drop(file);
     let mut begin = Vec::new();
     File::open(&path).and_then(|file| file.take(HEADER as u64).read_to_end(&mut begin)).map_err(in_folder)?;
     let zxid = zxid_of_file(&begin).ok_or_else(|| {
-        let zookeepers = "this is a snapshot of ZooKeeper's. Alone it is of no single transaction: make a data directory of it and the \
-             logs with `ringkeeper import`, and send the snapshot of that";
-        let foreign = "this is no snapshot of Ringkeeper's, as GET snapshot sends it";
+        let zookeepers = "this is a ZooKeeper snapshot, which is fuzzy and needs its transaction logs: create a data \
+            directory from both with `ringkeeper import`, and send the snapshot from that directory";
+        let foreign = "not a Ringkeeper snapshot: send a file that was downloaded with the admin command `snapshot`";
         bad(if begin.starts_with(ZOOKEEPER) { zookeepers } else { foreign }.to_owned())
     })?;
     let named = folder.path().join(snapshot_name(zxid));
     fs::rename(&path, &named).map_err(in_folder)?;
     let tree = read_snapshot(&named, &mut || {}).map_err(|error| bad(unreadable(&error)))?;
-    tree.check_zxids().map_err(|error| bad(format!("the snapshot is damaged: {error}")))?;
+    tree.check_zxids().map_err(|error| bad(format!("the snapshot is corrupt: {error}")))?;
     Ok(tree)
 }
 
@@ -194,10 +200,11 @@ fn unreadable(error: &anyhow::Error) -> String {
     match error.downcast_ref() {
         Some(OpenError::Version { version, known, .. }) => {
             format!(
-                "the snapshot has format version {version}, and this server reads {known}: was it sent by a newer one?"
+                "the snapshot has format version {version}, but this server supports {known}: it may come from a newer \
+                 release"
             )
         }
-        _ => format!("the snapshot is damaged: {error:#}"),
+        _ => format!("the snapshot is corrupt: {error:#}"),
     }
 }
 
@@ -286,7 +293,7 @@ impl<'a> Staging<'a> {
     fn settle(&mut self, most: usize) -> Result<(), Failed> {
         while self.unanswered > most {
             self.unanswered -= 1;
-            self.session.reply(|| format!("putting the snapshot into {}", self.path))?;
+            self.session.reply(|| format!("uploading the snapshot to {}", self.path))?;
         }
         Ok(())
     }
@@ -315,7 +322,7 @@ fn remove(session: &mut OwnSession, path: &str) -> Result<(), Failed> {
 /// Keeps clients from creating nodes below this one.
 fn close(session: &mut OwnSession, path: &str) -> Result<(), Failed> {
     session.ask(&jute::Request::SetAcl { path: Cow::Borrowed(path), acl: Some(NOBODY), version: -1 })?;
-    match session.reply(|| format!("closing {path} to clients")) {
+    match session.reply(|| format!("setting the ACL of {path} to deny client access")) {
         Err(Failed::Refused { code: Some(ErrorCode::NoNode), .. }) => Ok(()),
         other => other.map(drop),
     }

@@ -38,10 +38,10 @@ pub(super) fn answer(name: &'static str, request: &Request, caller: &Caller, con
 
 fn take(request: &Request, caller: &Caller, context: &AdminContext) -> Result<(Zxid, File, u64), Refusal> {
     if !context.settings.snapshots {
-        let why = "snapshots over HTTP are switched off (admin.snapshot.enabled=false)";
+        let why = "snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
     }
-    let idle = "the server has no state that is known to be committed yet: it has no leader";
+    let idle = "the server has no leader, so it does not know yet which state is committed";
     context.admit(request, caller, idle)?;
     if !context.snapshots.take(Instant::now()) {
         context.status.live.count_admin(|measures| measures.snapshots_too_soon += 1);
@@ -56,9 +56,8 @@ pub(super) fn take_now(context: &AdminContext) -> Result<(Zxid, File, u64), Refu
     // An open file can be read to its end, even if it is removed because of a newer snapshot.
     let file = File::open(context.data().dir.join(snapshot_name(zxid)));
     let opened = file.and_then(|file| Ok((zxid, file.metadata()?.len(), file)));
-    let (zxid, size, file) = opened.map_err(|error| {
-        Refusal::new(status::INTERNAL_SERVER_ERROR, format!("the snapshot cannot be read: {error}"))
-    })?;
+    let (zxid, size, file) = opened
+        .map_err(|error| Refusal::new(status::INTERNAL_SERVER_ERROR, format!("cannot read the snapshot: {error}")))?;
     Ok((zxid, file, size))
 }
 
@@ -72,7 +71,7 @@ fn wait(context: &AdminContext) -> Result<Zxid, Refusal> {
             return Ok(zxid);
         }
         if now.snapshot_failures > asked.snapshot_failures || began.elapsed() > PATIENCE {
-            let why = "the snapshot could not be taken: the server's messages say why";
+            let why = "cannot take a snapshot: see the server log for the cause";
             return Err(Refusal::new(status::INTERNAL_SERVER_ERROR, why));
         }
         std::thread::sleep(PAUSE);
@@ -107,7 +106,7 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(folder = %self.0.display(), %error, "a folder that is needed no more could not be removed");
+            tracing::warn!(folder = %self.0.display(), %error, "cannot remove a temporary directory");
         }
     }
 }
@@ -134,19 +133,23 @@ pub(super) fn transactions(name: &'static str, request: &Request, caller: &Calle
 /// Returns the piece, with its file unless there are no transactions.
 fn send(request: &Request, caller: &Caller, context: &AdminContext) -> Result<(Piece, Option<(File, u64)>), Refusal> {
     if !context.settings.snapshots {
-        let why = "transactions over HTTP are switched off, as snapshots are (admin.snapshot.enabled=false)";
+        let why = "transaction downloads and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
     }
-    context.admit(request, caller, "the server has no leader: what is committed is not known")?;
+    context.admit(request, caller, "the server has no leader, so it does not know which transactions are committed")?;
     let after = request.argument("after").and_then(zxid).ok_or_else(|| {
-        Refusal::new(status::BAD_REQUEST, "say after which transaction: after=0x100000005, or 0 for all")
+        Refusal::new(
+            status::BAD_REQUEST,
+            "missing or invalid parameter `after`: use a zxid such as after=0x100000005, or 0 for all transactions",
+        )
     })?;
     // Each request reads the log, so they are served one at a time.
-    let _alone = alone(&context.sending, "others are being sent transactions: try again")?;
-    let (ensemble, made) = make(context, after)
-        .map_err(|error| Refusal::new(status::INTERNAL_SERVER_ERROR, format!("the log cannot be read: {error:#}")))?;
+    let _alone = alone(&context.sending, "another transaction download is in progress: try again")?;
+    let (ensemble, made) = make(context, after).map_err(|error| {
+        Refusal::new(status::INTERNAL_SERVER_ERROR, format!("cannot read the transaction log: {error:#}"))
+    })?;
     made.ok_or_else(|| {
-        let why = format!("the log does not reach back to {after}: a snapshot has to come first");
+        let why = format!("the transaction log does not go back to zxid {after}: download a snapshot first");
         let header = Some(("ensemble", format!("{ensemble:016x}")));
         Refusal { header, ..Refusal::new(status::GONE, why) }
     })

@@ -51,15 +51,18 @@ fn facts(context: &AdminContext) -> Result<Value, Refusal> {
 fn take(request: &Request, upload: &mut Upload<'_>, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
     admit(request, caller, context)?;
     let Some(length) = upload.length else {
-        return Err(Refusal::new(status::LENGTH_REQUIRED, "say how long the receipt is: Content-Length"));
+        return Err(Refusal::new(status::LENGTH_REQUIRED, "the Content-Length header is required to upload a receipt"));
     };
     if length > MOST {
-        let why = format!("{length} bytes of log are missing here: let the copy catch up first, then repeat the fence");
+        let why = format!(
+            "this server is missing {length} bytes of the transaction log: wait for the copy to catch up, then run the \
+             fence command again"
+        );
         return Err(Refusal::new(status::CONTENT_TOO_LARGE, why));
     }
     let bad = |why: String| Refusal::new(status::BAD_REQUEST, why);
     let mut bytes = Vec::new();
-    upload.save(&mut bytes).map_err(|error| bad(format!("the receipt could not be received: {error}")))?;
+    upload.save(&mut bytes).map_err(|error| bad(format!("cannot receive the fence receipt: {error}")))?;
     if let Some(takeover) = &context.status.takeover {
         let Receipt { server, epoch, last, .. } =
             takeover.take_receipt(&bytes).map_err(|why| bad(format!("{why:#}")))?;
@@ -71,7 +74,7 @@ fn take(request: &Request, upload: &mut Upload<'_>, caller: &Caller, context: &A
 fn undo(fence: &str, request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
     admit(request, caller, context)?;
     let Some(takeover) = &context.status.takeover else {
-        return Err(Refusal::new(status::CONFLICT, "this server takes nothing over (takeover.from)"));
+        return Err(Refusal::new(status::CONFLICT, "no takeover is configured on this server (takeover.from)"));
     };
     takeover.undo(fence).map_err(|why| Refusal::new(status::CONFLICT, why))?;
     facts(context)
@@ -81,7 +84,10 @@ fn undo(fence: &str, request: &Request, caller: &Caller, context: &AdminContext)
 fn back(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
     admit(request, caller, context)?;
     if !context.ask(Needs::default(), None)?.has_ended {
-        tracing::warn!(peer = %caller.addr, "ending the service: a ZooKeeper ensemble goes on with this data");
+        tracing::warn!(
+            peer = %caller.addr,
+            "stopping the service permanently: a ZooKeeper ensemble will continue with this data"
+        );
         let ended = OwnSession::open(&context.progress).and_then(|mut session| session.end_service());
         // The connection may end with the service, before the answer.
         if let Err(Failed::Refused { what, code }) = ended {
@@ -97,7 +103,7 @@ fn last_state(request: &Request, caller: &Caller, context: &AdminContext) -> Res
     if !context.ask(Needs::default(), None)?.has_ended {
         return Err(Refusal::new(
             status::CONFLICT,
-            "this server has not heard yet that the service has ended: try again",
+            "this server has not yet learned that the ensemble has stopped serving: try again",
         ));
     }
     let (zxid, file, size) = snapshot::take_now(context)?;
@@ -105,7 +111,7 @@ fn last_state(request: &Request, caller: &Caller, context: &AdminContext) -> Res
     Ok(Response { status: status::OK, content_type, headers, body: Body::File(file, size) })
 }
 
-/// Admits callers who may replace the whole state: a receipt decides what Ringkeeper goes on with.
+/// Admits callers who may replace all data: a receipt decides what Ringkeeper goes on with.
 fn admit(request: &Request, caller: &Caller, context: &AdminContext) -> Result<(), Refusal> {
     let server = context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
     Ok(context.check(request, caller, &server)?)

@@ -28,7 +28,7 @@ pub use snapshot::{
 };
 
 /// Reason for not listing the watches or the ephemeral znodes.
-pub(crate) const TOO_LARGE: &str = "the listing is too large for the memory that is left (memory.limit.bytes)";
+pub(crate) const TOO_LARGE: &str = "the listing is too large for the available memory (memory.limit.bytes)";
 
 /// ZooKeeper's default for the mask that gtmk shows. There is no tracing by mask here, and stmk changes nothing.
 pub(crate) const TRACE_MASK: u64 = 306;

@@ -76,7 +76,7 @@ pub struct Snapshot {
     pub source: Option<ServerId>,
     /// Established epoch, or the last one known.
     pub epoch: Epoch,
-    /// Reason why there is no leader; empty while the server serves.
+    /// Reason why there is no leader; empty while the server is serving.
     pub why_no_leader: String,
     /// Warnings for operators about a server that serves.
     pub warnings: Vec<String>,
@@ -153,7 +153,7 @@ pub struct Snapshot {
     pub own_sessions: Option<Deadlines<SessionId>>,
     /// All sessions and their timeouts in milliseconds.
     pub session_timeouts: Vec<(SessionId, i32)>,
-    /// Access list of the root; `None` for the open one.
+    /// ACL of the root; `None` for the open one.
     pub root_acl: AclRef,
     /// Paths of ephemeral nodes by their session.
     pub ephemerals: Vec<(SessionId, Vec<String>)>,
@@ -172,7 +172,7 @@ pub struct Snapshot {
     pub members: Option<Members>,
     /// True if the ensemble writes only formats that the previous release reads.
     pub is_upgrade_pending: bool,
-    /// The configuration in force.
+    /// The effective configuration.
     pub settings: Arc<Settings>,
 }
 
@@ -180,7 +180,7 @@ impl Snapshot {
     /// Returns the reason why the server does not serve, if it is known: a short phrase, a colon, details.
     pub(crate) fn why_not_serving(&self) -> Option<String> {
         match (self.log_room, &*self.why_no_leader) {
-            (false, _) => Some("disk full: the transaction log has no room".to_owned()),
+            (false, _) => Some("disk full: no space for the transaction log".to_owned()),
             (true, "") => None,
             (true, why) => Some(format!("no leader: {}", why.replace('\n', " "))),
         }

@@ -29,22 +29,22 @@ impl AdminMeasures {
             ("snapshot_error_count", "Snapshots over HTTP that failed.", self.snapshot_errors),
             (
                 "snapshot_rate_limited_count",
-                "Snapshots over HTTP that were refused because the last one was too recent.",
+                "Snapshots over HTTP that were rejected by the rate limit.",
                 self.snapshots_too_soon,
             ),
             ("restore_error_count", "Restores over HTTP that failed.", self.restore_errors),
             (
                 "restore_rate_limited_count",
-                "Restores over HTTP that were refused because the last ones were too recent.",
+                "Restores over HTTP that were rejected by the rate limit.",
                 self.restores_too_soon,
             ),
-            ("insecure_admin_count", "Connections without TLS to an admin server that accepts both.", self.without_tls),
+            ("insecure_admin_count", "Plaintext connections to an admin port that also accepts TLS.", self.without_tls),
         ]
     }
 
     /// Returns the duration of restores, with ZooKeeper's name.
     pub(super) fn restore_time(&self) -> Family {
-        let help = "Time to replace the state over HTTP, in milliseconds.";
+        let help = "Duration of restores over HTTP, in milliseconds.";
         Family::summary("restore_time", help, Unit::Millis, Depth::Basic, &self.restores)
     }
 }

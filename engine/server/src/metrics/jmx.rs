@@ -29,7 +29,7 @@ pub(super) fn families(server: &Snapshot, gauges: &[Gauge]) -> Vec<Family> {
         let value = gauges.iter().find(|(gauge, ..)| *gauge == of).and_then(|(.., value)| value.parse().ok());
         // A server without a leader has no such beans.
         let series = value.filter(|_| server.answers).map(|value| (labels.clone(), value));
-        let help = "Attribute of ZooKeeper's beans, under the JMX exporter's name.";
+        let help = "ZooKeeper MBean attribute, under the JMX exporter's name.";
         Family { name, help, series: Series::Gauge(series.into_iter().collect()) }
     };
     ATTRIBUTES.into_iter().map(family).collect()

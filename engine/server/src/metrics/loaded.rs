@@ -27,14 +27,14 @@ impl Loaded {
         [
             Family::summary(
                 "dbinittime",
-                "Time to load the stored state at the start, in milliseconds. No reset clears it.",
+                "Time to load the data from disk at startup, in milliseconds. Not cleared by a statistics reset.",
                 Unit::Millis,
                 Depth::Basic,
                 &took,
             ),
             Family::summary(
                 "startup_txns_loaded",
-                "Transactions that the start read from the log. No reset clears it.",
+                "Transactions read from the transaction log at startup. Not cleared by a statistics reset.",
                 Unit::Plain,
                 Depth::Basic,
                 &transactions,

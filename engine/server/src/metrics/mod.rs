@@ -68,14 +68,14 @@ pub struct ExecutorLoad {
     pub name: String,
     /// Number of turns of its event loop.
     pub turns: u64,
-    /// Processor time of its thread.
+    /// CPU time of its thread.
     pub busy: Duration,
     /// Number of long iterations, and their total duration.
     pub long_iterations: u64,
     pub long_time: Duration,
 }
 
-/// Returns the processor time of this thread, user and system.
+/// Returns the CPU time of this thread, user and system.
 pub(crate) fn thread_time() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is a valid timespec for the kernel to fill.

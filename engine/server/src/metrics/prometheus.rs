@@ -129,7 +129,7 @@ pub enum Depth {
     Advanced,
 }
 
-/// Unit of a distribution's values, which are whole numbers.
+/// Unit of a distribution's values, which are integers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     /// Nanoseconds, shown as seconds.

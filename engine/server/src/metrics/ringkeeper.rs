@@ -34,48 +34,48 @@ fn state(server: &Snapshot) -> Vec<Family> {
     let build = vec![(vec![("version", version::NUMBER.to_owned())], 1.0)];
     let certificate = server.measures.certificate_seconds.map(|seconds| {
         let help =
-            "Seconds until the first TLS certificate that clients or other servers see expires; negative after that. \
-             Only with TLS.";
+            "Seconds until the earliest expiry of a TLS certificate presented to clients or peers; negative once it \
+             has expired. Exported only if TLS is enabled.";
         Family::gauge("ringkeeper_tls_certificate_expiry_seconds", help, seconds as f64)
     });
     let always = vec![
         Family {
             name: "ringkeeper_build_info",
-            help: "Always 1; the label tells the version.",
+            help: "Always 1; the label holds the version.",
             series: super::Series::Gauge(build),
         },
         Family::gauges(
             "ringkeeper_runtime",
-            "1 for the runtime of the executors, io_uring or epoll.",
+            "1 for the runtime that the executors use: io_uring or epoll.",
             "runtime",
             [Runtime::Uring, Runtime::Epoll]
                 .map(|runtime| (runtime.name().to_owned(), f64::from(u8::from(server.runtime == runtime.name())))),
         ),
         Family::gauge(
             "ringkeeper_serving",
-            "1 if the server takes requests: it leads, or follows a leader and is up to date.",
+            "1 if the server is serving requests: it is the leader, or has caught up with one.",
             f64::from(u8::from(server.serving)),
         ),
         Family::gauges(
             "ringkeeper_role",
-            "1 for the role of the server. All are 0 while it has no leader and is not read-only.",
+            "1 for the server's current role. All are 0 while it has no leader and is not read-only.",
             "role",
             MODES.map(|mode| (mode.name().to_owned(), is(mode))),
         ),
         Family::gauge("ringkeeper_epoch", "The established epoch, or the last one known.", f64::from(server.epoch.0)),
         Family::gauge(
             "ringkeeper_zxid_in_epoch",
-            "Number of the last applied transaction within its epoch.",
+            "Counter part of the last applied zxid: the transaction's number within its epoch.",
             f64::from(server.zxid.counter()),
         ),
         Family::gauge(
             "ringkeeper_log_room",
-            "0 while the disk is so full that writes are refused.",
+            "1 if there is disk space for the transaction log; 0 while the disk is full and writes are rejected.",
             f64::from(u8::from(server.log_room)),
         ),
     ];
     let clock = server.measures.clock_difference_ms.map(|ms| {
-        let help = "Seconds by which this server's clock is ahead of those of most servers. Only in an ensemble.";
+        let help = "Clock skew: seconds by which this server's clock is ahead of most servers. Only in an ensemble.";
         Family::gauge("ringkeeper_clock_difference_seconds", help, ms as f64 / 1_000.0)
     });
     always.into_iter().chain(certificate).chain(clock).collect()
@@ -92,27 +92,29 @@ fn ensemble(server: &Snapshot) -> Vec<Family> {
     vec![
         Family::gauges(
             "ringkeeper_learner_up_to_date",
-            "On the leader: 1 for each server that follows it and has caught up.",
+            "On the leader: 1 for each follower or observer that has caught up.",
             "server",
             of(|learner| f64::from(u8::from(learner.status.up_to_date))),
         ),
         Family::gauges(
             "ringkeeper_learner_lag_transactions",
-            "On the leader: transactions that the other server has not yet confirmed to have on disk.",
+            "On the leader: replication lag, as the number of transactions that the follower or observer has not yet \
+             acknowledged as written to disk.",
             "server",
             of(|learner| learner.lacks as f64),
         ),
         Family::gauges(
             "ringkeeper_learner_lag_seconds",
-            "On the leader: age of the oldest transaction that the other server has not yet confirmed to have on \
-             disk.",
+            "On the leader: replication lag, as the age of the oldest transaction that the follower or observer has \
+             not yet acknowledged as written to disk.",
             "server",
             of(|learner| learner.lag.as_secs_f64()),
         ),
         Family::counters(
             "ringkeeper_learners_synchronised_total",
-            "Servers that this leader brought up to date. memory, log: with missing transactions from there; cut: the \
-             same after a cut of the server's log; state: with the whole state.",
+            "Catch-ups of followers and observers by this leader. memory, log: it sent the missing transactions from \
+             memory or from the transaction log (DIFF); cut: it sent them after the server's log was truncated \
+             (TRUNC); state: it sent a snapshot (SNAP).",
             "method",
             [
                 ("memory", synced.diff - synced.from_log.min(synced.diff)),
@@ -124,7 +126,7 @@ fn ensemble(server: &Snapshot) -> Vec<Family> {
         ),
         Family::histogram(
             "ringkeeper_without_leader_seconds",
-            "Time without a leader, until this server was up to date with the next one.",
+            "Duration of periods without a leader, until this server had caught up with the new one.",
             Unit::Seconds,
             &role.without_leader,
         ),
@@ -139,14 +141,14 @@ fn clients(measures: &Measures) -> Vec<Family> {
     vec![
         Family::counters(
             "ringkeeper_requests_total",
-            "Requests of open sessions by operation.",
+            "Requests from established sessions, by operation.",
             "op",
             requests.map(|op| (op_name(op), frontend.requests.of(op) as f64)),
         ),
         Family::histograms(
             "ringkeeper_request_duration_seconds",
-            "Time from the arrival of a request to its answer. This server alone answers a read; the leader orders an \
-             update.",
+            "Request latency, from arrival to response. read: served locally by this server; update: ordered by the \
+             leader.",
             Unit::Seconds,
             "kind",
             [("read", &frontend.reads), ("update", &frontend.updates)],
@@ -156,25 +158,40 @@ fn clients(measures: &Measures) -> Vec<Family> {
             "Requests that took at least slow.request.threshold.ms.",
             frontend.slow,
         ),
-        Family::counter("ringkeeper_requests_refused_total", "Requests that became no transaction.", replica.refused),
-        Family::counter("ringkeeper_received_bytes_total", "Bytes of requests.", frontend.bytes_received),
-        Family::counter("ringkeeper_sent_bytes_total", "Bytes of replies and events.", frontend.bytes_sent),
+        Family::counter(
+            "ringkeeper_requests_refused_total",
+            "Write requests that failed validation (for example a version mismatch, a missing znode or an ACL denial) \
+             and so created no transaction. For requests that hit a watch or memory limit, see \
+             ringkeeper_requests_rejected_total.",
+            replica.refused,
+        ),
+        Family::counter(
+            "ringkeeper_received_bytes_total",
+            "Bytes received in client requests.",
+            frontend.bytes_received,
+        ),
+        Family::counter(
+            "ringkeeper_sent_bytes_total",
+            "Bytes sent in responses and watch events.",
+            frontend.bytes_sent,
+        ),
         Family::counters(
             "ringkeeper_watch_events_total",
-            "Events sent to watchers, by the change of the node.",
+            "Watch events sent, by type of znode change.",
             "event",
             events.map(|(event, told)| (event.to_owned(), told.sum() as f64)),
         ),
         Family::counter(
             "ringkeeper_connections_accepted_total",
-            "Connections of clients, refused ones included.",
+            "Client connections accepted, including those that were then rejected.",
             sockets.accepted,
         ),
         Family::counters(
             "ringkeeper_connections_closed_total",
-            "Connections that the server closed. limit: maxClientCnxns or maxCnxns; not_reading: the client did not \
-             read; bad_length: it sent an impossible length; no_session: it asked for no session in time; rate: \
-             connection_throttle_tokens; sessions: sessions.max; memory: memory is short; large_request: \
+            "Connections closed by the server, by reason. limit: maxClientCnxns or maxCnxns; not_reading: the client \
+             did not read its responses; bad_length: it sent an invalid request length; no_session: it did not request \
+             a session in time; rate: connection_throttle_tokens; sessions: sessions.max; memory: memory pressure; \
+             large_request: \
              largeRequestMaxBytes.",
             "reason",
             [
@@ -191,8 +208,8 @@ fn clients(measures: &Measures) -> Vec<Family> {
         ),
         Family::counters(
             "ringkeeper_sessions_total",
-            "Sessions of the ensemble, by event. moved: continued over another connection. Expired sessions are \
-             counted by the leader alone, and are among the closed ones.",
+            "Session events in the ensemble. moved: resumed on another connection. Only the leader counts expired \
+             sessions; they also count as closed.",
             "event",
             [
                 ("opened", replica.sessions_opened),
@@ -221,8 +238,9 @@ fn limits(measures: &Measures) -> [Family; 4] {
     [
         Family::counters(
             "ringkeeper_requests_rejected_total",
-            "Requests answered with an error because of a limit. watches: watches.max and connection.watches.max; \
-             memory: writes that need more while memory is short.",
+            "Requests rejected with an error because they hit a resource limit. watches: watches.max or \
+             connection.watches.max; memory: writes that need more memory, under memory pressure. For writes that \
+             failed validation, see ringkeeper_requests_refused_total.",
             "limit",
             [("watches", limits.watches_refused), ("memory", limits.writes_refused_for_memory)]
                 .map(|(limit, count)| (limit.to_owned(), count as f64)),
@@ -231,7 +249,7 @@ fn limits(measures: &Measures) -> [Family; 4] {
         Family::gauge("ringkeeper_memory_limit_bytes", "Memory that the process may use.", memory.limit as f64),
         Family::gauge(
             "ringkeeper_memory_short",
-            "1 while new sessions and writes that need more memory are refused.",
+            "1 under memory pressure, while the server rejects new sessions and writes that need more memory.",
             f64::from(u8::from(memory.short)),
         ),
     ]
@@ -250,10 +268,10 @@ fn writes(measures: &Measures) -> Vec<Family> {
     vec![
         Family::histograms(
             "ringkeeper_write_stage_seconds",
-            "Time of writes by stage. queue: from arrival until the request is checked or sent to the leader; prepare \
-             (on the leader): until the transaction is handed to log and followers; log: from then until it is on \
-             this server's disk; quorum: from then until it is committed; apply: until the tree shows it; reply: \
-             until the replies are written.",
+            "Write latency by stage. queue: from arrival until the request is validated or forwarded to the leader; \
+             prepare (on the leader): until the transaction is handed to the transaction log and the followers; log: \
+             from the end of prepare until it is on this server's disk; quorum: from the end of prepare until it is \
+             committed; apply: until it is applied to the tree; reply: until the responses are written.",
             Unit::Seconds,
             "stage",
             by_stage,
@@ -268,33 +286,33 @@ fn log(measures: &Measures) -> Vec<Family> {
     vec![
         Family::histogram(
             "ringkeeper_log_sync_seconds",
-            "Time of writes to the log that end on stable storage, and of syncs of earlier writes. Stalls of the event \
-             loop (10 ms or longer) do not count.",
+            "Latency of durable transaction log writes, and of fsyncs of earlier writes. Excludes event loop stalls of \
+             10 ms or longer.",
             Unit::FineSeconds,
             &log.synced,
         ),
         Family::histogram(
             "ringkeeper_log_write_seconds",
-            "Time of writes to the log without a sync of their own (log.durability other than always).",
+            "Latency of transaction log writes without an fsync of their own (log.durability other than always).",
             Unit::Seconds,
             &log.unsynced,
         ),
         Family::histogram(
             "ringkeeper_log_batch_transactions",
-            "Transactions in a write to the log.",
+            "Transactions per transaction log write (group commit batch size).",
             Unit::Plain,
             &log.batch_frames,
         ),
         Family::histogram(
             "ringkeeper_log_batch_bytes",
-            "Bytes of a write to the log, as on disk.",
+            "On-disk bytes per transaction log write.",
             Unit::Plain,
             &log.batch_bytes,
         ),
         Family::counter(
             "ringkeeper_log_slow_writes_total",
-            "Writes and syncs of the log that took longer than fsync.warningthresholdms, without stalls of the \
-             event loop.",
+            "Transaction log writes and fsyncs that took longer than fsync.warningthresholdms, excluding event loop \
+             stalls.",
             log.slow,
         ),
         Family::histogram("ringkeeper_snapshot_seconds", "Time to take a snapshot.", Unit::Seconds, &backend.snapshots),
@@ -307,19 +325,19 @@ fn executors(measures: &Measures) -> Vec<Family> {
     vec![
         Family::counters(
             "ringkeeper_executor_busy_seconds_total",
-            "Processor time of the executor. Its rate is the load: 1 is all of a core.",
+            "CPU time used by the executor thread. A rate of 1 is one fully used core.",
             "executor",
             executors.iter().map(|executor| (executor.name.clone(), executor.busy.as_secs_f64())),
         ),
         Family::counters(
             "ringkeeper_executor_turns_total",
-            "Passes of the executor over everything that was ready.",
+            "Event loop iterations of the executor.",
             "executor",
             executors.iter().map(|executor| (executor.name.clone(), executor.turns as f64)),
         ),
         Family::counters(
             "ringkeeper_executor_long_iterations_total",
-            "Event loop iterations that took 100 ms or longer. The server log has their cause.",
+            "Event loop iterations that took 100 ms or longer. The server log gives the cause.",
             "executor",
             executors.iter().map(|executor| (executor.name.clone(), executor.long_iterations as f64)),
         ),
@@ -398,14 +416,14 @@ pub(super) fn change(change: Option<ChangeTimes>) -> [Family; 2] {
     [
         Family {
             name: "ringkeeper_leader_change_noticed_timestamp_seconds",
-            help: "Last time at which this server noticed that it had no leader, in seconds since 1970.",
+            help: "Time at which this server last detected that it had no leader, in seconds since the Unix epoch.",
             series: super::Series::Gauge(noticed.into_iter().collect()),
         },
         Family::gauges(
             "ringkeeper_leader_change_seconds",
-            "Phases of the last change of leaders. elect: until this server knew the leader that a quorum had \
-             elected; synchronise: until a quorum had the leader's history (on the leader), or the server was up to \
-             date with it; first_commit: until a transaction of the new epoch was committed.",
+            "Duration of each phase of the last leader change. elect: until this server learned which leader a quorum \
+             had elected; synchronise: until a quorum had the leader's history (on the leader), or this server had \
+             caught up with the leader; first_commit: until a transaction of the new epoch was committed.",
             "phase",
             phases.map(|(phase, took)| (phase.to_owned(), took.as_secs_f64())),
         ),
@@ -424,17 +442,17 @@ pub fn process(descriptors: &Descriptors) -> Vec<Family> {
     let uptime = fs::read_to_string("/proc/stat").unwrap_or_default();
     let process = Process::of(&stat, &uptime, ticks_per_second(), page_bytes());
     vec![
-        Family::counter_seconds("process_cpu_seconds_total", "Processor time, user and system.", process.cpu_seconds),
-        Family::gauge("process_resident_memory_bytes", "Resident memory.", process.resident_bytes),
-        Family::gauge("process_virtual_memory_bytes", "Mapped memory.", process.virtual_bytes),
+        Family::counter_seconds("process_cpu_seconds_total", "Total user and system CPU time.", process.cpu_seconds),
+        Family::gauge("process_resident_memory_bytes", "Resident memory size.", process.resident_bytes),
+        Family::gauge("process_virtual_memory_bytes", "Virtual memory size.", process.virtual_bytes),
         Family::gauge(
             "process_start_time_seconds",
-            "Start of the process, in seconds since 1970.",
+            "Start time of the process, in seconds since the Unix epoch.",
             process.start_seconds,
         ),
-        Family::gauge("process_threads", "Threads of the process.", process.threads),
+        Family::gauge("process_threads", "Number of threads in the process.", process.threads),
         Family::gauge("process_open_fds", "Open file descriptors.", descriptors.open as f64),
-        Family::gauge("process_max_fds", "File descriptors that the process may have open.", descriptors.max as f64),
+        Family::gauge("process_max_fds", "Maximum number of open file descriptors.", descriptors.max as f64),
     ]
 }
 

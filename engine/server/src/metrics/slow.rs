@@ -49,7 +49,7 @@ impl SlowLog {
             let entry = SlowEntry::of(request, stages, clocks);
             match self.limit.admits(clocks.now) {
                 Some(passed_over) => entry.log(passed_over),
-                None => tracing::debug!("a further slow request is not logged"),
+                None => tracing::debug!("slow request not logged: log rate limit reached"),
             }
             if self.entries.len() == KEPT {
                 self.entries.pop_front();
@@ -81,10 +81,10 @@ impl SlowEntry {
     fn log(&self, passed_over: u32) {
         let SlowEntry { took, peer, session, op, path, stages, .. } = self;
         let ms = took.as_millis() as u64;
-        let stages = stages.as_ref().map_or_else(|| "not known: it became no transaction".to_owned(), in_words);
+        let stages = stages.as_ref().map_or_else(|| "unknown: the request created no transaction".to_owned(), in_words);
         let path = path.as_deref().unwrap_or("-");
         if passed_over > 0 {
-            tracing::warn!(passed_over, "slow requests were not logged, since there were too many");
+            tracing::warn!(suppressed = passed_over, "some slow requests were not logged: log rate limit reached");
         }
         tracing::warn!(ms, op, path, %session, %peer, stages, "slow request");
     }

@@ -16,44 +16,44 @@ pub type Gauge = (&'static str, &'static str, String);
 pub fn gauges(server: &Snapshot) -> Vec<Gauge> {
     let latency = &server.latency;
     let mut all = vec![
-        ("ephemerals_count", "Ephemeral nodes.", server.ephemeral_count.to_string()),
-        ("num_alive_connections", "Open connections of clients.", server.alive_connections.to_string()),
-        ("avg_latency", "Mean time of all requests, in milliseconds.", decimals(latency.avg_us / 1000.0)),
-        ("outstanding_requests", "Requests that are not answered yet.", server.outstanding.to_string()),
-        ("znode_count", "Nodes. As in ZooKeeper the root counts twice.", server.shown_node_count().to_string()),
-        ("global_sessions", "Sessions of the ensemble.", server.global_sessions.to_string()),
+        ("ephemerals_count", "Number of ephemeral znodes.", server.ephemeral_count.to_string()),
+        ("num_alive_connections", "Open client connections.", server.alive_connections.to_string()),
+        ("avg_latency", "Mean request latency, in milliseconds.", decimals(latency.avg_us / 1000.0)),
+        ("outstanding_requests", "Requests awaiting a response.", server.outstanding.to_string()),
+        (
+            "znode_count",
+            "Number of znodes. As in ZooKeeper, the root counts twice.",
+            server.shown_node_count().to_string(),
+        ),
+        ("global_sessions", "Sessions in the ensemble.", server.global_sessions.to_string()),
         (
             "non_mtls_remote_conn_count",
-            "Connections without TLS from other machines since the start, if the server has TLS.",
+            "Plaintext connections from remote hosts since startup. Counted only if TLS is enabled.",
             server.measures.sockets.plain_remote.to_string(),
         ),
-        ("last_client_response_size", "Bytes of the last reply.", server.response_size.last.to_string()),
-        ("packets_sent", "Replies and events sent.", server.sent.to_string()),
+        ("last_client_response_size", "Size of the last response, in bytes.", server.response_size.last.to_string()),
+        ("packets_sent", "Responses and watch events sent.", server.sent.to_string()),
         ("packets_received", "Requests received.", server.received.to_string()),
-        ("max_client_response_size", "Bytes of the largest reply.", server.response_size.max.to_string()),
+        ("max_client_response_size", "Size of the largest response, in bytes.", server.response_size.max.to_string()),
         (
             "connection_drop_probability",
-            "Always 0: connection_throttle_tokens refuses new connections by their rate, not at random.",
+            "Always 0: connection_throttle_tokens applies a rate limit instead of dropping connections at random.",
             "0.0".into(),
         ),
-        ("watch_count", "Watches of this server's clients.", server.watch_count.to_string()),
+        ("watch_count", "Watches set by this server's clients.", server.watch_count.to_string()),
         ("auth_failed_count", "Failed authentications.", server.auth_failed.to_string()),
-        ("min_latency", "Shortest time of a request, in milliseconds.", (latency.min_us / 1000).to_string()),
-        (
-            "max_file_descriptor_count",
-            "File descriptors that the process may have open.",
-            server.descriptors.max.to_string(),
-        ),
-        ("approximate_data_size", "Bytes of all paths and data.", server.data_size.to_string()),
+        ("min_latency", "Minimum request latency, in milliseconds.", (latency.min_us / 1000).to_string()),
+        ("max_file_descriptor_count", "Maximum number of open file descriptors.", server.descriptors.max.to_string()),
+        ("approximate_data_size", "Total size of all znode paths and data, in bytes.", server.data_size.to_string()),
         ("open_file_descriptor_count", "Open file descriptors.", server.descriptors.open.to_string()),
-        ("local_sessions", "Sessions that only this server knows.", server.local_sessions.to_string()),
+        ("local_sessions", "Local sessions, which exist only on this server.", server.local_sessions.to_string()),
         ("uptime", "Milliseconds since the server started.", server.uptime_ms.to_string()),
-        ("max_latency", "Longest time of a request, in milliseconds.", (latency.max_us / 1000).to_string()),
+        ("max_latency", "Maximum request latency, in milliseconds.", (latency.max_us / 1000).to_string()),
         ("outstanding_tls_handshake", "TLS handshakes in progress.", server.measures.handshakes.to_string()),
-        ("min_client_response_size", "Bytes of the smallest reply.", server.response_size.min.to_string()),
+        ("min_client_response_size", "Size of the smallest response, in bytes.", server.response_size.min.to_string()),
         (
             "non_mtls_local_conn_count",
-            "Connections without TLS from this machine since the start, if the server has TLS.",
+            "Plaintext connections from the local host since startup. Counted only if TLS is enabled.",
             server.measures.sockets.plain_local.to_string(),
         ),
     ];
@@ -61,7 +61,7 @@ pub fn gauges(server: &Snapshot) -> Vec<Gauge> {
         all.extend(leader_gauges(server));
     }
     if let Some(members) = &server.members {
-        all.push(("quorum_size", "Servers that vote. Only in an ensemble.", members.voters().count().to_string()));
+        all.push(("quorum_size", "Number of voters. Only in an ensemble.", members.voters().count().to_string()));
     }
     all
 }
@@ -73,27 +73,23 @@ fn leader_gauges(server: &Snapshot) -> [Gauge; 9] {
     let observes = |learner: &LearnerStatus| !learner.votes && server.is_member(learner.id);
     let sizes = server.proposal_size;
     [
-        ("learners", "On the leader: servers that follow it.", count(&|_| true)),
+        ("learners", "On the leader: connected learners (followers and observers).", count(&|_| true)),
         (
             "synced_followers",
-            "On the leader: voters that follow it and have caught up.",
+            "On the leader: voting followers that have caught up.",
             count(&|l| l.votes && l.up_to_date),
         ),
         (
             "synced_non_voting_followers",
-            "On the leader: servers that follow it without being members, and have caught up.",
+            "On the leader: learners that have caught up but are not members of the ensemble.",
             count(&|l| !server.is_member(l.id) && l.up_to_date),
         ),
         ("synced_observers", "On the leader: observers that have caught up.", count(&|l| observes(l) && l.up_to_date)),
-        (
-            "pending_syncs",
-            "On the leader: servers that follow it and have not caught up yet.",
-            count(&|l| !l.up_to_date),
-        ),
-        ("leader_uptime", "On the leader: milliseconds since it began to lead.", server.part_since_ms.to_string()),
-        ("last_proposal_size", "On the leader: bytes of the last transaction.", sizes.last.to_string()),
-        ("max_proposal_size", "On the leader: bytes of the largest transaction.", sizes.max.to_string()),
-        ("min_proposal_size", "On the leader: bytes of the smallest transaction.", sizes.min.to_string()),
+        ("pending_syncs", "On the leader: learners that are still catching up.", count(&|l| !l.up_to_date)),
+        ("leader_uptime", "On the leader: milliseconds since it became leader.", server.part_since_ms.to_string()),
+        ("last_proposal_size", "On the leader: size of the last transaction, in bytes.", sizes.last.to_string()),
+        ("max_proposal_size", "On the leader: size of the largest transaction, in bytes.", sizes.max.to_string()),
+        ("min_proposal_size", "On the leader: size of the smallest transaction, in bytes.", sizes.min.to_string()),
     ]
 }
 
@@ -109,14 +105,10 @@ pub(super) fn counters(server: &Snapshot) -> Vec<Family> {
     let leads = |count: u64| if matches!(server.mode, Mode::Leader | Mode::Standalone) { count } else { 0 };
     let follows = |count: u64| if matches!(server.mode, Mode::Follower | Mode::Observer) { count } else { 0 };
     [
-        (
-            "diff_count",
-            "Servers that this leader brought up to date with the transactions that they lacked.",
-            synced.diff,
-        ),
-        ("snap_count", "Servers that this leader brought up to date with the whole state.", synced.snap),
-        ("looking_count", "Times that this server began to look for a leader.", backend.role.looking),
-        ("commit_count", "Transactions committed while this server leads.", leads(stages.quorum.count())),
+        ("diff_count", "Learner catch-ups in which this leader sent the missing transactions (DIFF).", synced.diff),
+        ("snap_count", "Learner catch-ups in which this leader sent a snapshot (SNAP).", synced.snap),
+        ("looking_count", "Times that this server entered leader election (the LOOKING state).", backend.role.looking),
+        ("commit_count", "Transactions committed while this server is the leader.", leads(stages.quorum.count())),
         ("proposal_count", "Transactions proposed by this server.", stages.prepare.count()),
         (
             "learner_proposal_received_count",
@@ -125,16 +117,20 @@ pub(super) fn counters(server: &Snapshot) -> Vec<Family> {
         ),
         (
             "learner_commit_received_count",
-            "Transactions committed while this server follows.",
+            "Transactions committed while this server is a follower or observer.",
             follows(stages.quorum.count()),
         ),
-        ("connection_request_count", "Requests for a session, new or continued.", frontend.connect_requests),
+        ("connection_request_count", "Requests to create or resume a session.", frontend.connect_requests),
         (
             "connection_rejected",
-            "Connections refused because of a limit.",
+            "Connections rejected because of a limit.",
             sockets.refused + limits.connects_throttled + limits.sessions_refused + limits.sessions_refused_for_memory,
         ),
-        ("connection_drop_count", "Connections whose clients left without closing their session.", sockets.left),
+        (
+            "connection_drop_count",
+            "Connections whose clients disconnected without closing their session.",
+            sockets.left,
+        ),
         ("unsuccessful_handshake", "Failed TLS handshakes.", sockets.handshakes_failed),
         (
             "tls_handshake_exceeded",
@@ -145,30 +141,34 @@ pub(super) fn counters(server: &Snapshot) -> Vec<Family> {
         ("request_throttle_wait_count", "Times that the server paused reading from a connection.", sockets.held_back),
         (
             "throttled_ops",
-            "Requests answered with an error because of a limit.",
+            "Requests rejected with an error because of a limit.",
             limits.watches_refused + limits.writes_refused_for_memory + limits.replies_refused + limits.writes_too_long,
         ),
-        (
-            "connection_revalidate_count",
-            "Sessions that clients continued over another connection.",
-            replica.sessions_moved,
-        ),
+        ("connection_revalidate_count", "Sessions that clients resumed on another connection.", replica.sessions_moved),
         (
             "revalidate_count",
-            "Sessions that clients continued at another server while this one led.",
+            "Sessions that clients resumed on another server while this one was the leader.",
             replica.sessions_moved_elsewhere,
         ),
         (
             "sessionless_connections_expired",
-            "Connections closed because they asked for no session.",
+            "Connections closed because they did not request a session in time.",
             frontend.sessionless_closed,
         ),
-        ("stale_sessions_expired", "Sessions that expired while this server led.", replica.sessions_expired),
-        ("bytes_received_count", "Bytes of requests.", frontend.bytes_received),
-        ("response_bytes", "Bytes of replies.", frontend.bytes_sent.saturating_sub(frontend.watch_bytes)),
-        ("watch_bytes", "Bytes of events.", frontend.watch_bytes),
-        ("prep_processor_request_queued", "Requests handed to the executor that orders them.", replica.queue.count()),
-        ("sync_processor_request_queued", "Transactions handed to the log.", backend.log.batch_frames.sum()),
+        ("stale_sessions_expired", "Sessions that expired while this server was the leader.", replica.sessions_expired),
+        ("bytes_received_count", "Bytes received in client requests.", frontend.bytes_received),
+        ("response_bytes", "Bytes sent in responses.", frontend.bytes_sent.saturating_sub(frontend.watch_bytes)),
+        ("watch_bytes", "Bytes sent in watch events.", frontend.watch_bytes),
+        (
+            "prep_processor_request_queued",
+            "Requests queued for the executor that orders writes.",
+            replica.queue.count(),
+        ),
+        (
+            "sync_processor_request_queued",
+            "Transactions submitted to the transaction log.",
+            backend.log.batch_frames.sum(),
+        ),
         ("request_commit_queued", "Applied transactions.", replica.applied),
     ]
     .into_iter()
@@ -186,28 +186,28 @@ pub(super) fn quotas(server: &Snapshot) -> [Family; 5] {
     [
         gauges(
             "quota_count_limit_per_namespace",
-            "Nodes that quotas allow: the sum over all quotas at or below each child of the root.",
+            "Znode count limit, summed over all quotas at or below each top-level znode.",
             |quota| quota.count_limit,
         ),
         gauges(
             "quota_bytes_limit_per_namespace",
-            "Bytes of data that quotas allow: the sum over all quotas at or below each child of the root.",
+            "Data size limit in bytes, summed over all quotas at or below each top-level znode.",
             |quota| quota.bytes_limit,
         ),
         gauges(
             "quota_count_usage_per_namespace",
-            "Nodes that the quotas at or below each child of the root count.",
+            "Znodes counted against the quotas at or below each top-level znode.",
             |quota| quota.count,
         ),
         gauges(
             "quota_bytes_usage_per_namespace",
-            "Bytes of data that the quotas at or below each child of the root count.",
+            "Bytes of data counted against the quotas at or below each top-level znode.",
             |quota| quota.bytes,
         ),
         Family::counters(
             "quota_exceeded_error_per_namespace",
-            "Writes of this server's clients that a quota refused, by child of the root. In ZooKeeper the leader \
-             counts those of all servers.",
+            "Writes from this server's clients that were rejected by a quota, by top-level znode. In ZooKeeper, the \
+             leader counts them for all servers.",
             "key",
             exceeded,
         ),
@@ -225,16 +225,16 @@ pub(super) fn summaries(server: &Snapshot) -> Vec<Family> {
     let millis = |name, help, depth, seen| Family::summary(name, help, Unit::Millis, depth, seen);
     let plain = |name, help, seen| Family::summary(name, help, Unit::Plain, Depth::Basic, seen);
     let mut all = vec![
-        millis("readlatency", "Time of reads, in milliseconds.", Depth::Advanced, &frontend.reads),
+        millis("readlatency", "Read latency, in milliseconds.", Depth::Advanced, &frontend.reads),
         millis(
             "updatelatency",
-            "Time of writes of this server's clients, in milliseconds.",
+            "Write latency for this server's clients, in milliseconds.",
             Depth::Advanced,
             &frontend.updates,
         ),
         millis(
             "fsynctime",
-            "Time until a write to the log is on stable storage, in milliseconds.",
+            "Time until a transaction log write is durable (fsync latency), in milliseconds.",
             Depth::Basic,
             &log.synced,
         ),
@@ -242,68 +242,73 @@ pub(super) fn summaries(server: &Snapshot) -> Vec<Family> {
         server.measures.admin.restore_time(),
         millis(
             "unavailable_time",
-            "Time without a leader, until this server was up to date with the next one, in milliseconds.",
+            "Duration of periods without a leader, until this server had caught up with the new one, in milliseconds.",
             Depth::Basic,
             &backend.role.without_leader,
         ),
         millis(
             "leader_unavailable_time",
-            "Time without a leader that ended with this server leading, in milliseconds.",
+            "Duration of periods without a leader after which this server became leader, in milliseconds.",
             Depth::Basic,
             &backend.role.until_leading,
         ),
-        millis("election_time", "Time of elections, in milliseconds.", Depth::Basic, &backend.role.elections),
+        millis(
+            "election_time",
+            "Duration of leader elections, in milliseconds.",
+            Depth::Basic,
+            &backend.role.elections,
+        ),
         millis(
             "follower_sync_time",
-            "Time of a follower from the end of an election until it was up to date, in milliseconds.",
+            "Time that this server took to catch up as a follower after an election, in milliseconds.",
             Depth::Basic,
             if observes { &nothing } else { &backend.role.syncs },
         ),
         millis(
             "observer_sync_time",
-            "Time of an observer from the end of an election until it was up to date, in milliseconds.",
+            "Time that this server took to catch up as an observer after an election, in milliseconds.",
             Depth::Basic,
             if observes { &backend.role.syncs } else { &nothing },
         ),
         millis(
             "prep_processor_queue_time_ms",
-            "Time from the arrival of a request until it is checked, in milliseconds.",
+            "Time from the arrival of a request until it is validated, in milliseconds.",
             Depth::Advanced,
             &backend.replica.queue,
         ),
         millis(
             "prep_process_time",
-            "Time of the turns that check requests, in milliseconds.",
+            "Duration of the event loop iterations that validate requests, in milliseconds.",
             Depth::Basic,
             &stages.prepare,
         ),
         millis(
             "sync_processor_queue_and_flush_time_ms",
-            "Time of a transaction from the log's queue to the disk, in milliseconds.",
+            "Time from queuing a transaction for the transaction log until it is on disk, in milliseconds.",
             Depth::Advanced,
             &stages.log,
         ),
         millis(
             "sync_processor_queue_flush_time_ms",
-            "Time of writes to the log that end on the disk, in milliseconds.",
+            "Latency of durable transaction log writes, in milliseconds.",
             Depth::Advanced,
             &log.synced,
         ),
         millis(
             "quorum_ack_latency",
-            "On the leader: time until a quorum has a transaction, in milliseconds.",
+            "On the leader: time until a quorum has acknowledged a transaction, in milliseconds.",
             Depth::Advanced,
             quorum,
         ),
         millis(
             "write_final_proc_time_ms",
-            "Time of the turns that apply transactions, in milliseconds.",
+            "Duration of the event loop iterations that apply transactions, in milliseconds.",
             Depth::Advanced,
             &stages.apply,
         ),
-        plain("sync_processor_batch_size", "Transactions in a write to the log.", &log.batch_frames),
-        plain("node_created_watch_count", "Watchers notified of a created node.", created),
-        plain("node_deleted_watch_count", "Watchers notified of a deleted node.", deleted),
+        plain("sync_processor_batch_size", "Transactions per transaction log write.", &log.batch_frames),
+        plain("node_created_watch_count", "Watchers notified of a created znode.", created),
+        plain("node_deleted_watch_count", "Watchers notified of a deleted znode.", deleted),
         plain("node_changed_watch_count", "Watchers notified of changed data.", changed),
         plain("node_children_watch_count", "Watchers notified of changed children.", children),
     ];

@@ -46,9 +46,9 @@ def test_the_tree_is_browsed_and_searched(ensemble, zk, visit):
     page.get_by_role("button", name="Show more").click()
     expect(children).to_have_count(450)
     assert children.last.inner_text() == "item-449"
-    page.get_by_label("Narrow the list of children").fill("M-44")
+    page.get_by_label("Filter children").fill("M-44")
     expect(children).to_have_count(10)
-    page.get_by_label("Search all nodes").fill("many/item-007")
+    page.get_by_label("Search all znodes").fill("many/item-007")
     page.keyboard.press("Enter")
     page.get_by_role("link", name="/shop/many/item-007").click()
     expect(page.get_by_role("heading", name="/shop/many/item-007")).to_be_visible()
@@ -75,7 +75,7 @@ def test_changes_are_made_with_the_version_that_was_seen_and_undone(ensemble, zk
     notice = page.get_by_role("status")
     data.fill("one\nthree\n")
     page.get_by_role("button", name="Save").click()
-    expect(notice).to_contain_text("/changed is saved")
+    expect(notice).to_contain_text("Saved /changed")
     assert zk.get("/changed")[0] == b"one\r\nthree\r\n", "line ends stay as they were"
     notice.get_by_role("button", name="Undo").click()
     expect(data).to_have_value("one\ntwo\n")
@@ -83,7 +83,7 @@ def test_changes_are_made_with_the_version_that_was_seen_and_undone(ensemble, zk
     zk.set("/changed", b"of somebody else")
     data.fill("lost")
     page.get_by_role("button", name="Save").click()
-    expect(notice).to_contain_text("somebody has changed the node since you read it")
+    expect(notice).to_contain_text("the znode has changed since you read it")
     assert zk.get("/changed")[0] == b"of somebody else"
 
 
@@ -92,15 +92,15 @@ def test_nodes_are_created_and_deleted_and_come_back(ensemble, zk, visit):
     zk.create("/parent", b"", acl=acl)
     page = visit(f"{ensemble.console}#/tree/parent")
     notice = page.get_by_role("status")
-    page.get_by_label("Name of the new node").fill("bücher & co")
-    page.get_by_label("Data of the new node").fill("neu")
-    page.get_by_role("button", name="Create below").click()
+    page.get_by_label("Name of the new znode").fill("bücher & co")
+    page.get_by_label("Data of the new znode").fill("neu")
+    page.get_by_role("button", name="Create child").click()
     expect(page.get_by_role("heading", name="/parent/bücher & co")).to_be_visible()
     assert zk.get("/parent/bücher & co")[0] == b"neu"
     assert zk.get_acls("/parent/bücher & co")[0] == acl
     page.once("dialog", lambda dialog: dialog.accept())
-    page.get_by_role("button", name="Delete this node").click()
-    expect(notice).to_contain_text("is deleted")
+    page.get_by_role("button", name="Delete znode").click()
+    expect(notice).to_contain_text("Deleted /parent/")
     assert zk.exists("/parent/bücher & co") is None
     notice.get_by_role("button", name="Undo").click()
     expect(page.locator("pre")).to_have_text("neu")
@@ -136,11 +136,11 @@ def test_sessions_of_all_servers_are_seen_and_ended(ensemble, zk, visit):
     row = page.get_by_role("row", name=session)
     expect(row).to_contain_text("127.0.0.1:")
     expect(page.locator(".detail")).to_contain_text("/held")
-    expect(page.get_by_role("button", name="End")).to_have_count(0)
+    expect(page.get_by_role("button", name="Close session")).to_have_count(0)
     log_in(page, "super", "admin")
     page.once("dialog", lambda dialog: dialog.accept())
-    row.get_by_role("button", name="End").click()
-    expect(page.get_by_role("status")).to_contain_text("has ended")
+    row.get_by_role("button", name="Close session").click()
+    expect(page.get_by_role("status")).to_contain_text("Closed session")
     wait_for(lambda: KazooState.LOST in states)
     page.get_by_role("link", name="Requests").click()
     expect(page.get_by_role("region", name="Changes")).to_contain_text("/held")
@@ -160,11 +160,11 @@ def test_a_dying_leader_is_seen_without_a_reload(ensemble, visit):
     number, pid = ensemble.leader()
     page = visit(ensemble.console)
     summary = page.locator(".summary")
-    expect(summary).to_contain_text(f"server {number} leads")
+    expect(summary).to_contain_text(f"server {number} is the leader")
     page.evaluate("window.isTheSame = true")
     os.kill(pid, signal.SIGKILL)
-    expect(summary).not_to_contain_text(f"server {number} leads")
-    expect(summary).to_contain_text("3 of 3 servers serve, server")
+    expect(summary).not_to_contain_text(f"server {number} is the leader")
+    expect(summary).to_contain_text("3 of 3 servers are serving, server")
     assert page.evaluate("window.isTheSame")
 
 
@@ -174,12 +174,12 @@ def test_a_paused_server_is_a_problem_with_its_remedy(ensemble, visit):
     paused = next(number for number in pids if number not in (1, ensemble.leader()[0]))
     page = visit(ensemble.console)
     problems = page.get_by_role("list", name="Problems")
-    expect(page.locator(".summary")).to_contain_text("3 of 3 servers serve")
+    expect(page.locator(".summary")).to_contain_text("3 of 3 servers are serving")
     expect(problems).to_be_empty()
     os.kill(pids[paused], signal.SIGSTOP)
     try:
         expect(problems).to_contain_text(f"Server {paused}")
-        expect(problems).to_contain_text(re.compile("server down, or another port|machine stand still"))
+        expect(problems).to_contain_text(re.compile("the server is down or the port is wrong|machine has stalled"))
     finally:
         os.kill(pids[paused], signal.SIGCONT)
     expect(problems).to_be_empty()

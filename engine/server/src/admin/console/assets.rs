@@ -34,7 +34,7 @@ pub(super) fn answer(path: &str) -> Response {
     }
     match FILES.iter().find(|(name, ..)| *name == path) {
         Some((_, content_type, content)) => Response::new(status::OK, content_type, content.as_bytes().to_vec()),
-        None => Response::text(status::NOT_FOUND, "the console has no such file\n"),
+        None => Response::text(status::NOT_FOUND, "console file not found\n"),
     }
 }
 

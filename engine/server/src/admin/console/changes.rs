@@ -22,8 +22,8 @@ impl From<Failed> for Refused {
             Failed::Refused { code: Some(code), .. } => code.into(),
             refused @ Failed::Refused { .. } => Refused::new(status::CONFLICT, refused),
             Failed::Lost(error) => {
-                tracing::info!(%error, "a change at the console has no answer");
-                let why = "no answer came, perhaps because there is no leader: look whether the change was made";
+                tracing::info!(%error, "no response to a write from the console");
+                let why = "no response, possibly because there is no leader: check whether the change was applied";
                 Refused::new(status::SERVICE_UNAVAILABLE, why)
             }
         }
@@ -45,7 +45,7 @@ fn path(body: &Value) -> Result<&str, Refused> {
 
 fn data(body: &Value) -> Result<Option<Vec<u8>>, Refused> {
     let Some(text) = body["data"].as_str() else { return Ok(None) };
-    BASE64.decode(text).map(Some).map_err(|_| Refused::new(status::BAD_REQUEST, "the data is not in base64"))
+    BASE64.decode(text).map(Some).map_err(|_| Refused::new(status::BAD_REQUEST, "the data is not valid base64"))
 }
 
 /// Returns the version that the node must have. Without one nobody would notice that a newer value is overwritten.
@@ -64,7 +64,7 @@ pub(super) fn delete(asked: &Asked<'_>, body: &Value) -> Told {
     send(asked, &Request::Delete { path: path.into(), version })
 }
 
-/// Creates a persistent node. Its access list is given, or that of its parent.
+/// Creates a persistent node. Its ACL is given, or that of its parent.
 pub(super) fn create(asked: &Asked<'_>, body: &Value) -> Told {
     let (path, data) = (path(body)?, data(body)?);
     let acl = match &body["acl"] {
@@ -92,7 +92,7 @@ fn item(entry: &Acl) -> AclItem<'_> {
     AclItem { perms: entry.perms, scheme: Some(Cow::Borrowed(&entry.scheme)), id: Some(Cow::Borrowed(&entry.id)) }
 }
 
-/// Reads an entry of an access list in the form in which the console shows it.
+/// Reads an entry of an ACL in the form in which the console shows it.
 fn entry(entry: &Value) -> Option<Acl> {
     let letter = |letter| LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit);
     let perms = entry["perms"].as_str()?.chars().map(letter).sum::<Option<i32>>()?;

@@ -79,7 +79,7 @@ impl Asked<'_> {
         self.context.executors.reader(what, PATIENCE)
     }
 
-    /// Returns the number of this server; 0 if it stands alone.
+    /// Returns the number of this server; 0 if it is standalone.
     fn own_number(&self) -> u8 {
         self.context.status.ensemble.as_ref().map_or(0, |ensemble| ensemble.id)
     }
@@ -95,7 +95,8 @@ impl Asked<'_> {
     fn reader(&self) -> Result<Vec<Id>, Refused> {
         let who = self.who();
         if self.context.access.only_certificates && !is_proved(&who) {
-            let why = "clients need a certificate here: show one, or log in as a SASL user or the super user";
+            let why =
+                "this server requires a client certificate: present one, or log in as a SASL user or the super user";
             return Err(Refused::new(status::FORBIDDEN, why));
         }
         Ok(who)
@@ -129,19 +130,21 @@ impl From<NoFacts> for Refused {
 impl From<ErrorCode> for Refused {
     fn from(code: ErrorCode) -> Refused {
         let (status, why) = match code {
-            ErrorCode::NoNode => (status::NOT_FOUND, "there is no such node"),
-            ErrorCode::NoAuth => (status::FORBIDDEN, "the access list of the node does not allow you this"),
-            ErrorCode::SessionClosedRequireSaslAuth => {
-                (status::FORBIDDEN, "this server serves only clients that log in")
+            ErrorCode::NoNode => (status::NOT_FOUND, "the znode does not exist"),
+            ErrorCode::NoAuth => {
+                (status::FORBIDDEN, "permission denied: the znode's ACL does not allow this operation")
             }
-            ErrorCode::BadVersion => (status::CONFLICT, "somebody has changed the node since you read it"),
-            ErrorCode::NodeExists => (status::CONFLICT, "there is such a node already"),
-            ErrorCode::NotEmpty => (status::CONFLICT, "the node has children: delete these first"),
-            ErrorCode::NoChildrenForEphemerals => (status::CONFLICT, "an ephemeral node cannot have children"),
-            ErrorCode::BadArguments => (status::BAD_REQUEST, "this is no path of a node"),
-            ErrorCode::QuotaExceeded => (status::CONFLICT, "the quota does not allow this"),
-            ErrorCode::InvalidAcl => (status::BAD_REQUEST, "the access list is not valid"),
-            other => return Refused::new(status::CONFLICT, format!("the server has refused this: {other:?}")),
+            ErrorCode::SessionClosedRequireSaslAuth => {
+                (status::FORBIDDEN, "this server requires authentication: log in first")
+            }
+            ErrorCode::BadVersion => (status::CONFLICT, "version conflict: the znode has changed since you read it"),
+            ErrorCode::NodeExists => (status::CONFLICT, "the znode already exists"),
+            ErrorCode::NotEmpty => (status::CONFLICT, "the znode has children: delete them first"),
+            ErrorCode::NoChildrenForEphemerals => (status::CONFLICT, "an ephemeral znode cannot have children"),
+            ErrorCode::BadArguments => (status::BAD_REQUEST, "invalid znode path"),
+            ErrorCode::QuotaExceeded => (status::CONFLICT, "quota exceeded"),
+            ErrorCode::InvalidAcl => (status::BAD_REQUEST, "invalid ACL"),
+            other => return Refused::new(status::CONFLICT, format!("the server rejected the request: {other:?}")),
         };
         Refused::new(status, why)
     }
@@ -166,7 +169,9 @@ pub(super) fn answer(
                 Method::Get | Method::Head => respond(read(name, &asked)),
             }
         }
-        None if request.method == Method::Post => Response::text(status::METHOD_NOT_ALLOWED, "ask for this with GET\n"),
+        None if request.method == Method::Post => {
+            Response::text(status::METHOD_NOT_ALLOWED, "method not allowed: use GET\n")
+        }
         None => assets::answer(path),
     };
     response.headers.extend(assets::protection());
@@ -191,7 +196,7 @@ fn read(name: &str, asked: &Asked<'_>) -> Told {
         "sessions" => sessions::list(asked),
         "session" => sessions::one(asked),
         "requests" => requests::answer(asked),
-        _ => Err(Refused::new(status::NOT_FOUND, "the console has no such data")),
+        _ => Err(Refused::new(status::NOT_FOUND, "unknown console API endpoint")),
     }
 }
 
@@ -202,7 +207,7 @@ fn change(name: &str, asked: &Asked<'_>, upload: &mut Upload<'_>) -> Response {
     }
     let refused = |status, why: &str| respond(Err(Refused::new(status, why)));
     let Some(visit) = asked.visit.as_ref().filter(|visit| visit.has_token(asked.request.token.as_deref())) else {
-        return refused(status::FORBIDDEN, "this visit has ended: reload the page");
+        return refused(status::FORBIDDEN, "the console session has expired: reload the page");
     };
     let body = match body(upload) {
         Ok(body) => body,
@@ -212,13 +217,13 @@ fn change(name: &str, asked: &Asked<'_>, upload: &mut Upload<'_>) -> Response {
         "login" => visits::log_in(asked, visit, &body),
         "logout" => visits::log_out(asked, visit),
         _ if !asked.context.settings.console_writes => {
-            refused(status::FORBIDDEN, "this console only reads: admin.console.write=true changes that")
+            refused(status::FORBIDDEN, "the console is read-only: set admin.console.write=true to allow changes")
         }
         "create" => respond(changes::create(asked, &body)),
         "set" => respond(changes::set(asked, &body)),
         "delete" => respond(changes::delete(asked, &body)),
         "end-session" => respond(sessions::end(asked, &body)),
-        _ => refused(status::NOT_FOUND, "the console has no such command"),
+        _ => refused(status::NOT_FOUND, "unknown console command"),
     }
 }
 
@@ -226,11 +231,11 @@ fn change(name: &str, asked: &Asked<'_>, upload: &mut Upload<'_>) -> Response {
 fn body(upload: &mut Upload<'_>) -> Told {
     let bad = |why: String| Refused::new(status::BAD_REQUEST, why);
     if upload.length.is_some_and(|length| length > MAX_BODY) {
-        return Err(Refused::new(status::CONTENT_TOO_LARGE, "this is too large for a node"));
+        return Err(Refused::new(status::CONTENT_TOO_LARGE, "the request is too large for a znode"));
     }
     let mut bytes = Vec::new();
-    upload.save(&mut bytes).map_err(|error| bad(format!("the request could not be received: {error}")))?;
-    serde_json::from_slice(&bytes).map_err(|error| bad(format!("the request is no JSON: {error}")))
+    upload.save(&mut bytes).map_err(|error| bad(format!("cannot receive the request body: {error}")))?;
+    serde_json::from_slice(&bytes).map_err(|error| bad(format!("the request body is not valid JSON: {error}")))
 }
 
 #[cfg(test)]

@@ -25,13 +25,14 @@ const RENEW_DAYS: i64 = 14;
 mod help {
     pub(super) const NO_LEADER: &str = "No majority of voters agrees on a leader.";
     pub(super) const AWAY: &str =
-        "Connection refused: server down, or another port. Timeout: firewall or wrong address.";
-    pub(super) const SILENT: &str = "network or machine stand still";
+        "Connection refused: the server is down or the port is wrong. Timeout: a firewall or a wrong address.";
+    pub(super) const SILENT: &str = "The network or the server's machine has stalled.";
     pub(super) const DISK: &str =
-        "Free at least needed_bytes (one log file); the server goes on within about a second.";
+        "Free at least needed_bytes (one log file); the server resumes within about a second.";
     pub(super) const MEMORY: &str =
-        "Find the growth (zk_znode_count, zk_approximate_data_size, zk_watch_count in mntr).";
-    pub(super) const CLOCK: &str = "Until you correct it, a leader uses the others' time for TTLs and nodes";
+        "Find out what is growing (zk_znode_count, zk_approximate_data_size, zk_watch_count in mntr).";
+    pub(super) const CLOCK: &str =
+        "Until you correct the clock, a leader uses the other servers' time for TTLs and znode timestamps";
     pub(super) const CERTIFICATE: &str = "Renew the certificate";
 
     /// Returns the help for a server that does not serve; empty if there is nothing to do but wait.
@@ -51,7 +52,7 @@ mod help {
 pub(super) fn of<'s>(own: u8, why: Option<&str>, servers: impl Iterator<Item = &'s Server>) -> Vec<Value> {
     let mut found: Vec<(String, &str)> = Vec::new();
     if let Some(why) = why {
-        found.push((format!("This server does not serve: {why}"), help::for_reason(why)));
+        found.push((format!("This server is not serving: {why}"), help::for_reason(why)));
     }
     let mut lesser = Vec::new();
     for server in servers {
@@ -60,21 +61,21 @@ pub(super) fn of<'s>(own: u8, why: Option<&str>, servers: impl Iterator<Item = &
             found.push((format!("{name} ({}) cannot be reached from server {own}", server.name), help::AWAY));
         }
         if let (State::Silent, Some(age)) = (server.state, server.age) {
-            found.push((format!("{name} has been silent for {} s", age.as_secs()), help::SILENT));
+            found.push((format!("{name} has not reported its status for {} s", age.as_secs()), help::SILENT));
         }
         let Some(report) = &server.report else { continue };
         if report.disk_full {
             found.push((format!("{name}: the disk is full"), help::DISK));
         } else if !report.why.is_empty() && server.id != own {
-            found.push((format!("{name} does not serve: {}", report.why), help::for_reason(&report.why)));
+            found.push((format!("{name} is not serving: {}", report.why), help::for_reason(&report.why)));
         }
         if report.memory_short {
-            found.push((format!("{name} is short of memory"), help::MEMORY));
+            found.push((format!("{name} is under memory pressure"), help::MEMORY));
         }
         if report.clock_ms.abs() > TOLERATED_MS {
             let side = if report.clock_ms > 0 { "ahead of" } else { "behind" };
             let seconds = report.clock_ms.unsigned_abs() as f64 / 1_000.0;
-            lesser.push((format!("{name}: the clock is {seconds:.1} s {side} most others"), help::CLOCK));
+            lesser.push((format!("{name}: the clock is {seconds:.1} s {side} most other servers"), help::CLOCK));
         }
         match report.certificate_days {
             Some(days) if days < 0 => found.push((format!("{name}: a certificate has expired"), help::CERTIFICATE)),
@@ -114,7 +115,7 @@ mod tests {
             server(1, State::Here, Report { clock_ms: -2_500, certificate_days: Some(3), ..report() }),
             server(2, State::Away, report()),
             server(4, State::Silent, report()),
-            server(3, State::Here, Report { disk_full: true, why: "disk full: no room".to_owned(), ..report() }),
+            server(3, State::Here, Report { disk_full: true, why: "disk full: no space".to_owned(), ..report() }),
         ];
         let told = of(1, None, servers.iter());
         let told: Vec<&str> = told.iter().map(|problem| problem["what"].as_str().unwrap()).collect();
@@ -122,17 +123,17 @@ mod tests {
             told,
             [
                 "Server 2 (zk2:2888) cannot be reached from server 1",
-                "Server 4 has been silent for 9 s",
+                "Server 4 has not reported its status for 9 s",
                 "Server 3: the disk is full",
-                "Server 1: the clock is 2.5 s behind most others",
+                "Server 1: the clock is 2.5 s behind most other servers",
                 "Server 1: a certificate expires in 3 days",
             ]
         );
         assert!(of(1, None, [server(1, State::Here, report())].iter()).is_empty());
         let help = |why| of(1, Some(why), std::iter::empty())[0]["help"].as_str().unwrap().to_owned();
-        assert_eq!(help("disk full: the transaction log has no room"), help::DISK);
+        assert_eq!(help("disk full: no space for the transaction log"), help::DISK);
         assert_eq!(
-            (help("no leader: voters in sight: 1"), help("the server is starting")),
+            (help("no leader: no quorum"), help("the server is starting")),
             (help::NO_LEADER.into(), String::new())
         );
     }

@@ -30,7 +30,7 @@ pub(super) fn answer(asked: &Asked<'_>) -> Told {
     if !asked.context.progress.is_started() {
         return Err(NoFacts::Starting.into());
     }
-    let _alone = alone(&asked.context.console.searching, "somebody else searches at the moment: try again")
+    let _alone = alone(&asked.context.console.searching, "another search is in progress: try again")
         .map_err(|busy| super::Refused::new(busy.status, busy.why))?;
     let began = Instant::now();
     let wanted = asked.argument("text").to_lowercase();

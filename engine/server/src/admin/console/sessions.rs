@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Returns true if the visitor may see and change everything: the super user, and whoever the access list of the root names with
-/// all permissions.
+/// Returns true if the visitor may see and change everything: the super user, and whoever the ACL of the root names
+/// with all permissions.
 pub(super) fn may_do_all(asked: &Asked<'_>, server: &Snapshot) -> bool {
     asked.who().into_iter().any(|id| is_granted(&server.root_acl, &[id]))
 }
@@ -121,7 +121,7 @@ pub(super) fn one(asked: &Asked<'_>) -> Told {
 }
 
 fn no_session() -> Refused {
-    Refused::new(status::BAD_REQUEST, "this is no session")
+    Refused::new(status::BAD_REQUEST, "invalid session ID")
 }
 
 /// Ends a session as its client would: the server takes it over, and closes it.
@@ -129,14 +129,17 @@ pub(super) fn end(asked: &Asked<'_>, body: &Value) -> Told {
     let id = SessionId::parse(body["id"].as_str().unwrap_or_default()).ok_or_else(no_session)?;
     let server = asked.context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
     if !may_do_all(asked, &server) {
-        let why = "only the super user, and whoever the access list of / names with all permissions, may end sessions";
+        let why = "permission denied: to close a session, you must be the super user, or the ACL of / must explicitly \
+            grant you all permissions";
         return Err(Refused::new(status::FORBIDDEN, why));
     }
     let known = asked.state("console: session").read(move |_, tree, _| tree.session(id).map(|entry| entry.passwd));
     let secret = known.ok_or(NoFacts::Silent)?.unwrap_or_else(|| password(id));
-    tracing::info!(peer = %asked.caller.addr, session = %id, "a session is ended at the console");
+    tracing::info!(peer = %asked.caller.addr, session = %id, "closing a session at the request of a console user");
     let session = OwnSession::take_over(&asked.context.progress, changes::PATIENCE, id, &secret)?;
-    let Some(session) = session else { return Err(Refused::new(status::NOT_FOUND, "this session has ended already")) };
+    let Some(session) = session else {
+        return Err(Refused::new(status::NOT_FOUND, "the session is already closed or expired"));
+    };
     session.end()?;
     Ok(json!({}))
 }

@@ -124,7 +124,10 @@ fn welcome(asked: &Asked<'_>, visit: &Visit) -> Response {
 pub(super) fn begin(asked: &Asked<'_>) -> Response {
     // Another site cannot set this header, and so cannot begin visits in the visitor's name.
     if asked.request.token.is_none() {
-        return respond(Err(Refused::new(status::FORBIDDEN, "only the console's page begins a visit")));
+        return respond(Err(Refused::new(
+            status::FORBIDDEN,
+            "missing X-Console-Token header: only the console page can start a console session",
+        )));
     }
     let visit = asked.visit.clone().unwrap_or_else(|| asked.context.console.visits.begin(Vec::new()));
     welcome(asked, &visit)
@@ -133,7 +136,7 @@ pub(super) fn begin(asked: &Asked<'_>) -> Response {
 pub(super) fn log_in(asked: &Asked<'_>, visit: &Visit, body: &Value) -> Response {
     let context = asked.context;
     if !context.console.visits.admits_attempt(asked.caller.addr.ip(), Instant::now()) {
-        let why = format!("{ATTEMPTS} attempts a minute are allowed: wait a little");
+        let why = format!("too many login attempts (limit: {ATTEMPTS} per minute): try again later");
         return respond(Err(Refused::new(status::TOO_MANY_REQUESTS, why)));
     }
     let text = |name: &str| body[name].as_str().unwrap_or_default();
@@ -146,10 +149,10 @@ pub(super) fn log_in(asked: &Asked<'_>, visit: &Visit, body: &Value) -> Response
         }),
     };
     let Some(identities) = proved else {
-        tracing::warn!(peer = %asked.caller.addr, user, "a login at the console has failed");
-        return respond(Err(Refused::new(status::UNAUTHORIZED, "wrong password, or no such user")));
+        tracing::warn!(peer = %asked.caller.addr, user, "console login failed");
+        return respond(Err(Refused::new(status::UNAUTHORIZED, "invalid user name or password")));
     };
-    // A new cookie: whoever has planted the former one gets no rights by this login.
+    // A new cookie: whoever has injected the former one gets no rights by this login.
     context.console.visits.end(visit);
     welcome(asked, &context.console.visits.begin(identities))
 }

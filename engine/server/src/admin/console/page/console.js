@@ -84,7 +84,7 @@ async function refresh() {
     } else {
       isLost = true;
       next = AGAIN_MS;
-      tell(error instanceof Refused ? error.message : "This server does not answer: trying again …");
+      tell(error instanceof Refused ? error.message : "The server is not responding. Retrying …");
     }
   }
   if (refreshed === view && next > 0 && !document.hidden) {
@@ -155,8 +155,8 @@ function loginDialog() {
       "form",
       { onsubmit: enter },
       element("h2", {}, "Log in"),
-      element("p", {}, "As a client does: access lists decide what you see."),
-      !window.isSecureContext && element("p", { class: "refused" }, "Not encrypted: others may read the password."),
+      element("p", {}, "ACLs determine what you can see, as for any client."),
+      !window.isSecureContext && element("p", { class: "refused" }, "Unencrypted connection: the password is exposed."),
       label("Scheme", scheme),
       label("User", user),
       label("Password", password),

@@ -42,13 +42,13 @@ const NOTICEABLE_MS = 500;
 const KEPT = 360;
 
 const STATES = /** @type {Record<string, string>} */ ({
-  away: "cannot be reached",
-  older: "sends no figures: it is of an earlier release",
-  silent: "does not report",
+  away: "unreachable",
+  older: "no metrics: runs an older release",
+  silent: "not reporting",
 });
 
 /**
- * Returns the serving leader, or the server that stands alone. A deposed one may not know it yet.
+ * Returns the serving leader, or the standalone server. A deposed one may not know it yet.
  * @param {Server[]} servers
  */
 export function leaderOf(servers) {
@@ -89,21 +89,21 @@ function meter(room, name) {
  */
 function card(server, { own, servers }) {
   const { report } = server;
-  const role = report ? report.role || "does not serve" : (STATES[server.state] ?? "");
+  const role = report ? report.role || "not serving" : (STATES[server.state] ?? "");
   const health = report?.role ? "well" : server.state === "older" ? "unknown" : "ill";
   const load = report?.load;
   const fields =
     report && load
       ? facts([
-          ["Behind", own > 0 && behind(server, servers)],
+          ["Lag", own > 0 && behind(server, servers)],
           ["Reads", `${rate(load.readsPerSecond)}/s`],
           ["Writes", `${rate(load.writesPerSecond)}/s`],
           ["Write p99", load.writeP99 > 0 ? millis(load.writeP99) : "–"],
           ["Connections", count(report.connections)],
           ["Watches", count(report.watches)],
-          ["Clock", own > 0 && `${report.clockMs > 0 ? "+" : ""}${report.clockMs} ms`],
+          ["Clock skew", own > 0 && `${report.clockMs > 0 ? "+" : ""}${report.clockMs} ms`],
           ["Elections", own > 0 && count(report.leaderChanges)],
-          ["Up for", duration(report.uptimeSeconds)],
+          ["Uptime", duration(report.uptimeSeconds)],
           ["Version", report.version],
           ["Disk", meter(report.disk, "disk")],
           ["Memory", meter(report.memory, "memory")],
@@ -119,7 +119,7 @@ function card(server, { own, servers }) {
       " ",
       element("span", { class: `role ${report?.role ?? ""}` }, role),
     ),
-    server.id > 0 && element("p", { class: "address" }, server.name, server.id === own && " · this page is from here"),
+    server.id > 0 && element("p", { class: "address" }, server.name, server.id === own && " · serves this page"),
     report?.why ? element("p", {}, report.why) : null,
     fields,
   );
@@ -130,15 +130,15 @@ function summary({ servers }) {
   const serving = servers.filter(({ report }) => report?.role);
   const leader = leaderOf(servers);
   const known = leader?.report ?? serving[0]?.report;
-  const leads = leader ? (leader.id > 0 ? `server ${leader.id} leads` : "stands alone") : "no leader";
-  const total = known && `${count(known.nodes)} nodes, ${size(known.dataBytes)}, ${count(known.sessions)} sessions`;
+  const leads = leader ? (leader.id > 0 ? `server ${leader.id} is the leader` : "standalone") : "no leader";
+  const total = known && `${count(known.nodes)} znodes, ${size(known.dataBytes)}, ${count(known.sessions)} sessions`;
   return element(
     "p",
     { class: "summary" },
     element(
       "strong",
       {},
-      `${serving.length} of ${servers.length} ${servers.length === 1 ? "server serves" : "servers serve"}`,
+      `${serving.length} of ${servers.length} ${servers.length === 1 ? "server is serving" : "servers are serving"}`,
     ),
     `, ${leads}`,
     total && ` · ${total}`,
@@ -163,12 +163,12 @@ function charts(points) {
   const marks = points.flatMap(({ leader }, at) => {
     const before = points[at - 1];
     return before && before.leader !== leader
-      ? [{ at, text: leader === null ? "no leader" : `server ${leader} leads` }]
+      ? [{ at, text: leader === null ? "no leader" : `server ${leader} became leader` }]
       : [];
   });
   return [
     chart({
-      title: "Requests a second",
+      title: "Requests per second",
       times,
       marks,
       format: rate,
@@ -178,7 +178,7 @@ function charts(points) {
       ],
     }),
     chart({
-      title: "Latency of writes",
+      title: "Write latency",
       times,
       marks,
       format: millis,
@@ -188,7 +188,7 @@ function charts(points) {
       ],
     }),
     chart({
-      title: "Where writes spend their time at the leader",
+      title: "Write latency by stage on the leader",
       times,
       marks,
       format: millis,
@@ -224,7 +224,7 @@ export function ensembleView() {
     if (isAnother || news.points.length > 0 || next === 0) {
       points = [...(isAnother ? [] : points), ...news.points].slice(-KEPT);
       next = news.first + news.points.length;
-      put(history, ...(points.length > 1 ? charts(points) : [element("p", {}, "Charts begin in half a minute.")]));
+      put(history, ...(points.length > 1 ? charts(points) : [element("p", {}, "Charts appear in about 30 s.")]));
     }
   };
   return { title: "Ensemble", content: [head, problems, cards, history], refresh, everyMs: 2_000 };

@@ -50,16 +50,14 @@ export function requestsView() {
     const none = (/** @type {string} */ text) => element("p", {}, text);
     const changesShown = () => {
       if (!hasAudit) {
-        return none("The audit log tells who changes what: audit.enable=true switches it on.");
+        return none("The audit log is disabled. Set audit.enable=true to record who changes what.");
       }
       if (changes === null) {
-        return none(
-          "Log in as somebody who may see everything: the super user, or whoever the access list of / names.",
-        );
+        return none("To see changes, log in as the super user, or as a user with all permissions in the ACL of /.");
       }
       return table(
         "Changes",
-        ["Time", "User", "From", "Operation", "Path", "Result"],
+        ["Time", "User", "Client", "Operation", "Path", "Result"],
         changes.map((/** @type {Change} */ { at, user, address, operation, path, result }) => [
           time(at),
           user,
@@ -72,7 +70,7 @@ export function requestsView() {
     };
     put(
       shown,
-      !isComplete && none("Some servers do not tell: those of their clients are missing."),
+      !isComplete && none("Some servers did not report, so their clients' requests are missing."),
       part(
         "Busiest clients",
         clients.length === 0
@@ -92,7 +90,7 @@ export function requestsView() {
       part(
         "Busiest paths",
         hot.length === 0
-          ? none("None yet: one request of 32 is looked at.")
+          ? none("None yet. One request in 32 is sampled.")
           : table(
               "Busiest paths",
               ["Path", "Reads/s", "Writes/s"],
@@ -102,10 +100,10 @@ export function requestsView() {
       part(
         "Slow requests",
         slow.length === 0
-          ? none(`None took ${slowMs} ms (slow.request.threshold.ms).`)
+          ? none(`No request took ${slowMs} ms or longer (slow.request.threshold.ms).`)
           : table(
               "Slow requests",
-              ["Time", "Took", "Mostly", "Operation", "Path", "From"],
+              ["Time", "Duration", "Slowest stages", "Operation", "Path", "Client"],
               slow.map((/** @type {SlowRequest} */ request) => [
                 time(request.answered),
                 millis(request.duration_ms),
@@ -117,9 +115,9 @@ export function requestsView() {
             ),
       ),
       part(
-        "Refusals by limits",
+        "Rejected by limits",
         refusals.length === 0
-          ? none("None since the start.")
+          ? none("None since startup.")
           : element(
               "ul",
               {},
@@ -128,7 +126,7 @@ export function requestsView() {
               ),
             ),
       ),
-      part("Last changes", changesShown()),
+      part("Recent changes", changesShown()),
     );
   };
   return { title: "Requests", content: [shown], refresh, everyMs: 5_000 };

@@ -15,10 +15,10 @@ async function details(id) {
       {},
       element("h3", {}, title),
       paths.length === 0
-        ? element("p", {}, "none that you may see")
+        ? element("p", {}, "None that you have permission to see.")
         : element("ul", { class: "paths" }, ...paths.map((path) => element("li", {}, linkToNode(path)))),
     );
-  return [element("h2", {}, `Session ${id}`), list("Ephemeral nodes", ephemerals), list("Watches", watches)];
+  return [element("h2", {}, `Session ${id}`), list("Ephemeral znodes", ephemerals), list("Watches", watches)];
 }
 
 /**
@@ -30,7 +30,7 @@ export function sessionsView(chosen, tell) {
   const [about, list, detail] = [element("p"), element("div"), element("div", { class: "detail" })];
   const find = element("input", {
     type: "search",
-    placeholder: "Number or address",
+    placeholder: "Session ID or address",
     "aria-label": "Find sessions",
     value: chosen,
     oninput: () => void refresh(),
@@ -44,11 +44,11 @@ export function sessionsView(chosen, tell) {
   const end = async (/** @type {Session} */ { id, connection }) => {
     if (
       window.confirm(
-        `End session ${id}${connection ? ` of ${connection.address}` : ""}? Its ephemeral nodes are removed.`,
+        `Close session ${id}${connection ? ` from ${connection.address}` : ""}? Its ephemeral znodes will be deleted.`,
       )
     ) {
       await change("end-session", { id });
-      tell(`Session ${id} has ended.`);
+      tell(`Closed session ${id}.`);
       await refresh();
     }
   };
@@ -59,7 +59,7 @@ export function sessionsView(chosen, tell) {
       `${count(told.total)} sessions in the ensemble, ${count(told.connected)} of them connected`,
       told.found > told.sessions.length && `; the first ${told.sessions.length} of ${count(told.found)} are shown`,
     );
-    const nowhere = told.isComplete ? "no connection" : "not known: some servers do not tell";
+    const nowhere = told.isComplete ? "not connected" : "unknown: some servers did not report";
     const row = (/** @type {Session} */ session) => {
       const { id, timeoutMs, ephemerals, server, connection } = session;
       const ask = () => end(session).catch((error) => tell(error.message));
@@ -73,13 +73,13 @@ export function sessionsView(chosen, tell) {
         count(ephemerals),
         connection && count(connection.received),
         connection && count(connection.waiting),
-        told.mayEnd && element("button", { type: "button", onclick: ask }, "End"),
+        told.mayEnd && element("button", { type: "button", onclick: ask }, "Close session"),
       ];
     };
-    const heads = ["Session", "Connected from", "To server", "Server time (estimated)", "Silent for", "Timeout"];
+    const heads = ["Session", "Client address", "Server", "Server time (estimated)", "Idle for", "Timeout"];
     // A focused button must not vanish under the visitor's finger.
     if (!list.contains(document.activeElement)) {
-      put(list, table("Sessions", [...heads, "Ephemeral nodes", "Requests", "Waiting", ""], told.sessions.map(row)));
+      put(list, table("Sessions", [...heads, "Ephemeral znodes", "Requests", "Pending", ""], told.sessions.map(row)));
     }
     if (chosen) {
       put(detail, ...(await details(chosen)));

@@ -40,6 +40,11 @@ function crumbs(path) {
   return element("nav", { class: "crumbs", "aria-label": "Path" }, linkToNode("/", "/"), ...links);
 }
 
+/** @param {number} children */
+function childCount(children) {
+  return `${count(children)} ${children === 1 ? "child" : "children"}`;
+}
+
 /**
  * Returns the list of children, with a field that narrows it.
  * @param {string} path
@@ -56,9 +61,7 @@ function childList(path) {
       element(
         "small",
         {},
-        [kind !== "persistent" && kind, children > 0 && `${count(children)} below`, size(bytes)]
-          .filter(Boolean)
-          .join(" · "),
+        [kind !== "persistent" && kind, children > 0 && childCount(children), size(bytes)].filter(Boolean).join(" · "),
       ),
     );
   const load = async (/** @type {number} */ from) => {
@@ -77,8 +80,8 @@ function childList(path) {
   };
   const find = element("input", {
     type: "search",
-    placeholder: "Narrow the list",
-    "aria-label": "Narrow the list of children",
+    placeholder: "Filter by name",
+    "aria-label": "Filter children",
     oninput: () => void load(0),
   });
   const part = element("section", { class: "list", "aria-label": "Children" }, find, about, list);
@@ -116,7 +119,7 @@ function forms(bytes, text) {
     return button;
   });
   buttons[0]?.click();
-  return element("div", {}, element("div", { class: "forms", role: "group", "aria-label": "Form" }, ...buttons), place);
+  return element("div", {}, element("div", { class: "forms", role: "group", "aria-label": "View" }, ...buttons), place);
 }
 
 /**
@@ -145,7 +148,7 @@ function changes(node, bytes, text, reload, tell) {
     const stored = toBase64(new TextEncoder().encode(edit?.stored(field.value) ?? ""));
     await change("set", { path, data: stored, version: stat.version });
     await reload();
-    tell(`${path} is saved.`, async () => {
+    tell(`Saved ${path}.`, async () => {
       await change("set", { path, data, version: stat.version + 1 });
       await reload();
     });
@@ -162,15 +165,15 @@ function changes(node, bytes, text, reload, tell) {
       await change("create", { path, data, acl: isWhole ? acl : null });
       location.hash = addressOf(path);
     };
-    tell(`${path} is deleted.`, node.kind === "persistent" ? again : undefined);
+    tell(`Deleted ${path}.`, node.kind === "persistent" ? again : undefined);
   };
-  const name = element("input", { "aria-label": "Name of the new node", placeholder: "Name", required: true });
-  const value = element("input", { "aria-label": "Data of the new node", placeholder: "Data" });
+  const name = element("input", { "aria-label": "Name of the new znode", placeholder: "Name", required: true });
+  const value = element("input", { "aria-label": "Data of the new znode", placeholder: "Data" });
   const create = async () => {
     const made = below(path, name.value);
     await change("create", { path: made, data: toBase64(new TextEncoder().encode(value.value)) });
     location.hash = addressOf(made);
-    tell(`${made} is created.`, async () => {
+    tell(`Created ${made}.`, async () => {
       await change("delete", { path: made, version: 0 });
       location.hash = addressOf(path);
     });
@@ -184,14 +187,10 @@ function changes(node, bytes, text, reload, tell) {
     { class: "changes" },
     edit
       ? element("form", { onsubmit: submit(save) }, field, element("button", {}, "Save"))
-      : element(
-          "p",
-          {},
-          `The ${bytes.length} bytes are no text with one kind of line end, so they cannot be edited here.`,
-        ),
-    element("form", { class: "bar", onsubmit: submit(create) }, name, value, element("button", {}, "Create below")),
+      : element("p", {}, `The data (${bytes.length} bytes) cannot be edited here: it is binary or mixes line endings.`),
+    element("form", { class: "bar", onsubmit: submit(create) }, name, value, element("button", {}, "Create child")),
     path !== "/" &&
-      element("button", { type: "button", class: "danger", onclick: () => attempt(tell, remove) }, "Delete this node"),
+      element("button", { type: "button", class: "danger", onclick: () => attempt(tell, remove) }, "Delete znode"),
   );
 }
 
@@ -201,24 +200,24 @@ function properties({ stat, kind, ttlMs, owner, quota, watchers, acl }) {
     most === null ? "" : ` of ${format(most)}`;
   const links = watchers.map((session) => element("a", { href: `#/sessions/${session}` }, session));
   return facts([
-    ["Kind", ttlMs === null ? kind : `${kind}, ${count(ttlMs)} ms`],
+    ["Type", ttlMs === null ? kind : `${kind}, ${count(ttlMs)} ms`],
     ["Owner", owner && element("a", { href: `#/sessions/${owner}` }, owner)],
     ["Version", stat.version],
-    ["Changed", time(stat.mtime)],
+    ["Modified", time(stat.mtime)],
     ["Created", time(stat.ctime)],
-    ["Zxid of the data", stat.mzxid],
-    ["Zxid of the creation", stat.czxid],
-    ["Zxid of the children", stat.pzxid],
-    ["Changes of children", stat.cversion],
-    ["Changes of the access list", stat.aversion],
+    ["Modified (mzxid)", stat.mzxid],
+    ["Created (czxid)", stat.czxid],
+    ["Children modified (pzxid)", stat.pzxid],
+    ["Child version (cversion)", stat.cversion],
+    ["ACL version (aversion)", stat.aversion],
     [
       "Quota",
       quota &&
-        `${quota.path}: ${count(quota.nodes)}${limit(quota.mostNodes, count)} nodes, ${size(quota.bytes)}${limit(quota.mostBytes, size)}`,
+        `${quota.path}: ${count(quota.nodes)}${limit(quota.mostNodes, count)} znodes, ${size(quota.bytes)}${limit(quota.mostBytes, size)}`,
     ],
     ["Watched by", links.length > 0 && element("span", { class: "sessions" }, ...links)],
     [
-      "Access",
+      "ACL",
       element(
         "ul",
         {},
@@ -237,8 +236,8 @@ function search(rest) {
   const field = element("input", {
     type: "search",
     id: "search",
-    placeholder: "Search all nodes, by name or /part/of/path",
-    "aria-label": "Search all nodes",
+    placeholder: "Search all znodes by name or /part/of/path",
+    "aria-label": "Search all znodes",
     oninput: () => {
       if (field.value === "") {
         put(hits);
@@ -252,7 +251,7 @@ function search(rest) {
     const { paths, seen, complete } = await read("search", { text: field.value });
     put(
       hits,
-      element("p", {}, `${count(paths.length)}${complete ? "" : " or more"} found, ${count(seen)} nodes looked at`),
+      element("p", {}, `${count(paths.length)}${complete ? "" : " or more"} found, ${count(seen)} znodes scanned`),
       element(
         "ul",
         { class: "paths" },
@@ -281,7 +280,7 @@ function search(rest) {
  * @param {Tell} tell
  */
 export function treeView(path, tell) {
-  const node = element("section", { class: "node", "aria-label": "Node" });
+  const node = element("section", { class: "node", "aria-label": "Znode" });
   const children = childList(path);
   const both = element("div", { class: "tree" }, children.part, node);
   const refresh = async () => {
