@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# For timers and scripts that have ZooKeeper's old snapshots and logs removed. A Ringkeeper server does that itself, and keeps
-# autopurge.snapRetainCount snapshots: there is nothing left to do.
+# A no-op for cron jobs and scripts that purge ZooKeeper's old snapshots and transaction logs. A Ringkeeper server
+# purges them itself, and keeps autopurge.snapRetainCount snapshots.
 
-echo "nothing to remove: the server itself removes snapshots and log files that nobody needs (autopurge.*)"
+echo "nothing to remove: the server purges old snapshots and transaction logs automatically (see autopurge.*)"

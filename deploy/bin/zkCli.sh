@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# ZooKeeper's shell by its usual name.
+# Replacement for ZooKeeper's zkCli.sh: runs `ringkeeper cli --zkcli`.
 
 # shellcheck source=deploy/bin/zkEnv.sh
 . "$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")/zkEnv.sh"
 
-# Properties that Java would be given are those of -client-configuration, too.
+# Prints the -Dzookeeper.* system properties from the JVM flags, in the format of a -client-configuration file.
 properties() {
     for flag in ${CLIENT_JVMFLAGS:-} ${JVMFLAGS:-}; do
         case $flag in

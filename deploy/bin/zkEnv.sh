@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Read by the other scripts of this folder: where the program, its configuration and its logs are. The variables are those of
-# ZooKeeper's zkEnv.sh, and may be set in the environment, in zookeeper-env.sh or in java.env; what is about Java does nothing.
+# Sourced by the other scripts in this directory to locate the binary, its configuration and its logs. It uses the
+# variables of ZooKeeper's zkEnv.sh, which can be set in the environment, in zookeeper-env.sh or in java.env. Options
+# for the JVM itself have no effect.
 
 here=$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")
 
@@ -15,7 +16,7 @@ if [ "${1:-}" = --config ] && [ $# -gt 1 ]; then
     ZOOCFGDIR=$2
     shift 2
 fi
-# In a container the volumes tell where things are.
+# In a container, the paths depend on which volumes are mounted.
 if [ -r /usr/share/ringkeeper/places.sh ]; then
     # shellcheck source=deploy/container/places.sh
     . /usr/share/ringkeeper/places.sh
@@ -36,6 +37,6 @@ fi
 
 RINGKEEPER=${RINGKEEPER:-$(command -v "$here/ringkeeper" || command -v ringkeeper)}
 if [ -z "$RINGKEEPER" ]; then
-    echo "ringkeeper is neither on the path nor in $here; RINGKEEPER=FILE tells where it is" >&2
+    echo "ringkeeper not found in PATH or in $here; set RINGKEEPER to the path of the binary" >&2
     exit 1
 fi

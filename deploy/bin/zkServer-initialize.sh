@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Allows a server to begin with empty directories, as ZooKeeper's script of this name does, with the same options. Data that are there are
-# put aside with --force, and never removed.
+# Allows a server to start with empty data directories. Replaces ZooKeeper's script of the same name, and takes the same
+# options. With --force, existing data is moved to a subdirectory; it is never deleted.
 
 usage() {
     echo "Usage: $0 [--force] [--myid=ID] [--configfile=FILE]" >&2
@@ -41,17 +41,17 @@ log=$(setting dataLogDir)
 
 for dir in "$data" "${log:-$data}"; do
     mkdir -p "$dir" || exit 1
-    # myid stays, and so does what a start writes before there are data.
+    # myid does not count as existing data, nor do the files that a server writes at startup before it has data.
     found=$(find "$dir" -mindepth 1 -maxdepth 1 \( -name 'segment.*' -o -name 'snap.*' -o -name 'epochs*' -o -name version-2 \) -print -quit)
     if [ -z "$found" ]; then continue; fi
     if [ -z "$force" ]; then
-        echo "$dir has the data of a server already ($found); --force puts them aside" >&2
+        echo "$dir already contains server data ($found); use --force to move it to a subdirectory" >&2
         exit 1
     fi
     aside=$dir/before-initialize.$(date +%Y%m%dT%H%M%S)
     mkdir "$aside" || exit 1
     find "$dir" -mindepth 1 -maxdepth 1 ! -name myid ! -name 'before-initialize.*' -exec mv -t "$aside" -- {} + || exit 1
-    echo "what was in $dir is in $aside now"
+    echo "moved the contents of $dir to $aside"
 done
 if [ -n "$id" ]; then echo "$id" >"$data/myid"; fi
 touch "$data/initialize"

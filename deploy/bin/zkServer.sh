@@ -1,23 +1,23 @@
 #!/usr/bin/env bash
-# Starts, stops and asks a server as ZooKeeper's script of this name does, with the same commands, variables, files, words and exit
-# statuses, for whatever calls it.
+# Starts, stops and queries a server. Replaces ZooKeeper's script of the same name, with the same commands, variables,
+# files, output and exit statuses.
 
 # shellcheck source=deploy/bin/zkEnv.sh
 . "$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")/zkEnv.sh"
 
-# The longest that a server is given to end.
-PATIENCE=${ZOO_STOP_TIMEOUT:-60}
+# How long to wait for the server to exit, in seconds.
+STOP_TIMEOUT=${ZOO_STOP_TIMEOUT:-60}
 
 usage() {
     echo "Usage: $0 [--config <conf-dir>] {start|start-foreground|stop|version|restart|status|print-cmd}" >&2
 }
 
-# What a setting comes to, from wherever it is set; empty if it is not.
+# Prints the effective value of a setting, or nothing if it is not set.
 setting() {
     sed -n "s/^$1   *\(.*[^ ]\)   *[^ ].*$/\1/p" <<<"$settings" | sed 's/^(none)$//; s/  *$//'
 }
 
-# Whether the process of the file is there, and is a server: the number may be another's by now.
+# Succeeds if the process in the PID file exists and is a server. The PID may have been reused.
 running() {
     [ -s "$ZOOPIDFILE" ] && tr '\0' ' ' 2>/dev/null <"/proc/$(cat "$ZOOPIDFILE")/cmdline" | grep -q ' serve '
 }
@@ -55,12 +55,12 @@ stop() {
     fi
     if running; then
         kill "$(cat "$ZOOPIDFILE")"
-        for ((tenths = 0; tenths < PATIENCE * 10; tenths++)); do
+        for ((tenths = 0; tenths < STOP_TIMEOUT * 10; tenths++)); do
             running || break
             sleep 0.1
         done
         if running; then
-            echo "still running after $PATIENCE s, as process $(cat "$ZOOPIDFILE")"
+            echo "still running after $STOP_TIMEOUT s, as process $(cat "$ZOOPIDFILE")"
             exit 1
         fi
     fi
@@ -74,7 +74,7 @@ status() {
     if [ -z "$port" ]; then
         echo "Client port not found. Looking for secureClientPort in the static config."
         echo "Client port found: $(setting secureClientPort). Client address: localhost. Client SSL: true."
-        echo "Only a port without TLS can be asked here; the admin server knows, too (admin.enableServer)."
+        echo "This script can only query a plaintext port. Get the status from the admin server instead (admin.enableServer)."
         exit 1
     fi
     echo "Client port found: $port. Client address: ${address:=localhost}. Client SSL: false."
@@ -99,7 +99,7 @@ start | start-foreground | stop | restart | status | print-cmd) ;;
     ;;
 esac
 
-# Containers may have everything in the environment.
+# In a container, all settings may come from environment variables.
 file=()
 if [ -n "${2:-}" ] || [ -e "$ZOOCFG" ]; then
     echo "Using config: $ZOOCFG" >&2

@@ -1,33 +1,34 @@
-# A container image of a Ringkeeper server.
+# Container image for a Ringkeeper server.
 #
 #   docker build -f deploy/container/Dockerfile -t ringkeeper .
 #   docker run --rm -v ringkeeper:/var/lib/ringkeeper -p 2181:2181 ringkeeper
 #
-# In the place of ZooKeeper's images, whose volumes belong to other users (docs/containers.md):
+# To replace a ZooKeeper image, whose volumes belong to a different user (see docs/containers.md):
 #
 #   docker build -f deploy/container/Dockerfile --target zookeeper -t ringkeeper:zookeeper .
 #
-# Docker's own seccomp profile refuses io_uring, so a thread writes the log, and the server says so. With io_uring that thread is
-# not needed: --security-opt seccomp=deploy/container/seccomp.json
+# Docker's default seccomp profile blocks io_uring. The server then writes the transaction log from a separate thread,
+# and logs that it does. To allow io_uring: --security-opt seccomp=deploy/container/seccomp.json
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked -p ringkeeper && install -s -D target/release/ringkeeper /out/ringkeeper
 
-# Not distroless: the entry point, health checks, and an operator who looks inside, want a shell; the server itself needs glibc only.
+# Not distroless: the entry point, health checks and interactive debugging need a shell. The server needs only glibc.
 FROM debian:bookworm-slim AS server
-# nc for health checks of ZooKeeper's containers, and the library that the server loads for Kerberos.
+# nc for health checks written for ZooKeeper containers, and the GSSAPI library that the server loads for Kerberos.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends libgssapi-krb5-2 netcat-openbsd \
     && rm -rf /var/lib/apt/lists/*
-# A new volume takes over the mode of its place here. Anybody may write, since nobody knows as whom the container will run.
+# A new volume inherits the mode of its mount point. These are world-writable, because the container may run as any
+# user.
 RUN groupadd --system --gid 10001 ringkeeper \
     && useradd --system --uid 10001 --gid ringkeeper --home-dir /var/lib/ringkeeper --shell /usr/sbin/nologin ringkeeper \
     && groupadd --system --gid 1000 zookeeper \
     && useradd --system --uid 1000 --gid zookeeper --home-dir /data --shell /usr/sbin/nologin zookeeper \
     && install -d -m 1777 /var/lib/ringkeeper /conf /data /datalog /logs /bitnami/zookeeper /bitnami/zookeeper/data
-# Where ZooKeeper's images have them.
+# Make the scripts available at the paths that ZooKeeper's images use.
 RUN install -d /opt/bitnami/scripts/zookeeper /opt/bitnami/zookeeper/conf \
     && ln -s /usr/bin /opt/bitnami/zookeeper/bin \
     && ln -s /usr/bin/healthy /opt/bitnami/scripts/zookeeper/healthcheck.sh \
@@ -44,25 +45,26 @@ COPY deploy/bin/zkCli.sh /usr/bin/zkCli.sh
 COPY deploy/bin/zkCleanup.sh /usr/bin/zkCleanup.sh
 COPY deploy/bin/zkServer-initialize.sh /usr/bin/zkServer-initialize.sh
 COPY deploy/container/gosu /usr/bin/gosu
-# The container's own layer is slow and goes with it: data belong on a volume.
+# The container's writable layer is slow and is deleted with the container, so keep the data on a volume.
 VOLUME /var/lib/ringkeeper
 ENV RINGKEEPER_DATA_DIR=/var/lib/ringkeeper
-# For `zkServer.sh start`. Otherwise the log goes to where `docker logs` has it from.
+# Used only by `zkServer.sh start`. Otherwise, read the server log with `docker logs`.
 ENV ZOO_LOG_DIR=/logs
-# Clients; the other servers; what ZooKeeper elects its leader on, which nobody listens on here; the admin server, if there is one.
+# Client port, quorum port, ZooKeeper's election port (unused by Ringkeeper), and the admin server, if enabled.
 EXPOSE 2181 2888 3888 8080
-# The state is read before clients are accepted: gigabytes of it take a while.
+# The server loads its data before it accepts clients, which takes a while for several gigabytes.
 HEALTHCHECK --start-period=5m --interval=10s --timeout=5s CMD ["healthy"]
-# Every setting can be a variable RINGKEEPER_..., or a flag behind `serve`.
+# Every setting can be given as a RINGKEEPER_... environment variable, or as a flag after `serve`.
 ENTRYPOINT ["/docker-entrypoint.sh"]
 CMD ["serve"]
 
-# It starts as root, gives the directories to the user that volumes of ZooKeeper's images belong to, and goes on as that user.
+# This image starts as root, changes the owner of its directories to the user of the ZooKeeper image that it replaces,
+# and then runs as that user.
 FROM server AS zookeeper
-# What the official image has where nothing is said.
+# Defaults of the official ZooKeeper image.
 ENV ZOO_TICK_TIME=2000
 ENV ZOO_ADMINSERVER_ENABLED=true
-# For scripts of derived images and manifests. Where the server has its files the volumes tell.
+# For scripts in derived images and manifests. The server's actual directories depend on which volumes are mounted.
 ENV ZOO_CONF_DIR=/conf
 ENV ZOO_DATA_DIR=/data
 ENV ZOO_DATA_LOG_DIR=/datalog

@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Where the server of a container has its files, as the volumes tell: those of this image, of ZooKeeper's official one or of
-# Bitnami's. Read by the entry point, and by whatever looks at a server that runs (`healthy`, `zkServer.sh`).
+# Chooses the server's directories from the mounted volumes, which may follow the layout of this image, the official
+# ZooKeeper image or Bitnami's. Sourced by the entry point and by scripts that inspect a running server (`healthy`,
+# `zkServer.sh`).
 
 OWN=/var/lib/ringkeeper
 
-# The image has these values for scripts that others have written: nobody has said where this server's data are to be.
+# The image sets these defaults for third-party scripts. They do not mean that the user chose a data directory.
 if [ "${ZOO_DATA_DIR:-}" = /data ]; then unset ZOO_DATA_DIR; fi
 if [ "${ZOO_DATA_LOG_DIR:-}" = /datalog ]; then unset ZOO_DATA_LOG_DIR; fi
 
-# Whether files outlive the container there. The directory need not exist.
+# Succeeds if the directory is on a volume, where files outlive the container. The directory need not exist.
 on_volume() {
     local at
     at=$(realpath -m -- "$1")
@@ -19,7 +20,7 @@ on_volume() {
     return 1
 }
 
-# Whether somebody has mounted a volume at the image's own directory. Without that Docker does, and gives it a number for a name.
+# Succeeds if the user mounted a volume at $OWN. Otherwise Docker mounts an anonymous volume, named by 64 hex digits.
 own_is_given() {
     local root point
     while read -r _ _ _ root point _; do
@@ -32,13 +33,14 @@ holds_files() {
     [ -n "$(find "$1" -mindepth 1 -maxdepth 1 ! -name lost+found -print -quit 2>/dev/null)" ]
 }
 
-# What a setting comes to, in what `ringkeeper config` has said; empty if it is not set.
+# Prints the effective value of a setting from $settings (the output of `ringkeeper config`), or nothing if it is not
+# set.
 setting() {
-    # shellcheck disable=SC2154 # of whoever asks
+    # shellcheck disable=SC2154 # set by the caller
     sed -n "s/^$1   *\(.*[^ ]\)   *[^ ].*$/\1/p" <<<"$settings" | sed 's/^(none)$//; s/  *$//'
 }
 
-# The configuration file that somebody has mounted, if there is one.
+# Prints the path of the mounted configuration file, if there is one.
 mounted_file() {
     local dir
     for dir in "${ZOO_CONF_DIR:-/conf}" /opt/bitnami/zookeeper/conf; do
@@ -51,12 +53,13 @@ in_file() {
     sed -n "s/^[[:space:]]*$2[[:space:]]*[=:[:space:]][[:space:]]*//p" "$1" 2>/dev/null | tail -n 1 | sed 's/[[:space:]]*$//'
 }
 
-# Sets RINGKEEPER_DATA_DIR, and RINGKEEPER_DATA_LOG_DIR if the log has a place of its own, for a server with this configuration
-# file or none. The first place that is on a volume counts: what is written beside volumes goes with the container, whatever a
-# configuration calls it. Data that lie in the image's own directory are never left behind for an empty one.
+# Sets RINGKEEPER_DATA_DIR, and RINGKEEPER_DATA_LOG_DIR if the transaction log has its own directory. The optional
+# argument is the configuration file. The first candidate that is on a volume wins, even over the configuration, because
+# files outside volumes are deleted with the container. If $OWN already holds data, it is never abandoned for an empty
+# directory.
 places() {
     local dir log=${ZOO_DATA_LOG_DIR:-} named=${ZOO_DATA_DIR:-}
-    # Whoever names another directory than the image does means it.
+    # Respect a RINGKEEPER_DATA_DIR that differs from the image's default.
     if [ "${RINGKEEPER_DATA_DIR:-$OWN}" != "$OWN" ]; then return; fi
     if [ -n "${1:-}" ]; then
         named=$(in_file "$1" dataDir)
@@ -67,7 +70,7 @@ places() {
         for dir in "$named" /bitnami/zookeeper/data /var/lib/zookeeper/data /data /datalog; do
             if [ -n "$dir" ] && on_volume "$dir"; then
                 RINGKEEPER_DATA_DIR=$dir
-                # In ZooKeeper's images it always is there.
+                # Without a configuration file, use the default transaction log directory of ZooKeeper's images.
                 if [ -z "${1:-}" ]; then
                     case $dir in /var/lib/zookeeper/*) log=${log:-/var/lib/zookeeper/log} ;; *) log=${log:-/datalog} ;; esac
                 fi
@@ -81,7 +84,8 @@ places() {
     fi
 }
 
-# Confluent's image wants one of these ports. Programs that look for a server have such variables, too, but not its port.
+# Translate Confluent's ZOOKEEPER_* variables only if one of these ports is set, as Confluent's image requires. Client
+# applications also use ZOOKEEPER_* variables, but not these two.
 case ${ZOOKEEPER_CLIENT_PORT:-${ZOOKEEPER_SECURE_CLIENT_PORT:-}} in
 '' | *[!0-9]*) ;;
 *)

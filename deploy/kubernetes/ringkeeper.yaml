@@ -1,17 +1,19 @@
-# An ensemble of three servers on Kubernetes 1.31 or later (numbers of pods that begin with 1, and their labels).
+# An ensemble (cluster) of three servers. Requires Kubernetes 1.31 or later, for StatefulSet start ordinals and the pod
+# index label.
 #
 #   kubectl create namespace coordination
 #   kubectl -n coordination apply -f deploy/kubernetes/ringkeeper.yaml
 #   kubectl -n coordination rollout status statefulset/ringkeeper
 #
-# Before: put the image where your cluster finds it. The namespace is part of the names of the servers below: with another one
-# than `coordination`, change them.
+# First push the image to a registry that your cluster can pull from. The servers' host names below include the
+# namespace: change them if you do not use `coordination`.
 #
-# The runtimes' own seccomp profiles refuse io_uring, so a thread writes the log. To have it written without a thread between:
-# put deploy/container/seccomp.json on every node as /var/lib/kubelet/seccomp/ringkeeper.json, and take the profile below
-# for `type: Localhost` with `localhostProfile: ringkeeper.json`.
+# The default seccomp profiles of container runtimes block io_uring, so a separate thread writes the transaction log. To
+# allow io_uring, copy deploy/container/seccomp.json to /var/lib/kubelet/seccomp/ringkeeper.json on every node, and
+# change seccompProfile below to `type: Localhost` with `localhostProfile: ringkeeper.json`.
 ---
-# The servers' names, also of those that are not ready: they need each other to become so.
+# Headless Service for the servers' DNS names. It includes pods that are not ready, because the servers must reach each
+# other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -25,7 +27,7 @@ spec:
     - name: peers
       port: 2888
 ---
-# Clients: ringkeeper.coordination.svc:2181. A session stays with its server while both are well.
+# Clients: ringkeeper.coordination.svc:2181. A session stays on one server while the client and that server are healthy.
 apiVersion: v1
 kind: Service
 metadata:
@@ -52,10 +54,10 @@ data:
     server.2=ringkeeper-2.ringkeeper-peers.coordination.svc.cluster.local:2888:3888
     server.3=ringkeeper-3.ringkeeper-peers.coordination.svc.cluster.local:2888:3888
     ensemble.name=coordination
-    # A pod's own name may not be resolved yet when it starts.
+    # A pod's own DNS name may not resolve yet when it starts.
     quorumListenOnAllIPs=true
 ---
-# One server at a time may be taken away by those who empty nodes: two make a majority.
+# Node drains may evict only one server at a time: two of three still form a quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -74,17 +76,17 @@ metadata:
 spec:
   serviceName: ringkeeper-peers
   replicas: 3
-  # Pods 1 to 3, which are the servers' numbers.
+  # The pod ordinals, 1 to 3, are the server IDs.
   ordinals:
     start: 1
-  # An ensemble is founded by all of its servers together, so all are started at once. A roll-out does go one by one, from
-  # the last to the first, and waits until each one is ready: until it has caught up.
+  # All servers must be running to bootstrap the ensemble, so start them in parallel. A rolling update still replaces
+  # one pod at a time, from the highest ordinal to the lowest, and waits until each has caught up and is ready.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # The next one is not stopped in the moment in which this one was first ready.
+  # Wait after a pod becomes ready before stopping the next one.
   minReadySeconds: 10
-  # Data outlive the set: they are removed by hand or not at all.
+  # Keep the volumes when the StatefulSet is deleted or scaled down. They can only be deleted manually.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -94,7 +96,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: ringkeeper}
     spec:
-      # Two servers on one node die together, and with them the majority.
+      # One server per node: a node failure that takes down two servers would lose the quorum.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -107,7 +109,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: ringkeeper}
-      # SIGTERM; clients get 5 s to take their replies.
+      # After SIGTERM, clients have 5 s to read their pending responses.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -133,19 +135,20 @@ spec:
               containerPort: 2181
             - name: peers
               containerPort: 2888
-            # Probes, metrics and admin commands. No service leads there, but other pods can reach it: a NetworkPolicy is
-            # what keeps them out.
+            # Probes, metrics and admin commands. No Service exposes this port, but other pods can reach it unless a
+            # NetworkPolicy blocks them.
             - name: admin
               containerPort: 8080
-          # Processors are requested and not limited: a limit makes the server stand still for up to 100 ms when it is used
-          # up. Memory is both, so that nobody else can take it. 1 GiB is room for three million nodes of 100 bytes.
+          # CPU has a request but no limit: CPU throttling stalls the server for up to 100 ms. The memory request equals
+          # the limit, so that the memory is reserved. 1 GiB holds three million znodes of 100 bytes.
           resources:
             requests:
               cpu: "1"
               memory: 1Gi
             limits:
               memory: 1Gi
-          # Alive are its executors, also while it takes up its state: a server without a majority is not mended by a restart.
+          # Liveness checks only that the executors respond, so it also passes while the server loads its data or has no
+          # quorum. A restart would not fix quorum loss.
           startupProbe:
             httpGet: {path: /health/live, port: admin}
             periodSeconds: 2
@@ -155,7 +158,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # It leads, or follows a leader and is up to date.
+          # Ready means that the server is the leader, or follows a leader and has caught up.
           readinessProbe:
             httpGet: {path: /health/ready, port: admin}
             periodSeconds: 5
@@ -181,7 +184,7 @@ spec:
         name: data
       spec:
         accessModes: ["ReadWriteOnce"]
-        # A local solid-state disk if there is a class of them: the ensemble keeps copies itself.
+        # Prefer a storage class with local SSDs: the ensemble replicates the data itself.
         # storageClassName: local-ssd
         resources:
           requests:

@@ -1,4 +1,4 @@
-# Bitnami's list of servers, with their numbers behind them.
+# Bitnami's ZOO_SERVERS syntax, with the server ID at the end of each entry.
 x-common: &common
   image: ringkeeper:zookeeper
   user: "1001"

@@ -1,4 +1,4 @@
-# Confluent's variables and volumes, with three servers that know each other by a list in order.
+# Confluent's variables and volumes, for three servers whose IDs are their positions in ZOOKEEPER_SERVERS.
 x-servers: &servers
   ZOOKEEPER_CLIENT_PORT: 2182
   ZOOKEEPER_TICK_TIME: 2000

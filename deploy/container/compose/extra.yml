@@ -1,4 +1,4 @@
-# Settings that have no variable of their own, and a health check by a four-letter word.
+# Settings that have no dedicated variable, and a health check that uses a four-letter word.
 services:
   zookeeper:
     image: ringkeeper:zookeeper

@@ -1,4 +1,5 @@
-# A health check by ZooKeeper's script, and an empty directory for its configuration, in which the file is looked for afterwards.
+# A health check that uses ZooKeeper's script, and an empty configuration directory in which the image generates
+# zoo.cfg.
 services:
   zookeeper:
     image: ringkeeper:zookeeper

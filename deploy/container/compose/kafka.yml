@@ -1,4 +1,4 @@
-# Bitnami's variables and volumes, with a broker of Kafka.
+# Bitnami's variables and volumes, with a Kafka broker.
 services:
   zookeeper:
     image: ringkeeper:zookeeper

@@ -1,4 +1,5 @@
-# Three servers, each of which knows itself as 0.0.0.0. No volumes: Docker keeps the data as long as the containers.
+# Three servers, each with 0.0.0.0 as its own address. There are no volumes, so the data lasts as long as the
+# containers.
 version: "3.1"
 
 services:

@@ -1,4 +1,4 @@
-# Alert rules for an ensemble of Ringkeeper. docs/metrics.md explains the metrics.
+# Prometheus alert rules for a Ringkeeper ensemble. docs/metrics.md explains the metrics.
 groups:
   - name: ringkeeper
     rules:
@@ -8,7 +8,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          description: "The process, its machine or the way to it is gone. A majority of the others goes on serving."
+          description: "The process or its host is down, or unreachable over the network. The ensemble stays available while a majority of the voters is up."
 
       - alert: RingkeeperMajorityDown
         expr: count by (job) (up{job="ringkeeper"} == 0) * 2 > count by (job) (up{job="ringkeeper"})
@@ -16,23 +16,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Most servers cannot be scraped"
-          description: "More than half of the servers are gone, or the way to them: nothing can be written. Start them."
+          description: "More than half of the servers are down or unreachable. Writes fail without a quorum. Start the servers, or check the network."
 
       - alert: RingkeeperNotServing
         expr: ringkeeper_serving{job="ringkeeper"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no leader"
-          description: "It answers no requests. /health/ready on it says which voters it sees."
+          summary: "{{ $labels.instance }} is not serving: it has no leader"
+          description: "The server is not serving requests. Its /health/ready endpoint shows which voters it can reach."
 
       - alert: RingkeeperNoLeader
         expr: sum by (ensemble) (ringkeeper_role{job="ringkeeper", role=~"leader|standalone"}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No server leads"
-          description: "Nothing can be written. Start the servers that are missing: a majority of the voters is needed."
+          summary: "The ensemble has no leader"
+          description: "Writes are unavailable. Start the servers that are down: a quorum needs a majority of the voters."
 
       - alert: RingkeeperOneServerFromStandstill
         expr: |
@@ -41,15 +41,15 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "If one more server is lost, nothing can be written"
-          description: "The leader {{ $labels.instance }} has {{ $value }} servers with it, itself included, which is just a majority."
+          summary: "One more server failure will cause quorum loss and stop writes"
+          description: "Only {{ $value }} voters are in sync, including the leader {{ $labels.instance }}. That is the minimum for a quorum."
 
       - alert: RingkeeperLeaderChanges
         expr: increase(looking_count{job="ringkeeper"}[15m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has looked for a leader {{ $value }} times in 15 minutes"
-          description: "Servers lose each other: busy processors, a bad network, or ensemble.silence.min.ms is too short for them."
+          summary: "{{ $labels.instance }} has entered leader election {{ $value }} times in 15 minutes"
+          description: "Servers are losing contact with each other. Check for CPU saturation and network problems, or raise the failure-detection timeout (ensemble.silence.min.ms)."
 
       - alert: RingkeeperServerLags
         expr: ringkeeper_learner_lag_seconds{job="ringkeeper"} > 5
@@ -57,21 +57,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Server {{ $labels.server }} lags behind the leader by {{ $value }} s"
-          description: "Its disk or the way to it is slow. It counts in no quorum until it has caught up."
+          description: "Its disk or its network connection is slow. It does not contribute to the quorum until it has caught up."
 
       - alert: RingkeeperDiskFull
         expr: ringkeeper_log_room{job="ringkeeper"} == 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses writes: its log has no room"
-          description: "Make room on the disk of dataLogDir; it goes on by itself."
+          summary: "{{ $labels.instance }} is rejecting writes: no disk space for the transaction log"
+          description: "Free some space on the dataLogDir disk. The server then resumes automatically."
 
       - alert: RingkeeperMemoryShort
         expr: ringkeeper_memory_short{job="ringkeeper"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses what needs more memory"
-          description: "New sessions, and writes that need more, are refused; deletes and reads go on. Remove nodes, or give it more memory."
+          summary: "{{ $labels.instance }} is under memory pressure"
+          description: "The server is rejecting new sessions and writes that need more memory. Reads and deletes still work. Delete znodes, or give the server more memory."
 
       - alert: RingkeeperSlowDisk
         expr: |
@@ -79,16 +79,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: every hundredth log write takes {{ $value }} s or more"
-          description: "Writes wait for the disk of dataLogDir. Who else uses it?"
+          summary: "{{ $labels.instance }}: p99 fsync latency of the transaction log is {{ $value }} s"
+          description: "Writes are waiting for the dataLogDir disk. Check whether other workloads are using it."
 
       - alert: RingkeeperSlowRequests
         expr: rate(ringkeeper_slow_requests_total{job="ringkeeper"}[5m]) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} slow requests a second"
-          description: "/commands/slow_requests on it says where their time went."
+          summary: "{{ $labels.instance }} has {{ $value }} slow requests per second"
+          description: "See /commands/slow_requests on this server for the latency of each stage."
 
       - alert: RingkeeperExecutorBusy
         expr: rate(ringkeeper_executor_busy_seconds_total{job="ringkeeper"}[5m]) > 0.9
@@ -96,22 +96,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Executor {{ $labels.executor }} of {{ $labels.instance }} uses {{ $value }} of a core"
-          description: "It is close to what one core can do. If it is the replica's and clients read much, client.cores helps."
+          description: "The executor thread is close to saturating its CPU core. If it is the replica executor and the workload is read-heavy, set client.cores to serve clients on more cores."
 
       - alert: RingkeeperSnapshotsFail
         expr: increase(ringkeeper_snapshot_failures_total{job="ringkeeper"}[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} could not take a snapshot"
-          description: "Its messages say why. The log grows until one succeeds."
+          description: "See the server log for the cause. The transaction log keeps growing until a snapshot succeeds."
 
       - alert: RingkeeperClockIsWrong
         expr: abs(ringkeeper_clock_difference_seconds{job="ringkeeper"}) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} differs from those of most servers by {{ $value | humanizeDuration }}"
-          description: "Correct it (NTP). Until then the server goes by the others' time when it leads."
+          summary: "The clock of {{ $labels.instance }} differs from that of most servers by {{ $value | humanizeDuration }}"
+          description: "Correct the clock skew (check NTP). Until then, the server uses the other servers' time while it is the leader."
 
       - alert: RingkeeperCertificateExpires
         expr: ringkeeper_tls_certificate_expiry_seconds{job="ringkeeper"} < 14 * 86400
@@ -119,7 +119,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Clients, or the other servers, refuse it then. Replace the file of ssl.keyStore.location or ssl.quorum.keyStore.location, whichever it is, and send SIGHUP."
+          description: "Clients or peers will reject the certificate once it has expired. Replace the file that contains it (ssl.keyStore.location or ssl.quorum.keyStore.location), and send SIGHUP."
 
       - alert: RingkeeperFewDescriptors
         expr: process_open_fds{job="ringkeeper"} / process_max_fds{job="ringkeeper"} > 0.8
@@ -133,5 +133,5 @@ groups:
         expr: increase(ringkeeper_connections_closed_total{job="ringkeeper", reason="limit"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has refused {{ $value }} connections"
-          description: "maxClientCnxns (per address) or maxCnxns (in all) is reached."
+          summary: "{{ $labels.instance }} has rejected {{ $value }} connections"
+          description: "A connection limit was reached: maxClientCnxns (per client address) or maxCnxns (total)."

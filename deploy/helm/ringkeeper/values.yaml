@@ -1,7 +1,8 @@
-# Values are named as in Bitnami's chart of ZooKeeper where it has them. docs/kubernetes.md explains them, says which others of
-# that chart and of the older incubator/zookeeper count here too, and how a running ensemble gets another number of servers.
+# Where possible, values have the same names as in Bitnami's ZooKeeper chart. docs/kubernetes.md explains them, lists
+# the other supported values of that chart and of the older incubator/zookeeper, and describes how to resize a running
+# ensemble (cluster).
 
-# Put the image where your cluster finds it. The tag is that of this chart unless you give one.
+# Push the image to a registry that your cluster can pull from. The tag defaults to the chart's appVersion.
 image:
   registry: ""
   repository: ringkeeper
@@ -10,41 +11,43 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# `zookeeper` names services, pods and labels as ZooKeeper's charts do: clients keep their addresses.
+# Set to `zookeeper` to name services, pods and labels as ZooKeeper's charts do, so that client addresses stay the same.
 nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
 commonLabels: {}
 commonAnnotations: {}
 
-# An odd number: of four servers no more may be down than of three. It can change if `config` has `reconfigEnabled: true`, which an
-# ensemble that runs without gets in an upgrade of its own.
+# Use an odd number: four servers tolerate no more failures than three. Changing it requires `reconfigEnabled: true` in
+# `config`. On a running ensemble, enable that first, in a separate upgrade.
 replicaCount: 3
-# The number of the first server and of its pod. With 0 pods are called as in ZooKeeper's charts (zookeeper-0, ...), for clients
-# that name them.
+# ID of the first server, and ordinal of its pod. With 0, pods are named as in ZooKeeper's charts (zookeeper-0, ...),
+# for clients that connect by pod name.
 minServerId: 1
 
-# Settings of zoo.cfg by their names there, `tickTime: 2000`. null takes one away that the chart has set.
+# zoo.cfg settings, for example `tickTime: 2000`. null removes a setting that the chart sets by default.
 config: {}
-# Every setting can be a variable, too, RINGKEEPER_TICK_TIME; so can those of secrets.
+# Every setting can also be given as an environment variable, such as RINGKEEPER_TICK_TIME, including from a Secret.
 extraEnvVars: []
 extraEnvVarsCM: ""
 extraEnvVarsSecret: ""
 
-# A secret with `superDigest`, that of whoever may do everything, and with `auth`, by which backups and changes of the members are
-# let in as that user.
+# A Secret with two keys: `superDigest`, the digest of the super user, who bypasses all ACLs, and `auth`, the
+# credentials that backup and membership jobs use to authenticate as that user.
 superUser:
   existingSecret: ""
 
-# Logins by name and password (SASL), as in Bitnami's chart; passwords stand in secrets.
+# SASL authentication with user name and password, as in Bitnami's chart. Passwords are read from Secrets.
 auth:
-  # Clients must log in. The secret has `server-password`: for each of the users one, with commas between.
+  # Require clients to authenticate. The Secret's key `server-password` holds one password per user, separated by
+  # commas.
   client:
     enabled: false
     serverUsers: ""
     existingSecret: ""
-  # Servers log in to each other. The secret has `quorum-server-password`, and `quorum-learner-password` by which this server does so.
-  # On an ensemble that runs without: three upgrades, see docs/kubernetes.md.
+  # Require servers to authenticate to each other. The Secret needs the keys `quorum-server-password` and
+  # `quorum-learner-password`; a server uses the second to authenticate to its peers.
+  # Enabling this on a running ensemble takes three upgrades; see docs/kubernetes.md.
   quorum:
     enabled: false
     serverUsers: ""
@@ -53,32 +56,35 @@ auth:
 
 persistence:
   enabled: true
-  # Of one server only.
+  # Only with replicaCount=1.
   existingClaim: ""
-  # A local solid-state disk if there is a class of them: the ensemble keeps copies itself.
+  # Prefer a storage class with local SSDs: the ensemble replicates the data itself.
   storageClass: ""
   accessModes: [ReadWriteOnce]
   size: 10Gi
   annotations: {}
   labels: {}
   selector: {}
-  # The volume of the log, if it has one.
+  # The transaction log volume, used if the top-level `dataLogDir` is set.
   dataLogDir:
     existingClaim: ""
     storageClass: ""
     size: 10Gi
     selector: {}
-# Where a volume for the transaction log is mounted, /var/lib/ringkeeper-log for example. Without it the log is beside the data.
+# Mount path of a separate transaction log volume, for example /var/lib/ringkeeper-log. If empty, the transaction log is
+# on the data volume.
 dataLogDir: ""
 
-# Nothing here means one processor and 1 GiB, of which memory is limited, too. If you give anything, it is all that counts.
+# If empty, requests 1 CPU and 1 GiB of memory, and limits memory to 1 GiB. Any requests or limits replace all of these
+# defaults.
 resources: {}
 
-# `hard`: two servers on one node die together, and with them the majority. `soft` is for clusters with fewer nodes than servers.
+# `hard` puts each server on a different node, because a node failure that takes down two of three servers loses the
+# quorum. Use `soft` if the cluster has fewer nodes than servers.
 podAntiAffinityPreset: hard
-# Takes the place of that.
+# Overrides podAntiAffinityPreset.
 affinity: {}
-# By default servers are spread over zones as far as possible.
+# By default, servers are spread across zones where possible.
 topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []
@@ -86,7 +92,7 @@ priorityClassName: ""
 
 podLabels: {}
 podAnnotations: {}
-# `enabled: false` leaves these to the platform (OpenShift).
+# Set `enabled: false` to let the platform assign the security context (OpenShift).
 podSecurityContext:
   enabled: true
   runAsNonRoot: true
@@ -94,8 +100,9 @@ podSecurityContext:
   runAsGroup: 10001
   fsGroup: 10001
   fsGroupChangePolicy: OnRootMismatch
-  # Refuses io_uring, so a thread writes the log. To have it written without: put deploy/container/seccomp.json on every node as
-  # /var/lib/kubelet/seccomp/ringkeeper.json; `type: Localhost`, `localhostProfile: ringkeeper.json`.
+  # RuntimeDefault blocks io_uring, so a separate thread writes the transaction log. To allow io_uring, copy
+  # deploy/container/seccomp.json to /var/lib/kubelet/seccomp/ringkeeper.json on every node, and set `type: Localhost`
+  # and `localhostProfile: ringkeeper.json`.
   seccompProfile:
     type: RuntimeDefault
 containerSecurityContext:
@@ -109,7 +116,7 @@ serviceAccount:
   name: ""
   annotations: {}
 
-# What is given here takes the place of single fields of the probes.
+# Fields set here override the corresponding fields of the default probes.
 startupProbe: {enabled: true}
 livenessProbe: {enabled: true}
 readinessProbe: {enabled: true}
@@ -120,7 +127,7 @@ initContainers: []
 sidecars: []
 extraVolumes: []
 extraVolumeMounts: []
-# Objects that are to come and go with the ensemble.
+# Additional Kubernetes objects to install and uninstall with the release.
 extraDeploy: []
 
 pdb:
@@ -128,12 +135,12 @@ pdb:
   minAvailable: ""
   maxUnavailable: ""
 
-# For clients. Ports are 2181 and, with TLS, 3181 unless `ports.client` and `ports.tls` say otherwise.
+# The client Service. Its ports are 2181 and, with TLS, 3181; override them with `ports.client` and `ports.tls`.
 service:
   type: ClusterIP
   ports: {}
   nodePorts: {}
-  # With TLS: no port in the clear, neither here nor at the pods.
+  # With TLS enabled, disables the plaintext client port on both the Service and the pods.
   disableBaseClientPort: false
   annotations: {}
   headless:
@@ -141,12 +148,13 @@ service:
 
 networkPolicy:
   enabled: false
-  # false: only pods with the label NAME-client=true, NAME being that of the service, reach the ports for clients.
+  # If false, only pods with the label NAME-client=true can reach the client ports. NAME is the name of the Service.
   allowExternal: true
   extraIngress: []
 
-# Each side needs a secret, either of the type kubernetes.io/tls (tls.crt, tls.key, with ca.crt) as cert-manager writes it, or with
-# files that are named by their keys: PEM with certificate and key in one, PKCS12 or JKS.
+# Client TLS and quorum TLS each need a Secret. Use either a kubernetes.io/tls Secret (tls.crt, tls.key and ca.crt), as
+# cert-manager creates it, or a Secret with a keystore and a truststore, whose keys you name below. The supported
+# formats are PEM (certificate and key in one file), PKCS12 and JKS.
 tls:
   client:
     enabled: false
@@ -156,9 +164,9 @@ tls:
     passwordsSecretName: ""
     passwordsSecretKeystoreKey: ""
     passwordsSecretTruststoreKey: ""
-    # need, want or none: must clients show a certificate?
+    # Whether clients must present a certificate: need, want or none.
     auth: need
-  # On an ensemble that runs without: three upgrades, see docs/kubernetes.md.
+  # Enabling this on a running ensemble takes three upgrades; see docs/kubernetes.md.
   quorum:
     enabled: false
     existingSecret: ""
@@ -169,13 +177,13 @@ tls:
     passwordsSecretTruststoreKey: ""
     auth: need
 
-# Metrics are at port 8080 of each pod, beside admin commands. `enabled` gives them a port and a service of their own.
+# Each pod serves metrics on its admin port, 8080. `enabled` adds a dedicated metrics port and Service.
 metrics:
   enabled: false
   service:
     port: 9141
     annotations: {}
-  # For the Prometheus operator; the first one needs `enabled`.
+  # Resources for the Prometheus Operator. serviceMonitor requires `metrics.enabled`.
   serviceMonitor:
     enabled: false
     namespace: ""
@@ -184,18 +192,18 @@ metrics:
     additionalLabels: {}
     relabelings: []
     metricRelabelings: []
-  # The alerts of deploy/monitoring, and yours.
+  # The alert rules from deploy/monitoring, plus any that you add in `rules`.
   prometheusRule:
     enabled: false
     namespace: ""
     additionalLabels: {}
     rules: []
 
-# What is new goes to a volume at these times. Needs superUser.existingSecret.
+# Scheduled incremental backups to a volume. Requires superUser.existingSecret.
 backup:
   enabled: false
   schedule: "*/10 * * * *"
-  # Each week begins with the whole state. So many are kept, the present one among them.
+  # Number of weeks to keep, including the current one. Each week starts with a full backup.
   keepWeeks: 4
   existingClaim: ""
   storageClass: ""

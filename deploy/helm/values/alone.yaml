@@ -1,4 +1,4 @@
-# One server on a volume that is there, for clients with TLS only; keys in PKCS12.
+# A standalone server on an existing volume, with TLS-only client access and PKCS12 keystores.
 replicaCount: 1
 persistence: {existingClaim: old-disk}
 podSecurityContext: {enabled: false}

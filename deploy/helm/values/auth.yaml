@@ -1,4 +1,4 @@
-# Users as Bitnami's chart has them: clients log in, and servers at each other.
+# Client and quorum authentication, configured as in Bitnami's chart.
 auth:
   client: {enabled: true, clientUser: app, serverUsers: app, existingSecret: users}
   quorum: {enabled: true, learnerUser: zookeeper, serverUsers: zookeeper, existingSecret: users}

@@ -1,4 +1,4 @@
-# The same for versions up to 7, where some names were others.
+# Typical values for Bitnami's chart up to version 7, in which some values had different names.
 image: {repository: bitnami/zookeeper, tag: 3.7.0, pullSecrets: [registry]}
 replicaCount: 3
 updateStrategy: RollingUpdate

@@ -1,4 +1,4 @@
-# As people have them for Bitnami's chart, versions 8 and later.
+# Typical values for Bitnami's chart, version 8 and later.
 global:
   storageClass: gp3
 fullnameOverride: zookeeper

@@ -1,4 +1,4 @@
-# All that the chart can do, with certificates as cert-manager writes them.
+# All features of the chart, with certificates in cert-manager's format.
 minServerId: 0
 config:
   jute.maxbuffer: 67108864

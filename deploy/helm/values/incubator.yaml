@@ -1,4 +1,4 @@
-# As for the chart incubator/zookeeper.
+# Typical values for the incubator/zookeeper chart.
 replicaCount: 3
 image: {repository: zookeeper, tag: 3.5.5}
 terminationGracePeriodSeconds: 1800

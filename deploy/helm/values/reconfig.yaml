@@ -1,4 +1,4 @@
-# Members change with the number of servers; clients log in, with TLS only.
+# Dynamic reconfiguration, so that the membership follows replicaCount. Clients authenticate and must use TLS.
 config: {reconfigEnabled: true}
 superUser: {existingSecret: super}
 auth:

@@ -1,4 +1,4 @@
-# A configuration file and directories of the host, which Docker makes for root if they are missing.
+# A configuration file and directories mounted from the host. Docker creates missing directories, owned by root.
 services:
   zookeeper:
     image: ringkeeper:zookeeper

@@ -1,5 +1,5 @@
-{{- /* The name of the ensemble, of its services and of its pods. A release that is called after ZooKeeper keeps its name, and so its
-clients their addresses. The CronJob's name, `-backup` longer, may have 52 characters. */}}
+{{- /* The name of the ensemble, its Services and its pods. A release name that contains "zookeeper" is used unchanged, so that
+client addresses stay the same. The CronJob's name adds `-backup` and is limited to 52 characters. */}}
 {{- define "ringkeeper.fullname" -}}
 {{- $name := default .Chart.Name .Values.nameOverride -}}
 {{- if .Values.fullnameOverride -}}
@@ -16,13 +16,13 @@ app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride | trunc 63 |
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
-{{- /* Pods of servers, not those of backups. */}}
+{{- /* Selects server pods, but not backup pods. */}}
 {{- define "ringkeeper.servers" -}}
 {{ include "ringkeeper.selector" . }}
 app.kubernetes.io/component: server
 {{- end -}}
 
-{{- /* `metadata` of an object, from a list of the context, what follows the ensemble's name, annotations and further labels. */}}
+{{- /* An object's `metadata`. Arguments: a list of the root context, the name suffix, annotations and additional labels. */}}
 {{- define "ringkeeper.metadata" -}}
 {{- $root := index . 0 -}}
 {{- $annotations := merge (dict) (index . 2 | default dict) ($root.Values.commonAnnotations | default dict) -}}
@@ -42,12 +42,12 @@ annotations:
 {{- end }}
 {{- end -}}
 
-{{- /* A value as YAML, in which templates count as in other charts: `{{ .Release.Name }}`. */}}
+{{- /* Renders a value as YAML and expands templates in it, such as `{{ .Release.Name }}`, as other charts do. */}}
 {{- define "ringkeeper.given" -}}
 {{- tpl (toYaml (index . 1)) (index . 0) -}}
 {{- end -}}
 
-{{- /* An image of ZooKeeper, or a tag that is one of its versions, comes from the values of another chart and is not what this one runs. */}}
+{{- /* The image to run. A ZooKeeper image or version tag comes from the values of another chart, and is replaced. */}}
 {{- define "ringkeeper.image" -}}
 {{- $image := .Values.image -}}
 {{- $registry := (.Values.global | default dict).imageRegistry | default $image.registry -}}
@@ -67,7 +67,7 @@ annotations:
 {{- if regexMatch "^(.*/)?((bitnami|bitnamilegacy|bitnamisecure|library|pravega)/zookeeper|cp-zookeeper)$|^zookeeper$" .Values.image.repository }}yes{{ end -}}
 {{- end -}}
 
-{{- /* What the pods of servers and of backups have in common. */}}
+{{- /* Pod spec fields shared by server and backup pods. */}}
 {{- define "ringkeeper.pod" -}}
 {{- $secrets := concat ((.Values.global | default dict).imagePullSecrets | default list) (.Values.image.pullSecrets | default list) -}}
 {{- with $secrets }}
@@ -102,7 +102,8 @@ securityContext:
 {{- end }}
 {{- end -}}
 
-{{- /* The spec of a claim, from a list of the context and its values. The class `-` is none, for volumes that are there already. */}}
+{{- /* A PVC spec. Arguments: a list of the root context and the claim's values. The storage class `-` means no class, for
+pre-provisioned volumes. */}}
 {{- define "ringkeeper.claim" -}}
 {{- $root := index . 0 -}}
 {{- $claim := index . 1 -}}

@@ -1,4 +1,4 @@
-{{- /* What zoo.cfg says, as a map; later ones win. What makes an ensemble of servers is in statefulset.yaml. */}}
+{{- /* The zoo.cfg settings as a map; later ones override earlier ones. The membership settings are in statefulset.yaml. */}}
 {{- define "ringkeeper.settings" -}}
 {{- $all := dict
   "dataDir" "/var/lib/ringkeeper"
@@ -19,7 +19,7 @@
 {{- if .Values.tls.quorum.enabled -}}
 {{- $_ := set $all "sslQuorum" true -}}
 {{- $_ := set $all "sslQuorumReloadCertFiles" true -}}
-{{- /* Probes speak no TLS; backups, which show a password, do. */}}
+{{- /* Probes use plain HTTP. Backups send a password, so they use TLS. */}}
 {{- $_ := set $all "admin.portUnification" true -}}
 {{- end -}}
 {{- if .Values.auth.client.enabled }}{{ $_ := set $all "sessionRequireClientSASLAuth" true }}{{ end -}}
@@ -31,41 +31,41 @@
 {{- range $name, $value := .Values.config -}}
 {{- if kindIs "invalid" $value }}{{ $_ := unset $all $name }}{{ else }}{{ $_ := set $all $name $value }}{{ end -}}
 {{- end -}}
-{{- /* One server can then grow to three, and three can shrink to one. */}}
+{{- /* Allows scaling from one server to three, and from three to one. */}}
 {{- if and (include "ringkeeper.reconfig" .) (not (hasKey $all "standaloneEnabled")) }}{{ $_ := set $all "standaloneEnabled" false }}{{ end -}}
 {{- toYaml $all -}}
 {{- end -}}
 
-{{- /* A name that no other ensemble has: releases are often called alike in several namespaces. */}}
+{{- /* A unique ensemble name. It includes the namespace, because releases in different namespaces often have the same name. */}}
 {{- define "ringkeeper.ensemble" -}}
 {{- $name := index .Values.config "ensemble.name" | default (printf "%s.%s" .Release.Namespace (include "ringkeeper.fullname" .)) -}}
 {{- if gt (len $name) 64 }}{{ printf "%s-%s" (trunc 55 $name) (sha256sum $name | trunc 8) }}{{ else }}{{ $name }}{{ end -}}
 {{- end -}}
 
-{{- /* The numbers of all servers, from first to last. */}}
+{{- /* All server IDs, in ascending order. */}}
 {{- define "ringkeeper.numbers" -}}
 {{- $first := int .Values.minServerId -}}
 {{- range untilStep $first (add $first .Values.replicaCount | int) 1 }} {{ . }}{{ end -}}
 {{- end -}}
 
-{{- /* Where a server is found, from a list of the context and its number. */}}
+{{- /* A server's host name. Arguments: a list of the root context and the server ID. */}}
 {{- define "ringkeeper.host" -}}
 {{- $root := index . 0 -}}
 {{- $name := include "ringkeeper.fullname" $root -}}
 {{- $name }}-{{ index . 1 }}.{{ $name }}-headless.{{ $root.Release.Namespace }}.svc.{{ $root.Values.clusterDomain }}
 {{- end -}}
 
-{{- /* Not empty if members can change while the servers run. */}}
+{{- /* Non-empty if dynamic reconfiguration is enabled. */}}
 {{- define "ringkeeper.reconfig" -}}
 {{- if eq (index .Values.config "reconfigEnabled" | toString | lower) "true" }}yes{{ end -}}
 {{- end -}}
 
-{{- /* The value of a server line, from a list of the context, the number and the port for clients, if there is one. */}}
+{{- /* The value of a server.N entry. Arguments: a list of the root context, the server ID and the client port, if any. */}}
 {{- define "ringkeeper.line" -}}
 {{- include "ringkeeper.host" . }}:2888:3888{{ with index . 2 }};{{ . }}{{ end -}}
 {{- end -}}
 
-{{- /* A probe, from a list of the context, its name and what it is unless the values say otherwise. */}}
+{{- /* A probe. Arguments: a list of the root context, the probe's name and its defaults, which the values can override. */}}
 {{- define "ringkeeper.probe" -}}
 {{- $given := index (index . 0).Values (index . 1) -}}
 {{- if $given.enabled -}}

@@ -1,4 +1,4 @@
-{{- /* Keys and certificates of both sides. */}}
+{{- /* Keystore and truststore settings for client TLS and quorum TLS. */}}
 {{- define "ringkeeper.stores" -}}
 {{- range $side, $prefix := dict "client" "ssl." "quorum" "ssl.quorum." }}
 {{- $tls := index $.Values.tls $side }}
@@ -21,7 +21,7 @@
 {{- end }}
 {{- end -}}
 
-{{- /* The sides whose certificate and key are in two files: the program wants one. */}}
+{{- /* Which of `client` and `quorum` have the certificate and key in separate files. The server needs them in one file. */}}
 {{- define "ringkeeper.joined" -}}
 {{- range $side := list "client" "quorum" }}
 {{- $tls := index $.Values.tls $side }}

@@ -7,7 +7,7 @@
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  {{- /* Backups are wanted most when all else is gone. */}}
+  {{- /* Keep the backups when the release is uninstalled. */}}
   {{- include "ringkeeper.metadata" (list . "-backup" (dict "helm.sh/resource-policy" "keep") nil) | nindent 2 }}
 spec:
   {{- include "ringkeeper.claim" (list . $backup) | nindent 2 }}
@@ -37,7 +37,7 @@ spec:
               command: [bash, -c]
               args:
                 - |
-                  # The servers are asked in turn, until one has what is new: another may be down or behind.
+                  # Try each server until a backup succeeds: a server may be down or lagging.
                   for server in $SERVERS; do
                       if ringkeeper backup --server "$server" --into "/backup/$(date -u +%G-W%V)"{{ if $tls.enabled }} --tls-ca "$AUTHORITIES"{{ end }}; then
                           cd /backup && printf '%s\n' 2???-W?? | head -n "-$KEEP_WEEKS" | xargs -r rm -r
@@ -69,7 +69,7 @@ spec:
               volumeMounts:
                 - name: backup
                   mountPath: /backup
-                # A restore makes a snapshot there.
+                # A restore writes a snapshot here.
                 - name: scratch
                   mountPath: /tmp
                 {{- if $tls.enabled }}

@@ -9,7 +9,8 @@ data:
     {{ $name }}={{ kindIs "string" $value | ternary $value (toJson $value) | trim | replace "\\" "\\\\" | replace "\n" "\\n" }}
     {{- end }}
     {{- if include "ringkeeper.reconfig" . }}
-    {{- /* For the first start and for new servers. The checksum of the pods leaves them out: another number restarts nothing. */}}
+    {{- /* Used for the first start and by new servers. The pods' checksum excludes these entries, so resizing restarts no
+    pod. */}}
     {{- range splitList " " (include "ringkeeper.numbers" . | trim) }}
     server.{{ . }}={{ include "ringkeeper.line" (list $ . $settings.clientPort) }}
     {{- end }}

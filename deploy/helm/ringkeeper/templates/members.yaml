@@ -4,8 +4,8 @@
 {{- $numbers := splitList " " (include "ringkeeper.numbers" . | trim) }}
 {{- $tls := .Values.tls.client }}
 {{- $auth := .Values.auth.client }}
-{{- /* `ringkeeper members` takes no password for a key, and logs in at the port of a server line, which is the one without TLS if there
-is one. */}}
+{{- /* `ringkeeper members` does not support password-protected keys. It authenticates on the client port of a server.N entry,
+which is the plaintext port if there is one. */}}
 {{- $speaksTls := and $tls.enabled (not $tls.passwordsSecretName) (not (and $auth.enabled $settings.clientPort)) }}
 {{- $flags := "" }}
 {{- if $speaksTls }}
@@ -18,7 +18,8 @@ is one. */}}
 {{- end }}
 {{- end }}
 {{- if $auth.enabled }}{{ $flags = printf "%s --login <(login)" $flags }}{{ end }}
-{{- /* Before an upgrade that takes no pods away there is nothing to do, and the servers may not have the new ports and logins yet. */}}
+{{- /* Skip the pre-upgrade hook if no pods are removed: it has nothing to do, and the servers may not have the new ports and
+credentials yet. */}}
 {{- $before := "pre-upgrade,pre-rollback" }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $first := dig "spec" "ordinals" "start" 0 . | int }}
@@ -27,14 +28,14 @@ is one. */}}
 {{- $before = "pre-rollback" }}
 {{- end }}
 {{- end }}
-{{- range $hook, $patience := dict $before 60 "post-upgrade,post-rollback" 3600 }}
+{{- range $hook, $timeout := dict $before 60 "post-upgrade,post-rollback" 3600 }}
 {{- $joins := hasPrefix "post" $hook }}
 ---
-# {{ $joins | ternary "Adds new servers to the ensemble when they follow." "Removes servers from the ensemble before their pods go." }}
+# {{ $joins | ternary "Adds new servers to the ensemble once they follow the leader." "Removes servers from the ensemble before their pods are deleted." }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- /* One name for both: the next upgrade ends a job that still waits. */}}
+  {{- /* Both hooks use the same name, so the next upgrade deletes a job that is still waiting. */}}
   {{- $annotations := dict "helm.sh/hook" $hook "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" "helm.sh/hook-output-log-policy" "hook-failed" }}
   {{- include "ringkeeper.metadata" (list $ "-members" $annotations nil) | nindent 2 }}
 spec:
@@ -59,7 +60,7 @@ spec:
                   ringkeeper members --server "$SERVER"{{ $flags }} "$@"
               }
               {{- if $auth.enabled }}
-              # The first user and password.
+              # Prints a JAAS configuration with the first user and password.
               login() {
                   local password=${PASSWORDS%%,*}
                   password=${password//\\/\\\\}
@@ -69,12 +70,13 @@ spec:
               {{- end }}
               change() {
                   local table present=' ' id line leave=() join=()
-                  # The list is for everyone. Servers that do not know a new super user yet would refuse the login.
+                  # Listing needs no authentication, and servers that do not know a new super user yet would reject its
+                  # credentials.
                   table=$(unset RINGKEEPER_AUTH; members) || return
                   while read -r id _ _ line _; do
                       if [[ $line != *:* ]]; then continue; fi
                       present+="$id "
-                      # Members elsewhere stay.
+                      # Keep members that are not pods of this release.
                       if [[ $line == $PODS && " $WANTED" != *" $id="* ]]; then leave+=("$id"); fi
                   done < <(echo "$table")
                   if [ ${#leave[@]} -gt 0 ]; then members remove "${leave[@]}" || return; fi
@@ -88,9 +90,9 @@ spec:
               until said=$(change 2>&1); do
                   if [ "$said" != "$before" ]; then echo "$said"; fi
                   before=$said
-                  if [ $SECONDS -gt {{ $patience }} ]; then
+                  if [ $SECONDS -gt {{ $timeout }} ]; then
                       {{- if not $joins }}
-                      # Some tools run this before the first installation, too.
+                      # Some tools also run this hook before the first installation.
                       if ! getent hosts "${SERVER%:*}" >/dev/null; then exit 0; fi
                       {{- end }}
                       exit 1

@@ -8,7 +8,7 @@ metadata:
   {{- include "ringkeeper.metadata" (list . "-metrics" $metrics.service.annotations $component) | nindent 2 }}
 spec:
   clusterIP: None
-  # Who has no leader is to be seen, too.
+  # Also scrape servers that are not ready, such as those without a leader.
   publishNotReadyAddresses: true
   selector:
     {{- include "ringkeeper.servers" . | nindent 4 }}
@@ -40,7 +40,7 @@ spec:
       scrapeTimeout: {{ . }}
       {{- end }}
       relabelings:
-        # Alerts and dashboard look for this job, and keep ensembles apart by their names.
+        # The alerts and the dashboard select this job, and distinguish ensembles by the `ensemble` label.
         - targetLabel: job
           replacement: ringkeeper
         - targetLabel: ensemble

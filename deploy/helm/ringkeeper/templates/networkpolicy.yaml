@@ -24,7 +24,7 @@ spec:
             matchLabels:
               {{ $name }}-client: "true"
       {{- end }}
-    # Other servers, and backups. Probes come from the node, which no policy keeps out.
+    # Other servers and backup jobs. Probes come from the node, which a NetworkPolicy does not block.
     - ports:
         - port: peers
         - port: admin

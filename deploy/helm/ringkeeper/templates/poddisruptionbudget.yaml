@@ -1,5 +1,5 @@
 {{- if .Values.pdb.create }}
-# One server at a time may be taken away by those who empty nodes: two of three make a majority.
+# Node drains may evict only one server at a time: two of three still form a quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

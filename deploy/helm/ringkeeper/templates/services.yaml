@@ -1,6 +1,7 @@
 {{- $settings := include "ringkeeper.settings" . | fromYaml }}
 {{- $service := .Values.service }}
-# The servers' names, also of those that are not ready: they need each other to become so.
+# Headless Service for the servers' DNS names. It includes pods that are not ready, because the servers must reach each
+# other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +15,7 @@ spec:
     - name: peers
       port: 2888
 ---
-# A session stays with its server while both are well.
+# A session stays on one server while the client and that server are healthy.
 apiVersion: v1
 kind: Service
 metadata:

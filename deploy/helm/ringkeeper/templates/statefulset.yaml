@@ -4,7 +4,8 @@
 {{- $numbers := splitList " " (include "ringkeeper.numbers" . | trim) }}
 {{- $servers := printf "%s-%s" (first $numbers) (last $numbers) }}
 {{- $joined := include "ringkeeper.joined" . }}
-{{- /* Not `data`, as in ZooKeeper's charts: under the same name of a release its volumes stay as they are. */}}
+{{- /* ZooKeeper's charts name this claim `data`. A different name leaves their volumes untouched if the release name is
+reused. */}}
 {{- $claims := dict "ringkeeper-data" .Values.persistence }}
 {{- if .Values.dataLogDir }}
 {{- $log := merge (dict) .Values.persistence.dataLogDir (pick .Values.persistence "storageClass") }}
@@ -17,15 +18,15 @@
 {{- $before := $labels.servers }}
 {{- $file := dig "data" "zoo.cfg" "" (lookup "v1" "ConfigMap" $.Release.Namespace $name) }}
 {{- if not (or $before (eq (get $labels "app.kubernetes.io/component") "server")) }}
-{{- fail (printf "\n\nThere is a StatefulSet %s that is not this chart's. Uninstall its release, or install under another name; docs/kubernetes.md, \"Bootstrapping from existing data\", says how ZooKeeper's data are taken over.\n" $name) }}
+{{- fail (printf "\n\nStatefulSet %s already exists and was not created by this chart. Uninstall its release, or install under another name. To import ZooKeeper's data, see \"Bootstrapping from existing data\" in docs/kubernetes.md.\n" $name) }}
 {{- else if and $reconfig (or (not $before) (regexMatch "(?mi)^reconfigEnabled=true$" $file)) }}
-{{- /* A selector never changes: it keeps the numbers of the time without the setting. */}}
+{{- /* Selectors are immutable, so keep the server IDs from before reconfigEnabled was set. */}}
 {{- $label = $before }}
 {{- else if not $before }}
-{{- fail "\n\nconfig.reconfigEnabled: stays true, the servers' files no longer say who the members are.\n" }}
+{{- fail "\n\nconfig.reconfigEnabled: cannot be disabled once enabled, because the configuration files no longer define the membership.\n" }}
 {{- else if ne $before $servers }}
-{{- $remedy := eq $reconfig "yes" | ternary "Set config.reconfigEnabled=true with the present number first, and change it in the next upgrade." "Members change only with config.reconfigEnabled=true: docs/kubernetes.md, \"Resizing the ensemble\", has the steps." }}
-{{- fail (printf "\n\nreplicaCount, minServerId: this ensemble has the servers %s, and %s are asked for. %s\n" $before $servers $remedy) }}
+{{- $remedy := eq $reconfig "yes" | ternary "First set config.reconfigEnabled=true with the current servers, then resize in a second upgrade." "Changing the membership requires config.reconfigEnabled=true; see \"Resizing the ensemble\" in docs/kubernetes.md." }}
+{{- fail (printf "\n\nreplicaCount, minServerId: this ensemble has servers %s, but the values specify %s. %s\n" $before $servers $remedy) }}
 {{- else }}
 {{- $label = $before }}
 {{- end }}
@@ -37,22 +38,22 @@ metadata:
 spec:
   serviceName: {{ $name }}-headless
   replicas: {{ .Values.replicaCount }}
-  # Pods are called by the servers' numbers.
+  # Pod ordinals are the server IDs.
   ordinals:
     start: {{ .Values.minServerId }}
-  # An ensemble is founded by all of its servers together, so all are started at once. A roll-out does go one by one, from
-  # the last to the first, and waits until each one is ready: until it has caught up.
+  # All servers must be running to bootstrap the ensemble, so start them in parallel. A rolling update still replaces
+  # one pod at a time, from the highest ordinal to the lowest, and waits until each has caught up and is ready.
   podManagementPolicy: Parallel
   updateStrategy:
-    {{- /* A word in the older charts. */}}
+    {{- /* Older charts use a string here. */}}
     {{- if kindIs "string" .Values.updateStrategy }}
     type: {{ .Values.updateStrategy }}
     {{- else }}
     {{- toYaml .Values.updateStrategy | nindent 4 }}
     {{- end }}
-  # The next one is not stopped in the moment in which this one was first ready.
+  # Wait after a pod becomes ready before stopping the next one.
   minReadySeconds: 10
-  # Data outlive the set: they are removed by hand or not at all.
+  # Keep the volumes when the StatefulSet is deleted or scaled down. They can only be deleted manually.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -60,8 +61,8 @@ spec:
     matchLabels:
       {{- include "ringkeeper.servers" . | nindent 6 }}
       {{- with $label }}
-      # A selector never changes, so Kubernetes refuses what would change the members of a running ensemble: two majorities that
-      # have no server in common could both write.
+      # Selectors are immutable, so this label makes Kubernetes reject a membership change of a running ensemble. Such a
+      # change could cause split brain: two disjoint majorities could both accept writes.
       servers: {{ . | quote }}
       {{- end }}
   template:
@@ -75,7 +76,7 @@ spec:
         {{- include "ringkeeper.given" (list $ .) | nindent 8 }}
         {{- end }}
       annotations:
-        # Changed settings restart the servers, one after the other.
+        # Changing a setting triggers a rolling restart.
         checksum/settings: {{ toJson $settings | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- include "ringkeeper.given" (list $ .) | nindent 8 }}
@@ -115,12 +116,13 @@ spec:
             matchLabels:
               {{- include "ringkeeper.servers" . | nindent 14 }}
         {{- end }}
-      # SIGTERM; clients get 5 s to take their replies.
+      # After SIGTERM, clients have 5 s to read their pending responses.
       terminationGracePeriodSeconds: 30
       {{- if or $joined .Values.initContainers }}
       initContainers:
         {{- if $joined }}
-        # The program wants certificate and key in one file. They are joined anew when the secret changes, and read again then.
+        # The server needs the certificate and key in one file. This sidecar concatenates them again whenever the Secret
+        # changes, and the server reloads the file.
         - name: certificates
           restartPolicy: Always
           {{- include "ringkeeper.container" . | nindent 10 }}
@@ -157,7 +159,7 @@ spec:
           args:
             - serve
             - /etc/ringkeeper/zoo.cfg
-            # zoo.cfg lacks the line of a pod that `kubectl scale` adds.
+            # zoo.cfg has no server.N entry for a pod added by `kubectl scale`.
             - --set
             - server.$(RINGKEEPER_SERVER_ID)={{ include "ringkeeper.line" (list . "$(RINGKEEPER_SERVER_ID)" $settings.clientPort) }}
           {{- else }}
@@ -170,7 +172,8 @@ spec:
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
             {{- if or $reconfig (gt (len $numbers) 1) }}
             {{- if not $reconfig }}
-            # Here and not in zoo.cfg, which a pod reads anew when it restarts, also if other members were refused.
+            # Set here and not in zoo.cfg: a restarting pod rereads the ConfigMap, even if Kubernetes rejected the
+            # membership change.
             {{- range $numbers }}
             - name: RINGKEEPER_SERVER_{{ . }}
               value: {{ include "ringkeeper.host" (list $ .) }}:2888:3888
@@ -178,7 +181,7 @@ spec:
             {{- end }}
             - name: RINGKEEPER_ENSEMBLE_NAME
               value: {{ include "ringkeeper.ensemble" . }}
-            # A pod's own name may not be resolved yet when it starts.
+            # A pod's own DNS name may not resolve yet when it starts.
             - name: RINGKEEPER_QUORUM_LISTEN_ON_ALL_IPS
               value: "true"
             {{- end }}
@@ -213,7 +216,8 @@ spec:
             {{- end }}
             {{- end }}
             {{- with .Values.jvmFlags }}
-            # Settings among Java's flags count: -Dzookeeper.snapCount=50000, -Djute.maxbuffer=4194304.
+            # ZooKeeper settings in JVM flags apply, for example -Dzookeeper.snapCount=50000 or
+            # -Djute.maxbuffer=4194304.
             - name: JVMFLAGS
               value: {{ . | quote }}
             {{- end }}
@@ -244,16 +248,16 @@ spec:
             {{- end }}
             - name: peers
               containerPort: 2888
-            # Probes, metrics and admin commands. No service leads there, but other pods can reach it: a NetworkPolicy is
-            # what keeps them out.
+            # Probes, metrics and admin commands. No Service exposes this port, but other pods can reach it unless a
+            # NetworkPolicy blocks them.
             - name: admin
               containerPort: {{ index $settings "admin.serverPort" }}
             {{- with index $settings "metricsProvider.httpPort" }}
             - name: metrics
               containerPort: {{ . }}
             {{- end }}
-          # Processors are requested and not limited: a limit makes the server stand still for up to 100 ms when it is used
-          # up. Memory is both, so that nobody else can take it. 1 GiB is room for three million nodes of 100 bytes.
+          # CPU has a request but no limit: CPU throttling stalls the server for up to 100 ms. The memory request equals
+          # the limit, so that the memory is reserved. 1 GiB holds three million znodes of 100 bytes.
           resources:
             {{- if or .Values.resources.requests .Values.resources.limits }}
             {{- toYaml .Values.resources | nindent 12 }}
@@ -264,11 +268,12 @@ spec:
             limits:
               memory: 1Gi
             {{- end }}
-          # Alive are its executors, also while it takes up its state: a server without a majority is not mended by a restart.
+          # Liveness checks only that the executors respond, so it also passes while the server loads its data or has no
+          # quorum. A restart would not fix quorum loss.
           {{- $live := dict "httpGet" (dict "path" "/health/live" "port" "admin") }}
           {{- include "ringkeeper.probe" (list . "startupProbe" (merge (dict "periodSeconds" 2 "failureThreshold" 30) $live)) | nindent 10 }}
           {{- include "ringkeeper.probe" (list . "livenessProbe" (merge (dict "periodSeconds" 10 "timeoutSeconds" 5 "failureThreshold" 6) $live)) | nindent 10 }}
-          # It leads, or follows a leader and is up to date.
+          # Ready means that the server is the leader, or follows a leader and has caught up.
           {{- $ready := dict "httpGet" (dict "path" "/health/ready" "port" "admin") }}
           {{- include "ringkeeper.probe" (list . "readinessProbe" (merge (dict "periodSeconds" 5 "timeoutSeconds" 5 "failureThreshold" 2) $ready)) | nindent 10 }}
           volumeMounts:
