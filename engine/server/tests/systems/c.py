@@ -1,4 +1,4 @@
-"""Programs in C keep a lock, a counter and their sessions, by the library that ZooKeeper has for them."""
+"""Tests a lock, a counter and sessions with ZooKeeper's C client library."""
 
 import pathlib
 import subprocess
@@ -8,8 +8,8 @@ from system import fetched
 
 NAME = "libzookeeper_mt"
 VERSIONS = ["3.8.0"]
-SCENARIO = "ZooKeeper's client for C"
-SETTINGS = "addresses"
+SCENARIO = "ZooKeeper's C client"
+SETTINGS = "connection string"
 
 
 def run(directory: pathlib.Path, version: str) -> str:

@@ -14,7 +14,7 @@ from system import Ensemble, Program, fetched, free_port, wait_until
 
 NAME = "ClickHouse"
 VERSIONS = ["18.16.1"]
-SCENARIO = "two replicas; mutations; a replica dies, all servers stop for a while"
+SCENARIO = "two replicas, mutations; replica crash, ensemble outage"
 SETTINGS = "`<zookeeper>`"
 PACKAGES = r"""apt-get install -s --no-install-recommends clickhouse-server | awk '/^Inst/ {print $2}' | xargs apt-get download
 for package in *.deb; do dpkg -x "$package" . ; rm "$package"; done"""
@@ -50,7 +50,7 @@ class Replica:
         self.wait()
 
     def wait(self) -> None:
-        wait_until(f"{self.name} to answer", lambda: self.answers("SELECT 1"))
+        wait_until(f"{self.name} to respond", lambda: self.answers("SELECT 1"))
 
     def query(self, query: str) -> str:
         request = urllib.request.Request(f"http://127.0.0.1:{self.http}/", query.encode())
@@ -103,7 +103,7 @@ def run(directory: pathlib.Path, _version: str) -> str:
     ensemble.outage(15)
     writer.progress()
     changed = writer.acknowledged
-    wait_until("a mutation to be taken", lambda: replicas[1].answers(f"ALTER TABLE events UPDATE state = 'old' WHERE number < {changed}"))
+    wait_until("an accepted mutation", lambda: replicas[1].answers(f"ALTER TABLE events UPDATE state = 'old' WHERE number < {changed}"))
     writer.progress()
     writer.ends = True
     writer.join()
@@ -112,4 +112,4 @@ def run(directory: pathlib.Path, _version: str) -> str:
     question = "SELECT count(), uniqExact(number), countIf(state = 'old') FROM events"
     for replica in replicas:
         wait_until(f"{replica.name} to have all rows", lambda replica=replica: replica.answers(question) == expected)
-    return f"{writer.acknowledged:,} rows acknowledged, all there once"
+    return f"{writer.acknowledged:,} rows acknowledged, none lost or duplicated"

@@ -45,5 +45,5 @@ def run(directory: pathlib.Path, version: str) -> str:
     ensemble.outage(3)
     progress()
     transactions.finish()
-    [(committed, rolled_back)] = transactions.said(r"(\d+) committed, (\d+) rolled back: as they should be")
-    return f"{committed} transactions committed, {rolled_back} rolled back, as they should be"
+    [(committed, rolled_back)] = transactions.said(r"(\d+) committed, (\d+) rolled back: all verified")
+    return f"{committed} transactions committed, {rolled_back} rolled back, all verified"

@@ -26,7 +26,7 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     operations = Program(directory / "operations.txt", *command, "operations", ensemble.hosts())
     operations.finish()
     done = set(operations.said(r"(?m)^ok (\w+)$"))
-    assert done == OPERATIONS - set(cannot), f"it has done {done}"
+    assert done == OPERATIONS - set(cannot), f"only these operations passed: {done}"
 
     log = directory / "log.txt"
 
@@ -46,14 +46,14 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     progress()
     for name, each in workers.items():
         sessions = each.said(r"(?m)^session (\w+)$")
-        assert len(sessions) > 1, f"{name} was never connected again"
+        assert len(sessions) > 1, f"{name} never reconnected"
         assert len(set(sessions)) == 1, f"{name} has lost its session: {sessions}"
 
     # Whoever is silent for longer than its session lasts hears of it, and does not keep the others from the lock.
     silent = worker("dora", SHORT)
     silent.wait_for(r"(?m)^counted \d+$")
     [session] = silent.said(r"(?m)^session (\w+)$")
-    assert session in ensemble.leader().word("dump"), "its session is not listed"
+    assert session in ensemble.leader().word("dump"), "the session is missing from the output of dump"
     silent.process.send_signal(signal.SIGSTOP)
     os.waitpid(silent.process.pid, os.WUNTRACED)
     before = log.read_text().splitlines()
@@ -61,7 +61,7 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     if before[-1] == "enter dora":
         before.append("leave dora")
     progress()
-    wait_until("its session to end", lambda: session not in ensemble.leader().word("dump"))
+    wait_until("the paused client's session to expire", lambda: session not in ensemble.leader().word("dump"))
     silent.process.send_signal(signal.SIGCONT)
     silent.wait_for("(?m)^expired$")
     silent.finish()
@@ -76,7 +76,7 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     assert len(set(counted)) == len(counted), "a number was counted twice"
     # The silent one may have added one without hearing of it.
     assert stored - len(counted) in (0, 1), f"{len(counted)} counted, {stored} stored"
-    return f"{len(lines) // 2:,} times the lock, never held by two"
+    return f"{len(lines) // 2:,} lock acquisitions, never two holders at once"
 
 
 def take_turns(lines: list[str]) -> None:
@@ -84,5 +84,5 @@ def take_turns(lines: list[str]) -> None:
     inside = None
     for line in lines:
         word, name = line.split()
-        assert inside == (None if word == "enter" else name), f"{line}, and {inside} is inside"
+        assert inside == (None if word == "enter" else name), f"{line}, but the lock holder is {inside}"
         inside = name if word == "enter" else None

@@ -1,11 +1,11 @@
-"""Curator's locks, elections, caches, counters, groups and queues, each by three clients at once, keep their promises."""
+"""Tests the guarantees of Curator's locks, elections, caches, counters, groups and queues, each with three concurrent clients."""
 
 from system import Ensemble, Java, class_path, compiled
 
 NAME = "Curator"
 VERSIONS = ["5.9.0"]
-SCENARIO = "locks, elections, caches, counters, groups, queues, by three clients at once"
-SETTINGS = "addresses"
+SCENARIO = "locks, elections, caches, counters, groups, queues; three concurrent clients"
+SETTINGS = "connection string"
 
 
 def run(directory, version):
@@ -17,4 +17,4 @@ def run(directory, version):
     ensemble.kill_leader()
     ensemble.restart_in_turn()
     recipes.finish()
-    return f"{len(recipes.said('(?m)^ok '))} recipes kept their promises"
+    return f"{len(recipes.said('(?m)^ok '))} recipes passed"

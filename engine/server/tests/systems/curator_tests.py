@@ -5,8 +5,8 @@ from system import Ensemble
 
 NAME = "Curator's tests"
 VERSIONS = ["5.9.0"]
-SCENARIO = "its tests of client and `reconfig`"
-SETTINGS = "own servers"
+SCENARIO = "client and `reconfig` test suites"
+SETTINGS = "set by the tests"
 
 RECONFIGURATION = "imps.TestReconfiguration"
 CLASSES = """
@@ -29,4 +29,4 @@ def run(directory, version):
     ])
     classes = [RECONFIGURATION] + CLASSES * (not Ensemble.quick)
     outcomes = tests.outcomes(classes, lambda _: [f"-Djava.io.tmpdir={directory}"])
-    return f"{passed_but_for(set(), outcomes)} tests of {len(classes)} classes pass"
+    return f"{passed_but_for(set(), outcomes)} tests in {len(classes)} classes pass"

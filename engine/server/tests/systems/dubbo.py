@@ -7,7 +7,7 @@ from system import Ensemble, Java, class_path, compiled, free_port, wait_until
 
 NAME = "Dubbo"
 VERSIONS = ["3.3.6", "2.7.23"]
-SCENARIO = "a provider dies; all servers stop for a while"
+SCENARIO = "provider crash, ensemble outage"
 SETTINGS = "registry and metadata report"
 # What each needs to speak to ZooKeeper, as its own starters have it.
 CLIENTS = {
@@ -41,9 +41,9 @@ def run(directory, version):
     ensemble.restart_in_turn()
     wait_until("both providers after restarts", lambda: greeted_by(*providers))
     providers["anna"].kill()
-    wait_until("the other one alone", lambda: greeted_by("bert"))
+    wait_until("calls to reach only the surviving provider", lambda: greeted_by("bert"))
     ensemble.outage(15)
     # Not the one that died: consumers remember where it was, and find it without the registry.
     provider("cleo")
     wait_until("a new provider after an outage", lambda: greeted_by("bert", "cleo"))
-    return "consumers find the providers that are left, and new ones"
+    return "consumers discover the surviving and new providers"

@@ -1,4 +1,4 @@
-"""Programs in Go keep a lock, a counter and their sessions."""
+"""Tests a lock, a counter and sessions with the Go client."""
 
 import pathlib
 import shutil
@@ -8,8 +8,8 @@ import clients
 
 NAME = "go-zookeeper"
 VERSIONS = ["1.0.4"]
-SCENARIO = "client for Go"
-SETTINGS = "addresses"
+SCENARIO = "Go client"
+SETTINGS = "connection string"
 
 
 def run(directory: pathlib.Path, version: str) -> str:

@@ -9,7 +9,7 @@ from system import Ensemble, Java, class_path, compiled, free_port, hadoop_confi
 
 NAME = "HBase"
 VERSIONS = ["2.6.4-hadoop3"]
-SCENARIO = "the active master and a region server die"
+SCENARIO = "crash of the active master and a region server"
 SETTINGS = "`hbase.zookeeper.quorum`"
 
 ACTIVE = "Registered as active master"
@@ -64,4 +64,4 @@ def run(directory: pathlib.Path, version: str) -> str:
     progress()
     rows.finish()
     [count] = rows.said(r"all (\d+) are there")
-    return f"{int(count):,} rows written, all there; both were replaced"
+    return f"{int(count):,} rows written, none lost; both failed over"

@@ -7,7 +7,7 @@ from system import Ensemble, Java, class_path, compiled, free_port, hadoop_confi
 
 NAME = "HDFS"
 VERSIONS = ["3.4.2"]
-SCENARIO = "the active name node dies at the end, and is replaced only then"
+SCENARIO = "NameNode crash at the end; no failover before it"
 SETTINGS = "`ha.zookeeper.quorum`"
 
 
@@ -85,4 +85,4 @@ def drive(directory, jars, ensemble, flags=(), more=None):
     writer.wait_for("wrote", written + 50)
     writer.finish()
     [count] = writer.said(r"all (\d+) are there")
-    return f"{int(count):,} files written, all there"
+    return f"{int(count):,} files written, none lost"

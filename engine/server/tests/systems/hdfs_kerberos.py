@@ -1,4 +1,4 @@
-"""HDFS whose failover controllers log in by Kerberos: nobody else can make a name node the active one, and they keep it as ever."""
+"""HDFS whose failover controllers authenticate with Kerberos: failover works as usual, and no other client can access the lock."""
 
 import pathlib
 
@@ -8,8 +8,8 @@ from system import TARGET, Ensemble, seen_by_a_stranger
 
 NAME = "HDFS with Kerberos"
 VERSIONS = hdfs.VERSIONS
-SCENARIO = "lock closed to others"
-SETTINGS = "`ha.zookeeper.quorum`, `ha.zookeeper.acl=sasl:hdfs:cdrwa`, login"
+SCENARIO = "ACL on the failover lock"
+SETTINGS = "`ha.zookeeper.quorum`, `ha.zookeeper.acl=sasl:hdfs:cdrwa`, JAAS file"
 
 LOCK = "/hadoop-ha/cluster/ActiveStandbyElectorLock"
 
@@ -27,5 +27,5 @@ def run(directory: pathlib.Path, version: str) -> str:
     flags += ["-Dzookeeper.server.principal=zookeeper/localhost"]
     result = hdfs.drive(directory, jars, ensemble, flags, {"ha.zookeeper.acl": "sasl:hdfs:cdrwa"})
     stranger = seen_by_a_stranger(directory, jars, ensemble.hosts(), f"get {LOCK}", f"delete {LOCK}")
-    assert len(stranger.said(f"Insufficient permission : {LOCK}")) == 2, "the lock is open to others"
+    assert len(stranger.said(f"Insufficient permission : {LOCK}")) == 2, "an unauthenticated client can access the lock"
     return result

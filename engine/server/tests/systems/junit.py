@@ -61,7 +61,7 @@ def read(output: pathlib.Path) -> list[tuple[str, str]]:
     passed = [(line.removeprefix("ok "), "") for line in lines if line.startswith("ok ")]
     failed = [line.removeprefix("FAILED ").partition(": ") for line in lines if line.startswith("FAILED ")]
     assert passed or failed, f"{output.name} has no tests"
-    return passed + [(test, why or "no reason") for test, _, why in failed]
+    return passed + [(test, why or "no reason given") for test, _, why in failed]
 
 
 def passed_but_for(left_out: set[str], outcomes: list[tuple[str, str]]) -> int:

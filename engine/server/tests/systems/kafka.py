@@ -11,7 +11,7 @@ from system import Ensemble, Java, class_path, free_port, wait_until
 
 NAME = "Kafka"
 VERSIONS = ["3.9.1"]
-SCENARIO = "ZooKeeper mode; the controller dies"
+SCENARIO = "ZooKeeper mode; controller crash"
 SETTINGS = "`zookeeper.connect`"
 
 BROKER = """broker.id={id}
@@ -83,7 +83,7 @@ def drive(directory, jars, ensemble, flags=(), more=""):
     assert "alice" in tool("users", *user, "--describe"), "the SCRAM user is lost"
     assert re.search(r"User:alice.*READ", tool("acls", *acl, "--list")), "the ACL is lost"
     assert not any(broker.said("(?i)session expired") for broker in brokers), "a broker has lost its session"
-    return f"{len(sent):,} messages acknowledged, all there"
+    return f"{len(sent):,} messages acknowledged, none lost"
 
 
 def lines(program):

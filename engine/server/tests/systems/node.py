@@ -1,4 +1,4 @@
-"""Programs for Node.js keep a lock, a counter and their sessions."""
+"""Tests a lock, a counter and sessions with the Node.js client."""
 
 import pathlib
 import shutil
@@ -8,8 +8,8 @@ from system import fetched
 
 NAME = "node-zookeeper-client"
 VERSIONS = ["1.1.3"]
-SCENARIO = "client for Node.js"
-SETTINGS = "addresses"
+SCENARIO = "Node.js client"
+SETTINGS = "connection string"
 
 
 def run(directory: pathlib.Path, version: str) -> str:

@@ -7,8 +7,8 @@ from junit import PROPERTIES, Tests, passed_but_for
 
 NAME = "ZooKeeper's tests"
 VERSIONS = ["3.9.4"]
-SCENARIO = "its tests of client and answers"
-SETTINGS = "own servers"
+SCENARIO = "client and server response tests"
+SETTINGS = "set by the tests"
 
 CLASSES = """
     test.ACLRootTest test.AsyncOpsTest test.AsyncTest test.AuthTest test.CheckTest test.ChrootAsyncTest test.ChrootClientTest
@@ -64,4 +64,4 @@ def run(directory: pathlib.Path, version: str) -> str:
     outcomes = tests.outcomes(CLASSES, lambda _: [*PROPERTIES, f"-Dtest.data.dir={directory}"])
     inside = {name for name, why in outcomes if LOOKS_INSIDE in why} | INSIDE
     passed = passed_but_for(inside, outcomes)
-    return f"{passed} tests of {len(CLASSES)} classes pass; {len(inside)} look into the server"
+    return f"{passed} tests in {len(CLASSES)} classes pass; {len(inside)} need server internals"

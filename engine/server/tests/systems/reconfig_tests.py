@@ -4,10 +4,10 @@ import pathlib
 
 from junit import PROPERTIES, Tests, passed_but_for
 
-NAME = "ZooKeeper's tests of reconfig"
+NAME = "ZooKeeper's reconfig tests"
 VERSIONS = ["3.9.4"]
-SCENARIO = "changes of the members"
-SETTINGS = "own servers"
+SCENARIO = "membership changes"
+SETTINGS = "set by the tests"
 
 CLASSES = """
     test.ReconfigTest test.ReconfigMisconfigTest test.StandaloneTest server.quorum.ReconfigFailureCasesTest
@@ -51,5 +51,5 @@ def run(directory: pathlib.Path, version: str) -> str:
     tests = Tests(directory, "org.apache.zookeeper", "OwnTests", ["own_tests"], artifacts)
     outcomes = tests.outcomes(CLASSES, lambda name: PROPERTIES[: 1 if name == BOTH_STACKS else 2])
     passed = passed_but_for(INSIDE | OTHERWISE, outcomes)
-    left_out = f"{len(INSIDE)} look inside, {len(OTHERWISE)} differ on purpose"
-    return f"{passed} tests of {len(CLASSES)} classes pass; {left_out}"
+    left_out = f"{len(INSIDE)} need server internals, {len(OTHERWISE)} differ by design"
+    return f"{passed} tests in {len(CLASSES)} classes pass; {left_out}"

@@ -1,4 +1,4 @@
-"""Programs in Rust keep a lock, a counter and their sessions."""
+"""Tests a lock, a counter and sessions with the Rust client."""
 
 import pathlib
 import shutil
@@ -9,8 +9,8 @@ from system import REPOSITORY
 
 NAME = "zookeeper-client"
 VERSIONS = ["0.11.2"]
-SCENARIO = "client for Rust"
-SETTINGS = "addresses"
+SCENARIO = "Rust client"
+SETTINGS = "connection string"
 
 
 def run(directory: pathlib.Path, version: str) -> str:

@@ -9,7 +9,7 @@ from system import Ensemble, Java, class_path, compiled, free_port
 
 NAME = "Solr"
 VERSIONS = ["9.10.1"]
-SCENARIO = "cloud mode; a node dies, and comes back"
+SCENARIO = "SolrCloud; crash and restart of a Solr node"
 SETTINGS = "`zkHost`"
 # Of the Jetty that this version of Solr brings.
 JETTY = "10.0.26"
@@ -90,4 +90,4 @@ def run(directory: pathlib.Path, version: str) -> str:
     killed.start()
     documents.finish()
     [count] = documents.said(r"all (\d+) are there")
-    return f"{int(count):,} documents acknowledged, all there; shards got another leader"
+    return f"{int(count):,} documents acknowledged, none lost; shard leaders failed over"

@@ -48,7 +48,7 @@ def fetched(name, *command):
         place.mkdir(parents=True, exist_ok=True)
         done = subprocess.run(command, cwd=place, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if done.returncode != 0:
-            raise RuntimeError(f"{' '.join(command)} has failed:\n{done.stdout}")
+            raise RuntimeError(f"{' '.join(command)} failed:\n{done.stdout}")
         (place / "complete").touch()
     return place
 
@@ -97,7 +97,7 @@ class Program:
             if len(self.said(pattern)) >= times:
                 return True
             if self.process.poll() is not None:
-                raise RuntimeError(f"{self.output.name} has ended:\n{self.output.read_text(errors='replace')[-4000:]}")
+                raise RuntimeError(f"{self.output.name} exited unexpectedly:\n{self.output.read_text(errors='replace')[-4000:]}")
             return False
 
         wait_until(f"{pattern!r} in {self.output.name}", found)
@@ -106,7 +106,7 @@ class Program:
         """Waits until it ends by itself, or because its input does."""
         self.process.stdin.close()
         if self.process.wait(5 * PATIENCE) != 0:
-            raise RuntimeError(f"{self.output.name} has failed:\n{self.output.read_text(errors='replace')[-4000:]}")
+            raise RuntimeError(f"{self.output.name} failed:\n{self.output.read_text(errors='replace')[-4000:]}")
 
     def stop(self):
         self.process.terminate()

@@ -23,7 +23,7 @@ from system import BINARY, PATIENCE, Java, Program, class_path, compiled, free_p
 
 NAME = "Takeover of ZooKeeper"
 VERSIONS = ["3.8.4", "3.9.4"]
-SCENARIO = "there and back: Kafka, Curator, 64 writers"
+SCENARIO = "takeover and rollback with Kafka, Curator, 64 writers"
 SETTINGS = "`takeover.from`"
 
 ROUNDS = int(os.environ.get("TAKEOVERS", "4"))
@@ -134,7 +134,7 @@ def on_all(old, command, *more):
 def take_over(directory, old, rng, diary):
     new = New(directory, old)
     fault = rng.choice(["nothing", "old leader while it is copied", "copy", "copy while servers are fenced", "new leader"])
-    diary.append(f"takeover: {fault}")
+    diary.append(f"killed during takeover: {fault}")
     victim = rng.choice(new.servers)
     if fault == "old leader while it is copied":
         leader = wait_until("the old leader", old.leader)
@@ -157,7 +157,7 @@ def take_over(directory, old, rng, diary):
         return told if "serving" in told else None
 
     # A server that was away has no receipt: the command is repeated.
-    new.follows_epoch = max(map(int, re.findall(r"\(epoch (\d+)", wait_until("Ringkeeper serves", fenced))))
+    new.follows_epoch = max(map(int, re.findall(r"\(epoch (\d+)", wait_until("Ringkeeper to serve clients", fenced))))
     if fault == "new leader":
         leader = wait_until("the new leader", new.leader)
         leader.kill()
@@ -169,7 +169,7 @@ def take_over(directory, old, rng, diary):
 def give_back(old, new, rng, diary):
     """Returns the epochs in which Ringkeeper has served."""
     if rng.random() < 0.5:
-        diary.append("back: new leader")
+        diary.append("killed before rollback: new leader")
         leader = wait_until("the new leader", new.leader)
         leader.kill()
         leader.launch()
@@ -234,12 +234,13 @@ def run(directory, version):
         count, over, back = load.judge(judge, give_back(old, new, rng, diary))
         written += count
         pauses.append((over, back))
-        print(f"round {round}: {count} writes, none for {over:.2f} s and {back:.2f} s; {'; '.join(diary)}", file=sys.stderr, flush=True)
+        print(f"round {round}: {count} writes; write downtime {over:.2f} s at takeover, {back:.2f} s at rollback; {'; '.join(diary)}",
+              file=sys.stderr, flush=True)
         diary.clear()
     recipes.finish()
     assert not broker.said("(?i)session expired"), "the broker has lost its session"
     kept = len(recipes.said("(?m)^ok "))
     over, back = (median(pauses) for pauses in zip(*pauses, strict=True))
-    print(f"{kept} recipes kept their promises", file=sys.stderr)
-    print(f"median pause {over:.1f} s, on the way back {back:.1f} s", file=sys.stderr)
-    return f"{ROUNDS} rounds, {written:,} writes kept"
+    print(f"{kept} recipes passed", file=sys.stderr)
+    print(f"median write downtime: {over:.1f} s at takeover, {back:.1f} s at rollback", file=sys.stderr)
+    return f"{ROUNDS} rounds, {written:,} writes, none lost"

@@ -11,7 +11,7 @@ from system import Ensemble, Java, class_path, free_port, hadoop_configuration, 
 
 NAME = "YARN"
 VERSIONS = ["3.4.2"]
-SCENARIO = "the active resource manager dies; the other one takes over"
+SCENARIO = "ResourceManager crash and failover"
 SETTINGS = "`hadoop.zk.address`"
 
 CLASSES = "org.apache.hadoop.yarn"
@@ -84,5 +84,5 @@ def run(directory: pathlib.Path, version: str) -> str:
     listing = program("list", f"{CLASSES}.client.cli.ApplicationCLI", "application", "-list", "-appStates", "FINISHED")
     listing.finish()
     succeeded = set(listing.said(r"application_\d+_\d+\s+(\w+)\s.*\sSUCCEEDED\s"))
-    assert succeeded == {"before", "throughout", "meanwhile", "after"}, f"the resource manager knows of {succeeded}"
-    return f"{len(succeeded)} applications succeeded, one meanwhile"
+    assert succeeded == {"before", "throughout", "meanwhile", "after"}, f"the resource manager lists only these as succeeded: {succeeded}"
+    return f"{len(succeeded)} applications succeeded, one submitted between ensemble faults"

@@ -75,11 +75,11 @@ while not select.select([sys.stdin], [], [], 0)[0]:
         print("committed", number, flush=True)
 
 there = [row[0] for row in ask("SELECT number FROM events")]
-assert len(there) == len(set(there)), "a row is there twice"
+assert len(there) == len(set(there)), "a row is duplicated"
 assert committed <= set(there), f"lost: {committed - set(there)}"
 assert not rolled_back & set(there), f"not rolled back: {rolled_back & set(there)}"
 latest = dict(ask("SELECT key, number FROM latest"))
 assert latest == {n % 7: n for n in range(max(number - 6, 1), number + 1)}, latest
 assert ask("SELECT count() FROM map WHERE state = 'there'")[0][0] == number
-print(f"{len(committed)} committed, {len(rolled_back)} rolled back: as they should be", flush=True)
+print(f"{len(committed)} committed, {len(rolled_back)} rolled back: all verified", flush=True)
 connection.close()
