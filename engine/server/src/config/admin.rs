@@ -68,8 +68,9 @@ pub(super) fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
     let port = |address: &Option<Address>| address.as_ref().map(|address| address.port).filter(|port| *port != 0);
     if port(&admin.listen).is_some() && port(&admin.listen) == port(&admin.metrics) {
         let given = settings.given(&keys::METRICS_PORT).or(settings.given(&keys::METRICS_PROVIDER));
-        let remedy = "the admin server serves /metrics too: leave metricsProvider.className out, or give another port";
-        problems.refuse(given.map(|given| Problem::new(given, "is the port of the admin server", remedy)));
+        let remedy = "use a different port, or remove metricsProvider.className: /metrics is also available on the \
+                      admin server";
+        problems.refuse(given.map(|given| Problem::new(given, "conflicts with the port of the admin server", remedy)));
     }
     admin
 }
@@ -77,8 +78,8 @@ pub(super) fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
 fn serves_prometheus(settings: &Settings, problems: &mut Problems) -> bool {
     let class = settings.text(&keys::METRICS_PROVIDER);
     if class.is_some_and(|class| class != PROMETHEUS && !OTHERS.contains(&class)) {
-        let wrong = "names a class that is not known here, and has no effect";
-        problems.warn(settings.problem(&keys::METRICS_PROVIDER, wrong, format!("for Prometheus it is {PROMETHEUS}")));
+        let wrong = "has no effect: the class is not supported";
+        problems.warn(settings.problem(&keys::METRICS_PROVIDER, wrong, format!("for Prometheus, use {PROMETHEUS}")));
     }
     class == Some(PROMETHEUS)
 }
@@ -87,7 +88,7 @@ fn serves_prometheus(settings: &Settings, problems: &mut Problems) -> bool {
 pub(super) fn command_url(text: &str) -> Result<(), String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/-_.~".contains(c);
     let is_path = text.starts_with('/') && !text.trim_matches('/').is_empty() && text.chars().all(plain);
-    if is_path { Ok(()) } else { Err("is no path such as /commands".to_owned()) }
+    if is_path { Ok(()) } else { Err("is not a valid URL path".to_owned()) }
 }
 
 #[cfg(test)]
@@ -125,10 +126,10 @@ mod tests {
     #[test]
     fn what_cannot_be_is_said() {
         let errors = refused("dataDir=/d\nadmin.commandURL=commands");
-        assert!(errors[0].contains("is no path such as /commands"), "{errors:?}");
+        assert!(errors[0].contains("is not a valid URL path"), "{errors:?}");
         let provider = format!("metricsProvider.className={PROMETHEUS}");
         let errors = refused(&format!("dataDir=/d\nadmin.serverPort=7000\n{provider}"));
-        assert!(errors[0].contains("is the port of the admin server"), "{errors:?}");
+        assert!(errors[0].contains("conflicts with the port of the admin server"), "{errors:?}");
         load(&format!("admin.serverPort=0\n{provider}\nmetricsProvider.httpPort=0"));
         let (admin, warnings) = load("metricsProvider.className=com.example.Provider");
         assert!(admin.metrics.is_none() && warnings[0].contains(PROMETHEUS), "{warnings:?}");

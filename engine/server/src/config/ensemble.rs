@@ -42,7 +42,7 @@ pub struct Ensemble {
     pub catch_up: Duration,
     /// Bytes of recent transactions kept in memory for servers that must catch up.
     pub history_bytes: u64,
-    /// A server that has stood alone brings its data into the ensemble.
+    /// A formerly standalone server brings its data into the ensemble.
     pub bootstrap: bool,
     /// Damaged data is discarded and fetched again from the other voters; false: the server does not start with it.
     pub repair: bool,
@@ -128,7 +128,7 @@ pub(super) fn numbers(ids: impl Iterator<Item = u8>) -> String {
 
 type Line = (Setting, Member);
 
-/// Reads the `server.N` lines and the settings that depend on them; `None` for a server that stands alone. A client address in
+/// Reads the `server.N` lines and the settings that depend on them; `None` for a standalone server. A client address in
 /// this server's own line becomes a setting.
 pub(super) fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<Ensemble> {
     let mut given: Vec<Setting> = settings.members(&keys::SERVER).cloned().collect();
@@ -140,7 +140,7 @@ pub(super) fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut
     }
     if given.is_empty() && !reconfig.standalone && settings.given(&keys::DYNAMIC_CONFIG_FILE).is_some() {
         let wrong = "has no server entries, and standaloneEnabled=false";
-        let remedy = "write the members into it, as `ringkeeper cli config` shows them on another server";
+        let remedy = "add the server.N entries to it, as `ringkeeper cli config` shows them on another server";
         problems.refuse(settings.problem(&keys::DYNAMIC_CONFIG_FILE, wrong, remedy));
     }
     let mut lines = Vec::new();
@@ -214,7 +214,8 @@ pub(super) fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut
     })
 }
 
-/// Checks a server with at most one line. As in ZooKeeper it stands alone, even if other settings describe an ensemble.
+/// Checks a server with at most one line. As in ZooKeeper it is standalone, even if other settings describe an
+/// ensemble.
 fn alone(
     settings: &mut Settings,
     line: Option<&Line>,
@@ -229,24 +230,24 @@ fn alone(
         }
         let other = |id: &&Setting| parse_int(&id.value) != Some(i64::from(member.id)) && !membership::is_of_image(id);
         if let Some(id) = settings.given(&keys::SERVER_ID).filter(other) {
-            let wrong = format!("is not the number of the only server line, server.{}", member.id);
+            let wrong = format!("does not match the only server entry, server.{}", member.id);
             let remedy = match parse_int(&id.value).and_then(|id| u8::try_from(id).ok()) {
                 Some(id) if reconfig.enabled => reconfig.own_line_remedy(id),
-                _ => "correct the one that is wrong".to_owned(),
+                _ => "correct whichever is wrong".to_owned(),
             };
             problems.refuse(Problem::new(id, wrong, remedy).ending(Status::Identity));
         } else if reconfig.enabled
             && let Some(id) = data.and_then(membership::written_id).filter(|id| *id != member.id)
         {
             // A server that is to join would otherwise serve clients alone, without data.
-            let wrong = format!("is the only server line, but this is server {id} by its myid");
+            let wrong = format!("is the only server entry, but myid identifies this server as {id}");
             problems.refuse(Problem::new(line, wrong, reconfig.own_line_remedy(id)).ending(Status::Identity));
         }
         take_client_address(settings, line, member, false, problems);
     }
     if !settings.is(&keys::PEER_TYPE, "participant") {
-        let wrong = "has no effect: a server that stands alone has nobody to observe";
-        let remedy = "give the server lines of all members, or remove peerType";
+        let wrong = "has no effect: a standalone server cannot be an observer";
+        let remedy = "add the server.N entries of all members, or remove peerType";
         problems.warn(settings.problem(&keys::PEER_TYPE, wrong, remedy));
     }
     let of_ensembles: [&Key; 11] = [
@@ -264,7 +265,7 @@ fn alone(
     ];
     for key in of_ensembles {
         if let Some(given) = settings.given(key).filter(|given| !reading::is_default(given, key)) {
-            problems.warn(Problem::new(given, "has no effect: a server that stands alone has no ensemble", ""));
+            problems.warn(Problem::new(given, "has no effect on a standalone server", ""));
         }
     }
 }
@@ -272,8 +273,8 @@ fn alone(
 fn check_ids(lines: &[Line], problems: &mut Problems) {
     for ((first, a), (second, b)) in lines.iter().zip(lines.iter().skip(1)) {
         if a.id == b.id {
-            let wrong = format!("has the number of {} ({})", first.name, first.source);
-            problems.refuse(Problem::new(second, wrong, "give each server a number of its own"));
+            let wrong = format!("has the same server ID as {} ({})", first.name, first.source);
+            problems.refuse(Problem::new(second, wrong, "give each server a unique ID"));
         }
     }
     // The number is a byte of session ids. There 255 marks nodes with a time to live, so that server 255 shares the byte of
@@ -281,8 +282,9 @@ fn check_ids(lines: &[Line], problems: &mut Problems) {
     if let (Some((_, first)), Some((line, last))) = (lines.first(), lines.last())
         && (first.id, last.id) == (0, 255)
     {
-        let wrong = "cannot be in one ensemble with server.0: their sessions would be mixed up";
-        let remedy = "give one of them another number from 1 to 254, in every configuration file and its myid";
+        let wrong = "cannot be in the same ensemble as server.0: their session IDs would collide";
+        let remedy =
+            "change the ID of one of them to a value from 1 to 254, in every configuration file and in its myid file";
         problems.refuse(Problem::new(line, wrong, remedy));
     }
 }
@@ -301,8 +303,8 @@ fn check_addresses(lines: &[Line], problems: &mut Problems) {
     let mut taken: Vec<(Endpoint, &Setting)> = Vec::new();
     for (line, member) in lines {
         if member.peer.iter().any(|(_, port)| *port == 0) {
-            let wrong = "has port 0, where no other server can find it";
-            problems.refuse(Problem::new(line, wrong, "give the port that it listens on"));
+            let wrong = "has port 0, which other servers cannot connect to";
+            problems.refuse(Problem::new(line, wrong, "specify the port that it listens on"));
         }
         // One message for each line: an error if there is one, otherwise a warning.
         let mut clash: Option<(bool, String)> = None;
@@ -312,7 +314,7 @@ fn check_addresses(lines: &[Line], problems: &mut Problems) {
                 let (is_error, wrong) = match other.name == line.name {
                     true => (false, format!("uses {shown} twice")),
                     false => {
-                        let wrong = format!("uses {shown}, which {} ({}) uses too", other.name, other.source);
+                        let wrong = format!("uses {shown}, which {} ({}) also uses", other.name, other.source);
                         (own.is_unique && taken.is_unique, wrong)
                     }
                 };
@@ -323,7 +325,7 @@ fn check_addresses(lines: &[Line], problems: &mut Problems) {
             taken.push((own, line));
         }
         if let Some((is_error, wrong)) = clash {
-            let problem = Problem::new(line, wrong, "give each server of a machine ports of its own");
+            let problem = Problem::new(line, wrong, "use different ports for each server on a machine");
             if is_error { problems.refuse(problem) } else { problems.warn(problem) }
         }
     }
@@ -353,19 +355,20 @@ fn endpoints(member: &Member) -> Vec<Endpoint> {
 fn check_votes(settings: &Settings, lines: &[Line], voters: usize, problems: &mut Problems) {
     let has_oracle = settings.given(&keys::ORACLE).is_some();
     if has_oracle && voters != 2 {
-        let wrong = format!("has no effect: an oracle is for two voters, and there are {voters}");
-        problems.warn(settings.problem(&keys::ORACLE, wrong, "a majority decides: remove it"));
+        let wrong =
+            format!("has no effect: an oracle applies only to an ensemble of 2 voters, and this one has {voters}");
+        problems.warn(settings.problem(&keys::ORACLE, wrong, "remove it, since a quorum is a majority of the voters"));
     }
     let Some((last, _)) = lines.last() else { return };
     let about = |wrong: &str, remedy| Problem::at(last.source.clone(), "the ensemble", wrong, remedy);
     match voters {
-        0 => problems.refuse(about("has observers and no voter", "make at least one server a participant")),
+        0 => problems.refuse(about("has only observers and no voters", "make at least one server a participant")),
         2 if has_oracle => {}
-        2 => problems.warn(about("has 2 voters, so it stops when either of them is down", {
-            "with 3 voters it bears the loss of one"
+        2 => problems.warn(about("has 2 voters, so it loses quorum when either of them is down", {
+            "use 3 voters to tolerate one failure"
         })),
         n if n % 2 == 0 => {
-            let wrong = format!("has {n} voters, and bears the loss of no more servers than {} voters do", n - 1);
+            let wrong = format!("has {n} voters, and tolerates no more failures than {} voters would", n - 1);
             problems.warn(about(&wrong, "make one of them an observer, or add a voter"));
         }
         _ => {}
@@ -382,7 +385,7 @@ fn own_line<'a>(
     let own = lines.iter().find(|(_, member)| member.id == id);
     if own.is_none() {
         let members = numbers(lines.iter().map(|(_, member)| member.id));
-        let wrong = format!("is not among the servers of the ensemble, {members}");
+        let wrong = format!("is not among the configured server IDs ({members})");
         let problem = settings.problem(&keys::SERVER_ID, wrong, reconfig.own_line_remedy(id));
         problems.refuse(problem.map(|problem| problem.ending(Status::Identity)));
     }
@@ -393,8 +396,9 @@ fn own_line<'a>(
 fn check_peer_type(settings: &Settings, line: &Setting, member: &Member, problems: &mut Problems) {
     let (role, it) = if member.votes { ("participant", "a participant") } else { ("observer", "an observer") };
     if !settings.is(&keys::PEER_TYPE, role) {
-        let wrong = format!("has no effect: {} ({}) makes this server {it}, and counts", line.name, line.source);
-        let remedy = "say the role at the end of that line, on every server, and remove peerType";
+        let wrong =
+            format!("has no effect: {} ({}) makes this server {it}, and takes precedence", line.name, line.source);
+        let remedy = "set the role at the end of that entry on every server, and remove peerType";
         problems.warn(settings.problem(&keys::PEER_TYPE, wrong, remedy));
     }
 }
@@ -413,7 +417,11 @@ fn take_client_address(
     let from = line.source.to_string();
     match settings.given(&keys::CLIENT_PORT) {
         Some(given) if parse_int(&given.value) != Some(i64::from(address.port)) => {
-            return problems.refuse(Problem::new(line, "contradicts clientPort", "give the client port in one place"));
+            return problems.refuse(Problem::new(
+                line,
+                "contradicts clientPort",
+                "set the client port in only one place",
+            ));
         }
         Some(_) => {}
         None => settings.derive(&keys::CLIENT_PORT, address.port.to_string(), &from),
@@ -423,11 +431,11 @@ fn take_client_address(
         let (other, ip) = (bare_host(&given.value), |host: &str| host.parse::<IpAddr>().is_ok());
         // An address for all interfaces includes the one in the line, which is more exact.
         if !other.eq_ignore_ascii_case(host) && !is_every_address(&other) {
-            let remedy = "give the client address in one place";
+            let remedy = "set the client address in only one place";
             if is_every_address(host) || (ip(host) && ip(&other)) {
                 return problems.refuse(Problem::new(line, "contradicts clientPortAddress", remedy));
             }
-            let wrong = format!("does not count: {} ({from}) says {host}", line.name);
+            let wrong = format!("is ignored: {} ({from}) specifies {host}", line.name);
             problems.warn(Problem::new(given, wrong, remedy));
         }
     }
@@ -460,9 +468,19 @@ fn check_times(settings: &Settings, problems: &mut Problems) {
         if let Some(given) = [larger, smaller].into_iter().find_map(|key| settings.given(key)) {
             let (a, b) = (settings.size(smaller), settings.size(larger));
             let wrong = format!("{wrong} ({}={a}, {}={b})", smaller.name, larger.name);
-            problems.refuse(Problem::new(given, wrong, "raise the one or lower the other"));
+            problems.refuse(Problem::new(given, wrong, "adjust one of the two settings"));
         }
     };
-    check(&keys::HEARTBEAT, 2, &keys::SILENCE_MIN, "leaves less than two heartbeats of silence that is borne");
-    check(&keys::SILENCE_MIN, 1, &keys::SILENCE_MAX, "makes the shortest silence longer than the longest");
+    check(
+        &keys::HEARTBEAT,
+        2,
+        &keys::SILENCE_MIN,
+        "makes the minimum failure-detection timeout shorter than two heartbeat intervals",
+    );
+    check(
+        &keys::SILENCE_MIN,
+        1,
+        &keys::SILENCE_MAX,
+        "makes the minimum failure-detection timeout greater than the maximum",
+    );
 }

@@ -61,20 +61,20 @@ fn one_line_or_none_is_a_server_that_stands_alone() {
     let (config, warnings) = valid("dataDir=/d\nserver.1=localhost:2888:3888;127.0.0.1:2199\ninitLimit=5\n");
     assert_eq!((config.clients.address.port, config.clients.address.host.as_deref()), (2199, Some("127.0.0.1")));
     assert_eq!(config.ensemble, None);
-    assert!(config.announcement().starts_with("single server, clients on 127.0.0.1:2199; "));
-    assert_eq!(warnings, ["zoo.cfg:3: initLimit=5 has no effect: a server that stands alone has no ensemble"]);
+    assert!(config.announcement().starts_with("standalone server, clients on 127.0.0.1:2199; "));
+    assert_eq!(warnings, ["zoo.cfg:3: initLimit=5 has no effect on a standalone server"]);
     assert_eq!(valid("dataDir=/d\nclientPort=7\nserver.1=localhost:2888:3888").0.clients.address.port, 7);
     assert!(refused("dataDir=/d\nserver.1=a:1:2:observer")[0].contains("observer without an ensemble"));
     assert!(refused("dataDir=/d\nclientPort=1\nserver.1=a:1:2;2")[0].contains("contradicts clientPort"));
     assert!(refused("dataDir=/d\nserver.1=a")[0].contains("has no port"));
     assert_eq!(
         refused("dataDir=/d\nserver.1=a:1:2\nserver.id=2"),
-        ["zoo.cfg:3: server.id=2 is not the number of the only server line, server.1; correct the one that is wrong"]
+        ["zoo.cfg:3: server.id=2 does not match the only server entry, server.1; correct whichever is wrong"]
     );
     assert_eq!(
         valid("dataDir=/d\npeerType=observer").1,
-        ["zoo.cfg:2: peerType=observer has no effect: a server that stands alone has nobody to observe; \
-          give the server lines of all members, or remove peerType"]
+        ["zoo.cfg:2: peerType=observer has no effect: a standalone server cannot be an observer; \
+          add the server.N entries of all members, or remove peerType"]
     );
 }
 
@@ -94,8 +94,9 @@ fn the_number_is_in_myid_or_in_a_flag_and_they_agree() {
     let id = |flags: &[(&str, &str)]| id(&text, flags);
     let myid_path = myid.display();
     let missing = format!(
-        "the number of this server is unknown: {myid_path} is not there; \
-         is the disk of dataDir mounted? If so, give --id N, or write the number N of this server's line server.N into that file"
+        "the server ID is unknown: {myid_path} does not exist; \
+         check that the dataDir volume is mounted; if it is, pass --id N, or write the N of this server's server.N \
+         entry to that file"
     );
     assert_eq!(id(&[]), Err(vec![missing]));
     assert_eq!(id(&[("server.id", "1")]), Ok(1));
@@ -103,8 +104,8 @@ fn the_number_is_in_myid_or_in_a_flag_and_they_agree() {
     assert_eq!(id(&[]), Ok(4));
     assert_eq!(id(&[("server.id", "4")]), Ok(4));
     let contradiction = format!(
-        "flag --set server.id: server.id=2 contradicts {myid_path}, which says 4; \
-         correct the one that is wrong; the data in that directory belong to one server"
+        "flag --set server.id: server.id=2 contradicts {myid_path}, which contains 4; \
+         correct whichever is wrong: a data directory belongs to exactly one server"
     );
     assert_eq!(id(&[("server.id", "2")]), Err(vec![contradiction]));
     let shown = load(&text, &[]).unwrap().0.settings.effective();
@@ -121,14 +122,15 @@ fn a_myid_that_says_nothing_of_use_is_refused() {
     for bad in ["", "four", "256", "1 2", "-1"] {
         std::fs::write(&myid, bad).unwrap();
         let said = format!(
-            "{myid_path}:1: {bad:?} is not a whole number from 0 to 255; write nothing but the number N of this server's line server.N"
+            "{myid_path}:1: {bad:?} is not an integer from 0 to 255; the file must contain only the N of this server's \
+             server.N entry"
         );
         assert_eq!(id(), Err(vec![said]));
     }
     std::fs::write(&myid, [0xff, b'1']).unwrap();
-    assert!(id().unwrap_err()[0].contains("is not a whole number"));
+    assert!(id().unwrap_err()[0].contains("is not an integer"));
     std::fs::write(&myid, "7").unwrap();
-    assert!(id().unwrap_err()[0].starts_with(&format!("{myid_path}: server.id=7 is not among the servers of")));
+    assert!(id().unwrap_err()[0].starts_with(&format!("{myid_path}: server.id=7 is not among the configured")));
     std::fs::remove_file(&myid).unwrap();
     std::fs::create_dir(&myid).unwrap();
     assert!(id().unwrap_err()[0].contains("cannot be read"));
@@ -138,22 +140,22 @@ fn a_myid_that_says_nothing_of_use_is_refused() {
 fn a_stranger_is_refused() {
     assert_eq!(
         wrong(LINES, "3"),
-        ["flag --set server.id: server.id=3 is not among the servers of the ensemble, 1 2 4 10; \
-          give the number of this server's line, or add a line server.3 on every server"]
+        ["flag --set server.id: server.id=3 is not among the configured server IDs (1 2 4 10); \
+          use the ID of this server's entry, or add server.3 on every server"]
     );
-    assert!(wrong(LINES, "256")[0].contains("is more than 255"));
+    assert!(wrong(LINES, "256")[0].contains("is greater than 255"));
 }
 
 #[test]
 fn members_that_cannot_be_told_apart_are_refused() {
     assert_eq!(
         wrong("server.1=a:1:2\nserver.01=b:1:2\nserver.3=c:1:2", "1"),
-        ["zoo.cfg:2: server.1=a:1:2 has the number of server.01 (zoo.cfg:3); give each server a number of its own"]
+        ["zoo.cfg:2: server.1=a:1:2 has the same server ID as server.01 (zoo.cfg:3); give each server a unique ID"]
     );
     assert_eq!(
         wrong("server.1=a:1:2\nserver.2=A:1:2\nserver.3=c:1:2", "1"),
-        ["zoo.cfg:3: server.2=A:1:2 uses a:1, which server.1 (zoo.cfg:2) uses too; \
-          give each server of a machine ports of its own"]
+        ["zoo.cfg:3: server.2=A:1:2 uses a:1, which server.1 (zoo.cfg:2) also uses; \
+          use different ports for each server on a machine"]
     );
     let lines = |second: &str| format!("server.1=localhost:1:2;2181\n{second}\nserver.3=c:1:2;c:5\n");
     assert!(wrong(&lines("server.2=b:0:8"), "1")[0].contains("has port 0"));
@@ -177,7 +179,7 @@ fn numbers_from_0_to_255() {
     assert_eq!(id("server.0=a:1:2\nserver.1=b:1:2\nserver.2=c:1:2", "0"), 0);
     assert_eq!(id("server.255=a:1:2\nserver.1=b:1:2\nserver.2=c:1:2", "255"), 255);
     let both = wrong("server.0=a:1:2\nserver.255=b:1:2\nserver.2=c:1:2", "0");
-    assert!(both.len() == 1 && both[0].contains("cannot be in one ensemble with server.0"), "{both:?}");
+    assert!(both.len() == 1 && both[0].contains("cannot be in the same ensemble as server.0"), "{both:?}");
 }
 
 #[test]
@@ -202,17 +204,17 @@ fn numbers_of_voters_are_judged() {
     assert_eq!(warnings(1, 1), Vec::<String>::new());
     assert_eq!(
         warnings(2, 1),
-        ["zoo.cfg:4: the ensemble has 2 voters, so it stops when either of them is down; \
-          with 3 voters it bears the loss of one"]
+        ["zoo.cfg:4: the ensemble has 2 voters, so it loses quorum when either of them is down; \
+          use 3 voters to tolerate one failure"]
     );
     assert_eq!(
         warnings(4, 0),
-        ["zoo.cfg:5: the ensemble has 4 voters, and bears the loss of no more servers than 3 voters do; \
+        ["zoo.cfg:5: the ensemble has 4 voters, and tolerates no more failures than 3 voters would; \
           make one of them an observer, or add a voter"]
     );
     assert_eq!(
         wrong(&lines(0, 3), "1"),
-        ["zoo.cfg:4: the ensemble has observers and no voter; make at least one server a participant"]
+        ["zoo.cfg:4: the ensemble has only observers and no voters; make at least one server a participant"]
     );
 }
 
@@ -225,10 +227,9 @@ fn a_role_is_given_once_or_twice_the_same() {
     assert!(config.ensemble.unwrap().me().votes);
     assert_eq!(
         warnings,
-        [
-            "zoo.cfg:6: peerType=observer has no effect: server.1 (zoo.cfg:2) makes this server a participant, and counts; \
-          say the role at the end of that line, on every server, and remove peerType"
-        ]
+        ["zoo.cfg:6: peerType=observer has no effect: server.1 (zoo.cfg:2) makes this server a participant, and \
+             takes precedence; \
+          set the role at the end of that entry on every server, and remove peerType"]
     );
     let (_, warnings) = ensemble(&format!("{LINES}peerType=participant\n"), "4");
     assert!(warnings[0].contains("makes this server an observer"), "{warnings:?}");
@@ -240,10 +241,10 @@ fn a_role_is_given_once_or_twice_the_same() {
 #[test]
 fn addresses_of_one_machine_may_have_the_same_port() {
     let same = format!("{LINES}clientPort=2888\n");
-    assert!(wrong(&same, "1")[0].contains("is the port for other servers"));
+    assert!(wrong(&same, "1")[0].contains("is also the quorum port"));
     ensemble(&format!("{same}clientPortAddress=10.0.0.1\n"), "1");
     let everywhere = format!("{same}clientPortAddress=10.0.0.1\nquorumListenOnAllIPs=true\n");
-    assert!(wrong(&everywhere, "1")[0].contains("is the port for other servers"));
+    assert!(wrong(&everywhere, "1")[0].contains("is also the quorum port"));
 }
 
 #[test]
@@ -252,7 +253,7 @@ fn the_client_address_of_its_own_line_holds() {
     assert_eq!([clients("1"), clients("2"), clients("4")], ["*:2181", "*:2199", "[::]:2181"]);
     assert_eq!(
         wrong(&format!("{LINES}clientPort=7\n"), "2"),
-        ["zoo.cfg:3: server.2=zk2:2888:3888;2199 contradicts clientPort; give the client port in one place"]
+        ["zoo.cfg:3: server.2=zk2:2888:3888;2199 contradicts clientPort; set the client port in only one place"]
     );
     let with =
         |address: &str, id| load(&format!("dataDir=/d\n{LINES}clientPortAddress={address}\n"), &[("server.id", id)]);
@@ -270,13 +271,14 @@ fn times_fit_together() {
     let said = |text: &str| wrong(&format!("{LINES}{text}\n"), "1");
     assert_eq!(
         said("ensemble.heartbeat.ms=86\nensemble.silence.min.ms=170"),
-        ["zoo.cfg:7: ensemble.silence.min.ms=170 leaves less than two heartbeats of silence that is borne \
-          (ensemble.heartbeat.ms=86, ensemble.silence.min.ms=170); raise the one or lower the other"]
+        ["zoo.cfg:7: ensemble.silence.min.ms=170 makes the minimum failure-detection timeout shorter than two \
+          heartbeat intervals \
+          (ensemble.heartbeat.ms=86, ensemble.silence.min.ms=170); adjust one of the two settings"]
     );
     assert_eq!(
         said("ensemble.silence.max.ms=169"),
-        ["zoo.cfg:6: ensemble.silence.max.ms=169 makes the shortest silence longer than the longest \
-          (ensemble.silence.min.ms=170, ensemble.silence.max.ms=169); raise the one or lower the other"]
+        ["zoo.cfg:6: ensemble.silence.max.ms=169 makes the minimum failure-detection timeout greater than the \
+          maximum (ensemble.silence.min.ms=170, ensemble.silence.max.ms=169); adjust one of the two settings"]
     );
     let borne = |text: &str| ensemble(&format!("{LINES}{text}\n"), "1").0.ensemble.unwrap().silence_min.as_millis();
     assert_eq!([borne("ensemble.heartbeat.ms=85"), borne("ensemble.heartbeat.ms=125")], [170, 250]);
@@ -288,7 +290,7 @@ fn times_fit_together() {
 fn names_are_plain() {
     for bad in ["a b", "ä", "a/b"] {
         let said = wrong(&format!("{LINES}ensemble.name={bad}\n"), "1");
-        assert!(said[0].contains("something else than letters"), "{said:?}");
+        assert!(said[0].contains("characters other than letters"), "{said:?}");
     }
     assert!(wrong(&format!("{LINES}ensemble.name={}\n", "a".repeat(65)), "1")[0].contains("is longer than 64"));
     let (config, _) = ensemble(&format!("{LINES}ensemble.name=prod-1.eu_west\n"), "1");
@@ -348,12 +350,13 @@ fn with_reconfig_lines_must_fit_the_replicated_list() {
     for (line, said) in [
         (
             "server.5=a:1:2:observer|b:1:2:participant",
-            "has both roles at its addresses, which reconfigEnabled=true needs; give the server one role at all of its addresses",
+            "is both a participant and an observer, which is not allowed with reconfigEnabled=true; use the same role \
+             for all of its addresses",
         ),
         (
             "server.5=zk*:1:2",
-            "has a host that the list of members cannot have, which reconfigEnabled=true needs; \
-             write hosts with letters, digits and -_.:% alone",
+            "has invalid characters in its host name, which is not allowed with reconfigEnabled=true; \
+             use only letters, digits and -_.:%",
         ),
     ] {
         assert_eq!(wrong(&with(line), "1"), [format!("zoo.cfg:6: {line} {said}")]);
@@ -365,8 +368,8 @@ fn with_reconfig_lines_must_fit_the_replicated_list() {
 #[test]
 fn a_joining_server_is_told_to_list_itself() {
     let with = |lines: &str| wrong(&format!("{lines}reconfigEnabled=true\n"), "7")[0].clone();
-    let remedy = "a server that is to join needs its own line beside those of the members: \
-                  add server.7=HOST:2888:3888;2181 to its list";
+    let remedy = "a joining server needs its own entry in addition to those of the members: add \
+                  server.7=HOST:2888:3888;2181 to its configuration";
     assert!(with(LINES).ends_with(remedy), "{}", with(LINES));
     assert!(with("server.1=a:1:2\n").ends_with(remedy));
 
@@ -375,7 +378,7 @@ fn a_joining_server_is_told_to_list_itself() {
     let text = format!("dataDir={}\nserver.1=a:1:2\n", dir.path().display());
     assert_eq!(valid(&text).0.ensemble, None);
     let said = refused(&format!("{text}reconfigEnabled=true"));
-    assert!(said[0].contains("but this is server 7 by its myid") && said[0].ends_with(remedy), "{said:?}");
+    assert!(said[0].contains("but myid identifies this server as 7") && said[0].ends_with(remedy), "{said:?}");
 }
 
 #[test]
@@ -401,5 +404,5 @@ fn a_change_that_zookeeper_has_not_completed_is_refused() {
     std::fs::write(dir.path().join("zoo.cfg.dynamic.next"), "").unwrap();
     load("").unwrap();
     let said = load("reconfigEnabled=true").unwrap_err().errors[0].to_string();
-    assert!(said.contains("zoo.cfg.dynamic.next:1: ZooKeeper has begun a change of the members"), "{said}");
+    assert!(said.contains("zoo.cfg.dynamic.next:1: ZooKeeper started a membership change"), "{said}");
 }

@@ -82,7 +82,7 @@ pub(super) fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting>
         return settings;
     }
     let derived = |from: &str, name: &str, value: &str| Setting {
-        source: Source::Derived(format!("as ZooKeeper's image has it, with {from}")),
+        source: Source::Derived(format!("default of the ZooKeeper image with {from}")),
         ..setting("", name, value)
     };
     let of_client_tls: &[_] = if told(CLIENT_TLS).is_some_and(|value| is_yes(&value)) {
@@ -109,8 +109,13 @@ pub(super) fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting>
     match list.as_deref().map(members).transpose() {
         Ok(members) => settings.extend(members.iter().flatten().map(|(name, value)| setting(SERVERS, name, value))),
         Err(entry) => {
-            let remedy = "write server.N=host:2888:3888;2181 for each server, with a blank between them";
-            problems.refuse(Problem::at(Source::Env(SERVERS.to_owned()), &entry, "is no server line", remedy));
+            let remedy = "write server.N=host:2888:3888;2181 for each server, separated by spaces";
+            problems.refuse(Problem::at(
+                Source::Env(SERVERS.to_owned()),
+                &entry,
+                "is not a valid server entry",
+                remedy,
+            ));
         }
     }
     if tick_time {
@@ -136,9 +141,9 @@ fn logins(inputs: &Inputs, problems: &mut Problems) -> Option<Setting> {
         };
         let (names, given) = (list(users), list(passwords));
         if names.len() != given.len() {
-            let wrong = format!("names {} users, and {passwords} has {} passwords", names.len(), given.len());
+            let wrong = format!("lists {} users, but {passwords} has {} passwords", names.len(), given.len());
             let source = Source::Env(users.to_owned());
-            problems.refuse(Problem::at(source, users, wrong, "give each user a password, without commas and blanks"));
+            problems.refuse(Problem::at(source, users, wrong, "set one password per user, without commas or spaces"));
         } else if !names.is_empty() {
             let entries = names.iter().zip(&given).map(|(name, password)| format!(" user_{name}={}", quoted(password)));
             text += &format!("{section} {{ {CLASS}{}; }};\n", entries.collect::<String>());
@@ -213,7 +218,7 @@ fn told(env: &[(String, String)], variable: &str, problems: &mut Problems) -> Op
     match std::fs::read_to_string(path) {
         Ok(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
         Err(error) => {
-            let remedy = format!("correct the path, or give {variable} itself");
+            let remedy = format!("correct the path, or set {variable} directly");
             problems.refuse(Problem::at(Source::Env(named), path, format!("cannot be read: {error}"), remedy));
             None
         }

@@ -117,9 +117,9 @@ impl Tokens<'_> {
                     Some('r') => text.push('\r'),
                     Some('t') => text.push('\t'),
                     Some(c) => text.push(c),
-                    None => return self.wrong("a quoted text is not closed".to_owned()),
+                    None => return self.wrong("a quoted string is not closed".to_owned()),
                 },
-                Some('\n') | None => return self.wrong("a quoted text is not closed".to_owned()),
+                Some('\n') | None => return self.wrong("a quoted string is not closed".to_owned()),
                 Some(c) => text.push(c),
             }
         }
@@ -129,7 +129,7 @@ impl Tokens<'_> {
         match token {
             Some(Token::Word(word)) => Ok(word),
             Some(Token::Sign(sign)) => self.wrong(format!("{what} is missing before {sign:?}")),
-            None => self.wrong(format!("the file ends where {what} should be")),
+            None => self.wrong(format!("unexpected end of file, expected {what}")),
         }
     }
 
@@ -147,13 +147,13 @@ impl Tokens<'_> {
         let token = self.next()?;
         let flag = self.word(token, "required, requisite, sufficient or optional")?;
         if !["required", "requisite", "sufficient", "optional"].iter().any(|known| flag.eq_ignore_ascii_case(known)) {
-            return self.wrong(format!("required is missing behind {class}"));
+            return self.wrong(format!("the control flag (such as required) is missing after {class}"));
         }
         let mut options = Vec::new();
         loop {
             match self.next()? {
                 Some(Token::Sign(';')) => return Ok(Module { class, options }),
-                Some(Token::Sign('}')) => return self.wrong("';' is missing behind the last option".to_owned()),
+                Some(Token::Sign('}')) => return self.wrong("';' is missing after the last option".to_owned()),
                 token => {
                     let name = self.word(token, "the name of an option")?;
                     self.sign('=')?;
@@ -196,13 +196,16 @@ mod tests {
     fn what_is_wrong_is_said_with_its_line_and_without_passwords() {
         assert_eq!(
             wrong("Server {\n a.B required\n user_a=\"secret\"\n};"),
-            "line 4: ';' is missing behind the last option"
+            "line 4: ';' is missing after the last option"
         );
         assert_eq!(wrong("Server {\n a.B required;\n}"), "line 3: ';' is missing");
-        assert_eq!(wrong("Server {\n a.B user_a=\"secret\";\n};"), "line 2: required is missing behind a.B");
+        assert_eq!(
+            wrong("Server {\n a.B user_a=\"secret\";\n};"),
+            "line 2: the control flag (such as required) is missing after a.B"
+        );
         assert_eq!(wrong("Server {\n a.B required user_a \"secret\";\n};"), "line 2: '=' is missing");
-        assert_eq!(wrong("Server {\n a.B required user_a=\"secret;\n};"), "line 2: a quoted text is not closed");
-        assert_eq!(wrong("Server { a.B required; "), "line 1: the file ends where the class of a module should be");
+        assert_eq!(wrong("Server {\n a.B required user_a=\"secret;\n};"), "line 2: a quoted string is not closed");
+        assert_eq!(wrong("Server { a.B required; "), "line 1: unexpected end of file, expected the class of a module");
         assert_eq!(wrong("{"), "line 1: the name of a section is missing before '{'");
         assert_eq!(wrong("/* Server"), "line 1: a comment is not closed");
     }

@@ -16,11 +16,11 @@ const RAFT_PORT: u16 = 9234;
 
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum NotKeeper {
-    #[error("{file}: this is no text: {why}")]
+    #[error("{file}: not a text file: {why}")]
     Text { file: String, why: String },
-    #[error("{file}: this is no XML: {why}; a configuration in YAML must be written as XML first")]
+    #[error("{file}: not valid XML: {why}; convert a YAML configuration to XML first")]
     Xml { file: String, why: String },
-    #[error("{0}: there is no <keeper_server> in it")]
+    #[error("{0}: no <keeper_server> element found")]
     NoKeeper(String),
 }
 
@@ -104,12 +104,12 @@ impl Merged {
         if let Some(variable) = node.attribute("from_env") {
             let value = std::env::var(variable).ok();
             if value.is_none() {
-                self.left_out.push((path.to_owned(), "its environment variable is not set here: fill it in"));
+                self.left_out.push((path.to_owned(), "its environment variable is not set; add the value manually"));
             }
             return value;
         }
         if node.has_attribute("incl") || node.has_attribute("from_zk") {
-            self.left_out.push((path.to_owned(), "its value is in another place: fill it in"));
+            self.left_out.push((path.to_owned(), "its value comes from incl or from_zk; add the value manually"));
             return None;
         }
         Some(node.text().unwrap_or_default().trim().to_owned())
@@ -120,7 +120,8 @@ impl Merged {
     }
 
     fn translated(mut self) -> Translated {
-        let mut text = "# From the configuration of ClickHouse Keeper. Each server has its own server.id.\n".to_owned();
+        let mut text =
+            "# Converted from a ClickHouse Keeper configuration. Each server needs its own server.id.\n".to_owned();
         let mut line = |name: &str, value: &str| writeln!(text, "{name}={value}").expect("a string takes it");
         for (path, name, default) in DIRECTORIES {
             // Keeper's own files stay where they are, beside the new ones.
@@ -148,7 +149,7 @@ impl Merged {
             let field = |name: &str| member.get(name).map(String::as_str).filter(|value| !value.is_empty());
             let (Some(id), Some(host)) = (field("id"), field("hostname")) else {
                 self.left_out
-                    .push(("keeper_server.raft_configuration.server".to_owned(), "it lacks its id or hostname"));
+                    .push(("keeper_server.raft_configuration.server".to_owned(), "it has no id or no hostname"));
                 continue;
             };
             let port: u16 = field("port").and_then(|port| port.parse().ok()).unwrap_or(RAFT_PORT);
@@ -210,14 +211,16 @@ const SWITCHES: [(&str, &str, &str, &str); 2] = [
 fn instead(path: &str) -> &'static str {
     let name = path.rsplit('.').next().unwrap_or(path);
     match name {
-        "superdigest" => "give it as DigestAuthenticationProvider.superDigest, if its user is super",
-        "quorum_reads" => "a read may be older than the last write of others: `sync` before it, as with ZooKeeper",
-        "readiness" | "endpoint" => "nothing to do: /ready and /metrics are always there",
-        "raft_logs_level" | "log_storage_disk" | "snapshot_storage_disk" | "latest_log_storage_disk" => {
-            "there is nothing like it: data is on local disks, messages are in logging.level"
+        "superdigest" => "set it as DigestAuthenticationProvider.superDigest, if its user is super",
+        "quorum_reads" => {
+            "a read may miss the latest writes of other clients; call `sync` before it, as with ZooKeeper"
         }
-        _ if path.contains("s3_snapshot") => "`ringkeeper backup` makes copies elsewhere",
-        _ => "nothing corresponds to it",
+        "readiness" | "endpoint" => "no action needed: /ready and /metrics are always available",
+        "raft_logs_level" | "log_storage_disk" | "snapshot_storage_disk" | "latest_log_storage_disk" => {
+            "there is no equivalent: data is stored on local disks, and logging.level controls the server log"
+        }
+        _ if path.contains("s3_snapshot") => "use `ringkeeper backup` to copy the data to another location",
+        _ => "there is no equivalent setting",
     }
 }
 
@@ -290,12 +293,10 @@ mod tests {
         let more = "<yandex><keeper_server><server_id>3</server_id><tcp_port from_env=\"NOT_SET_ANYWHERE\"/></keeper_server></yandex>";
         let Translated { text, left_out } = translated(&[FILE, more]);
         assert!(text.contains("server.id=3\nclientPort=9181\n") && text.contains("server.1=one"), "{text}");
-        assert!(
-            left_out.contains(&(
-                "keeper_server.tcp_port".to_owned(),
-                "its environment variable is not set here: fill it in"
-            ))
-        );
+        assert!(left_out.contains(&(
+            "keeper_server.tcp_port".to_owned(),
+            "its environment variable is not set; add the value manually"
+        )));
     }
 
     #[test]
@@ -313,10 +314,10 @@ mod tests {
     #[test]
     fn other_files_are_refused_with_their_names() {
         let refusal = |text: &str| translate(&[("k.yaml".to_owned(), text.into())]).unwrap_err().to_string();
-        assert!(refusal("keeper_server:\n  tcp_port: 9181\n").contains("k.yaml: this is no XML"));
+        assert!(refusal("keeper_server:\n  tcp_port: 9181\n").contains("k.yaml: not valid XML"));
         assert_eq!(
             refusal("<clickhouse><tcp_port>9000</tcp_port></clickhouse>"),
-            "k.yaml: there is no <keeper_server> in it"
+            "k.yaml: no <keeper_server> element found"
         );
     }
 }

@@ -35,7 +35,7 @@ pub struct Key {
 /// Set of valid values.
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
-    /// A whole number, decimal or with `0x`, both bounds included.
+    /// An integer, decimal or with `0x`, both bounds included.
     Int {
         min: i64,
         max: i64,
@@ -60,7 +60,7 @@ pub enum Kind {
     },
 }
 
-/// Value in force if the setting is not given.
+/// Effective value if the setting is not given.
 #[derive(Debug, Clone, Copy)]
 pub enum Fallback {
     /// No default: the server does not start without the setting.
@@ -224,8 +224,8 @@ impl Key {
 
     pub fn validity(&self) -> String {
         match self.kind {
-            Kind::Int { min, max } if max >= i64::from(i32::MAX) => format!("a whole number, {min} or more"),
-            Kind::Int { min, max } => format!("a whole number from {min} to {max}"),
+            Kind::Int { min, max } if max >= i64::from(i32::MAX) => format!("an integer, {min} or more"),
+            Kind::Int { min, max } => format!("an integer from {min} to {max}"),
             Kind::Bool => "true or false".to_owned(),
             Kind::YesNo => "yes or no".to_owned(),
             Kind::OneOf(words) => words.join(" | "),
@@ -254,7 +254,7 @@ impl Key {
             Kind::Int { min, max } => check_int(value, min, max),
             Kind::Bool if !one_of(value, &["true", "false"]) => Err("is neither true nor false".to_owned()),
             Kind::YesNo if !one_of(value, &["yes", "no"]) => Err("is neither yes nor no".to_owned()),
-            Kind::OneOf(words) if !one_of(value, words) => Err("is not one of the known words".to_owned()),
+            Kind::OneOf(words) if !one_of(value, words) => Err("is not one of the allowed values".to_owned()),
             Kind::Path if value.is_empty() => Err("is empty".to_owned()),
             Kind::Shaped { check, .. } => check(value),
             _ => Ok(()),
@@ -270,17 +270,17 @@ fn one_of(value: &str, words: &[&str]) -> bool {
 }
 
 fn check_int(value: &str, min: i64, max: i64) -> Result<(), String> {
-    let number = parse_int(value).ok_or("is not a whole number")?;
+    let number = parse_int(value).ok_or("is not an integer")?;
     if number < min {
         return Err(format!("is less than {min}"));
     }
     if number > max {
-        return Err(format!("is more than {max}"));
+        return Err(format!("is greater than {max}"));
     }
     Ok(())
 }
 
-/// Parses a whole number in decimal or, as Java's system properties allow, with `0x`.
+/// Parses an integer in decimal or, as Java's system properties allow, with `0x`.
 pub fn parse_int(value: &str) -> Option<i64> {
     let (negative, digits) = match value.strip_prefix('-') {
         Some(digits) => (true, digits),
@@ -344,14 +344,14 @@ impl Group {
         (Group::Tls, "TLS for clients"),
         (Group::PeerTls, "TLS between servers"),
         (Group::Sessions, "Time and sessions"),
-        (Group::Tree, "The tree"),
+        (Group::Tree, "Znodes and quotas"),
         (Group::Access, "Identity and access"),
         (Group::Log, "Transaction log"),
         (Group::Snapshots, "Snapshots and retention"),
         (Group::Executors, "Executors"),
         (Group::Operations, "Operations"),
         (Group::Ensemble, "Ensemble"),
-        (Group::Other, "ZooKeeper's other settings"),
+        (Group::Other, "Other ZooKeeper settings"),
     ];
 
     pub fn title(self) -> &'static str {
@@ -368,12 +368,13 @@ pub fn promise(durability: Durability) -> String {
         Durability::Interval(period) => {
             let ms = period.as_millis();
             format!(
-                "interval:{ms}: an acknowledged write survives the end of this process; a crash of the machine can lose the last {ms} ms"
+                "interval:{ms}: an acknowledged write survives a process crash; a machine crash can lose the last {ms} \
+                 ms"
             )
         }
         Durability::Os => {
-            "os: an acknowledged write survives the end of this process; a crash of the machine can lose what the \
-             system had not yet written"
+            "os: an acknowledged write survives a process crash; a machine crash can lose what the kernel had not yet \
+             flushed"
                 .to_owned()
         }
     }
@@ -384,11 +385,11 @@ pub fn durability(text: &str) -> Result<Durability, String> {
     let millis = match text {
         "always" => return Ok(Durability::Always),
         "os" => return Ok(Durability::Os),
-        _ => text.strip_prefix("interval:").ok_or("is neither always nor interval:<ms> nor os")?,
+        _ => text.strip_prefix("interval:").ok_or("is not a valid durability mode")?,
     };
     match parse_int(millis) {
         Some(millis @ 1..=60_000) => Ok(Durability::Interval(Duration::from_millis(millis.unsigned_abs()))),
-        _ => Err("needs a whole number of milliseconds from 1 to 60000 after interval:".to_owned()),
+        _ => Err("has an interval that is not an integer from 1 to 60000 (ms)".to_owned()),
     }
 }
 
@@ -401,16 +402,14 @@ pub fn super_digest(text: &str) -> Result<(), String> {
     const HASHES: [usize; 6] = [16, 20, 28, 32, 48, 64];
     let is_hash = BASE64.decode(digest).is_ok_and(|hash| HASHES.contains(&hash.len()));
     if user.is_empty() || !is_hash {
-        return Err(
-            "is not a user, a colon and the base64 of a hash (a plain password does not belong here)".to_owned()
-        );
+        return Err("is not of the form user:BASE64(hash) (a plain password is not accepted)".to_owned());
     }
     Ok(())
 }
 
 /// Checks Java's name of a hash algorithm.
 pub fn digest_algorithm(name: &str) -> Result<(), String> {
-    DigestAlgorithm::parse(name).map(drop).ok_or_else(|| "is no hash that is known here".to_owned())
+    DigestAlgorithm::parse(name).map(drop).ok_or_else(|| "is not a supported hash algorithm".to_owned())
 }
 
 /// Splits a comma-separated list into trimmed parts, without the empty ones.
@@ -421,7 +420,7 @@ pub fn list(text: &str) -> impl Iterator<Item = &str> {
 /// Checks a list of schemes that clients can authenticate with.
 pub fn auth_schemes(text: &str) -> Result<(), String> {
     match list(text).find(|scheme| !matches!(*scheme, "digest" | "ip" | "sasl" | "x509")) {
-        Some(scheme) => Err(format!("names the scheme {scheme}, which is not available")),
+        Some(scheme) => Err(format!("contains the unsupported scheme {scheme}")),
         None => Ok(()),
     }
 }
@@ -454,7 +453,7 @@ pub fn ensemble_name(text: &str) -> Result<(), String> {
     match text.bytes().find(|byte| !allowed(*byte)) {
         _ if text.is_empty() => Err("is empty".to_owned()),
         _ if text.len() > 64 => Err("is longer than 64 characters".to_owned()),
-        Some(_) => Err("contains something else than letters, digits, dots, dashes and underscores".to_owned()),
+        Some(_) => Err("contains characters other than letters, digits, dots, dashes and underscores".to_owned()),
         None => Ok(()),
     }
 }
@@ -475,7 +474,7 @@ pub(crate) fn parse_purge_interval(text: &str) -> Option<Duration> {
 }
 
 pub(crate) fn ensemble_id(text: &str) -> Result<(), String> {
-    parse_ensemble_id(text).map(drop).ok_or_else(|| "is not the ID of an ensemble".to_owned())
+    parse_ensemble_id(text).map(drop).ok_or_else(|| "is not a valid ensemble ID".to_owned())
 }
 
 pub(crate) fn parse_ensemble_id(text: &str) -> Option<u64> {
@@ -487,7 +486,9 @@ pub fn log_filter(text: &str) -> Result<(), String> {
     if text.is_empty() {
         return Err("is empty".to_owned());
     }
-    tracing_subscriber::EnvFilter::try_new(text).map(drop).map_err(|error| format!("is not a filter: {error}"))
+    tracing_subscriber::EnvFilter::try_new(text)
+        .map(drop)
+        .map_err(|error| format!("is not a valid log filter: {error}"))
 }
 
 #[cfg(test)]
@@ -522,9 +523,9 @@ mod tests {
     fn values_are_judged_by_kind() {
         let port = Key::int("clientPort", Group::Clients, 0, 65535, "2181");
         assert_eq!(["2181", "0", "65535"].map(|text| port.check(text)), [Ok(()), Ok(()), Ok(())]);
-        assert_eq!(port.check("65536"), Err("is more than 65535".to_owned()));
+        assert_eq!(port.check("65536"), Err("is greater than 65535".to_owned()));
         assert_eq!(port.check("-1"), Err("is less than 0".to_owned()));
-        assert_eq!(port.check("x"), Err("is not a whole number".to_owned()));
+        assert_eq!(port.check("x"), Err("is not an integer".to_owned()));
         assert!(Key::bool("a", Group::Other, "false").check("TRUE").is_ok());
         assert!(Key::bool("a", Group::Other, "false").check("yes").is_err());
         assert!(Key::yes_no("a", Group::Other, "no").check("on").is_err());

@@ -18,12 +18,12 @@ pub struct Limits {
     pub memory: Memory,
 }
 
-/// Threshold at which the server counts memory as short.
+/// Threshold at which the server is under memory pressure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Memory {
-    /// Memory limit in bytes; `None`: that of the machine or its control group.
+    /// Memory limit in bytes; `None`: that of the machine or its cgroup.
     pub bytes: Option<u64>,
-    /// Percentage of the limit from which on memory is short; 0 is never.
+    /// Percentage of the limit at which memory pressure begins; 0 is never.
     pub percent: u8,
 }
 
@@ -64,10 +64,11 @@ fn check_large_requests(settings: &Settings, problems: &mut Problems) {
     let (threshold, all) = (settings.int(&keys::LARGE_REQUEST), settings.int(&keys::LARGE_REQUEST_BYTES));
     let Some(given) = settings.given(&keys::LARGE_REQUEST).filter(|_| threshold > 0) else { return };
     if all <= threshold {
-        let wrong = format!("lets no large request through: largeRequestMaxBytes={all} is not more");
-        problems.refuse(Problem::new(given, wrong, "raise the one or lower the other"));
+        let wrong = format!("would reject every large request, because it is not below largeRequestMaxBytes={all}");
+        problems.refuse(Problem::new(given, wrong, "adjust one of the two settings"));
     } else if threshold >= settings.int(&keys::MAX_BUFFER) {
-        let wrong = format!("never acts: jute.maxbuffer={} refuses such requests", settings.int(&keys::MAX_BUFFER));
+        let wrong =
+            format!("has no effect: jute.maxbuffer={} already rejects such requests", settings.int(&keys::MAX_BUFFER));
         problems.warn(Problem::new(given, wrong, "lower it, or remove it"));
     }
 }

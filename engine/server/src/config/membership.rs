@@ -32,7 +32,7 @@ impl Member {
     /// Reads `server.N` and `host:quorumPort:electionPort[:role][|...][;[clientHost:]clientPort]`.
     pub fn parse(name: &str, value: &str) -> Result<Member, String> {
         let number = name.strip_prefix("server.").unwrap_or(name);
-        let id = byte(number).ok_or("needs a number from 0 to 255 as N")?;
+        let id = byte(number).ok_or("needs a server ID from 0 to 255 as the N in server.N")?;
         let line = ServerLine::parse(value)?;
         let peer = line.peers.iter().map(|(host, port, _)| ((*host).to_owned(), *port)).collect();
         let elections = line.peers.iter().map(|(_, _, election)| *election).collect();
@@ -114,8 +114,9 @@ pub(super) fn identify(settings: &mut Settings, data: Option<&Path>, problems: &
         Ok(Some(written)) => written,
         Ok(None) => {
             if number.is_none() {
-                let (subject, wrong) = ("the number of this server", format!("is unknown: {place} is not there"));
-                let remedy = "is the disk of dataDir mounted? If so, give --id N, or write the number N of this server's line server.N into that file";
+                let (subject, wrong) = ("the server ID", format!("is unknown: {place} does not exist"));
+                let remedy = "check that the dataDir volume is mounted; if it is, pass --id N, or write the N of this \
+                              server's server.N entry to that file";
                 problems.refuse(Problem::at(Source::Default, subject, wrong, remedy).ending(Status::Identity));
             }
             return number;
@@ -130,13 +131,13 @@ pub(super) fn identify(settings: &mut Settings, data: Option<&Path>, problems: &
     }
     if let Some(given) = given {
         if !is_of_image(given) {
-            let wrong = format!("contradicts {place}, which says {written}");
-            let remedy = "correct the one that is wrong; the data in that directory belong to one server";
+            let wrong = format!("contradicts {place}, which contains {written}");
+            let remedy = "correct whichever is wrong: a data directory belongs to exactly one server";
             problems.refuse(Problem::new(given, wrong, remedy).ending(Status::Identity));
             return None;
         }
-        let wrong = format!("does not count: {place} says {written}, and the file wins as in ZooKeeper's image");
-        problems.warn(Problem::new(given, wrong, "correct the one that is wrong"));
+        let wrong = format!("is ignored: {place} contains {written} and takes precedence, as in the ZooKeeper image");
+        problems.warn(Problem::new(given, wrong, "correct whichever is wrong"));
     }
     settings.derive(&keys::SERVER_ID, written.to_string(), &place);
     Some(written)
@@ -169,14 +170,14 @@ fn read(path: &Path) -> Result<Option<u8>, Problem> {
             return Ok(None);
         }
         Err(error) => {
-            let remedy = "make the file readable for the server, or give --id N and remove it";
+            let remedy = "make the file readable by the server, or remove it and pass --id N";
             return Err(problem(format!("cannot be read: {error}"), remedy));
         }
     };
     // ZooKeeper reads only the first line.
     let line = text.trim().lines().next().unwrap_or_default().trim();
-    let wrong = || format!("{:?} is not a whole number from 0 to 255", line.chars().take(20).collect::<String>());
-    let remedy = "write nothing but the number N of this server's line server.N";
+    let wrong = || format!("{:?} is not an integer from 0 to 255", line.chars().take(20).collect::<String>());
+    let remedy = "the file must contain only the N of this server's server.N entry";
     byte(line).map(Some).ok_or_else(|| problem(wrong(), remedy))
 }
 
@@ -205,11 +206,12 @@ pub(super) fn check_voters(settings: &Settings, voters: &[u8], problems: &mut Pr
         return;
     }
     let wrong = format!(
-        "does not count, nor does any group or weight: a majority of the {} voters decides, which is as safe, but other \
-         servers may be down than in ZooKeeper; groups count with reconfigEnabled=true if each voter is in one",
+        "is ignored, like all groups and weights: a quorum is a majority of the {} voters, which is equally safe but \
+         tolerates different failures than in ZooKeeper; groups apply only with reconfigEnabled=true and each voter in \
+         one group",
         voters.len()
     );
-    let remedy = "make a server an observer if the others are to decide without it, or remove these lines";
+    let remedy = "make a server an observer if it should not count towards the quorum, or remove these entries";
     problems.warn(Problem::new(first, wrong, remedy));
 }
 
@@ -335,7 +337,7 @@ mod tests {
             ["group.1=1:2:3\ngroup.2=4:5", "weight.1=5", "group.1=1:2:3:4:5\nweight.5=0", "group.1=1:2", "weight.1=x"]
         {
             let said = warnings(lines);
-            assert!(said.len() == 1 && said[0].contains("a majority of the 5 voters decides"), "{lines}: {said:?}");
+            assert!(said.len() == 1 && said[0].contains("a quorum is a majority of the 5 voters"), "{lines}: {said:?}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The configuration: ZooKeeper's file and our own settings, from file, environment and command line, checked and typed.
 //!
-//! Each setting is described once, in [`keys`]. [`Settings`](settings::Settings) holds the given values and picks the one in
-//! force; the rest of the server reads [`Config`].
+//! Each setting is described once, in [`keys`]. [`Settings`](settings::Settings) holds the given values and picks the
+//! effective one; the rest of the server reads [`Config`].
 
 mod admin;
 mod ensemble;
@@ -66,13 +66,13 @@ pub struct Config {
     pub sessions: Sessions,
     pub tree: TreeRules,
     pub access: Access,
-    /// Rules that turn Kerberos principals into the user names of access lists.
+    /// Rules that turn Kerberos principals into the user names of ACLs.
     pub names: NameRules,
     pub log: Log,
     pub snapshots: Snapshots,
     pub executors: Executors,
     pub runtime: RuntimeChoice,
-    /// The ensemble; `None` if the server stands alone.
+    /// The ensemble; `None` if the server is standalone.
     pub ensemble: Option<Ensemble>,
     /// Servers of a ZooKeeper ensemble that is to be taken over; empty if there is none.
     pub takeover: Vec<Origin>,
@@ -124,7 +124,7 @@ impl Clients {
     /// Lists the addresses that clients can connect to, for messages.
     fn display_all(&self) -> String {
         let plain = self.plain.then(|| match self.unified {
-            true => format!("{} (with TLS or without)", self.address),
+            true => format!("{} (TLS or plaintext)", self.address),
             false => self.address.to_string(),
         });
         let secure = self.secure.as_ref().map(|secure| format!("{secure} (TLS)"));
@@ -167,7 +167,7 @@ pub struct Access {
     pub skip_acl: bool,
     /// Clients can log in by SASL.
     pub sasl: Option<Sasl>,
-    /// Access lists may name users of SASL.
+    /// ACLs may name users of SASL.
     pub names_sasl_users: bool,
     /// The schemes of which a session needs one; `None` if sessions need none.
     pub required_schemes: Option<Vec<String>>,
@@ -311,7 +311,7 @@ impl Config {
 
     /// Returns the line that the server logs at start: role, addresses, durability and directories.
     pub fn announcement(&self) -> String {
-        let role = self.ensemble.as_ref().map_or_else(|| "single server".to_owned(), Ensemble::role);
+        let role = self.ensemble.as_ref().map_or_else(|| "standalone server".to_owned(), Ensemble::role);
         format!(
             "{role}, clients on {}; durability {}; log driver {}, profile {}, client cores {}; data in {}, log in {}",
             self.clients.display_all(),

@@ -51,8 +51,8 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Peer
         (settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL), settings.is_on(&keys::QUORUM_SERVER_REQUIRE_SASL));
     let needs = |key: &'static Key, other: &Key, problems: &mut Problems| {
         if settings.is_on(key) && !settings.is_on(other) {
-            let wrong = format!("does not go without {}", other.name);
-            problems.refuse(settings.problem(key, wrong, format!("set {}=true, too", other.name)));
+            let wrong = format!("requires {}", other.name);
+            problems.refuse(settings.problem(key, wrong, format!("also set {}=true", other.name)));
         }
     };
     needs(&keys::QUORUM_LEARNER_REQUIRE_SASL, &keys::QUORUM_SASL, problems);
@@ -65,25 +65,25 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Peer
         problems.refuse(settings.problem(&keys::QUORUM_SASL, wrong, remedy));
     };
     let Some((_, place)) = place(settings) else {
-        let remedy = "give java.security.auth.login.config=FILE, with the sections QuorumServer and QuorumLearner";
-        refuse(problems, "needs a file with the logins of servers".to_owned(), remedy);
+        let remedy = "set java.security.auth.login.config to a file with the sections QuorumServer and QuorumLearner";
+        refuse(problems, "requires a JAAS file with the servers' credentials".to_owned(), remedy);
         return None;
     };
     let mut module = |key: &Key| {
         let name = settings.text(key).unwrap_or_default();
         let found = match section(settings, name) {
             Ok(Some(modules)) => {
-                modules.into_iter().next().ok_or_else(|| (format!("is empty in {place}"), "add a module"))
+                modules.into_iter().next().ok_or_else(|| (format!("is empty in {place}"), "add a login module"))
             }
             Ok(None) => Err((format!("is missing in {place}"), "add it")),
             Err((wrong, _)) => {
-                Err((format!("cannot be had: {place} {wrong}"), "give the file with the logins of servers"))
+                Err((format!("cannot be loaded: {place} {wrong}"), "specify a JAAS file with the servers' credentials"))
             }
         };
         match found {
             Ok(module) => Some((name, module)),
             Err((wrong, remedy)) => {
-                refuse(problems, format!("needs the section {name}, which {wrong}"), remedy);
+                refuse(problems, format!("requires the JAAS section {name}, which {wrong}"), remedy);
                 None
             }
         }
@@ -99,10 +99,11 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Peer
             return Some(PeerSasl { servers, own, dial, required });
         }
         Ok(_) => {
-            let wrong = format!("finds passwords in one of {server_name} and {learner_name} and Kerberos in the other");
-            (wrong, "use the same for both")
+            let wrong =
+                format!("cannot mix passwords and Kerberos in the JAAS sections {server_name} and {learner_name}");
+            (wrong, "use the same mechanism in both")
         }
-        Err((name, wrong)) => (format!("needs the section {name}, which {wrong}"), "mend it"),
+        Err((name, wrong)) => (format!("requires the JAAS section {name}, which {wrong}"), "fix that section"),
     };
     refuse(problems, wrong, remedy);
     None
@@ -110,12 +111,12 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Peer
 
 fn servers(module: Module) -> Result<Logins, String> {
     match &*module.class {
-        KERBEROS_MODULE => ticket_reader(&module.options).map_err(|missing| format!("names no {missing}")),
+        KERBEROS_MODULE => ticket_reader(&module.options).map_err(|missing| format!("has no {missing} option")),
         DIGEST_MODULE => {
             let users = users(module.options);
-            if users.is_empty() { Err("names no user".to_owned()) } else { Ok(Logins::Passwords(Users(users))) }
+            if users.is_empty() { Err("defines no users".to_owned()) } else { Ok(Logins::Passwords(Users(users))) }
         }
-        class => Err(format!("asks for the Java class {class}")),
+        class => Err(format!("uses the unsupported login module {class}")),
     }
 }
 
@@ -133,17 +134,19 @@ pub fn login(path: &Path, name: &str, service: &str) -> Result<OwnLogin, String>
 fn own(module: Module, service: &str) -> Result<OwnLogin, String> {
     let option = |name: &str| {
         let given = module.options.iter().find(|(given, _)| given == name).map(|(_, value)| value.clone());
-        given.ok_or_else(|| format!("names no {name}"))
+        given.ok_or_else(|| format!("has no {name} option"))
     };
     match &*module.class {
-        KERBEROS_MODULE => match ticket_reader(&module.options).map_err(|missing| format!("names no {missing}"))? {
-            Logins::Kerberos { principal, key_table } => {
-                Ok(OwnLogin::Kerberos { principal, key_table, service: service.to_owned() })
+        KERBEROS_MODULE => {
+            match ticket_reader(&module.options).map_err(|missing| format!("has no {missing} option"))? {
+                Logins::Kerberos { principal, key_table } => {
+                    Ok(OwnLogin::Kerberos { principal, key_table, service: service.to_owned() })
+                }
+                Logins::Passwords(_) => unreachable!("these are the options of Kerberos"),
             }
-            Logins::Passwords(_) => unreachable!("these are the options of Kerberos"),
-        },
+        }
         DIGEST_MODULE => Ok(OwnLogin::Password { user: option("username")?, password: option("password")? }),
-        class => Err(format!("asks for the Java class {class}")),
+        class => Err(format!("uses the unsupported login module {class}")),
     }
 }
 
@@ -195,17 +198,17 @@ mod tests {
         let server = format!("QuorumServer {{ {DIGEST} user_zk=\"s\"; }};");
         let on = "quorum.auth.enableSasl=true";
         for (jaas, settings, expected) in [
-            (server.clone(), on, "needs the section QuorumLearner, which is missing in"),
+            (server.clone(), on, "requires the JAAS section QuorumLearner, which is missing in"),
             (
                 format!("{server} QuorumLearner {{ {DIGEST} username=a; }};"),
                 on,
-                "QuorumLearner, which names no password",
+                "QuorumLearner, which has no password option",
             ),
-            (format!("{server} QuorumLearner {{ a.B required; }};"), on, "asks for the Java class a.B"),
-            (format!("{server} QuorumLearner {{ {KERBEROS} principal=a; }};"), on, "finds passwords in one of"),
-            (format!("QuorumServer {{ {DIGEST}; }}; QuorumLearner {{ a.B required; }};"), on, "names no user"),
-            (server.clone(), "quorum.auth.learnerRequireSasl=true", "does not go without quorum.auth.enableSasl"),
-            (server, "quorum.auth.serverRequireSasl=true", "does not go without quorum.auth.learnerRequireSasl"),
+            (format!("{server} QuorumLearner {{ a.B required; }};"), on, "uses the unsupported login module a.B"),
+            (format!("{server} QuorumLearner {{ {KERBEROS} principal=a; }};"), on, "cannot mix passwords and Kerberos"),
+            (format!("QuorumServer {{ {DIGEST}; }}; QuorumLearner {{ a.B required; }};"), on, "defines no users"),
+            (server.clone(), "quorum.auth.learnerRequireSasl=true", "requires quorum.auth.enableSasl"),
+            (server, "quorum.auth.serverRequireSasl=true", "requires quorum.auth.learnerRequireSasl"),
         ] {
             with(&jaas, settings, |text| {
                 let problems = refused(text);
@@ -213,6 +216,6 @@ mod tests {
             });
         }
         let members = "dataDir=/d\nserver.id=1\nserver.1=a:2888:3888\nserver.2=b:2888:3888\nserver.3=c:2888:3888";
-        assert!(refused(&format!("{members}\n{on}"))[0].contains("needs a file with the logins of servers"));
+        assert!(refused(&format!("{members}\n{on}"))[0].contains("requires a JAAS file with the servers' credentials"));
     }
 }

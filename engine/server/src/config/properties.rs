@@ -57,7 +57,7 @@ impl Encoding {
 
 /// A file that is not text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("there is a zero byte: this is not a text file, or it is in UTF-16")]
+#[error("found a NUL byte: this is not a text file, or it is in UTF-16")]
 pub struct NotText {
     /// The line of the zero byte, counted from 1.
     pub line: u32,

@@ -49,8 +49,8 @@ pub(super) fn of(given: &Setting, key: &Key) -> Option<Taken> {
             let octal = if takes == Some(Takes::Number) && is_zookeepers { octal(value) } else { None };
             bounded(key, min, max, octal.as_deref().unwrap_or(value)).or(octal.map(|octal| Taken {
                 surprise: Some((
-                    format!("counts as {octal}: with a zero before it Java reads an octal number"),
-                    "leave the zero out, or write what is meant".to_owned(),
+                    format!("is treated as {octal}: as in Java, a leading 0 means octal, and a leading # hexadecimal"),
+                    "write the intended value in decimal, without the prefix".to_owned(),
                 )),
                 value: octal,
             }))
@@ -73,12 +73,12 @@ pub(super) fn foreign_syntax(given: &Setting) -> Option<(&'static str, &'static 
         return None;
     }
     if value.contains(" #") || value.contains("\t#") {
-        let wrong = "has a comment behind it, which in this format is part of the value";
-        return Some((wrong, "put the comment on a line of its own"));
+        let wrong = "has a trailing comment, which the properties format treats as part of the value";
+        return Some((wrong, "move the comment to its own line"));
     }
     let is_quoted =
         value.len() > 1 && ['"', '\''].iter().any(|quote| value.starts_with(*quote) && value.ends_with(*quote));
-    is_quoted.then_some(("has quotes, which in this format are part of the value", "leave them out"))
+    is_quoted.then_some(("has quotes, which the properties format treats as part of the value", "remove the quotes"))
 }
 
 /// Returns true if the setting counts as not given. Templates leave names without values, and ZooKeeper ignores an empty value if
@@ -108,7 +108,7 @@ fn bounded(key: &Key, min: i64, max: i64, value: &str) -> Option<Taken> {
         return None;
     }
     // A bound of 0 or less means no limit, and so does every number below it.
-    let surprise = (bound > 0).then(|| (format!("counts as {bound}"), String::new()));
+    let surprise = (bound > 0).then(|| (format!("is treated as {bound}"), String::new()));
     Some(Taken { value: bound.to_string(), surprise })
 }
 
@@ -125,9 +125,9 @@ fn switch(value: &str) -> Option<Taken> {
     if ["true", "false"].iter().any(|word| word.eq_ignore_ascii_case(value)) {
         return None;
     }
-    let remedy = "write true if it is to be on, and false if not";
+    let remedy = "use true or false";
     let surprise = (meant(value) != Some(false))
-        .then(|| ("counts as false: nothing but true switches it on, as in ZooKeeper".to_owned(), remedy.to_owned()));
+        .then(|| ("is treated as false: as in ZooKeeper, only true enables it".to_owned(), remedy.to_owned()));
     Some(Taken { value: "false".to_owned(), surprise })
 }
 
@@ -137,8 +137,8 @@ fn exact(key: &Key, value: &str, word: &str) -> Option<Taken> {
         return None;
     }
     let surprise = (meant(value) != meant(default)).then(|| {
-        let wrong = format!("counts as {default}: ZooKeeper knows only `{word}`, in small letters");
-        (wrong, format!("write {}={word} if that is meant, or remove it", key.name))
+        let wrong = format!("is treated as {default}: ZooKeeper recognizes only lowercase `{word}`");
+        (wrong, format!("use {}={word} if that is intended, or remove it", key.name))
     });
     Some(Taken { value: default.to_owned(), surprise })
 }
@@ -146,7 +146,7 @@ fn exact(key: &Key, value: &str, word: &str) -> Option<Taken> {
 fn known_words(value: &str) -> Option<Taken> {
     let is_known = |word: &&str| *word == "*" || Word::named(word).is_some();
     let (known, unknown): (Vec<&str>, Vec<&str>) = list(value).partition(is_known);
-    let wrong = format!("names what is no four-letter word here: {}", unknown.join(", "));
+    let wrong = format!("contains unknown four-letter words: {}", unknown.join(", "));
     (!unknown.is_empty()).then(|| Taken { value: known.join(","), surprise: Some((wrong, String::new())) })
 }
 
@@ -185,7 +185,7 @@ pub(super) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> V
     let decoded = match properties::decode(bytes) {
         Ok(decoded) => decoded,
         Err(not_text) => {
-            let remedy = "give a text file in UTF-8, with one key=value a line";
+            let remedy = "use a UTF-8 text file with one key=value per line";
             problems.refuse(at(not_text.line, &not_text.to_string(), remedy));
             return Vec::new();
         }
@@ -219,25 +219,25 @@ pub(super) fn from_dynamic_file(
     let mut entries = match std::fs::read(path) {
         Ok(bytes) => from_file(path, &bytes, problems),
         Err(error) => {
-            let remedy = "correct the path, or put the server lines into the configuration file instead";
+            let remedy = "correct the path, or put the server.N entries in the configuration file instead";
             problems.refuse(Problem::new(given, format!("cannot be read: {error}"), remedy));
             return Vec::new();
         }
     };
     let is_member = |entry: &Setting| entry.name.starts_with(keys::SERVER.name);
     if !entries.iter().any(is_member) {
-        let wrong = "names no server, so this one stands alone";
-        problems.warn(Problem::new(given, wrong, "write a line server.N for each server into it"));
+        let wrong = "has no server.N entries, so this server runs standalone";
+        problems.warn(Problem::new(given, wrong, "add an entry for each server to that file"));
     }
     entries.retain(|entry| {
         let (wrong, remedy) = match entry.name.split_once('.').map_or(&*entry.name, |(family, _)| family) {
             // The zxid of the reconfiguration that wrote the file; it is not used here.
             "version" => return false,
             "server" if is_in_static(&entry.name) => {
-                ("stands in the configuration file too", "keep the server lines in one of the two files")
+                ("is also in the main configuration file", "keep the server.N entries in only one of the two files")
             }
             "server" | "group" | "weight" => return true,
-            _ => ("does not belong into dynamicConfigFile", "move it to the configuration file"),
+            _ => ("is not allowed in dynamicConfigFile", "move it to the configuration file"),
         };
         problems.refuse(Problem::at(entry.source.clone(), &entry.name, wrong, remedy));
         false

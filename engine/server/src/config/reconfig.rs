@@ -29,10 +29,10 @@ impl Reconfig {
     pub(super) fn own_line_remedy(self, id: u8) -> String {
         match self.enabled {
             true => format!(
-                "give the number of this server's line; a server that is to join needs its own line beside those of the members: \
-                 add server.{id}=HOST:2888:3888;2181 to its list"
+                "use the ID of this server's entry; a joining server needs its own entry in addition to those of the \
+                 members: add server.{id}=HOST:2888:3888;2181 to its configuration"
             ),
-            false => format!("give the number of this server's line, or add a line server.{id} on every server"),
+            false => format!("use the ID of this server's entry, or add server.{id} on every server"),
         }
     }
 }
@@ -56,24 +56,24 @@ pub(super) fn check_line(line: &Setting, member: &Member, problems: &mut Problem
     let quorum = line.value.split(';').next().unwrap_or_default().to_ascii_lowercase();
     let has = |role: &str| quorum.split('|').any(|address| address.trim().ends_with(role));
     let problem = if has(":observer") && has(":participant") {
-        Some(("has both roles at its addresses", "give the server one role at all of its addresses"))
+        Some(("is both a participant and an observer", "use the same role for all of its addresses"))
     } else if Membership::read(&member.zookeeper_line()).is_none() {
-        Some(("has a host that the list of members cannot have", "write hosts with letters, digits and -_.:% alone"))
+        Some(("has invalid characters in its host name", "use only letters, digits and -_.:%"))
     } else {
         None
     };
     if let Some((wrong, remedy)) = problem {
-        problems.refuse(Problem::new(line, format!("{wrong}, which reconfigEnabled=true needs"), remedy));
+        problems.refuse(Problem::new(line, format!("{wrong}, which is not allowed with reconfigEnabled=true"), remedy));
     }
 }
 
-/// Refuses a start beside ZooKeeper's record of a change that it has not completed.
+/// Rejects a start if there is ZooKeeper's record of a change that it has not completed.
 pub(super) fn check_leftover(settings: &Settings, problems: &mut Problems) {
     let Some(path) = settings.inputs().file.as_ref().map(|(path, _)| beside(path, "next")) else { return };
     if path.exists() {
-        let wrong = "ZooKeeper has begun a change of the members, and may not have completed it";
-        let remedy = "start ZooKeeper's servers again until this file is gone, and import their data then; if the server lines in \
-                      use are right without that change, delete the file";
+        let wrong = "ZooKeeper started a membership change, and may not have completed it";
+        let remedy = "restart the ZooKeeper servers, wait until this file is gone, and then import their data; or \
+                      delete the file if the current server.N entries are correct without that change";
         problems.refuse(Problem::at(Source::File { path, line: 1 }, "", wrong, remedy));
     }
 }

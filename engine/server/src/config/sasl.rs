@@ -1,4 +1,4 @@
-//! SASL for clients: their logins, and their names in access lists.
+//! SASL for clients: their logins, and their names in ACLs.
 
 use super::jaas::{self, Module};
 use super::key_type::list;
@@ -22,7 +22,7 @@ pub struct Sasl {
     pub logins: Logins,
     /// Users who may do everything.
     pub super_users: Vec<String>,
-    /// Name that stands for every user in access lists.
+    /// Name that stands for every user in ACLs.
     pub any_user: Option<String>,
     /// A client whose login fails stays connected, without a SASL identity.
     pub allow_failed: bool,
@@ -68,15 +68,15 @@ pub(super) fn section(settings: &Settings, name: &str) -> Result<Option<Vec<Modu
 
 pub(super) fn section_of_file(path: &Path, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
     let bytes = fs::read(path)
-        .map_err(|error| (format!("cannot be read: {error}"), "give the file with the section Server"))?;
+        .map_err(|error| (format!("cannot be read: {error}"), "specify a JAAS file with a Server section"))?;
     let decoded =
-        properties::decode(&bytes).map_err(|error| (format!("cannot be read: {error}"), "save it as text"))?;
+        properties::decode(&bytes).map_err(|error| (format!("cannot be read: {error}"), "save it as a text file"))?;
     section_of(&decoded.text, name)
 }
 
 fn section_of(text: &str, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
     let sections =
-        jaas::parse(text).map_err(|error| (format!("is no login configuration: {error}"), "mend the file"))?;
+        jaas::parse(text).map_err(|error| (format!("is not a valid JAAS configuration: {error}"), "fix the syntax"))?;
     Ok(sections.into_iter().find(|one| one.name == name).map(|section| section.modules))
 }
 
@@ -87,7 +87,7 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Sasl
     // The server starts without these logins, and then no client can be a SASL user. If sessions need one, `required_schemes`
     // reports the error.
     let mut nobody = |wrong: String, remedy: &str| {
-        let wrong = format!("{wrong}: clients cannot log in by SASL");
+        let wrong = format!("{wrong}: SASL authentication is disabled for clients");
         problems.warn(settings.problem(key, wrong, remedy));
         None
     };
@@ -101,10 +101,10 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Sasl
     let logins = match modules.into_iter().next() {
         Some(Module { class, options }) if class == KERBEROS_MODULE => match ticket_reader(&options) {
             Ok(logins) => logins,
-            Err(missing) => return nobody(format!("names no {missing} in its section {section}"), "add the option"),
+            Err(missing) => return nobody(format!("has no {missing} option in section {section}"), "add the option"),
         },
         Some(Module { class, .. }) if class != DIGEST_MODULE => {
-            return nobody(format!("asks for the Java class {class}"), &format!("use {DIGEST_MODULE}"));
+            return nobody(format!("uses the unsupported login module {class}"), &format!("use {DIGEST_MODULE}"));
         }
         module => {
             let mut users = users(module.map(|module| module.options).unwrap_or_default());
@@ -112,7 +112,7 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Sasl
                 users.insert("super".to_owned(), password.to_owned());
             }
             if users.is_empty() {
-                let wrong = format!("names no user in its section {section}: nobody can log in");
+                let wrong = format!("defines no users in section {section}, so no client can authenticate");
                 let remedy = "add options such as user_app=\"password\"";
                 problems.warn(settings.problem(key, wrong, remedy));
             }
@@ -169,12 +169,16 @@ pub(super) fn required_schemes(settings: &Settings, sasl: bool, problems: &mut P
         return None;
     };
     if schemes.is_empty() {
-        let remedy = "give enforce.auth.schemes, for example enforce.auth.schemes=digest";
-        problems.refuse(settings.problem(key, "needs to know which schemes count", remedy));
+        let remedy = "set enforce.auth.schemes, for example enforce.auth.schemes=digest";
+        problems.refuse(settings.problem(key, "requires a list of authentication schemes", remedy));
     }
     if !sasl && schemes.iter().any(|scheme| scheme == "sasl") {
-        let remedy = "give java.security.auth.login.config=FILE with the users";
-        problems.refuse(settings.problem(key, "would keep every client out, since nobody can log in by SASL", remedy));
+        let remedy = "set java.security.auth.login.config to a JAAS file that defines the users";
+        problems.refuse(settings.problem(
+            key,
+            "would reject every client, because SASL authentication is not configured",
+            remedy,
+        ));
     }
     Some(schemes)
 }
@@ -222,17 +226,17 @@ mod tests {
         let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required principal=\"zookeeper/a@B\"; };";
         for (text, why) in [
             ("Client { a.B required; };", "has no section Server"),
-            ("Server { a.B required; };", "asks for the Java class a.B"),
-            (kerberos, "names no keyTab"),
-            ("Server { a.B required }", "is no login configuration: line 1"),
-            ("a\0b", "cannot be read: there is a zero byte"),
+            ("Server { a.B required; };", "uses the unsupported login module a.B"),
+            (kerberos, "has no keyTab option"),
+            ("Server { a.B required }", "is not a valid JAAS configuration: line 1"),
+            ("a\0b", "cannot be read: found a NUL byte"),
         ] {
             let (config, warnings) = with(text.as_bytes(), "");
             assert!(config.access.sasl.is_none() && !config.access.names_sasl_users);
             assert!(warnings.len() == 1 && warnings[0].contains(why), "{warnings:?}");
         }
         let (config, warnings) = with(format!("Server {{ {DIGEST}; }};").as_bytes(), "");
-        assert!(users(&config).is_empty() && warnings[0].contains("names no user"));
+        assert!(users(&config).is_empty() && warnings[0].contains("defines no users"));
     }
 
     #[test]
@@ -250,7 +254,7 @@ mod tests {
     fn who_must_log_in_can() {
         for text in ["sessionRequireClientSASLAuth=true", "enforce.auth.enabled=true\nenforce.auth.schemes=digest,sasl"]
         {
-            assert!(refused(&format!("dataDir=/d\n{text}"))[0].contains("would keep every client out"), "{text}");
+            assert!(refused(&format!("dataDir=/d\n{text}"))[0].contains("would reject every client"), "{text}");
         }
         let text = format!("Server {{ {DIGEST} user_a=b; }};");
         let both = "sessionRequireClientSASLAuth=true\nenforce.auth.enabled=true\nenforce.auth.schemes=digest";

@@ -1,4 +1,4 @@
-//! Resolves the value in force of each setting: flag over environment over file over flags for Java over default.
+//! Resolves the effective value of each setting: flag over environment over file over flags for Java over default.
 
 use super::key_type::{ENV_PREFIX, Effect, Fallback, Group, Key, Kind, parse_int};
 use super::membership::{Address, bare_host};
@@ -82,7 +82,7 @@ pub struct Inputs {
     pub flags: Vec<(String, String, String)>,
 }
 
-/// Values in force.
+/// Effective values.
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
     exact: BTreeMap<&'static str, Setting>,
@@ -106,8 +106,9 @@ impl Settings {
     fn check_places(&self, problems: &mut Problems) {
         for given in self.exact.values().filter(|given| matches!(given.source, Source::Java(_))) {
             if matches!(zookeeper::find(&given.name), Some((Place::File, _))) {
-                let wrong = "counts here, while ZooKeeper takes this setting from its file alone";
-                problems.warn(Problem::new(given, wrong, "move it to the file if it is meant, or remove it"));
+                let wrong =
+                    "takes effect in Ringkeeper, but ZooKeeper reads this setting only from the configuration file";
+                problems.warn(Problem::new(given, wrong, "move it to the file if it is intended, or remove it"));
             }
         }
     }
@@ -129,8 +130,12 @@ impl Settings {
             return unknown(&given, problems);
         };
         if key.secret && matches!(given.source, Source::Flag(_)) {
-            let wrong = "is visible to every user of the machine on the command line";
-            problems.warn(Problem::new(&given, wrong, "give it in the file or in the environment"));
+            let wrong = "is a secret on the command line, where every user of the machine can see it";
+            problems.warn(Problem::new(
+                &given,
+                wrong,
+                "set it in the configuration file or in an environment variable",
+            ));
         }
         let Some(given) = check_value(given, key, problems) else { return };
         check_effect(&given, key, problems);
@@ -142,10 +147,10 @@ impl Settings {
         };
         let Some(before) = before.filter(|before| same_layer(&before.source, &given.source)) else { return };
         if key.name == keys::SERVER.name && before.value != given.value {
-            let wrong = format!("has the number of another line ({})", before.source);
-            problems.refuse(Problem::new(&given, wrong, "give each server a number of its own"));
+            let wrong = format!("has the same server ID as another entry ({})", before.source);
+            problems.refuse(Problem::new(&given, wrong, "give each server a unique ID"));
         } else {
-            let wrong = format!("is given twice; {} is overruled", before.source);
+            let wrong = format!("is set twice, and overrides {}", before.source);
             problems.warn(Problem::new(&given, wrong, "keep one of them"));
         }
     }
@@ -171,7 +176,7 @@ impl Settings {
         self.exact.insert(key.name, Setting { name: key.name.to_owned(), value, source });
     }
 
-    /// Returns the value in force as text; `None` if the setting is unset.
+    /// Returns the effective value as text; `None` if the setting is unset.
     pub fn text(&self, key: &Key) -> Option<&str> {
         match (self.given(key), key.default) {
             (Some(setting), _) => Some(&setting.value),
@@ -180,18 +185,18 @@ impl Settings {
         }
     }
 
-    /// Returns the value in force of a whole number that has a default.
+    /// Returns the effective value of an integer that has a default.
     pub fn int(&self, key: &Key) -> i64 {
         assert!(matches!(key.kind, Kind::Int { .. }), "{} is not a number", key.name);
         self.text(key).and_then(parse_int).expect("given numbers and defaults were checked against the table")
     }
 
-    /// Returns the value in force of a number that cannot be negative.
+    /// Returns the effective value of a number that cannot be negative.
     pub fn size(&self, key: &Key) -> u64 {
         u64::try_from(self.int(key)).expect("the table's minimum for this key is not negative")
     }
 
-    /// Returns the value in force of a number that the table bounds to 32 bits.
+    /// Returns the effective value of a number that the table bounds to 32 bits.
     pub(super) fn count(&self, key: &Key) -> u32 {
         u32::try_from(self.int(key)).expect("the table bounds this key to 32 bits")
     }
@@ -205,7 +210,7 @@ impl Settings {
         Address { host: self.text(host).map(bare_host), port }
     }
 
-    /// Returns true if the value in force is this word, in any case.
+    /// Returns true if the effective value is this word, in any case.
     pub(super) fn is(&self, key: &Key, word: &str) -> bool {
         self.text(key).is_some_and(|text| text.eq_ignore_ascii_case(word))
     }
@@ -221,18 +226,18 @@ impl Settings {
         self.given(key).map(|given| Problem::new(given, wrong, remedy))
     }
 
-    /// Returns every setting that has an effect, with its value in force (secrets masked) and its source.
+    /// Returns every setting that has an effect, with its effective value (secrets masked) and its source.
     pub fn effective(&self) -> Vec<Setting> {
         let exact = keys::HONOURED.iter().filter(|key| !key.family).map(|key| self.show(key));
         exact.chain(self.members.values().cloned()).collect()
     }
 
-    /// Returns a setting with its source and the value in force, for messages.
+    /// Returns a setting with its source and the effective value, for messages.
     pub fn named(&self, key: &Key) -> String {
         self.show(key).to_string()
     }
 
-    /// Returns the value in force for messages; secrets are masked.
+    /// Returns the effective value for messages; secrets are masked.
     pub(super) fn shown(&self, key: &Key) -> String {
         let value = match self.text(key) {
             Some(_) if key.secret => "(set, not shown)",
@@ -317,7 +322,7 @@ fn check_effect(given: &Setting, key: &Key, problems: &mut Problems) {
         Effect::Ignored(why) => problems.warn(Problem::new(given, format!("has no effect: {why}"), "")),
         Effect::Planned(why) => problems.warn(Problem::new(given, format!("has no effect yet: {why}"), "")),
         Effect::Refused(why) => {
-            problems.refuse(Problem::new(given, format!("cannot be honoured: {why}"), "remove the setting"));
+            problems.refuse(Problem::new(given, format!("is not supported: {why}"), "remove the setting"));
         }
     }
 }
@@ -328,16 +333,16 @@ fn remedy(key: &Key) -> String {
         "" => String::new(),
         example => format!(", for example {}={example}", key.name),
     };
-    format!("give {}{unit}{example}", key.validity())
+    format!("expected {}{unit}{example}", key.validity())
 }
 
-/// A setting whose value in force would change. Secrets are masked.
+/// A setting whose effective value would change. Secrets are masked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     pub name: String,
-    /// The value in force.
+    /// The effective value.
     pub before: String,
-    /// The value that is configured now; it is not in force yet.
+    /// The value that is configured now; it is not applied yet.
     pub after: String,
     /// A running server applies the change; otherwise it needs a restart.
     pub live: bool,

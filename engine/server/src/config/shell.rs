@@ -356,7 +356,7 @@ fn read_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) 
                 read.push(path);
             }
             Err(wrong) => {
-                let remedy = "make it readable for the server if there are settings in it, or remove it";
+                let remedy = "make it readable by the server if it contains settings, or remove it";
                 problems.warn(Problem::at(Source::File { path, line: 1 }, "", wrong, remedy));
             }
         }
@@ -389,11 +389,14 @@ fn property(word: &Word, written: &str, problems: &mut Problems) -> Option<Setti
         None
     };
     if matches!(place, Some(Place::File | Place::Property)) {
-        return lost("has no effect, as in ZooKeeper, which reads another name", &format!("write -Dzookeeper.{name}"));
+        return lost(
+            "has no effect without the zookeeper. prefix, as in ZooKeeper",
+            &format!("use -Dzookeeper.{name}"),
+        );
     }
     if !word.certain {
-        let wrong = "does not count: only a shell could tell its value, and scripts are read here, not run";
-        return lost(wrong, "write the value itself, or give it in the configuration file");
+        let wrong = "is ignored: its value depends on running the script, and scripts are only parsed";
+        return lost(wrong, "use a literal value, or set it in the configuration file");
     }
     Some(Setting { name: name.to_owned(), value: value.trim().to_owned(), source })
 }

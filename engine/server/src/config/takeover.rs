@@ -31,7 +31,8 @@ impl fmt::Display for Origin {
 pub(super) fn build(settings: &Settings, admin: &Admin, problems: &mut Problems) -> Vec<Origin> {
     let from = settings.text(&keys::TAKEOVER_FROM).and_then(|text| parse(text).ok()).unwrap_or_default();
     if !from.is_empty() && admin.listen.is_none() {
-        let wrong = "copies, but cannot take over: `ringkeeper takeover` speaks to the admin server, which is off";
+        let wrong = "can copy the data but not complete the takeover: `ringkeeper takeover` needs the admin server, \
+                     which is disabled";
         problems.warn(settings.problem(&keys::TAKEOVER_FROM, wrong, "add admin.serverPort=8080"));
     }
     from
@@ -45,11 +46,11 @@ pub(super) fn check(text: &str) -> Result<(), String> {
 pub fn parse(text: &str) -> Result<Vec<Origin>, String> {
     let servers = text.split([',', ' ', '\t', '\n']).filter(|server| !server.is_empty());
     let servers: Vec<Origin> = servers.map(origin).collect::<Result<_, _>>()?;
-    if servers.is_empty() { Err("names no server".to_owned()) } else { Ok(servers) }
+    if servers.is_empty() { Err("lists no servers".to_owned()) } else { Ok(servers) }
 }
 
 fn origin(text: &str) -> Result<Origin, String> {
-    let wrong = || format!("has {text:?}, which is no address of the form host:2888:3888");
+    let wrong = || format!("contains {text:?}, which is not of the form host:2888:3888");
     let bare = text.rsplit_once('=').map_or(text, |(_, address)| address);
     let bare = bare.split([';', '|']).next().unwrap_or_default();
     let (host, ports) = match bare.strip_prefix('[') {

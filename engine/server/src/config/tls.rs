@@ -67,8 +67,8 @@ impl Whom {
         match self {
             Whom::Clients => "clients",
             Whom::Servers => "servers",
-            Whom::Admin => "those who ask the admin server",
-            Whom::Metrics => "those who ask for metrics",
+            Whom::Admin => "admin server clients",
+            Whom::Metrics => "metrics clients",
         }
     }
 }
@@ -88,8 +88,8 @@ impl PeerTls {
     pub(super) const fn role(&self) -> &'static str {
         match (self.dial, self.or_plain) {
             (true, false) => " (TLS)",
-            (true, true) => " (TLS, or without from those that connect)",
-            (false, _) => " (without TLS, or with it from those that connect)",
+            (true, true) => " (TLS, also accepts plaintext)",
+            (false, _) => " (plaintext, also accepts TLS)",
         }
     }
 }
@@ -152,8 +152,12 @@ pub(super) fn for_servers(settings: &mut Settings, problems: &mut Problems) -> O
     }
     let tls = build(settings, Whom::Servers, problems)?;
     if tls.client_auth != ClientAuth::Need {
-        let wrong = "lets whoever reaches the port for other servers pretend to be one of them";
-        problems.warn(settings.problem(&keys::QUORUM_CLIENT_AUTH, wrong, "give every server a certificate"));
+        let wrong = "lets anyone who can reach the quorum port impersonate a server";
+        problems.warn(settings.problem(
+            &keys::QUORUM_CLIENT_AUTH,
+            wrong,
+            "give every server a certificate, and set it to need",
+        ));
     }
     Some(PeerTls { tls, dial: settings.is_on(&keys::SSL_QUORUM), or_plain: settings.is_on(&keys::PORT_UNIFICATION) })
 }
@@ -197,27 +201,28 @@ pub(super) fn build(settings: &Settings, whom: Whom, problems: &mut Problems) ->
     let key_store = store(settings, &format!("{prefix}keyStore"), problems);
     if key_store.is_none() {
         let remedy = format!(
-            "give {prefix}keyStore.location=FILE: the certificates, the server's own first, and its key, in PEM"
+            "set {prefix}keyStore.location to a PEM file with the certificate chain (the server's own certificate \
+             first) and the private key"
         );
-        problems.refuse(settings.problem(key, "needs the server's key and certificate", remedy));
+        problems.refuse(settings.problem(key, "requires the server's key and certificate", remedy));
     }
     let trust_store = store(settings, &format!("{prefix}trustStore"), problems);
     // Each server connects to the others and must verify their certificates.
     if trust_store.is_none() && (client_auth != ClientAuth::None || whom == Whom::Servers) {
         let (they, or) = match whom {
-            Whom::Clients => ("clients", ", or ssl.clientAuth=none if clients need no certificates"),
+            Whom::Clients => ("clients", ", or set ssl.clientAuth=none if clients do not need certificates"),
             Whom::Servers => ("the other servers", ""),
-            Whom::Admin => ("those who ask", ", or admin.needClientAuth=false if they need no certificates"),
+            Whom::Admin => {
+                ("admin server clients", ", or set admin.needClientAuth=false if they do not need certificates")
+            }
             Whom::Metrics => {
                 let both = "metricsProvider.ssl.need.client.auth=false and metricsProvider.ssl.want.client.auth=false";
                 return missing_metrics_trust(settings, key, both, problems);
             }
         };
-        let wrong = format!("needs to know whose certificates {they} may have");
-        let remedy = format!(
-            "give {prefix}trustStore.location=FILE with the certificates of the authorities that stand for {}, in PEM{or}",
-            whom.name()
-        );
+        let wrong = format!("requires a trust store to verify the certificates of {they}");
+        let remedy =
+            format!("set {prefix}trustStore.location to a PEM file with the CA certificates for {}{or}", whom.name());
         problems.refuse(settings.problem(key, wrong, remedy));
     }
     let (v12, v13) = protocols(settings, prefix, problems);
@@ -244,8 +249,8 @@ pub(super) fn build(settings: &Settings, whom: Whom, problems: &mut Problems) ->
 }
 
 fn missing_metrics_trust(settings: &Settings, key: &Key, both: &str, problems: &mut Problems) -> Option<Tls> {
-    let wrong = "needs to know whose certificates those who ask may have";
-    let remedy = format!("give metricsProvider.ssl.trustStore.location=FILE, or {both} if they need none");
+    let wrong = "requires a trust store to verify the certificates of metrics clients";
+    let remedy = format!("set metricsProvider.ssl.trustStore.location, or set {both} if they do not need certificates");
     problems.refuse(settings.problem(key, wrong, remedy));
     None
 }
@@ -284,7 +289,7 @@ fn store(settings: &Settings, name: &str, problems: &mut Problems) -> Option<Sto
     // The content of the file tells the other formats apart.
     if settings.is(row("type"), "BCFKS") {
         let remedy = format!("{CONVERT} -srcstoretype BCFKS, with the options that name its provider");
-        problems.refuse(settings.problem(row("type"), "is a format that only Bouncy Castle reads", remedy));
+        problems.refuse(settings.problem(row("type"), "is a Bouncy Castle format, which is not supported", remedy));
     }
     let path = PathBuf::from(settings.text(row("location"))?);
     let text = |what| settings.text(row(what)).filter(|text| !text.is_empty());
@@ -305,12 +310,12 @@ fn protocols(settings: &Settings, prefix: &str, problems: &mut Problems) -> (boo
     let is_known = |version: &&str| ["TLSv1.2", "TLSv1.3"].iter().any(|known| known.eq_ignore_ascii_case(version));
     let (known, others): (Vec<&str>, Vec<&str>) = list(&given.value).partition(is_known);
     if !others.is_empty() {
-        let wrong = format!("asks for {}, which is not spoken: only TLSv1.2 and TLSv1.3 are", others.join(", "));
+        let wrong = format!("includes {}, which is ignored: only TLSv1.2 and TLSv1.3 are supported", others.join(", "));
         problems.warn(Problem::new(given, wrong, ""));
     }
     if known.is_empty() {
-        let remedy = "give TLSv1.3, TLSv1.2 or both: older versions can be broken";
-        problems.refuse(Problem::new(given, "leaves no protocol that is spoken here", remedy));
+        let remedy = "use TLSv1.3, TLSv1.2 or both: older versions are insecure";
+        problems.refuse(Problem::new(given, "enables no supported TLS version", remedy));
     }
     let v13 = known.iter().any(|version| version.ends_with('3'));
     (known.iter().any(|version| version.ends_with('2')) || (v13 && enabled.is_none()), v13)
@@ -360,13 +365,13 @@ mod tests {
         let stores = STORES.replace("secureClientPort=2281", "client.portUnification=true");
         let (config, _) = valid(&format!("dataDir=/d\n{stores}"));
         assert!(config.clients.plain && config.clients.unified && config.tls.is_some());
-        assert!(refused(&format!("dataDir=/d\n{STORES}clientPort=2281"))[0].contains("is clientPort too"));
+        assert!(refused(&format!("dataDir=/d\n{STORES}clientPort=2281"))[0].contains("is the same as clientPort"));
     }
 
     #[test]
     fn what_is_missing_is_said() {
         let errors = refused("dataDir=/d\nsecureClientPort=2281").join("; ");
-        assert!(errors.contains("needs the server's key") && errors.contains("ssl.clientAuth=none"), "{errors}");
+        assert!(errors.contains("requires the server's key") && errors.contains("ssl.clientAuth=none"), "{errors}");
         let errors = refused("dataDir=/d\nsecureClientPort=2281\nssl.clientAuth=none");
         assert_eq!(errors.len(), 1, "{errors:?}");
     }
@@ -383,13 +388,13 @@ mod tests {
         assert_eq!(spoken("ssl.enabledProtocols=TLSv1.3"), ((false, true), 0));
         assert_eq!(spoken("ssl.enabledProtocols=TLSv1.1,TLSv1.2"), ((true, false), 1));
         let errors = refused(&format!("dataDir=/d\n{STORES}ssl.enabledProtocols=TLSv1.1"));
-        assert!(errors[0].contains("no protocol"), "{errors:?}");
+        assert!(errors[0].contains("no supported TLS version"), "{errors:?}");
     }
 
     #[test]
     fn what_would_check_less_than_asked_for_is_refused() {
         for text in ["ssl.authProvider=mine", "ssl.allowReverseDnsLookup=true", "ssl.context.supplier.class=x"] {
-            assert!(refused(&format!("dataDir=/d\n{STORES}{text}"))[0].contains("cannot be honoured"), "{text}");
+            assert!(refused(&format!("dataDir=/d\n{STORES}{text}"))[0].contains("is not supported"), "{text}");
         }
         let provider = "authProvider.x509=org.apache.zookeeper.server.auth.X509AuthenticationProvider";
         for text in ["ssl.crl=false", "ssl.keyStore.type=PKCS12", "ssl.authProvider=x509", provider] {
@@ -453,7 +458,7 @@ mod tests {
         assert_eq!(spoken("sslQuorum=true\nportUnification=true"), (Some((true, true)), true));
         assert_eq!(spoken("sslQuorum=true"), (Some((true, false)), true));
         let (_, warnings) = valid("dataDir=/d\nsslQuorum=true");
-        assert!(warnings[0].contains("stands alone has no ensemble"), "{warnings:?}");
+        assert!(warnings[0].contains("has no effect on a standalone server"), "{warnings:?}");
     }
 
     #[test]
@@ -467,7 +472,7 @@ mod tests {
         assert_eq!(looked_at("ssl.quorum.clientHostnameVerification=false"), (true, false));
         let only_clients = "ssl.quorum.hostnameVerification=false\nssl.quorum.clientHostnameVerification=true";
         assert_eq!(looked_at(only_clients), (false, true));
-        assert!(peers("sslQuorum=true\nssl.quorum.clientAuth=none").1[0].contains("pretend to be one of them"));
+        assert!(peers("sslQuorum=true\nssl.quorum.clientAuth=none").1[0].contains("impersonate a server"));
     }
 
     #[test]
@@ -477,12 +482,12 @@ mod tests {
             refused(&format!("{text}\nportUnification=true")).join("; ")
         };
         let key = without("keyStore");
-        assert!(key.contains("portUnification=true needs the server's key"), "{key}");
+        assert!(key.contains("portUnification=true requires the server's key"), "{key}");
         assert!(key.contains("ssl.quorum.keyStore"), "{key}");
         let trust = without("trustStore");
-        assert!(trust.contains("the other servers may have"), "{trust}");
+        assert!(trust.contains("the certificates of the other servers"), "{trust}");
         assert!(trust.contains("ssl.quorum.trustStore.location"), "{trust}");
         let said = refused(&format!("{ENSEMBLE}sslQuorum=true\nssl.quorum.context.supplier.class=x"));
-        assert!(said[0].contains("cannot be honoured"), "{said:?}");
+        assert!(said[0].contains("is not supported"), "{said:?}");
     }
 }

@@ -70,7 +70,7 @@ fn data(settings: &mut Settings, problems: &mut Problems) -> Option<Data> {
     let Some(dir) = settings.text(&keys::DATA_DIR).map(PathBuf::from) else {
         let name = keys::DATA_DIR.name;
         if !problems.errors.iter().any(|problem| problem.subject.starts_with(name)) {
-            let remedy = "give --data-dir DIR, or dataDir=DIR in the configuration file";
+            let remedy = "pass --data-dir DIR, or set dataDir=DIR in the configuration file";
             problems.refuse(Problem::at(Source::Default, name, "is not set", remedy));
         }
         return None;
@@ -109,8 +109,8 @@ fn clients(settings: &Settings, problems: &mut Problems) -> Clients {
     let unified = settings.is_on(&keys::CLIENT_PORT_UNIFICATION);
     let plain = secure.is_none() || unified || settings.given(&keys::CLIENT_PORT).is_some();
     if plain && address.port != 0 && secure.as_ref() == Some(&address) {
-        let remedy = "give another port, or client.portUnification=true instead of a second port";
-        problems.refuse(settings.problem(&keys::SECURE_CLIENT_PORT, "is clientPort too", remedy));
+        let remedy = "use a different port, or set client.portUnification=true to accept TLS and plaintext on one port";
+        problems.refuse(settings.problem(&keys::SECURE_CLIENT_PORT, "is the same as clientPort", remedy));
     }
     let keeper = settings.is_on(&keys::KEEPER).then(|| KeeperConfig {
         max_request: settings.count(&keys::MAX_BUFFER),
@@ -138,8 +138,8 @@ fn check_own_ports(settings: &Settings, ensemble: Option<&Ensemble>, problems: &
     // Two addresses of the machine may use the same port.
     let everywhere = settings.given(&keys::CLIENT_PORT_ADDRESS).is_none() || ensemble.listen_on_all;
     if same_port && everywhere {
-        let wrong = format!("is the port for other servers in the line server.{} too", ensemble.id);
-        problems.refuse(settings.problem(&keys::CLIENT_PORT, wrong, "give clients a port of their own"));
+        let wrong = format!("is also the quorum port in server.{}", ensemble.id);
+        problems.refuse(settings.problem(&keys::CLIENT_PORT, wrong, "use a different port for clients"));
     }
 }
 
@@ -156,7 +156,7 @@ fn sessions(settings: &mut Settings, problems: &mut Problems) -> Sessions {
         && let Some(given) = settings.given(&keys::MIN_SESSION_TIMEOUT)
     {
         let wrong = format!("is larger than maxSessionTimeout={}", max_timeout.as_millis());
-        let problem = Problem::new(given, wrong, "raise the one or lower the other");
+        let problem = Problem::new(given, wrong, "adjust one of the two settings");
         // The problem names the source of the setting that was given.
         let place = match (&given.source, settings.given(&keys::MAX_SESSION_TIMEOUT)) {
             (Source::Derived(_), Some(max)) => max.source.clone(),
@@ -181,7 +181,11 @@ fn tree(settings: &Settings) -> TreeRules {
 fn access(settings: &Settings, problems: &mut Problems) -> Access {
     let sasl = sasl::build(settings, problems);
     if settings.is_on(&keys::SKIP_ACL) {
-        problems.warn(settings.problem(&keys::SKIP_ACL, "lets every client do everything", ""));
+        problems.warn(settings.problem(
+            &keys::SKIP_ACL,
+            "disables all ACL checks, so every client has full access",
+            "",
+        ));
     }
     Access {
         super_subject: settings.text(&keys::X509_SUPER_USER).map(str::to_owned),
@@ -211,8 +215,13 @@ fn alternative_name(settings: &Settings, problems: &mut Problems) -> Option<Alte
         group: settings.count(&keys::X509_ID_SAN_GROUP) as usize,
     };
     if regex::Regex::new(&name.extract).is_ok_and(|pattern| name.group >= pattern.captures_len()) {
-        let wrong = format!("is a group that {}={} does not have", keys::X509_ID_SAN_EXTRACT.name, name.extract);
-        problems.refuse(settings.problem(&keys::X509_ID_SAN_GROUP, wrong, "count the opening parentheses"));
+        let wrong =
+            format!("refers to a capture group that {}={} does not have", keys::X509_ID_SAN_EXTRACT.name, name.extract);
+        problems.refuse(settings.problem(
+            &keys::X509_ID_SAN_GROUP,
+            wrong,
+            "groups are numbered by their opening parentheses",
+        ));
     }
     Some(name)
 }
@@ -232,8 +241,8 @@ fn log(settings: &mut Settings, problems: &mut Problems) -> Log {
     };
     const BLOCK: u64 = 4096;
     if settings.int(&keys::LOG_BATCH_MAX_BYTES) > settings.int(&keys::LOG_SEGMENT_BYTES) {
-        let wrong = format!("is more than log.segment.bytes={}", settings.int(&keys::LOG_SEGMENT_BYTES));
-        problems.refuse(settings.problem(&keys::LOG_BATCH_MAX_BYTES, wrong, "raise the one or lower the other"));
+        let wrong = format!("is greater than log.segment.bytes={}", settings.int(&keys::LOG_SEGMENT_BYTES));
+        problems.refuse(settings.problem(&keys::LOG_BATCH_MAX_BYTES, wrong, "adjust one of the two settings"));
     }
     let sync_delay = Duration::from_micros(settings.size(&keys::LOG_SYNC_DELAY));
     if !sync_delay.is_zero() {
@@ -258,8 +267,11 @@ fn durability(settings: &mut Settings, problems: &mut Problems) -> Durability {
     let given = settings.text(&keys::LOG_DURABILITY).and_then(|text| key_type::durability(text).ok());
     if !force {
         let (wrong, remedy) = match given {
-            Some(_) => ("is overruled by log.durability", "remove it"),
-            None => ("lets a crash of the machine lose acknowledged writes", "say log.durability=os if that is meant"),
+            Some(_) => ("is overridden by log.durability", "remove it"),
+            None => (
+                "can lose acknowledged writes if the machine crashes",
+                "set log.durability=os instead if that is intended",
+            ),
         };
         problems.warn(settings.problem(&keys::FORCE_SYNC, wrong, remedy));
     }
@@ -274,7 +286,7 @@ fn durability(settings: &mut Settings, problems: &mut Problems) -> Durability {
 fn snapshots(settings: &Settings, problems: &mut Problems) -> Snapshots {
     let wanted = settings.count(&keys::SNAP_RETAIN_COUNT);
     if wanted < MIN_RETAINED {
-        let wrong = format!("is too few; {MIN_RETAINED} are kept");
+        let wrong = format!("is below the minimum; {MIN_RETAINED} snapshots are kept");
         problems.warn(settings.problem(&keys::SNAP_RETAIN_COUNT, wrong, ""));
     }
     let log_kib = u64::try_from(settings.int(&keys::SNAP_SIZE_LIMIT)).unwrap_or(0);

@@ -6,8 +6,8 @@ use super::settings::Settings;
 pub(super) use ringkeeper_core::zookeeper_settings::names;
 pub(super) use ringkeeper_core::zookeeper_settings::{Place, Takes, find};
 
-/// Returns true if the configuration names ZooKeeper's class for this scheme. With the class for SASL, access lists may name SASL
-/// users even if no client can log in.
+/// Returns true if the configuration names ZooKeeper's class for this scheme. With the class for SASL, ACLs may name
+/// SASL users even if no client can log in.
 pub(super) fn has_provider(settings: &Settings, scheme: &str) -> bool {
     let family = KEYS.iter().find(|key| key.name == "authProvider.").expect("it is in the table");
     let class = format!("{PROVIDERS}{scheme}AuthenticationProvider");
@@ -18,24 +18,28 @@ pub(super) fn has_provider(settings: &Settings, scheme: &str) -> bool {
 // of them, because to ignore them would mislead or weaken security.
 
 const JAVA_THREADS: &str = "it tunes threads and queues of the Java server, which Ringkeeper does not have";
-const JAVA_BATCH: &str = "the log batches by itself; see log.batch.max.bytes and log.batch.max.delay.us";
-const JVM: &str = "there is no Java virtual machine to watch";
-const OWN_FILES: &str = "it describes the Java server's files; Ringkeeper has its own format";
-const OWN_CACHE: &str = "replies are encoded without a cache";
-const OWN_WATCHES: &str = "there is one watch table, without lazy cleaning";
-pub(super) const HEARTBEATS: &str = "a dead or slow peer is found by heartbeats; see ensemble.heartbeat.ms, ensemble.silence.min.ms and ensemble.silence.max.ms";
-const ONE_PORT: &str = "elections go through the quorum port, over the connections that are there anyway";
-const CATCHING_UP: &str = "a server gets what it missed as long as the log has it and a snapshot would not be cheaper; see ensemble.history.bytes";
-const OBSERVERS: &str = "an observer keeps a log and snapshots, as by default in ZooKeeper";
-const JAVA_TLS: &str = "it concerns Java's TLS";
-const KERBEROS: &str = "tickets are read with the key in the key table, which is never renewed";
+const JAVA_BATCH: &str =
+    "the transaction log batches writes automatically; see log.batch.max.bytes and log.batch.max.delay.us";
+const JVM: &str = "there is no JVM to monitor";
+const OWN_FILES: &str = "it applies to ZooKeeper's file format; Ringkeeper has its own";
+const OWN_CACHE: &str = "Ringkeeper does not use ZooKeeper's response cache";
+const OWN_WATCHES: &str = "Ringkeeper has a single watch manager, without lazy cleanup";
+pub(super) const HEARTBEATS: &str = "failed or slow peers are detected by heartbeats; see ensemble.heartbeat.ms, \
+    ensemble.silence.min.ms and ensemble.silence.max.ms";
+const ONE_PORT: &str = "elections use the existing connections on the quorum port";
+const CATCHING_UP: &str = "a lagging server catches up from the transaction log, unless the log is incomplete or a \
+                           snapshot is cheaper; see ensemble.history.bytes";
+const OBSERVERS: &str = "observers always write a transaction log and snapshots, which is ZooKeeper's default";
+const JAVA_TLS: &str = "it applies only to Java's TLS implementation";
+const KERBEROS: &str = "Kerberos tickets are verified with the key in the keytab, which needs no renewal";
 const PROVIDERS: &str = "org.apache.zookeeper.server.auth.";
-const ADMIN: &str = "requests are answered as HTTP/1.1, and addresses are those of connections";
-const THROTTLE: &str = "requests that are too many wait with their clients, unread, and none grows stale in the server; see globalOutstandingLimit";
-const CLIENTS: &str = "it is a setting of clients";
-const LOGGING: &str = "it is for the log files of the Java server; see logging.level";
-const NOBODYS: &str = "no ZooKeeper from 3.4 on reads it";
-const TOKENS: &str = "connections are throttled by tokens alone; see connection_throttle_tokens";
+const ADMIN: &str = "the admin server always uses HTTP/1.1, and takes the client address from the connection";
+const THROTTLE: &str = "the server applies backpressure by not reading excess requests, so none becomes stale in a \
+                        queue; see globalOutstandingLimit";
+const CLIENTS: &str = "it is a client-side setting";
+const LOGGING: &str = "it configures logging in the Java server; see logging.level";
+const NOBODYS: &str = "ZooKeeper 3.4 and later do not read it either";
+const TOKENS: &str = "connections are throttled only by a token bucket; see connection_throttle_tokens";
 
 const fn text(name: &'static str) -> Key {
     Key::text(name, Group::Other)
@@ -54,9 +58,12 @@ pub static KEYS: &[Key] = &[
     // Ensemble
     Key::bool("syncEnabled", Group::Ensemble, "true").no_effect(OBSERVERS),
     Key::bool("observer.syncEnabled", Group::Ensemble, "true").no_effect(OBSERVERS),
-    ensemble("electionAlg").or("3").no_effect("there is one way to elect a leader"),
-    ensemble("connectToLearnerMasterLimit").no_effect("servers are connected to each other all the time, whoever leads"),
-    ensemble("multiAddress.").for_all().no_effect("addresses behind | in a server line are used without a switch"),
+    ensemble("electionAlg").or("3").no_effect("there is only one election algorithm"),
+    ensemble("connectToLearnerMasterLimit")
+        .no_effect("servers stay connected to each other regardless of which one is the leader"),
+    ensemble("multiAddress.")
+        .for_all()
+        .no_effect("multiple addresses in a server.N entry (separated by |) are always enabled"),
     ensemble("cnxTimeout").no_effect(HEARTBEATS),
     ensemble("electionPortBindRetry").no_effect(ONE_PORT),
     ensemble("quorumCnxnTimeoutMs").no_effect(HEARTBEATS),
@@ -72,50 +79,68 @@ pub static KEYS: &[Key] = &[
     ensemble("fastleader.").for_all().no_effect(HEARTBEATS),
     ensemble("quorum.cnxn.threads.size").no_effect(JAVA_THREADS),
     // TLS
-    off_by_default("ssl.quorum.allowReverseDnsLookup").no_effect("certificates of servers are compared with the hosts in the server lines"),
-    text("ssl.quorum.context.supplier.class").refused("it names a Java class, and whom that class trusts is not known here"),
+    off_by_default("ssl.quorum.allowReverseDnsLookup")
+        .no_effect("server certificates are matched against the hosts in the server.N entries"),
+    text("ssl.quorum.context.supplier.class")
+        .refused("it names a Java class, whose trust rules Ringkeeper cannot apply"),
     text("ssl.quorum.").for_all().no_effect(JAVA_TLS),
-    off_by_default("ssl.allowReverseDnsLookup").refused("only addresses in certificates are compared, which is stricter: clients whose certificates have names would be turned away"),
-    text("ssl.authProvider").or("x509").refused("certificates are checked by the trust store alone; clients that another provider keeps away would be admitted"),
-    text("ssl.context.supplier.class").refused("it names a Java class, and whom that class trusts is not known here"),
-    off_by_default("ssl.hostnameVerification").or("true").no_effect("it is for whoever connects: clients check the server's name"),
+    off_by_default("ssl.allowReverseDnsLookup").refused(
+        "only IP addresses in client certificates are matched, which \
+                    is stricter: clients whose certificates contain only host names would be rejected",
+    ),
+    text("ssl.authProvider").or("x509").refused(
+        "certificates are verified only against the trust store, so clients \
+          that a custom provider rejects would be accepted",
+    ),
+    text("ssl.context.supplier.class").refused("it names a Java class, whose trust rules Ringkeeper cannot apply"),
+    off_by_default("ssl.hostnameVerification")
+        .or("true")
+        .no_effect("it is a client-side setting: clients verify the server's host name"),
     text("ssl.handshakeDetectionTimeoutMillis").no_effect("see ssl.handshake.timeout.ms"),
     text("ssl.").for_all().no_effect(JAVA_TLS),
     off_by_default("fips-mode").or("true").no_effect("it selects Java's TLS provider"),
     text("netty.").for_all().no_effect(JAVA_THREADS),
     // SASL and other identities
     text("quorum.auth.").for_all().no_effect(NOBODYS),
-    text("authProvider.x509").or("org.apache.zookeeper.server.auth.X509AuthenticationProvider").refused("only the subject of a certificate is an identity; access granted or refused by another provider would be lost"),
-    text("authProvider.").for_all().refused("only the schemes world, auth, digest, ensemble, ip, sasl and x509 are available; access granted or refused by another provider would be lost"),
+    text("authProvider.x509").or("org.apache.zookeeper.server.auth.X509AuthenticationProvider").refused(
+        "only the built-in x509 provider is supported, so the access decisions of a custom provider would not apply",
+    ),
+    text("authProvider.").for_all().refused(
+        "only the schemes world, auth, digest, ensemble, ip, sasl and x509 are \
+          supported, so the access decisions of a custom provider would not apply",
+    ),
     text("requireKerberosConfig").no_effect(KERBEROS),
     text("kinit").no_effect(KERBEROS),
     text("kerberos.").for_all().no_effect(KERBEROS),
     text("jaasLoginRenew").no_effect(KERBEROS),
     off_by_default("IPAuthenticationProvider.usexforwardedfor").planned(ADMIN),
-    off_by_default("enableEagerACLCheck").planned("ACLs are checked when a request is ordered, with the same result but later than in an ensemble with eager checks"),
+    off_by_default("enableEagerACLCheck").planned(
+        "ACLs are checked when the leader orders a request, which has the \
+                    same result as an eager check but happens later",
+    ),
     text("audit.impl.class").no_effect("it names a Java class"),
     // Log and snapshots
-    text("preAllocSize").no_effect("log files have a fixed size; see log.segment.bytes"),
-    text("txnLogSizeLimitInKb").no_effect("log files have a fixed size; see log.segment.bytes"),
+    text("preAllocSize").no_effect("transaction log segments have a fixed size; see log.segment.bytes"),
+    text("txnLogSizeLimitInKb").no_effect("transaction log segments have a fixed size; see log.segment.bytes"),
     text("flushDelay").no_effect(JAVA_BATCH),
     text("maxBatchSize").no_effect(JAVA_BATCH),
     text("maxWriteQueuePollTime").no_effect(JAVA_BATCH),
     text("snapshot.compression.method").no_effect("snapshots are always compressed with zstd; see snapshot.zstd.level"),
     text("snapshot.trust.empty").no_effect(OWN_FILES),
-    text("digest.enabled").no_effect("the digest of the tree is always kept"),
+    text("digest.enabled").no_effect("the digest of the znode tree is always maintained"),
     text("closeSessionTxn.enabled").no_effect(OWN_FILES),
     text("serializeLastProcessedZxid.enabled").no_effect(OWN_FILES),
-    text("db.autocreate").or("true").planned("an empty directory always starts an empty tree"),
-    off_by_default("emulate353TTLNodes").refused("the ids of ZooKeeper 3.5.3's nodes with a time to live are not known here"),
+    text("db.autocreate").or("true").planned("a server with an empty data directory always starts with an empty tree"),
+    off_by_default("emulate353TTLNodes").refused("the TTL znode IDs of ZooKeeper 3.5.3 are not supported"),
     text("testingonly.initialZxid").no_effect("it is for tests of the Java server"),
     // Limits and throttles
-    text("jute.maxbuffer.extrasize").no_effect("it is slack for reading the Java server's own files"),
+    text("jute.maxbuffer.extrasize").no_effect("it is extra buffer space for reading ZooKeeper's own files"),
     text("request_throttle_").for_all().no_effect(THROTTLE),
     text("request_stale_").for_all().no_effect(THROTTLE),
     text("request_throttler.").for_all().no_effect(THROTTLE),
     text("throttled_op_wait_time").no_effect(THROTTLE),
     text("connection_throttle_").for_all().no_effect(TOKENS),
-    off_by_default("tcpKeepAlive").no_effect("heartbeats find dead connections between servers"),
+    off_by_default("tcpKeepAlive").no_effect("heartbeats detect dead connections between servers"),
     // Internals of the Java server
     text("maxResponseCacheSize").no_effect(OWN_CACHE),
     text("maxGetChildrenResponseCacheSize").no_effect(OWN_CACHE),
@@ -129,8 +154,8 @@ pub static KEYS: &[Key] = &[
     text("serverCnxnFactory").no_effect("it names a Java class"),
     text("intBufferStartingSizeBytes").no_effect(JAVA_THREADS),
     text("jvm.pause.").for_all().no_effect(JVM),
-    text("pathStats.").for_all().no_effect("there are no statistics by path"),
-    text("messageTracker.").for_all().no_effect("there is no ring of past messages"),
+    text("pathStats.").for_all().no_effect("Ringkeeper does not implement ZooKeeper's per-path statistics"),
+    text("messageTracker.").for_all().no_effect("Ringkeeper keeps no buffer of past quorum messages"),
     text("globalSessionMetrics").no_effect("all sessions are counted"),
     // Settings of clients and of log files that appear in server configurations
     text("client.secure").no_effect(CLIENTS),

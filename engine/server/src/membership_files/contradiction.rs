@@ -40,8 +40,10 @@ impl Configured {
             return None;
         }
         Some(format!(
-            "{}: the configured members are not those of the ensemble, and do not count: the data decides. Configured: {}. Members: \
-             {}. To change the members, use `ringkeeper cli reconfig -add LINES -remove IDS` (needs reconfigEnabled=true)",
+            "{}: the configured server.N entries differ from the ensemble's membership and are ignored: the replicated \
+             membership takes precedence. Configured: {}. Actual: \
+             {}. To change the membership, use `ringkeeper cli reconfig -add ENTRIES -remove IDS` (requires \
+             reconfigEnabled=true)",
             self.source,
             shown(configured()),
             shown(members.members()),

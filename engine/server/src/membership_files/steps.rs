@@ -83,7 +83,7 @@ fn check(inputs: &Inputs, members: &Membership) -> io::Result<()> {
     let is_listed = |own: u8, id: ServerId| id.0 != own || members.get(id).is_some();
     match read {
         Some((own, read)) if read.members().filter(|(id, _)| is_listed(own, *id)).eq(members.members()) => Ok(()),
-        _ => Err(refused("other settings change the list of members".to_owned())),
+        _ => Err(refused("other settings override the member list".to_owned())),
     }
 }
 
@@ -102,7 +102,7 @@ pub(super) fn obstacle(path: &Path) -> Option<&'static str> {
     if metadata.is_symlink() {
         Some("is a symbolic link")
     } else if is_mounted() {
-        Some("is mounted by itself")
+        Some("is a mount point")
     } else if !is_writable(path, Access::WRITE_OK) {
         Some("is not writable")
     } else if !is_writable(directory, Access::WRITE_OK | Access::EXEC_OK) {

@@ -223,10 +223,12 @@ fn configured_members_are_compared_with_those_of_the_ensemble() {
     let warning = told(&config, "server.1=a:2888:3888;2181\nserver.3=c:1:2", 7).unwrap();
     assert_eq!(
         warning.replace(place.config.to_str().unwrap(), "zoo.cfg"),
-        "zoo.cfg:2: the configured members are not those of the ensemble, and do not count: the data decides. \
+        "zoo.cfg:2: the configured server.N entries differ from the ensemble's membership and are ignored: the \
+         replicated membership takes precedence. \
          Configured: server.1=a:2888:3888:participant;0.0.0.0:2181, server.2=b:2888:3888:participant;0.0.0.0:2181. \
-         Members: server.1=a:2888:3888:participant;0.0.0.0:2181, server.3=c:1:2:participant. \
-         To change the members, use `ringkeeper cli reconfig -add LINES -remove IDS` (needs reconfigEnabled=true)"
+         Actual: server.1=a:2888:3888:participant;0.0.0.0:2181, server.3=c:1:2:participant. \
+         To change the membership, use `ringkeeper cli reconfig -add ENTRIES -remove IDS` (requires \
+         reconfigEnabled=true)"
     );
     place.writer().write(&members(NEW), Zxid(7));
     let config = place.load();

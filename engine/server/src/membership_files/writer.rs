@@ -65,12 +65,12 @@ impl Writer {
                 None => match self.rewrite(&config, members, version) {
                     Ok(()) => return,
                     Err(error) if is_first => {
-                        tracing::warn!("{shown} stays as it is: {error}; changed members are written to {copies}");
+                        tracing::warn!("cannot update {shown}: {error}; membership changes are written to {copies}");
                     }
                     Err(_) => {}
                 },
                 Some(why) if is_first => {
-                    tracing::info!("{shown} {why}, and stays as it is; changed members are written to {copies}");
+                    tracing::info!("{shown} {why}, so it is not updated; membership changes are written to {copies}");
                 }
                 Some(_) => {}
             }
@@ -79,7 +79,7 @@ impl Writer {
         let name: &OsStr = self.config.as_deref().and_then(Path::file_name).unwrap_or(OsStr::new("zoo.cfg"));
         let path: PathBuf = beside(&self.data_dir.join(name), &version_text(version));
         if let Err(error) = run(&self.steps_for_members(&path, members, version, None)) {
-            tracing::warn!("the members of the ensemble cannot be written to {}: {error}", path.display());
+            tracing::warn!("cannot write the ensemble membership to {}: {error}", path.display());
         }
     }
 
@@ -88,7 +88,7 @@ impl Writer {
         run(&steps)?;
         if !steps.is_empty() {
             let path: PathBuf = beside(config, &version_text(version));
-            tracing::info!("the members of the ensemble are in {}, which {} names", path.display(), config.display());
+            tracing::info!("wrote the ensemble membership to {}, referenced from {}", path.display(), config.display());
         }
         Ok(())
     }
@@ -96,11 +96,11 @@ impl Writer {
     /// Returns the steps to a configuration file that names a file with these members; none if it already does.
     pub(super) fn steps(&self, config: &Path, members: &Membership, version: Zxid) -> io::Result<Vec<Step>> {
         let path: PathBuf = beside(config, &version_text(version));
-        let name: &str = path.to_str().ok_or_else(|| io::Error::other("its path is not in UTF-8"))?;
+        let name: &str = path.to_str().ok_or_else(|| io::Error::other("its path is not valid UTF-8"))?;
         let has_client_address = members.members().any(|(id, member)| id == self.own && member.client.is_some());
         let before: Vec<u8> = fs::read(config)?;
         let after: Vec<u8> = pointing_to(&before, name, has_client_address)
-            .ok_or_else(|| io::Error::other("it has no list of members any more"))?;
+            .ok_or_else(|| io::Error::other("it no longer contains server.N entries or dynamicConfigFile"))?;
 
         let mut steps: Vec<Step> = self.steps_for_members(&path, members, version, Some(config));
         if after == before {

@@ -74,12 +74,16 @@ impl MemoryMeter {
             (false, true) => tracing::error!(
                 used_mib,
                 limit_mib,
-                "memory is short: no new sessions, and no writes that make the tree larger, until some is free; \
-                 delete nodes, give the server more, or see memory.refuse.percent and memory.limit.bytes. Clients on this machine \
-                 still get a few sessions, which can read and delete"
+                "memory pressure: rejecting new sessions and writes that add data until memory is freed; delete \
+                 znodes, give the server more memory, or adjust memory.refuse.percent and memory.limit.bytes. Clients \
+                 on this machine can still open a few sessions to read and delete"
             ),
             (true, false) => {
-                tracing::info!(used_mib, limit_mib, "memory is no longer short: nothing is refused for it")
+                tracing::info!(
+                    used_mib,
+                    limit_mib,
+                    "memory usage is back to normal: accepting new sessions and writes again"
+                )
             }
             _ => {}
         }

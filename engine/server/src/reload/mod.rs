@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Settings in force at one time.
+/// Effective settings at one time.
 #[derive(Debug, Clone)]
 pub(crate) struct Current {
     /// All settings. Those that need a restart have their values from the start.
@@ -197,7 +197,7 @@ impl Follower {
         self.live.memory.measure()
     }
 
-    /// Returns whether memory is short, if that has changed since the last call.
+    /// Returns whether there is memory pressure, if that has changed since the last call.
     pub(crate) fn memory_changed(&self, memory: &Measurement) -> Option<bool> {
         (self.short.replace(memory.short) != memory.short).then_some(memory.short)
     }
@@ -267,16 +267,16 @@ pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String
     [
         said(
             |c| c.connects_throttled,
-            "connections closed: sessions are asked for faster than connection_throttle_tokens allows",
+            "connections closed: session handshakes exceeded the rate limit (connection_throttle_tokens)",
         ),
-        said(|c| c.sessions_refused, "connections closed: the ensemble has sessions.max sessions"),
+        said(|c| c.sessions_refused, "connections closed: the ensemble has reached its session limit (sessions.max)"),
         said(
             |c| c.sessions_refused_for_memory,
-            "connections closed: memory is short (memory.refuse.percent), and no new sessions are opened",
+            "connections closed: new sessions are rejected under memory pressure (memory.refuse.percent)",
         ),
         said(
             |c| c.sessionless_expired,
-            "connections closed: they asked for no session within nio.sessionlessCnxnTimeout",
+            "connections closed: they did not request a session within nio.sessionlessCnxnTimeout",
         ),
         said(
             |c| c.large_requests_rejected,
@@ -284,25 +284,27 @@ pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String
         ),
         said(
             |c| c.watches_refused,
-            "requests refused: they would have set more watches than watches.max, connection.watches.max or \
+            "requests rejected: they would have set more watches than watches.max, connection.watches.max or \
              memory.limit.bytes allows",
         ),
         said(
             |c| c.writes_refused_for_memory,
-            "writes refused: memory is short (memory.refuse.percent) here or at the leader, and the tree may not grow",
+            "writes rejected: they would have added data while this server or the leader is under memory pressure \
+             (memory.refuse.percent)",
         ),
         said(
             |c| c.replies_refused,
-            "reads refused with the error -1: their replies would have been longer than 32 times connection.unsent.bytes, \
-             or too long for the memory that is left (memory.limit.bytes)",
+            "reads rejected with error -1: their responses would have exceeded 32 times connection.unsent.bytes, or \
+             were too large for the remaining memory (memory.limit.bytes)",
         ),
         said(
             |c| c.slow_readers_closed,
-            "connections closed: their undelivered watch events or replies took too much memory (memory.limit.bytes)",
+            "connections closed: their undelivered watch events or responses used too much memory (memory.limit.bytes)",
         ),
         said(
             |c| c.writes_too_long,
-            "writes refused with the error -5: jute.maxbuffer allows them, but a transaction holds 32 MiB at most",
+            "writes rejected with error -5: they are within jute.maxbuffer, but exceed the maximum transaction size of \
+             32 MiB",
         ),
     ]
     .into_iter()
@@ -317,10 +319,10 @@ fn ahead(before: &LimitCounts, now: &LimitCounts) -> Option<String> {
     let times = now.clients_ahead - before.clients_ahead;
     let ClientAhead { peer, seen, applied } = now.last_ahead.filter(|_| times > 0)?;
     Some(format!(
-        "{times} connections closed: their clients have seen newer data than this server has, the last one ({peer}) transaction \
-         {seen}, while {applied} is the newest here; they were connected to a server that is ahead of this one, and go back to \
-         such a one; if all servers turn them away, the data is older than it was: was a directory replaced, or restored from a \
-         backup?"
+        "{times} connections closed: their clients have seen newer data than this server has; the last client ({peer}) \
+         has seen zxid {seen}, but {applied} is the latest here; such clients came from a server that is ahead of this \
+         one, and will reconnect to an up-to-date server; if all servers reject them, the data has been rolled back: \
+         check whether a data directory was replaced or restored from a backup"
     ))
 }
 
@@ -368,7 +370,7 @@ mod tests {
         let told = limit_lines(&before, &now);
         assert_eq!(told.len(), 2, "{told:?}");
         assert!(told[0].starts_with("1 connections closed: the ensemble has"), "{told:?}");
-        assert!(told[1].starts_with("2 requests refused"), "{told:?}");
+        assert!(told[1].starts_with("2 requests rejected"), "{told:?}");
     }
 
     #[test]

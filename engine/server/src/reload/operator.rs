@@ -21,12 +21,12 @@ use std::{fs, io, thread};
 
 /// Pause between two checks.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Interval at which the memory limit is read again. The limit of a control group can change, but rarely does.
+/// Interval at which the memory limit is read again. The limit of a cgroup can change, but rarely does.
 const LIMIT_EVERY: Duration = Duration::from_secs(30);
-/// Interval at which the allocator has to return unused memory while memory is short.
+/// Interval at which the allocator has to return unused memory under memory pressure.
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(10);
 
-/// Time for the executors to apply a change before the log says that it is in force.
+/// Time for the executors to apply a change before the log says that it is active.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Reads the configuration again. The errors of a refused configuration go to the log.
@@ -74,31 +74,32 @@ impl Operator {
     }
 
     fn read_again(&mut self) {
-        tracing::info!("SIGHUP: reading the configuration again");
+        tracing::info!("SIGHUP: reloading the configuration");
         let (config, problems) = match (self.reload)() {
             Ok(loaded) => loaded,
             Err(said) => {
                 said.iter().for_each(|line| tracing::error!("{line}"));
-                return tracing::error!("the configuration is refused; the one in force stays");
+                return tracing::error!("reload failed; keeping the current configuration");
             }
         };
         // The files of TLS come first: if one is unusable, nothing of the configuration changes.
         if let Err(unusable) = self.tls.renew(&config) {
             tracing::error!("{unusable}");
-            return tracing::error!("the configuration is refused; the one in force stays, and its certificate");
+            return tracing::error!("reload failed; keeping the current configuration and TLS certificates");
         }
         problems.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         if let Some(sasl) = self.users.renew(&config) {
             self.live.change(Current { sasl: Some(sasl), ..(*self.live.current()).clone() });
             self.live.wait_until_taken_over(PATIENCE);
-            tracing::info!("clients log in as the file has it now");
+            tracing::info!("reloaded the SASL credentials for clients");
         }
         let running = self.live.current();
         let waiting = self.tls.waiting_for_restart(&config);
         waiting.iter().for_each(|group| {
             let title = group.title();
             tracing::warn!(
-                "{title} begins or ends with a restart: until then the ports stay as they are, and certificates"
+                "{title} cannot be enabled or disabled without a restart; until then, the ports and certificates are \
+                 unchanged"
             );
         });
         let changes = changes(&running.settings, &config.settings, &waiting);
@@ -112,7 +113,7 @@ impl Operator {
     fn take_over(&self, running: &Current, config: Config, waiting: &[Group]) {
         self.door.set_limits(connection_limits(&config.limits, self.descriptors));
         if let Err(error) = self.logging.set_filter(&config.logging.filter) {
-            tracing::error!("logging.level is left as it was: {error}");
+            tracing::error!("cannot apply logging.level, keeping the previous value: {error}");
         }
         let settings = Arc::new(running.settings.with_live_ones_of(&config.settings, waiting));
         self.live.change(Current { settings, limits: config.limits, words: config.words, ..running.clone() });
@@ -124,7 +125,7 @@ fn tell(changes: &[Change]) {
     for change in changes {
         let (name, before, after) = (&change.name, &change.before, &change.after);
         match change.live {
-            true => tracing::info!("{name} is {after} now, instead of {before}"),
+            true => tracing::info!("{name} changed from {before} to {after}"),
             false => tracing::warn!("{name}={after} needs a restart; until then it is {before}"),
         }
     }
@@ -143,7 +144,7 @@ pub(crate) fn connection_limits(limits: &Limits, descriptors: u32) -> Connection
 
 #[derive(Default)]
 struct MemoryWatch {
-    /// Time of the last reading, and the memory of the machine or its control group.
+    /// Time of the last reading, and the memory of the machine or its cgroup.
     found: Option<(Instant, u64)>,
     gave_back: Option<Instant>,
 }

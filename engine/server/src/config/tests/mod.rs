@@ -66,7 +66,7 @@ fn a_data_directory_is_enough() {
     assert_eq!((config.clients.address.port, config.clients.address.host), (2181, None));
     assert_eq!(config.executors, Executors { profile: Profile::Shared, client_cores: 0 });
     let problems = Config::load(&Inputs::default(), 8).unwrap_err();
-    let said = "dataDir is not set; give --data-dir DIR, or dataDir=DIR in the configuration file";
+    let said = "dataDir is not set; pass --data-dir DIR, or set dataDir=DIR in the configuration file";
     assert_eq!(told(&problems.errors), [said]);
 }
 
@@ -97,19 +97,21 @@ fn wrong_values_are_refused_with_place_reason_and_remedy() {
     assert_eq!(
         errors,
         [
-            "zoo.cfg:3: tickTime=2s is not a whole number; give a whole number from 1 to 600000 (ms), for example tickTime=3000",
-            "zoo.cfg:4: clientPort=99999 is more than 65535; give a whole number from 0 to 65535, for example clientPort=2181",
-            "zoo.cfg:5: sslQuorum=1 is neither true nor false; give true or false, for example sslQuorum=false",
-            "zoo.cfg:6: log.durability=never is neither always nor interval:<ms> nor os; \
-         give always | interval:<ms> | os, for example log.durability=always",
-            "zoo.cfg:7: dataLogDir= is empty; give a path, for example dataLogDir=/var/lib/ringkeeper",
+            "zoo.cfg:3: tickTime=2s is not an integer; expected an integer from 1 to 600000 (ms), for example \
+             tickTime=3000",
+            "zoo.cfg:4: clientPort=99999 is greater than 65535; expected an integer from 0 to 65535, for example \
+             clientPort=2181",
+            "zoo.cfg:5: sslQuorum=1 is neither true nor false; expected true or false, for example sslQuorum=false",
+            "zoo.cfg:6: log.durability=never is not a valid durability mode; expected always | interval:<ms> | os, for \
+             example log.durability=always",
+            "zoo.cfg:7: dataLogDir= is empty; expected a path, for example dataLogDir=/var/lib/ringkeeper",
         ]
     );
     assert_eq!(
         refused("dataDir=\\u00"),
         [
             "zoo.cfg:1: `\\u` must be followed by four hexadecimal digits; write a backslash as \\\\",
-            "dataDir is not set; give --data-dir DIR, or dataDir=DIR in the configuration file",
+            "dataDir is not set; pass --data-dir DIR, or set dataDir=DIR in the configuration file",
         ]
     );
 }
@@ -142,7 +144,7 @@ fn the_prefix_of_java_properties_may_stand_or_not() {
 fn the_last_of_two_lines_wins_and_is_warned_about() {
     let (config, warnings) = valid("dataDir=/d\ntickTime=5\nzookeeper.tickTime=6\n");
     assert_eq!(config.sessions.tick, Duration::from_millis(6));
-    assert_eq!(warnings, ["zoo.cfg:3: tickTime=6 is given twice; zoo.cfg:2 is overruled; keep one of them"]);
+    assert_eq!(warnings, ["zoo.cfg:3: tickTime=6 is set twice, and overrides zoo.cfg:2; keep one of them"]);
 }
 
 #[test]
@@ -165,19 +167,21 @@ fn the_profile_decides_how_many_executors_serve_clients() {
 fn settings_that_contradict_each_other() {
     let check = |text: &str, said: &str| assert_eq!(refused(&format!("dataDir=/d\n{text}")), [said]);
     check("maxSessionTimeout=1000", {
-        "zoo.cfg:2: minSessionTimeout=6000 is larger than maxSessionTimeout=1000; raise the one or lower the other"
+        "zoo.cfg:2: minSessionTimeout=6000 is larger than maxSessionTimeout=1000; adjust one of the two settings"
     });
     check("log.segment.bytes=1048576\nlog.batch.max.bytes=2097152", {
-        "zoo.cfg:3: log.batch.max.bytes=2097152 is more than log.segment.bytes=1048576; raise the one or lower the other"
+        "zoo.cfg:3: log.batch.max.bytes=2097152 is greater than log.segment.bytes=1048576; adjust one of the two \
+         settings"
     });
     check("largeRequestMaxBytes=1000\nlargeRequestThreshold=1000", {
-        "zoo.cfg:3: largeRequestThreshold=1000 lets no large request through: largeRequestMaxBytes=1000 is not more; \
-         raise the one or lower the other"
+        "zoo.cfg:3: largeRequestThreshold=1000 would reject every large request, because it is not below \
+         largeRequestMaxBytes=1000; \
+         adjust one of the two settings"
     });
     // A request can be as long as jute.maxbuffer, and no longer.
     for (threshold, acts) in [(8191, true), (8192, false), (8193, false)] {
         let (_, warnings) = valid(&format!("dataDir=/d\njute.maxbuffer=8192\nlargeRequestThreshold={threshold}"));
-        let told = warnings.iter().any(|warning| warning.contains("never acts"));
+        let told = warnings.iter().any(|warning| warning.contains("already rejects such requests"));
         assert_eq!(told, !acts, "{threshold}: {warnings:?}");
     }
 }
@@ -226,7 +230,7 @@ fn force_sync_is_durability_by_another_name() {
     assert!(warnings[0].contains("lose acknowledged writes"), "{warnings:?}");
     let (config, warnings) = valid("dataDir=/d\nforceSync=no\nlog.durability=interval:10");
     assert_eq!(config.log.durability, Durability::Interval(Duration::from_millis(10)));
-    assert!(warnings[0].contains("overruled"), "{warnings:?}");
+    assert!(warnings[0].contains("overridden"), "{warnings:?}");
     let (config, warnings) = valid("dataDir=/d\nforceSync=yes");
     assert_eq!((config.log.durability, warnings.len()), (Durability::Always, 0));
 }
@@ -234,7 +238,7 @@ fn force_sync_is_durability_by_another_name() {
 #[test]
 fn what_would_weaken_security_is_refused_and_the_rest_only_warned_about() {
     for text in ["authProvider.1=x", "ssl.context.supplier.class=x"] {
-        assert!(refused(&format!("dataDir=/d\n{text}"))[0].contains("cannot be honoured"), "{text}");
+        assert!(refused(&format!("dataDir=/d\n{text}"))[0].contains("is not supported"), "{text}");
     }
     for text in ["sslQuorum=false", "peerType=participant", "standaloneEnabled=true", "electionAlg=3"] {
         assert_eq!(valid(&format!("dataDir=/d\n{text}")).1, Vec::<String>::new(), "{text}");
@@ -264,7 +268,10 @@ fn enforced_authentication_needs_schemes() {
     let (config, _) = valid("dataDir=/d\nenforce.auth.schemes=digest");
     assert_eq!(config.access.required_schemes, None);
     let (config, warnings) = valid("dataDir=/d\nskipACL=yes");
-    assert!(config.access.skip_acl && warnings[0].contains("lets every client do everything"), "{warnings:?}");
+    assert!(
+        config.access.skip_acl && warnings[0].contains("disables all ACL checks, so every client has full access"),
+        "{warnings:?}"
+    );
 }
 
 #[test]
@@ -286,7 +293,7 @@ fn zero_means_no_limit_where_zookeeper_says_so() {
         Snapshots { every_transactions: 100_000, every_log_bytes: None, retain: 3, max_rate: None, zstd_level: 1 }
     );
     assert_eq!(config.tree.container_max_never_used, None);
-    assert!(warnings[0].contains("is too few; 3 are kept"), "{warnings:?}");
+    assert!(warnings[0].contains("is below the minimum; 3 snapshots are kept"), "{warnings:?}");
 }
 
 #[test]
@@ -337,11 +344,13 @@ fn values_are_taken_as_zookeeper_takes_them() {
     assert_eq!(
         warnings,
         [
-            "zoo.cfg:6: snapCount=1 counts as 2",
-            "zoo.cfg:7: skipACL=YES counts as no: ZooKeeper knows only `yes`, in small letters; write skipACL=yes if that is meant, or remove it",
-            "zoo.cfg:8: forceSync=No counts as yes: ZooKeeper knows only `no`, in small letters; write forceSync=no if that is meant, or remove it",
-            "zoo.cfg:9: enforceQuota=yes counts as false: nothing but true switches it on, as in ZooKeeper; write true if it is to be on, and false if not",
-            "zoo.cfg:10: 4lw.commands.whitelist=srvr, foo, ruok names what is no four-letter word here: foo",
+            "zoo.cfg:6: snapCount=1 is treated as 2",
+            "zoo.cfg:7: skipACL=YES is treated as no: ZooKeeper recognizes only lowercase `yes`; use skipACL=yes if \
+             that is intended, or remove it",
+            "zoo.cfg:8: forceSync=No is treated as yes: ZooKeeper recognizes only lowercase `no`; use forceSync=no if \
+             that is intended, or remove it",
+            "zoo.cfg:9: enforceQuota=yes is treated as false: as in ZooKeeper, only true enables it; use true or false",
+            "zoo.cfg:10: 4lw.commands.whitelist=srvr, foo, ruok contains unknown four-letter words: foo",
         ]
     );
     // Flags and the server's own variables are taken literally.
@@ -352,8 +361,8 @@ fn values_are_taken_as_zookeeper_takes_them() {
 
 #[test]
 fn comments_and_quotes_are_told_of() {
-    let wrong =
-        "has a comment behind it, which in this format is part of the value; put the comment on a line of its own";
+    let wrong = "has a trailing comment, which the properties format treats as part of the value; \
+                 move the comment to its own line";
     let (config, warnings) = valid("dataDir=/data #the big disk");
     assert_eq!(config.data.dir, PathBuf::from("/data #the big disk"));
     assert_eq!(warnings, [format!("zoo.cfg:1: dataDir=/data #the big disk {wrong}")]);
@@ -361,7 +370,7 @@ fn comments_and_quotes_are_told_of() {
     let servers = "dataDir=/d\nserver.id=2\nserver.1=a:1:2 # first\nserver.2=b:1:2\nserver.3=c:1:2";
     assert_eq!(refused(servers), [format!("zoo.cfg:3: server.1=a:1:2 # first {wrong}")]);
     assert_eq!(valid("dataDir=/d#1").1, Vec::<String>::new());
-    let quotes = "has quotes, which in this format are part of the value; leave them out";
+    let quotes = "has quotes, which the properties format treats as part of the value; remove the quotes";
     assert_eq!(valid("dataDir=\"/d\"").1, [format!("zoo.cfg:1: dataDir=\"/d\" {quotes}")]);
     assert_eq!(refused("dataDir=/d\ntickTime='5'"), [format!("zoo.cfg:2: tickTime='5' {quotes}")]);
 }
@@ -378,7 +387,7 @@ fn any_bytes_can_be_read() {
 
 // Tests files as ZooKeeper's packages, images, charts and roles write them: a server starts with each of them, unchanged.
 
-/// Directory of files with the settings of such products, written anew.
+/// Directory of files with the settings of such products, written from scratch.
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/config/fixtures/samples");
 
 #[test]

@@ -11,8 +11,8 @@ fn flags_for_java_count_less_than_the_file() {
     assert_eq!(
         warnings,
         ["environment SERVER_JVMFLAGS, -Djava.security.auth.login.config: java.security.auth.login.config=/x \
-          cannot be read: No such file or directory (os error 2): clients cannot log in by SASL; \
-          give the file with the section Server"]
+          cannot be read: No such file or directory (os error 2): SASL authentication is disabled for clients; \
+          specify a JAAS file with a Server section"]
     );
     assert_eq!((config.snapshots.every_transactions, config.clients.max_frame), (9, 8192));
     assert_eq!(
@@ -27,7 +27,7 @@ fn the_later_of_two_flags_for_java_wins_as_in_zookeepers_scripts() {
     let env = [("JVMFLAGS", "-Dzookeeper.snapCount=5"), ("SERVER_JVMFLAGS", "-Dzookeeper.snapCount=6")];
     let (config, warnings) = of("dataDir=/d", &env);
     assert_eq!((config.snapshots.every_transactions, warnings.len()), (5, 1));
-    assert!(warnings[0].contains("is given twice"), "{warnings:?}");
+    assert!(warnings[0].contains("is set twice"), "{warnings:?}");
     let (_, warnings) = of("dataDir=/d", &[("JVMFLAGS", "-Dzookeeper.snapcount=5 \"unbalanced")]);
     assert!(warnings[0].ends_with("did you mean snapCount?"), "{warnings:?}");
 }
@@ -65,16 +65,17 @@ fn members_in_a_file_of_their_own() {
     };
     assert_eq!(
         errors(&format!("{lines}tickTime=5"), ""),
-        ["DIR/zoo.cfg.dynamic:5: tickTime does not belong into dynamicConfigFile; move it to the configuration file"]
+        ["DIR/zoo.cfg.dynamic:5: tickTime is not allowed in dynamicConfigFile; move it to the configuration file"]
     );
     assert_eq!(errors(lines, "server.1=x:1:2")[0], {
-        "DIR/zoo.cfg.dynamic:1: server.1 stands in the configuration file too; keep the server lines in one of the two files"
+        "DIR/zoo.cfg.dynamic:1: server.1 is also in the main configuration file; keep the server.N entries in only one \
+         of the two files"
     });
     assert!(
         errors("server.1=a", "").iter().any(|said| said.starts_with("DIR/zoo.cfg.dynamic:1: server.1=a has no port"))
     );
     let empty = with("", "").unwrap().1.warnings;
-    assert!(empty[0].to_string().contains("names no server, so this one stands alone"), "{empty:?}");
+    assert!(empty[0].to_string().contains("has no server.N entries, so this server runs standalone"), "{empty:?}");
     std::fs::remove_file(&path).unwrap();
     let problems = load(&data, &[]).unwrap_err();
     assert!(problems.errors[0].to_string().contains("cannot be read: No such file"), "{problems}");
@@ -83,9 +84,9 @@ fn members_in_a_file_of_their_own() {
 #[test]
 fn two_servers_of_one_number() {
     let wrong =
-        "zoo.cfg:3: server.1=b:1:2 has the number of another line (zoo.cfg:2); give each server a number of its own";
+        "zoo.cfg:3: server.1=b:1:2 has the same server ID as another entry (zoo.cfg:2); give each server a unique ID";
     assert!(refused("dataDir=/d\nserver.1=a:1:2\nserver.1=b:1:2").iter().any(|said| said == wrong));
-    assert!(valid("dataDir=/d\nserver.1=a:1:2\nserver.1=a:1:2").1[0].contains("given twice"));
+    assert!(valid("dataDir=/d\nserver.1=a:1:2\nserver.1=a:1:2").1[0].contains("set twice"));
 }
 
 #[test]
@@ -95,8 +96,8 @@ fn files_that_are_no_text_and_files_of_another_encoding() {
     let errors = read(b"d\0a\0t\0a\0").unwrap_err().errors;
     assert_eq!(
         errors[0].to_string(),
-        "zoo.cfg:1: there is a zero byte: this is not a text file, or it is in UTF-16; \
-         give a text file in UTF-8, with one key=value a line"
+        "zoo.cfg:1: found a NUL byte: this is not a text file, or it is in UTF-16; \
+         use a UTF-8 text file with one key=value per line"
     );
     let (config, problems) = read(b"tickTime=5\ndataDir=/d\xe4t\n").unwrap();
     assert_eq!(config.data.dir, PathBuf::from("/dät"));
@@ -152,11 +153,12 @@ fn flags_for_java_that_do_not_count_are_told_of() {
     assert_eq!(
         warnings,
         [
-            "zookeeper-env.sh:1, -DsnapCount: has no effect, as in ZooKeeper, which reads another name; write -Dzookeeper.snapCount",
-            "zookeeper-env.sh:1, -Dzookeeper.ssl.keyStore.password: does not count: only a shell could tell its value, and scripts are \
-         read here, not run; write the value itself, or give it in the configuration file",
-            "zookeeper-env.sh:1, -Dzookeeper.tickTime: tickTime=7 counts here, while ZooKeeper takes this setting from its file \
-         alone; move it to the file if it is meant, or remove it",
+            "zookeeper-env.sh:1, -DsnapCount: has no effect without the zookeeper. prefix, as in ZooKeeper; use \
+             -Dzookeeper.snapCount",
+            "zookeeper-env.sh:1, -Dzookeeper.ssl.keyStore.password: is ignored: its value depends on running the \
+             script, and scripts are only parsed; use a literal value, or set it in the configuration file",
+            "zookeeper-env.sh:1, -Dzookeeper.tickTime: tickTime=7 takes effect in Ringkeeper, but ZooKeeper reads this \
+             setting only from the configuration file; move it to the file if it is intended, or remove it",
         ]
     );
 }
@@ -188,15 +190,18 @@ fn the_variables_of_zookeepers_images_stand_for_a_file() {
     };
     assert_eq!(bitnami("a:2888:3888::5,b:2888:3888::6,c:2888:3888:observer::7"), Ok(vec![5, 6, 7]));
     let unnumbered = bitnami("a:2888:3888, b:2888:3888; c:2888:3888").unwrap_err();
-    assert!(unnumbered.errors[0].to_string().contains("server.id=5 is not among the servers of the ensemble, 1 2 3"));
+    assert!(unnumbered.errors[0].to_string().contains("server.id=5 is not among the configured server IDs (1 2 3)"));
     let nonsense = bitnami("a b c").unwrap_err();
-    assert!(nonsense.errors[0].to_string().starts_with("environment ZOO_SERVERS: a is no server line"), "{nonsense}");
+    assert!(
+        nonsense.errors[0].to_string().starts_with("environment ZOO_SERVERS: a is not a valid server entry"),
+        "{nonsense}"
+    );
 
     // Members in the server's own variables or flags replace those in `ZOO_SERVERS`.
     let lines = [("server.1", "x:1:2"), ("server.id", "1")];
     assert_eq!(image(&official, &lines).unwrap().0.ensemble, None);
     let sasl = image(&[("ZOO_ENABLE_AUTH", "yes"), ("ZOO_DATA_DIR", "/d")], &[]).unwrap_err();
-    assert!(sasl.to_string().contains("would keep every client out"), "{sasl}");
+    assert!(sasl.to_string().contains("would reject every client"), "{sasl}");
 }
 
 #[test]
@@ -223,7 +228,7 @@ fn users_in_variables_can_log_in() {
     assert!(between.dial && between.required);
     assert!(config.settings.effective().iter().all(|setting| !setting.value.contains("se\"cr")));
     let one_too_many = image(&[env[0], env[2], ("ZOO_SERVER_PASSWORDS", "x")], &[]).unwrap_err();
-    assert!(one_too_many.to_string().contains("names 2 users, and ZOO_SERVER_PASSWORDS has 1"), "{one_too_many}");
+    assert!(one_too_many.to_string().contains("lists 2 users, but ZOO_SERVER_PASSWORDS has 1"), "{one_too_many}");
 }
 
 #[test]
