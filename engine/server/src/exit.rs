@@ -42,22 +42,22 @@ macro_rules! statuses {
 
 // Number, whether a restart can help, and meaning. (Clap exits with `Usage`.)
 statuses! {
-    Stopped = 0, false, "stopped by SIGTERM or SIGINT; for other commands: done";
-    Failed = 1, true, "failed while it ran, or could not start for a reason that is not below";
-    Usage = 2, false, "the command line is not understood";
-    Damaged = 65, false, "stored data is damaged or incomplete";
+    Stopped = 0, false, "stopped by SIGTERM or SIGINT; for other commands: success";
+    Failed = 1, true, "failed while running, or could not start for a reason not listed below";
+    Usage = 2, false, "invalid command line";
+    Damaged = 65, false, "stored data is corrupt or incomplete";
     File = 66, false, "the configuration file cannot be read";
     Name = 68, true, "a host name cannot be resolved";
-    Address = 69, true, "an address cannot be listened on (a port is in use)";
-    Machine = 71, false, "the machine does not offer what is needed (io_uring, locked memory)";
-    Directory = 73, true, "a directory cannot be made, read or written";
+    Address = 69, true, "cannot listen on an address (for example, the port is in use)";
+    Machine = 71, false, "the machine lacks a required feature (io_uring, locked memory)";
+    Directory = 73, true, "a directory cannot be created, read or written";
     InUse = 75, true, "the data directory is in use by another process";
-    Configuration = 78, false, "the configuration is refused";
-    Identity = 79, true, "the number of this server (myid, --id) is missing, wrong or contradicted";
+    Configuration = 78, false, "the configuration is invalid";
+    Identity = 79, true, "the server ID (myid, --id) is missing, invalid or conflicting";
     Foreign = 80, true, "the directory holds the data of another server, another ensemble or ZooKeeper";
     Newer = 81, false, "the data was written by a newer version of Ringkeeper";
     Mismatch = 82, true, "data and transaction log do not belong together, or one of them is missing";
-    Impatient = 130, false, "asked to stop twice, stopped at once";
+    Impatient = 130, false, "stopped immediately by a second stop signal";
 }
 
 impl Status {
@@ -83,7 +83,7 @@ pub fn help() -> String {
 
 /// Returns the statuses as a table for the documentation.
 pub fn table() -> String {
-    let mut text = "| Status | When | Starting again may help |\n|---|---|---|\n".to_owned();
+    let mut text = "| Status | Meaning | Restart may help |\n|---|---|---|\n".to_owned();
     for status in Status::ALL {
         let again = if status.again_helps() { "yes" } else { "no" };
         let _ = writeln!(text, "| {} | {} | {again} |", status.number(), status.meaning());
@@ -123,7 +123,7 @@ pub enum ServerFailed {
     #[error(transparent)]
     Unusable(#[from] Unusable),
     /// A host name of this server cannot be resolved.
-    #[error("{setting} cannot be resolved: {source}; correct the name, or give an address")]
+    #[error("{setting} cannot be resolved: {source}; correct the name, or use an IP address")]
     Resolve {
         /// The setting with its source and value.
         setting: String,
@@ -141,7 +141,7 @@ pub enum ServerFailed {
         source: io::Error,
     },
     /// The server cannot listen on the address of the admin server or of the metrics.
-    #[error("cannot listen on {address} ({key}): {source}; give another port, or leave the setting out")]
+    #[error("cannot listen on {address} ({key}): {source}; choose another port, or remove the setting")]
     ListenHttp {
         /// As configured.
         address: String,
@@ -197,9 +197,9 @@ impl ServerFailed {
 fn listen_remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::AddrInUse => {
-            "another process has the port: end it (`ss -ltnp` tells which it is), or give another port"
+            "another process is using the port: stop it (`ss -ltnp` shows which one), or choose another port"
         }
-        io::ErrorKind::AddrNotAvailable => "the machine has no such address: correct it, or listen on all of them",
+        io::ErrorKind::AddrNotAvailable => "this machine has no such address: correct it, or listen on all addresses",
         io::ErrorKind::PermissionDenied => "ports below 1024 need the capability CAP_NET_BIND_SERVICE",
         _ => "correct the address",
     }
@@ -208,7 +208,7 @@ fn listen_remedy(error: &io::Error) -> &'static str {
 fn storage_failed(error: &OpenError) -> String {
     match error {
         OpenError::Io { source, .. } => format!("{error}; {}", directory::remedy(source)),
-        OpenError::InUse(_) => format!("{error}; end it, or give each server a directory of its own"),
+        OpenError::InUse(_) => format!("{error}; stop that process, or give each server its own directory"),
         _ => error.to_string(),
     }
 }
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn numbers_rise_and_are_told() {
         assert!(Status::ALL.is_sorted_by_key(|status| status.number()));
-        assert!(help().contains("\n   69  an address cannot be listened on"));
+        assert!(help().contains("\n   69  cannot listen on an address"));
         assert!(table().contains("| 75 | the data directory is in use by another process | yes |"));
     }
 }

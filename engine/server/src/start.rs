@@ -61,7 +61,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
     tracing::info!("ringkeeper {}: {}; runtime {name}", version::long(), config.announcement());
     let runtime = chosen?;
     let start = |what| move |source| ServerFailed::Start { what, source };
-    let descriptors = raise_fd_limit().map_err(start("raising the limit of open files"))?;
+    let descriptors = raise_fd_limit().map_err(start("raising the open file limit"))?;
     let Some(config) = directory::until_there(config, &operating.reload)? else { return Ok(()) };
     directory::examine_access(&config)?;
     let tls = Renewals::begin(&config)?;
@@ -95,7 +95,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
         users,
         oracle,
     };
-    operator.start().map_err(start("the operator's thread"))?;
+    operator.start().map_err(start("the configuration reload thread"))?;
     let status = status(&config, live, ports, endpoint.clone(), peer_endpoint.clone());
     let audit = config.audit.as_ref().map(|audit| AuditLog::open(audit, &status.environment.user_name, wall()));
     let audit = audit.transpose().map_err(start("the audit log"))?.map(Arc::new);
@@ -109,7 +109,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
         tracing::info!(
             port = open,
             wanted = wanted.port,
-            "the client port is in use: it is opened when ZooKeeper has ended"
+            "the client port is in use: it will be opened once ZooKeeper has released it"
         );
         status.client_port.open_when_free(wanted.clone()).map_err(start("the client port"))?;
     }
@@ -117,8 +117,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
     let progress = Arc::clone(&status.progress);
     serve_http(&config, &executors, &progress, &status, http)?;
     if config.ensemble.is_some() || config.admin.listen.is_some() {
-        reports::start(Arc::clone(&status), executors.clone())
-            .map_err(start("the thread that reports on this server"))?;
+        reports::start(Arc::clone(&status), executors.clone()).map_err(start("the status reporting thread"))?;
     }
     let sockets = sockets(&config, door, endpoint);
     let ended = executor::run(Plan {
@@ -163,7 +162,7 @@ impl Ports {
                 Speaks::Plain | Speaks::Either => {
                     tracing::info!(port, "listening");
                     if io::stderr().is_terminal() {
-                        tracing::info!("a shell: ringkeeper cli -s localhost:{port}");
+                        tracing::info!("to open a shell, run: ringkeeper cli -s localhost:{port}");
                     }
                     ports.plain = Some(port);
                 }
@@ -269,7 +268,7 @@ fn bind(config: &Config) -> Result<Vec<Listening>, ServerFailed> {
     }
     if let Some(secure) = &clients.secure {
         let rows = (&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS);
-        let socket = bind_one(config, rows, "clients with TLS", secure)?;
+        let socket = bind_one(config, rows, "TLS clients", secure)?;
         listening.push(Listening { socket, speaks: Speaks::Tls });
     }
     Ok(listening)
@@ -359,9 +358,9 @@ fn defects() -> Defects {
         "AckBeforeDurable" => Defect::AckBeforeDurable,
         "NoTruncation" => Defect::NoTruncation,
         "ElectionIgnoresZxid" => Defect::ElectionIgnoresZxid,
-        _ => panic!("PLANTED_DEFECT={name}: this mistake cannot be planted here"),
+        _ => panic!("PLANTED_DEFECT={name}: this bug cannot be injected here"),
     };
-    tracing::warn!("this server makes a mistake on purpose: {name}");
+    tracing::warn!("this server runs with an injected bug, for testing: {name}");
     Defects::planted(defect)
 }
 
@@ -374,7 +373,7 @@ fn defects() -> Defects {
 fn replica(config: &Config, seed: u64) -> ReplicaConfig {
     let (sessions, tree, snapshots) = (&config.sessions, &config.tree, &config.snapshots);
     let plain = Timing::default();
-    // A server that stands alone has no followers, so it keeps no recent transactions in memory.
+    // A standalone server has no followers, so it keeps no recent transactions in memory.
     let alone = ReplicaConfig { seed, history_bytes: 0, ..ReplicaConfig::default() };
     let within = config.ensemble.as_ref().map_or(alone.clone(), |ensemble| ReplicaConfig {
         id: ServerId(ensemble.id),

@@ -20,7 +20,7 @@ pub(crate) struct StorageSettings {
     driver: DriverKind,
     log: LogConfig,
     snapshot: SnapshotConfig,
-    /// Identity to record in the directories; `None` for a server that stands alone.
+    /// Identity to record in the directories; `None` for a standalone server.
     owner: Option<Owner>,
     /// Availability of other servers that can replace damaged data.
     peers: Peers,
@@ -90,7 +90,7 @@ impl StorageSettings {
     fn own(&self) -> Result<(), OpenError> {
         let Some(owner) = &self.owner else { return Ok(()) };
         for dir in [&self.places.data, &self.places.log] {
-            let what = || format!("writing the owner's record in {}", dir.display());
+            let what = || format!("writing the owner file in {}", dir.display());
             owner.record(dir).map_err(|source| OpenError::Io { what: what(), source })?;
         }
         Ok(())
@@ -100,24 +100,26 @@ impl StorageSettings {
     pub(crate) fn advice(&self) -> &'static str {
         match self.peers {
             Peers::None => {
-                "this server stands alone, so nobody else has what is lost: keep its directories, and restore a backup into new ones; \
-                 `ringkeeper restore DATA_DIR NEW_DIR` saves the last good state of them. If they were copied from a running \
-                 server, use `ringkeeper backup` for that: a slow copy can miss every snapshot"
+                "this server is standalone, so no other server has the lost data: keep its directories, and restore \
+                 a backup into new ones; `ringkeeper restore DATA_DIR NEW_DIR` recovers their last intact state. If \
+                 they were copied from a running server, use `ringkeeper backup` instead: a slow copy can miss every \
+                 snapshot"
             }
             Peers::NotAsked => {
-                "with ensemble.repair=auto this server would give up what is damaged and get it again from the others"
+                "with ensemble.repair=auto this server would discard the corrupt data and replicate it again from \
+                 the other servers"
             }
             Peers::Asked => {
-                "this server cannot give up what is damaged, which may be the only copy: keep its directories, and give it new ones \
-                 to have it get everything from the others. If they were copied from a running server, use `ringkeeper backup` for \
-                 that: a slow copy can miss every snapshot"
+                "this server cannot discard the corrupt data, which may be the only copy: keep its directories, and \
+                 start it with new ones to replicate everything from the other servers. If they were copied from a \
+                 running server, use `ringkeeper backup` instead: a slow copy can miss every snapshot"
             }
         }
     }
 }
 
-/// Loads the newest snapshot and the log after it, and prepares the log for new writes. Blocks the executor: the server serves no
-/// clients before this is done.
+/// Loads the newest snapshot and the log after it, and prepares the log for new writes. Blocks the executor: the server
+/// accepts no clients before this is done.
 pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(Recovered, Log), OpenError> {
     let began = Instant::now();
     let places = &settings.places;
@@ -136,7 +138,8 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     report(&state, began);
     if settings.bootstrap && state.epochs.shared {
         tracing::warn!(
-            "ensemble.bootstrap has no effect while any other server has data: this server belongs to its ensemble already; remove it"
+            "ensemble.bootstrap has no effect while any other server has data: this server already belongs to its \
+             ensemble; remove the setting"
         );
     }
     Ok((state, log))
@@ -151,7 +154,8 @@ fn report(state: &Recovered, began: Instant) {
         tracing::warn!(
             file,
             offset,
-            "the log's last write is not whole: it is cut, since as far as can be told it had not been acknowledged"
+            "truncated an incomplete write at the end of the transaction log; as far as can be determined, it was \
+             never acknowledged"
         );
     }
     let snapshot = summary.snapshot.map_or("none".to_owned(), |zxid| zxid.to_string());

@@ -87,12 +87,12 @@ pub(super) fn send_body(
         // A server that refuses a request may answer before it has received the whole body.
         (Ok(answer), _) => Ok(answer),
         (Err(_), Err(error)) => Err(error).with_context(|| format!("sending to {name}")),
-        (Err(error), Ok(())) => Err(error).with_context(|| format!("waiting for the answer of {name}")),
+        (Err(error), Ok(())) => Err(error).with_context(|| format!("waiting for the response from {name}")),
     }
 }
 
 fn connect(to: &Address) -> anyhow::Result<Box<dyn Stream>> {
-    let (mut stream, mut failure) = (None, io::Error::other("the name has no address"));
+    let (mut stream, mut failure) = (None, io::Error::other("the host name resolves to no address"));
     for address in to.authority.to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, to.patience.min(CONNECTS_WITHIN)) {
             Ok(connected) => {
@@ -108,7 +108,7 @@ fn connect(to: &Address) -> anyhow::Result<Box<dyn Stream>> {
     let Some((config, name)) = &to.tls else { return Ok(Box::new(stream)) };
     let mut secure = StreamOwned::new(ClientConnection::new(Arc::clone(config), name.clone())?, stream);
     while secure.conn.is_handshaking() {
-        secure.conn.complete_io(&mut secure.sock).context("the handshake of TLS")?;
+        secure.conn.complete_io(&mut secure.sock).context("TLS handshake")?;
     }
     Ok(Box::new(secure))
 }
@@ -130,12 +130,12 @@ fn read_head(mut stream: Box<dyn Stream>) -> anyhow::Result<Answer> {
     let (mut bytes, mut piece) = (Vec::new(), [0; 4096]);
     loop {
         let read = stream.read(&mut piece)?;
-        anyhow::ensure!(read > 0, "the connection was closed without an answer");
+        anyhow::ensure!(read > 0, "the connection was closed without a response");
         bytes.extend_from_slice(&piece[..read]);
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut head = httparse::Response::new(&mut headers);
         match head.parse(&bytes)? {
-            httparse::Status::Partial => anyhow::ensure!(bytes.len() < MAX_HEAD, "the answer's head is too long"),
+            httparse::Status::Partial => anyhow::ensure!(bytes.len() < MAX_HEAD, "the response headers are too long"),
             httparse::Status::Complete(length) => {
                 let header = |h: &httparse::Header<'_>| {
                     (h.name.to_ascii_lowercase(), String::from_utf8_lossy(h.value).trim().to_owned())
@@ -157,13 +157,16 @@ impl Answer {
     /// Errors: the answer does not name it.
     pub(super) fn last_zxid(&self) -> anyhow::Result<Zxid> {
         let told = self.header("last_zxid").map(|text| u64::from_str_radix(text.trim_start_matches("0x"), 16));
-        told.and_then(Result::ok).map(Zxid).context("the answer does not say of which transaction it is")
+        told.and_then(Result::ok).map(Zxid).context("the response has no valid last_zxid header")
     }
 
     /// Writes the body to `to` and returns its length.
     /// Errors: the connection fails or closes too early, or `to` fails.
     pub(super) fn save(&mut self, to: &mut impl Write, progress: &mut dyn FnMut(u64)) -> anyhow::Result<u64> {
-        let length: u64 = self.header("content-length").and_then(|text| text.parse().ok()).context("no length")?;
+        let length: u64 = self
+            .header("content-length")
+            .and_then(|text| text.parse().ok())
+            .context("the response has no valid Content-Length header")?;
         let mut done = self.begun.len() as u64;
         to.write_all(&self.begun)?;
         let mut piece = vec![0; PIECE];
@@ -182,7 +185,7 @@ impl Answer {
     pub(super) fn json(mut self) -> anyhow::Result<Value> {
         let mut body = Vec::new();
         self.save(&mut body, &mut |_| {})?;
-        serde_json::from_slice(&body).context("the answer is no JSON")
+        serde_json::from_slice(&body).context("the response is not valid JSON")
     }
 
     /// Returns the answer if the server did what it was asked for, otherwise the server's message as an error.
@@ -202,16 +205,16 @@ impl Answer {
 /// Describes a refusal in terms of the command line, whose users do not know the HTTP headers. `scheme` is the authorisation that
 /// the server asks for, if it names one.
 fn refusal(status: u16, scheme: Option<&str>, text: &str) -> String {
-    const WHO: &str = "the super user (DigestAuthenticationProvider.superDigest), or somebody to whom the access list of \
-                       / gives all permissions (cdrwa) by name";
+    const WHO: &str = "the super user (DigestAuthenticationProvider.superDigest), or a user that the ACL of / names \
+        with all permissions (cdrwa)";
     match status {
         401 => format!(
-            "the server does not know who asks (401; it wants {}): give --auth digest:user:password, or --auth ip; it must \
-             be {WHO}",
-            scheme.unwrap_or("an authorisation")
+            "authentication required (401; the server expects {}): pass --auth digest:user:password or --auth ip; \
+             the caller must be {WHO}",
+            scheme.unwrap_or("credentials")
         ),
-        403 => format!("the server refuses who asks, see --auth (403): it must be {WHO}"),
-        _ => format!("the server refuses ({status}): {text}"),
+        403 => format!("permission denied (403): check --auth; the caller must be {WHO}"),
+        _ => format!("the server rejected the request ({status}): {text}"),
     }
 }
 
@@ -244,11 +247,11 @@ impl Address {
     pub(super) fn parse(url: &str, auth: Option<&str>, tls: Option<&ClientTls>) -> anyhow::Result<Address> {
         let secure = url.strip_prefix("https://");
         let fits = secure.is_some() || tls.is_none();
-        anyhow::ensure!(fits, "{url}: --tls-ca is for a server that is asked with https://");
+        anyhow::ensure!(fits, "{url}: --tls-ca requires an https:// URL");
         let rest = secure.or_else(|| url.strip_prefix("http://")).unwrap_or(url).trim_end_matches('/');
         let (authority, path) = rest.split_once('/').map_or((rest, ""), |(authority, path)| (authority, path));
         let is_usable = !authority.is_empty() && !authority.contains(['@', ' ', '?', '#']);
-        anyhow::ensure!(is_usable, "{url}: give an address as http://host:8080");
+        anyhow::ensure!(is_usable, "{url}: expected an address such as http://host:8080");
         let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         let host = if has_port { authority.rsplit_once(':').map_or(authority, |(host, _)| host) } else { authority };
         let tls = secure.map(|_| certain(url, host, tls)).transpose()?;
@@ -263,9 +266,10 @@ impl Address {
 }
 
 fn certain(url: &str, host: &str, tls: Option<&ClientTls>) -> anyhow::Result<(Arc<ClientConfig>, ServerName<'static>)> {
-    let tls = tls.with_context(|| format!("{url}: give the authorities of servers' certificates as --tls-ca FILE"))?;
+    let tls =
+        tls.with_context(|| format!("{url}: pass the CA certificates that verify the server with --tls-ca FILE"))?;
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
-        .with_context(|| format!("{url}: no certificate can be for {host}"))?;
+        .with_context(|| format!("{url}: {host} is not a valid TLS server name"))?;
     Ok((tls.load()?, name))
 }
 
@@ -274,7 +278,7 @@ fn authorization(auth: &str) -> anyhow::Result<String> {
         return Ok(auth.to_owned());
     }
     let credential = auth.strip_prefix("digest:").filter(|credential| !credential.contains(['\r', '\n']));
-    let credential = credential.context("--auth: give digest:user:password, ip or x509")?;
+    let credential = credential.context("--auth: expected digest:user:password, ip or x509")?;
     Ok(format!("digest {credential}"))
 }
 
@@ -285,11 +289,11 @@ mod tests {
     #[test]
     fn who_asks_is_told_in_the_words_of_the_command_line() {
         let unknown = refusal(401, Some("digest"), "Authorization: …");
-        assert!(unknown.contains("--auth digest:user:password") && unknown.contains("it wants digest"), "{unknown}");
+        assert!(unknown.contains("--auth digest:user:password") && unknown.contains("expects digest"), "{unknown}");
         assert!(!unknown.contains("Authorization") && unknown.contains("superDigest"), "{unknown}");
         let not_granted = refusal(403, None, "…");
         assert!(not_granted.contains("--auth") && not_granted.contains("cdrwa"), "{not_granted}");
-        assert_eq!(refusal(409, None, "busy"), "the server refuses (409): busy");
+        assert_eq!(refusal(409, None, "busy"), "the server rejected the request (409): busy");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! `ringkeeper config`: prints the settings in force with their sources, or checks whether a server would start with them.
+//! `ringkeeper config`: prints the effective settings with their sources, or checks whether a server would start with
+//! them.
 
 use super::{file, load, machine, print, refused, switch};
 use crate::config::{Config, Setting, keeper, page};
@@ -10,34 +11,38 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples:
-  What is in force, and from where:
+  Show the effective settings and their sources:
     ringkeeper config zoo.cfg
-  Would the server start? (for CI: prints everything that is wrong, changes nothing)
+  Check that the server would start (for CI: prints all problems, changes nothing):
     ringkeeper config --check --id 1 zoo.cfg
-  The same, and warnings fail too:
+  Also fail on warnings:
     ringkeeper config --check --strict --id 1 zoo.cfg
-  What a flag would change:
+  Preview the effect of a flag:
     ringkeeper config zoo.cfg --profile dedicated
-  A configuration of ClickHouse Keeper as one for Ringkeeper:
+  Convert a ClickHouse Keeper configuration:
     ringkeeper config --from-keeper /etc/clickhouse-keeper/keeper_config.xml >zoo.cfg";
 
 /// The command's own arguments, and the flags of all settings.
 pub(super) fn command() -> Command {
-    let check =
-        "Only check: the configuration, the directories and names as seen from this machine; print what is wrong";
+    let check = "Only validate the configuration, its directories and its host names on this machine, and print any \
+        problems";
     let keeper = Arg::new("from-keeper")
         .long("from-keeper")
         .value_name("XML")
         .value_parser(value_parser!(PathBuf))
         .num_args(1..)
         .exclusive(true)
-        .help("Print a configuration of ClickHouse Keeper as zoo.cfg, and name what has no counterpart; later files overrule earlier ones");
-    let strict = switch("strict", "Warnings fail too").requires("check");
+        .help(
+            "Convert a ClickHouse Keeper configuration to zoo.cfg, and list the settings that have no equivalent; \
+             later files override earlier ones",
+        );
+    let strict = switch("strict", "Treat warnings as errors").requires("check");
     Command::new("config")
-        .about("Print each setting in force and where it comes from")
+        .about("Print each effective setting and its source")
         .args([file(), switch("check", check), strict, keeper, switch("docs", "").hide(true)])
         .args(super::all())
-        .after_help(format!("{EXAMPLES}\n\n{}", exit::help()))
+        .after_help(super::MORE_HELP)
+        .after_long_help(format!("{EXAMPLES}\n\n{}", exit::help()))
 }
 
 pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
@@ -62,7 +67,7 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
         return status.into();
     }
     if arguments.get_flag("strict") && !(problems.warnings.is_empty() && findings.warnings.is_empty()) {
-        eprintln!("error: there are warnings, and --strict is given");
+        eprintln!("error: there are warnings, and --strict treats them as errors");
         return Status::Configuration.into();
     }
     print("the configuration is valid\n")
@@ -77,7 +82,7 @@ fn from_keeper<'a>(files: impl Iterator<Item = &'a PathBuf>) -> ExitCode {
     match files.and_then(|files| keeper::translate(&files).map_err(|error| error.to_string())) {
         Ok(translated) => {
             for (path, instead) in &translated.left_out {
-                eprintln!("warning: {path} is left out: {instead}");
+                eprintln!("warning: {path} is not converted: {instead}");
             }
             print(&translated.text)
         }

@@ -26,42 +26,43 @@ const USUAL_DIR: &str = "/var/lib/ringkeeper";
 
 const EXAMPLES: &str = "\
 Examples:
-  The host as it is, for a server with its data in /var/lib/ringkeeper:
+  Check this host for a server with its data in /var/lib/ringkeeper:
     ringkeeper doctor
-  For the server of a configuration file: its directories, ports, and the other servers:
+  Check the directories, ports and other servers of a configuration file:
     ringkeeper doctor /etc/ringkeeper/zoo.cfg
-  As the user that the server will run as, who may be allowed less than root:
+  Run as the server's user, who may have fewer permissions than root:
     sudo -u ringkeeper ringkeeper doctor /etc/ringkeeper/zoo.cfg
-  A disk that is to be chosen, thoroughly:
+  Test a candidate disk thoroughly:
     ringkeeper doctor --data-dir /mnt/candidate --writes 5000
-  In a script that prepares machines; facts, findings and recommended settings as JSON:
+  In a provisioning script, print facts, findings and recommended settings as JSON:
     ringkeeper doctor /etc/ringkeeper/zoo.cfg --json --fail-if warning > doctor.json
 
-What it looks at: io_uring, kernel, clock; processors, their frequency, quotas and other load;
-memory, swap, huge pages; file system, direct I/O, write cache, scheduler and space of the data
-and log directories, and how long a write of the log takes by each driver; limits, also those of
-the systemd unit; whether the server's ports are free, and whether the other servers can be
-reached. Of each it says what was found, why it matters and what to do. It changes nothing; to
-time the log it writes about 50 MiB into a directory of its own beside the log, and removes it.
+The checks cover io_uring, the kernel and the clock; CPUs, their frequency, quotas and other load; memory, swap and
+huge pages; the file system, direct I/O, write cache, I/O scheduler and free space of the data and log directories;
+transaction log write latency with each driver; resource limits, including those of the systemd unit; and whether the
+server's ports are free and the other servers are reachable. Each finding says what was found, why it matters and
+what to do.
 
-Severity: error, the server does not start or does not keep its promises; warning, it is slower
-or less safe than it need be; note, good to know.
+The command changes nothing. To measure write latency, it writes about 50 MiB to a temporary directory next to the
+transaction log, and then removes it.
 
-Every setting of `ringkeeper serve` may be given as a flag here too.
-Exit status: 0 nothing as bad as --fail-if, 3 a warning (with --fail-if warning), 4 an error,
-130 interrupted; 1 doctor itself failed, 2 wrong command line.";
+Severities: an error means that the server will not start or cannot keep its guarantees, a warning that it is slower
+or less safe than it could be; a note is for information. Every flag of `ringkeeper serve` is also accepted.
+
+Exit status: 0 no finding reaches the `--fail-if` severity, 3 warning (with `--fail-if warning`), 4 error, 130
+interrupted; 1 doctor itself failed, 2 invalid command line.";
 
 pub(super) fn command(file: Arg) -> Command {
-    let json = switch("json", "Print JSON: findings, recommendation, facts");
-    let fail_if = option("fail-if", "SEVERITY", "How bad a finding must be to make the exit status other than 0")
+    let json = switch("json", "Print the findings, recommended settings and host facts as JSON");
+    let fail_if = option("fail-if", "SEVERITY", "Lowest severity that causes a non-zero exit status")
         .value_parser(PossibleValuesParser::new(["warning", "error"]))
         .default_value("error");
-    let help =
-        "Log writes that are timed with each driver; at most 15 s are spent on them; 0: none, nothing is written";
+    let help = "Number of transaction log writes to time with each driver, for at most 15 s; 0 skips the test and \
+        writes nothing";
     let writes = option("writes", "N", help).value_parser(value_parser!(u32).range(0..=100_000)).default_value("300");
     let unit = option("unit", "NAME", "The systemd unit that starts the server").default_value("ringkeeper.service");
     Command::new("doctor")
-        .about("Examine this host: is it fit for a server, and what would make it better?")
+        .about("Check whether this host is ready to run a server, and recommend improvements")
         .args([file, json, fail_if, writes, unit])
         .args(super::all().into_iter().map(|flag| flag.hide(true)))
         .after_help(EXAMPLES)
@@ -74,7 +75,7 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
     };
     let stop = Arc::new(AtomicBool::new(false));
     if let Err(error) = heed_signals(&stop) {
-        eprintln!("error: signal handlers: {error}");
+        eprintln!("error: cannot install signal handlers: {error}");
         return Status::Failed.into();
     }
     let mut progress = Progress::new("");
@@ -103,7 +104,7 @@ fn order(arguments: &ArgMatches, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> 
     let named = |key| settings.text(key).map(PathBuf::from);
     let data_dir = named(&keys::DATA_DIR).unwrap_or_else(|| {
         if inputs.file.is_none() {
-            inputs.flags.push((keys::DATA_DIR.name.to_owned(), USUAL_DIR.to_owned(), "(the usual place)".to_owned()));
+            inputs.flags.push((keys::DATA_DIR.name.to_owned(), USUAL_DIR.to_owned(), "(default location)".to_owned()));
         }
         PathBuf::from(USUAL_DIR)
     });

@@ -16,14 +16,14 @@ pub(super) fn arguments() -> [Arg; 5] {
         Arg::new("servers")
             .value_name("HOST:PORT,... | zoo.cfg")
             .value_parser(servers)
-            .help("One or more servers, or a configuration file that names them"),
+            .help("One or more servers, or a configuration file that lists them"),
         // Same option as that of `cli`.
-        option("server", "HOST:PORT,...", "The same")
+        option("server", "HOST:PORT,...", "One or more servers, as an alternative to the positional argument")
             .short('s')
             .value_parser(HostList::parse)
             .conflicts_with("servers")
             .default_value("localhost:2181"),
-        switch("only", "Only the servers named here: do not look for the others [always, with TLS]"),
+        switch("only", "Query only the listed servers; do not discover the others [always on with TLS]"),
         authorities,
         certificate,
     ]

@@ -35,7 +35,7 @@ pub(super) fn check(config: &Config) -> Findings {
     for (name, answer) in resolve(&names(config)) {
         let Err(why) = answer else { continue };
         let Name { host, setting, own } = name;
-        let said = format!("{setting}: the name {host} cannot be resolved: {why}; correct it, or give an address");
+        let said = format!("{setting}: the name {host} cannot be resolved: {why}; correct it, or use an IP address");
         match own {
             true => findings.errors.push((Status::Name, said)),
             false => findings.warnings.push(said),
@@ -51,7 +51,7 @@ fn open_secrets(config: &Config) -> Vec<String> {
     let is_open = |path: &str| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & 0o004 != 0);
     let open = given.filter(|setting| is_open(&setting.value));
     open.map(|Setting { name, value, .. }| {
-        format!("{name}={value}: every user of this machine can read the passwords or keys in it; chmod o= {value}")
+        format!("{name}={value}: the file contains passwords or keys and is world-readable; run chmod o= {value}")
     })
     .collect()
 }
@@ -102,7 +102,7 @@ fn resolve(names: &[Name]) -> Vec<(&Name, Result<(), String>)> {
         });
     }
     drop(tell);
-    let mut answers = vec![Err("no name server answered in time".to_owned()); names.len()];
+    let mut answers = vec![Err("the DNS lookup timed out".to_owned()); names.len()];
     let until = Instant::now() + NAMES_WITHIN;
     // The loop ends early when all names are resolved.
     while let Ok((at, answer)) = told.recv_timeout(until.saturating_duration_since(Instant::now())) {
@@ -131,7 +131,7 @@ mod tests {
         };
         assert_eq!(warnings(0o640), Vec::<String>::new());
         let open = warnings(0o644);
-        assert!(open.len() == 1 && open[0].contains("every user of this machine can read"), "{open:?}");
+        assert!(open.len() == 1 && open[0].contains("world-readable"), "{open:?}");
     }
 
     #[test]

@@ -26,26 +26,26 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-const ABOUT: &str = "A coordination server that ZooKeeper clients use without a change.";
+const ABOUT: &str = "A ZooKeeper-compatible coordination server. Existing clients work unchanged.";
 
 const SERVE_EXAMPLES: &str = "\
 Examples:
-  A server in an empty directory, for clients of this machine:
+  Start in an empty directory, for local clients only:
     ringkeeper serve --data-dir /tmp/rk --client-port-address 127.0.0.1
-  A server with ZooKeeper's configuration file:
+  Use ZooKeeper's configuration file:
     ringkeeper serve /etc/zookeeper/conf/zoo.cfg
-  The same on another port, and with any setting by its name in the file:
+  Override the port, and any other setting by its zoo.cfg name:
     ringkeeper serve zoo.cfg --client-port 2182 --set snapCount=50000
-  A server of an ensemble, whose members are in the file (server.1=, server.2=, ...):
+  Start a member of the ensemble that the file lists (server.1=, server.2=, ...):
     ringkeeper serve zoo.cfg --id 2
-  Settings from the environment, in a container:
+  Read settings from the environment, as in a container:
     RINGKEEPER_DATA_DIR=/data RINGKEEPER_LOGGING_FORMAT=json ringkeeper serve
 
-A flag wins over the environment, the environment over the file, the file over the default.
-docs/configuration.md lists all settings; `ringkeeper config` shows the ones in force.
+Flags override environment variables, which override the file, which overrides the defaults. docs/configuration.md
+lists all settings; `ringkeeper config` shows their effective values.
 
-SIGTERM and SIGINT stop the server. SIGHUP has it read its configuration again: what can change while it runs changes,
-and it logs what did, and what needs a restart.";
+SIGTERM and SIGINT stop the server. SIGHUP reloads the configuration: the server applies the settings that can change
+at run time, and logs which ones changed and which need a restart.";
 
 pub fn main() -> ExitCode {
     let matches = command().get_matches_from(shell::with_long_flags(std::env::args_os()));
@@ -76,7 +76,8 @@ fn all_commands() -> Command {
         .about("Run a server")
         .arg(file())
         .args(all())
-        .after_help(format!("{SERVE_EXAMPLES}\n\n{}", exit::help()));
+        .after_help(MORE_HELP)
+        .after_long_help(format!("{SERVE_EXAMPLES}\n\n{}", exit::help()));
     Command::new("ringkeeper")
         .about(ABOUT)
         .version(version::long())
@@ -109,6 +110,9 @@ fn for_any_width(mut command: Command) -> Command {
     if let Some(help) = command.get_after_help().map(|help| flowing(&help.to_string())) {
         command = command.after_help(help);
     }
+    if let Some(help) = command.get_after_long_help().map(|help| flowing(&help.to_string())) {
+        command = command.after_long_help(help);
+    }
     command.mut_subcommands(for_any_width)
 }
 
@@ -137,7 +141,7 @@ fn file() -> Arg {
     Arg::new("file")
         .value_name("zoo.cfg")
         .value_parser(value_parser!(PathBuf))
-        .help("ZooKeeper's configuration file; may be left out")
+        .help("Configuration file in ZooKeeper's format (optional)")
 }
 
 /// Defines the flag `--name`, without a value.
@@ -194,10 +198,10 @@ fn refused(refusal: &Refusal) -> ExitCode {
 
 fn unreadable(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::NotFound => "correct the path, or leave it out and give --data-dir DIR",
-        io::ErrorKind::IsADirectory => "give the file in it",
-        io::ErrorKind::PermissionDenied => "let the user that the server runs as read it",
-        _ => "give a file that can be read",
+        io::ErrorKind::NotFound => "correct the path, or omit it and pass --data-dir DIR",
+        io::ErrorKind::IsADirectory => "pass the path of the file, not of its directory",
+        io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
+        _ => "pass a readable file",
     }
 }
 
@@ -247,9 +251,31 @@ fn read(path: &Path) -> Result<(PathBuf, Vec<u8>), Refusal> {
 
 const SET: &str = "set";
 
+/// The settings that `-h` shows, each with a one-line summary. `--help` shows all settings in full.
+const COMMON: [(&str, &str); 15] = [
+    ("dataDir", "Directory for snapshots and server state (required)"),
+    ("dataLogDir", "Directory for the transaction log [default: dataDir]"),
+    ("clientPort", "TCP port for clients [default: 2181]"),
+    ("clientPortAddress", "Address to listen on [default: all addresses]"),
+    ("maxClientCnxns", "Connection limit per IP address; 0 for none"),
+    ("secureClientPort", "TCP port for TLS clients"),
+    ("tickTime", "Base time unit for session timeouts"),
+    ("log.durability", "When to fsync the log: always, interval:<ms> or os"),
+    ("profile", "Whether the CPUs are shared or dedicated"),
+    ("4lw.commands.whitelist", "Allowed four-letter words, or *"),
+    ("admin.serverPort", "Serve admin commands and metrics on this port"),
+    ("logging.level", "error, warn, info, debug or trace"),
+    ("logging.format", "Format of the server log"),
+    ("server.id", "ID of this server [default: from dataDir/myid]"),
+    ("ensemble.bootstrap", "Start a new ensemble from this server's data"),
+];
+
+/// Last line of `-h` for commands that take all settings as flags.
+const MORE_HELP: &str = "These are the common settings. Use --help for all settings, examples and exit statuses.";
+
 /// Returns the flags of all settings, and `--set` for any of them. Flags of settings without effect exist, but are hidden.
 fn all() -> Vec<Arg> {
-    let set = option(SET, "KEY=VALUE", "Any setting by its name in the file; may be given several times")
+    let set = option(SET, "KEY=VALUE", "Set any setting by its zoo.cfg name; can be repeated")
         .action(ArgAction::Append)
         .value_parser(split);
     std::iter::once(set).chain(keys::all().filter_map(flag)).collect()
@@ -269,7 +295,12 @@ fn given(arguments: &ArgMatches) -> Vec<(String, String, String)> {
 
 fn flag(key: &'static Key) -> Option<Arg> {
     let arg = Arg::new(key.name).long(key.flag()?).value_name(placeholder(key)).help_heading(key.group.title());
-    Some(arg.hide(key.effect != Effect::Honoured).allow_negative_numbers(true).help(help(key)))
+    // Manual pages need the long help of a flag that `-h` hides, and completions need its short help.
+    let arg = arg.hide(key.effect != Effect::Honoured).allow_negative_numbers(true).long_help(help(key));
+    Some(match COMMON.iter().find(|(name, _)| *name == key.name) {
+        Some((_, summary)) => arg.help(*summary),
+        None => arg.help(help(key)).hide_short_help(true),
+    })
 }
 
 fn placeholder(key: &Key) -> String {
@@ -301,14 +332,14 @@ fn help(key: &Key) -> String {
 fn split(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
-        _ => Err("give KEY=VALUE, for example --set tickTime=2000".to_owned()),
+        _ => Err("expected KEY=VALUE, for example --set tickTime=2000".to_owned()),
     }
 }
 
 /// Defines the flags of commands that connect to servers by TLS: trusted authorities, and the client's own certificate.
 fn tls_arguments() -> [Arg; 2] {
-    let ca = "Speak TLS, with servers whose certificates are of an authority in this file (PEM or PKCS12)";
-    let cert = option("tls-cert", "FILE", "Certificate and key to show to them, both in this file").requires("tls-ca");
+    let ca = "Connect with TLS, and verify servers against the CA certificates in this file (PEM or PKCS12)";
+    let cert = option("tls-cert", "FILE", "File with the client certificate and its private key").requires("tls-ca");
     [option("tls-ca", "FILE", ca), cert].map(|file| file.value_parser(value_parser!(PathBuf)))
 }
 
@@ -336,10 +367,38 @@ mod tests {
         assert_eq!(flowing(&text), expected);
         let commands = command();
         let all = commands.get_subcommands().flat_map(|command| command.get_subcommands().chain([command]));
-        let help: Vec<String> = all.filter_map(|command| Some(command.get_after_help()?.to_string())).collect();
+        let help: Vec<String> = all
+            .filter_map(|command| Some(command.get_after_long_help().or(command.get_after_help())?.to_string()))
+            .collect();
         let too_long = |line: &&str| line.starts_with("    ") && line.len() > COMMAND_WIDTH + 2;
         let long: Vec<&str> = help.iter().flat_map(|help| help.lines()).filter(too_long).collect();
         assert!(help.len() > 12 && long.is_empty(), "{long:#?}");
+    }
+
+    #[test]
+    fn short_help_has_the_common_flags_and_long_help_has_all() {
+        for name in ["serve", "config"] {
+            let help = |flag: &str| {
+                command().term_width(100).try_get_matches_from(["ringkeeper", name, flag]).unwrap_err().to_string()
+            };
+            let (short, long) = (help("-h"), help("--help"));
+            let shown = keys::all().filter(|key| key.effect == Effect::Honoured);
+            let mut common = 0;
+            for (key, flag) in shown.filter_map(|key| Some((key, format!("--{} <", key.flag()?)))) {
+                assert!(long.contains(&flag), "{name} --help lacks {flag}");
+                let line = short.lines().find(|line| line.trim_start().starts_with(&flag));
+                match COMMON.iter().find(|(setting, _)| *setting == key.name) {
+                    Some((_, summary)) => {
+                        assert!(line.is_some_and(|line| line.contains(summary)), "{flag} needs one line: {short}");
+                        common += 1;
+                    }
+                    None => assert_eq!(line, None),
+                }
+            }
+            assert_eq!(common, COMMON.len(), "a common setting has no flag");
+            assert!(short.lines().count() < 70 && short.trim_end().ends_with(MORE_HELP), "{short}");
+            assert!(long.contains("Examples:") && long.contains("Exit status:") && !long.contains(MORE_HELP));
+        }
     }
 
     #[test]

@@ -13,15 +13,15 @@ use std::process::ExitCode;
 
 const MAN_EXAMPLES: &str = "\
 Examples:
-  For the user who runs it:
+  Install for the current user:
     ringkeeper man ~/.local/share/man/man1
     man ringkeeper-serve";
 
 const COMPLETIONS_EXAMPLES: &str = "\
 Examples:
-  For the user who runs it, with bash:
+  For the current user, with bash:
     ringkeeper completions bash >~/.local/share/bash-completion/completions/ringkeeper
-  For everybody, with zsh:
+  For all users, with zsh:
     ringkeeper completions zsh >/usr/local/share/zsh/site-functions/_ringkeeper";
 
 pub(super) fn commands() -> [Command; 2] {
@@ -29,12 +29,13 @@ pub(super) fn commands() -> [Command; 2] {
         .value_name("DIR")
         .value_parser(value_parser!(PathBuf))
         .required(true)
-        .help("Where to write them; created if it is missing");
-    let shell = Arg::new("shell").value_parser(value_parser!(Shell)).required(true).help("The shell that completes");
+        .help("Output directory; created if it does not exist");
+    let shell =
+        Arg::new("shell").value_parser(value_parser!(Shell)).required(true).help("Shell to generate completions for");
     [
         Command::new("man").about("Write manual pages, one for each command").arg(directory).after_help(MAN_EXAMPLES),
         Command::new("completions")
-            .about("Print what completes commands and flags in a shell")
+            .about("Print a shell completion script")
             .arg(shell)
             .after_help(COMPLETIONS_EXAMPLES),
     ]
@@ -85,7 +86,7 @@ fn write_pages(command: &Command, directory: &Path) -> io::Result<()> {
     if command.has_subcommands() {
         man.render_subcommands_section(&mut page)?;
     }
-    if let Some(text) = command.get_after_help() {
+    if let Some(text) = command.get_after_long_help().or(command.get_after_help()) {
         page.write_all(sections(&text.to_string()).as_bytes())?;
     }
     page.flush()?;

@@ -28,30 +28,37 @@ use std::time::{Duration, SystemTime};
 
 const EXAMPLES: &str = "\
 Examples:
-  Of an ensemble, from one of its servers:
+  Collect from an ensemble, given one of its servers:
     ringkeeper report zk1:2181
-  On a server, with what doctor finds there and its journal; the password lets the servers give out their logs, too:
+  On a server, also include doctor's findings and the journal; credentials add the server logs:
     RINGKEEPER_AUTH=digest:super:secret ringkeeper report /etc/ringkeeper/zoo.cfg
 
-Servers are asked on the client port (the four-letter words that 4lw.commands.whitelist allows) and by their admin server \
-(admin.enableServer), ZooKeeper's too. What is missing is named, with the reason.
+The command queries Ringkeeper or ZooKeeper servers on the client port (the four-letter words that
+4lw.commands.whitelist allows) and through the admin server (admin.enableServer). Anything that cannot be collected
+is listed with the reason.
 
-The report has addresses of clients, and paths of nodes that are slow or much used. It has no data of nodes, and passwords are masked.
-
-Exit status: 0 written, whatever the state of the ensemble, 1 failed, 2 wrong command line.";
+The report contains client addresses, and the paths of slow or frequently used znodes. It contains no znode data, and
+passwords are masked.
+Exit status: 0 written (regardless of the ensemble's health), 1 failed, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
-    let auth = "Who asks for the logs: digest:user:password, ip, or x509 with --tls-cert";
+    let auth = "Credentials for fetching the server logs: digest:user:password, ip, or x509 (with `--tls-cert`)";
     Command::new("report")
-        .about("Collect settings, logs, metrics and slow requests of all servers in one archive, for whoever looks for a fault")
+        .about(
+            "Collect the settings, logs, metrics and slow requests of all servers in one archive for troubleshooting",
+        )
         .args(ensemble::arguments())
         .args([
             option("to", "FILE", "The archive to write [default: ringkeeper-report-TIME.tar.gz]")
                 .value_parser(value_parser!(PathBuf)),
             option("auth", "SCHEME:CREDENTIAL", auth).env("RINGKEEPER_AUTH").hide_env_values(true),
-            option("admin-port", "PORT", "Port of the admin servers [default: what each server says, else 8080]")
-                .value_parser(value_parser!(u16).range(1..)),
-            ensemble::seconds_option("timeout", "Time for each answer", "5"),
+            option(
+                "admin-port",
+                "PORT",
+                "Port of the admin servers [default: the port that each server reports, or 8080]",
+            )
+            .value_parser(value_parser!(u16).range(1..)),
+            ensemble::seconds_option("timeout", "Timeout for each response", "5"),
         ])
         .after_help(EXAMPLES)
 }
@@ -164,7 +171,7 @@ fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts<'_>, patience: Du
                 collected.add(&format!("{folder}/{word}.txt"), answer);
             }
             Err(error) => {
-                collected.lacks(format!("all words of {name}"), brief(&error));
+                collected.lacks(format!("all four-letter words of {name}"), brief(&error));
                 break;
             }
         }
@@ -252,7 +259,12 @@ fn of_this_machine(file: Option<&Path>) -> Collected {
 
 /// Writes a new file that only its owner can read.
 fn write(to: &Path, folder: &str, files: &[(String, String)], now: Duration) -> anyhow::Result<()> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(to).context("a new file is needed")?;
+    let file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(to)
+        .context("cannot create the archive as a new file")?;
     let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
     for (path, text) in files {
         let mut header = tar::Header::new_gnu();

@@ -18,61 +18,60 @@ const ONE_DASH: [&str; 4] = ["-server", "-timeout", "-waitforconnection", "-clie
 
 const EXAMPLES: &str = "\
 Examples:
-  The shell; `help` lists its commands, Tab completes commands and paths:
+  Start the shell; `help` lists its commands, and Tab completes commands and paths:
     ringkeeper cli
     ringkeeper cli -s zk1:2181,zk2:2181,zk3:2181
-  Everything below a root, as an application with that root sees it:
+  List everything below a chroot, as an application with that chroot sees it:
     ringkeeper cli -s zk1:2181/app ls -R /
-  One command, for scripts (results on standard output, complaints on standard error):
+  Run one command from a script (results go to standard output, errors to standard error):
     ringkeeper cli -s zk1:2181 get /app/config
     ringkeeper cli -s zk1:2181 set /app/config \"$(cat config.json)\" -v 3
-  Many commands, from a file or a pipe:
+  Run commands from a file or a pipe:
     ringkeeper cli -s zk1:2181 --stop -f setup.txt
     printf 'create /app\\ncreate /app/config x\\n' | ringkeeper cli -s zk1:2181
-  For programs:
+  Print JSON:
     ringkeeper cli -s zk1:2181 --json stat /app | jq .stat.version
-  Over TLS, with a certificate of one's own:
+  Connect with TLS and a client certificate:
     ringkeeper cli -s zk1:2281 --tls-ca ca.pem --tls-cert me.pem ls /
-  zkCli.sh's flags are understood:
+  Use the flags of zkCli.sh:
     ringkeeper cli -server zk1:2181 -timeout 5000 -r -waitforconnection ls /
 
-It works with ZooKeeper, too.
+The shell also works with ZooKeeper servers.
 ";
 
 pub fn command() -> Command {
-    let configuration = "ZooKeeper's client properties, for TLS: zookeeper.client.secure=true, zookeeper.ssl.trustStore.location and so on";
-    let file = "Take the commands from a file, one a line (# begins a comment); - is standard input";
+    let configuration = "ZooKeeper client properties file, for TLS: zookeeper.client.secure=true, \
+        zookeeper.ssl.trustStore.location and so on";
+    let file = "Read commands from a file, one per line (# starts a comment); - is standard input";
     Command::new("cli")
-        .about("A shell for the nodes of an ensemble, Ringkeeper's or ZooKeeper's: zkCli.sh and more")
+        .about("Interactive shell for Ringkeeper or ZooKeeper, with the commands of zkCli.sh and more")
         .args([
-            option("server", "HOST:PORT,...[/ROOT]", "The servers, tried in this order, and the root of all paths")
+            option("server", "HOST:PORT,...[/ROOT]", "Servers to try, in this order, and an optional chroot path")
                 .short('s')
                 .alias("servers")
                 .default_value("localhost:2181")
                 .value_parser(HostList::parse),
-            option("timeout", "MS", "Session timeout to ask for")
+            option("timeout", "MS", "Session timeout to request")
                 .default_value("30000")
                 .value_parser(value_parser!(u32).range(1..=i64::from(i32::MAX))),
-            switch("read-only", "Take a server, too, that has lost the others and takes no writes").short('r'),
-            switch("waitforconnection", "Wait for a server as long as the timeout [otherwise: 2 s]"),
+            switch("read-only", "Also accept a read-only server, which has lost its quorum and rejects writes")
+                .short('r'),
+            switch("waitforconnection", "Wait up to the session timeout for a connection [default: 2 s]"),
             option("client-configuration", "FILE", configuration)
                 .value_parser(value_parser!(PathBuf))
                 .conflicts_with_all(["tls-ca", "tls-cert"]),
             login_option(),
             option("file", "FILE", file).short('f').value_parser(value_parser!(PathBuf)).conflicts_with("command"),
-            switch("stop", "End a file or a pipe of commands at the first failure"),
-            switch("json", "Print one JSON object a line: results, events and failures, all on standard output"),
-            switch(
-                "zkcli",
-                "Print to scripts, and end, line for line as zkCli.sh does: for those that read its output",
-            )
-            .conflicts_with("json"),
+            switch("stop", "Stop at the first failed command of a file or pipe"),
+            switch("json", "Print results, events and errors to standard output, one JSON object per line"),
+            switch("zkcli", "Match the output and exit status of zkCli.sh, for scripts that parse its output")
+                .conflicts_with("json"),
             Arg::new("command")
                 .value_name("COMMAND")
                 .num_args(0..)
                 .trailing_var_arg(true)
                 .allow_hyphen_values(true)
-                .help("One command with its flags; without one they are read from the terminal or a pipe"),
+                .help("Command to run, with its flags; if omitted, commands are read from the terminal or a pipe"),
         ])
         .args(super::tls_arguments())
         .after_help(format!("{EXAMPLES}{EXIT_STATUSES}"))
@@ -80,8 +79,8 @@ pub fn command() -> Command {
 
 /// Defines the option that [`login`] reads.
 pub(super) fn login_option() -> Arg {
-    const LOGIN: &str = "Log in by SASL, as the section Client of this file says, Java's login configuration [otherwise: \
-                         -Djava.security.auth.login.config in CLIENT_JVMFLAGS]";
+    const LOGIN: &str = "Authenticate with SASL, using the Client section of this JAAS file [default: \
+        `-Djava.security.auth.login.config` in CLIENT_JVMFLAGS]";
     option("login", "FILE", LOGIN).value_parser(value_parser!(PathBuf))
 }
 

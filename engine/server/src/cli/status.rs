@@ -6,31 +6,32 @@ use clap::{ArgMatches, Command};
 use ringkeeper_top::verdict::{self, Health};
 use std::process::ExitCode;
 
-/// Exit status if no server serves.
+/// Exit status if no server is serving.
 const NONE_SERVES: u8 = 3;
 /// Exit status if the ensemble serves but has a problem.
 const IMPAIRED: u8 = 4;
 
 const EXAMPLES: &str = "\
 Examples:
-  The server on this machine, and the others of its ensemble:
+  Check the local server and the rest of its ensemble:
     ringkeeper status
-  An ensemble, from one of its servers or from its configuration file:
+  Check an ensemble, given one of its servers or its configuration file:
     ringkeeper status zk1:2181
     ringkeeper status /etc/zookeeper/conf/zoo.cfg
-  For a script:
+  In a script:
     ringkeeper status --json zk1:2181 | jq -r .health
 
-It works with Ringkeeper's servers and ZooKeeper's. The word srvr is enough (4lw.commands.whitelist).
-
-Exit status: 0 all servers serve, 1 failed, 2 wrong command line, 3 no server serves, 4 the ensemble serves and something is wrong.";
+The command works with Ringkeeper and ZooKeeper servers. It needs only the four-letter word srvr
+(4lw.commands.whitelist).
+Exit status: 0 all servers are healthy, 1 failed, 2 invalid command line, 3 no server is serving, 4 the ensemble is
+serving but has a problem.";
 
 pub fn command() -> Command {
     Command::new("status")
-        .about("Whether an ensemble serves, Ringkeeper's or ZooKeeper's, and what to do if it does not")
+        .about("Check the health of a Ringkeeper or ZooKeeper ensemble, and suggest what to do about problems")
         .args(ensemble::arguments())
         .args([
-            ensemble::seconds_option("timeout", "Time for each server to answer", "3"),
+            ensemble::seconds_option("timeout", "Response timeout for each server", "3"),
             switch("json", "Print a JSON object"),
         ])
         .after_help(EXAMPLES)

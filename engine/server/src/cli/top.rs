@@ -7,36 +7,41 @@ use clap::{ArgMatches, Command};
 use ringkeeper_top::{Form, Start};
 use std::process::ExitCode;
 
-/// Exit status if no server serves.
+/// Exit status if no server is serving.
 const NONE_SERVES: u8 = 3;
 
 const EXAMPLES: &str = "\
 Examples:
-  An ensemble, from one of its servers:
+  Watch an ensemble, given one of its servers:
     ringkeeper top -s zk1:2181
-  All that is known, once, as text:
+  Print everything once, as text:
     ringkeeper top --once zk1:2181,zk2:2181,zk3:2181
-  Servers that speak TLS alone:
+  Connect to servers that accept only TLS:
     ringkeeper top --tls-ca ca.pem zk1:2281,zk2:2281,zk3:2281
-  A JSON object every ten seconds:
+  Print a JSON object every ten seconds:
     ringkeeper top --json --interval 10 zk1:2181 | jq .transactionsPerSecond
 
-It asks the four-letter words srvr and mntr, and of Ringkeeper hotp and hotc (the hottest paths and the busiest clients, at all servers together), of ZooKeeper envi: \
-4lw.commands.whitelist has to allow them on every server; with srvr alone some columns stay empty. MEMORY is what is resident \
-(of ZooKeeper: of its heap), MEM% how much of the memory is used that the server may use, ! if it is short. The others are found in the ensemble's configuration (the word conf, or /zookeeper/config), \
-if that names client ports. Latencies are those since the server's start, or since its statistics were reset (srst). BEHIND is how many \
-transactions a server is behind the leader; under load a few are none, since not all are asked at the same time.
+The command uses the four-letter words srvr and mntr, plus hotp and hotc on Ringkeeper (the hottest paths and busiest
+clients across all servers) or envi on ZooKeeper. 4lw.commands.whitelist must allow them on every server; with only
+srvr, some columns stay empty. The other servers are discovered from the ensemble's configuration (conf, or
+/zookeeper/config), if it lists client ports.
 
-NO_COLOR is honoured. Exit status: 0 a server serves, 1 failed, 2 wrong command line, 3 no server serves.";
+MEMORY is resident memory (heap memory for ZooKeeper). MEM% is the share of the server's memory limit that is in use,
+and ! marks memory pressure. Latencies cover the time since the server started or its statistics were reset (srst).
+BEHIND is the number of transactions by which a server lags behind the leader; under load a small number is not real
+lag, because the servers are not polled at the same instant.
+
+NO_COLOR is honoured.
+Exit status: 0 at least one server is serving, 1 failed, 2 invalid command line, 3 no server is serving.";
 
 pub fn command() -> Command {
     Command::new("top")
-        .about("A live view of an ensemble, Ringkeeper's or ZooKeeper's: roles, rates, latencies, lag")
+        .about("Live view of a Ringkeeper or ZooKeeper ensemble: roles, request rates, latency and replication lag")
         .args(ensemble::arguments())
         .args([
-            ensemble::seconds_option("interval", "How often the servers are asked", "1"),
+            ensemble::seconds_option("interval", "Polling interval", "1"),
             switch("once", "Print once as text, after one interval"),
-            switch("json", "Print one JSON object a line; with --once only one"),
+            switch("json", "Print one JSON object per line; only one with `--once`"),
         ])
         .after_help(EXAMPLES)
 }
@@ -58,7 +63,7 @@ pub fn run(arguments: &ArgMatches) -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(NONE_SERVES),
         Err(error) => {
-            eprintln!("error: cannot show the view: {error}");
+            eprintln!("error: cannot display the live view: {error}");
             Status::Failed.into()
         }
     }

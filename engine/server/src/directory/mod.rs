@@ -104,13 +104,15 @@ pub fn examine_access(config: &Config) -> Result<(), Unusable> {
 /// Returns the remedy for an error of the system on a data directory.
 pub fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::PermissionDenied => "let the user that the server runs as own it (chown), with mode 700",
+        io::ErrorKind::PermissionDenied => "make the user that the server runs as its owner (chown), with mode 700",
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
-            "a file stands where a directory has to be: give another directory, or move the file away"
+            "a file is in the way of the directory: choose another directory, or move the file"
         }
-        io::ErrorKind::ReadOnlyFilesystem => "mount the file system for writing, or give a directory on another one",
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space, or give a directory elsewhere",
-        _ => "give a directory on a local disk that the server may write",
+        io::ErrorKind::ReadOnlyFilesystem => "remount the file system read-write, or choose a directory on another one",
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "free some disk space, or choose a directory on another file system"
+        }
+        _ => "choose a directory on a local disk that the server can write to",
     }
 }
 
@@ -126,7 +128,8 @@ fn may_be_made(config: &Config, needed: &Needed<'_>) -> Result<(), Unusable> {
     if config.data.create {
         return Ok(());
     }
-    let remedy = "make it, or correct the path: with datadir.autocreate=false the server makes none".to_owned();
+    let remedy = "create it, or correct the path: with datadir.autocreate=false the server does not create directories"
+        .to_owned();
     Err(needed.unusable((Status::Directory, "does not exist".to_owned(), remedy)))
 }
 
@@ -134,8 +137,7 @@ fn may_be_made(config: &Config, needed: &Needed<'_>) -> Result<(), Unusable> {
 /// server has none, and accepts any owner.
 fn check_contents(contents: &Contents, claim: Option<&Owner>) -> Result<(), Verdict> {
     if contents.zookeeper && !contents.ringkeeper() {
-        let remedy =
-            "give an empty directory to start with nothing, or make a new one from it with `ringkeeper import`";
+        let remedy = "use an empty directory to start without data, or convert this one with `ringkeeper import`";
         let wrong = format!("holds the data of a ZooKeeper server ({ZOOKEEPER}/)");
         return Err((Status::Foreign, wrong, remedy.to_owned()));
     }
@@ -175,7 +177,7 @@ mod tests {
             let said = examine(&load(&path, "")).and_then(|()| examine_access(&load(&path, ""))).unwrap_err();
             assert_eq!(said.status, Status::Directory);
             assert!(said.to_string().starts_with(&format!("zoo.cfg:1: dataDir={} cannot be used", path.display())));
-            assert!(said.remedy.starts_with("a file stands where"), "{said}");
+            assert!(said.remedy.starts_with("a file is in the way"), "{said}");
         }
     }
 

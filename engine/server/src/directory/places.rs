@@ -106,18 +106,20 @@ impl Places {
     /// Records durably that this start has both parts. `dirs` are the same directories, locked by this process.
     /// Errors: the directories have changed since they were examined, or the system fails.
     pub(crate) fn take(&self, dirs: &Dirs) -> Result<(), OpenError> {
-        let failed = |source| OpenError::Io { what: format!("taking up {}", self.data.display()), source };
+        let failed = |source| OpenError::Io { what: format!("opening {}", self.data.display()), source };
         let contents = |dir: &Path| Contents::of(dir).map_err(|(_, wrong, _)| failed(io::Error::other(wrong)));
         let data = contents(&self.data)?;
         let log = if self.together() { None } else { Some(contents(&self.log)?) };
-        let changed = |apart| failed(io::Error::other(format!("what is in the directories has changed: {apart:?}")));
+        let changed = |apart| {
+            failed(io::Error::other(format!("the contents of the directories changed during startup: {apart:?}")))
+        };
         let before = match self.compare(&data, log.as_ref()).map_err(changed)? {
             Start::From(Found::Tied(identity)) => Some(identity),
             Start::From(_) => None,
             Start::Over => {
                 tracing::error!(
-                    "a part of what this server had is lost for good: it begins with nothing, and does not vote until a leader has \
-                     brought it up to date"
+                    "part of this server's data is permanently lost: it starts with an empty state, and does not \
+                     vote until a leader has brought it up to date"
                 );
                 start_over(dirs, Defects::default())?;
                 None
@@ -126,7 +128,7 @@ impl Places {
         match record::record_start(&self.data, &self.log, before) {
             // Interrupted records still fit each other. The server itself reports the full disk, and goes on when there is
             // room.
-            Err(error) if is_full(&error) => tracing::warn!(%error, "this start is not recorded in the directories"),
+            Err(error) if is_full(&error) => tracing::warn!(%error, "cannot record this start in the identity files"),
             recorded => recorded.map_err(failed)?,
         }
         // The file was for this start only.
@@ -250,7 +252,7 @@ pub(crate) fn until_there(
     loop {
         let question = trouble.unusable.to_string();
         if asked.as_ref().is_none_or(|(at, before)| *before != question || at.elapsed() >= ASK_EVERY) {
-            tracing::error!("{question}. This server waits, and goes on by itself when it is there");
+            tracing::error!("{question}. The server is waiting, and will start automatically once this is fixed");
             // The server goes on if the process manager cannot be notified.
             let _ = sd_notify::notify(&[NotifyState::Status(&format!("waiting: {question}"))]);
             asked = Some((Instant::now(), question));
@@ -272,7 +274,7 @@ pub(crate) fn until_there(
         match passing {
             Some(still) => trouble = still,
             None => {
-                tracing::info!("log and data are there: going on");
+                tracing::info!("transaction log and data found: continuing startup");
                 return Ok(Some(config));
             }
         }

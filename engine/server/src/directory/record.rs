@@ -31,8 +31,8 @@ impl<'a> Record<'a> {
         match record.value("format").and_then(parse_int) {
             Some(FORMAT) => Ok(record),
             Some(newer) if newer > FORMAT => {
-                let wrong = format!("has a file {name} of format {newer}, this program reads format {FORMAT}");
-                Err((Status::Newer, wrong, "use the program that wrote it, or a newer one".to_owned()))
+                let wrong = format!("has a file {name} in format {newer}, but this release reads format {FORMAT}");
+                Err((Status::Newer, wrong, "use the release that wrote it, or a newer one".to_owned()))
             }
             _ => Err(record.damaged()),
         }
@@ -44,7 +44,7 @@ impl<'a> Record<'a> {
 
     /// Returns the verdict on a record that cannot be parsed.
     pub(super) fn damaged(&self) -> Verdict {
-        (Status::Damaged, format!("has a file {} that cannot be understood", self.name), self.remedy.to_owned())
+        (Status::Damaged, format!("has a file {} that cannot be parsed", self.name), self.remedy.to_owned())
     }
 }
 
@@ -113,7 +113,8 @@ pub(super) fn record_start(data: &Path, log: &Path, before: Option<Identity>) ->
 /// Parses an identity record. Returns `None` if its checksum is wrong; records of older releases have none, and are accepted.
 pub(super) fn parse(name: &str, record: &[u8]) -> Result<Option<Identity>, Verdict> {
     let remedy = format!(
-        "remove the files {DATA} and {LOG} in both directories if they belong to one server; they are written anew"
+        "remove the files {DATA} and {LOG} in both directories if they belong to the same server; they will be \
+         recreated"
     );
     let record = Record::parse(name, record, &remedy)?;
     let number =
@@ -141,7 +142,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Returns the server of this configuration; `None` if it stands alone.
+    /// Returns the server of this configuration; `None` if it is standalone.
     pub fn of(config: &Config) -> Option<Owner> {
         config.ensemble.as_ref().map(|own| Owner { ensemble: own.name.clone(), server: own.id })
     }
@@ -161,7 +162,7 @@ impl Owner {
 
 /// Checks that the record allows `claim` to take the directory.
 pub(super) fn check_owner(record: &[u8], claim: &Owner) -> Result<(), Verdict> {
-    let remedy = format!("if the data is this server's, remove the file {FILE}; it is written anew");
+    let remedy = format!("if the data is this server's, remove the file {FILE}; it will be recreated");
     let record = Record::parse(FILE, record, &remedy)?;
     let server = record.value("server").and_then(parse_int).and_then(|id| u8::try_from(id).ok());
     let server = server.ok_or_else(|| record.damaged())?;
@@ -170,11 +171,11 @@ pub(super) fn check_owner(record: &[u8], claim: &Owner) -> Result<(), Verdict> {
         return Ok(());
     }
     let wrong = format!(
-        "holds the data of server {} of ensemble {}, and this is server {} of ensemble {}",
+        "holds the data of server {} of ensemble {}, but this is server {} of ensemble {}",
         owner.server, owner.ensemble, claim.server, claim.ensemble
     );
     let remedy = if owner.ensemble == claim.ensemble {
-        format!("correct the directory, myid or --id; if the data was brought here on purpose, remove the file {FILE}")
+        format!("correct the directory, myid or --id; if the data was moved here on purpose, remove the file {FILE}")
     } else {
         format!("correct the directory or ensemble.name; if the ensemble was renamed, remove the file {FILE}")
     };
@@ -312,44 +313,50 @@ fn untied(files: bool) -> Found {
 pub(super) fn on(apart: &Apart, config: &Config, places: &Places) -> Unusable {
     let (data, log) = (places.data.display(), places.log.display());
     let lost = match places.others {
-        true => format!("`touch {data}/initialize` has this server begin anew and get everything from the others"),
-        false => "keep what is left, and restore a backup into new directories".to_owned(),
+        true => format!(
+            "run `touch {data}/initialize` to start this server empty and have it replicate everything from the others"
+        ),
+        false => "keep the remaining files, and restore a backup into new directories".to_owned(),
     };
-    let ask = |which: &str| format!("is the {which} mounted? If what is missing is lost for good, {lost}");
+    let ask = |which: &str| format!("is the {which} mounted? If the missing data is permanently lost, {lost}");
     let wrong = match apart {
-        Apart::LogMissing => format!("has no transaction log, and {data} has the data of a server with one"),
-        Apart::DataMissing => format!("has no data, and {log} has the transaction log of a server"),
-        Apart::NotMounted(at) => format!("has no data, and a disk that /etc/fstab names for {at} is not there"),
-        Apart::Strangers => format!("has a transaction log that is not that of the data in {data}"),
+        Apart::LogMissing => format!("has no transaction log, but {data} has the data of a server that had one"),
+        Apart::DataMissing => format!("has no data, but {log} has the transaction log of a server"),
+        Apart::NotMounted(at) => format!("has no data, and the disk that /etc/fstab lists for {at} is not mounted"),
+        Apart::Strangers => format!("has a transaction log that does not belong to the data in {data}"),
         Apart::OlderLog => {
-            format!("has an older copy of the transaction log, without which the data in {data} has been used since")
+            format!("has an outdated copy of the transaction log: the data in {data} has since been used without it")
         }
         Apart::OlderData => {
-            format!("has an older copy of the data, without which the transaction log in {log} has been used since")
+            format!("has an outdated copy of the data: the transaction log in {log} has since been used without it")
         }
-        Apart::Unfit(why) => format!("has a transaction log that does not fit the data in {data} ({why})"),
+        Apart::Unfit(why) => format!("has a transaction log that does not match the data in {data} ({why})"),
         Apart::Exchanged => format!(
-            "has changed places with dataLogDir={log}: what there is of data and transaction log is where the other should be"
+            "is swapped with dataLogDir={log}: the data or the transaction log is in the directory meant for the other"
         ),
-        Apart::LogWithData => format!("is not where the transaction log is: that is with the data, in {data}"),
-        Apart::DataWithLog => format!("is not where the data is: that is with the transaction log, in {log}"),
-        Apart::LogElsewhere => "has the data of a server and not its transaction log".to_owned(),
-        Apart::DataElsewhere => "has a transaction log and no data".to_owned(),
+        Apart::LogWithData => format!("does not contain the transaction log, which is in {data} with the data"),
+        Apart::DataWithLog => format!("does not contain the data, which is in {log} with the transaction log"),
+        Apart::LogElsewhere => "has the data of a server but not its transaction log".to_owned(),
+        Apart::DataElsewhere => "has a transaction log but no data".to_owned(),
     };
     let remedy = match apart {
         Apart::LogMissing | Apart::DataMissing => ask("disk"),
         Apart::Strangers | Apart::OlderLog | Apart::OlderData | Apart::Unfit(_) => ask("right disk"),
         Apart::NotMounted(_) => {
-            format!("is the disk mounted? To begin with nothing all the same, make the file {data}/initialize")
+            format!("is the disk mounted? To start without data anyway, create the file {data}/initialize")
         }
-        Apart::Exchanged => "exchange the two settings, or the mounts; nothing was written".to_owned(),
-        Apart::LogWithData => format!("leave dataLogDir out, or move segment.* and {LOG} from there to {log} first"),
-        Apart::DataWithLog => format!("give dataDir={log} and leave dataLogDir out"),
+        Apart::Exchanged => "swap the two settings, or the mounts; nothing was written".to_owned(),
+        Apart::LogWithData => {
+            format!("remove the dataLogDir setting, or first move segment.* and {LOG} from there to {log}")
+        }
+        Apart::DataWithLog => format!("set dataDir={log} and remove the dataLogDir setting"),
         Apart::LogElsewhere => format!(
-            "is dataLogDir missing? Give it, or move segment.* and {LOG} from there to {data}; if the log is lost for good, {lost}"
+            "is dataLogDir missing? Set it, or move segment.* and {LOG} from there to {data}; if the transaction log \
+             is permanently lost, {lost}"
         ),
         Apart::DataElsewhere => format!(
-            "is it the dataLogDir of a server? Give it as that, and as dataDir the directory that has {DATA} or epochs"
+            "is it a server's dataLogDir? If so, set it as dataLogDir, and set dataDir to the directory that \
+             contains {DATA} or epochs"
         ),
     };
     use Apart::{LogMissing, LogWithData, OlderLog, Strangers, Unfit};
@@ -516,7 +523,7 @@ mod tests {
         assert_eq!(check_owner(&record, &owner("blue", 2)), Ok(()));
         let (status, wrong, remedy) = check_owner(&record, &owner("blue", 1)).unwrap_err();
         assert_eq!(status, Status::Foreign);
-        assert_eq!(wrong, "holds the data of server 2 of ensemble blue, and this is server 1 of ensemble blue");
+        assert_eq!(wrong, "holds the data of server 2 of ensemble blue, but this is server 1 of ensemble blue");
         assert!(remedy.contains("myid"), "{remedy}");
         assert!(check_owner(&record, &owner("red", 2)).unwrap_err().2.contains("ensemble.name"));
     }

@@ -43,7 +43,7 @@ fn data(bytes: Option<&[u8]>) -> Value {
     }
 }
 
-/// Formats an access list as ZooKeeper's shell does: `world:anyone:cdrwa`.
+/// Formats an ACL as ZooKeeper's shell does: `world:anyone:cdrwa`.
 fn acl<'a>(entries: impl Iterator<Item = (i32, &'a str, &'a str)>) -> Value {
     let letters =
         [(perms::CREATE, 'c'), (perms::DELETE, 'd'), (perms::READ, 'r'), (perms::WRITE, 'w'), (perms::ADMIN, 'a')];
@@ -53,7 +53,7 @@ fn acl<'a>(entries: impl Iterator<Item = (i32, &'a str, &'a str)>) -> Value {
     entries.join(",").into()
 }
 
-/// Formats a node's access list; `None` is the open one.
+/// Formats a node's ACL; `None` is the open one.
 pub(crate) fn acl_of(entries: Option<&[Acl]>) -> Value {
     entries.map_or("world:anyone:cdrwa".into(), |entries| acl(entries.iter().map(|e| (e.perms, &*e.scheme, &*e.id))))
 }

@@ -94,7 +94,7 @@ fn zxid_within(path: &Path) -> anyhow::Result<Option<Zxid>> {
 /// Errors: the file is damaged, or is no snapshot.
 pub(crate) fn read_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
     if path.file_name().is_none_or(|name| snapshot_zxid(&name.to_string_lossy()).is_none()) {
-        let zxid = zxid_within(path)?.with_context(|| format!("{} is no snapshot of Ringkeeper's", path.display()))?;
+        let zxid = zxid_within(path)?.with_context(|| format!("{} is not a Ringkeeper snapshot", path.display()))?;
         // The reader needs a proper name, so the file gets a second one.
         let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-snapshot")?;
         let alias = scratch.path().join(snapshot_name(zxid));
@@ -114,7 +114,9 @@ pub(crate) fn read_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::
     let tree = read.and_then(|head| {
         let tree = loader.finish().map_err(|error| OpenError::Refused(error.to_string()))?;
         if (tree.last_zxid(), tree.digest()) != (head.zxid, head.digest) {
-            return Err(OpenError::Refused("its header has another zxid or digest than the state".to_owned()));
+            return Err(OpenError::Refused(
+                "the zxid or digest in the snapshot header does not match its contents".to_owned(),
+            ));
         }
         Ok(tree)
     });
@@ -263,13 +265,14 @@ impl Directories {
             parts.push((names.iter().any(of_data), names.iter().any(of_a_log)));
             if parts.last() == Some(&(false, false)) {
                 let is_zookeepers = names.iter().any(|name| name == "version-2");
-                let hint = if is_zookeepers { "; it is one of ZooKeeper's: `ringkeeper import` reads it" } else { "" };
-                anyhow::bail!("{} holds no state of a Ringkeeper server{hint}", dir.display());
+                let hint =
+                    if is_zookeepers { "; it is a ZooKeeper directory: `ringkeeper import` reads it" } else { "" };
+                anyhow::bail!("{} contains no Ringkeeper data{hint}", dir.display());
             }
         }
         if parts == [(false, true), (true, false)] {
             let (data, log) = (self.data.display(), self.log.display());
-            anyhow::bail!("the log is in {data} and the data in {log}: give them the other way round");
+            anyhow::bail!("the transaction log is in {data} and the data in {log}: swap the two directories");
         }
         Ok(())
     }
@@ -280,7 +283,7 @@ impl Directories {
     }
 }
 
-/// Creates a file that only its owner can read: access lists no longer protect its content.
+/// Creates a file that only its owner can read: ACLs no longer protect its content.
 pub(crate) fn create(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)
 }
@@ -295,7 +298,7 @@ pub(crate) fn must_be_empty(dir: &Path) -> anyhow::Result<()> {
     match names.iter().find(|name| !NO_CONTENT.contains(&&***name)) {
         None => Ok(()),
         Some(name) => anyhow::bail!(
-            "{} is not empty (there is {name}): nothing is ever overwritten, give another directory",
+            "{} is not empty (it contains {name}): existing files are never overwritten, choose another directory",
             dir.display()
         ),
     }
@@ -306,8 +309,8 @@ pub(crate) fn names(dir: &Path) -> io::Result<Vec<String>> {
     std::fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
-// Creates directories from which a server starts with a given state and no past. They equal those of a server that received the
-// whole state, stood alone, and was stopped.
+// Creates directories from which a server starts with a given state and no past. They equal those of a server that
+// received a snapshot, ran standalone, and was stopped.
 //
 // The state belongs to a new ensemble. So the server can start alone. It can also start beside empty servers, which get the
 // state from it, if the operator allows that (`ensemble.bootstrap`). Servers of any other ensemble refuse it, even if the state
@@ -326,7 +329,7 @@ pub(crate) fn found(directories: &Directories, tree: &mut Tree, epoch: Epoch) ->
     let written = write(&unfinished.inside, tree, epoch).map_err(anyhow::Error::from);
     let complete = written.and_then(|()| Ok(unfinished.complete()?));
     complete.with_context(|| {
-        format!("{} is not complete, and no server starts on it: run this again", directories.data.display())
+        format!("{} is incomplete, and no server will start on it: run this command again", directories.data.display())
     })
 }
 
@@ -415,7 +418,7 @@ mod tests {
         directories.must_be_empty().expect("who the server is says nothing of its state");
         fs::write(log.join("segment.1"), "").unwrap();
         let said = directories.must_be_empty().unwrap_err().to_string();
-        assert!(said.contains("log is not empty (there is segment.1)"), "{said}");
+        assert!(said.contains("log is not empty (it contains segment.1)"), "{said}");
         fs::remove_file(log.join("segment.1")).unwrap();
         fs::write(data.join("notes.txt"), "").unwrap();
         assert!(directories.must_be_empty().unwrap_err().to_string().contains("notes.txt"));
@@ -431,7 +434,7 @@ mod tests {
         }
         Directories::new(&data, Some(&log)).must_exist().unwrap();
         let said = Directories::new(&log, Some(&data)).must_exist().unwrap_err().to_string();
-        assert!(said.ends_with("the other way round"), "{said}");
+        assert!(said.ends_with("swap the two directories"), "{said}");
         Directories::new(&log, None).must_exist().expect("a log alone can be looked at");
     }
 
@@ -469,6 +472,6 @@ mod tests {
         let again = Directories::new(&tmp.path().join("again"), None);
         super::found(&again, &mut tree, Epoch(6)).unwrap();
         let other = read(again.look_at().unwrap()).unwrap().epochs.ensemble;
-        assert_ne!(found.epochs.ensemble, other, "two ensembles from one state are strangers");
+        assert_ne!(found.epochs.ensemble, other, "two ensembles from one state have different IDs");
     }
 }

@@ -27,7 +27,7 @@ const MAGIC: &[u8; 8] = b"RK-EPOCH";
 /// Version of the record. A server that finds a higher version than its own reports data of a newer release, and never damage.
 const VERSION: u32 = u32::MAX;
 /// Message about an unfinished directory, and its remedy.
-pub(crate) const WRONG: &str = "is not complete: a restore or an import into it was interrupted, or is still going on";
+pub(crate) const WRONG: &str = "is incomplete: a restore or an import into it was interrupted, or is still running";
 pub(crate) const REMEDY: &str = "run the same `ringkeeper restore` or `ringkeeper import` again";
 const NOTE: &[u8] = b"An interrupted restore or import left this directory. Run the same command again.\n";
 
@@ -91,7 +91,7 @@ fn remains(to: &Directories, dir: &Path, marked: Option<u64>) -> anyhow::Result<
     match names.iter().find(|name| !left(name)) {
         None => Ok(names),
         Some(name) => anyhow::bail!(
-            "{} is not empty (there is {name}): nothing is ever overwritten, give another directory",
+            "{} is not empty (it contains {name}): existing files are never overwritten, choose another directory",
             dir.display()
         ),
     }
@@ -119,8 +119,9 @@ impl Unfinished {
         make_dir(&to.data).and_then(|()| mark(&to.data)).with_context(failed)?;
         let (taken, _) = to.take()?;
         // Read under the lock: another run may have written its own record before.
-        let id =
-            marked(&to.data)?.filter(|id| *id != 0).with_context(|| format!("{} has changed", to.data.display()))?;
+        let id = marked(&to.data)?
+            .filter(|id| *id != 0)
+            .with_context(|| format!("{} was modified by another process", to.data.display()))?;
         for dir in to.each() {
             clean(to, dir, id)?;
         }
@@ -226,7 +227,7 @@ mod tests {
         let other = Directories::new(&to.data, Some(&tmp.path().join("other")));
         fs::create_dir(&other.log).unwrap();
         fs::write(other.log.join("segment.0000000000000000"), "of another server").unwrap();
-        assert!(said(&other).unwrap_err().contains("other is not empty (there is segment.0"));
+        assert!(said(&other).unwrap_err().contains("other is not empty (it contains segment.0"));
         fs::write(to.data.join("notes.txt"), "").unwrap();
         assert!(said(&to).unwrap_err().contains("notes.txt"));
     }

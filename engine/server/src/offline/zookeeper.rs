@@ -35,24 +35,29 @@ impl ZooKeeperDirs {
             let (snapshots, logs) = (snapshots.display(), logs.display());
             let (logs_too, snapshots_too) = (any(&in_snapshots, log_zxid), any(&in_logs, snapshot_zxid));
             if logs_too && snapshots_too && !any(&in_snapshots, snapshot_zxid) {
-                anyhow::bail!("{snapshots} has the logs and {logs} the snapshots: give them the other way round");
+                anyhow::bail!(
+                    "{snapshots} has the transaction logs and {logs} the snapshots: swap the two directories"
+                );
             }
             if logs_too {
                 // A dataLogDir was added later, or was once forgotten.
                 anyhow::bail!(
-                    "there are logs (log.*) in {snapshots}, beside those of {logs}: move away what is not needed"
+                    "there are transaction logs (log.*) in {snapshots}, which belong in {logs}: move away those that \
+                     are not needed"
                 );
             }
             if snapshots_too {
                 anyhow::bail!(
-                    "there are snapshots (snapshot.*) in {logs}, beside those of {snapshots}: move away what is not needed"
+                    "there are snapshots (snapshot.*) in {logs}, which belong in {snapshots}: move away those that \
+                     are not needed"
                 );
             }
         }
         let mut notes = Vec::new();
         if any(&in_snapshots, snapshot_zxid) && !any(&in_logs, log_zxid) {
             notes.push(
-                "there are no logs: if ZooKeeper had a dataLogDir, give it, too (--zookeeper-log-dir)".to_owned(),
+                "no transaction logs were found: if ZooKeeper had a dataLogDir, pass it with --zookeeper-log-dir"
+                    .to_owned(),
             );
         }
         Ok(ZooKeeperDirs { snapshots, logs, notes })
@@ -72,10 +77,10 @@ impl ZooKeeperDirs {
                         newest = newest.max(epoch);
                         continue;
                     }
-                    Err(_) => format!("{:?} is no epoch", text.trim()),
+                    Err(_) => format!("{:?} is not a valid epoch", text.trim()),
                 },
             };
-            self.notes.push(format!("{} was left out: {wrong}", path.display()));
+            self.notes.push(format!("{} was ignored: {wrong}", path.display()));
         }
         Epoch(newest)
     }
@@ -95,14 +100,14 @@ fn versioned(dir: &Path) -> anyhow::Result<PathBuf> {
         return Ok(inside);
     }
     anyhow::ensure!(dir.exists(), "{} does not exist", dir.display());
-    anyhow::ensure!(dir.is_dir(), "{} is a file: give the dataDir of ZooKeeper's configuration", dir.display());
+    anyhow::ensure!(dir.is_dir(), "{} is a file: pass the dataDir of ZooKeeper's configuration", dir.display());
     if dir.ends_with(VERSION) || has_files(dir) {
         return Ok(dir.to_owned());
     }
     let below = std::fs::read_dir(dir)?.flatten().map(|entry| entry.path()).find(|path| path.join(VERSION).is_dir());
     let instead =
         below.map_or_else(|| "the dataDir of ZooKeeper's configuration".to_owned(), |p| p.display().to_string());
-    anyhow::bail!("{} holds no folder {VERSION}: give {instead}", dir.display())
+    anyhow::bail!("{} has no {VERSION} subdirectory: pass {instead}", dir.display())
 }
 
 /// Returns true if a directory has snapshots or logs of ZooKeeper: it may be a copy under another name.
@@ -136,7 +141,7 @@ impl Files for ZooKeeperDirs {
 /// Writes a directory that ZooKeeper can start from: a snapshot and epochs. Returns the size of the snapshot in bytes.
 pub(crate) fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64> {
     let inside = dir.join(VERSION);
-    std::fs::create_dir_all(&inside).with_context(|| format!("making {}", inside.display()))?;
+    std::fs::create_dir_all(&inside).with_context(|| format!("creating {}", inside.display()))?;
     let zxid = tree.last_zxid();
     let epoch = zxid.epoch().0.to_string();
     for name in ["acceptedEpoch", "currentEpoch"] {

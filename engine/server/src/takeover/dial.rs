@@ -82,7 +82,7 @@ impl Dialler {
 
 /// Connects without TLS.
 pub(crate) fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
-    let mut failure = io::Error::other("the name has no address");
+    let mut failure = io::Error::other("the host name resolves to no address");
     for address in (host, port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, CONNECTS_WITHIN) {
             Ok(stream) => {

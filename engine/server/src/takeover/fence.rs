@@ -78,14 +78,15 @@ fn still_there(at: SocketAddr) -> Option<String> {
     match TcpStream::connect_timeout(&at, ANSWERS_WITHIN) {
         Ok(_) => Some("still accepts connections".to_owned()),
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => None,
-        Err(error) => Some(format!("may still run ({error})")),
+        Err(error) => Some(format!("may still be running ({error})")),
     }
 }
 
 impl OldServer {
     pub(crate) fn of(config: &Config) -> anyhow::Result<OldServer> {
         let ensemble = config.ensemble.as_ref().context(
-            "this configuration is of a single server: stop it, and use `ringkeeper import`, which takes all that it has",
+            "this configuration is for a standalone server: stop it, and use `ringkeeper import`, which converts all \
+             of its data",
         )?;
         let (me, data) = (ensemble.me(), &config.data);
         anyhow::ensure!(me.votes, "server {} is an observer: only voters are fenced; just stop it", me.id);
@@ -93,7 +94,7 @@ impl OldServer {
         let folder = data.dir.join("version-2");
         anyhow::ensure!(
             folder.join(EPOCH).exists(),
-            "{} has no {EPOCH}: it is not that of a ZooKeeper server",
+            "{} has no {EPOCH} file: it is not a ZooKeeper data directory",
             folder.display()
         );
         let log = config.settings.given(&keys::DATA_LOG_DIR).map(|_| data.log_dir.clone());
@@ -114,7 +115,7 @@ impl OldServer {
             for at in (host.as_str(), *port).to_socket_addrs().with_context(|| shown.clone())? {
                 while let Some(wrong) = still_there(at) {
                     if begun.elapsed() > ENDS_WITHIN {
-                        anyhow::bail!("server {} {wrong} at {shown}: end it, then repeat", self.id);
+                        anyhow::bail!("server {} {wrong} at {shown}: stop it, then retry", self.id);
                     }
                     std::thread::sleep(PAUSE);
                 }
@@ -223,7 +224,7 @@ impl OldServer {
         let read = |name: &str| -> anyhow::Result<i64> {
             let path = self.folder.join(name);
             let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-            text.trim().parse().with_context(|| format!("{} has no epoch", path.display()))
+            text.trim().parse().with_context(|| format!("{} does not contain a valid epoch", path.display()))
         };
         let (epoch, accepted) = (read(KEPT)?, read("acceptedEpoch")?);
         let dirs = ZooKeeperDirs::find(&self.data, self.log.as_deref())?;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Silence of a leader that is borne. It sends something at each half `tickTime`.
+/// Read timeout for the leader. It sends something at each half `tickTime`.
 const SILENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(200);
 /// Nodes in a piece of a state.
@@ -28,12 +28,12 @@ const SLICE_NODES: usize = 1 << 14;
 type Compared = (CopyStep, Vec<(Zxid, u64)>);
 
 impl Takeover {
-    /// Copies the old ensemble until this server takes part in agreement. `sessions` are those that the copy has already; `None` if
-    /// this server takes part in agreement.
+    /// Copies the old ensemble until this server takes part in consensus. `sessions` are those that the copy has
+    /// already; `None` if this server takes part in consensus.
     pub(crate) fn start(self: &Arc<Self>, executors: Executors, sessions: Option<BTreeSet<i64>>) -> io::Result<()> {
         self.read_receipts(sessions.is_none());
         let Some(sessions) = sessions else {
-            tracing::info!("this server has data of its own: takeover.from has no effect, and can be removed");
+            tracing::info!("this server already has its own data: takeover.from has no effect, and can be removed");
             return Ok(());
         };
         self.lock().early = sessions;
@@ -56,7 +56,7 @@ impl Takeover {
             let ended = self.follow(executors, report.status.last, report.status.rejected);
             let trouble = ended.err().map(|error| format!("{error:#}"));
             if trouble.is_some() && trouble != told {
-                tracing::warn!(trouble, "the ZooKeeper ensemble is not being copied");
+                tracing::warn!(trouble, "not replicating from the ZooKeeper ensemble");
             }
             told.clone_from(&trouble);
             self.lock().source = Source { trouble, ..Source::default() };
@@ -75,7 +75,8 @@ impl Takeover {
             return true;
         }
         if let Some(zxid) = shared.report.and_then(|report| report.differs_since) {
-            shared.source.trouble = Some(format!("the copy differs since {zxid}: begin again with empty directories"));
+            shared.source.trouble =
+                Some(format!("the copy differs from ZooKeeper's data since {zxid}: start over with empty directories"));
             return true;
         }
         tracing::info!(transactions = missing.len(), last = %completion.last, "every server of the old ensemble is fenced: taking over");
@@ -97,7 +98,7 @@ impl Takeover {
     /// Follows the present leader until the connection ends. `last` is the last transaction of the copy.
     fn follow(&self, executors: &Executors, last: Zxid, rejected: u64) -> anyhow::Result<()> {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
-        tracing::info!(%leader, after = %last, "copying the ZooKeeper ensemble");
+        tracing::info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
         self.lock().source.leader = Some((leader.to_string(), socket));
         let Joined { mut learner, start, epoch, membership } =
             Learner::join(stream, self.old.own, last.wire()).with_context(|| format!("following {leader}"))?;
@@ -105,7 +106,7 @@ impl Takeover {
             Start::State(state) => self.take_state(executors, *state)?,
             Start::Transactions(entries) => self.take(executors, &entries, last)?,
         };
-        tracing::info!(%leader, epoch, at = %last, "the copy is up to date, and follows");
+        tracing::info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
         {
             let mut shared = self.lock();
             shared.receipts.set_voters(voters(membership.as_deref().unwrap_or_default()));
@@ -138,13 +139,13 @@ impl Takeover {
         Ok(last)
     }
 
-    /// Gives a whole state to the replica. Returns its last transaction.
+    /// Gives a snapshot to the replica. Returns its last transaction.
     fn take_state(&self, executors: &Executors, state: DataTree) -> anyhow::Result<Zxid> {
         let sent = state.digest().value;
         let (mut tree, _) = into_tree(state)?;
         let (last, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.zookeeper_digest());
         anyhow::ensure!(digest == sent, "the copy differs from what the leader has sent: please report this");
-        tracing::info!(%last, nodes, "the ZooKeeper ensemble has sent its whole state");
+        tracing::info!(%last, nodes, "received a snapshot from the ZooKeeper ensemble");
         self.lock().early = tree.sessions().map(|(id, _)| id.0).collect();
         let (step, bytes) = whole(&mut tree);
         self.give(executors, Input::Copy(step, vec![(last, digest)]), last, bytes);

@@ -50,7 +50,7 @@ pub(crate) struct Takeover {
     ensemble: String,
     /// Directory in which receipts are kept: with them, a server that starts again can complete its copy.
     dir: PathBuf,
-    /// True once this server takes part in agreement.
+    /// True once this server takes part in consensus.
     over: AtomicBool,
     shared: Mutex<Shared>,
     changed: Condvar,
@@ -111,7 +111,7 @@ impl Takeover {
         }
     }
 
-    /// Takes the replica's report after a turn; `None` once this server takes part in agreement.
+    /// Takes the replica's report after a turn; `None` once this server takes part in consensus.
     pub(crate) fn report(&self, report: Option<CopyReport>) {
         if self.over.load(Ordering::Relaxed) {
             return;
@@ -153,7 +153,7 @@ impl Takeover {
     pub(crate) fn take_receipt(&self, bytes: &[u8]) -> anyhow::Result<Receipt> {
         let (receipt, log) = Receipt::decode(bytes)?;
         let mut shared = self.lock();
-        anyhow::ensure!(!shared.receipts.is_undone(&receipt.fence), "this fence was undone: make another one");
+        anyhow::ensure!(!shared.receipts.is_undone(&receipt.fence), "this fence was undone: fence the server again");
         if !self.over.load(Ordering::Relaxed) {
             whole_file(&self.dir.join(file_name(receipt.server)), |file| file.write_all(bytes))?;
             self.sync()?;

@@ -37,7 +37,7 @@ impl OldEnsemble {
         };
         std::thread::scope(|scope| {
             let asked: Vec<_> = self.servers.iter().map(|origin| scope.spawn(move || vote(origin))).collect();
-            let no_answer = |_| Err(io::Error::other("no answer"));
+            let no_answer = |_| Err(io::Error::other("no response"));
             asked.into_iter().map(|vote| vote.join().unwrap_or_else(no_answer)).collect()
         })
     }
@@ -51,7 +51,7 @@ impl OldEnsemble {
         let votes: Vec<Option<Vote>> = votes.into_iter().map(Result::ok).collect();
         let leader = elected(&votes).map(|at| &self.servers[at]).with_context(|| {
             let silent = if silent.is_empty() { String::new() } else { format!(" ({})", silent.join("; ")) };
-            format!("no majority of the ZooKeeper servers has a leader{silent}")
+            format!("no leader is recognized by a majority of the ZooKeeper servers{silent}")
         })?;
         let (stream, socket) = self.dialler.leader(leader).with_context(|| leader.to_string())?;
         socket.set_read_timeout(Some(JOINS_WITHIN))?;

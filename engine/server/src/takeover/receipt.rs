@@ -58,8 +58,8 @@ impl Receipt {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> anyhow::Result<(Receipt, Vec<Entry>)> {
-        let end = bytes.iter().position(|byte| *byte == b'\n').context("there is no receipt")?;
-        let facts: Value = serde_json::from_slice(&bytes[..end]).context("the receipt is no JSON")?;
+        let end = bytes.iter().position(|byte| *byte == b'\n').context("the request contains no fence receipt")?;
+        let facts: Value = serde_json::from_slice(&bytes[..end]).context("the receipt is not valid JSON")?;
         let number = |name: &str| facts[name].as_i64().with_context(|| format!("the receipt has no {name}"));
         let numbers = |name: &str| -> BTreeSet<i64> {
             facts[name].as_array().into_iter().flatten().filter_map(Value::as_i64).collect()
@@ -74,16 +74,16 @@ impl Receipt {
             without: numbers("without"),
             copied: number("copied_zxid")?,
         };
-        anyhow::ensure!(receipt.voters.contains(&receipt.server), "server {} has no vote", receipt.server);
+        anyhow::ensure!(receipt.voters.contains(&receipt.server), "server {} is not a voter", receipt.server);
         let (mut log, mut rest) = (Vec::new(), &bytes[end + 1..]);
         while let Some((length, behind)) = rest.split_first_chunk() {
             let length = u32::from_be_bytes(*length) as usize;
-            anyhow::ensure!(length <= LONGEST && length <= behind.len(), "a transaction is cut off");
+            anyhow::ensure!(length <= LONGEST && length <= behind.len(), "a transaction is truncated");
             let (payload, behind) = behind.split_at(length);
             log.push(Entry::read("the fenced server's log", payload)?);
             rest = behind;
         }
-        anyhow::ensure!(rest.is_empty(), "a transaction is cut off");
+        anyhow::ensure!(rest.is_empty(), "a transaction is truncated");
         Ok((receipt, log))
     }
 }
@@ -163,11 +163,15 @@ impl Receipts {
         let copied = self.iter().map(|receipt| receipt.copied).max().unwrap_or_default();
         let whole = self.held.values().filter(|(receipt, _)| receipt.last >= copied);
         let Some((longest, log)) = whole.max_by_key(|(receipt, _)| (receipt.epoch, receipt.last)) else {
-            let wrong = format!("0x{copied:x} was copied, and no fenced server has it in its log");
+            let wrong =
+                format!("transaction 0x{copied:x} was replicated, but no fenced server has it in its transaction log");
             return Err(Incomplete::Contradiction(wrong));
         };
         if last > longest.last {
-            let wrong = format!("the copy has 0x{last:x}, and the old ensemble ended with 0x{:x}", longest.last);
+            let wrong = format!(
+                "the copy has transaction 0x{last:x}, but the old ensemble's last transaction is 0x{:x}",
+                longest.last
+            );
             return Err(Incomplete::Contradiction(wrong));
         }
         let missing: Vec<Entry> = log.iter().filter(|entry| entry.header.zxid > last).cloned().collect();
@@ -301,6 +305,8 @@ mod tests {
             assert!(Receipt::decode(&good[..cut]).is_err(), "{cut}");
         }
         let observer = Receipt { voters: [2, 3].into(), ..receipt(1, 1, E1, E1) };
-        assert!(Receipt::decode(&observer.encode(std::iter::empty())).unwrap_err().to_string().contains("has no vote"));
+        assert!(
+            Receipt::decode(&observer.encode(std::iter::empty())).unwrap_err().to_string().contains("is not a voter")
+        );
     }
 }

@@ -33,7 +33,7 @@ struct Server {
 }
 
 enum State {
-    /// `mode` is the server's role. It is unknown until the server serves; the server is asked until then.
+    /// `mode` is the server's role. It is unknown until the server is serving; the server is asked until then.
     Running { child: Child, mode: Option<String> },
     /// The server is started again at this time; `None`: never.
     Dead { restart_at: Option<Instant> },
@@ -55,7 +55,7 @@ pub(super) struct Fleet {
 impl Fleet {
     /// Starts the servers.
     pub(super) fn new(plan: Plan) -> anyhow::Result<Fleet> {
-        let signals = signals().context("signal handlers cannot be installed")?;
+        let signals = signals().context("cannot install signal handlers")?;
         let ids: Vec<u8> = (1..).zip(&plan.ports).map(|(id, _)| id).collect();
         say(&format!("Starting {} in {}", counted(ids.len()), plan.dir.display()));
         let remind_at = Instant::now() + REMIND_EVERY;
@@ -81,7 +81,7 @@ impl Fleet {
                 Ok(SIGCHLD) => {}
                 Ok(_) => self.stop()?,
                 Err(RecvTimeoutError::Timeout) => self.kill_late()?,
-                Err(RecvTimeoutError::Disconnected) => anyhow::bail!("the thread that takes signals has ended"),
+                Err(RecvTimeoutError::Disconnected) => anyhow::bail!("the signal handling thread has exited"),
             }
         }
     }
@@ -106,7 +106,7 @@ impl Fleet {
         if stopping && status.success() {
             return Ok(());
         }
-        let next = if restart_at.is_some() { "; starting it again" } else { "" };
+        let next = if restart_at.is_some() { "; restarting it" } else { "" };
         say(&format!("server {} (pid {pid}) {}{next}", server.id, super::ending(status)));
         if stopping || restart_at.is_some() {
             return Ok(());
@@ -119,7 +119,7 @@ impl Fleet {
         // A server that never served would probably fail again, and the others may wait for it.
         let log = self.plan.log(id);
         let said = std::fs::read(&log).unwrap_or_default();
-        say(&format!("The end of {}:\n{}", log.display(), super::tail(&String::from_utf8_lossy(&said), TAIL)));
+        say(&format!("Last lines of {}:\n{}", log.display(), super::tail(&String::from_utf8_lossy(&said), TAIL)));
         self.failed = true;
         self.stop()
     }
@@ -147,7 +147,11 @@ impl Fleet {
             *mode = self::mode(port);
             if let Some(mode) = mode {
                 let again = if server.proven { " again" } else { "" };
-                say(&format!("server {} (pid {}) serves{again} on 127.0.0.1:{port}: {mode}", server.id, child.id()));
+                say(&format!(
+                    "server {} (pid {}) is serving{again} on 127.0.0.1:{port}: {mode}",
+                    server.id,
+                    child.id()
+                ));
                 returned |= server.proven;
                 server.proven = true;
             }
@@ -164,7 +168,7 @@ impl Fleet {
             for server in self.servers.iter().filter(|server| matches!(server.state, State::Running { mode: None, .. }))
             {
                 let log = self.plan.log(server.id);
-                say(&format!("waiting for server {}; its messages are in {}", server.id, log.display()));
+                say(&format!("waiting for server {}; its log is {}", server.id, log.display()));
             }
             self.remind_at = Instant::now() + REMIND_EVERY;
         }

@@ -20,38 +20,38 @@ const EXAMPLES: &str = "\
 Examples:
   Three servers in a temporary directory, on free ports:
     ringkeeper dev
-  Five of them on ports 2181 to 2185, with their data kept for the next time:
+  Five servers on ports 2181 to 2185, keeping their data for the next run:
     ringkeeper dev --servers 5 --client-port 2181 --dir /var/tmp/ringkeeper
-  With settings for every server, and all their messages:
+  Pass settings to every server, and show the server logs:
     ringkeeper dev --logs -- --logging-level debug --set snapCount=1000
 
-It prints how to connect once all servers serve. Ctrl-C stops them.
-Exit status: 0 stopped by SIGTERM or SIGINT, 1 failed, 2 wrong command line.";
+The command prints how to connect once all servers are ready. Ctrl-C stops them.
+Exit status: 0 stopped by SIGTERM or SIGINT, 1 failed, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
-    let servers = option("servers", "N", "How many servers; of N, (N - 1) / 2 may be down")
+    let servers = option("servers", "N", "Number of servers; N servers tolerate (N - 1) / 2 failures")
         .value_parser(PossibleValuesParser::new(["1", "3", "5", "7"]))
         .default_value("3");
     let port = |name, help| option(name, "BASE", help).value_parser(value_parser!(u16).range(1..));
-    let client = "Client port of the first server; the next ones follow [default: free ports]";
-    let admin = "Port of the first server's admin commands and metrics; the next ones follow [default: free ports]";
-    let dir = "Where data and logs are kept [default: a new directory below ./target or $TMPDIR, removed at the end]";
+    let client = "Client port of the first server; the others use consecutive ports [default: free ports]";
+    let admin = "Admin and metrics port of the first server; the others use consecutive ports [default: free ports]";
+    let dir = "Directory for data and logs [default: a new directory under ./target or $TMPDIR, removed on exit]";
     let rest = Arg::new("arguments")
         .value_name("ARGUMENTS")
         .last(true)
         .num_args(0..)
         .value_parser(value_parser!(OsString))
-        .help("Arguments of `ringkeeper serve` for every server");
+        .help("Arguments to pass to `ringkeeper serve` for every server");
     Command::new("dev")
-        .about("Run an ensemble on this machine, for trying things out")
+        .about("Run a local ensemble for development and testing")
         .args([
             servers,
             port("client-port", client),
             port("admin-port", admin),
             option("dir", "DIR", dir).value_parser(value_parser!(PathBuf)),
             switch("keep", "Keep the temporary directory"),
-            switch("logs", "Show the messages of the servers, each line with the server's number"),
-            switch("no-restart", "Do not start a server again that has died"),
+            switch("logs", "Show the server logs, each line prefixed with the server ID"),
+            switch("no-restart", "Do not restart a server that has exited"),
         ])
         .arg(rest)
         .after_help(EXAMPLES)
@@ -192,7 +192,7 @@ fn ports(servers: u8, bases: Bases, seed: u32, is_free: &dyn Fn(u16) -> bool) ->
     let clients = chosen(servers, "--client-port", bases.client, is_free)?;
     let admins = chosen(servers, "--admin-port", bases.admin, is_free)?;
     if let Some(port) = clients.iter().find(|port| admins.contains(port)) {
-        bail!("port {port} would be both a client port and an admin port; give bases at least {servers} apart");
+        bail!("port {port} would be both a client port and an admin port; choose base ports at least {servers} apart");
     }
     let start = u16::try_from(seed.wrapping_mul(7919) % u32::from(PORTS)).expect("smaller than the number of ports");
     let candidates =
@@ -215,10 +215,10 @@ fn ports(servers: u8, bases: Bases, seed: u32, is_free: &dyn Fn(u16) -> bool) ->
 fn chosen(servers: u8, flag: &str, base: Option<u16>, is_free: &dyn Fn(u16) -> bool) -> anyhow::Result<Vec<u16>> {
     let Some(base) = base else { return Ok(Vec::new()) };
     let Some(last) = base.checked_add(u16::from(servers) - 1) else {
-        bail!("{flag} {base} leaves no room for {servers} ports up to 65535");
+        bail!("{flag} {base} is too high: {servers} consecutive ports would exceed 65535");
     };
     match (base..=last).find(|port| !is_free(*port)) {
-        Some(port) => bail!("port {port} of 127.0.0.1 is in use; give another {flag}, or none"),
+        Some(port) => bail!("port {port} on 127.0.0.1 is in use; choose another {flag}, or omit the flag"),
         None => Ok((base..=last).collect()),
     }
 }
@@ -230,33 +230,33 @@ fn is_free(port: u16) -> bool {
 
 // Texts for the user.
 
-/// Tells the user how to connect and what to try. It is printed once all servers serve. `servers` has their process ids and
-/// roles.
+/// Tells the user how to connect and what to try. It is printed once all servers are ready. `servers` has their process
+/// ids and roles.
 fn welcome(plan: &Plan, servers: &[(u32, &str)]) -> String {
     let connect = plan.connection_string();
     let mut text = format!("\nConnect to {connect}\n\n");
     for (id, (pid, mode)) in (1..).zip(servers) {
-        text += &format!("  server {id}: pid {pid}, {mode}, messages in {}\n", plan.log(id).display());
+        text += &format!("  server {id}: pid {pid}, {mode}, log in {}\n", plan.log(id).display());
     }
     let admin = plan.ports.first().map_or(0, |ports| ports.admin);
     let leader = servers.iter().find(|(_, mode)| *mode == "leader");
     let victim = leader.or(servers.last()).map_or(0, |(pid, _)| *pid);
     let kill = if leader.is_some() { "Kill leader: " } else { "Kill it:     " };
     let outcome = match (servers.len(), plan.restart) {
-        (1, true) => "It is started again after a second, and everything that was acknowledged is there.",
-        (1, false) => "Everything that was acknowledged is there when it is started again.",
-        (_, true) => "Its clients go on with another one; it is started again after a second and catches up.",
-        (_, false) => "Its clients go on with another one.",
+        (1, true) => "It restarts after a second, with all acknowledged writes.",
+        (1, false) => "All acknowledged writes are still there when you restart it.",
+        (_, true) => "Its clients fail over to another server; it restarts after a second and catches up.",
+        (_, false) => "Its clients fail over to another server.",
     };
     text += &format!(
         "\n\
-         A shell:      ringkeeper cli --server {connect}\n\
-         A live view:  ringkeeper top {connect}\n\
+         Shell:        ringkeeper cli --server {connect}\n\
+         Live view:    ringkeeper top {connect}\n\
          Console:      http://127.0.0.1:{admin}/console/\n\
          Metrics:      curl http://127.0.0.1:{admin}/metrics, and more at http://127.0.0.1:{admin}/commands\n\
          From Python:  python3 -c 'from kazoo.client import KazooClient; zk = KazooClient(\"{connect}\"); zk.start(); \
          print(zk.get_children(\"/\"))'\n\
-         With a load:  loadgen run --servers {connect} --connections 64 --depth 16 --duration 10s\n\
+         Load test:    loadgen run --servers {connect} --connections 64 --depth 16 --duration 10s\n\
          {kill} kill -9 {victim}\n              {outcome}\n\
          Stop all:     Ctrl-C\n"
     );
@@ -267,8 +267,8 @@ fn welcome(plan: &Plan, servers: &[(u32, &str)]) -> String {
 fn ending(status: ExitStatus) -> String {
     match (status.signal(), status.code()) {
         (Some(signal), _) => format!("was killed by signal {signal}"),
-        (None, Some(code)) => format!("ended with exit status {code}"),
-        (None, None) => "ended".to_owned(),
+        (None, Some(code)) => format!("exited with status {code}"),
+        (None, None) => "exited".to_owned(),
     }
 }
 
@@ -317,10 +317,13 @@ mod tests {
     #[test]
     fn ports_that_cannot_be_had() {
         let said = |bases, free: bool| ports(3, bases, 0, &|_| free).unwrap_err().to_string();
-        let taken = "port 2181 of 127.0.0.1 is in use; give another --client-port, or none";
+        let taken = "port 2181 on 127.0.0.1 is in use; choose another --client-port, or omit the flag";
         assert_eq!(said(clients_from(2181), false), taken);
-        assert_eq!(said(clients_from(65_534), true), "--client-port 65534 leaves no room for 3 ports up to 65535");
-        let both = "port 8080 would be both a client port and an admin port; give bases at least 3 apart";
+        assert_eq!(
+            said(clients_from(65_534), true),
+            "--client-port 65534 is too high: 3 consecutive ports would exceed 65535"
+        );
+        let both = "port 8080 would be both a client port and an admin port; choose base ports at least 3 apart";
         assert_eq!(said(Bases { client: Some(8078), admin: Some(8080) }, true), both);
         assert_eq!(said(Bases::default(), false), "no free ports on 127.0.0.1");
     }
@@ -351,12 +354,12 @@ mod tests {
         let text = welcome(&plan, &[(71, "follower"), (72, "leader"), (73, "follower")]);
         for part in [
             "Connect to 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183\n",
-            "server 2: pid 72, leader, messages in /dev/x/server-2.log\n",
+            "server 2: pid 72, leader, log in /dev/x/server-2.log\n",
             "curl http://127.0.0.1:10001/metrics",
             "KazooClient(\"127.0.0.1:2181,",
             "--servers 127.0.0.1:2181,",
             "Kill leader:  kill -9 72\n",
-            "started again after a second",
+            "restarts after a second",
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }
@@ -367,7 +370,7 @@ mod tests {
     #[test]
     fn endings() {
         assert_eq!(ending(ExitStatus::from_raw(9)), "was killed by signal 9");
-        assert_eq!(ending(ExitStatus::from_raw(2 << 8)), "ended with exit status 2");
+        assert_eq!(ending(ExitStatus::from_raw(2 << 8)), "exited with status 2");
     }
 
     #[test]

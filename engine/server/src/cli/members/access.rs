@@ -91,7 +91,7 @@ pub(super) struct Current {
 }
 
 impl Current {
-    /// Reads the answer to a question for the configuration; `None` if the server stands alone.
+    /// Reads the answer to a question for the configuration; `None` if the server is standalone.
     pub(super) fn read(text: Option<Vec<u8>>) -> Option<Current> {
         let text: Vec<u8> = text.unwrap_or_default();
         let (members, version) = Membership::read(&String::from_utf8_lossy(&text))?;

@@ -37,7 +37,7 @@ pub(super) fn balance(access: &Access) -> Result<Report, String> {
             let clients: u64 = surplus.min(server.connections().unwrap_or_default().div_ceil(PART));
             send_away(access, server, u16::try_from(clients).unwrap_or(u16::MAX)).map_err(|error| {
                 let why: String = refusal::words_for_operator(&error);
-                format!("server {} keeps its clients: {why}", server.id)
+                format!("cannot move clients away from server {}: {why}", server.id)
             })?;
         }
         thread::sleep(if in_vain == 0 { ROUND } else { NEXT_ATTEMPT });
@@ -49,7 +49,7 @@ fn surplus(survey: &Survey) -> Result<Vec<(&Server, u64)>, String> {
     let serving: Vec<(&Server, u64)> =
         survey.servers.iter().filter_map(|server| Some((server, server.connections()?))).collect();
     if serving.len() < 2 {
-        return Err("fewer than two servers serve clients, as far as they can be asked".to_owned());
+        return Err("fewer than two servers are reachable and serving clients".to_owned());
     }
     let all: u64 = serving.iter().map(|(_, clients)| clients).sum();
     let share: u64 = all.div_ceil(serving.len() as u64);

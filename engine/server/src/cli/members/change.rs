@@ -15,15 +15,13 @@ pub(super) struct Line {
 impl Line {
     /// Parses `server.4=host:2888:3888;2181` or `4=host:2888:3888;2181`.
     pub(super) fn parse(text: &str) -> Result<Line, String> {
-        const FORM: &str = "give 4=HOST:2888:3888;2181 in quotes, with the server's number in front";
+        const FORM: &str = "expected 4=HOST:2888:3888;2181 in quotes, starting with the server ID";
         let (name, value) = text.split_once('=').ok_or(FORM)?;
         let name: &str = name.trim();
         let id: u8 = name.strip_prefix("server.").unwrap_or(name).parse().map_err(|_| FORM)?;
-        let line: ServerLine<'_> = ServerLine::parse(value).map_err(|wrong| format!("the line {wrong}; {FORM}"))?;
+        let line: ServerLine<'_> = ServerLine::parse(value).map_err(|wrong| format!("the entry {wrong}; {FORM}"))?;
         if line.client.is_none() {
-            return Err(
-                "the client port is missing: give it at the end, as in ;2181, with the line in quotes".to_owned()
-            );
+            return Err("the client port is missing: append it, as in ;2181, and quote the entry".to_owned());
         }
         Ok(Line { id, value: value.trim().to_owned() })
     }
@@ -72,12 +70,12 @@ impl Change {
                     let member: &Member = present(lines, id)?;
                     if member.votes == votes {
                         let role: &str = if votes { "a participant" } else { "an observer" };
-                        return Err(format!("server {id} is {role} already"));
+                        return Err(format!("server {id} is already {role}"));
                     }
                     if member.client.is_none() {
                         return Err(format!(
-                            "the line of server {id} has no client port, which a changed line needs: give the whole line to \
-                             `ringkeeper members add`"
+                            "the entry of server {id} has no client port, which is required to change it: pass the \
+                             complete entry to `ringkeeper members add`"
                         ));
                     }
                     change.joining.insert(id, Member { votes, ..member.clone() }.to_string());
@@ -112,7 +110,7 @@ impl Change {
 pub(super) fn present(lines: &Lines, id: u8) -> Result<&Member, String> {
     lines.get(&id).ok_or_else(|| {
         let ids: Vec<String> = lines.keys().map(u8::to_string).collect();
-        format!("server {id} is no member; the members are {}", ids.join(" "))
+        format!("server {id} is not a member; the members are {}", ids.join(" "))
     })
 }
 
@@ -163,9 +161,12 @@ mod tests {
     #[test]
     fn lines_have_a_number_and_a_client_port() {
         assert_eq!(line("server.4=d:1:2;3"), line("4=d:1:2;3"));
-        for (bad, why) in
-            [("d:1:2;3", "number in front"), ("x=d:1:2;3", "number"), ("4=d:1:2", "client port"), ("4=d;3", "line")]
-        {
+        for (bad, why) in [
+            ("d:1:2;3", "starting with the server ID"),
+            ("x=d:1:2;3", "server ID"),
+            ("4=d:1:2", "client port"),
+            ("4=d;3", "the entry"),
+        ] {
             assert!(Line::parse(bad).unwrap_err().contains(why), "{bad}");
         }
     }
@@ -206,9 +207,9 @@ mod tests {
     #[test]
     fn what_is_so_already_is_refused() {
         for (wish, why) in [
-            (Wish::Remove(vec![7]), "no member; the members are 1 2 3"),
-            (Wish::Vote(vec![1], true), "a participant already"),
-            (Wish::Vote(vec![3], false), "an observer already"),
+            (Wish::Remove(vec![7]), "not a member; the members are 1 2 3"),
+            (Wish::Vote(vec![1], true), "already a participant"),
+            (Wish::Vote(vec![3], false), "already an observer"),
         ] {
             assert!(Change::of(wish, &three()).unwrap_err().contains(why), "{why}");
         }

@@ -30,7 +30,7 @@ pub(super) fn check(
             continue;
         }
         joins(access, id, &address, now.version)
-            .map_err(|why| format!("server {} cannot join yet: {why}; --force leaves this check out", id.0))?;
+            .map_err(|why| format!("server {} cannot join yet: {why}; --force skips this check", id.0))?;
         ready.insert(id);
     }
     let may_decide = survey.servers.iter().filter(|server| server.may_decide()).map(|server| ServerId(server.id));
@@ -41,8 +41,8 @@ pub(super) fn check(
         return Ok(());
     }
     Err(format!(
-        "{needed} of the next voters {voters} would have to work, and these do not: {missing}; start them first, or remove them \
-         in the same command"
+        "the new voter set {voters} needs {needed} running servers for a quorum, but these are not available: \
+         {missing}; start them first, or remove them in the same command"
     ))
 }
 
@@ -50,20 +50,22 @@ pub(super) fn check(
 fn joins(access: &Access, id: ServerId, address: &str, version: Zxid) -> Result<(), String> {
     let client: Client = access.session_at(address).map_err(|error| match error {
         Error::NoServer { tried, .. } if !tried.is_empty() => {
-            format!("{tried}; start it with its own line beside those of the members")
+            format!("{tried}; start it with the members' server.N entries and its own")
         }
         error => format!("{address}: {}", refusal::words(&error)),
     })?;
     let own: u8 = server_of(&client);
     // Sessions of servers 0 and 255 have the same first byte.
     if own % 255 != id.0 % 255 {
-        return Err(format!("{address} is server {own}; correct the line, or its myid"));
+        return Err(format!("{address} is server {own}; correct the entry, or that server's myid"));
     }
     let caught_up = client.sync("/").and_then(|()| client.config(false));
     let (text, _) = caught_up.map_err(|error| format!("{address}: {}", refusal::words(&error)))?;
     match Current::read(text) {
         Some(current) if current.version == version => Ok(()),
         Some(_) => Err(format!("{address} follows another ensemble, or has reconfigEnabled=false")),
-        None => Err(format!("{address} stands alone; start it with its own line beside those of the members")),
+        None => {
+            Err(format!("{address} is a standalone server; start it with the members' server.N entries and its own"))
+        }
     }
 }

@@ -11,7 +11,8 @@ pub(super) fn finalize(access: &Access) -> Result<Report, String> {
     match client.finalize_upgrade() {
         Ok(()) => Ok(Report { survey: Survey::of(access, &now), undo: Vec::new(), others: None, connections: None }),
         Err(Error::Refused { code: code::NO_NODE, .. }) => Err(format!(
-            "every member must be running this release, and be connected to the leader: upgrade, start or remove the others\n{}",
+            "every member must run this release and be connected to the leader: upgrade, start or remove those that \
+             do not\n{}",
             Survey::of(access, &now).text().trim_end()
         )),
         Err(error) => Err(refusal::words_for_operator(&error)),

@@ -30,25 +30,25 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 const EXAMPLES: &str = "\
 Examples:
-  The servers of an ensemble, and how they are:
+  List the servers of an ensemble and their state:
     ringkeeper members -s zk1:2181
-  Two more, which run already with their own lines beside those of the members:
+  Add two servers that are already running with the members' entries and their own:
     ringkeeper members add '4=zk4:2888:3888;2181' '5=zk5:2888:3888;2181'
-  A new machine for a lost one:
+  Replace a lost machine:
     ringkeeper members replace 3 '6=zk6:2888:3888;2181'
-  Have server 2 lead, before server 1 is stopped:
+  Make server 2 the leader before you stop server 1:
     ringkeeper members lead 2
-  Spread the clients after server 1 was restarted:
+  Rebalance the clients after restarting server 1:
     ringkeeper members balance
-  As the super user:
+  Authenticate as the super user:
     RINGKEEPER_AUTH=digest:super:secret ringkeeper members remove 4 5
 
-All servers need reconfigEnabled=true, but for lead, balance and finalize. docs/members.md has each case step by step.
-
-Exit status: 0 done, 1 refused or failed, 2 wrong command line.";
+Membership changes require reconfigEnabled=true on all servers; lead, balance and finalize do not. See
+docs/members.md for each procedure.
+Exit status: 0 success, 1 rejected or failed, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
-    let auth = "Who changes the members: digest:user:password";
+    let auth = "Credentials for changing the members: digest:user:password";
     let [authorities, certificate] = tls_arguments();
     let common: [Arg; 7] = [
         option("server", "HOST:PORT,...", "One or more servers of the ensemble")
@@ -59,30 +59,37 @@ pub(super) fn command() -> Command {
         shell::login_option(),
         authorities,
         certificate,
-        seconds_option("timeout", "Time for each server to answer", "3"),
+        seconds_option("timeout", "Response timeout for each server", "3"),
         switch("json", "Print a JSON object"),
     ];
-    let force = || switch("force", "Leave out the checks that a joining server follows, and that a majority works");
+    let force =
+        || switch("force", "Skip the checks that joining servers follow the leader and that a quorum will be running");
     let lines = || {
-        let help =
-            "Number and server line in quotes: '4=HOST:2888:3888;2181', an observer '4=HOST:2888:3888:observer;2181'";
-        Arg::new("line").value_name("ID=LINE").required(true).value_parser(Line::parse).help(help)
+        let help = "Server ID and entry, in quotes: '4=HOST:2888:3888;2181', or '4=HOST:2888:3888:observer;2181' for \
+            an observer";
+        Arg::new("line").value_name("ID=ENTRY").required(true).value_parser(Line::parse).help(help)
     };
     let ids =
-        || Arg::new("id").value_name("ID").required(true).value_parser(value_parser!(u8)).help("Number of a member");
+        || Arg::new("id").value_name("ID").required(true).value_parser(value_parser!(u8)).help("Server ID of a member");
     let change = |name: &'static str, about: &'static str| Command::new(name).about(about).arg(force());
     Command::new("members")
-        .about("The servers of an ensemble; adds, removes and replaces them while it works, chooses the leader, and spreads the clients")
+        .about(
+            "List, add, remove or replace the servers of a running ensemble, transfer the leadership, or rebalance \
+             clients",
+        )
         .args(common.map(|argument| argument.global(true)))
         .subcommands([
-            change("add", "Add servers, or give members another line").arg(lines().num_args(1..)),
+            change("add", "Add servers, or change the entries of existing members").arg(lines().num_args(1..)),
             change("remove", "Remove servers").arg(ids().num_args(1..)),
-            change("replace", "Put a server in the place of another, in one step").arg(ids()).arg(lines()),
-            change("promote", "Let observers vote").arg(ids().num_args(1..)),
-            change("demote", "Make voters observers").arg(ids().num_args(1..)),
-            Command::new("lead").about("Move the leadership to a voter, without an error at any client").arg(ids()),
-            Command::new("balance").about("Send idle clients of servers with too many to other servers, a few at a time"),
-            Command::new("finalize").alias("finalise").about("Finalize an upgrade: enables new formats, and rules out a downgrade"),
+            change("replace", "Replace one server with another in a single step").arg(ids()).arg(lines()),
+            change("promote", "Promote observers to voters").arg(ids().num_args(1..)),
+            change("demote", "Demote voters to observers").arg(ids().num_args(1..)),
+            Command::new("lead").about("Transfer the leadership to a voter, without client errors").arg(ids()),
+            Command::new("balance")
+                .about("Gradually move idle clients from servers with too many connections to other servers"),
+            Command::new("finalize")
+                .alias("finalise")
+                .about("Finalize an upgrade: enable new formats, after which a downgrade is not possible"),
         ])
         .after_help(EXAMPLES)
 }
@@ -118,7 +125,7 @@ fn access(arguments: &ArgMatches) -> Result<Access, String> {
     let auth = match arguments.get_one::<String>("auth").map(|auth| auth.split_once(':')) {
         None => None,
         Some(Some((scheme, credential))) => Some((scheme.to_owned(), credential.to_owned())),
-        Some(None) => return Err("--auth: give digest:user:password".to_owned()),
+        Some(None) => return Err("--auth: expected digest:user:password".to_owned()),
     };
     let servers: HostList = arguments.get_one::<HostList>("server").expect("it has a default").clone();
     Ok(Access { servers, tls, login: shell::login(arguments)?, auth, patience: seconds(arguments, "timeout") })
@@ -208,12 +215,15 @@ fn change_members(access: &Access, wish: Wish, force: bool) -> Result<Report, St
 /// Returns the members after a change.
 fn after(now: &Membership, change: &Change) -> Result<Membership, String> {
     if !now.rule().is_empty() {
-        return Err("the members have groups, and are changed as a whole: use `reconfig -members` in `ringkeeper cli`"
-            .to_owned());
+        return Err(
+            "the ensemble uses groups, so its members can only be changed as a whole: use `reconfig -members` \
+            in `ringkeeper cli`"
+                .to_owned(),
+        );
     }
     let next = now.changed(change.joining_text().as_deref(), change.leaving_text().as_deref());
     let next: Membership = next.map_err(|code| refusal::words(&Error::refused(code as i32, None)))?;
-    if next.voters().is_empty() { Err("no voter would be left".to_owned()) } else { Ok(next) }
+    if next.voters().is_empty() { Err("the change would leave no voters".to_owned()) } else { Ok(next) }
 }
 
 /// Sends a change, and waits until the new members decide.
@@ -251,7 +261,8 @@ fn in_two_steps(access: &Access, client: &Client, change: &Change, now: &Current
                 return done.map_err(|error| {
                     let why: String = refusal::words(&error);
                     format!(
-                        "{why}; the observers are no members now: `ringkeeper members add {}` goes on",
+                        "{why}; the observers have been removed and are not members now: run `ringkeeper members add \
+                         {}` to complete the change",
                         lines.join(" ")
                     )
                 });

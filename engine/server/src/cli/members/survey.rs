@@ -110,7 +110,7 @@ impl Survey {
         if present(&self.lines(), id)?.votes {
             return Ok(());
         }
-        Err(format!("server {id} is an observer, which cannot lead; `ringkeeper members promote {id}` gives it a vote"))
+        Err(format!("server {id} is an observer and cannot lead; `ringkeeper members promote {id}` makes it a voter"))
     }
 
     /// Returns the number of connections of each server that serves, behind its id.
@@ -121,7 +121,7 @@ impl Survey {
 
     /// Returns the state of the server with this number, in words.
     pub(super) fn state_of(&self, id: u8) -> String {
-        self.servers.iter().find(|server| server.id == id).map_or_else(|| "unknown".to_owned(), Server::state)
+        self.servers.iter().find(|server| server.id == id).map_or_else(|| "unknown".to_owned(), Server::shown_state)
     }
 
     /// Returns servers for the next command if all `named` ones are leaving.
@@ -144,7 +144,7 @@ impl Survey {
 
     /// Returns a table for people.
     pub(super) fn text(&self) -> String {
-        let mut rows: Vec<[String; 5]> = vec![["ID", "ROLE", "RELEASE", "LINE", "STATE"].map(str::to_owned)];
+        let mut rows: Vec<[String; 5]> = vec![["ID", "ROLE", "RELEASE", "ENTRY", "STATE"].map(str::to_owned)];
         rows.extend(self.servers.iter().map(Server::row));
         let widths: [usize; 4] =
             [0, 1, 2, 3].map(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or_default());
@@ -179,12 +179,12 @@ impl Server {
         }
     }
 
-    /// Returns the number of connections of clients, if the server serves.
+    /// Returns the number of connections of clients, if the server is serving.
     pub(super) fn connections(&self) -> Option<u64> {
         self.told()?.connections
     }
 
-    /// Returns the role in force, as the server says it.
+    /// Returns the current role, as the server says it.
     fn role(&self) -> Option<&str> {
         self.told()?.role.as_deref()
     }
@@ -196,7 +196,8 @@ impl Server {
             || matches!(&self.answer, Some(Answer::Silent(Trouble::NotServing(reason))) if says_so(reason))
     }
 
-    /// Returns true if the server serves and has a leader. One that could not be asked gets the benefit of the doubt.
+    /// Returns true if the server is serving and has a leader. One that could not be asked gets the benefit of the
+    /// doubt.
     pub(super) fn may_decide(&self) -> bool {
         self.answer.is_none() || matches!(self.role(), Some("leader" | "follower" | "observer"))
     }
@@ -208,13 +209,19 @@ impl Server {
     fn state(&self) -> String {
         match &self.answer {
             None => match self.answered_by {
-                Some(other) => format!("unknown: from here, its client address leads to server {other}"),
-                None => "unknown: its line has no client port".to_owned(),
+                Some(other) => format!("unknown: from this machine, its client address reaches server {other}"),
+                None => "unknown: its entry has no client port".to_owned(),
             },
             Some(Answer::Told(_)) if self.member.is_none() => "follows without being a member".to_owned(),
             Some(Answer::Told(_)) => "serves".to_owned(),
             Some(answer) => verdict::state(answer),
         }
+    }
+
+    /// Returns the state for people. Scripts depend on the JSON value `serves`.
+    fn shown_state(&self) -> String {
+        let state: String = self.state();
+        if state == "serves" { "serving".to_owned() } else { state }
     }
 
     fn release(&self) -> Option<&str> {
@@ -226,7 +233,7 @@ impl Server {
         let text = |text: Option<&str>| text.unwrap_or("-").to_owned();
         let line: Option<String> = self.member.as_ref().map(ToString::to_string);
         let role: Option<&str> = self.role().or(self.configured_role());
-        [self.id.to_string(), text(role), text(self.release()), text(line.as_deref()), self.state()]
+        [self.id.to_string(), text(role), text(self.release()), text(line.as_deref()), self.shown_state()]
     }
 
     fn json(&self) -> Value {

@@ -20,66 +20,77 @@ use std::process::ExitCode;
 
 const BACKUP_EXAMPLES: &str = "\
 Examples:
-  Begin a backup of a server, which may be running; the same command again adds what is new:
+  Back up a server, which may be running; repeat the command to add new transactions:
     ringkeeper backup /var/lib/ringkeeper /backup/ringkeeper
-  The present state of a server on another machine, as one file, by its admin server (admin.enableServer):
+  Save a remote server's current state as one file, through its admin server (admin.enableServer):
     ringkeeper backup --server http://zk1:8080 --auth digest:super:secret --to /backup/today.snap
-  The same of a server on another machine:
+  Make an incremental backup of a remote server:
     ringkeeper backup --server http://zk1:8080 --auth digest:super:secret --into /backup/ringkeeper
-  With TLS (admin.forceHttps), and by the subject of a certificate:
+  Use TLS (admin.forceHttps), and authenticate with a client certificate:
     ringkeeper backup --server https://zk1:8443 --tls-ca ca.pem --tls-cert me.pem --auth x509 --into /backup/ringkeeper
-  Every minute, from cron:
+  Run every minute from cron:
     * * * * *  ringkeeper  ringkeeper backup /var/lib/ringkeeper /backup >/dev/null
 
-The first time the newest snapshot and the log after it are copied, later the transactions that are new. Only what is committed
-is taken. Run it on one server of an ensemble: each has everything. Run it often enough for the log to reach back to the last
-time (autopurge.snapRetainCount snapshots): if it does not, a new snapshot is taken, and states in between cannot be restored.
-Copy the backup's directory elsewhere as you like: its files never change, only new ones come (and a new mark of how far it reaches
-takes the place of the last one).
---to writes the present state alone, as one file, which is not added to and has no states in between. --auth can be given as RINGKEEPER_AUTH, too, where it is not seen in the list of processes.
-Exit status: 0 done, 1 failed, 2 wrong command line.";
+The first run copies the newest snapshot and the transaction log after it; later runs copy only new transactions.
+Only committed transactions are included. One server of an ensemble is enough, because each has all data. Run it
+often enough that the log still goes back to the previous run (autopurge.snapRetainCount snapshots). Otherwise a new
+snapshot is taken, and the states in between cannot be restored.
+
+The backup directory is safe to copy: files are only added, never modified (except that the marker of the newest zxid
+is replaced). `--to` writes only the current state, as one file that cannot be extended and has no earlier states.
+Set RINGKEEPER_AUTH instead of `--auth` to keep the password out of the process list.
+Exit status: 0 success, 1 failed, 2 invalid command line.";
 
 const RESTORE_EXAMPLES: &str = "\
 Examples:
-  What can be restored?
+  List the states that can be restored:
     ringkeeper restore /backup/ringkeeper --list
-  The newest state, or that of a snapshot:
+  Restore the newest state, or a snapshot:
     ringkeeper restore /backup/ringkeeper /var/lib/ringkeeper
     ringkeeper restore /backup/today.snap /var/lib/ringkeeper
-  What can be saved of a server that does not start, since its files are damaged or missing:
+  Recover what is left of a server that does not start because of corrupt or missing files:
     ringkeeper restore /var/lib/ringkeeper /var/lib/ringkeeper-new
-  The state after exactly this transaction (`ringkeeper log dump` shows them):
+  Restore the state after a specific transaction (`ringkeeper log dump` lists them):
     ringkeeper restore /backup/ringkeeper /var/lib/ringkeeper --to-zxid 0x300000a17
-  As it was at noon, by the clock of the server that led:
+  Restore the state at noon, according to the leader's clock:
     ringkeeper restore /backup/ringkeeper /var/lib/ringkeeper --to-time 2026-11-26T12:00:00+01:00
-  Replace the state of a running ensemble, on all its servers, by that of a snapshot, or of a backup:
+  Replace the state of a running ensemble, on all its servers, from a snapshot or a backup:
     ringkeeper restore --server http://zk1:8080 --auth digest:super:secret --from /backup/today.snap
     ringkeeper restore --server http://zk1:8080 --from /backup/ringkeeper --to-time 2026-11-26T12:00:00Z
 
-Before anything changes, a plan goes to standard error: the state, what is undone, nodes and sessions that come and go. At a terminal it
-has to be agreed to. The present state of a running ensemble is kept beside the file or directory of --from, to be restored if this was a mistake.
---to-time finds the place in the history that the fewest times contradict: one wrong clock is outvoted. For a time after the end of
-the backup, the newer transactions are fetched from the server. Into a directory, such a restore is refused.
-A running ensemble can only be taken back: the snapshot must be of one of its past transactions (or of no later zxid).
-Sessions that are younger than it end; clients are told of what is different by their watches.
-What is restored into a directory is a new ensemble: start one server on it, alone, or once with --bootstrap true beside servers with empty
-directories. Servers of the old ensemble take it for a stranger.
-Exit status: 0 restored, 1 failed, 2 wrong command line.";
+Before it changes anything, the command prints a plan to standard error: the target state, the transactions that are
+undone, and the znodes and sessions that are removed or recreated. At a terminal it asks for confirmation. The
+current state of a running ensemble is saved next to the `--from` path, so that you can undo a mistake.
+
+`--to-time` chooses the point that agrees with the most transaction timestamps, so one wrong clock does not mislead
+it. For a time after the end of the backup, the newer transactions are fetched from the server; a restore into a
+directory fails in that case.
+
+A running ensemble can only be rolled back: the snapshot must be from one of its past transactions (or have no later
+zxid). Sessions created after the snapshot are closed, and watches notify clients of the differences.
+
+A restored directory belongs to a new ensemble. Start one server on it, either standalone, or once with `--bootstrap
+true` together with servers that have empty directories. Servers of the old ensemble reject it because its ensemble
+ID differs.
+Exit status: 0 restored, 1 failed, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
     Command::new("backup")
-        .about("Back up a server's state and its transactions, by and by")
+        .about("Make an incremental backup of a server's state and transactions")
         .arg(unless_server(super::dir("data-dir", "DATA_DIR", "dataDir of the server, which may be running")))
-        .arg(unless_server(super::dir("backup", "BACKUP_DIR", "Where the backup is, or is to be")))
+        .arg(unless_server(super::dir("backup", "BACKUP_DIR", "Backup directory to create or add to")))
         .arg(super::other_dir("log-dir", "dataLogDir of the server [default: its dataDir]").conflicts_with("server"))
         .args(remote::arguments())
         .arg(
-            super::other_dir("to", "The file to write; in a directory it is named like a snapshot there")
-                .value_name("FILE")
-                .requires("server"),
+            super::other_dir(
+                "to",
+                "Write the current state to this file; if it is a directory, to a file in it with a snapshot name",
+            )
+            .value_name("FILE")
+            .requires("server"),
         )
         .arg(
-            super::other_dir("into", "With --server: where the backup is, or is to be; what is new is added to it")
+            super::other_dir("into", "With `--server`: backup directory to create or add to")
                 .value_name("BACKUP_DIR")
                 .requires("server")
                 .conflicts_with("to"),
@@ -102,8 +113,8 @@ pub(super) fn report(taken: &Taken, to: &Path, snapshot: &str, json: bool) -> an
     warn_of_damage(&taken.damaged);
     if let Some(after) = taken.gap_after() {
         eprintln!(
-            "warning: the log no longer reached back to {after}: a new snapshot was taken, and no state between the two can \
-             be restored; run this more often"
+            "warning: the transaction log no longer goes back to {after}: a new snapshot was taken, and states \
+             between the two cannot be restored; run backups more often"
         );
     }
     let facts = json!({
@@ -121,8 +132,9 @@ pub(super) fn warn_of(restored: &Restored) {
     warn_of_damage(&restored.damaged);
     if let contradicting @ 1.. = restored.contradicting {
         eprintln!(
-            "warning: {contradicting} transactions carry times that contradict this moment, since the clocks of the servers differed: \
-             look at `ringkeeper log dump` if the exact transaction matters, and give --to-zxid"
+            "warning: the timestamps of {contradicting} transactions contradict this restore point, because the \
+             servers' clocks differed: if the exact transaction matters, find it with `ringkeeper log dump` and pass \
+             --to-zxid"
         );
     }
 }
@@ -141,33 +153,34 @@ fn planned(from: &BackupDir, restored: &Restored) -> Plan {
 
 fn warn_of_damage(damaged: &[String]) {
     for what in damaged {
-        eprintln!("warning: a file of the backup is damaged and left out: {what}");
+        eprintln!("warning: skipped a corrupt backup file: {what}");
     }
 }
 
 pub(super) fn restore_command() -> Command {
-    let list = switch("list", "Only show what can be restored");
-    let yes = switch("yes", "Restore without a question; only terminals are asked");
-    let zxid = option("to-zxid", "ZXID", "The state after this transaction [default: the newest]")
+    let list = switch("list", "Only list the states that can be restored");
+    let yes = switch("yes", "Do not ask for confirmation (the prompt appears only at a terminal)");
+    let zxid = option("to-zxid", "ZXID", "Restore the state after this transaction [default: the newest]")
         .value_parser(super::zxid)
         .conflicts_with("to-time");
-    let help = "The state at this time: 2026-11-26T12:00:00Z, or with another zone as 2026-11-26T12:00:00+01:00 [without one: that of this machine]";
+    let help = "Restore the state at this time: 2026-11-26T12:00:00Z, or 2026-11-26T12:00:00+01:00 with a UTC offset \
+        [default zone: local time]";
     let time = option("to-time", "TIME", help).value_parser(log::parse);
     Command::new("restore")
-        .about("Make a data directory from a backup, as it was at some time")
+        .about("Restore a backup to a point in time, into a new data directory or a running ensemble")
         .arg(unless_server(super::dir(
             "backup",
             "BACKUP_DIR|SNAPSHOT|DATA_DIR",
-            "Where the backup is; or a snapshot; or the dataDir of a server that does not start",
+            "Backup directory, snapshot file, or dataDir of a server that does not start",
         )))
         .arg(
-            super::dir("data-dir", "DATA_DIR", "Where to write; must be empty, or not exist")
+            super::dir("data-dir", "DATA_DIR", "Target directory; must be empty or not exist")
                 .required(false)
                 .conflicts_with("server")
                 .required_unless_present_any(["list", "server"]),
         )
         .arg(
-            super::other_dir("log-dir", "Where to write the log [default: the data directory]")
+            super::other_dir("log-dir", "Target directory for the transaction log [default: the data directory]")
                 .conflicts_with("server"),
         )
         .arg(
@@ -176,11 +189,11 @@ pub(super) fn restore_command() -> Command {
         )
         .args(remote::arguments())
         .arg(
-            super::other_dir("from", "What the state of that ensemble becomes: a snapshot, or a backup's directory")
+            super::other_dir("from", "Snapshot or backup directory to restore into the running ensemble")
                 .value_name("SNAPSHOT|BACKUP_DIR")
                 .requires("server"),
         )
-        .arg(switch("no-safety-copy", "With --server: do not save the present state first").requires("server"))
+        .arg(switch("no-safety-copy", "With `--server`: do not save the current state first").requires("server"))
         .args([zxid, time, list, yes, super::json()])
         .after_help(RESTORE_EXAMPLES)
 }
@@ -199,7 +212,7 @@ pub(super) fn run_restore(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     if from.is_file() {
         anyhow::ensure!(
             !is_choosing,
-            "{} is one state: --list, --to-zxid and --to-time are for backups",
+            "{} is a single snapshot: --list, --to-zxid and --to-time require a backup directory",
             from.display()
         );
         return restore_snapshot(from, arguments);
@@ -238,17 +251,17 @@ fn save_damaged(from: &Directories, arguments: &ArgMatches) -> anyhow::Result<Ex
     let to = super::directories(arguments);
     to.must_be_empty()?;
     let data = from.data.display().to_string();
-    anyhow::ensure!(!from.in_use(), "a server runs on {data}: take a backup of it with `ringkeeper backup`");
+    anyhow::ensure!(!from.in_use(), "a server is running on {data}: back it up with `ringkeeper backup` instead");
     let mut progress = Progress::new("reading");
     progress.say("reading");
     let Stored { mut tree, loss, .. } = source::read_damaged(from).with_context(|| data.clone())?;
-    anyhow::ensure!(tree.last_zxid() != Zxid::ZERO, "{data}: there is no transaction that could be saved");
+    anyhow::ensure!(tree.last_zxid() != Zxid::ZERO, "{data}: no transaction could be recovered");
     progress.say("writing");
     let epoch = tree.last_zxid().epoch();
     source::found(&to, &mut tree, epoch)?;
     drop(progress);
     if let Some(loss) = &loss {
-        eprintln!("warning: what came after {} is missing: {loss}", tree.last_zxid());
+        eprintln!("warning: transactions after {} are missing: {loss}", tree.last_zxid());
     }
     let facts =
         json!({"restored": data, "into": to.data.display().to_string(), "lost": loss.map(|loss| loss.to_string())});
@@ -300,14 +313,14 @@ const PROVABLE: [&str; 4] = ["world", "digest", "ip", "x509"];
 /// Maximum number of nodes that are named.
 const NAMED: usize = 20;
 
-/// Nodes whose access lists give permissions to SASL users.
+/// Nodes whose ACLs give permissions to SASL users.
 #[derive(Default)]
 pub(in crate::cli) struct Lockout {
     /// Number of nodes on which only the super user has any permission.
     closed: usize,
     /// Number of nodes on which other users have some permissions, but not all that the list gives.
     narrowed: usize,
-    /// The first nodes of each kind, with their access lists.
+    /// The first nodes of each kind, with their ACLs.
     named: [Vec<String>; 2],
 }
 
@@ -337,8 +350,8 @@ impl Lockout {
         let count = self.closed + self.narrowed;
         (count > 0).then(|| {
             format!(
-                "{count} nodes give permissions to users of SASL, {} of them to no others: the server has to know them, too, by the file \
-                 that java.security.auth.login.config names",
+                "{count} znodes grant permissions to SASL users, {} of them to nobody else: define these users for \
+                 Ringkeeper too, in the JAAS file that java.security.auth.login.config names",
                 self.closed
             )
         })
@@ -352,7 +365,7 @@ impl Lockout {
         })
     }
 
-    /// Returns the first paths and access lists, and the number of further ones.
+    /// Returns the first paths and ACLs, and the number of further ones.
     fn names(&self) -> Vec<String> {
         let mut names: Vec<String> = self.named.iter().flatten().take(NAMED).cloned().collect();
         if let more @ 1.. = self.closed + self.narrowed - names.len() {
@@ -392,7 +405,7 @@ mod tests {
         let found = lockout(&[one(&reader), &[sasl.clone(), reader.clone()], one(&sasl), &[sasl.clone(), all]]);
         assert_eq!((found.closed, found.narrowed), (1, 1), "the last one can be used in full by somebody else");
         assert_eq!(found.named, [vec!["/n02 sasl:kafka:cdrwa"], vec!["/n01 sasl:kafka:cdrwa,world:anyone:r"]]);
-        assert!(found.warning().unwrap().starts_with("2 nodes"));
+        assert!(found.warning().unwrap().starts_with("2 znodes"));
         assert!(lockout(&[]).warning().is_none());
     }
 

@@ -12,26 +12,27 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples:
-  From the directory of a server that is stopped, into a new one, for ZooKeeper's dataDir:
+  Export a stopped server's directory to a new dataDir for ZooKeeper:
     ringkeeper export /var/lib/ringkeeper /var/lib/zookeeper
   If the server has a dataLogDir:
     ringkeeper export /var/lib/ringkeeper /var/lib/zookeeper --log-dir /log/ringkeeper
   For a ZooKeeper that runs with digest.enabled=false:
     ringkeeper export /var/lib/ringkeeper /var/lib/zookeeper --no-digest
 
-Of an ensemble, stop all servers and export from the one that led last. Copy the new directory to each ZooKeeper server (or
-to the first of them, with the others empty), with its own `myid`.
+For an ensemble, stop all servers and export from the last leader. Copy the new directory to each ZooKeeper server
+(or only to the first, leaving the others empty), and give each its own `myid`.
 
-What is written is one snapshot, with ZooKeeper's checksum and digest, which 3.4 to 3.10 read. Sessions keep ids, time-outs
-and passwords. ZooKeeper takes TTL nodes for nodes of dead sessions and removes them unless it has extendedTypesEnabled=true.
-docs/migration.md has the whole way. Exit status: 0 exported, 1 failed, 2 wrong command line.";
+The output is one snapshot with ZooKeeper's checksum and digest, which ZooKeeper 3.4 to 3.10 can read. Sessions keep
+their IDs, timeouts and passwords. Without extendedTypesEnabled=true, ZooKeeper treats TTL znodes as ephemeral znodes
+of expired sessions and deletes them. See docs/migration.md for the full procedure.
+Exit status: 0 exported, 1 failed, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
-    let no_digest = switch("no-digest", "Leave ZooKeeper's digest out, for servers that do not expect it");
+    let no_digest = switch("no-digest", "Omit ZooKeeper's digest, for servers that do not expect it");
     Command::new("export")
-        .about("Make a data directory for ZooKeeper from one of Ringkeeper's")
+        .about("Convert a Ringkeeper data directory to a ZooKeeper data directory")
         .arg(super::dir("data-dir", "DATA_DIR", "dataDir of the server, which must be stopped"))
-        .arg(super::dir("zookeeper-data-dir", "ZOOKEEPER_DIR", "Where to write; must be empty, or not exist"))
+        .arg(super::dir("zookeeper-data-dir", "ZOOKEEPER_DIR", "Target directory; must be empty or not exist"))
         .arg(super::other_dir("log-dir", "dataLogDir of the server [default: its dataDir]"))
         .args([no_digest, super::json()])
         .after_help(EXAMPLES)
@@ -48,7 +49,10 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (dirs, _lock) = from.take().context("the server must be stopped")?;
     let stored = source::read(dirs)?;
     if stored.tree.last_zxid() == Zxid::ZERO {
-        anyhow::bail!("{}: there is no transaction yet: start ZooKeeper with an empty directory", from.data.display());
+        anyhow::bail!(
+            "{}: there are no transactions to export: start ZooKeeper with an empty directory",
+            from.data.display()
+        );
     }
     progress.say("writing");
     let bytes = zookeeper::write(to, &stored.tree, !arguments.get_flag("no-digest"))?;
@@ -59,12 +63,12 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
     if let Some(through) = stored.unknown_through {
         eprintln!(
-            "warning: transactions through {through} were left out: whether the ensemble has committed them is not known \
-             here; the server that led last may know"
+            "warning: transactions through {through} were not exported, because this server does not know whether \
+             they were committed; the last leader may know"
         );
     }
     if kinds(&stored.tree).contains_key("ttl") {
-        eprintln!("warning: there are TTL nodes: start ZooKeeper with -Dzookeeper.extendedTypesEnabled=true");
+        eprintln!("warning: the data contains TTL znodes: start ZooKeeper with -Dzookeeper.extendedTypesEnabled=true");
     }
     let facts = json!({"exported": from.data.display().to_string(), "into": to.display().to_string()});
     tell([facts, tree_facts(&stored.tree), json!({"bytes_written": bytes})], arguments.get_flag("json"))

@@ -17,30 +17,32 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples:
-  From the dataDir of a ZooKeeper server that is stopped, into a new directory:
+  Import the dataDir of a stopped ZooKeeper server into a new directory:
     ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper
-  If its configuration has a dataLogDir, too, and the logs of Ringkeeper are to be on another disk:
+  If ZooKeeper has a dataLogDir, and Ringkeeper's transaction log should be on another disk:
     ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper --zookeeper-log-dir /log/zookeeper --log-dir /log/ringkeeper
-  As it was after a certain transaction:
+  Import the state after a specific transaction:
     ringkeeper import /var/lib/zookeeper /var/lib/ringkeeper --through 0x40000a1b2
 
-Of an ensemble, stop all servers and import from the one that led last: its history is the longest. Then start one server on
-the new directory, alone, or once with --bootstrap true beside servers with empty directories, which get everything from it.
+For an ensemble, stop all servers and import from the last leader, which has the longest history. Then start one
+server on the new directory, either standalone, or once with `--bootstrap true` together with servers that have empty
+directories and replicate everything from it.
 
-Everything is there: nodes with their whole stat, access lists, ephemeral nodes with their sessions (which stay alive for
-their time-out after the start), containers, TTL nodes, quotas. Snapshots and logs of ZooKeeper 3.4 to 3.10 are read, also
-compressed ones; every checksum is verified. An unfinished transaction at the end of a log is left out, as ZooKeeper does;
-anything else that is damaged or missing is refused. Nothing is written to the ZooKeeper's directory.
-docs/migration.md has the whole way. Exit status: 0 imported, 1 failed, 2 wrong command line.";
+Everything is imported: znodes with their complete stat, ACLs, ephemeral znodes with their sessions (which stay alive
+for their timeout after startup), containers, TTL znodes and quotas. Snapshots and logs of ZooKeeper 3.4 to 3.10 are
+supported, including compressed ones, and every checksum is verified. An incomplete transaction at the end of a log
+is skipped, as in ZooKeeper; any other corrupt or missing data is an error. ZooKeeper's directory is not modified.
+See docs/migration.md for the full procedure.
+Exit status: 0 imported, 1 failed, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
-    let through = option("through", "ZXID", "Leave out the transactions after this one").value_parser(super::zxid);
+    let through = option("through", "ZXID", "Ignore the transactions after this one").value_parser(super::zxid);
     Command::new("import")
-        .about("Make a data directory from one of ZooKeeper's")
+        .about("Convert a ZooKeeper data directory to a Ringkeeper data directory")
         .arg(super::dir("zookeeper-data-dir", "ZOOKEEPER_DIR", "dataDir of the ZooKeeper server"))
-        .arg(super::dir("data-dir", "DATA_DIR", "Where to write; must be empty, or not exist"))
+        .arg(super::dir("data-dir", "DATA_DIR", "Target directory; must be empty or not exist"))
         .arg(super::other_dir("zookeeper-log-dir", "dataLogDir of the ZooKeeper server [default: its dataDir]"))
-        .arg(super::other_dir("log-dir", "Where to write the log [default: the data directory]"))
+        .arg(super::other_dir("log-dir", "Target directory for the transaction log [default: the data directory]"))
         .args([through, super::json()])
         .after_help(EXAMPLES)
 }
@@ -53,12 +55,15 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let described = from.describe();
     let through = arguments.get_one::<u64>("through").map(|zxid| *zxid as i64);
 
-    let mut progress = Progress::new("reading nodes and transactions:");
+    let mut progress = Progress::new("reading znodes and transactions:");
     let loaded = files::load(&from, through, &mut || progress.step()).with_context(|| from.describe())?;
     let report = loaded.report;
     let (mut tree, dropped) = files::into_tree(loaded.tree).with_context(|| from.describe())?;
     if tree.last_zxid() == Zxid::ZERO {
-        anyhow::bail!("{}: there is no transaction yet: start Ringkeeper with an empty directory", from.describe());
+        anyhow::bail!(
+            "{}: there are no transactions to import: start Ringkeeper with an empty directory",
+            from.describe()
+        );
     }
     progress.say("writing");
     let epoch = from.accepted_epoch().max(tree.last_zxid().epoch());
@@ -96,7 +101,10 @@ fn hidden(tree: &Tree) -> Option<String> {
     let paths: Vec<&str> = SERVED.into_iter().filter(|path| tree.get(path).is_some()).collect();
     (!paths.is_empty()).then(|| {
         let paths = paths.join(", ");
-        format!("clients will not see the data of {paths}: the server answers for them, unless keeper.extensions=false")
+        format!(
+            "clients will not see the imported data of {paths}: the server provides these znodes itself, unless \
+             keeper.extensions=false"
+        )
     })
 }
 
@@ -105,30 +113,33 @@ fn warnings(report: &Report) -> Vec<String> {
     let instead = if report.snapshot.is_empty() { "no snapshot was used" } else { "an older snapshot was used" };
     let mut warnings: Vec<String> = report.passed_over.iter().map(|why| format!("{instead}: {why}")).collect();
     if report.snapshot.is_empty() {
-        let why = "without a snapshot, everything is from the logs, which begin with the first transaction";
+        let why = "the state was rebuilt without a snapshot, from transaction logs that begin with the first \
+            transaction";
         warnings.push(why.to_owned());
     }
-    let harmless = |what: &String| format!("damage that has cost nothing, as the snapshot is newer: {what}");
+    let harmless =
+        |what: &String| format!("ignored corruption that lost no data, because the snapshot is newer: {what}");
     warnings.extend(report.harmless.iter().map(harmless));
     if report.repeated > 0 {
         warnings.push(format!(
-            "{} transactions stand in the logs once more, and were applied again, as ZooKeeper does at its start",
+            "{} transactions appear more than once in the logs and were applied again, as ZooKeeper does at startup",
             report.repeated
         ));
     }
-    let torn = |torn: &String| format!("left out an unfinished transaction, of which no client was told: {torn}");
+    let torn =
+        |torn: &String| format!("skipped an incomplete transaction that was never acknowledged to a client: {torn}");
     warnings.extend(report.torn.iter().map(torn));
     if let DigestCheck::Differs { stated, found } = report.digest {
         warnings.push(format!(
-            "the state is not quite the one that ZooKeeper had: its digest was {:x}, this one's is {:x}; import from another \
-             server of the ensemble, and compare",
+            "the imported state differs from ZooKeeper's: ZooKeeper's digest was {:x}, the imported one is {:x}; \
+             import from another server of the ensemble, and compare",
             stated.value, found.value
         ));
     }
     if let Some(seen) = report.beyond_the_log {
         warnings.push(format!(
-            "the snapshot was written while transactions through 0x{seen:x} were applied, and the log ends before: some of \
-             them may be there in part; import from another server of the ensemble, and compare"
+            "the snapshot was written while transactions through 0x{seen:x} were being applied, but the log ends \
+             earlier: some of them may be partially applied; import from another server of the ensemble, and compare"
         ));
     }
     warnings

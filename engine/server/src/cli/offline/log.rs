@@ -21,31 +21,32 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples:
-  Who deleted that node, and when?
+  Find out who deleted a znode, and when:
     ringkeeper log dump /var/lib/ringkeeper | grep 'delete /app/config'
-  The transactions of an epoch as JSON, for jq:
+  Print the transactions of one epoch as JSON, for jq:
     ringkeeper log dump /var/lib/ringkeeper --from 0x300000001 --through 0x3ffffffff --json
-  Is every transaction intact, and how far does the log reach?
+  Verify every transaction, and show the range that the log covers:
     ringkeeper log check /var/lib/ringkeeper
-  A log of ZooKeeper's, a file or a whole directory:
+  Read a ZooKeeper log, either one file or a whole directory:
     ringkeeper log dump /var/lib/zookeeper/version-2/log.100000001
 
-DIR is where the log is (dataLogDir, if there is one, and the dataDir as --data-dir). The server may be running: then what it
-has just written may be missing. A transaction that is not known to be committed is marked `committed=false`.
-Exit status: 0 done, 1 failed or damaged, 2 wrong command line.";
+DIR is the directory of the transaction log. If that is a separate dataLogDir, pass the dataDir as `--data-dir`. The
+server may be running, in which case its latest writes may be missing. A transaction that is not known to be
+committed is marked `committed=false`.
+Exit status: 0 success, 1 failed or corrupt, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
     let zxid = |name, help| option(name, "ZXID", help).value_parser(super::zxid);
     let common = |name: &'static str, about: &'static str| {
         let source = Arg::new("source").value_name("DIR").required(true).value_parser(value_parser!(PathBuf));
         let data = super::other_dir("data-dir", "dataDir of the server [default: DIR]");
-        Command::new(name).about(about).args([source.help("Where the log is"), data, super::json()])
+        Command::new(name).about(about).args([source.help("Directory of the transaction log"), data, super::json()])
     };
-    let dump = common("dump", "Print all transactions, one a line")
-        .args([zxid("from", "Begin with this one"), zxid("through", "End with this one")]);
+    let dump = common("dump", "Print all transactions, one per line")
+        .args([zxid("from", "First transaction to print"), zxid("through", "Last transaction to print")]);
     let check = common("check", "Verify every transaction");
     Command::new("log")
-        .about("Look into a transaction log: dump, check")
+        .about("Inspect a transaction log: dump, check")
         .subcommands([dump, check])
         .subcommand_required(true)
         .arg_required_else_help(true)
@@ -74,7 +75,7 @@ fn dump(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     // Transactions that were read before an error are printed, too.
     out.flush()?;
     for end in read?.torn {
-        eprintln!("the end is torn: {end}");
+        eprintln!("incomplete (torn) write at the end of the log: {end}");
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -220,12 +221,13 @@ fn parse_in(text: &str, zone: &TimeZone) -> Result<When, String> {
     let (at, assumed) = match tidy.parse::<Timestamp>() {
         Ok(at) => (at, None),
         Err(_) => {
-            let local = local(&tidy, zone).ok_or("give a time as 2026-11-26T12:00:00+01:00, or with Z for UTC")?;
-            (local.0, Some(format!("{text} names no zone: it is taken for {}", local.1)))
+            let local =
+                local(&tidy, zone).ok_or("expected a time such as 2026-11-26T12:00:00+01:00, or with Z for UTC")?;
+            (local.0, Some(format!("{text} has no time zone: assuming {}", local.1)))
         }
     };
     if at < Timestamp::UNIX_EPOCH {
-        return Err("give a time after 1970".to_owned());
+        return Err("expected a time after 1970".to_owned());
     }
     Ok(When { at: WallMs(at.as_millisecond()), assumed })
 }
@@ -235,7 +237,7 @@ fn local(text: &str, zone: &TimeZone) -> Option<(Timestamp, String)> {
     let at = text.parse::<DateTime>().ok()?.to_zoned_datetime(zone.clone()).ok()?;
     let name = zone.iana_name().map_or_else(String::new, |name| format!(" ({name})"));
     let (timestamp, local) = (at.timestamp(), at.strftime("%Y-%m-%dT%H:%M:%S%:z"));
-    Some((timestamp, format!("{local}{name}, which is {timestamp}; a zone behind it, or Z for UTC, says it exactly")))
+    Some((timestamp, format!("{local}{name}, which is {timestamp}; append a UTC offset, or Z for UTC, to be explicit")))
 }
 
 /// Converts the output of other programs to the standard form: removes the blank before the zone, and replaces the names of UTC

@@ -47,11 +47,12 @@ pub(super) fn run(name: &str, arguments: &ArgMatches) -> ExitCode {
         Err(error) => {
             eprintln!("error: {error:#}");
             if name != "log" && matches!(error.downcast_ref(), Some(OpenError::Incomplete(_))) {
-                eprintln!("hint: if the server has a dataLogDir, give --log-dir, too");
+                eprintln!("hint: if the server has a dataLogDir, also pass --log-dir");
             }
             if name == "import" && matches!(error.downcast_ref(), Some(FileError::Damaged { .. })) {
                 eprintln!(
-                    "hint: import from another server of the ensemble; if there is none, --through ZXID ends before the damage"
+                    "hint: import from another server of the ensemble; if there is none, use --through ZXID to stop \
+                     before the corruption"
                 );
             }
             Status::Failed.into()
@@ -64,7 +65,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 }
 
 fn json() -> Arg {
-    crate::cli::switch("json", "Print one JSON object for each line of text")
+    crate::cli::switch("json", "Print JSON instead of text, one object per line")
 }
 
 fn dir(name: &'static str, placeholder: &'static str, help: &'static str) -> Arg {
@@ -96,7 +97,7 @@ fn zxid(text: &str) -> Result<u64, String> {
         None => text.parse(),
     };
     let parsed = parsed.ok().filter(|zxid| i64::try_from(*zxid).is_ok());
-    parsed.ok_or_else(|| "give a zxid, for example 0x100000005".to_owned())
+    parsed.ok_or_else(|| "expected a zxid, for example 0x100000005".to_owned())
 }
 
 /// Prints the result of a command: facts in their order, as a JSON object or as lines. In lines the names have blanks instead of

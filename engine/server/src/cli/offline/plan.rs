@@ -47,8 +47,8 @@ fn root_or(path: &str) -> &str {
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Difference { nodes_back, nodes_gone, nodes_changed, sessions_back, sessions_gone } = self;
-        write!(f, "nodes: {nodes_gone} go, {nodes_back} come back, {nodes_changed} get former values; ")?;
-        write!(f, "sessions: {sessions_gone} end, {sessions_back} come back")
+        write!(f, "znodes: {nodes_gone} deleted, {nodes_back} recreated, {nodes_changed} reverted; ")?;
+        write!(f, "sessions: {sessions_gone} closed, {sessions_back} restored")
     }
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "plan: the state after transaction {}", self.zxid)?;
+        write!(f, "plan: restore the state after transaction {}", self.zxid)?;
         if let Some(wall) = self.wall {
             write!(f, " of {}", moment(wall))?;
         }
@@ -85,7 +85,7 @@ pub(super) fn agree(plan: &Plan, yes: bool) -> anyhow::Result<()> {
     if yes || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(());
     }
-    eprint!("restore it? [y/N] ");
+    eprint!("restore this state? [y/N] ");
     io::stderr().flush()?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
@@ -116,7 +116,7 @@ mod tests {
         let plan = Plan { zxid: Zxid(7), wall: None, newest: Some((Zxid(9), found)), undone: Some(2) };
         let said = plan.to_string();
         assert!(
-            said.contains("2 transactions are undone, through 0x9") && said.contains("1 go, 1 come back"),
+            said.contains("2 transactions are undone, through 0x9") && said.contains("1 deleted, 1 recreated"),
             "{said}"
         );
     }

@@ -25,8 +25,8 @@ const TOO_SOON: u16 = 429;
 
 /// Defines the arguments that both commands have.
 pub(super) fn arguments() -> [Arg; 4] {
-    let server = "Ask a running server, by its admin server: http[s]://host:port[/commands]";
-    let auth = "Who asks, with --server: digest:user:password, ip, or x509 (with --tls-cert)";
+    let server = "URL of a running server's admin server: http[s]://host:port[/commands]";
+    let auth = "Credentials for `--server`: digest:user:password, ip, or x509 (with `--tls-cert`)";
     let auth = option("auth", "SCHEME:CREDENTIAL", auth).env("RINGKEEPER_AUTH").hide_env_values(true);
     let [authorities, certificate] = crate::cli::tls_arguments();
     [option("server", "URL", server), auth, authorities.requires("server"), certificate]
@@ -48,10 +48,10 @@ pub(super) fn backup(server: &Address, arguments: &ArgMatches) -> anyhow::Result
         drop(progress);
         return super::backup::report(&taken, into, "snapshot_received", json);
     }
-    let to = super::other_path(arguments, "to").context("where to? give --into BACKUP_DIR, or --to FILE")?;
+    let to = super::other_path(arguments, "to").context("no destination: pass --into BACKUP_DIR or --to FILE")?;
     anyhow::ensure!(
         !BackupDir::is_one(to),
-        "{} is a backup that transactions are added to: give --into for --to, or a file",
+        "{} is an incremental backup directory: use --into instead of --to, or pass a file name",
         to.display()
     );
     let mut progress = Progress::new("received:");
@@ -71,7 +71,7 @@ pub(super) fn backup(server: &Address, arguments: &ArgMatches) -> anyhow::Result
 
 /// Replaces the state of an ensemble.
 pub(super) fn restore(server: &Address, arguments: &ArgMatches, target: Target) -> anyhow::Result<ExitCode> {
-    let from = super::other_path(arguments, "from").context("from what? give --from SNAPSHOT, or --from BACKUP_DIR")?;
+    let from = super::other_path(arguments, "from").context("no source: pass --from SNAPSHOT or --from BACKUP_DIR")?;
     let scratch;
     let (snapshot, wall) = if from.is_dir() {
         scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-restore")?;
@@ -81,7 +81,11 @@ pub(super) fn restore(server: &Address, arguments: &ArgMatches, target: Target) 
         }
     } else {
         let is_newest = target == Target::Newest;
-        anyhow::ensure!(is_newest, "{} is one state: --to-zxid and --to-time are for backups", from.display());
+        anyhow::ensure!(
+            is_newest,
+            "{} is a single snapshot: --to-zxid and --to-time require a backup directory",
+            from.display()
+        );
         (from.to_owned(), None)
     };
     plan(server, (&snapshot, wall), from, arguments)?;
@@ -96,8 +100,8 @@ pub(super) fn restore(server: &Address, arguments: &ArgMatches, target: Target) 
     let mut body = Vec::new();
     answer.save(&mut body, &mut |_| {})?;
     drop(progress);
-    let mut told: Value = serde_json::from_slice(&body).context("the answer is no JSON")?;
-    let told = told.as_object_mut().context("the answer is no JSON object")?;
+    let mut told: Value = serde_json::from_slice(&body).context("the response is not valid JSON")?;
+    let told = told.as_object_mut().context("the response is not a JSON object")?;
     told.retain(|name, _| name != "command" && name != "error");
     for (_, value) in told.iter_mut().filter(|(name, _)| name.ends_with("zxid")) {
         if let Some(zxid) = value.as_u64() {
@@ -116,7 +120,7 @@ fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<(PathBuf, 
     found(&Directories::new(dir, None), &mut restored.tree, epoch)?;
     let mut entries = fs::read_dir(dir)?.filter_map(Result::ok);
     let snapshot = entries.find(|entry| snapshot_zxid(&entry.file_name().to_string_lossy()).is_some());
-    Ok((snapshot.context("the backup has given no snapshot")?.path(), restored.wall))
+    Ok((snapshot.context("no snapshot could be built from the backup")?.path(), restored.wall))
 }
 
 /// As [`rebuilt`], for a time after the end of the backup: first adds the transactions that the ensemble has since.
@@ -149,14 +153,17 @@ fn plan(
     let restored = read_snapshot(snapshot, &mut || ())?;
     let mut plan = Plan { zxid: restored.last_zxid(), wall, newest: None, undone: None };
     if arguments.get_flag("no-safety-copy") {
-        eprintln!("warning: the present state is not kept, and what becomes different is not known");
+        eprintln!("warning: the current state is not saved, so the changes cannot be listed");
     } else {
-        let kept = keep_present(server, from)
-            .context("nothing was changed: the present state cannot be saved first (try another server; --no-safety-copy does without)")?;
+        let kept = keep_present(server, from).context(
+            "nothing was changed: cannot save the current state first (try another server, or skip this step with \
+             --no-safety-copy)",
+        )?;
         let present = read_snapshot(&kept, &mut || ())?;
         plan.newest = Some((present.last_zxid(), Difference::between(&present, &restored)));
         eprintln!(
-            "note: the present state is kept in {}: `--from` this file undoes the restore, at once through another server",
+            "note: the current state is saved in {}: to undo the restore, pass this file to `--from`; to do so \
+             immediately, use another server",
             kept.display()
         );
     }
@@ -207,13 +214,16 @@ fn grow(server: &Address, to: &Path, progress: &mut dyn FnMut(u64)) -> anyhow::R
         let zxid = receive_snapshot(server, &dir, progress)?;
         anyhow::ensure!(
             before.is_none_or(|before| zxid > before),
-            "the server is at {zxid}, behind the backup ({}): ask another one, or wait until it has caught up",
+            "the server is at {zxid}, behind the backup ({}): use another server, or wait until it has caught up",
             dir.path.display()
         );
         snapshot = Some(zxid);
         answer = ask(server, zxid)?;
     }
-    anyhow::ensure!(answer.status != GONE, "the log does not reach back to the snapshot that was just sent: try again");
+    anyhow::ensure!(
+        answer.status != GONE,
+        "the transaction log no longer goes back to the snapshot that was just sent: try again"
+    );
     let after = snapshot.or(before).unwrap_or(Zxid::ZERO);
     let piece = receive_piece(answer, &dir, after, progress)?;
     dir.reaches(piece.last)?;
@@ -235,7 +245,7 @@ fn grow_to_present(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
         }
         std::thread::sleep(PAUSE);
     }
-    anyhow::bail!("the server does not send its transactions through {present}: try another one")
+    anyhow::bail!("the server did not send its transactions through {present}: try another server")
 }
 
 /// Asks for the transactions after a zxid. The status [`GONE`] counts as an answer, not as an error.
@@ -246,7 +256,7 @@ fn ask(server: &Address, after: Zxid) -> anyhow::Result<Answer> {
 
 fn ensemble(answer: &Answer) -> anyhow::Result<u64> {
     let told = answer.header("ensemble").and_then(|text| u64::from_str_radix(text, 16).ok());
-    told.context("the answer does not say of which ensemble it is")
+    told.context("the response has no valid ensemble header")
 }
 
 fn receive_snapshot(server: &Address, dir: &BackupDir, progress: &mut dyn FnMut(u64)) -> anyhow::Result<Zxid> {

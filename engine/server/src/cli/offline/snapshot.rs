@@ -20,36 +20,39 @@ const DIFFERENT: u8 = 3;
 
 const EXAMPLES: &str = "\
 Examples:
-  Where are the nodes and the bytes?
+  Show which subtrees hold the most znodes and bytes:
     ringkeeper snapshot summary /var/lib/ringkeeper
-  All nodes below a path, one a line; the same as JSON, for jq:
+  Print all znodes below a path, one per line, as text or as JSON for jq:
     ringkeeper snapshot dump /var/lib/ringkeeper --path /app
     ringkeeper snapshot dump /var/lib/ringkeeper --json | jq 'select(.length > 100000).path'
-  Are all snapshots of a server intact? (for a nightly job: exit status 1 if not)
+  Verify all snapshots of a server (for a nightly job: exit status 1 if one is corrupt):
     ringkeeper snapshot check /var/lib/ringkeeper
-  What has changed between two snapshots, or between two servers?
+  Compare two snapshots, or two servers:
     ringkeeper snapshot diff snap.00000002000000a1 snap.0000000300000042
 
-A directory stands for its newest snapshot with the log after it: the server may be running, then what it has just written may
-be missing. A file is one snapshot. ZooKeeper's directories and snapshots are read, too.
-Exit status: 0 done, 1 failed or damaged, 2 wrong command line, 3 (diff) not the same.";
+For a directory, the command reads the newest snapshot and the transaction log after it. The server may be running,
+in which case its latest writes may be missing. A file is read as a single snapshot. ZooKeeper directories and
+snapshots are also supported.
+Exit status: 0 success, 1 failed or corrupt, 2 invalid command line, 3 (diff) the states differ.";
 
 pub(super) fn command() -> Command {
     let number = |name, default, help| option(name, "N", help).default_value(default).value_parser(value_parser!(u16));
-    let depth = number("depth", "2", "Subtrees whose top is at most so deep");
-    let top = number("top", "10", "Entries of each list");
-    let path = option("path", "PATH", "Only the nodes at and below this one").default_value("/");
-    let data = switch("no-data", "Leave the data out");
-    let mut command = Command::new("snapshot").about("Look into stored state: summary, dump, check, diff");
+    let depth = number("depth", "2", "Maximum depth of the subtrees to list");
+    let top = number("top", "10", "Number of entries in each list");
+    let path = option("path", "PATH", "Print only this znode and its descendants").default_value("/");
+    let data = switch("no-data", "Omit znode data");
+    let mut command = Command::new("snapshot").about("Inspect stored state: summary, dump, check, diff");
     for (name, about) in [
-        ("summary", "Count nodes by kind, and find the largest subtrees and nodes"),
-        ("dump", "Print all nodes and sessions, one a line"),
-        ("check", "Verify snapshots; of a directory, all of them"),
+        ("summary", "Count znodes by type, and list the largest subtrees and znodes"),
+        ("dump", "Print all znodes and sessions, one per line"),
+        ("check", "Verify a snapshot, or all snapshots in a directory"),
     ] {
-        command = command.subcommand(common(name, about).arg(source("source", "A directory, or one snapshot")));
+        command = command.subcommand(common(name, about).arg(source("source", "Data directory or snapshot file")));
     }
-    let diff = common("diff", "Compare two states by path")
-        .args([source("left", "A directory, or one snapshot"), source("right", "Another one")]);
+    let diff = common("diff", "Compare two states by path").args([
+        source("left", "Data directory or snapshot file"),
+        source("right", "Data directory or snapshot file to compare it with"),
+    ]);
     command
         .mut_subcommand("summary", |command| command.args([depth, top]))
         .mut_subcommand("dump", |command| command.args([path, data]))
@@ -103,21 +106,21 @@ fn print_survey(survey: &Survey, top: usize) -> io::Result<()> {
         writeln!(out, "{:>12}  {:>12}  {path}", extent.bytes, extent.nodes)?;
     }
     for (title, list) in
-        [("largest nodes (bytes of data)", &survey.largest), ("widest nodes (children)", &survey.widest)]
+        [("largest znodes (bytes of data)", &survey.largest), ("widest znodes (children)", &survey.widest)]
     {
         writeln!(out, "\n{title}")?;
         for (n, path) in list {
             writeln!(out, "{n:>12}  {path}")?;
         }
     }
-    writeln!(out, "\ndeepest node\n{:>12}  {}", survey.deepest.0, survey.deepest.1)
+    writeln!(out, "\ndeepest znode\n{:>12}  {}", survey.deepest.0, survey.deepest.1)
 }
 
 fn dump(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let tree = read(arguments, "source")?;
     let (json, with_data) = (arguments.get_flag("json"), !arguments.get_flag("no-data"));
     let top = arguments.get_one::<String>("path").expect("has a default").as_str();
-    anyhow::ensure!(tree.get(top).is_some(), "there is no node {top}");
+    anyhow::ensure!(tree.get(top).is_some(), "znode {top} does not exist");
     let top = if top == "/" { "" } else { top };
     let mut out = BufWriter::new(io::stdout().lock());
     if top.is_empty() {

@@ -27,23 +27,26 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let file = arguments.get_one::<PathBuf>("file").expect("it is required");
     let server = OldServer::of(&configuration(file)?)?;
     let fence = server.fence()?;
-    let fence = fence.with_context(|| format!("server {} is not fenced: there is nothing to give back", server.id))?;
+    let fence = fence.with_context(|| format!("server {} is not fenced: there is nothing to roll back", server.id))?;
     server.wait_until_ended()?;
     let given = servers(arguments)?;
     let known = fence.told.iter().map(|url| address(arguments, url)).collect::<anyhow::Result<Vec<Address>>>()?;
     let to = if given.is_empty() { known } else { given };
     let source = end(&to)?;
-    println!("ended      Ringkeeper takes no more writes");
+    println!("stopped    Ringkeeper accepts no more writes");
     let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-back")?;
     let tree = last_state(source, scratch.path())?;
     let old = server.replace(&tree)?;
     println!(
-        "back       server {} has {} nodes at {}: start ZooKeeper",
+        "back       server {} has {} znodes at {}: start ZooKeeper",
         server.id,
         tree.node_count(),
         tree.last_zxid()
     );
-    println!("kept       {}: its data of before; remove it when all is well", old.display());
+    println!(
+        "kept       {}: the server's previous data; remove it after you have verified the rollback",
+        old.display()
+    );
     Ok(ExitCode::SUCCESS)
 }
 
@@ -64,7 +67,7 @@ fn end(to: &[Address]) -> anyhow::Result<&Address> {
         }
         if begun.elapsed() > ENDS_WITHIN {
             let silent = failure.map_or_else(String::new, |error| format!(": {error:#}"));
-            anyhow::bail!("no server of Ringkeeper could end the service{silent}");
+            anyhow::bail!("no Ringkeeper server confirmed that the ensemble has stopped accepting writes{silent}");
         }
         thread::sleep(PAUSE);
     }

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// Usual port for other servers, and the usual client port beside it.
 const QUORUM: u16 = 2888;
 const CLIENT_PORT: u16 = 2181;
-/// Schemes of access lists that Ringkeeper knows.
+/// Schemes of ACLs that Ringkeeper knows.
 const SCHEMES: [&str; 5] = ["world", "digest", "ip", "x509", "sasl"];
 
 pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
@@ -36,14 +36,14 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         None => {
             let from = arguments
                 .get_one::<Vec<Origin>>("from")
-                .context("give --from, or the configuration of a new server")?;
+                .context("pass --from, or the configuration file of a new server")?;
             OldEnsemble::new(from.clone(), OBSERVER, Dialler::plain())
         }
     };
     for (origin, vote) in old.servers.iter().zip(old.votes()) {
         match vote {
             Ok(vote) => println!("{:<10} {origin}   {}", role(vote.state), version(&vote, origin)),
-            Err(error) => println!("{:<10} {origin}   {error}", "silent"),
+            Err(error) => println!("{:<10} {origin}   {error}", "no reply"),
         }
     }
     let begun = Instant::now();
@@ -52,19 +52,19 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         Learner::join(stream, old.own, 0).with_context(|| format!("following {leader}"))?;
     let Start::State(state) = start else { anyhow::bail!("{leader} has no state yet: there is nothing to take over") };
     let digest = state.digest();
-    let (tree, _) = into_tree(*state).context("Ringkeeper cannot hold this tree")?;
+    let (tree, _) = into_tree(*state).context("Ringkeeper cannot load this tree")?;
     let (facts, seconds) = (tree_facts(&tree), begun.elapsed().as_secs_f64());
     let number = |name: &str| facts[name].as_u64().unwrap_or_default();
     let mib = number("bytes_of_paths_and_data") as f64 / f64::from(1 << 20);
     println!("{:<10} {leader}, epoch {epoch}", "source");
     println!(
-        "{:<10} {} nodes, {} sessions, {mib:.1} MiB in {seconds:.1} s",
+        "{:<10} {} znodes, {} sessions, {mib:.1} MiB in {seconds:.1} s",
         "copy",
         number("nodes"),
         number("sessions")
     );
     println!(
-        "{:<10} {} ephemeral, {} containers, {} with a time to live",
+        "{:<10} {} ephemeral, {} containers, {} with a TTL",
         "",
         number("ephemeral_nodes"),
         number("containers"),
@@ -78,7 +78,8 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     println!("{:<10} {counts}", "access");
     for (scheme, count) in schemes.iter().filter(|(scheme, _)| !SCHEMES.contains(&&***scheme)) {
         println!(
-            "{:<10} no client can prove to be one of {count} {scheme} users: Ringkeeper lacks this scheme",
+            "{:<10} {count} ACL entries use the scheme {scheme}, which Ringkeeper does not support: no client can \
+             authenticate as these users",
             "warning"
         );
     }
@@ -89,7 +90,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Counts the entries of access lists by their scheme, without those of lists that are open to everyone or ZooKeeper's own.
+/// Counts the entries of ACLs by their scheme, without those of lists that are open to everyone or ZooKeeper's own.
 fn schemes(tree: &Tree) -> BTreeMap<Box<str>, u64> {
     let mut schemes = BTreeMap::new();
     for (_, node) in nodes(tree).filter(|(path, _)| !path.starts_with("/zookeeper")) {

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const PAUSE: Duration = Duration::from_millis(20);
 /// Time for which the command waits for servers that do not take part yet.
 const JOINS_WITHIN: Duration = Duration::from_secs(15);
-/// Time that a complete takeover has until a server serves.
+/// Time that a complete takeover has until a server is serving.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 
 pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
@@ -37,7 +37,11 @@ fn fence(server: &OldServer, arguments: &ArgMatches) -> anyhow::Result<ExitCode>
     let is_foreign = before.as_ref().is_some_and(|fence| fence.ensemble != ensemble);
     if let Some(fence) = before.as_ref().filter(|_| is_foreign) {
         let told: Vec<&str> = fence.told.iter().map(String::as_str).collect();
-        anyhow::bail!("server {} is fenced for another ensemble, at {}: undo that first", server.id, told.join(" "));
+        anyhow::bail!(
+            "server {} is already fenced for another ensemble, at {}: undo that fence first",
+            server.id,
+            told.join(" ")
+        );
     }
     server.wait_until_ended()?;
     let mut fence = before.unwrap_or_else(|| Fence { name: random(), ensemble, told: BTreeSet::new() });
@@ -72,7 +76,7 @@ fn fence(server: &OldServer, arguments: &ArgMatches) -> anyhow::Result<ExitCode>
                 has_served = true;
             }
             Progress::Missing(missing) => {
-                println!("missing    server {}: fence it, too", list(&missing));
+                println!("missing    server {}: also needs to be fenced", list(&missing));
                 return Ok(ExitCode::SUCCESS);
             }
             Progress::Trouble(trouble) => anyhow::bail!("{trouble}"),
@@ -83,12 +87,12 @@ fn fence(server: &OldServer, arguments: &ArgMatches) -> anyhow::Result<ExitCode>
         }
         if has_served && since.elapsed() > JOINS_WITHIN {
             let silent = copies.silent.join("; ");
-            eprintln!("warning: not every server has joined yet; it will when it runs {silent}");
+            eprintln!("warning: not every server has joined yet; the others will join once they are running {silent}");
             return Ok(ExitCode::SUCCESS);
         }
         anyhow::ensure!(
             since.elapsed() < SERVES_WITHIN,
-            "Ringkeeper does not serve: see `ringkeeper takeover status` and `ringkeeper status`"
+            "Ringkeeper is not serving: see `ringkeeper takeover status` and `ringkeeper status`"
         );
         thread::sleep(PAUSE);
     }
@@ -119,7 +123,10 @@ impl Copies {
     fn ask(&mut self, to: &[Address]) {
         let told: Vec<anyhow::Result<Value>> = thread::scope(|scope| {
             let asked: Vec<_> = to.iter().map(|server| scope.spawn(move || facts(server))).collect();
-            asked.into_iter().map(|facts| facts.join().unwrap_or_else(|_| Err(anyhow::anyhow!("no answer")))).collect()
+            asked
+                .into_iter()
+                .map(|facts| facts.join().unwrap_or_else(|_| Err(anyhow::anyhow!("no response"))))
+                .collect()
         });
         self.silent = told.iter().filter_map(|told| told.as_ref().err()).map(|error| format!("{error:#}")).collect();
         self.facts = told.into_iter().enumerate().filter_map(|(at, told)| Some((at, told.ok()?))).collect();
@@ -130,11 +137,11 @@ impl Copies {
         let names: BTreeSet<&str> = self.facts.values().filter_map(|facts| facts["ensemble"].as_str()).collect();
         match names.iter().collect::<Vec<_>>()[..] {
             [] => anyhow::bail!(
-                "no server of Ringkeeper copies a ZooKeeper ensemble (takeover.from) {}",
+                "no Ringkeeper server is replicating a ZooKeeper ensemble (takeover.from) {}",
                 self.silent.join("; ")
             ),
             [name] => Ok((*name).to_owned()),
-            _ => anyhow::bail!("--to: these are servers of different ensembles"),
+            _ => anyhow::bail!("--to: these servers belong to different ensembles"),
         }
     }
 
@@ -202,13 +209,13 @@ fn undo(server: &OldServer, arguments: &ArgMatches) -> anyhow::Result<ExitCode> 
         match asked {
             Ok(answer) => drop(answer.or_refusal().with_context(|| url.clone())?),
             Err(error) if arguments.get_flag("force") => {
-                eprintln!("warning: {url}: {error:#}: it must never start again")
+                eprintln!("warning: {url}: {error:#}: this server must never start again")
             }
-            Err(error) => return Err(error.context("a server that does not answer may have taken over")),
+            Err(error) => return Err(error.context("a server that does not respond may have taken over")),
         }
     }
     server.remove()?;
-    println!("undone     start ZooKeeper's server {}", server.id);
+    println!("undone     start ZooKeeper server {}", server.id);
     Ok(ExitCode::SUCCESS)
 }
 

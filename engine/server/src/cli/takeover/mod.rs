@@ -22,31 +22,33 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 
 const EXAMPLES: &str = "\
 Examples:
-  What would be copied, and whether Ringkeeper can take it; nothing is changed:
+  Dry run: show what would be copied, and whether Ringkeeper supports it:
     ringkeeper takeover check --from zk1:2888:3888,zk2:2888:3888,zk3:2888:3888
-  How far the new servers are, which have takeover.from in their configuration:
+  Show the progress of the new servers, which have takeover.from in their configuration:
     ringkeeper takeover status --to rk1:8080,rk2:8080,rk3:8080
-  On each old machine, when ZooKeeper has ended there:
+  On each old machine, after stopping ZooKeeper:
     ringkeeper takeover fence /etc/zookeeper/conf/zoo.cfg --to rk1:8080,rk2:8080,rk3:8080
-  Back, before Ringkeeper has taken over; then start ZooKeeper again:
+  Roll back before Ringkeeper has taken over, then start ZooKeeper again:
     ringkeeper takeover fence /etc/zookeeper/conf/zoo.cfg --undo
-  Back, after it has: on each old machine; then start ZooKeeper again:
+  Roll back after the takeover: run this on each old machine, then start ZooKeeper again:
     ringkeeper takeover back /etc/zookeeper/conf/zoo.cfg
 
-docs/takeover.md has the whole way. Exit status: 0 done, 1 refused or failed, 2 wrong command line.";
+See docs/takeover.md for the full procedure.
+Exit status: 0 success, 1 rejected or failed, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
-    let to = "Admin servers of Ringkeeper, with commas between: [http[s]://]HOST[:8080][/commands]";
+    let to = "Comma-separated Ringkeeper admin servers: [http[s]://]HOST[:8080][/commands]";
     let to = || option("to", "URL,...", to).value_delimiter(',');
     let access = || {
-        let auth = option("auth", "SCHEME:CREDENTIAL", "Who asks: digest:user:password, ip, or x509 (with --tls-cert)");
+        let auth =
+            option("auth", "SCHEME:CREDENTIAL", "Credentials: digest:user:password, ip, or x509 (with `--tls-cert`)");
         let [authorities, certificate] = tls_arguments();
         [auth.env("RINGKEEPER_AUTH").hide_env_values(true), authorities, certificate]
     };
-    let from = "Servers of the ZooKeeper ensemble, with their ports for other servers";
+    let from = "ZooKeeper servers, with their quorum and election ports";
     let from = option("from", "HOST:2888:3888,...", from).value_parser(parse).conflicts_with("file");
     let file = || Arg::new("file").value_name("ZOO_CFG").value_parser(value_parser!(PathBuf));
-    let without = "Number of a ZooKeeper server whose machine is gone for good; several with commas between";
+    let without = "Comma-separated IDs of ZooKeeper servers whose machines are permanently lost";
     let without = option("without", "ID,...", without).value_delimiter(',').value_parser(value_parser!(u8));
     Command::new("takeover")
         .about("Take over a running ZooKeeper ensemble, with its sessions and locks")
@@ -54,25 +56,41 @@ pub(super) fn command() -> Command {
         .arg_required_else_help(true)
         .subcommands([
             Command::new("check")
-                .about("Copy a ZooKeeper ensemble for a trial, and tell what to expect")
-                .arg(file().help("Configuration of a new server with takeover.from, for TLS and logins between servers"))
+                .about("Dry run: copy a ZooKeeper ensemble into memory, and report what to expect")
+                .arg(
+                    file().help(
+                        "Configuration file of a new server with takeover.from, for TLS and SASL between servers",
+                    ),
+                )
                 .arg(from),
             Command::new("status")
-                .about("How far Ringkeeper's copy is, and what comes next")
+                .about("Show the replication progress and the next step")
                 .arg(to().default_value("localhost:8080"))
                 .args(access())
                 .arg(switch("json", "Print a JSON object for each server")),
             Command::new("fence")
-                .about("Keep a ZooKeeper server that has ended from starting again, and give the end of its log to Ringkeeper")
-                .arg(file().required(true).help("Configuration of the ZooKeeper server on this machine"))
+                .about(
+                    "Prevent a stopped ZooKeeper server from restarting, and send the tail of its transaction log to \
+                     Ringkeeper",
+                )
+                .arg(file().required(true).help("Configuration file of the ZooKeeper server on this machine"))
                 .arg(to().required_unless_present("undo"))
                 .args(access())
                 .arg(without.conflicts_with("undo"))
                 .arg(switch("undo", "Let the ZooKeeper server start again, unless Ringkeeper has taken over"))
-                .arg(switch("force", "Undo although a server of Ringkeeper does not answer: it must never start again").requires("undo")),
+                .arg(
+                    switch(
+                        "force",
+                        "Undo even if a Ringkeeper server does not respond; that server must never start again",
+                    )
+                    .requires("undo"),
+                ),
             Command::new("back")
-                .about("End Ringkeeper's service for good, and give a fenced ZooKeeper server everything written since")
-                .arg(file().required(true).help("Configuration of the ZooKeeper server on this machine"))
+                .about(
+                    "Roll back: permanently stop Ringkeeper from serving, and give a fenced ZooKeeper server \
+                     everything written since the takeover",
+                )
+                .arg(file().required(true).help("Configuration file of the ZooKeeper server on this machine"))
                 .arg(to())
                 .args(access()),
         ])

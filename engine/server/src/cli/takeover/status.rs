@@ -35,9 +35,9 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
 /// Describes one server.
 fn line(facts: &Value) -> String {
     match facts["state"].as_str() {
-        Some("none") => return "takes nothing over (takeover.from)".to_owned(),
-        Some("over") if facts["serving"] == true => return "has taken over, and serves".to_owned(),
-        Some("over") => return "has taken over, and waits for a leader".to_owned(),
+        Some("none") => return "no takeover is configured (takeover.from)".to_owned(),
+        Some("over") if facts["serving"] == true => return "has taken over, and is serving".to_owned(),
+        Some("over") => return "has taken over, and is waiting for a leader".to_owned(),
         Some("completing") => return "is taking over".to_owned(),
         _ => {}
     }
@@ -45,11 +45,11 @@ fn line(facts: &Value) -> String {
     let source = match (facts["leader"].as_str(), facts["trouble"].as_str()) {
         (Some(leader), _) => format!("follows {leader}, {behind} transactions behind"),
         (None, Some(trouble)) => trouble.to_owned(),
-        (None, None) => "looks for the leader".to_owned(),
+        (None, None) => "looking for the leader".to_owned(),
     };
-    let differs = facts["digests_differ_since"].as_str().map(|zxid| format!("; differs since {zxid}"));
+    let differs = facts["digests_differ_since"].as_str().map(|zxid| format!("; digests differ since {zxid}"));
     let agree = facts["digests_agree"].as_u64().unwrap_or(0);
-    format!("at {last}: {source}; {agree} digests agree{}", differs.unwrap_or_default())
+    format!("at {last}: {source}; {agree} digests match{}", differs.unwrap_or_default())
 }
 
 fn behind(facts: &Value) -> i64 {
@@ -65,7 +65,7 @@ fn next(first: &Value, all: &[&Value]) -> String {
         return "nothing: Ringkeeper has taken over. Remove takeover.from from the configuration".to_owned();
     }
     if any(|facts| facts["digests_differ_since"].is_string()) {
-        return "begin again with an empty directory where the copy differs, and report this".to_owned();
+        return "restart each server whose copy differs with an empty directory, and report this as a bug".to_owned();
     }
     if any(|facts| zxid(facts, "last_zxid") == 0) {
         return "wait until every server has its copy".to_owned();
@@ -76,18 +76,18 @@ fn next(first: &Value, all: &[&Value]) -> String {
     let (fenced, voters) = (first["fenced"].as_array().map_or(0, Vec::len), numbers(first, "voters"));
     let missing = numbers(first, "missing");
     if fenced > 0 {
-        return format!("`ringkeeper takeover fence` on ZooKeeper's server {}, when it has ended", list(&missing));
+        return format!("run `ringkeeper takeover fence` on ZooKeeper server {}, after it has stopped", list(&missing));
     }
     let age = first["following_seconds"].as_u64().unwrap_or(0);
     if age < SETTLED_SECONDS && first["leader"].is_string() {
-        return format!("wait {} s: the leader may have led only for a moment", SETTLED_SECONDS - age);
+        return format!("wait {} s: the leader may have been elected only recently", SETTLED_SECONDS - age);
     }
     let which = if voters.is_empty() {
         "all ZooKeeper servers".to_owned()
     } else {
-        format!("ZooKeeper's servers {}", list(&voters))
+        format!("ZooKeeper servers {}", list(&voters))
     };
-    format!("end {which}, and run `ringkeeper takeover fence ZOO_CFG` on each, at the same time")
+    format!("stop {which}, and run `ringkeeper takeover fence ZOO_CFG` on each, at the same time")
 }
 
 #[cfg(test)]
@@ -105,8 +105,8 @@ mod tests {
     fn the_next_step_follows_from_the_facts() {
         let ready = copying("0x700000005", "0x700000005");
         let said = |facts: &Value| next(facts, &[facts]);
-        assert_eq!(line(&ready), "at 0x700000005: follows zk3:2888:3888, 0 transactions behind; 7 digests agree");
-        assert!(said(&ready).starts_with("end ZooKeeper's servers 1 2 3, and run"));
+        assert_eq!(line(&ready), "at 0x700000005: follows zk3:2888:3888, 0 transactions behind; 7 digests match");
+        assert!(said(&ready).starts_with("stop ZooKeeper servers 1 2 3, and run"));
         assert!(said(&copying("0x700000005", "0x700001005")).starts_with("wait until every server is less than"));
         assert!(said(&copying("0x0", "0x700000005")).contains("has its copy"));
         let with = |name: &str, value: Value| {
@@ -117,8 +117,8 @@ mod tests {
         assert!(said(&with("following_seconds", 4.into())).starts_with("wait 26 s"));
         let mut fenced = with("fenced", json!([{"server": 1}]));
         fenced["missing"] = json!([2, 3]);
-        assert!(said(&fenced).contains("server 2 3, when it has ended"));
-        assert!(said(&with("digests_differ_since", "0x700000004".into())).starts_with("begin again"));
+        assert!(said(&fenced).contains("server 2 3, after it has stopped"));
+        assert!(said(&with("digests_differ_since", "0x700000004".into())).starts_with("restart each server"));
         assert!(said(&with("state", "over".into())).starts_with("nothing:"));
     }
 }

@@ -9,8 +9,8 @@
 //!
 //! All files are copied from a server's directories, where snapshots never change and the log only grows; the server may be
 //! running. A backup takes only committed transactions: those that the log marks as committed, and all of a stopped server that
-//! stood alone. So every state between the oldest and the newest can be restored exactly. The mark `reached` reveals the loss
-//! of the newest state.
+//! ran standalone. So every state between the oldest and the newest can be restored exactly. The mark `reached` reveals
+//! the loss of the newest state.
 
 mod restore;
 
@@ -87,7 +87,7 @@ fn try_take(from: &Directories, dirs: Dirs, to: &Path, progress: &mut dyn FnMut(
     }
     let zxid = copy_newest(&recovery, &*data, &dir, before)?;
     let piece = take_frames(from, &recovery, &dir.path, zxid, progress)?;
-    let piece = piece.with_context(|| format!("the log does not reach back to the snapshot of {zxid}"))?;
+    let piece = piece.with_context(|| format!("the transaction log does not go back to the snapshot at {zxid}"))?;
     dir.reaches(piece.last)?;
     Ok(Taken { damaged, snapshot: Some(zxid), before, piece })
 }
@@ -96,8 +96,9 @@ fn try_take(from: &Directories, dirs: Dirs, to: &Path, progress: &mut dyn FnMut(
 fn copy_newest(recovery: &Recovery, data: &dyn Disk, dir: &BackupDir, before: Option<Zxid>) -> anyhow::Result<Zxid> {
     let mut snapshots: Vec<(&str, Zxid)> = recovery.snapshots().collect();
     snapshots.reverse();
-    let mut why =
-        anyhow::anyhow!("the log does not reach back, and there is no newer snapshot than what the backup has");
+    let mut why = anyhow::anyhow!(
+        "the transaction log does not go back far enough, and there is no snapshot newer than the backup"
+    );
     for (name, zxid) in snapshots.into_iter().take_while(|(_, zxid)| before.is_none_or(|before| *zxid > before)) {
         match dir.copy_snapshot(data, name) {
             Ok(()) => return Ok(zxid),
@@ -126,7 +127,7 @@ fn take_frames(
         // Transactions that a leader may still truncate are left for the next backup.
         if committed || whole_log { piece.add(frame).map_err(|error| format!("{error:#}")) } else { Ok(()) }
     })?;
-    anyhow::ensure!(!whole_log || !from.in_use(), "a server was started on it meanwhile");
+    anyhow::ensure!(!whole_log || !from.in_use(), "a server was started on the directory during the backup");
     read.map(|_| piece.finish()).transpose()
 }
 
@@ -155,9 +156,9 @@ impl BackupDir {
         let file = path.join(IDENTITY);
         let opened = match File::open(&file) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                let zookeepers = "; it is ZooKeeper's: make a data directory of it with `ringkeeper import`";
+                let zookeepers = "; it is a ZooKeeper directory: convert it with `ringkeeper import`";
                 let hint = if zookeeper::is_one(path) { zookeepers } else { "" };
-                anyhow::bail!("{} holds no backup{hint}", path.display())
+                anyhow::bail!("{} does not contain a backup{hint}", path.display())
             }
             opened => opened.with_context(|| format!("opening {}", file.display()))?,
         };
@@ -165,12 +166,13 @@ impl BackupDir {
         let format = identity["format"].as_u64();
         anyhow::ensure!(
             format == Some(FORMAT),
-            "{}: format {}, this program reads format {FORMAT}",
+            "{}: format {}, but this release reads format {FORMAT}",
             file.display(),
             identity["format"]
         );
         let ensemble = identity["ensemble"].as_str().and_then(|hex| u64::from_str_radix(hex, 16).ok());
-        let ensemble = ensemble.with_context(|| format!("{}: there is no ensemble", file.display()))?;
+        let ensemble =
+            ensemble.with_context(|| format!("{}: the ensemble ID is missing or invalid", file.display()))?;
         Ok(BackupDir { path: path.to_owned(), ensemble, identity: opened })
     }
 
@@ -178,7 +180,7 @@ impl BackupDir {
     pub(crate) fn open_or_begin(path: &Path, ensemble: u64) -> anyhow::Result<BackupDir> {
         if !path.join(IDENTITY).exists() {
             must_be_empty(path)?;
-            std::fs::create_dir_all(path).with_context(|| format!("making {}", path.display()))?;
+            std::fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))?;
             let text = format!("{}\n", json!({"format": FORMAT, "ensemble": format!("{ensemble:016x}")}));
             whole_file(&path.join(IDENTITY), |file| file.write_all(text.as_bytes()))?;
             File::open(path)?.sync_all()?;
@@ -186,13 +188,13 @@ impl BackupDir {
         let dir = BackupDir::open(path)?;
         anyhow::ensure!(
             dir.ensemble == ensemble,
-            "{} is a backup of another ensemble ({:016x}, not {ensemble:016x}): give another directory. A directory that was \
-             restored or imported is of a new ensemble",
+            "{} is a backup of another ensemble ({:016x}, not {ensemble:016x}): choose another directory. A restored \
+             or imported data directory belongs to a new ensemble",
             path.display(),
             dir.ensemble
         );
         let locked = dir.identity.try_lock();
-        locked.map_err(|_| anyhow::anyhow!("{}: another backup is being taken", path.display()))?;
+        locked.map_err(|_| anyhow::anyhow!("{}: another backup is in progress", path.display()))?;
         Ok(dir)
     }
 
@@ -247,7 +249,7 @@ impl BackupDir {
         let path = path.display();
         anyhow::ensure!(
             head.ensemble == self.ensemble,
-            "{path} is of another ensemble ({:016x}, not {:016x}): move it away",
+            "{path} belongs to another ensemble ({:016x}, not {:016x}): move it out of the backup",
             head.ensemble,
             self.ensemble
         );
@@ -305,7 +307,7 @@ impl BackupDir {
             let head = restore::head(&tmp)?;
             anyhow::ensure!(
                 (head.prev, head.ensemble) == (after, self.ensemble),
-                "transactions after {} of ensemble {:016x} have come, and not those after {after} of {:016x}",
+                "received transactions after {} of ensemble {:016x}, but expected those after {after} of {:016x}",
                 head.prev,
                 head.ensemble,
                 self.ensemble
@@ -420,7 +422,7 @@ mod tests {
         };
         let good = head.encode().to_vec();
         assert_eq!(add(5, good.clone()), Ok(head));
-        assert!(add(4, good.clone()).unwrap_err().contains("and not those after 0x4"));
+        assert!(add(4, good.clone()).unwrap_err().contains("but expected those after 0x4"));
         assert!(add(5, Head { ensemble: 8, ..head }.encode().to_vec()).unwrap_err().contains("of ensemble"));
         assert!(add(5, good[..good.len() - 1].to_vec()).is_err(), "cut short");
         assert!(add(5, Head { frames: 1, ..head }.encode().to_vec()).is_err(), "one is missing");
@@ -434,7 +436,7 @@ mod tests {
         let tmp = tempfile::tempdir().unwrap();
         let first = BackupDir::open_or_begin(tmp.path(), 9).unwrap();
         let second = BackupDir::open_or_begin(tmp.path(), 9).err().map(|error| error.to_string());
-        assert!(second.as_deref().is_some_and(|said| said.contains("another backup is being taken")), "{second:?}");
+        assert!(second.as_deref().is_some_and(|said| said.contains("another backup is in progress")), "{second:?}");
         assert!(BackupDir::open(tmp.path()).is_ok(), "reading it goes on");
         drop(first);
         assert!(BackupDir::open_or_begin(tmp.path(), 9).is_ok());
@@ -449,7 +451,7 @@ mod tests {
         assert_eq!(refused(9), None);
         assert!(refused(8).unwrap().contains("a backup of another ensemble"));
         std::fs::write(dir.join(IDENTITY), "{\"format\":2,\"ensemble\":\"0000000000000009\"}").unwrap();
-        assert!(refused(9).unwrap().contains("format 2, this program reads format 1"));
+        assert!(refused(9).unwrap().contains("format 2, but this release reads format 1"));
     }
 
     fn base(zxid: u64) -> Base {

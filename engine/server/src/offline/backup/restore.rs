@@ -25,8 +25,8 @@ pub(crate) enum Target {
 /// The wanted time is after the last transaction that the backup has before it, so later ones may be missing.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the backup has the history through {last} of {at}, and cannot tell what was written from then until the given time: run \
-     `ringkeeper backup` again after a later write, or restore that state with --to-zxid {last}"
+    "the backup ends with transaction {last} at {at}, so writes between then and the requested time may be missing: \
+     run `ringkeeper backup` again after a later write, or restore that state with --to-zxid {last}"
 )]
 pub(crate) struct EndsEarlier {
     last: Zxid,
@@ -127,8 +127,8 @@ pub(crate) fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut
     let is_end = !matches!(target, Target::Zxid(_)) && wanted.is_none_or(|zxid| zxid == last);
     anyhow::ensure!(
         reached == last || !is_end,
-        "{} has been taken through {reached}, and what follows {last} of {} is missing in it{}: look for the files; \
-         --to-zxid {last} restores what is left",
+        "{} was backed up through {reached}, but the transactions after {last} at {} are missing{}: look for the \
+         missing files, or restore what is left with --to-zxid {last}",
         from.path.display(),
         describe::moment(chain.last_wall()),
         among(&damaged)
@@ -149,14 +149,17 @@ pub(crate) fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut
     {
         return Err(EndsEarlier { last, at: describe::moment(chain.last_wall()) }.into());
     }
-    let before =
-        if zxid == Zxid::ZERO { "nor is there one before it".into() } else { format!("the one before it is {zxid}") };
+    let before = if zxid == Zxid::ZERO {
+        "there is no earlier one either".into()
+    } else {
+        format!("the one before it is {zxid}")
+    };
     anyhow::ensure!(
         wanted.is_none_or(|wanted| wanted == zxid),
-        "{} is no transaction; {before}",
+        "transaction {} does not exist; {before}",
         wanted.unwrap_or(zxid)
     );
-    anyhow::ensure!(zxid != Zxid::ZERO, "there is no transaction in it yet: start with an empty directory");
+    anyhow::ensure!(zxid != Zxid::ZERO, "the backup contains no transactions yet: start with an empty directory");
     restored.contradicting = moment.map_or(0, |moment| moment.contradicting);
     restored.damaged = damaged;
     Ok(restored)
@@ -164,7 +167,7 @@ pub(crate) fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut
 
 /// Formats the damaged files for a sentence about a missing state.
 fn among(damaged: &[String]) -> String {
-    if damaged.is_empty() { String::new() } else { format!(" (damaged: {})", damaged.join("; ")) }
+    if damaged.is_empty() { String::new() } else { format!(" (corrupt: {})", damaged.join("; ")) }
 }
 
 fn missing(chains: &[Chain], damaged: &[String]) -> String {
@@ -260,11 +263,11 @@ impl Head {
     }
 
     fn decode(header: &[u8; HEADER]) -> anyhow::Result<Head> {
-        anyhow::ensure!(header[..8] == *MAGIC, "at offset 0: no file of transactions");
+        anyhow::ensure!(header[..8] == *MAGIC, "at offset 0: not a backup transaction file");
         let word = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-        anyhow::ensure!(word(12) == crc(header), "at offset 0: the header fails its checksum");
+        anyhow::ensure!(word(12) == crc(header), "at offset 0: header checksum mismatch");
         let version = word(8);
-        anyhow::ensure!(version == VERSION, "has format version {version}, this program reads version {VERSION}");
+        anyhow::ensure!(version == VERSION, "has format version {version}, but this release reads version {VERSION}");
         let long = |at: usize| u64::from(word(at)) | u64::from(word(at + 4)) << 32;
         Ok(Head {
             prev: Zxid(long(16)),
@@ -355,7 +358,7 @@ fn read_frames(path: &Path, each: &mut impl FnMut(&Frame<'_>) -> anyhow::Result<
         let mut len = [0; 4];
         file.read_exact(&mut len).with_context(offset)?;
         let whole = u32::from_le_bytes(len) as usize;
-        anyhow::ensure!((4..=MAX_LEN).contains(&whole), "at offset {at}: a transaction of {whole} bytes");
+        anyhow::ensure!((4..=MAX_LEN).contains(&whole), "at offset {at}: invalid transaction length of {whole} bytes");
         frame.clear();
         frame.extend_from_slice(&len);
         frame.resize(whole, 0);
@@ -369,7 +372,7 @@ fn read_frames(path: &Path, each: &mut impl FnMut(&Frame<'_>) -> anyhow::Result<
         last = zxid;
         at += whole as u64;
     }
-    anyhow::ensure!(last == head.last, "it ends with transaction {last}, not {}", head.last);
+    anyhow::ensure!(last == head.last, "the file ends with transaction {last}, not {}", head.last);
     Ok(())
 }
 
@@ -432,7 +435,7 @@ mod tests {
         let said = |target| format!("{:#}", restored(target).expect_err("it is not there"));
         assert_eq!(restored(Target::Zxid(Zxid(2))).unwrap(), (Zxid(2), 2));
         assert_eq!(restored(Target::Newest).unwrap(), (Zxid(1 << 32 | 1), 4));
-        assert!(said(Target::Zxid(Zxid(9))).contains("is no transaction; the one before it is 0x3"));
+        assert!(said(Target::Zxid(Zxid(9))).contains("does not exist; the one before it is 0x3"));
         assert!(said(Target::Zxid(Zxid(2 << 32))).contains("does not have that state"));
         let at = |ms| restored(Target::Time(WallMs(ms))).unwrap().0;
         assert_eq!([at(1999), at(2000), at(3999), at(4000)], [1, 3, 3, 1 << 32 | 1].map(Zxid));
@@ -463,14 +466,17 @@ mod tests {
         assert_eq!(newest("within", &[(0, &[one, two, three, four]), (1, &[two])]), Ok((last, 4)));
         // Lost transactions are reported.
         let lost = newest("end", &[(0, &[one, two])]).unwrap_err();
-        let said = "taken through 0x3, and what follows 0x2 of 1970-01-01T00:00:02.000Z is missing";
-        assert!(lost.contains(said) && lost.contains("--to-zxid 0x2 restores what is left"), "{lost}");
+        let said = "backed up through 0x3, but the transactions after 0x2 at 1970-01-01T00:00:02.000Z are missing";
+        assert!(lost.contains(said) && lost.contains("restore what is left with --to-zxid 0x2"), "{lost}");
         assert_eq!(restored(Target::Zxid(Zxid(2)), "left", &[(0, &[one, two])]), Ok((2, 2)));
         let at = |ms: i64, name: &str| restored(Target::Time(WallMs(ms)), name, &[(0, &[one, two])]);
         assert_eq!(at(1999, "before"), Ok((1, 1)));
-        assert!(at(2000, "since").unwrap_err().contains("is missing"), "a transaction of the same moment may be lost");
+        assert!(at(2000, "since").unwrap_err().contains("are missing"), "a transaction of the same moment may be lost");
         let gap = newest("gap", &[(0, &[one, two]), (3, &[four])]).unwrap_err();
-        assert!(gap.contains("taken through 0x100000001, and what follows 0x2"), "it is of no use: {gap}");
+        assert!(
+            gap.contains("backed up through 0x100000001, but the transactions after 0x2"),
+            "it is of no use: {gap}"
+        );
         assert!(newest("begin", &[(2, &[three, four])]).unwrap_err().contains("it has none"));
         // These pieces join by number, but come from different histories.
         let other = newest("other", &[(0, &[one, three]), (2, &[four])]);
@@ -503,7 +509,7 @@ mod tests {
         let backup = backup(tmp.path());
         let said = || format!("{:#}", backup.contents().map(drop).unwrap_err());
         piece(tmp.path(), 8, 1 << 32 | 1, &[(1 << 32 | 2, 5000)]);
-        assert!(said().contains("of another ensemble"), "{}", said());
+        assert!(said().contains("belongs to another ensemble"), "{}", said());
         let name = |prev: u64, last: u64| tmp.path().join(format!("frames.{prev:016x}-{last:016x}"));
         std::fs::remove_file(name(1 << 32 | 1, 1 << 32 | 2)).unwrap();
         std::fs::rename(name(0, 1 << 32 | 1), name(0, 9)).unwrap();
