@@ -1,6 +1,6 @@
-//! Measures loadgen's own processor time per operation: `cargo bench -p loadgen`.
+//! Measures loadgen's own CPU time per operation: `cargo bench -p loadgen`.
 //!
-//! The null server answers at once from a process of its own, so loadgen's processor time per operation is all that is left. At
+//! The null server answers at once from a process of its own, so loadgen's CPU time per operation is all that is left. At
 //! depth 1 nearly all of it is the kernel's: sending, sleeping and being woken. The second table has both processes on one
 //! core. It leaves out the cost of waking another core, which on a virtual machine is most of it. Run it on an idle machine;
 //! other load distorts the figures.

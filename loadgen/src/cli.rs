@@ -25,14 +25,14 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Measures a coordination cluster from the client's side of the wire.
+/// Load generator and benchmark tool for ZooKeeper-compatible servers.
 ///
-/// It speaks the ZooKeeper client protocol and nothing else, so that it measures Ringkeeper, ZooKeeper and ClickHouse
-/// Keeper alike. Every command ends with a summary on standard output; progress goes to standard error.
+/// It uses only the ZooKeeper client protocol, so it measures Ringkeeper, ZooKeeper and ClickHouse Keeper in the same
+/// way. Every command prints a summary to standard output, and progress to standard error.
 ///
-/// Exit status: 0 success; 1 failure (no server, a lost connection, a breach of the protocol); 2 the command line is wrong; 3
-/// completed, but some operations were answered with an error code; 4 a threshold of --fail-if was passed; 130 interrupted (the
-/// results up to then are reported).
+/// Exit status: 0 success; 1 failure (no server, a lost connection, a protocol violation); 2 invalid command line;
+/// 3 completed, but some operations returned an error code; 4 a --fail-if threshold was violated; 130 interrupted
+/// (partial results are reported).
 #[derive(Debug, Parser)]
 #[command(name = "loadgen", version, max_term_width = 110)]
 pub struct Cli {
@@ -83,49 +83,49 @@ pub enum Command {
     Watch(WatchArgs),
     Sessions(SessionsArgs),
     Neighbours(NeighboursArgs),
-    /// Sends a part of the load of `run --generator`.
+    /// Generates part of the load for `run --generator`.
     #[command(hide = true)]
     Worker,
 }
 
 const FILL_EXAMPLES: &str = "\
 Examples:
-  A million nodes of 100 bytes, and what they take of the server's memory:
+  Create a million znodes of 100 bytes, and report the server memory that they use:
       loadgen fill -s 127.0.0.1:2181 --count 1m --value-size 100 --server-pid $(pgrep -d, ringkeeper)
 
-  Measure on the tree that was filled:
+  Run a benchmark on those znodes:
       loadgen run -s 127.0.0.1:2181 --prefix /fill --keys 1m --keys-per-parent 1000
 
-  Remove it again:
+  Delete them:
       loadgen fill -s 127.0.0.1:2181 --remove
 
-A fill that was interrupted can be repeated: nodes that exist already are left as they are.";
+An interrupted fill can be repeated: znodes that already exist are left unchanged.";
 
-/// Creates a large number of nodes quickly
+/// Creates a large number of znodes quickly
 ///
-/// The nodes are those that `run` uses with the same prefix, keys and keys per parent.
+/// The znodes are those that `run` uses with the same prefix, keys and keys per parent.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = FILL_EXAMPLES, after_help = "See `loadgen fill --help` for examples.")]
 pub struct FillArgs {
     #[command(flatten)]
     #[serde(flatten)]
     pub target: TargetArgs,
-    /// Nodes to create; 1m is a million.
+    /// Number of znodes to create; 1m is a million.
     #[arg(short = 'n', long, default_value = "100k", value_parser = positive_count, value_name = "N")]
     pub count: u64,
-    /// Bytes of each value; 4k is 4096.
+    /// Size of each value in bytes; 4k is 4096.
     #[arg(short, long, default_value = "100", value_parser = value_size, value_name = "BYTES")]
     pub value_size: usize,
-    /// Nodes that share a parent.
+    /// Number of znodes per parent.
     #[arg(long, default_value = "1000", value_parser = positive_count, value_name = "N")]
     pub keys_per_parent: u64,
-    /// Path under which all nodes are made.
+    /// Path under which all znodes are created.
     #[arg(long, default_value = "/fill", value_parser = prefix, value_name = "PATH")]
     pub prefix: String,
-    /// Remove the nodes of earlier fills and runs under the prefix, and create nothing.
+    /// Delete the znodes that earlier fills and runs left under the prefix, and create nothing.
     #[arg(long)]
     pub remove: bool,
-    /// Sessions.
+    /// Number of sessions, each with its own connection.
     #[arg(short, long, default_value_t = 8, value_parser = connections, value_name = "N")]
     pub connections: usize,
     /// Creates in flight on each connection.
@@ -142,14 +142,14 @@ pub struct FillArgs {
 /// Servers, session settings and TLS.
 #[derive(Clone, Debug, Args, Serialize)]
 pub struct TargetArgs {
-    /// Servers, HOST or HOST:PORT; the port is 2181 unless given.
+    /// Servers, as HOST or HOST:PORT; the default port is 2181.
     #[arg(short, long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:2181", value_delimiter = ',')]
     pub servers: Vec<String>,
-    /// Session timeout to ask for; the server may grant another.
+    /// Session timeout to request; the server may negotiate a different one.
     #[arg(long, default_value = "30s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub session_timeout: Duration,
-    /// Limit for establishing a session.
+    /// Timeout for establishing a session.
     #[arg(long, default_value = "10s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub connect_timeout: Duration,
@@ -184,21 +184,23 @@ pub fn resolve(servers: &[String]) -> Result<Vec<SocketAddr>> {
 
 pub fn resolve_one(server: &str) -> Result<SocketAddr> {
     if server.is_empty() {
-        bail!("a server's name is empty");
+        bail!("a server name is empty");
     }
     if let Some((_, path)) = server.split_once('/') {
-        bail!("server {server:?}: a chroot belongs into --prefix (/{path})");
+        bail!("server {server:?}: a chroot is not supported here; use --prefix /{path}");
     }
     let (host, port) = host_and_port(server)?;
     let mut found = (host.as_str(), port).to_socket_addrs().with_context(|| format!("server {server:?}"))?;
-    found.next().with_context(|| format!("server {server:?} has no address"))
+    found.next().with_context(|| format!("server {server:?} does not resolve to an address"))
 }
 
 /// Splits a server's name: with a port, or a bare name, a bare IPv4 or IPv6 address.
 fn host_and_port(server: &str) -> Result<(String, u16)> {
     let bare = !server.contains(':') || server.parse::<std::net::Ipv6Addr>().is_ok() || server.ends_with(']');
     let (host, port) = match server.rsplit_once(':') {
-        Some((host, port)) if !bare => (host, port.parse().with_context(|| format!("server {server:?}: port"))?),
+        Some((host, port)) if !bare => {
+            (host, port.parse().with_context(|| format!("server {server:?}: invalid port"))?)
+        }
         _ => (server, DEFAULT_PORT),
     };
     Ok((host.trim_matches(['[', ']']).to_owned(), port))
@@ -212,13 +214,15 @@ pub fn spread(servers: &[SocketAddr], count: usize) -> Vec<SocketAddr> {
 /// Files for the results.
 #[derive(Clone, Debug, Args)]
 pub struct FileArgs {
-    /// Write settings, environment and results to this file as JSON; `-` is standard output, without the summary.
+    /// Write settings, environment and results to this file as JSON; `-` writes to standard output instead of the
+    /// summary.
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
     /// Write the latencies to this file as an HdrHistogram log, in nanoseconds
     ///
-    /// Each series has a tag, which HistogramLogProcessor selects with -tag. run, fill and failover write one interval per second,
-    /// and their total without a tag. The other commands write one interval; without a tag is verify's total, or their first series.
+    /// Each series has a tag, which you can select with `HistogramLogProcessor -tag`. run, fill and failover write one
+    /// interval per second; the untagged lines are the total. The other commands write a single interval; the untagged
+    /// line is the total for verify, and the first series for the rest.
     #[arg(long, value_name = "FILE")]
     pub hdr_log: Option<PathBuf>,
 }
@@ -226,7 +230,7 @@ pub struct FileArgs {
 /// Reports and their files.
 #[derive(Clone, Debug, Args, Serialize)]
 pub struct OutputArgs {
-    /// Process ids of servers on this machine, to report their CPU time per operation and their memory.
+    /// Process IDs of servers on this machine, to report their CPU time per operation and their memory.
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]
     pub server_pid: Vec<u32>,
     #[command(flatten)]
@@ -236,7 +240,7 @@ pub struct OutputArgs {
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     #[serde(skip)]
     pub report_every: Option<u64>,
-    /// No progress, only the summary.
+    /// Print only the summary, without progress.
     #[arg(short, long)]
     #[serde(skip)]
     pub quiet: bool,
@@ -260,7 +264,7 @@ pub(crate) fn threads(text: &str) -> Result<usize, String> {
 
 pub(crate) fn within(text: &str, low: u64, high: u64) -> Result<usize, String> {
     let n = parse_count(text)?;
-    if (low..=high).contains(&n) { Ok(n as usize) } else { Err(format!("it must be within {low} and {high}")) }
+    if (low..=high).contains(&n) { Ok(n as usize) } else { Err(format!("it must be between {low} and {high}")) }
 }
 
 pub(crate) fn positive_count(text: &str) -> Result<u64, String> {
@@ -275,14 +279,14 @@ const LARGEST_VALUE: usize = 1 << 20;
 
 pub(crate) fn value_size(text: &str) -> Result<usize, String> {
     match parse_size(text)? {
-        n if n > LARGEST_VALUE => Err(format!("servers take at most {LARGEST_VALUE} bytes")),
+        n if n > LARGEST_VALUE => Err(format!("servers accept at most {LARGEST_VALUE} bytes")),
         n => Ok(n),
     }
 }
 
 pub(crate) fn ratio(text: &str) -> Result<f64, String> {
-    let ratio: f64 = text.parse().map_err(|_| format!("{text:?} is no number"))?;
-    if (0.0..=1.0).contains(&ratio) { Ok(ratio) } else { Err("it must be within 0 and 1".into()) }
+    let ratio: f64 = text.parse().map_err(|_| format!("{text:?} is not a number"))?;
+    if (0.0..=1.0).contains(&ratio) { Ok(ratio) } else { Err("it must be between 0 and 1".into()) }
 }
 
 pub(crate) fn prefix(text: &str) -> Result<String, String> {
@@ -292,9 +296,9 @@ pub(crate) fn prefix(text: &str) -> Result<String, String> {
 pub(crate) fn rate(text: &str) -> Result<f64, String> {
     let rate: f64 = match parse_count(text) {
         Ok(n) => n as f64,
-        Err(_) => text.parse().map_err(|_| format!("{text:?} is no number"))?,
+        Err(_) => text.parse().map_err(|_| format!("{text:?} is not a number"))?,
     };
-    if rate.is_finite() && rate > 0.0 { Ok(rate) } else { Err("it must be above 0".into()) }
+    if rate.is_finite() && rate > 0.0 { Ok(rate) } else { Err("it must be greater than 0".into()) }
 }
 
 #[cfg(test)]

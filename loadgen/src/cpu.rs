@@ -1,4 +1,4 @@
-//! Processor time and memory of processes, from the kernel's accounting.
+//! CPU time and memory of processes, from the kernel's accounting.
 //!
 //! A process's times cover all its threads, including ended ones and io_uring's workers. Work that the kernel does for a
 //! process in threads of its own (kworker, softirq) is not included.
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Processor time used so far, microseconds.
+/// CPU time used so far, microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CpuTime {
     pub user_us: f64,
@@ -59,7 +59,7 @@ pub fn of_processes(pids: &[u32]) -> Result<Usage> {
 fn of_process(pid: u32) -> Result<Usage> {
     let read = |what: &str| {
         fs::read_to_string(format!("/proc/{pid}/{what}"))
-            .with_context(|| format!("there is no process {pid} to measure"))
+            .with_context(|| format!("cannot measure process {pid}: no such process"))
     };
     let (cpu, threads) = parse_stat(&read("stat")?).with_context(|| format!("/proc/{pid}/stat"))?;
     let status = read("status")?;
@@ -95,7 +95,7 @@ fn parse_stat(stat: &str) -> Result<(CpuTime, u64)> {
 
 fn parse_kib(text: &str) -> Result<u64> {
     let number = text.trim().trim_end_matches("kB").trim();
-    Ok(number.parse::<u64>().with_context(|| format!("memory of {text:?}"))? * 1024)
+    Ok(number.parse::<u64>().with_context(|| format!("invalid memory size {text:?}"))? * 1024)
 }
 
 fn ticks_per_second() -> f64 {
@@ -203,6 +203,6 @@ mod tests {
         let view = kernels.cpu.total_us();
         assert!(before - 30_000.0 <= view && view <= after + 30_000.0, "{before} {kernels:?} {after}");
         assert!(kernels.rss_bytes > 100_000 && kernels.threads >= 1);
-        assert!(of_processes(&[u32::MAX >> 1]).unwrap_err().to_string().contains("no process"));
+        assert!(of_processes(&[u32::MAX >> 1]).unwrap_err().to_string().contains("no such process"));
     }
 }

@@ -24,7 +24,7 @@ pub fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
     let bench = Bench { target: &args.target, servers: &servers, keys: &keys, clock, quiet };
     if args.remove {
         let removed = bench.prepare(stop, |tree| tree.remove_all())?;
-        println!("{} nodes removed under {}", count(removed as f64), args.prefix);
+        println!("{} znodes deleted under {}", count(removed as f64), args.prefix);
         return Ok(Exit::Fine);
     }
     bench.prepare(stop, |tree| tree.make_parents())?;
@@ -50,7 +50,7 @@ pub fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
     let found = result(&measured);
     let only_existed = measured.status == Status::Complete && measured.error_replies() == found.existed;
     measured.fill = Some(found);
-    let title = format!("{} nodes of {} bytes under {}", count(args.count as f64), args.value_size, args.prefix);
+    let title = format!("{} znodes of {} bytes under {}", count(args.count as f64), args.value_size, args.prefix);
     let document = Document::new("fill", started, args, measured);
     Ok(match conclude(&title, &args.output, &args.limits, &document, &outcome.totals)? {
         Exit::ErrorReplies if only_existed => Exit::Fine,

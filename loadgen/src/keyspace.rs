@@ -166,10 +166,10 @@ pub fn check_prefix(prefix: &str) -> Result<(), String> {
     }
     let bad = |part: &str| part.is_empty() || part == "." || part == ".." || part.contains('\0');
     if prefix[1..].split('/').any(bad) {
-        return Err("it has an empty or relative part".into());
+        return Err("it has an empty or relative path component".into());
     }
     if prefix == "/zookeeper" || prefix.starts_with("/zookeeper/") {
-        return Err("/zookeeper belongs to the server".into());
+        return Err("/zookeeper is reserved for the server".into());
     }
     Ok(())
 }

@@ -168,7 +168,7 @@ fn look_out(servers: &[SocketAddr], leader: &Leader) {
     });
 }
 
-/// Returns the roles of the servers; `None` if no leader can be found, because each server stands alone or does not allow
+/// Returns the roles of the servers; `None` if no leader can be found, because each server is standalone or does not allow
 /// `srvr`.
 fn willing(servers: &BTreeSet<SocketAddr>) -> Option<Vec<Role>> {
     let roles: Vec<Role> = servers.iter().map(|server| role(*server)).collect();

@@ -59,7 +59,7 @@ fn main() -> ExitCode {
         let registered = flag::register_conditional_shutdown(signal, i32::from(INTERRUPTED), Arc::clone(&stop.0))
             .and_then(|_| flag::register(signal, Arc::clone(&stop.0)));
         if let Err(error) = registered {
-            eprintln!("loadgen: signals: {error}");
+            eprintln!("loadgen: cannot install signal handlers: {error}");
             return ExitCode::FAILURE;
         }
     }

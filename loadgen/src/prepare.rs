@@ -222,7 +222,7 @@ impl Preparation<'_> {
         let prefix = self.bench.keys.prefix().to_owned();
         let ours = |path: &String| path.rsplit('/').next().is_some_and(&is_named);
         let parents: Vec<String> = self.list(std::slice::from_ref(&prefix))?.into_iter().filter(ours).collect();
-        let mut progress = Progress::new("removing nodes", 0, self.bench.quiet);
+        let mut progress = Progress::new("deleting znodes", 0, self.bench.quiet);
         let mut removed = 0;
         // A few parents at a time, because the names of their children are held in memory.
         for some in parents.chunks(16) {

@@ -181,7 +181,7 @@ pub struct KindResult {
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Cost {
-    /// Processor time for each completed operation.
+    /// CPU time for each completed operation.
     pub cpu_us_per_op: Option<f64>,
     pub user_us_per_op: Option<f64>,
     pub system_us_per_op: Option<f64>,
@@ -329,8 +329,8 @@ impl ServerCost {
 }
 
 impl Figures for Measured {
-    const NAMES: &str =
-        "mean, p50, p90, p99, p99.9, p99.99, max (of one kind: get.p99), rate, errors, unsent, unanswered, cpu";
+    const NAMES: &str = "mean, p50, p90, p99, p99.9, p99.99, max (by type: get.p99), rate, errors, unsent, \
+         unanswered, cpu";
     const NUMBERS: &[&str] = &["rate", "errors", "unsent", "unanswered", "cpu"];
 
     fn is_timed(name: &str) -> bool {

@@ -1,6 +1,6 @@
 //! `loadgen self-test`: measures the cost of loadgen itself, and the error of its latencies.
 //!
-//! The null server answers at once, from a process of its own, so that the kernel counts the processor time of both apart. The
+//! The null server answers at once, from a process of its own, so that the kernel counts the CPU time of both apart. The
 //! remaining latency is that of the kernel, there and back, and loadgen's own lateness.
 
 use crate::cli::{self, FileArgs, TargetArgs, seconds};
@@ -28,46 +28,49 @@ use std::time::{Duration, SystemTime};
 
 const EXAMPLES: &str = "\
 Examples:
-  What loadgen itself costs on this machine, and how wrong its latencies are:
+  Measure loadgen's own CPU cost and latency overhead on this machine:
       loadgen self-test
 
-  As a check of a machine before a measurement; exit status 4 if it is too busy:
+  Check a machine before a benchmark; exit status 4 if it is too busy:
       loadgen self-test --fail-if 'p99 > 100us' --fail-if 'cpu > 1.5' --json self-test.json
 
-Two measurements are made against a server that does nothing but reply. First 16 connections with 64 operations in flight on
-each, as fast as it goes: the maximum rate, and loadgen's processor time per operation. Then an open loop at half of that
-rate: what loadgen adds to the latencies that it reports. Counted from the intended time, that includes its lateness; once
-sent, only the way to the server and back.
+loadgen takes two measurements against a null server, which does nothing but reply. The first is a
+closed loop of 16 connections with 64 operations in flight each: it gives the maximum rate and
+loadgen's CPU time per operation. The second is an open loop at half that rate: it gives the latency
+that loadgen adds to its results. Latency from the scheduled time includes loadgen's delay in
+sending; latency from the send time is only the round trip to the server.
 
-Beside these stand what two threads need that do nothing else: to wake at a set time, and for a round trip over loopback. That
-part of the error is the machine's; what is above it, loadgen's and the null server's.
+For comparison, it also measures the timer delay and the loopback round trip of two otherwise idle
+threads. That part of the overhead is due to the machine; the rest is due to loadgen and the null
+server.
 
-A machine that does something else at the same time gives larger figures: measure when it is idle. Loadgen and the null
-server take a core each.
+Other work on the machine inflates the results, so measure when it is idle. loadgen and the null
+server use one core each.
 
-Figures for --fail-if: rate (the maximum), cpu (microseconds per operation at that rate), p50, p99, p99.9 and max (at half of
-it, from the intended time), service.p50, service.p99, service.p99.9 and service.max (once sent).";
+Metrics for --fail-if: rate (the maximum); cpu (microseconds per operation at that rate); p50, p99,
+p99.9 and max (at half that rate, from the scheduled time); service.p50, service.p99, service.p99.9
+and service.max (from the send time).";
 
 const KEYS: u64 = 10_000;
 /// Maximum number of wake-ups by a timer; one second of them, if that is less.
 const FLOOR: u64 = 20_000;
 const TRIPS: u32 = 5_000;
 
-/// Measures the cost of loadgen itself, and the error of its latencies
+/// Measures loadgen's own CPU cost and latency overhead
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen self-test --help` for examples.")]
 pub struct SelfTestArgs {
     /// Connections to the null server.
     #[arg(short = 'c', long, default_value_t = 16, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub connections: u16,
-    /// Operations in flight on each connection, at most.
+    /// Maximum number of operations in flight on each connection.
     #[arg(short = 'd', long, default_value_t = 64, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub depth: u16,
-    /// Length of each of the two measurements.
+    /// Duration of each of the two measurements.
     #[arg(short = 't', long, default_value = "5s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub duration: Duration,
-    /// Load before each measurement.
+    /// Duration of the load before each measurement.
     #[arg(short, long, default_value = "1s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub warmup: Duration,
@@ -80,11 +83,11 @@ pub struct SelfTestArgs {
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,
-    /// No progress, only the summary.
+    /// Print only the summary, without progress.
     #[arg(short, long)]
     #[serde(skip)]
     pub quiet: bool,
-    /// Run as the null server, until standard input ends.
+    /// Run as the null server until standard input is closed.
     #[arg(long, hide = true)]
     #[serde(skip)]
     pub serve: bool,
@@ -150,7 +153,7 @@ struct Server {
 
 impl Server {
     fn start() -> Result<Server> {
-        let program = std::env::current_exe().context("where loadgen is")?;
+        let program = std::env::current_exe().context("cannot find the loadgen executable")?;
         let mut process = Command::new(program)
             .args(["self-test", "--serve"])
             .stdin(Stdio::piped())
@@ -213,7 +216,7 @@ fn serve() -> Result<Exit> {
 }
 
 impl Figures for Findings {
-    const NAMES: &str = "rate, cpu, and p50, p99, p99.9 and max, as they are or with service. before them";
+    const NAMES: &str = "rate, cpu, and p50, p99, p99.9 and max, with or without the prefix service.";
     const NUMBERS: &[&str] = &["rate", "cpu"];
     const PERCENTILES: &[&str] = &["p50", "p99", "p99.9", "max"];
 
@@ -234,7 +237,7 @@ impl Figures for Findings {
 fn summary(found: &Findings) -> String {
     let mut text = format!("maximum rate, pipelined: {}/s", count(found.maximum.rate));
     if let Some(us) = found.maximum.loadgen.cpu_us_per_op {
-        text += &format!("\nprocessor time per operation at that rate: {us:.2} µs");
+        text += &format!("\nCPU time per operation at that rate: {us:.2} µs");
     }
     if let Some(server) = found.maximum.server.as_ref().and_then(|server| server.cost.cpu_us_per_op) {
         text += &format!(" (null server: {server:.2} µs)");
@@ -245,10 +248,10 @@ fn summary(found: &Findings) -> String {
             &format!("open loop of {}/s, {}/s completed:\n", count(half.offered_rate.unwrap_or(0.0)), count(half.rate));
         let floor = |times: fn(&Floor) -> &Times| found.floor.as_ref().and_then(|floor| times(floor).percentiles());
         for (name, times) in [
-            ("from the intended time", half.all.latency_us),
-            ("once sent", half.all.service_us),
-            ("a timer's lateness", floor(|floor| &floor.timer_us)),
-            ("a loopback round trip", floor(|floor| &floor.loopback_us)),
+            ("from the scheduled time", half.all.latency_us),
+            ("from the send time", half.all.service_us),
+            ("timer delay", floor(|floor| &floor.timer_us)),
+            ("loopback round trip", floor(|floor| &floor.loopback_us)),
         ] {
             if let Some(times) = times {
                 text += &format!("  {name:<24} {}\n", times.told(["p50", "p99", "p99.9", "max"]));

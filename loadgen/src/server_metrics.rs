@@ -34,7 +34,7 @@ impl FromStr for Source {
         let text = text.trim();
         let Some((scheme, rest)) = text.split_once("://") else {
             let is_address = !text.is_empty() && !text.contains('/');
-            let form = "write http://HOST:PORT/metrics, or HOST:PORT of the client port";
+            let form = "expected http://HOST:PORT/metrics, or HOST:PORT of the client port";
             return if is_address { Ok(Source::Mntr(text.into())) } else { Err(form.into()) };
         };
         if !scheme.eq_ignore_ascii_case("http") {

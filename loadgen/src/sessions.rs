@@ -57,7 +57,7 @@ fn conclude(args: &SessionsArgs, found: &mut Findings, pool: &SessionPool<IdleSe
     found.failed_attempts = pool.clients.iter().map(|client| client.failed_attempts).sum();
     (found.connections_lost, found.sessions_expired, found.pings) = (*lost, *expired, pings.0.len());
     (found.ping_us, found.back_us) = (pings.clone(), gaps.clone());
-    let unprovoked = "connections were lost while nothing was done to a server";
+    let unprovoked = "connections were lost although no fault was injected";
     for (figure, n, what) in [("expired", *expired, "sessions expired"), ("lost", found.lost_while_held, unprovoked)] {
         // A threshold for the figure permits the values below it.
         if n > 0 && !args.limits.has(figure) {
@@ -100,7 +100,7 @@ fn open(pool: &mut SessionPool<IdleSession>, patience: Nanos, stop: &Stop, quiet
         check_time(pool, deadline, patience, stop)?;
         let open = pool.clients.iter().filter(|client| client.is_connected()).count();
         if let Some(client) = pool.clients.iter().find(|client| client.attempts() >= ATTEMPTS) {
-            bail!("{open} of {all} sessions are open, the next failed {ATTEMPTS} times: {}", client.trouble());
+            bail!("{open} of {all} sessions are open; the next one failed {ATTEMPTS} times: {}", client.trouble());
         }
         progress.advance(open.saturating_sub(shown) as u64);
         shown = shown.max(open);
@@ -129,7 +129,7 @@ fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result
     while pool.now() < until && !stop.is_set() {
         pool.pass(pool.now() + SECOND / 100)?;
         if pool.all(|client| !client.is_connected() && client.attempts() >= ATTEMPTS) {
-            bail!("no session is connected any more: {}", pool.clients[0].trouble());
+            bail!("all sessions are disconnected: {}", pool.clients[0].trouble());
         }
     }
     Ok(())
@@ -184,7 +184,7 @@ impl SessionHandler for IdleSession {
             Arrived::Session => self.lost_at.take().into_iter().for_each(|lost| seen.gaps.record(now - lost)),
             Arrived::Pong { sent } => seen.pings.record(now.saturating_sub(sent)),
             Arrived::SessionClosed { .. } => {}
-            Arrived::Reply { .. } | Arrived::Event { .. } => return Err("answer to nothing".into()),
+            Arrived::Reply { .. } | Arrived::Event { .. } => return Err("reply to a request that was not sent".into()),
         }
         Ok(())
     }
@@ -203,50 +203,56 @@ impl SessionHandler for IdleSession {
 
 const EXAMPLES: &str = "\
 Examples:
-  Three thousand sessions at three servers, what they cost, and how they come back when the leader is killed:
+  The cost of 3,000 sessions on three servers, and how quickly they reconnect when the leader is
+  killed:
       loadgen sessions -s 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183 -n 3000 --fault kill
 
-  What 10,000 idle sessions cost the server in memory and processor time:
+  The server memory and CPU time that 10,000 idle sessions use:
       loadgen sessions -s 127.0.0.1:2181 -n 10k --duration 60s --server-pid $(pgrep -d, ringkeeper)
 
-  In continuous integration: exit status 4 if it takes too long until all are back, or if a session expires:
+  In continuous integration: exit status 4 if reconnecting all sessions takes too long, or if a
+  session expires:
       loadgen sessions -s zk1,zk2,zk3 -n 5k --restarts-itself --fault-command 'ssh {host} pkill -9 java' \\
           --fail-if 'all-back > 5s' --fail-if 'expired > 0'
 
-ZooKeeper limits the connections of one address (maxClientCnxns=60): set it to 0 for this. From one address to one
-address there are at most some 28,000 local ports; a server that listens on several addresses can be named by them:
+ZooKeeper limits the connections per client address (maxClientCnxns=60): set it to 0 for this test.
+One pair of addresses allows about 28,000 local ports. For more sessions, list several addresses
+that the server listens on:
       loadgen sessions -s 127.0.0.1,127.0.0.2,127.0.0.3 -n 80k
 
-Sessions are kept as a client must keep them: a ping after a third of the session timeout in which nothing was sent. One that
-loses its connection goes to another server at once. A session that expires, and a connection that is lost while nothing was
-done to a server, end in exit status 1; who sets a threshold for expired or for lost accepts what is below it.
+Sessions are kept alive as in a client library: a ping is sent after a third of the session timeout
+without other requests. A session that loses its connection immediately reconnects to another
+server. The exit status is 1 if a session expires, or if a connection is lost without an injected
+fault. A --fail-if threshold for expired or lost replaces that check: values within it are accepted.
 
-Figures for --fail-if: ping (from sending it to its answer) and back (from the loss of a connection to the next one) with .mean,
-.p50, .p90, .p99, .p99.9, .p99.99 or .max; all-back (from the fault until every session was connected); opened (per second),
-lost (connections, while the sessions were held), expired, failed-attempts, memory (the servers' bytes for each session) and
-core (the percentage of a core that the servers used while the sessions were held).";
+Metrics for --fail-if: ping (round-trip time) and back (reconnect time, from losing a connection to
+establishing the next) with .mean, .p50, .p90, .p99, .p99.9, .p99.99 or .max; all-back (from the
+fault until every session has reconnected); opened (per second); lost (connections, while the
+sessions were held); expired; failed-attempts; memory (server bytes per session) and core (the
+percentage of a core that the servers used while the sessions were held).";
 
-/// Opens many sessions, holds them, and measures how they come back after a fault
+/// Opens many sessions, holds them, and measures how quickly they reconnect after a fault
 ///
 /// Without a fault, it measures what idle sessions cost.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen sessions --help` for examples.")]
 pub struct SessionsArgs {
-    /// The servers, HOST:PORT or ID=HOST:PORT. Commands can use the id; by default, servers count from 1.
+    /// The servers, as HOST:PORT or ID=HOST:PORT. Commands can use the ID as {id}; by default, servers are numbered
+    /// from 1.
     #[arg(short, long, value_name = "[ID=]HOST:PORT,...", default_value = "127.0.0.1:2181", value_delimiter = ',')]
     pub servers: Vec<Server>,
-    /// Sessions to open; 10k is 10,000.
+    /// Number of sessions to open; 10k is 10,000.
     #[arg(short = 'n', long, default_value = "1000", value_parser = positive_count, value_name = "N")]
     pub sessions: u64,
-    /// Time for which all sessions are held, before a fault.
+    /// How long all sessions are held open, before any fault.
     #[arg(short = 't', long, default_value = "10s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub duration: Duration,
-    /// Session timeout to ask for; the server may grant another.
+    /// Session timeout to request; the server may negotiate a different one.
     #[arg(long, default_value = "10s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub session_timeout: Duration,
-    /// Limit of an attempt to connect, after which the next server is tried.
+    /// Timeout for a connection attempt, after which the next server is tried.
     #[arg(long, default_value = "2s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub connect_timeout: Duration,
@@ -273,7 +279,7 @@ pub struct Findings {
     pub rss_bytes_before: Option<u64>,
     /// Growth of that memory for each session, until the end of the time in which they were held.
     pub rss_bytes_per_session: Option<f64>,
-    /// Processor time of the servers while the sessions were held, as a percentage of a core.
+    /// CPU time of the servers while the sessions were held, as a percentage of a core.
     pub server_core_percent: Option<f64>,
     /// Time from the sending of a ping to its answer, in microseconds.
     pub ping_us: Times,
@@ -323,15 +329,16 @@ fn summary(args: &SessionsArgs, found: &Findings) -> String {
         text += &format!("; {} of server memory each", bytes(each));
     }
     if let Some(percent) = found.server_core_percent {
-        text += &format!("; held at {percent:.2} % of a core");
+        text += &format!("; holding them used {percent:.2} % of a core");
     }
-    text += &format!("\n{} pings answered{}\n", count(found.pings as f64), told(&found.ping_us));
+    text += &format!("\n{} ping responses{}\n", count(found.pings as f64), told(&found.ping_us));
     if found.lost_while_held > 0 {
         text += &format!("{} connections lost while the sessions were held\n", count(found.lost_while_held as f64));
     }
     if let Some(ms) = found.all_back_ms {
         text += &format!(
-            "{} for {}: {} connections lost, all back {} after the fault; {} attempts failed; a session was away{}\n",
+            "{} for {}: {} connections lost, all reconnected {} after the fault; {} attempts failed; reconnect \
+             time{}\n",
             args.faults.kind().noun(),
             args.faults.target.noun(),
             count((found.connections_lost - found.lost_while_held) as f64),

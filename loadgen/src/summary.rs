@@ -53,7 +53,7 @@ fn push_rows(text: &mut String, name: &str, kind: &KindResult, measured: &Measur
     let _ = write!(text, "{name:<17}{:>11}{rate:>11}", count(operations));
     *text += &cells(kind.latency_us.map_or_else(none, |times| times.cells(PERCENTILES)));
     if measured.offered_rate.is_some() {
-        let _ = write!(text, "{:<39}", "  once sent");
+        let _ = write!(text, "{:<39}", "  from send time");
         *text += &cells(kind.service_us.map_or_else(none, |times| times.cells(PERCENTILES)));
     }
 }
@@ -74,29 +74,28 @@ fn remarks(text: &mut String, measured: &Measured) {
     }
     if measured.unsent > 0 {
         let unsent = count(measured.unsent as f64);
-        let _ =
-            writeln!(text, "{unsent} operations of the schedule were never sent. Read the latencies as lower bounds.");
+        let _ = writeln!(text, "{unsent} scheduled operations were never sent. The latencies are lower bounds.");
     }
     if let Some(warm_up) = measured.warm_up.as_ref().filter(|warm_up| warm_up.steady) {
         let _ = writeln!(text, "{} was steady after a warm-up of {:.1} s", warm_up.basis.name(), warm_up.seconds);
     }
     if measured.reconnections > 0 {
         let reconnections = count(measured.reconnections as f64);
-        let _ = writeln!(text, "{reconnections} times a session lost its connection and went on over another one.");
+        let _ = writeln!(text, "Sessions lost their connection and reconnected {reconnections} times.");
     }
     if measured.unanswered > 0 {
-        let _ = writeln!(text, "{} operations were sent and never answered.", count(measured.unanswered as f64));
+        let _ = writeln!(text, "{} operations were sent but received no response.", count(measured.unanswered as f64));
     }
     if let Some(saturation) = &measured.saturation {
         let _ = writeln!(text, "{}", saturation.told());
     }
     if measured.events > 0 {
-        let _ = writeln!(text, "{} events of watches received", count(measured.events as f64));
+        let _ = writeln!(text, "{} watch events received", count(measured.events as f64));
     }
     if let Some(fill) = measured.fill {
-        let _ = write!(text, "{} nodes created", count(fill.created as f64));
+        let _ = write!(text, "{} znodes created", count(fill.created as f64));
         if fill.existed > 0 {
-            let _ = write!(text, ", {} were there", count(fill.existed as f64));
+            let _ = write!(text, ", {} already existed", count(fill.existed as f64));
         }
         if let Some(bytes) = fill.rss_bytes_per_node {
             let _ = write!(text, ", {bytes:.0} bytes of server memory each");
@@ -135,8 +134,7 @@ fn fsync_line(text: &mut String, fsync: &Fsyncs) {
 
 /// Returns the last lines of every summary: the interruption, and the failures.
 pub fn ending(status: Status, failures: &[String]) -> String {
-    let interrupted =
-        if status == Status::Interrupted { "Interrupted: these are the figures up to then.\n" } else { "" };
+    let interrupted = if status == Status::Interrupted { "Interrupted: results are partial.\n" } else { "" };
     let failures = failures.iter().map(|failure| format!("FAILED: {failure}\n"));
     [interrupted.to_owned()].into_iter().chain(failures).collect()
 }

@@ -38,7 +38,7 @@ impl Unit {
             Unit::Time => Ok(parse_duration(text)?.as_secs_f64() * 1e9),
             Unit::Number => match parse_count(text) {
                 Ok(n) => Ok(n as f64),
-                Err(_) => text.parse().map_err(|_| format!("it is a number, and {text:?} is none")),
+                Err(_) => text.parse().map_err(|_| format!("expected a number, not {text:?}")),
             },
         }
     }
@@ -77,12 +77,12 @@ impl Threshold {
     /// Reads a condition on a figure of `F`.
     pub fn parse<F: Figures>(text: &str) -> Result<Threshold, String> {
         let text = text.trim();
-        let at = text.find(['<', '>']).ok_or("write FIGURE > BOUND or FIGURE < BOUND, such as 'p99 > 5ms'")?;
+        let at = text.find(['<', '>']).ok_or("expected METRIC > BOUND or METRIC < BOUND, such as 'p99 > 5ms'")?;
         let (name, rest) = (text[..at].trim(), &text[at..]);
         let (what, percentile, unit) =
-            find::<F>(name).ok_or_else(|| format!("{name:?} is no figure; there are {}", F::NAMES))?;
+            find::<F>(name).ok_or_else(|| format!("unknown metric {name:?}; the metrics are {}", F::NAMES))?;
         let found = COMPARISONS.into_iter().find_map(|(sign, comparison)| Some((comparison, rest.strip_prefix(sign)?)));
-        let (comparison, bound) = found.ok_or("write >, <, >= or <=")?;
+        let (comparison, bound) = found.ok_or("expected >, <, >= or <=")?;
         let bound = unit.parse(bound.trim()).map_err(|why| format!("{name}: {why}"))?;
         Ok(Threshold { text: text.to_owned(), name: (what.into(), percentile.into()), comparison, bound, unit })
     }
@@ -99,7 +99,7 @@ impl Threshold {
         let name = format!("{what}{dot}{percentile}");
         match found.figure(what, percentile) {
             Some(value) => format!("{name} is {}", self.unit.tell(value)),
-            None => format!("there is no {name}"),
+            None => format!("{name} was not measured"),
         }
     }
 }
@@ -127,8 +127,8 @@ fn find<F: Figures>(name: &str) -> Option<(&str, &str, Unit)> {
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(bound = "")]
 pub struct Limits<F: Figures> {
-    /// Exit with status 4 if a figure is past its bound (>, <, >= or <=); may be given several times.
-    #[arg(long, value_name = "FIGURE > BOUND", value_parser = Threshold::parse::<F>)]
+    /// Exit with status 4 if this condition on a metric is true (>, <, >= or <=); may be given several times.
+    #[arg(long, value_name = "METRIC > BOUND", value_parser = Threshold::parse::<F>)]
     pub fail_if: Vec<Threshold>,
     #[arg(skip)]
     #[serde(skip)]
@@ -140,7 +140,7 @@ impl<F: Figures> Limits<F> {
     /// figure is missing counts as passed: a check must not succeed without checking anything.
     pub fn check(&self, status: Status, found: &F) -> Exit {
         let passed = self.fail_if.iter().filter(|threshold| threshold.holds(found).unwrap_or(true));
-        let told = passed.inspect(|limit| eprintln!("loadgen: past the threshold {limit}: {}", limit.told(found)));
+        let told = passed.inspect(|limit| eprintln!("loadgen: threshold violated: {limit}: {}", limit.told(found)));
         Exit::of(status, told.count() > 0)
     }
 
@@ -212,14 +212,14 @@ mod tests {
     #[test]
     fn thresholds_that_make_no_sense_are_refused() {
         for (text, says) in [
-            ("wait.p99", "FIGURE > BOUND"),
+            ("wait.p99", "METRIC > BOUND"),
             ("wait.p98 > 5ms", "wait.p99, losses"),
-            ("> 5ms", "no figure"),
-            ("wait.p99 > 5 parsecs", "wait.p99: unit"),
-            ("wait.p99 >", "no time"),
-            ("losses > few", "none"),
-            ("losses => 5", "no figure"),
-            ("losses =< 5", "no figure"),
+            ("> 5ms", "unknown metric"),
+            ("wait.p99 > 5 parsecs", "wait.p99: unknown unit"),
+            ("wait.p99 >", "not a duration"),
+            ("losses > few", "expected a number"),
+            ("losses => 5", "unknown metric"),
+            ("losses =< 5", "unknown metric"),
         ] {
             let error = Threshold::parse::<Found>(text).unwrap_err();
             assert!(error.contains(says), "{text}: {error}");

@@ -16,11 +16,11 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Args, Serialize)]
 pub struct TlsArgs {
-    /// Use TLS with the servers; their certificates must be issued by an authority in this file (PEM).
+    /// Connect with TLS; the server certificates must be issued by a CA in this PEM file.
     #[arg(long, value_name = "FILE", value_parser = authorities)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls_ca: Option<FromFile<Trust>>,
-    /// Client certificate for the servers and its key, both in this file (PEM).
+    /// PEM file with the client certificate and its private key.
     #[arg(long, value_name = "FILE", requires = "tls_ca", value_parser = identity)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tls_cert: Option<FromFile<SingleCertAndKey>>,
@@ -107,7 +107,7 @@ fn identity(path: &str) -> Result<FromFile<SingleCertAndKey>, String> {
 fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     match read {
-        Ok(certificates) if certificates.is_empty() => Err("no certificate in it (PEM is wanted)".to_owned()),
+        Ok(certificates) if certificates.is_empty() => Err("no certificate found (expected PEM)".to_owned()),
         Ok(certificates) => Ok(certificates),
         Err(why) => Err(why.to_string()),
     }

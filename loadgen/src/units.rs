@@ -23,7 +23,7 @@ fn three_digits(value: f64) -> String {
     }
 }
 
-/// Formats a whole number with thousands separators.
+/// Formats an integer with thousands separators.
 pub fn count(value: f64) -> String {
     let digits = format!("{value:.0}");
     let mut text = String::new();
@@ -64,9 +64,10 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         "" | "s" => 1.0,
         "m" | "min" => 60.0,
         "h" => 3600.0,
-        other => return Err(format!("unit {other:?}: use us, ms, s, m or h")),
+        other => return Err(format!("unknown unit {other:?}: use us, ms, s, m or h")),
     };
-    let number: f64 = number.parse().map_err(|_| format!("{text:?} is no time: write 250ms, 10s or 2m"))?;
+    let number: f64 =
+        number.parse().map_err(|_| format!("{text:?} is not a duration: expected a value such as 250ms, 10s or 2m"))?;
     Duration::try_from_secs_f64(number * scale).map_err(|e| e.to_string())
 }
 
@@ -78,9 +79,10 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
         "" | "b" => 1,
         "k" | "kb" | "kib" => 1 << 10,
         "m" | "mb" | "mib" => 1 << 20,
-        other => return Err(format!("unit {other:?}: use k or m")),
+        other => return Err(format!("unknown unit {other:?}: use k or m")),
     };
-    let number: usize = number.parse().map_err(|_| format!("{text:?} is no size: write 100, 4k or 1m"))?;
+    let number: usize =
+        number.parse().map_err(|_| format!("{text:?} is not a size: expected a value such as 100, 4k or 1m"))?;
     number.checked_mul(scale).ok_or_else(|| "too large".into())
 }
 
@@ -92,7 +94,8 @@ pub fn parse_count(text: &str) -> Result<u64, String> {
         Some(number) => (number, 1_000_000),
         None => (plain.as_str(), 1),
     };
-    let number: u64 = number.parse().map_err(|_| format!("{text:?} is no number: write 5000, 100k or 1m"))?;
+    let number: u64 =
+        number.parse().map_err(|_| format!("{text:?} is not a number: expected a value such as 5000, 100k or 1m"))?;
     number.checked_mul(scale).ok_or_else(|| "too large".into())
 }
 

@@ -53,7 +53,7 @@ pub fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
         tree.remove(std::slice::from_ref(&args.prefix), "")
     });
     if let Err(failure) = removed {
-        eprintln!("loadgen: {node} is still there: {failure}");
+        eprintln!("loadgen: {node} was not deleted: {failure}");
     }
     let document = Document::new("watch", started, args, found);
     let found = &document.result;
@@ -119,7 +119,7 @@ fn until(
         }
         let n = pool.clients.iter().filter(|client| !so(client)).count();
         let why = pool.clients.iter().map(RoamingSession::trouble).find(|why| !why.is_empty());
-        bail!("{what}: {n} sessions still wait after {} s {}", PATIENCE / SECOND, why.unwrap_or(""));
+        bail!("{what}: {n} sessions are still waiting after {} s {}", PATIENCE / SECOND, why.unwrap_or(""));
     }
     Ok(())
 }
@@ -162,10 +162,10 @@ impl SessionHandler for Watcher {
             Arrived::Session => self.to_do = !self.changes,
             Arrived::Reply { err: 0, .. } => self.ready_at = Some(now),
             Arrived::Reply { err, .. } => {
-                return Err(format!("a watch was answered {}", error_name(err)));
+                return Err(format!("setting a watch returned {}", error_name(err)));
             }
             Arrived::Event { .. } if self.told_at.is_some() => {
-                return Err("an event came twice".into());
+                return Err("duplicate watch event".into());
             }
             Arrived::Event { .. } => {
                 self.told_at = Some(now);
@@ -183,42 +183,45 @@ impl SessionHandler for Watcher {
 
 const EXAMPLES: &str = "\
 Examples:
-  A thousand watchers at three servers, a hundred changes:
+  1,000 watchers on three servers, and 100 changes:
       loadgen watch -s 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183 --watchers 1000 --rounds 100
 
-  The same with watches that stay (addWatch: Ringkeeper, ZooKeeper 3.6 and later), and what it costs the server:
+  The same with persistent watches (addWatch: Ringkeeper, ZooKeeper 3.6 and later), and the server's
+  CPU time:
       loadgen watch -s 127.0.0.1:2181 --watchers 1000 --persistent --server-pid $(pgrep -d, ringkeeper)
 
-  In continuous integration: exit status 4 if the last of a thousand watchers is told too late:
+  In continuous integration: exit status 4 if the last of 1,000 watchers is notified too late:
       loadgen watch -s 127.0.0.1:2181 --watchers 1000 --fail-if 'last.p99 > 50ms'
 
-In every round all sessions watch one node, one more session changes it, and each event is timed: from the sending of the change
-and from its answer. (An event may come before the answer: from the answer, that counts as no time at all.)
+In each round, all sessions watch one znode and an additional session changes it. The latency of
+each event is measured twice: from when the change was sent, and from its response. An event that
+arrives before the response counts as zero in the second measurement.
 
-Figures for --fail-if: sent (from the sending of a change to an event), answered (from its answer) and last (from the sending to
-the last event of a round) with .mean, .p50, .p90, .p99, .p99.9, .p99.99 or .max; rate (events per second, while they came)
-and cpu (the servers' microseconds for each event, with --server-pid).";
+Metrics for --fail-if: sent (from sending a change to an event), answered (from the response to an
+event) and last (from sending to the last event of a round) with .mean, .p50, .p90, .p99, .p99.9,
+.p99.99 or .max; rate (events per second during delivery) and cpu (server CPU microseconds per
+event, with --server-pid).";
 
-/// Measures how fast one change reaches many watchers
+/// Measures watch latency: how quickly one change reaches many watchers
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen watch --help` for examples.")]
 pub struct WatchArgs {
     #[command(flatten)]
     #[serde(flatten)]
     pub target: TargetArgs,
-    /// Sessions that watch, spread over the servers in turn.
+    /// Number of watching sessions, assigned to the servers round-robin.
     #[arg(short = 'n', long, default_value = "100", value_parser = positive_count, value_name = "N")]
     pub watchers: u64,
-    /// Changes that are measured.
+    /// Number of changes to measure.
     #[arg(long, default_value = "100", value_parser = positive_count, value_name = "N")]
     pub rounds: u64,
-    /// Changes before the measured ones.
+    /// Number of changes before measuring starts.
     #[arg(short, long, default_value_t = 5, value_name = "N")]
     pub warmup: u64,
     /// Use persistent watches, instead of watches that fire once and are set again.
     #[arg(long)]
     pub persistent: bool,
-    /// Path under which the node is made.
+    /// Path under which the znode is created.
     #[arg(long, default_value = "/loadgen", value_parser = prefix, value_name = "PATH")]
     pub prefix: String,
     #[command(flatten)]
@@ -290,16 +293,16 @@ fn summary(args: &WatchArgs, found: &Findings) -> String {
     let mut text = format!("{watchers} {kind} at {servers}; {} changes\n\n", found.rounds);
     for (name, times) in [
         ("event after the change was sent", &found.from_sending_us),
-        ("event after the change was answered", &found.from_answer_us),
+        ("event after the change's response", &found.from_answer_us),
         ("last event of a round", &found.last_event_us),
     ] {
         if let Some(times) = times.percentiles() {
             text += &format!("{name:<38} {}\n", times.told(["p50", "p99", "max"]));
         }
     }
-    text += &format!("{} events, {}/s while they came", count(found.events as f64), count(found.events_per_second));
+    text += &format!("{} events, {}/s during delivery", count(found.events as f64), count(found.events_per_second));
     if let Some(us) = found.server_cpu_us_per_event {
-        text += &format!("; {us:.2} µs of the servers' processor time each");
+        text += &format!("; {us:.2} µs of server CPU time each");
     }
     text + "\n" + &ending(found.status, &found.failures)
 }

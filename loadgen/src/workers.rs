@@ -1,5 +1,5 @@
 //! Measurement with one or several threads: opens the sessions, starts all threads at the same instant, collects their counts
-//! every second, and samples processor time at both ends of the measured window.
+//! every second, and samples CPU time at both ends of the measured window.
 
 use crate::cpu::{self, CpuTime, Usage};
 use crate::engine::{Arrival, Clock, Drive, Engine, Failure, Job, Length, Nanos, Options, Pacer, SECOND, Stop, nanos};

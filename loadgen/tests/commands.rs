@@ -28,7 +28,7 @@ fn every_floor_is_measured_and_nothing_is_left_behind() {
     assert!(number(result, "wake/same_core_us/p50") > 0.0);
     assert!(number(&result["servers"][0], "latency_us/p99") > 0.0);
     assert_eq!(result["servers"][0]["server"], server.address.to_string());
-    for says in ["uring-dsync", "buffered", "loopback", "on another core", "by a timer", "(ping)", "mounted at"] {
+    for says in ["uring-dsync", "buffered", "loopback", "on another core", "timer delay", "(ping)", "mounted at"] {
         assert!(ran.stdout.contains(says), "{says}: {}", ran.stdout);
     }
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
@@ -44,7 +44,10 @@ fn what_cannot_be_reached_is_named_and_the_rest_is_kept() {
     }
     let strict = "probe -n 8 --fail-if buffered.max>0ms --fail-if loopback.p50>9s --dir";
     let ran = loadgen(&format!("{strict} {}", env!("CARGO_TARGET_TMPDIR"))).expect(4);
-    assert!(ran.stderr.contains("past the threshold buffered.max>0ms") && !ran.stderr.contains("loopback"), "{ran:#?}");
+    assert!(
+        ran.stderr.contains("threshold violated: buffered.max>0ms") && !ran.stderr.contains("loopback"),
+        "{ran:#?}"
+    );
     let ran = loadgen("probe --dir /no/such/directory").expect(1);
     assert!(ran.stderr.contains("/no/such/directory"), "{}", ran.stderr);
     assert!(ran.json.is_none());
@@ -61,9 +64,13 @@ fn loadgen_measures_itself() {
     // The difference is the rounding of the text.
     assert!((number(result, "half/offered_rate") / rate - 0.5).abs() < 1e-9, "{result:#}");
     assert!(number(result, "half/all/latency_us/p99") >= number(result, "half/all/service_us/p50"));
-    assert!(ran.stdout.contains("maximum rate, pipelined: ") && ran.stdout.contains("once sent"), "{}", ran.stdout);
+    assert!(
+        ran.stdout.contains("maximum rate, pipelined: ") && ran.stdout.contains("from the send time"),
+        "{}",
+        ran.stdout
+    );
     assert!(number(result, "floor/timer_us/p50") >= 0.0 && number(result, "floor/loopback_us/p50") > 0.0, "{result:#}");
-    assert!(ran.stdout.contains("a timer's lateness"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("timer delay"), "{}", ran.stdout);
     for (series, of) in [("maximum.get", "maximum/kinds/get"), ("half.set.service", "half/kinds/set")] {
         assert_eq!(logged[series] as f64, number(result, &format!("{of}/operations")), "{logged:?}");
     }
@@ -84,7 +91,7 @@ fn fill_creates_every_node_once() {
     assert_eq!(number(result, "fill/existed"), 0.0);
     assert_eq!(server.counts.creates.load(Ordering::Relaxed), 30_000 + 30 + 2, "nodes, parents, prefix");
     assert!(result["fill"]["rss_bytes_per_node"].is_number());
-    assert!(ran.stdout.contains("30,000 nodes created"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("30,000 znodes created"), "{}", ran.stdout);
 }
 
 #[test]
@@ -139,14 +146,23 @@ fn a_server_that_is_gone_for_good_ends_the_holding_of_its_sessions() {
     drop(server);
     let ran = finish(running).expect(1);
     let failure = ran.result()["failures"][0].as_str().unwrap();
-    assert!(failure.contains("no session is connected any more: cannot connect to"), "{ran:#?}");
+    assert!(failure.contains("all sessions are disconnected: cannot connect to"), "{ran:#?}");
 }
 
 // Released commands, flags and fields of results must stay.
 
+/// Released name of `--timeout`, now a hidden alias.
+const FORMER_TIMEOUT: &str = "--patience";
+
 #[test]
 fn nothing_released_disappears() {
     let mut all = surface::command_line(Path::new(env!("CARGO_BIN_EXE_loadgen")));
+    // The help does not show hidden aliases. Only a flag that is accepted gets as far as the parser of its value.
+    for command in ["distance", "failover", "sessions", "verify"] {
+        let ran = loadgen(&format!("{command} {FORMER_TIMEOUT} soon")).expect(2);
+        assert!(ran.stderr.contains("invalid value 'soon' for '--timeout <TIME>'"), "{ran:#?}");
+        all.insert(format!("loadgen {command} {FORMER_TIMEOUT}"));
+    }
     let ran = NullServer::start(Conduct::default()).run("-c 2 --keys 9 -w 0s -n 100 --rate 1000").expect(0);
     surface::fields("run", &ran.json.unwrap(), &mut all);
     surface::must_contain(&all, "tests/surface.txt");

@@ -52,7 +52,7 @@ fn the_order_of_variants_rotates_and_every_repetition_is_kept() {
     assert!(fs::read_dir(place.path("out/pictures")).unwrap().count() > 0);
     place.assert_clean();
     let again = place.compare(&definition).expect(1);
-    assert!(again.stderr.contains("has results already"), "{}", again.stderr);
+    assert!(again.stderr.contains("already contains results"), "{}", again.stderr);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn servers_that_are_there_already_are_not_measured_in_anothers_place() {
          [[workload]]\nname = 'w'\nrun = '-n 9'\n"
     );
     let ran = place.compare(&definition).expect(1);
-    assert!(ran.stderr.contains(&format!("something listens on {address} already")), "{}", ran.stderr);
+    assert!(ran.stderr.contains(&format!("another process is already listening on {address}")), "{}", ran.stderr);
     place.assert_clean();
 }
 
@@ -145,7 +145,7 @@ fn bad_definitions_are_refused_before_anything_is_started() {
         ("servers = 'three'\n", "compare.toml: TOML parse error at line 1"),
         (
             "[[variant]]\nname = 'r'\nbinary = '/no/such'\n[[workload]]\nname = 'w'\nrun = '-n 9'\n",
-            "no program /no/such",
+            "cannot find the program /no/such",
         ),
         ("[[variant]]\nname = 'r'\nbinary = '/bin/sh'\n[[workload]]\nname = 'w'\nrun = '-x'\n", "workload \"w\""),
     ] {
@@ -157,7 +157,11 @@ fn bad_definitions_are_refused_before_anything_is_started() {
     assert!(ran.stderr.contains("cannot read /no/such.toml"), "{}", ran.stderr);
     let variants = "--variant a=ringkeeper:/bin/sh --variant b=ringkeeper:/bin/true";
     let ran = loadgen(&format!("compare -o x {variants} --plan --run '-c 2 -t 60s -w 0s'")).expect(0);
-    assert!(ran.stdout.contains("3 repetitions of 2 variants with 3 servers each; 6 min in all"), "{}", ran.stdout);
+    assert!(
+        ran.stdout.contains("3 repetitions of 2 variants with 3 servers each; estimated total time: 6 min"),
+        "{}",
+        ran.stdout
+    );
 }
 
 /// A workload that takes no time.
@@ -189,10 +193,7 @@ fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
     let both = variant("settings = { forceSync = 'no' }") + &variant(zookeeper).replace("'r'", "'z'");
     let ran = loadgen(&format!("{} --plan", place.arguments(&format!("[settings]\nflushDelay = 1\n{both}{QUICK}"))))
         .expect(0);
-    assert!(
-        ran.stderr.contains("flushDelay is left out for r") && ran.stdout.contains("r  forceSync=no\n"),
-        "{ran:#?}"
-    );
+    assert!(ran.stderr.contains("flushDelay is omitted for r") && ran.stdout.contains("r  forceSync=no\n"), "{ran:#?}");
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn a_write_takes_the_way_to_the_leader_and_a_place_that_was_cut_off_comes_back()
     }
     // Servers detect a cut only by silence, and a heartbeat may have come just before it.
     assert!(number(&cuts[0], "others_without_write_ms") > 1_000.0, "{run:#}");
-    for says in ["r (", "asia", "writes p50", "the leader's place cut off", "a follower's place cut off"] {
+    for says in ["r (", "asia", "writes p50", "the leader's region partitioned", "a follower's region partitioned"] {
         assert!(ran.stdout.contains(says), "{says}: {}", ran.stdout);
     }
     assert!(["r.eu.writes", "r.asia.reads"].iter().all(|series| logged[*series] > 0), "{logged:?}");
@@ -115,8 +115,8 @@ fn systems_take_turns_and_are_compared() {
     }
     assert_eq!(result["ratios"].as_array().map(Vec::len), Some(3), "{result:#}");
     assert!(ran.stdout.contains("r / other, writes p50: 1 "), "{}", ran.stdout);
-    assert!(ran.stderr.contains("past the threshold round-trips < 100"), "{}", ran.stderr);
-    assert!(ran.stderr.contains("there is no back"), "nothing was cut off: {}", ran.stderr);
+    assert!(ran.stderr.contains("threshold violated: round-trips < 100"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("back was not measured"), "nothing was cut off: {}", ran.stderr);
     assert_eq!(fs::read_dir(logs.path()).unwrap().count(), 2 * 2 * 3, "of each server of each run");
     assert_clean(&dir);
 }
@@ -141,9 +141,11 @@ fn a_system_that_does_not_start_is_named() {
     let dir = place();
     let line = format!("distance --variant r=ringkeeper:/bin/false --dir {}", dir.path().display());
     let ran = loadgen(&line).expect(1);
-    assert!(ran.stderr.contains("r did not start: a server ended"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("r did not start: a server exited"), "{}", ran.stderr);
     assert_eq!(ran.json.as_ref().map(Value::is_object), None, "nothing was measured");
-    for (variant, says) in [("etcd", "ringkeeper and zookeeper"), ("ringkeeper:/no/such", "no program /no/such")] {
+    for (variant, says) in
+        [("etcd", "ringkeeper or zookeeper"), ("ringkeeper:/no/such", "cannot find the program /no/such")]
+    {
         let ran = loadgen(&format!("distance --variant {variant} --dir {}", dir.path().display())).expect(1);
         assert!(ran.stderr.contains(says), "{}", ran.stderr);
     }

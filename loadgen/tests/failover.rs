@@ -40,7 +40,7 @@ fn a_killed_leader_is_started_again_and_every_acknowledged_write_is_everywhere()
         assert!(number(round, "displaced/connections_lost") >= 1.0, "{round:#}");
     }
     assert_eq!(number(result, "phases_ms/synchronise/count"), 2.0);
-    assert!(ran.stdout.contains("noticed to elected"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("detection to election"), "{}", ran.stdout);
     assert!(number(result, "verification/acknowledged") > 0.0, "{result:#}");
     assert_eq!((number(result, "verification/servers"), number(result, "verification/lost")), (3.0, 0.0));
     assert!(number(result, "latency_us/survivor_writes/max") >= number(result, "latency_us/survivor_writes/p50"));
@@ -58,7 +58,7 @@ fn a_paused_leader_goes_on_and_a_threshold_that_is_passed_has_an_exit_status() {
     let before = pids(&ensemble);
     let servers = ensemble.addresses();
     let ran = loadgen(&format!("failover -s {servers} -n 1 --fault pause {SHORT} --fail-if write-gap.max>0ms"));
-    assert!(ran.stderr.contains("past the threshold write-gap.max>0ms: write-gap.max is "), "{ran:#?}");
+    assert!(ran.stderr.contains("threshold violated: write-gap.max>0ms: write-gap.max is "), "{ran:#?}");
     let ran = ran.expect(4);
     assert_eq!(number(ran.result(), "verification/lost"), 0.0, "{ran:#?}");
     assert!(ensemble.processes().iter().all(|(_, state)| *state != 'T'), "nobody stands still");
@@ -96,7 +96,7 @@ fn an_acknowledged_write_that_is_lost_fails_the_run() {
     assert_eq!(number(ran.result(), "verification/lost"), 3.0, "on each of three servers: {ran:#?}");
     assert!(failures.contains(&format!("1 acknowledged writes are lost: {}", stolen.trim())), "{failures}");
     assert!(ran.stdout.contains("ARE MISSING"), "{}", ran.stdout);
-    assert!(ran.stderr.contains("are still there"), "left to be looked at: {}", ran.stderr);
+    assert!(ran.stderr.contains("were not deleted"), "left to be looked at: {}", ran.stderr);
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn an_interrupt_sets_the_server_going_and_reports_what_there_is() {
 fn an_ensemble_that_is_none_is_told_before_anything_is_done() {
     let Some(ensemble) = Ensemble::start() else { return };
     let ran = loadgen(&format!("failover -s {},{},{NOBODY}", ensemble.address(0), ensemble.address(1))).expect(1);
-    assert!(ran.stderr.contains(&format!("{NOBODY} does not answer")), "{}", ran.stderr);
+    assert!(ran.stderr.contains(&format!("{NOBODY} does not respond")), "{}", ran.stderr);
     assert!(ran.json.is_none(), "nothing was measured");
 }
 
@@ -192,7 +192,7 @@ fn servers_of_ringkeeper_dev_are_started_again_by_it_and_stopped_with_it() {
     // If loadgen did not leave the servers to `dev`, it would start them at once, before `dev` does.
     let ran = loadgen(&format!("failover -s {servers} -n 2 {SHORT}")).expect(0);
     assert_eq!(ran.result()["rounds"].as_array().unwrap().len(), 2, "{ran:#?}");
-    assert!(!ran.stderr.contains("goes on"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("keeps running"), "{}", ran.stderr);
     let text = fs::read_to_string(&said).unwrap();
     assert_eq!(text.matches("starting it again").count(), 2, "each was killed, and none could not start: {text}");
     signal(&dev.0, libc::SIGINT);

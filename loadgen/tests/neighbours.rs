@@ -57,7 +57,7 @@ fn listings_longer_than_a_read_are_counted_and_thresholds_set_the_exit_status() 
     let thresholds = "--fail-if read.max>0us --fail-if elections>0";
     let line = format!("neighbours -s {} -l list --scale 0.3 -w 100ms -t 300ms {thresholds}", ensemble.addresses());
     let ran = loadgen(&line).expect(4);
-    assert!(ran.stderr.contains("past the threshold read.max") && !ran.stderr.contains("elections"), "{ran:#?}");
+    assert!(ran.stderr.contains("threshold violated: read.max") && !ran.stderr.contains("elections"), "{ran:#?}");
     let row = &ran.result()["rows"][0];
     assert!(number(row, "heavy/operations") >= 200.0 && number(row, "connections_lost") == 0.0, "{row:#}");
 }

@@ -18,11 +18,11 @@ fn troubled(trouble: Trouble) -> Ran {
 fn a_server_that_breaks_off_or_breaks_the_protocol_ends_the_run_with_its_figures_kept() {
     for (trouble, says) in [
         (Trouble::Close, "lost the connection"),
-        (Trouble::Silence, "silent"),
-        (Trouble::WrongXid, "broke the protocol: reply to xid"),
-        (Trouble::Notification, "broke the protocol: event of 0 bytes"),
-        (Trouble::ShortBody, "broke the protocol: reply to a set with a body of"),
-        (Trouble::Garbage, "broke the protocol: frame of"),
+        (Trouble::Silence, "has not responded for"),
+        (Trouble::WrongXid, "violated the protocol: received a reply to xid"),
+        (Trouble::Notification, "violated the protocol: event of 0 bytes"),
+        (Trouble::ShortBody, "violated the protocol: reply to a set with a body of"),
+        (Trouble::Garbage, "violated the protocol: frame of"),
         (Trouble::Error(-112), "has expired"),
     ] {
         let ran = troubled(trouble);
@@ -57,7 +57,7 @@ fn an_address_where_nothing_listens_is_named() {
     for command in ["run", "fill", "watch", "sessions", "verify"] {
         let ran = loadgen(&format!("{command} -s {NOBODY}")).expect(1);
         assert!(ran.stderr.contains(&format!("cannot connect to {NOBODY}")), "{}", ran.stderr);
-        assert!(ran.stderr.contains("nothing listens there"), "{}", ran.stderr);
+        assert!(ran.stderr.contains("nothing is listening on that port"), "{}", ran.stderr);
         assert!(ran.json.is_none(), "nothing was measured");
     }
 }
@@ -73,12 +73,12 @@ fn servers_that_listen_and_never_answer_are_told_apart_from_an_ensemble() {
         let ran = finish(running).expect(1);
         assert!(ran.stderr.contains("no healthy ensemble"), "{command}: {}", ran.stderr);
         for (name, _) in &servers {
-            assert!(ran.stderr.contains(&format!("{name} does not answer")), "{command}: {}", ran.stderr);
+            assert!(ran.stderr.contains(&format!("{name} does not respond")), "{command}: {}", ran.stderr);
         }
         assert!(ran.json.is_none(), "nothing was measured");
     }
     let ran = loadgen(&format!("verify -s {names}")).expect(1);
-    assert!(ran.stderr.contains("has not answered within 5 s") && ran.stderr.contains(&servers[0].0), "{ran:#?}");
+    assert!(ran.stderr.contains("has not responded within 5 s") && ran.stderr.contains(&servers[0].0), "{ran:#?}");
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_name_that_does_not_resolve_is_named() {
 fn a_process_that_is_not_there_is_said_before_anything_is_sent() {
     let server = NullServer::start(Conduct::default());
     let ran = loadgen(&format!("run -s {} --server-pid 2147483647", server.address)).expect(1);
-    assert!(ran.stderr.contains("no process 2147483647"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("process 2147483647: no such process"), "{}", ran.stderr);
     assert_eq!(server.counts.sessions.load(std::sync::atomic::Ordering::Relaxed), 0);
 }
 
@@ -110,7 +110,7 @@ fn wrong_command_lines_end_with_status_2_and_name_the_flag() {
         ("run --depth x", "--depth"),
         ("run --read-ratio 1.5", "--read-ratio"),
         ("run --read-ratio 0.5 --mix set=1", "--mix"),
-        ("run --mix sat=1", "no operation"),
+        ("run --mix sat=1", "unknown operation"),
         ("run --mix set=0", "nothing to do"),
         ("run --value-size 2m", "--value-size"),
         ("run --rate 0", "--rate"),
@@ -119,43 +119,43 @@ fn wrong_command_lines_end_with_status_2_and_name_the_flag() {
         ("run --duration 5s --ops 5", "--ops"),
         ("run --ops 0", "--ops"),
         ("run --keys 0", "--keys"),
-        ("run --fail-if p98>5ms", "no figure"),
+        ("run --fail-if p98>5ms", "unknown metric"),
         ("run --mix multi=1", "multi:N"),
         ("run --key-distribution zipf", "--key-distribution"),
         ("run --value-size 5..1", "--value-size"),
         ("run --workload /no/such/file", "/no/such/file"),
-        ("run --until-saturated p98<5ms", "no figure"),
+        ("run --until-saturated p98<5ms", "unknown metric"),
         ("run --until-saturated p99<5ms --ops 5", "--ops"),
-        ("self-test --fail-if p98>5ms", "no figure"),
+        ("self-test --fail-if p98>5ms", "unknown metric"),
         ("run --prefix loadgen", "--prefix"),
         ("run --prefix /zookeeper/x", "--prefix"),
         ("run --threads 5 --connections 4", "threads"),
         ("fill --count 1x", "--count"),
         ("sessions --sessions many", "--sessions"),
         ("sessions --fail-if back>5s", "all-back"),
-        ("sessions --fault kill", "three at least"),
+        ("sessions --fault kill", "at least three servers"),
         ("watch --watchers 0", "--watchers"),
         ("watch --prefix loadgen", "--prefix"),
         ("watch --fail-if events.p99>5s", "answered and last"),
         ("verify -s 127.0.0.1 --keys 1", "--keys"),
         ("failover", "--servers"),
-        ("failover -s 127.0.0.1:1", "three at least"),
+        ("failover -s 127.0.0.1:1", "at least three servers"),
         ("failover -s 127.0.0.1:1,127.0.0.1:2,127.0.0.1:1", "twice"),
         ("failover -s 127.0.0.1:1,127.0.0.1:2,127.0.0.1:x", "127.0.0.1:x"),
         ("failover THREE --fault explode", "explode"),
         ("failover THREE --fault-command x", "--start-command"),
         ("failover THREE --fault kill --fault-command x --start-command y", "--fault"),
-        ("failover THREE --fault pause --start-command x", "nothing to start"),
+        ("failover THREE --fault pause --start-command x", "no server to restart"),
         ("failover THREE --start-command x --restarts-itself", "--restarts-itself"),
         ("failover THREE --rounds 0", "--rounds"),
         ("failover THREE --write-rate 0", "--write-rate"),
-        ("failover THREE --downtime 60s", "--patience"),
+        ("failover THREE --downtime 60s", "--timeout"),
         ("failover THREE --fail-if gap>5", "write-gap"),
-        ("distance --rtt 80", "write 80ms"),
+        ("distance --rtt 80", "use 80ms"),
         ("distance --rtt eu-us=80ms,us-asia=150ms", "add eu/asia=TIME"),
         ("distance --jitter 0.25", "25% or 20ms"),
         ("distance --places 2", "3 to 9"),
-        ("distance --cut 60s", "--patience"),
+        ("distance --cut 60s", "--timeout"),
         ("distance --duration 0", "--duration"),
         ("distance --fail-if writes>5s", "without-leader"),
         ("run --nonsense", "--nonsense"),
@@ -194,7 +194,10 @@ fn interrupt(running: (Child, tempfile::NamedTempFile)) -> Ran {
     signal(&running.0, libc::SIGINT);
     let ran = finish(running).expect(130);
     assert_eq!(ran.result()["status"], "interrupted", "{ran:#?}");
-    assert!(ran.stdout.contains("Interrupted: th") && ran.stderr.contains("loadgen: interrupted"), "{ran:#?}");
+    assert!(
+        ran.stdout.contains("Interrupted: results are partial") && ran.stderr.contains("loadgen: interrupted"),
+        "{ran:#?}"
+    );
     ran
 }
 
@@ -261,7 +264,7 @@ fn an_ensemble_that_dies_in_the_middle() {
     let holding = start(&format!("sessions -s {servers} -n 30 -t 1h"));
     let watching = start(&format!("watch -s {servers} -n 30 --rounds 1000m"));
     let history = ensemble.dir().join("seen.jsonl");
-    let verifying = start(&format!("verify -s {servers} -t 1h --patience 3s --history {}", history.display()));
+    let verifying = start(&format!("verify -s {servers} -t 1h --timeout 3s --history {}", history.display()));
     await_that("a history", || fs::metadata(&history).is_ok_and(|file| file.len() > 50_000));
     await_that("all sessions", || sessions() >= before + 30 + 31 + 12);
     let watches = || (0..3).map(|at| figure(&ensemble.address(at), "zk_watch_count")).sum::<u64>();
@@ -269,11 +272,9 @@ fn an_ensemble_that_dies_in_the_middle() {
     ensemble.kill();
     // Clients of `verify` look for a server until they are interrupted.
     signal(&verifying.0, libc::SIGINT);
-    for (running, says) in [
-        (watching, "lost the connection"),
-        (verifying, "cannot read back"),
-        (holding, "no session is connected any more"),
-    ] {
+    for (running, says) in
+        [(watching, "lost the connection"), (verifying, "cannot read back"), (holding, "all sessions are disconnected")]
+    {
         let ran = finish(running).expect(1);
         assert_eq!(ran.result()["status"], "failed", "{ran:#?}");
         assert!(ran.stdout.contains("FAILED: ") && ran.stdout.contains(says), "{}", ran.stdout);

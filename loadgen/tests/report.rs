@@ -52,14 +52,14 @@ fn count(text: &str, part: &str) -> usize {
 fn a_comparison_becomes_tables_pictures_and_findings() {
     let html = page(&["--title", "Writes & more"], &loads());
     assert!(html.starts_with("<!DOCTYPE html>") && html.ends_with("</html>\n"));
-    assert!(html.contains("<title>Writes &amp; more</title>") && html.contains("64 × 1 deep, set, 100 bytes"));
+    assert!(html.contains("<title>Writes &amp; more</title>") && html.contains("64 × depth 1, set, 100 bytes"));
     assert_eq!(count(&html, "<svg"), 3, "bars, latency by percentile, the course");
     assert_eq!(count(&html, "role=\"img\" aria-labelledby="), 3);
     for row in ["ringkeeper", "zookeeper"] {
         assert_eq!(count(&html, &format!("<th scope=\"row\">{row}</th><td>2</td>")), 1, "two repetitions of {row}");
     }
     assert!(
-        html.contains("zookeeper vs. ringkeeper. Worse: throughput 2.8 times less (14,279/s against 39,750/s)"),
+        html.contains("zookeeper vs. ringkeeper. Worse: throughput 2.8 times less (14,279/s vs. 39,750/s)"),
         "{html}"
     );
     for needed in ["CPU per operation", "server memory", "p99.9", "warm-up", "AMD EPYC", "prefers-color-scheme:dark"] {
@@ -74,7 +74,7 @@ fn a_comparison_becomes_tables_pictures_and_findings() {
 fn failovers_become_distributions_of_gaps() {
     let html = page(&[], &failovers());
     assert_eq!(count(&html, "<svg"), 4, "bars, and the gaps of each group of clients");
-    assert!(html.contains("Time without a write acknowledged to a client of a surviving server"));
+    assert!(html.contains("Write downtime seen by a client of a surviving server"));
     assert!(html.contains("zookeeper vs. ringkeeper. Worse: write downtime"), "{html}");
     assert!(html.contains("kill of the leader under 600 writes and 300 reads per second, session timeout 6 s"));
 }
@@ -90,9 +90,9 @@ fn what_failovers_consist_of_is_a_table_if_servers_tell_it() {
         }
     });
     let html = page(&[], &[file]);
-    assert!(html.contains("<td>fault to noticed</td><td>"), "{html}");
-    assert!(html.contains("<td>elected to synchronised</td><td>–</td><td>–</td><td>–</td>"), "{html}");
-    assert!(!page(&[], &failovers()).contains("fault to noticed"), "older results have none");
+    assert!(html.contains("<td>fault to detection</td><td>"), "{html}");
+    assert!(html.contains("<td>election to quorum synced</td><td>–</td><td>–</td><td>–</td>"), "{html}");
+    assert!(!page(&[], &failovers()).contains("fault to detection"), "older results have none");
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn a_search_is_drawn_as_a_curve_and_not_named_after_its_first_rate() {
     // On a busy machine a step may get no reply in its short window, and then has no point.
     let is_drawn = |rate: &&str| html.contains(&format!("achieved of {rate}/s offered"));
     let points = ["640", "160", "40", "10", "2.5"].into_iter().filter(is_drawn).count();
-    assert!(html.contains("Latency against throughput") && points >= 2, "{html}");
+    assert!(html.contains("Throughput/latency curve") && points >= 2, "{html}");
 }
 
 #[test]
@@ -201,17 +201,20 @@ fn what_cannot_be_shown_is_named_with_the_reason() {
         assert_eq!(ran.stdout, "");
     };
     refused(directory.path().join("none.json"), "cannot read");
-    refused(Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml"), "is no JSON");
+    refused(Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml"), "is not JSON");
     let change = |change: fn(&mut Value)| changed("zookeeper-writes64x1-1", directory.path(), change);
-    refused(change(|document| document["schema"] = 2.into()), "is of schema 2");
+    refused(change(|document| document["schema"] = 2.into()), "has schema 2");
     refused(change(|document| drop(document.as_object_mut().unwrap().remove("schema"))), "was not written by loadgen");
-    refused(change(|document| document["result"] = Value::Null), "not as `loadgen run` writes it");
-    refused(change(|document| document["result"]["rate"] = "fast".into()), "not as `loadgen run` writes it");
+    refused(change(|document| document["result"] = Value::Null), "not in the format that `loadgen run` writes");
+    refused(
+        change(|document| document["result"]["rate"] = "fast".into()),
+        "not in the format that `loadgen run` writes",
+    );
     let nothing = |document: &mut Value| {
         document["command"] = "juggle".into();
         document["result"] = serde_json::json!({"status": "complete"});
     };
-    refused(change(nothing), "no figure");
+    refused(change(nothing), "no results to show");
     let ran = report(&["--html", "/nowhere/page.html"], &loads()).expect(1);
     assert!(ran.stderr.contains("cannot write /nowhere/page.html"), "{ran:#?}");
 }

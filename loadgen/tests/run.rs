@@ -197,13 +197,13 @@ fn a_threshold_that_is_passed_has_an_exit_status() {
         server.run(&format!("--read-ratio 0 --keys 9 -w 0s -n 100 --quiet --fail-if '{threshold}'"))
     };
     let ran = run("errors > 0").expect(4);
-    assert!(ran.stderr.contains("past the threshold errors > 0: errors is 1\n"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("threshold violated: errors > 0: errors is 1\n"), "{}", ran.stderr);
     assert_eq!(ran.json.unwrap()["settings"]["fail_if"][0], "errors > 0");
     run("errors > 1").expect(0);
     run("set.p99 > 0us").expect(4);
     run("rate < 1").expect(3);
     let ran = run("get.p99 > 1s").expect(4);
-    assert!(ran.stderr.contains("there is no get.p99"), "no gets were asked for: {}", ran.stderr);
+    assert!(ran.stderr.contains("get.p99 was not measured"), "no gets were asked for: {}", ran.stderr);
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn every_kind_works_and_events_of_watches_are_counted() {
     // The run does not wait for events after the last reply.
     let events = number(ran.result(), "events");
     assert!((operations("watch") - 15.0..=operations("watch")).contains(&events), "{events}");
-    assert!(ran.stdout.contains("events of watches received"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("watch events received"), "{}", ran.stdout);
 }
 
 #[test]
@@ -317,19 +317,16 @@ fn the_highest_rate_that_holds_is_found() {
     let ran = search("p99 <= 10m").expect(0);
     let found = &ran.result()["saturation"];
     let steps = found["steps"].as_array().unwrap();
-    assert_eq!(
-        (steps[0]["held"].as_bool(), steps[0]["verdict"].as_str()),
-        (Some(false), Some("replies with an error: 1"))
-    );
+    assert_eq!((steps[0]["held"].as_bool(), steps[0]["verdict"].as_str()), (Some(false), Some("error replies: 1")));
     assert_eq!(number(&steps[1], "offered_rate"), 250.0, "{found:#}");
     // The rate found depends on the machine. In such a short window even a low rate holds.
     assert!(number(found, "rate") < 1_000.0 && number(found, "broke_at") > number(found, "rate"), "{found:#}");
     assert_eq!(number(ran.result(), "offered_rate"), number(found, "rate"), "the result is the step that was found");
     assert!(ran.stdout.contains("p99 <= 10m holds up to "), "{}", ran.stdout);
-    assert!(ran.stderr.contains("step 1: 1,000/s: replies with an error: 1"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("step 1: 1,000/s: error replies: 1"), "{}", ran.stderr);
     let ran = search("p99 < 0us").expect(4);
     assert!(ran.stderr.contains("step 3: 62.5/s: ") && ran.stderr.contains("step 5: 3.90625/s: "), "{}", ran.stderr);
-    assert!(ran.stdout.contains("holds at no rate"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("does not hold at any rate"), "{}", ran.stdout);
     assert!(ran.result()["saturation"]["rate"].is_null());
 }
 

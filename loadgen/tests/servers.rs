@@ -97,7 +97,7 @@ fn a_filled_tree_can_be_measured_and_removed() {
     assert_eq!(number(loadgen(&run).expect(0).result(), "operations"), 2_000.0);
     assert_eq!(server.figure("zk_znode_count"), nodes + 3_000 + 30 + 1);
     let removed = loadgen(&format!("fill -s {} --prefix /f --remove", server.address)).expect(0);
-    assert!(removed.stdout.contains("3,030 nodes removed"), "{}", removed.stdout);
+    assert!(removed.stdout.contains("3,030 znodes deleted"), "{}", removed.stdout);
     assert_eq!(server.figure("zk_znode_count"), nodes);
 }
 
@@ -111,7 +111,7 @@ fn promises_watches_and_sessions() {
         assert_eq!(server.figure("zk_znode_count"), nodes, "nothing is left behind");
     }
     let ran = loadgen(&format!("verify -s {} -t 3s -c 6", server.address)).expect(0);
-    assert!(ran.stdout.contains("Every promise was kept") && number(ran.result(), "done") > 30.0, "{ran:#?}");
+    assert!(ran.stdout.contains("No consistency violations found") && number(ran.result(), "done") > 30.0, "{ran:#?}");
     assert_eq!(server.figure("zk_znode_count"), nodes, "nothing is left behind");
     let pid = server.process.id();
     let ran = loadgen(&format!(
@@ -153,7 +153,7 @@ fn promises_are_kept_while_the_leader_is_killed_and_the_history_can_be_checked_a
         logged_by(&format!("verify -s {} {flags} --history {}", ensemble.addresses(), history.display()));
     assert!(number(ran.result(), "done") > 50.0 && number(ran.result(), "events") > 0.0, "{ran:#?}");
     assert!(!ran.result()["faults"].as_array().unwrap().is_empty(), "{ran:#?}");
-    assert!(ran.stdout.contains("Every promise was kept"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("No consistency violations found"), "{}", ran.stdout);
     let done = number(ran.result(), "done") as u64;
     assert_eq!((logged[""], logged.values().sum()), (done, 2 * done), "the total, and again by kind: {logged:?}");
     assert!(["create", "set", "get"].iter().all(|kind| logged[*kind] > 0), "{logged:?}");
@@ -165,14 +165,14 @@ fn promises_are_kept_while_the_leader_is_killed_and_the_history_can_be_checked_a
     let at = text.rfind("\"data\":[\"").unwrap() + 9;
     fs::write(&history, format!("{}x{}", &text[..at], &text[at..])).unwrap();
     let bad = loadgen(&format!("verify --check {}", history.display())).expect(1);
-    assert!(bad.stdout.contains("which nobody wrote"), "{}", bad.stdout);
+    assert!(bad.stdout.contains("which no client wrote"), "{}", bad.stdout);
 }
 
 #[test]
 fn files_that_are_no_histories_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("x.jsonl");
-    for (text, says) in [("", "it is empty"), ("{}\n", "line 1: this is no history")] {
+    for (text, says) in [("", "it is empty"), ("{}\n", "line 1: not a history")] {
         fs::write(&path, text).unwrap();
         let ran = loadgen(&format!("verify --check {}", path.display())).expect(1);
         assert!(ran.stderr.contains("x.jsonl") && ran.stderr.contains(says), "{}", ran.stderr);
@@ -194,7 +194,7 @@ fn a_sync_that_shows_too_little_is_a_violation_unless_it_is_said_to_be_weak() {
     };
     fs::write(&path, format!("{}\n{}\n", line(1, 1, 5, made), line(2, 3, 4, synced))).unwrap();
     let bad = loadgen(&format!("verify --check {}", path.display())).expect(1);
-    assert!(bad.stdout.contains("after a sync nothing is older"), "{}", bad.stdout);
+    assert!(bad.stdout.contains("FAILED: sync() catches up with everything"), "{}", bad.stdout);
     loadgen(&format!("verify --check {} --weak-sync", path.display())).expect(0);
 }
 
@@ -242,7 +242,7 @@ fn a_run_goes_on_when_the_leader_is_killed() {
     let result = ran.result();
     assert!(number(result, "reconnections") >= 2.0, "{ran:#?}");
     assert!(number(result, "unanswered") >= 1.0, "{ran:#?}");
-    assert!(ran.stdout.contains("lost its connection and went on"), "{ran:#?}");
+    assert!(ran.stdout.contains("lost their connection and reconnected"), "{ran:#?}");
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn who_is_not_who_was_meant_is_not_measured() {
     }
     for (flags, says) in [
         ("--tls-ca @/none.pem", "No such file"),
-        ("--tls-ca @/zoo.cfg", "no certificate in it"),
+        ("--tls-ca @/zoo.cfg", "no certificate found"),
         ("--tls-ca @/ca.pem --tls-cert @/other.pem", "no private key"),
         ("--tls-cert @/client.pem", "--tls-ca"),
     ] {

@@ -102,8 +102,8 @@ impl Cell {
             .flat_map(|errors| errors.values().filter_map(Value::as_u64))
             .sum();
         let told = [
-            (sum("/unsent"), "operations of the schedule never sent: it did not keep up"),
-            (sum("/unanswered"), "operations sent and never answered"),
+            (sum("/unsent"), "scheduled operations never sent: the offered rate was not reached"),
+            (sum("/unanswered"), "operations sent without a response"),
             (sum("/reconnections"), "connections lost"),
             (errors, "error replies"),
             (sum("/rows/0/setup_elections"), "elections during setup and warm-up"),
@@ -146,7 +146,7 @@ mod tests {
         cell.failures.push("lost the connection".into());
         assert_eq!((cell.median["rate"], cell.spread["rate"].min, cell.spread["rate"].count), (6.0, 5.0, 2));
         let remarks = cell.remarks();
-        assert!(remarks[0].starts_with("1,200 operations of the schedule never sent"), "{remarks:?}");
+        assert!(remarks[0].starts_with("1,200 scheduled operations never sent"), "{remarks:?}");
         let rest = ["3 error replies", "behind (1 of 2 repetitions had warnings)", "failed: lost the connection"];
         assert_eq!(remarks[1..], rest);
         let mut cell = Cell::new("a", "w", "failover");

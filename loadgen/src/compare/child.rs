@@ -24,7 +24,7 @@ pub enum Outcome {
 /// Runs a workload. Its output goes to `PATH.txt`, its result to `PATH.json`, its latencies to `PATH.hlog`.
 pub fn run(workload: &Workload, setting: &Setting<'_>, path: &Path, stop: &Stop) -> Result<Outcome> {
     let arguments = workload.arguments(setting);
-    let program = std::env::current_exe().context("the program loadgen itself")?;
+    let program = std::env::current_exe().context("cannot find the loadgen executable")?;
     let said = path.with_extension("txt");
     let cannot = || format!("cannot write {}", said.display());
     let line = shlex::try_join(arguments.iter().map(String::as_str)).unwrap_or_else(|_| arguments.join(" "));
@@ -34,7 +34,7 @@ pub fn run(workload: &Workload, setting: &Setting<'_>, path: &Path, stop: &Stop)
     let mut command = Command::new(program);
     // A process group of its own: loadgen passes an interrupt on, once, so that the run ends with its figures.
     command.args(&arguments).stdin(Stdio::null()).stdout(out).stderr(err).process_group(0);
-    let child = command.spawn().context("loadgen itself")?;
+    let child = command.spawn().context("cannot start a loadgen child process")?;
     let status = wait(child, stop)?;
     Ok(match status.code() {
         // Error replies and thresholds are findings, not failures of the measurement.
@@ -47,7 +47,7 @@ pub fn run(workload: &Workload, setting: &Setting<'_>, path: &Path, stop: &Stop)
 fn wait(mut child: Child, stop: &Stop) -> Result<ExitStatus> {
     let mut told = false;
     loop {
-        if let Some(status) = child.try_wait().context("loadgen itself")? {
+        if let Some(status) = child.try_wait().context("cannot wait for the loadgen child process")? {
             return Ok(status);
         }
         if stop.is_set() && !told {
@@ -62,7 +62,7 @@ fn wait(mut child: Child, stop: &Stop) -> Result<ExitStatus> {
 fn result(path: &Path) -> Result<Value> {
     let text = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut document: Value =
-        serde_json::from_str(&text).with_context(|| format!("{} is no result", path.display()))?;
+        serde_json::from_str(&text).with_context(|| format!("{} is not a loadgen result", path.display()))?;
     Ok(document["result"].take())
 }
 
@@ -72,7 +72,7 @@ fn last_line(text: &str) -> String {
     let telling = lines()
         .rev()
         .find(|line| line.starts_with("FAILED") || line.starts_with("loadgen: ") || line.starts_with("error: "));
-    telling.or_else(|| lines().next_back()).unwrap_or("it said nothing").to_owned()
+    telling.or_else(|| lines().next_back()).unwrap_or("no error message").to_owned()
 }
 
 #[cfg(test)]
@@ -83,6 +83,6 @@ mod tests {
     fn the_line_that_says_what_went_wrong_is_found() {
         assert_eq!(last_line("$ loadgen run\nFAILED: lost\nserver memory: 5\n\n"), "FAILED: lost");
         assert_eq!(last_line("a\nb\n"), "b");
-        assert_eq!(last_line(""), "it said nothing");
+        assert_eq!(last_line(""), "no error message");
     }
 }

@@ -125,13 +125,13 @@ impl Definition {
 
     fn check(&self) -> Result<()> {
         if self.variants.is_empty() {
-            bail!("there is nothing to compare: name variants in a file or by --variant");
+            bail!("there is nothing to compare: define variants in a file or with --variant");
         }
         if self.workloads.is_empty() {
-            bail!("there is no load: name workloads in a file, or by --run or --failover");
+            bail!("there is no workload: define workloads in a file, or with --run or --failover");
         }
         if self.repetitions == 0 || !(1..=9).contains(&self.servers) {
-            bail!("servers must be within 1 and 9, and repetitions 1 at least");
+            bail!("servers must be between 1 and 9, and repetitions at least 1");
         }
         distinct("variants", self.variants.iter().map(|variant| variant.name.as_str()))?;
         distinct("workloads", self.workloads.iter().map(|workload| workload.name.as_str()))?;
@@ -149,7 +149,7 @@ impl Definition {
             for workload in self.workloads.iter().filter(|workload| workload.breaks) {
                 if servers < 3 {
                     bail!(
-                        "{}: a failover needs three servers at least, and {} has {servers}",
+                        "{}: a failover needs at least three servers, but {} has {servers}",
                         workload.name,
                         variant.name
                     );
@@ -181,7 +181,7 @@ fn shorten(variants: &mut [Variant]) {
 fn position(variants: &[Variant], name: &str) -> Result<usize> {
     let names = || variants.iter().map(|variant| variant.name.as_str()).collect::<Vec<_>>().join("; ");
     let found = variants.iter().position(|variant| variant.name == name);
-    found.with_context(|| format!("the baseline {name:?} is none of the variants: {}", names()))
+    found.with_context(|| format!("the baseline {name:?} is not one of the variants: {}", names()))
 }
 
 /// Checks that names stay distinct as parts of file names.
@@ -189,7 +189,7 @@ fn distinct<'a>(what: &str, names: impl Iterator<Item = &'a str>) -> Result<()> 
     let mut seen = BTreeSet::new();
     for name in names {
         if !seen.insert(file_name(name)) {
-            bail!("two {what} are called {name:?}, or nearly so: their files would have the same names");
+            bail!("two {what} are named {name:?}, or nearly so: their file names would collide");
         }
     }
     Ok(())
@@ -289,12 +289,12 @@ charts as SVG, runs/ with the JSON, the HdrHistogram log and the output of every
 ///
 /// Ensembles run on this machine or are started by your commands, each with fresh data. Keep the machines otherwise idle.
 #[derive(Clone, Debug, Args, Serialize)]
-#[command(after_long_help = EXAMPLES, after_help = "See `loadgen compare --help` for examples and the form of the file.")]
+#[command(after_long_help = EXAMPLES, after_help = "See `loadgen compare --help` for examples and the file format.")]
 pub struct CompareArgs {
     /// TOML file with the variants to compare and their workloads.
     #[arg(value_name = "FILE")]
     pub definition: Option<PathBuf>,
-    /// Directory for all results. Created if it is missing; one with results is refused.
+    /// Directory for all results. It is created if it is missing, and must not contain results already.
     #[arg(short, long, value_name = "DIR")]
     pub output: PathBuf,
     /// A variant: KIND, KIND:PROGRAM, NAME=KIND or NAME=KIND:PROGRAM, and settings. Added to those of the file.
@@ -306,19 +306,20 @@ pub struct CompareArgs {
     /// A workload of `loadgen failover` with these options.
     #[arg(long, value_name = "OPTIONS", allow_hyphen_values = true)]
     pub failover: Vec<String>,
-    /// Servers of each ensemble. [default: of the file, or 3]
+    /// Number of servers in each ensemble. [default: from the file, or 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     pub servers: Option<u8>,
-    /// Repetitions of each variant. [default: of the file, or 3]
+    /// Repetitions of each variant. [default: from the file, or 3]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub repetitions: Option<u32>,
-    /// The variant that the others are compared with. [default: of the file, or each pair is compared]
+    /// The variant that the others are compared with. [default: from the file, or each pair is compared]
     #[arg(long, value_name = "NAME")]
     pub baseline: Option<String>,
     /// Exit with status 4 if a metric of another variant is worse than the baseline's, or inconclusive and likely worse.
     #[arg(long)]
     pub fail_if_worse: bool,
-    /// Emulate slower disks: Ringkeeper adds this time to every fsync. Each workload is measured on each. [default: of the file]
+    /// Emulate slower disks: Ringkeeper adds this time to every fsync. Each workload is measured with each delay.
+    /// [default: from the file]
     #[arg(long, value_name = "TIME,...", value_delimiter = ',')]
     pub sync_delay: Vec<String>,
     /// Use only the workloads' own --warmup. That is quicker, and unfair to a JVM.
@@ -327,11 +328,11 @@ pub struct CompareArgs {
     /// Directory under which servers keep their data while they run. The results depend on its disk.
     #[arg(long, default_value = "target/compare", value_name = "DIR")]
     pub dir: PathBuf,
-    /// Show the plan, and run nothing.
+    /// Show the plan without running anything.
     #[arg(long)]
     #[serde(skip)]
     pub plan: bool,
-    /// No progress, only the tables.
+    /// Print only the tables, without progress.
     #[arg(short, long)]
     #[serde(skip)]
     pub quiet: bool,
@@ -400,14 +401,14 @@ mod tests {
                        addresses = ['127.0.0.1:1', '127.0.0.1:2']\n";
         for (text, says) in [
             ("", "nothing to compare"),
-            (variant.as_str(), "no load"),
+            (variant.as_str(), "no workload"),
             ("servers = 'three'", "line 1"),
             ("sorvers = 3", "sorvers"),
             (&format!("{workload}[[variant]]\nname = 'r'\nbinary = '/no/such'\n"), "/no/such"),
             (&format!("{workload}[[variant]]\nname = 'r'\nkind = 'keeper'\n"), "keeper"),
             (&format!("{workload}[[variant]]\nname = 'r'\nkind = 'command'\naddresses = []\n"), "start"),
             (&format!("{workload}{variant}jvm = ['-Xmx1g']\n"), "jvm"),
-            (&format!("{workload}{variant}{variant}"), "same names"),
+            (&format!("{workload}{variant}{variant}"), "file names would collide"),
             (&format!("baseline = 'x'\n{workload}{variant}"), "baseline"),
             (&format!("{variant}[[workload]]\nname = 'w'\nrun = '-c two'\n"), "two"),
             (&format!("{variant}[[workload]]\nname = 'w'\nrun = '--threads 5 -c 4'\n"), "5 threads"),

@@ -55,7 +55,7 @@ impl<'a> Ensemble<'a> {
                 return Err(Failure::Interrupted.into());
             }
             if self.some_ended() {
-                bail!("{} did not start: a server ended\n{}", self.variant.name, self.last_words());
+                bail!("{} did not start: a server exited\n{}", self.variant.name, self.last_words());
             }
             if began.elapsed() > PATIENCE {
                 let said: Vec<String> =
@@ -111,7 +111,7 @@ impl<'a> Ensemble<'a> {
         Ok(())
     }
 
-    /// Returns the current process ids of the servers: `failover` starts servers anew. Empty if they cannot be determined.
+    /// Returns the current process ids of the servers: `failover` restarts servers. Empty if they cannot be determined.
     pub fn pids(&self) -> Vec<u32> {
         if let System::Command(Commands { pids: Some(command), .. }) = &self.variant.system {
             let command = self.plan.fill_in(command);
@@ -215,7 +215,7 @@ pub fn check_vacant(variant: &Variant) -> Result<()> {
     let System::Command(Commands { addresses, .. }) = &variant.system else { return Ok(()) };
     let taken = |server: &SocketAddr| TcpStream::connect_timeout(server, Duration::from_secs(1)).is_ok();
     match resolve(addresses)?.into_iter().find(taken) {
-        Some(server) => bail!("{}: something listens on {server} already", variant.name),
+        Some(server) => bail!("{}: another process is already listening on {server}", variant.name),
         None => Ok(()),
     }
 }

@@ -76,16 +76,21 @@ const RUN: [Figure; 9] = [
 const FAILOVER: [Figure; 7] = [
     of_rounds("write_gap_p50_ms", "write downtime p50", "/write_gap_ms/p50", "write_gap_ms"),
     worst("write_gap_max_ms", "write downtime max", "/write_gap_ms/max", Unit::Millis),
-    of_rounds("survivor_gap_p50_ms", "clients of the others, p50", "/survivor_gap_ms/p50", "survivor_gap_ms"),
-    of_rounds("displaced_gap_p50_ms", "clients of the server, p50", "/displaced_gap_ms/p50", "displaced_gap_ms"),
-    of_rounds("back_p50_ms", "until it serves again, p50", "/back_ms/p50", "back_ms"),
-    worst("survivor_losses", "max connections to the others lost", "/survivors/connections_lost", Unit::Count),
+    of_rounds("survivor_gap_p50_ms", "downtime at surviving servers, p50", "/survivor_gap_ms/p50", "survivor_gap_ms"),
+    of_rounds(
+        "displaced_gap_p50_ms",
+        "downtime at the failed server, p50",
+        "/displaced_gap_ms/p50",
+        "displaced_gap_ms",
+    ),
+    of_rounds("back_p50_ms", "server recovery time, p50", "/back_ms/p50", "back_ms"),
+    worst("survivor_losses", "max connections lost at surviving servers", "/survivors/connections_lost", Unit::Count),
     worst("lost_writes", "max acknowledged writes lost", "/verification/lost", Unit::Count),
 ];
 
 const WATCH: [Figure; 5] = [
     figure("events_per_second", "events per second", "/events_per_second", Unit::PerSecond),
-    figure("event_p50_us", "event after the change, p50", "/from_sending_us/p50", Unit::Micros),
+    figure("event_p50_us", "watch event latency, p50", "/from_sending_us/p50", Unit::Micros),
     figure("last_event_p50_us", "last event of a round, p50", "/last_event_us/p50", Unit::Micros),
     tail("last_event_p99_us", "last event of a round, p99", "/last_event_us/p99", Unit::Micros),
     figure("cpu_us_per_event", "server CPU per event", "/server_cpu_us_per_event", Unit::Micros),
@@ -95,15 +100,15 @@ const SESSIONS: [Figure; 7] = [
     figure("opened_per_second", "sessions opened per second", "/opened_per_second", Unit::PerSecond),
     figure("rss_bytes_per_session", "server memory per session", "/rss_bytes_per_session", Unit::Bytes),
     tail("ping_p99_us", "ping, p99", "/ping_us/p99", Unit::Micros),
-    figure("all_back_ms", "until all are back", "/all_back_ms", Unit::Millis),
-    figure("back_p50_us", "a session is back, p50", "/back_us/p50", Unit::Micros),
-    worst("back_max_us", "a session is back, max", "/back_us/max", Unit::Micros),
+    figure("all_back_ms", "time until all sessions reconnect", "/all_back_ms", Unit::Millis),
+    figure("back_p50_us", "session reconnect time, p50", "/back_us/p50", Unit::Micros),
+    worst("back_max_us", "session reconnect time, max", "/back_us/max", Unit::Micros),
     worst("sessions_expired", "max sessions expired", "/sessions_expired", Unit::Count),
 ];
 
 /// Figures of `verify`, which fails if a promise is broken.
 const VERIFY: [Figure; 2] = [
-    tail("unknown", "operations of unknown outcome", "/unknown", Unit::Count),
+    tail("unknown", "operations with unknown outcome", "/unknown", Unit::Count),
     tail("connections_lost", "connections lost", "/connections_lost", Unit::Count),
 ];
 
@@ -119,7 +124,7 @@ const NEIGHBOURS: [Figure; 11] = [
     worst("write_max_us", "write max", "/rows/0/write_us/max", Unit::Micros),
     figure("heavy_per_second", "heavy requests/s", "/rows/0/heavy/per_second", Unit::PerSecond),
     figure("slowest_per_second", "slowest heavy client/s", "/rows/0/heavy/slowest_client_per_second", Unit::PerSecond),
-    worst("gone_ms", "max time until gone", "/rows/0/gone_ms", Unit::Millis),
+    worst("gone_ms", "max time until znodes are deleted", "/rows/0/gone_ms", Unit::Millis),
 ];
 
 pub fn of_command(command: &str) -> &'static [Figure] {

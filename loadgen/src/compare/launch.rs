@@ -27,8 +27,8 @@ pub fn fresh_dir(below: &Path, name: &str) -> Result<PathBuf> {
     if dir.exists() {
         fs::remove_dir_all(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
     }
-    fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
-    fs::canonicalize(&dir).with_context(|| format!("cannot make {}", dir.display()))
+    fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    fs::canonicalize(&dir).with_context(|| format!("cannot create {}", dir.display()))
 }
 
 /// Dropping this removes the directories.
@@ -90,7 +90,7 @@ impl Plan {
         let mut settings = configuration(variant);
         let mut set = |key: &str, value: String| settings.0.insert(key.into(), value);
         let data = self.dir.join(format!("data{id}"));
-        fs::create_dir_all(&data).with_context(|| format!("cannot make {}", data.display()))?;
+        fs::create_dir_all(&data).with_context(|| format!("cannot create {}", data.display()))?;
         fs::write(data.join("myid"), format!("{id}\n"))?;
         set("dataDir", data.display().to_string());
         if let Some(parent) = variant.settings.0.get("dataLogDir") {
@@ -199,7 +199,7 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
             return Ok(held.into_iter().map(|(port, _)| port).collect());
         }
     }
-    bail!("there are no {count} free ports on loopback")
+    bail!("cannot find {count} free ports on loopback")
 }
 
 #[cfg(test)]

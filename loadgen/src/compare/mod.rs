@@ -89,7 +89,7 @@ pub fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
         let variant = &mut definition.variants[variant];
         variant.settings.0.remove(&key);
         let warning =
-            format!("[settings]: {key} is left out for {}, so the variants differ in it: {why}", variant.name);
+            format!("[settings]: {key} is omitted for {}, so the variants differ in this setting: {why}", variant.name);
         eprintln!("loadgen: warning: {warning}");
         definition.warnings.push(warning);
     }
@@ -99,10 +99,10 @@ pub fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     }
     let output = &args.output;
     if output.join(DOCUMENT).exists() {
-        bail!("{} has results already: name another directory", output.display());
+        bail!("{} already contains results: choose another directory", output.display());
     }
     for dir in [&output.join("runs"), &output.join("logs"), &args.dir] {
-        fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+        fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
     let mut campaign = Campaign {
         args,
@@ -149,7 +149,7 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, fou
         eprintln!("loadgen: no charts: {error:#}");
     }
     if !args.quiet {
-        eprintln!("loadgen: everything is in {}; open {}", args.output.display(), html.display());
+        eprintln!("loadgen: results are in {}; open {}", args.output.display(), html.display());
     }
     Ok(Exit::of(found.status, args.fail_if_worse && worse))
 }
@@ -323,7 +323,10 @@ impl Campaign<'_> {
             Err(error) => failures.push(format!("{error:#}")),
             Ok(()) => {}
         }
-        let floor = floor.map_err(|error| failures.push(format!("the floor of the machine: {error:#}"))).ok().flatten();
+        let floor = floor
+            .map_err(|error| failures.push(format!("cannot measure the machine's baseline latencies: {error:#}")))
+            .ok()
+            .flatten();
         let failed = cells.iter().flat_map(|cell| &cell.failures).chain(&failures).next().is_some();
         let status = match (interrupted, failed) {
             (true, _) => Status::Interrupted,
@@ -344,5 +347,5 @@ impl Campaign<'_> {
 }
 
 fn as_text(path: &Path) -> Result<&str> {
-    path.to_str().context("the output directory needs a name that is text")
+    path.to_str().context("the name of the output directory must be valid UTF-8")
 }

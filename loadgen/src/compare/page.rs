@@ -41,7 +41,7 @@ pub fn page(definition: &Definition, found: &Findings, environment: &Environment
 fn setup(text: &mut String, definition: &Definition, found: &Findings, environment: &Environment) {
     let Environment { cpu, cores, kernel, loadgen, .. } = environment;
     let (repetitions, memory) = (definition.repetitions, bytes(environment.memory_bytes as f64));
-    let warm_up = if definition.steady_warmup { "until steady" } else { "only as the workloads say" };
+    let warm_up = if definition.steady_warmup { "until steady" } else { "only as configured in the workloads" };
     let _ = writeln!(
         text,
         "## Setup\n\n{repetitions} repetitions in rotating order; warm-up {warm_up}. Results are medians (minimum to \
@@ -51,7 +51,7 @@ fn setup(text: &mut String, definition: &Definition, found: &Findings, environme
     if let (Some(floor), Some(directory)) = (&found.floor, &environment.data_directory) {
         let mount = environment.file_system.as_deref().unwrap_or("unknown file system");
         let place = cell_text(&format!("{} ({mount})", directory.display()));
-        let _ = writeln!(text, "Data directory: {place}. Without a server: {}.\n", probe::floor(floor));
+        let _ = writeln!(text, "Data directory: {place}. Baseline without a server: {}.\n", probe::floor(floor));
     }
     text.push_str("| variant | version | settings | servers |\n|---|---|---|---|\n");
     for variant in &definition.variants {

@@ -101,9 +101,9 @@ pub fn plan(definition: &Definition) -> String {
     let Definition { title, repetitions, variants, servers, .. } = definition;
     let (variants, time) = (variants.len(), rough(Progress::new(definition).remaining()));
     let mut text = format!("{title}\n\n{repetitions} repetitions of {variants} variants with {servers} servers each; ");
-    let _ = writeln!(text, "{time} in all, about");
+    let _ = writeln!(text, "estimated total time: {time}");
     text.push_str(
-        "\nIn each repetition each of these is started, gets all workloads, and is stopped, in rotating order:\n",
+        "\nIn each repetition, each variant is started, runs all workloads, and is stopped, in rotating order:\n",
     );
     for variant in &definition.variants {
         let _ = writeln!(text, "  {}  {}", variant.name, variant.settings.line());

@@ -185,10 +185,10 @@ fn leaves(table: &Table) -> Vec<(String, &Value)> {
 
 fn scalar(value: &Value) -> Result<String> {
     match value {
-        Value::String(text) if text.contains('\n') => bail!("a value of one line is needed"),
+        Value::String(text) if text.contains('\n') => bail!("the value must be a single line"),
         Value::String(text) => Ok(text.clone()),
         Value::Integer(_) | Value::Float(_) | Value::Boolean(_) => Ok(value.to_string()),
-        _ => bail!("a text, a number, true or false is needed, not {}", value.type_str()),
+        _ => bail!("expected a string, a number, true or false, not {}", value.type_str()),
     }
 }
 
@@ -226,7 +226,7 @@ fn expand_named(file: VariantFile, common: &Settings) -> Result<Vec<Variant>> {
     let is_command = matches!(system, System::Command(_));
     let axes = combinations.first().map(|one| one.0.keys()).into_iter().flatten();
     if let Some(key) = own.0.keys().chain(common.0.keys()).chain(axes).find(|key| !is_command && is_ours(key)) {
-        bail!("{key} differs from server to server: it is chosen for each");
+        bail!("{key} cannot be set: loadgen chooses it for each server");
     }
     let common = if system.takes_settings() { common } else { &Settings::default() };
     let variant = |axes: Settings| Variant {
@@ -254,13 +254,14 @@ impl VariantFile {
         let key = match kind {
             "ringkeeper" => "binary",
             "zookeeper" => "java",
-            "command" => bail!("a command needs a file: see `loadgen compare --help`"),
-            _ => bail!("the kinds are ringkeeper and zookeeper, not {kind:?}"),
+            "command" => bail!("a variant of kind command must be defined in a file: see `loadgen compare --help`"),
+            _ => bail!("the kind must be ringkeeper or zookeeper, not {kind:?}"),
         };
         file.system.insert("kind".into(), kind.into());
         file.system.extend(program.map(|program| (key.to_owned(), program.into())));
         for word in words {
-            let (key, value) = word.split_once('=').with_context(|| format!("{word:?} is no KEY=VALUE"))?;
+            let (key, value) =
+                word.split_once('=').with_context(|| format!("{word:?} is not of the form KEY=VALUE"))?;
             if file.settings.insert(key.into(), Value::String(value.into())).is_some() {
                 bail!("{key} is given twice");
             }
@@ -329,8 +330,8 @@ impl Variant {
                 let there = |part: &str| Path::new(part.trim_end_matches('*')).exists();
                 match class_path.split(':').find(|part| !there(part)) {
                     Some(part) => Err(anyhow::anyhow!(
-                        "{part} of the class path is not there: install Debian's libzookeeper-java, or set class_path or \
-                         {CLASS_PATH_VARIABLE}"
+                        "class path entry {part} does not exist: install Debian's libzookeeper-java, or set \
+                         class_path or {CLASS_PATH_VARIABLE}"
                     ))
                     .with_context(named),
                     None => Ok(()),
@@ -349,7 +350,7 @@ pub fn find(program: &Path) -> Result<()> {
         if by_path { program.is_file() } else { std::env::split_paths(&path).any(|dir| dir.join(program).is_file()) };
     match found {
         true => Ok(()),
-        false if by_path => bail!("there is no program {}", program.display()),
-        false => bail!("there is no program {} on the PATH", program.display()),
+        false if by_path => bail!("cannot find the program {}", program.display()),
+        false => bail!("cannot find the program {} on the PATH", program.display()),
     }
 }

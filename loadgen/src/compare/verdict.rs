@@ -173,7 +173,7 @@ impl<'c> Column<'c> {
             (Verdict::Worse, "Worse"),
             (Verdict::Inconclusive, "Inconclusive, add repetitions"),
             (Verdict::Noise, "No significant difference"),
-            (Verdict::Unknown, "Too few repetitions to judge"),
+            (Verdict::Unknown, "Too few repetitions to compare"),
         ] {
             let name = |&(at, own): &(usize, f64)| match verdict {
                 Verdict::Noise => self.cells[at].label.clone(),
@@ -230,7 +230,7 @@ fn sentence(columns: &[Column<'_>], first: usize, second: usize) -> Option<Strin
         (Verdict::Worse, "worse"),
         (Verdict::Inconclusive, "inconclusive, add repetitions"),
         (Verdict::Noise, "within the noise"),
-        (Verdict::Unknown, "not to be judged from one repetition"),
+        (Verdict::Unknown, "significance unknown with one repetition"),
     ] {
         let clause = |(column, [own, other]): &(&Column<'_>, [f64; 2])| {
             let (figure, label) = (column.figure, column.figure.label);
@@ -263,7 +263,7 @@ fn best(columns: &[Column<'_>]) -> Option<String> {
     }
     if !even.is_empty() {
         let is_judged = measured().any(|column| column.pooled.is_some());
-        let why = if is_judged { "no significant difference in" } else { "too few repetitions to judge" };
+        let why = if is_judged { "no significant difference in" } else { "too few repetitions to compare" };
         parts.push(format!("{why} {}", even.join(", ")));
     }
     (!parts.is_empty()).then(|| parts.join("; "))

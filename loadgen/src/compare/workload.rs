@@ -90,7 +90,7 @@ impl Workload {
         let [(command, options)] = given.collect::<Option<Vec<_>>>().context(ONE_COMMAND)?[..] else {
             bail!(ONE_COMMAND);
         };
-        let mut options = shlex::split(options).context("a quote is not closed")?;
+        let mut options = shlex::split(options).context("unterminated quote")?;
         options.extend(of_run.iter().filter(|_| command == "run").cloned());
         let mut workload = Workload { name, command, options, ..Workload::default() };
         let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(str::to_owned);
@@ -107,7 +107,7 @@ impl Workload {
         let cli = Cli::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", complaint(&error)))?;
         let (servers, planned, breaks) = scope(&cli.command)?;
         if servers != addresses.len() {
-            bail!("the servers are those of the variants: leave -s away");
+            bail!("remove -s: the variants determine the servers");
         }
         (workload.planned, workload.breaks) = (planned + PREPARING, breaks);
         if let Command::Run(args) = &cli.command {

@@ -84,7 +84,7 @@ impl SessionHandler for Client {
                 }
                 Ok(())
             }
-            Arrived::Event { .. } => Err("event of a watch that nobody left".into()),
+            Arrived::Event { .. } => Err("received an event for a watch that was not set".into()),
             _ => Ok(()),
         }
     }

@@ -141,7 +141,11 @@ impl Stage<'_> {
     fn play(&mut self, leader: usize) -> Result<Course> {
         if !self.clients.connect(self.args.patience, self.stop)? {
             self.heed_stop()?;
-            bail!("clients got no session within {} s: {}", self.args.patience.as_secs(), self.clients.trouble());
+            bail!(
+                "clients could not establish a session within {} s: {}",
+                self.args.patience.as_secs(),
+                self.clients.trouble()
+            );
         }
         self.clients.begin_load(self.args.rate);
         self.work_for(self.args.warmup)?;
@@ -195,7 +199,10 @@ impl Stage<'_> {
         })?;
         self.heed_stop()?;
         if !answered {
-            bail!("nothing was cut off, and not all clients had an answer within {} s", patience.as_secs());
+            bail!(
+                "not all clients received a response within {} s, although there was no network partition",
+                patience.as_secs()
+            );
         }
         self.work_for(SETTLED)
     }
@@ -243,7 +250,10 @@ impl Stage<'_> {
         self.heed_stop()?;
         let name = self.name(place);
         if !others_write {
-            bail!("{name} was cut off, and not all others could write within {} s", self.args.patience.as_secs());
+            bail!(
+                "{name} was partitioned, and not all other regions could write within {} s",
+                self.args.patience.as_secs()
+            );
         }
         let is_back = self
             .clients
@@ -251,7 +261,10 @@ impl Stage<'_> {
         self.heed_stop()?;
         let back = self.clients.seen().written_at(place, healed).filter(|_| is_back);
         let back = back.with_context(|| {
-            format!("{name} was cut off and could not write within {} s after that", self.args.patience.as_secs())
+            format!(
+                "{name} could not write within {} s after its network partition was healed",
+                self.args.patience.as_secs()
+            )
         })?;
         self.settle()?;
         let leader_afterwards = self.leader()?;

@@ -209,7 +209,8 @@ fn told(spread: Option<Spread>, show: impl Fn(f64) -> String) -> String {
 pub fn summary(args: &DistanceArgs, found: &Findings) -> String {
     let (rtt, jitter, loss, rate) = (args.rtt.told(), args.jitter.told(), exact(args.loss * 100.0), exact(args.rate));
     let mut text = format!(
-        "round trips: {rtt}; jitter {jitter}, {loss}% lost; {rate} writes and reads per second offered at each place"
+        "round-trip times: {rtt}; jitter {jitter}, {loss}% packet loss; {rate} writes and reads per second offered \
+         in each region"
     );
     if args.repetitions > 1 {
         let _ = write!(text, "; median of {} runs (range)", count(f64::from(args.repetitions)));
@@ -235,13 +236,13 @@ pub fn summary(args: &DistanceArgs, found: &Findings) -> String {
 }
 
 fn table(text: &mut String, system: &System) {
-    let heading = ["", "to the leader", "writes p50", "p99", "round trips", "reads p50", "p99"].map(str::to_owned);
+    let heading = ["", "RTT to leader", "writes p50", "p99", "round trips", "reads p50", "p99"].map(str::to_owned);
     let mut rows = vec![heading];
     for place in &system.places {
         let leads = match place.led {
             0 => String::new(),
-            led if led == system.runs.len() => ", leads".into(),
-            led => format!(", led {led} of {} times", system.runs.len()),
+            led if led == system.runs.len() => ", leader".into(),
+            led => format!(", leader in {led} of {} runs", system.runs.len()),
         };
         let quorum = if place.led > 0 { " (quorum)" } else { "" };
         rows.push([
@@ -263,7 +264,7 @@ fn table(text: &mut String, system: &System) {
     }
     let changes: i64 = system.runs.iter().map(|run| run.leader_changes).sum();
     if changes > 0 {
-        let _ = writeln!(text, "  {changes} changes of the leader, although nothing was cut off");
+        let _ = writeln!(text, "  {changes} leader changes without a network partition");
     }
 }
 
@@ -276,9 +277,9 @@ fn push_cuts(text: &mut String, system: &System, of_leader: bool) {
     let sum = |figure: fn(&Cut) -> usize| count(cuts.iter().map(|cut| figure(cut)).sum::<usize>() as f64);
     let _ = writeln!(
         text,
-        "  {} cut off for {}: others without a write {}; its own clients read for {}, lost {} connections, {} sessions expired; \
-         back {}",
-        if of_leader { "the leader's place" } else { "a follower's place" },
+        "  {} partitioned for {}: write downtime in other regions {}; its own clients could read for {}, lost {} \
+         connections, {} sessions expired; recovery time {}",
+        if of_leader { "the leader's region" } else { "a follower's region" },
         told(of(|cut| cut.lasted_ms), ms),
         told(of(|cut| cut.others_without_write_ms), ms),
         told(of(|cut| cut.reads_for_ms), ms),

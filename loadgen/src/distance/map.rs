@@ -53,13 +53,13 @@ enum Amount {
 fn time(text: &str) -> Result<Nanos, String> {
     let text = text.trim();
     if text.parse::<f64>().is_ok_and(|number| number > 0.0) {
-        return Err(format!("{text:?} has no unit: write {text}ms"));
+        return Err(format!("{text:?} has no unit: use {text}ms"));
     }
     if !text.starts_with(|first: char| first.is_ascii_digit() || first == '.') {
-        return Err(format!("{text:?} is no time: write 80ms"));
+        return Err(format!("{text:?} is not a duration: expected a value such as 80ms"));
     }
     match parse_duration(text)? {
-        time if time > FARTHEST => Err(format!("{text} is too far: at most {} s", FARTHEST.as_secs())),
+        time if time > FARTHEST => Err(format!("{text} is too long: the maximum is {} s", FARTHEST.as_secs())),
         time => Ok(nanos(time)),
     }
 }
@@ -71,7 +71,9 @@ impl RoundTrips {
             let pairs = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
             Table::Pairs(pairs.map(pair).collect::<Result<_, String>>()?)
         } else if text.contains(',') {
-            return Err("several round trips need names: write eu-us=80ms,eu-asia=200ms,us-asia=150ms".into());
+            return Err(
+                "several round-trip times need region names, such as eu-us=80ms,eu-asia=200ms,us-asia=150ms".into()
+            );
         } else {
             Table::Same(time(text)?)
         };
@@ -81,7 +83,7 @@ impl RoundTrips {
     /// Formats the round trips for people.
     pub fn told(&self) -> String {
         match &self.table {
-            Table::Same(time) => format!("{} between any two", duration(*time as f64)),
+            Table::Same(time) => format!("{} between any two regions", duration(*time as f64)),
             Table::Pairs(pairs) => {
                 let told = pairs.iter().map(|(one, other, time)| format!("{one}-{other} {}", duration(*time as f64)));
                 told.collect::<Vec<_>>().join(", ")
@@ -91,16 +93,18 @@ impl RoundTrips {
 }
 
 fn pair(entry: &str) -> Result<(String, String, Nanos), String> {
-    let (names, distance) = entry.split_once('=').ok_or_else(|| format!("{entry:?} is no pair: write eu-us=80ms"))?;
+    let (names, distance) = entry.split_once('=').ok_or_else(|| {
+        format!("{entry:?} is not a pair of regions with a time: expected a value such as eu-us=80ms")
+    })?;
     let names = names.trim();
     let split = names.split_once('/').or_else(|| names.split_once('-').filter(|(_, other)| !other.contains('-')));
     let (one, other) = split.ok_or_else(|| match names.contains('-') {
-        true => format!("{names:?} can be divided in several ways: write us-east/eu-west=80ms"),
-        false => format!("{names:?} is no pair of places: write eu-us=80ms"),
+        true => format!("{names:?} is ambiguous: separate the regions with a slash, as in us-east/eu-west=80ms"),
+        false => format!("{names:?} is not a pair of regions: expected a value such as eu-us=80ms"),
     })?;
     let (one, other) = (name(one)?, name(other)?);
     if one == other {
-        return Err(format!("{names:?} is the distance of a place from itself"));
+        return Err(format!("{names:?} names the same region twice"));
     }
     Ok((one, other, time(distance).map_err(|why| format!("{names}: {why}"))?))
 }
@@ -109,7 +113,7 @@ fn name(text: &str) -> Result<String, String> {
     let text = text.trim();
     let fits = |c: char| c.is_alphanumeric() || ['-', '_', '.'].contains(&c);
     match text.is_empty() || !text.chars().all(fits) {
-        true => Err(format!("{text:?} is no name of a place: use letters, digits, dashes, dots and underscores")),
+        true => Err(format!("{text:?} is not a valid region name: use letters, digits, dashes, dots and underscores")),
         false => Ok(text.to_owned()),
     }
 }
@@ -139,7 +143,8 @@ fn check_count(count: usize) -> Result<(), String> {
     match PLACES.contains(&count) {
         true => Ok(()),
         false => Err(format!(
-            "{count} places: there must be {} to {}, a server in each, so that a quorum is left when one is cut off",
+            "{count} regions: there must be {} to {}, with one server each, so that a quorum remains when one is \
+             partitioned",
             PLACES.start(),
             PLACES.end()
         )),
@@ -150,7 +155,11 @@ fn check_count(count: usize) -> Result<(), String> {
 fn share(text: &str, most: f64) -> Option<Result<f64, String>> {
     let percent = text.trim().strip_suffix('%')?.trim().parse().ok();
     let percent = percent.filter(|percent| (0.0..=most).contains(percent));
-    Some(percent.map(|percent: f64| percent / 100.0).ok_or_else(|| format!("{text:?} is no share of 0% to {most}%")))
+    Some(
+        percent
+            .map(|percent: f64| percent / 100.0)
+            .ok_or_else(|| format!("{text:?} is not a percentage between 0% and {most}%")),
+    )
 }
 
 /// Reads the share of lost data: `0.1%`.
@@ -159,7 +168,7 @@ pub fn loss(text: &str) -> Result<f64, String> {
     match share(text, MOST) {
         Some(share) => share,
         None if text.trim() == "0" => Ok(0.0),
-        None => Err(format!("{text:?} is no share: write 0.1%")),
+        None => Err(format!("{text:?} is not a percentage: expected a value such as 0.1%")),
     }
 }
 
@@ -169,7 +178,7 @@ impl Jitter {
         let amount = match share(text, 1_000.0) {
             Some(share) => Amount::Share(share?),
             None if text.trim().parse::<f64>().is_ok_and(|number| number != 0.0) => {
-                return Err(format!("{text:?} has no unit: write 25% or 20ms"));
+                return Err(format!("{text:?} has no unit: expected a value such as 25% or 20ms"));
             }
             None => Amount::Time(time(text)?),
         };
@@ -212,14 +221,14 @@ impl Map {
         let places = match places {
             Some(Places::Names(names)) => names.clone(),
             Some(Places::Count(count)) if same.is_none() && *count != named.len() => {
-                return Err(format!("--places says {count}, and --rtt names {}: {}", named.len(), named.join(", ")));
+                return Err(format!("--places is {count}, but --rtt names {}: {}", named.len(), named.join(", ")));
             }
             _ if same.is_none() => named.clone(),
             Some(Places::Count(count)) => (1..=*count).map(|number| number.to_string()).collect(),
             None => (1..=*PLACES.start()).map(|number| number.to_string()).collect(),
         };
         if let Some(missing) = named.iter().find(|name| !places.contains(name)) {
-            return Err(format!("--rtt names {missing:?}, and --places does not"));
+            return Err(format!("--rtt names {missing:?}, but --places does not"));
         }
         check_count(places.len())?;
         let distance = |one: &String, other: &String| {
@@ -229,7 +238,7 @@ impl Map {
             let mut found = pairs.iter().filter(fits).map(|pair| pair.2);
             match (found.next(), found.next()) {
                 _ if one == other => Ok(0),
-                (None, _) => same.ok_or_else(|| format!("--rtt lacks a pair: add {one}/{other}=TIME")),
+                (None, _) => same.ok_or_else(|| format!("--rtt is missing a pair: add {one}/{other}=TIME")),
                 (Some(_), Some(_)) => Err(format!("--rtt has {one}/{other} twice")),
                 (Some(time), None) => Ok(time),
             }
@@ -300,26 +309,26 @@ mod tests {
     #[test]
     fn what_cannot_be_meant_is_refused_with_its_cause() {
         for (rtt, places, says) in [
-            ("80", None, "write 80ms"),
+            ("80", None, "use 80ms"),
             ("80 parsecs", None, "unit"),
-            ("-80ms", None, "no time"),
-            ("11s", None, "at most 10 s"),
-            ("", None, "no time"),
-            ("80ms,90ms", None, "need names"),
+            ("-80ms", None, "not a duration"),
+            ("11s", None, "the maximum is 10 s"),
+            ("", None, "not a duration"),
+            ("80ms,90ms", None, "need region names"),
             ("a-b=1ms,a-c=80", None, "a-c: \"80\" has no unit"),
             ("a-b=1ms,b-c=1ms", None, "add a/c=TIME"),
             ("a-b=1ms,b-a=2ms,a-c=1ms,b-c=1ms", None, "a/b twice"),
-            ("a-a=1ms", None, "from itself"),
-            ("a=1ms", None, "no pair of places"),
+            ("a-a=1ms", None, "the same region twice"),
+            ("a=1ms", None, "not a pair of regions"),
             ("us-east-eu-west=1ms", None, "us-east/eu-west"),
-            ("a-b=1ms", None, "2 places"),
-            ("a b-c=1ms", None, "no name of a place"),
-            ("a-b=1ms,a-c=1ms,b-c=1ms", Some("4"), "--places says 4"),
+            ("a-b=1ms", None, "2 regions"),
+            ("a b-c=1ms", None, "not a valid region name"),
+            ("a-b=1ms,a-c=1ms,b-c=1ms", Some("4"), "--places is 4"),
             ("a-b=1ms,a-c=1ms,b-c=1ms", Some("a,b,x"), "names \"c\""),
             ("a-b=1ms,a-c=1ms,b-c=1ms", Some("a,b,c,d"), "add a/d=TIME"),
-            ("1ms", Some("2"), "2 places"),
+            ("1ms", Some("2"), "2 regions"),
             ("1ms", Some("a,b,a"), "named twice"),
-            ("1ms", Some("a,,b"), "no name of a place"),
+            ("1ms", Some("a,,b"), "not a valid region name"),
         ] {
             let refused = map(rtt, places).unwrap_err();
             assert!(refused.contains(says), "{rtt} {places:?}: {refused}");
@@ -330,11 +339,16 @@ mod tests {
     fn jitter_is_a_share_of_the_way_or_a_time() {
         let most = |text: &str| Jitter::parse(text).unwrap().most(40 * MS);
         assert_eq!(["25%", "0", "20ms", "0%"].map(most), [10 * MS, 0, 10 * MS, 0]);
-        for (text, says) in [("0.25", "25% or 20ms"), ("x%", "no share"), ("-5%", "no share"), ("much", "no time")] {
+        for (text, says) in [
+            ("0.25", "25% or 20ms"),
+            ("x%", "not a percentage"),
+            ("-5%", "not a percentage"),
+            ("much", "not a duration"),
+        ] {
             let refused = Jitter::parse(text).unwrap_err();
             assert!(refused.contains(says), "{text}: {refused}");
         }
         assert_eq!(["0", "0.1%", "50 %"].map(|text| loss(text).unwrap()), [0.0, 0.001, 0.5]);
-        assert!(["0.1", "51%", "1 of 10"].iter().all(|text| loss(text).unwrap_err().contains("no share")));
+        assert!(["0.1", "51%", "1 of 10"].iter().all(|text| loss(text).unwrap_err().contains("not a percentage")));
     }
 }

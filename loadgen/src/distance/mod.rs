@@ -33,7 +33,7 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
     let variants = args.variants()?;
     check_settings(&variants, &Settings::default(), map.places.len())?;
     for dir in [Some(&args.dir), args.logs.as_ref()].into_iter().flatten() {
-        fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+        fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
     let mut systems: Vec<System> = variants.iter().map(|variant| System::new(&variant.name)).collect();
     let mut failures = Vec::new();
@@ -76,98 +76,112 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
 
 const EXAMPLES: &str = "\
 Examples:
-  Three servers, 80 ms from each other and back, that is about Frankfurt to New York:
+  Three servers with an 80 ms round-trip time between them, about that of Frankfurt to New York:
       loadgen distance --rtt 80ms
 
-  Three regions with different distances, of which some packets take a quarter longer, Ringkeeper beside Debian's ZooKeeper:
+  Three regions with different round-trip times and up to 25% jitter, Ringkeeper vs. Debian's
+  ZooKeeper:
       loadgen distance --rtt eu-us=80ms,eu-asia=200ms,us-asia=150ms --jitter 25% --variant ringkeeper --variant zookeeper -n 3
 
-  The same with the leader in Europe: of servers with the same history the last one named is elected:
+  The same with the leader in Europe (among equally up-to-date servers, the last one listed is
+  elected):
       loadgen distance --rtt eu-us=80ms,eu-asia=200ms,us-asia=150ms --places asia,us,eu
 
-  Whether another setting bears more jitter:
+  Test whether another setting tolerates more jitter:
       loadgen distance --rtt 200ms --jitter 100% --variant 'a=ringkeeper' --variant 'b=ringkeeper ensemble.silence.min.ms=2000'
 
-  With the real TCP of this machine, and more writes:
+  Use the kernel's real TCP behaviour, and a higher write rate:
       sudo loadgen distance --packets --rtt 200ms --rate 500
 
-  In continuous integration: exit status 4 if a write takes more than one round trip and a half, or if a leader was deposed:
+  In continuous integration: exit status 4 if a write takes more than 1.5 round trips, or if the
+  leader changes:
       loadgen distance --rtt 80ms --cut 0 --fail-if 'round-trips > 1.5' --fail-if 'leader-changes > 0' --json distance.json
 
-What is done: a server is started for each place, all on this machine, with fresh data. Whatever one server sends to another is held
-back for half of their round trip, and for a part of the jitter that is drawn anew each time, and what --loss takes is sent again a
-round trip later, or 200 ms if that is longer. Order is kept, as TCP keeps it, and throughput is not limited. A new connection costs
-a round trip more. With --packets the kernel's TCP does all that itself, through a network namespace and a TUN device: losses and
---rate then tell on its congestion window, which depends on net.ipv4.tcp_congestion_control. At each place a client writes and
-another one reads, both at their own server and on a schedule that waits for nobody. Then the leader's place is cut off from all
-others, and after it the one that is nearest to the leader: connections stay and nothing passes, as when a cable is cut. A cut lasts
-until all others have written again, and at least as long as --cut says. At last the place is joined to the others again.
+Network emulation: loadgen starts one server per region, all on this machine, with fresh data.
+Traffic between two servers is delayed by half their round-trip time plus a random part of the
+jitter. Data lost through --loss is retransmitted after a round trip, or after 200 ms if that is
+longer. As in TCP, order is preserved; bandwidth is not limited. A new connection costs an extra
+round trip. With --packets, the kernel's TCP does all of this itself, through a network namespace
+and a TUN device. Packet loss and --rate then affect its congestion window, which depends on
+net.ipv4.tcp_congestion_control.
 
-What is measured: writes and reads of each place, from the time at which they were meant to be sent. A write's round trips are its
-median divided by the round trip to the leader, and at the leader's place by that to the nearest quorum: no write can take less
-than one. `without a write` is the longest time in which no client of the other places had a write answered; `back` is the time from
-the end of a cut until a client of that place had a write answered, for which its server must have caught up.
+Load and partitions: in each region, one client writes and another reads, both at the local server
+and in an open loop. Then the leader's region is partitioned from all others, and after that the
+region nearest to the leader. Connections stay open but no data passes, as when a cable is cut. A
+partition lasts until all other regions have written again, and at least as long as --cut. Then it
+is healed.
 
-Figures for --fail-if are those of the first system, the worst of all places and runs: writes and reads with .mean, .p50, .p90, .p99,
-.p99.9, .p99.99 or .max; without-leader and without-follower (nobody else writes while that place is cut off) and back, which are times;
-round-trips, leader-changes (while nothing was cut off), lost (connections) and expired (sessions).";
+Results: the write and read latency of each region, counted from the scheduled send time. `round
+trips` is the median write latency divided by the round-trip time to the leader (in the leader's
+region, to the nearest quorum); it cannot be less than one. `write downtime` is the longest time in
+which no client of the other regions had a write acknowledged. `recovery time` is the time from the
+end of a partition until a client of that region had a write acknowledged, which requires its server
+to have caught up.
 
-/// Measures servers in places that are far from each other, and the effect of cutting one place off
+Metrics for --fail-if are those of the first system, and the worst of all regions and runs: writes
+and reads with .mean, .p50, .p90, .p99, .p99.9, .p99.99 or .max; without-leader and without-follower
+(write downtime while that region is partitioned); back (recovery time); round-trips; leader-changes
+(while there was no partition); lost (connections) and expired (sessions).";
+
+/// Measures a multi-region ensemble with emulated WAN latency and network partitions
 ///
-/// It starts the servers itself, all on this machine, and delays the data between them.
+/// It starts the servers itself, all on this machine, and delays the traffic between them.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen distance --help` for examples.")]
 pub struct DistanceArgs {
-    /// Round trip between any two places, or between each two: eu-us=80ms,eu-asia=200ms,us-asia=150ms.
-    #[arg(long, default_value = "80ms", value_parser = RoundTrips::parse, value_name = "TIME|PLACE-PLACE=TIME,...")]
+    /// Round-trip time between any two regions, or for each pair: eu-us=80ms,eu-asia=200ms,us-asia=150ms.
+    #[arg(long, default_value = "80ms", value_parser = RoundTrips::parse, value_name = "TIME|REGION-REGION=TIME,...")]
     pub rtt: RoundTrips,
-    /// Random delay added to each way: a share of the way (25%), or a time for each round trip (20ms).
-    #[arg(long, default_value = "0", value_parser = Jitter::parse, value_name = "SHARE%|TIME")]
+    /// Random delay added in each direction: a percentage of the one-way delay (25%), or a time per round trip (20ms).
+    #[arg(long, default_value = "0", value_parser = Jitter::parse, value_name = "PERCENT%|TIME")]
     pub jitter: Jitter,
-    /// Share of the data that is lost, and sent again a round trip later.
-    #[arg(long, default_value = "0", value_parser = map::loss, value_name = "SHARE%")]
+    /// Percentage of the data that is lost and retransmitted a round trip later.
+    #[arg(long, default_value = "0", value_parser = map::loss, value_name = "PERCENT%")]
     pub loss: f64,
-    /// Delay IP packets instead of data, so that the kernel's TCP works as over the real distance. Needs root.
+    /// Delay IP packets instead of stream data, so that the kernel's TCP behaves as on a real WAN link. Needs root.
     #[arg(long)]
     pub packets: bool,
-    /// Places with a server each: their number, or their names. The last one leads at first. [default: those of --rtt, or 3]
+    /// Regions, with one server each: their number, or their names. The last one is the initial leader. [default: those
+    /// of --rtt, or 3]
     #[arg(long, value_parser = Places::parse, value_name = "N|NAME,...")]
     pub places: Option<Places>,
-    /// A system: KIND, KIND:PROGRAM, NAME=KIND or NAME=KIND:PROGRAM, and settings. The kinds are ringkeeper and zookeeper. May
-    /// be given several times: the systems are measured in turn. [default: ringkeeper]
+    /// A system to measure: KIND, KIND:PROGRAM, NAME=KIND or NAME=KIND:PROGRAM, followed by settings. The kinds are
+    /// ringkeeper and zookeeper. May be given several times: the runs of the systems are interleaved. [default:
+    /// ringkeeper]
     #[arg(long, value_name = "[NAME=]KIND [KEY=VALUE ...]")]
     pub variant: Vec<String>,
-    /// Runs of each system.
+    /// Number of runs of each system.
     #[arg(short = 'n', long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000), value_name = "N")]
     pub repetitions: u32,
-    /// Length of the measured load, before a place is cut off.
+    /// Duration of the measured load, before the first network partition.
     #[arg(short = 't', long, default_value = "10s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub duration: Duration,
-    /// Load before the measured one.
+    /// Duration of the load before measuring starts.
     #[arg(short, long, default_value = "3s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub warmup: Duration,
-    /// Writes per second at each place, and as many reads.
+    /// Writes per second in each region; the read rate is the same.
     #[arg(long, default_value = "50", value_name = "PER_SECOND", value_parser = rate)]
     pub rate: f64,
-    /// Minimum time for which a place is cut off; 0 for no cuts.
+    /// Minimum duration of each network partition; 0 disables partitions.
     #[arg(long, default_value = "3s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub cut: Duration,
-    /// Session timeout to ask for; the server may grant another.
+    /// Session timeout to request; the server may negotiate a different one.
     #[arg(long, default_value = "10s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub session_timeout: Duration,
-    /// Limit for each step, such as an election or the return of a place. The run fails if a step takes longer.
-    #[arg(long, default_value = "60s", value_parser = parse_duration, value_name = "TIME")]
+    /// Timeout for each step, such as an election or the recovery of a region. The run fails if a step takes longer.
+    #[arg(long = "timeout", alias = "patience", default_value = "60s")]
+    #[arg(value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub patience: Duration,
     /// Directory under which servers keep their data while they run.
     #[arg(long, default_value = "target/distance", value_name = "DIR")]
     #[serde(skip)]
     pub dir: PathBuf,
-    /// Keep the logs of the servers in this directory.
+    /// Keep the server logs in this directory.
     #[arg(long, value_name = "DIR")]
     #[serde(skip)]
     pub logs: Option<PathBuf>,
@@ -177,7 +191,7 @@ pub struct DistanceArgs {
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,
-    /// No progress, only the summary.
+    /// Print only the summary, without progress.
     #[arg(short, long)]
     #[serde(skip)]
     pub quiet: bool,
@@ -192,10 +206,10 @@ impl DistanceArgs {
     pub fn check(&self) -> Result<(), String> {
         self.map()?;
         if self.cut >= self.patience {
-            return Err("--cut must be shorter than --patience".into());
+            return Err("--cut must be shorter than --timeout".into());
         }
         if self.duration.is_zero() {
-            return Err("--duration must be above 0".into());
+            return Err("--duration must be greater than 0".into());
         }
         Ok(())
     }
@@ -209,7 +223,7 @@ impl DistanceArgs {
             for variant in expand(file, &Settings::default())? {
                 variant.check()?;
                 if variants.iter().any(|other| other.name == variant.name) {
-                    bail!("two systems are called {:?}: name them, as in a=ringkeeper", variant.name);
+                    bail!("two systems are named {:?}: give them different names, as in a=ringkeeper", variant.name);
                 }
                 variants.push(variant);
             }

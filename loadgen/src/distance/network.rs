@@ -47,8 +47,9 @@ pub struct Ways(Vec<Way>);
 impl Ways {
     /// Lays a way to a port. Returns the port at which the first server reaches it.
     pub fn add(&mut self, from: usize, to: usize, port: u16) -> Result<u16> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into()).context("a port between two servers")?;
-        let entrance = listener.local_addr().context("a port between two servers")?.port();
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into())
+            .context("cannot open a proxy port between two servers")?;
+        let entrance = listener.local_addr().context("cannot open a proxy port between two servers")?.port();
         self.0.push(Way { from, to, entrance, port, listener });
         Ok(entrance)
     }
@@ -233,7 +234,8 @@ impl Network {
 
     /// Starts the thread of a network: `carry` obeys the orders until it is to end.
     pub fn start(orders: Arc<Orders>, carry: impl FnOnce() -> Result<()> + Send + 'static) -> Result<Network> {
-        let thread = std::thread::Builder::new().name("network".into()).spawn(carry).context("a thread")?;
+        let thread =
+            std::thread::Builder::new().name("network".into()).spawn(carry).context("cannot start a thread")?;
         Ok(Network { orders, thread: Some(thread) })
     }
 
@@ -249,7 +251,7 @@ impl Network {
 
     fn order(&self, place: usize) -> Result<()> {
         self.orders.cut_off.store(place, Ordering::Release);
-        self.orders.waker.wake().context("the network between the servers")
+        self.orders.waker.wake().context("the emulated network")
     }
 }
 
@@ -260,7 +262,7 @@ impl Drop for Network {
         if let (Ok(()), Some(thread)) = (woken, self.thread.take())
             && let Ok(Err(error)) = thread.join()
         {
-            eprintln!("loadgen: the network between the servers failed: {error:#}");
+            eprintln!("loadgen: the emulated network failed: {error:#}");
         }
     }
 }
@@ -324,12 +326,12 @@ impl Carrier {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 // The client gave the connection up before it was accepted.
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => continue,
-                Err(error) => return Err(error).context("a connection between two servers"),
+                Err(error) => return Err(error).context("proxied connection between two servers"),
             };
             let token = *next_token;
             *next_token += 2;
             let registered = self.poll.registry().register(&mut socket, Token(token), EVERYTHING);
-            registered.and_then(|()| socket.set_nodelay(true)).context("a connection between two servers")?;
+            registered.and_then(|()| socket.set_nodelay(true)).context("proxied connection between two servers")?;
             let near = End { socket, readable: false, writable: false };
             let Way { from, to, .. } = self.ways.0[way];
             // The connecting server sends nothing until the handshake is complete: its first data arrives after three one-way

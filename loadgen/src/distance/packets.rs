@@ -38,7 +38,7 @@ pub fn address(from: usize, to: usize) -> Ipv4Addr {
 }
 
 fn number(place: usize) -> u8 {
-    u8::try_from(place + 1).expect("there are at most nine places")
+    u8::try_from(place + 1).expect("at most nine regions are supported")
 }
 
 /// The device to which all packets between servers go.
@@ -98,7 +98,7 @@ fn attach(file: &File) -> io::Result<()> {
 
 fn ip(arguments: &[&str]) -> Result<()> {
     let ran = Command::new("ip").args(arguments).stdin(Stdio::null()).output();
-    let ran = ran.context("--packets needs the program ip, of the package iproute2")?;
+    let ran = ran.context("--packets needs the ip command (package iproute2)")?;
     if !ran.status.success() {
         bail!("ip {}: {}", arguments.join(" "), String::from_utf8_lossy(&ran.stderr).trim());
     }

@@ -289,9 +289,9 @@ fn flush(engine: &mut Engine, index: usize) -> Result<()> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Arrival {
-    /// Equal gaps.
+    /// Evenly spaced arrivals.
     Fixed,
-    /// Independent arrivals: exponentially distributed gaps, as from many clients that know nothing of each other.
+    /// Poisson arrivals: exponentially distributed intervals, as from many independent clients.
     Poisson,
 }
 

@@ -69,7 +69,7 @@ pub trait Job {
 
     /// Checks the event of a watch.
     fn noticed(&mut self) -> Verdict {
-        Err("event of a watch that nobody left".into())
+        Err("received an event for a watch that was not set".into())
     }
 }
 
@@ -339,32 +339,37 @@ fn settle<J: Job>(
 pub enum Failure {
     #[error("cannot connect to {server}: {cause}{}", connect_hint(.cause))]
     Connect { server: String, cause: io::Error },
-    #[error("{server} did not establish a session within {seconds} s: is there a server that serves clients?")]
+    #[error(
+        "{server} did not establish a session within {seconds} s: check that the server is running and serving clients"
+    )]
     ConnectTimeout { server: String, seconds: u64 },
     #[error(
-        "{server} closed the connection before a session was established ({established} were): it may not be serving \
-         yet, or limit the connections of one address (maxClientCnxns is 60 unless set; 0 lifts it), or \
-         want TLS (--tls-ca), or want none"
+        "{server} closed the connection before a session was established ({established} established so far): it \
+         may not be serving yet, limit connections per address (maxClientCnxns is 60 unless set; 0 removes the \
+         limit), require TLS (--tls-ca), or not accept TLS"
     )]
     Turned { server: String, established: usize },
-    #[error("{server} says that session 0x{session:x} has expired")]
+    #[error("{server} reports that session 0x{session:x} has expired")]
     SessionExpired { server: String, session: i64 },
     #[error("lost the connection to {server} with {in_flight} operations in flight: {cause}")]
     Lost { server: String, in_flight: usize, cause: String },
     /// No data for two thirds of the session timeout, not even a reply to a ping.
-    #[error("{server} has been silent for {millis} ms with {in_flight} operations in flight: dead, stopped or cut off")]
+    #[error(
+        "{server} has not responded for {millis} ms with {in_flight} operations in flight: it is down, paused or \
+         unreachable"
+    )]
     Silent { server: String, in_flight: usize, millis: u64 },
-    #[error("{server} broke the protocol: {what}")]
+    #[error("{server} violated the protocol: {what}")]
     Protocol { server: String, what: String },
     /// The server skipped a reply. Client libraries drop the connection then; so do sessions that survive.
-    #[error("{server} broke the protocol: reply to xid {got} where xid {due} is due")]
+    #[error("{server} violated the protocol: received a reply to xid {got}, expected xid {due}")]
     Skipped { server: String, got: i32, due: i32 },
-    #[error("{what}: {server} answered {code}")]
+    #[error("{what}: {server} returned {code}")]
     Refused { server: String, what: String, code: String },
     #[error("load generator {command:?}: {error}")]
     Generator { command: String, error: String, in_flight: usize },
     /// loadgen stopped waiting for the replies.
-    #[error("given up")]
+    #[error("connection closed by loadgen")]
     GivenUp,
     #[error("interrupted")]
     Interrupted,
@@ -420,9 +425,9 @@ impl Failure {
 
 fn connect_hint(cause: &io::Error) -> &'static str {
     match cause.raw_os_error() {
-        Some(libc::ECONNREFUSED) => " (nothing listens there)",
+        Some(libc::ECONNREFUSED) => " (nothing is listening on that port)",
         Some(libc::EADDRNOTAVAIL) => {
-            " (out of local ports: widen net.ipv4.ip_local_port_range or name several addresses of the server)"
+            " (out of local ports: widen net.ipv4.ip_local_port_range or list several addresses of the server)"
         }
         Some(libc::EMFILE) => " (out of file descriptors: raise `ulimit -n`)",
         _ => "",

@@ -52,7 +52,7 @@ impl Worker {
             }
             _ if op.tag != NO_WRITE && !observations.history.is_found(id, err, body) => {
                 let (number, code) = (id.number, error_name(err));
-                recording.stale_reads.push(format!("client {client} did not read its write {number}: {code}"));
+                recording.stale_reads.push(format!("client {client} could not read its own write {number}: {code}"));
             }
             _ => {}
         }
@@ -100,7 +100,7 @@ impl SessionHandler for Worker {
                 self.answered(op, err, body, now, observations);
                 Ok(())
             }
-            Arrived::Event { .. } => Err("event of a watch that nobody left".into()),
+            Arrived::Event { .. } => Err("received an event for a watch that was not set".into()),
             _ => Ok(()),
         }
     }

@@ -295,7 +295,7 @@ impl Gathering {
     ) -> Findings {
         failures.extend(verification.iter().flat_map(|verification| verification.breaches.iter().cloned()));
         failures.extend(self.stale_reads.first().map(|first| {
-            format!("{} reads did not find what the client had written before: {first}", self.stale_reads.len())
+            format!("{} reads did not return what the same client had written before: {first}", self.stale_reads.len())
         }));
         let rounds = &self.rounds;
         let each = |figure: fn(&RoundFindings) -> f64| Quantiles::of(rounds.iter().map(figure));

@@ -73,7 +73,7 @@ struct Campaign<'a> {
     gathering: Gathering,
     /// Servers that loadgen started. They continue after loadgen has ended.
     processes: Vec<Child>,
-    /// Processor time and clock when the load began.
+    /// CPU time and clock when the load began.
     since: (f64, u64),
 }
 
@@ -148,9 +148,9 @@ impl<'a> Campaign<'a> {
         // After a failure the nodes stay, for inspection.
         let fine = failures.is_empty() && verification.as_ref().is_some_and(|found| found.breaches.is_empty());
         if self.args.keep || !fine {
-            eprintln!("loadgen: the nodes under {} are still there", history.root());
+            eprintln!("loadgen: the znodes under {} were not deleted", history.root());
         } else if let Err(failure) = self.clear(history) {
-            eprintln!("loadgen: removing nodes: {failure}");
+            eprintln!("loadgen: deleting znodes: {failure}");
         }
         self.gathering.conclude(failures, interrupted, verification, busy)
     }
@@ -174,7 +174,7 @@ impl<'a> Campaign<'a> {
         let writes: Vec<String> = history.writes().map(|(id, _)| history.path(id)).collect();
         // An interrupt that ended the load must not stop the cleanup.
         bench.prepare(&Stop::default(), |tree| {
-            tree.remove(&writes, "removing nodes")?;
+            tree.remove(&writes, "deleting znodes")?;
             tree.remove(&history.parents(), "")?;
             tree.remove(&[history.root().to_owned()], "")?;
             tree.remove(&[self.keys.prefix().to_owned()], "")
@@ -186,102 +186,118 @@ impl<'a> Campaign<'a> {
 
 const EXAMPLES: &str = "\
 Examples:
-  Kill the leader of three servers on this machine ten times, and start it again each time as it was started before:
+  Kill the leader of three local servers ten times, and restart it each time with its original
+  command line:
       loadgen failover -s 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183
 
-  The leader stands still (SIGSTOP) instead of dying, as under a long garbage collection or a stuck hypervisor:
+  Pause the leader (SIGSTOP) instead, as a long garbage collection or a stuck hypervisor would:
       loadgen failover -s 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183 --fault pause --rounds 30
 
-  Servers on other machines, killed through ssh; the shipped systemd unit restarts them after a second:
+  Servers on other machines, killed through ssh; the shipped systemd unit restarts them after a
+  second:
       loadgen failover -s zk1,zk2,zk3 --fault-command 'ssh {host} systemctl kill -s KILL ringkeeper' --restarts-itself
 
-  The leader is cut off from the others (its clients reach it all the same), and the cut is healed:
+  Partition the leader from the other servers (its clients can still reach it), then heal the
+  partition:
       loadgen failover -s zk1,zk2,zk3 \\
           --fault-command 'ssh {host} iptables -A INPUT -p tcp -m multiport --ports 2888,3888 -j DROP' \\
           --start-command 'ssh {host} iptables -D INPUT -p tcp -m multiport --ports 2888,3888 -j DROP'
 
-  In continuous integration: exit status 4 if a failover took too long, or if anybody noticed who should not have:
+  In continuous integration: exit status 4 if a failover takes too long, or if a client of a
+  surviving server loses its connection:
       loadgen failover -s zk1,zk2,zk3 --restarts-itself --fault-command 'ssh {host} pkill -9 java' --rounds 20 \\
           --fail-if 'write-gap.p99 > 2s' --fail-if 'survivor-losses > 0' --json failover.json
 
-What happens in a round: every client is connected to its own server, and writes and reads on a schedule that waits for
-nobody. At a random moment the fault befalls the leader. When every client has written again, and after --downtime at
-least, the server is started again (or goes on), still under load. Clients that lose their connection take their session
-to another server at once, in random order, and come home before the next round. The run fails if the leader and the
-epoch are the same after the fault, or if a fault command for a follower neither stopped nor stalled it.
+Each round: every client is connected to its assigned server, and writes and reads in an open loop.
+At a random moment, the fault is injected into the leader. When every client has written again, and
+no sooner than --downtime, the server is restarted (or resumed), still under load. Clients that lose
+their connection immediately move their session to another server, in random order, and return to
+their own before the next round. The run fails if the leader and the epoch are unchanged after the
+fault, or if a fault command for a follower neither stopped nor stalled it.
 
-What is measured: 'without a write' is the time from the last acknowledgement of a write before the fault to the first
-after it, over all clients. Each client's own gap is reported apart for clients of the surviving servers and for those of
-the server at fault; these have to find out first that it is gone, which takes two thirds of --session-timeout if it
-stands still. Both kinds of gap cannot be shorter than the distance of writes on the schedule ('before the fault').
-The time without a write around the change of leaders (the longest, unless the machine is busy) is divided by what the server that leads afterwards tells in mntr, if 4lw.commands.whitelist allows
-it: when it noticed that the leader was gone, was elected, had its history with a quorum, and had something committed.
-Ringkeeper tells all of it, ZooKeeper how long elections took. What is not told is '-', and what is left is unexplained: a few
-microseconds if servers and loadgen share a clock, more if they are on machines whose clocks differ.
-An operation in flight when its connection is lost is of unknown outcome: it counts neither as done nor as lost, and has
-no latency.
+Results: write downtime is the time from the last write acknowledgement before the fault to the
+first one after it, over all clients. The downtime of individual clients is reported separately for
+the surviving servers and for the failed server. Clients of the failed server must first detect the
+failure, which takes two thirds of --session-timeout if the server is paused. No downtime can be
+shorter than the normal interval between writes (the row 'before the fault').
 
-At the end every write is read back from every server, after a sync. An acknowledged write that is missing anywhere fails
-the run, and so do servers that differ in writes of unknown outcome, and reads that do not find what the same client wrote.
+The write downtime during the leader change (the longest one, unless the machine is busy) is split
+into phases, using what the new leader reports in mntr, if 4lw.commands.whitelist allows it: when it
+detected the failure, was elected, had synchronised a quorum, and first committed a transaction.
+Ringkeeper reports all of these; ZooKeeper reports only the election time. A phase that is not
+reported is shown as '-', and the remainder as 'unexplained': a few microseconds if the servers and
+loadgen share a clock, more if their clocks differ.
 
-The placeholders of commands are {id}, {host}, {port}, {server} (address and port), and {pid} for a server on this machine.
-Figures for --fail-if: write-gap, detect, elect, synchronise, first-commit, answer, steady-gap, return-gap, survivor-gap,
-displaced-gap and back with .p50, .p90, .p99 or .max;
-survivor-losses, survivor-unknown, losses, unknown, expired, errors.";
+An operation that is in flight when its connection is lost has an unknown outcome: it counts as
+neither successful nor lost, and has no latency.
 
-/// Measures the effect on clients of a server that dies, pauses or is cut off
+At the end, every write is read back from every server, after a sync(). The run fails if an
+acknowledged write is missing on any server, if servers differ in writes with unknown outcome, or if
+a read does not return what the same client wrote.
+
+Commands can use the placeholders {id}, {host}, {port}, {server} (address and port), and {pid} for a
+server on this machine.
+
+Metrics for --fail-if, with .p50, .p90, .p99 or .max: write-gap (write downtime) and its phases
+detect, elect, synchronise, first-commit and answer (first response); steady-gap (before the fault);
+return-gap (while the server rejoined); survivor-gap and displaced-gap (a client of a surviving
+server, and of the failed server); back (server recovery time). Counts: survivor-losses,
+survivor-unknown, losses, unknown, expired, errors.";
+
+/// Measures failover: how a server crash, pause or network partition affects clients
 ///
-/// It finds the leader, injects the fault, has the server started again, and repeats this for the given number of rounds. It
-/// needs nothing from the servers but the client protocol and the four-letter word srvr; with mntr it also reports the phases
-/// of a failover.
+/// It finds the leader, injects the fault, restarts the server, and repeats this for the given number of rounds. It
+/// needs only the client protocol and the four-letter command srvr; with mntr it also reports the phases of a failover.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen failover --help` for examples.")]
 pub struct FailoverArgs {
-    /// All servers of the ensemble, HOST:PORT or ID=HOST:PORT. Commands can use the id; by default, servers count from 1.
+    /// All servers of the ensemble, as HOST:PORT or ID=HOST:PORT. Commands can use the ID as {id}; by default, servers
+    /// are numbered from 1.
     #[arg(short, long, value_name = "[ID=]HOST:PORT,...", required = true, value_delimiter = ',')]
     pub servers: Vec<Server>,
     #[command(flatten)]
     #[serde(flatten)]
     pub faults: FaultArgs,
-    /// Number of faults, one in each round.
+    /// Number of rounds, with one fault each.
     #[arg(short = 'n', long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub rounds: u32,
-    /// Clients of each server.
+    /// Number of clients per server.
     #[arg(short, long, default_value_t = 2, value_parser = |text: &str| within(text, 1, 1_000), value_name = "N")]
     pub clients: usize,
-    /// Writes per second, all clients together.
+    /// Total writes per second of all clients.
     #[arg(long, default_value = "600", value_name = "PER_SECOND", value_parser = rate)]
     pub write_rate: f64,
-    /// Reads per second, all clients together; 0 is none.
+    /// Total reads per second of all clients; 0 disables reads.
     #[arg(long, default_value = "300", value_name = "PER_SECOND", value_parser = rate_or_none)]
     pub read_rate: f64,
-    /// Load before the fault: a random time between this and twice this.
+    /// Duration of the load before each fault: a random time between this value and twice this value.
     #[arg(long, default_value = "1s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub lead: Duration,
-    /// Load after the server's return.
+    /// Duration of the load after the server has recovered.
     #[arg(long, default_value = "1s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub settle: Duration,
-    /// Session timeout to ask for; the server may grant another.
+    /// Session timeout to request; the server may negotiate a different one.
     #[arg(long, default_value = "6s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub session_timeout: Duration,
-    /// Limit of an attempt to connect, after which the next server is tried. Client libraries allow more (Java's the session
-    /// timeout divided by the number of servers) and wait before they try again; loadgen measures the servers.
+    /// Timeout for a connection attempt, after which the next server is tried. Client libraries use longer timeouts
+    /// (Java: the session timeout divided by the number of servers) and back off between attempts; loadgen does not, so
+    /// that it measures the servers.
     #[arg(long, default_value = "500ms", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub connect_timeout: Duration,
-    /// Minimum size of each value in bytes: a value contains the name of its write. 4k is 4096.
+    /// Minimum size of each value in bytes; a value also has to hold the ID of its write. 4k is 4096.
     #[arg(short, long, default_value = "100", value_parser = value_size, value_name = "BYTES")]
     pub value_size: usize,
-    /// Path under which all nodes are made.
+    /// Path under which all znodes are created.
     #[arg(long, default_value = "/loadgen", value_parser = prefix, value_name = "PATH")]
     pub prefix: String,
-    /// Do not remove the nodes at the end.
+    /// Do not delete the znodes at the end.
     #[arg(long)]
     pub keep: bool,
-    /// Seed of the times of the faults. [default: from the clock, reported]
+    /// Random seed for the timing of the faults. [default: from the clock, reported]
     #[arg(long, value_name = "N")]
     #[serde(skip)]
     pub seed: Option<u64>,
@@ -291,7 +307,7 @@ pub struct FailoverArgs {
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,
-    /// No progress, only the summary.
+    /// Print only the summary, without progress.
     #[arg(short, long)]
     #[serde(skip)]
     pub quiet: bool,

@@ -1,4 +1,4 @@
-//! Phases of a failover: the time without a write around the change of leaders, divided by the times that the new leader
+//! Phases of a failover: the write downtime around the change of leaders, divided by the times that the new leader
 //! reports. (On a busy machine, another gap may be longer, long after the new leader was elected.)
 //!
 //! ```text
@@ -25,13 +25,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// committed (if a client had to wait for that: transactions left by the former leader are answered before), and when a client
 /// received the answer to a write.
 pub const PARTS: [(&str, &str); 8] = [
-    ("whole", "around the change of leaders"),
+    ("whole", "during the leader change"),
     ("before", "last write to fault"),
-    ("detect", "fault to noticed"),
-    ("elect", "noticed to elected"),
-    ("synchronise", "elected to synchronised"),
-    ("first_commit", "synchronised to first commit"),
-    ("answer", "first commit to first answer"),
+    ("detect", "fault to detection"),
+    ("elect", "detection to election"),
+    ("synchronise", "election to quorum synced"),
+    ("first_commit", "quorum synced to first commit"),
+    ("answer", "first commit to first response"),
     ("unexplained", "unexplained"),
 ];
 
@@ -276,7 +276,7 @@ impl Reading {
 }
 
 /// Returns the time by which another clock is ahead of ours, if it showed `theirs` between our readings `sent` and `heard`. A
-/// time between these two counts as agreement.
+/// time between these two counts as no clock offset.
 fn ahead(theirs: f64, sent: f64, heard: f64) -> f64 {
     if (sent..=heard).contains(&theirs) { 0.0 } else { theirs - sent.midpoint(heard) }
 }

@@ -17,13 +17,15 @@ pub fn line(number: u32, of: u32, round: &RoundFindings) -> String {
     let led = if round.led { "leader" } else { "follower" };
     let worst = |gaps: &[f64]| ms(gaps.iter().copied().fold(0.0, f64::max));
     let gap = if round.write_gap_open {
-        format!("no write for {} to the end", ms(round.write_gap_ms))
+        format!("write downtime {}, until the round ended", ms(round.write_gap_ms))
     } else {
-        format!("{} without a write", ms(round.write_gap_ms))
+        format!("write downtime {}", ms(round.write_gap_ms))
     };
-    let back = round.back_ms.map_or("not back".into(), |back| format!("back after {}", ms(back)));
+    let back =
+        round.back_ms.map_or("server not recovered".into(), |back| format!("server recovered after {}", ms(back)));
     format!(
-        "round {number:>3}/{of}  {} ({led}): {gap}; survivors' clients at most {}, {}; the others at most {}; {back}",
+        "round {number:>3}/{of}  {} ({led}): {gap}; clients of surviving servers: max {}, {}; clients of the \
+         failed server: max {}; {back}",
         round.server,
         worst(&round.survivor_gap_ms),
         losses(&round.survivors),
@@ -56,13 +58,13 @@ pub fn summary(args: &FailoverArgs, found: &Findings) -> String {
     latencies(&mut text, found);
     text.push('\n');
     troubles(&mut text, "clients of surviving servers", &found.survivors);
-    troubles(&mut text, "clients of the server at fault", &found.displaced);
+    troubles(&mut text, "clients of the failed server", &found.displaced);
     if found.lost_between > 0 {
         let _ = writeln!(text, "between rounds: {} connections lost", count(found.lost_between as f64));
     }
     verification(&mut text, found);
     let late = ms(found.late_ms);
-    let _ = writeln!(text, "loadgen handed operations out at most {late} late; it used {:.2} cores", found.own_cores);
+    let _ = writeln!(text, "loadgen issued operations at most {late} late; it used {:.2} cores", found.own_cores);
     text + &ending(found.status, &found.failures)
 }
 
@@ -75,17 +77,17 @@ fn row(text: &mut String, name: &str, cells: [String; 5]) {
 }
 
 fn gaps(text: &mut String, found: &Findings) {
-    row(text, "", ["figures", "p50", "p90", "p99", "max"].map(str::to_owned));
+    row(text, "", ["samples", "p50", "p90", "p99", "max"].map(str::to_owned));
     if found.write_gap_ms.count > 0 {
-        row(text, "without a write, around the fault", quantiles(&found.write_gap_ms));
+        row(text, "write downtime, around the fault", quantiles(&found.write_gap_ms));
         phases(text, found);
     }
     for (name, q) in [
         ("  before the fault", &found.steady_gap_ms),
-        ("  while the server came back", &found.return_gap_ms),
+        ("  while the server rejoined", &found.return_gap_ms),
         ("a client of a surviving server", &found.survivor_gap_ms),
-        ("a client of the server at fault", &found.displaced_gap_ms),
-        ("the server served again after", &found.back_ms),
+        ("a client of the failed server", &found.displaced_gap_ms),
+        ("server recovery time", &found.back_ms),
     ] {
         if q.count > 0 {
             row(text, name, quantiles(q));
@@ -93,7 +95,7 @@ fn gaps(text: &mut String, found: &Findings) {
     }
 }
 
-/// Appends the phases of the time without a write; `-` stands for a phase that no server reports.
+/// Appends the phases of the write downtime; `-` stands for a phase that no server reports.
 fn phases(text: &mut String, found: &Findings) {
     if found.phases_ms.get("elect").is_none() {
         if found.rounds.iter().any(|round| round.led) {
@@ -113,14 +115,14 @@ fn quantiles(q: &Quantiles) -> [String; 5] {
 }
 
 fn latencies(text: &mut String, found: &Findings) {
-    row(text, "latency from the intended time", ["", "p50", "p90", "p99", "max"].map(str::to_owned));
+    row(text, "latency from the scheduled time", ["", "p50", "p90", "p99", "max"].map(str::to_owned));
     for (name, series) in [
         ("writes before the fault", "steady_writes"),
         ("reads before the fault", "steady_reads"),
-        ("writes around it, surviving servers", "survivor_writes"),
-        ("reads around it, surviving servers", "survivor_reads"),
-        ("writes around it, server at fault", "displaced_writes"),
-        ("reads around it, server at fault", "displaced_reads"),
+        ("writes near fault, surviving servers", "survivor_writes"),
+        ("reads near fault, surviving servers", "survivor_reads"),
+        ("writes near fault, failed server", "displaced_writes"),
+        ("reads near fault, failed server", "displaced_reads"),
     ] {
         if let Some(times) = found.latency_us[series].percentiles() {
             let [p50, p90, p99, max] = times.cells(["p50", "p90", "p99", "max"]);
@@ -128,16 +130,16 @@ fn latencies(text: &mut String, found: &Findings) {
         }
     }
     if found.survivors.with(&found.displaced).unknown_writes > 0 {
-        text.push_str(
-            "(operations that were answered; what was in flight when its connection was lost has no latency)\n",
-        );
+        text.push_str("(operations with a response only; those in flight on a lost connection have no latency)\n");
     }
 }
 
 fn troubles(text: &mut String, whose: &str, t: &Troubles) {
     let [lost, unknown, reads] = [t.connections_lost, t.unknown_writes, t.unanswered_reads].map(|n| count(n as f64));
-    let _ =
-        write!(text, "{whose}: {lost} connections lost, {unknown} writes of unknown outcome, {reads} reads unanswered");
+    let _ = write!(
+        text,
+        "{whose}: {lost} connections lost, {unknown} writes with unknown outcome, {reads} reads without a response"
+    );
     if t.sessions_expired > 0 {
         let _ = write!(text, ", {} sessions expired", count(t.sessions_expired as f64));
     }
@@ -149,14 +151,14 @@ fn troubles(text: &mut String, whose: &str, t: &Troubles) {
 
 fn verification(text: &mut String, found: &Findings) {
     let Some(v) = &found.verification else {
-        text.push_str("nothing was read back\n");
+        text.push_str("writes were not verified\n");
         return;
     };
     let lost = if v.lost == 0 { "none is missing".into() } else { format!("{} ARE MISSING", count(v.lost as f64)) };
     let [writes, unknown, done] = [v.acknowledged, v.unknown, v.unknown_done].map(|n| count(n as f64));
     let _ = write!(text, "{writes} acknowledged writes, read back from each of {} servers: {lost}", v.servers);
     if v.unknown > 0 {
-        let _ = write!(text, "; of {unknown} of unknown outcome {done} are there");
+        let _ = write!(text, "; {done} of {unknown} writes with unknown outcome were applied");
     }
     text.push('\n');
 }

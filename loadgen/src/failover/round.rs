@@ -148,7 +148,7 @@ impl Campaign<'_> {
             }
             self.fleet.pass(self.fleet.now() + GLANCE)?;
         }
-        faults::outcome(under_way).context("the fault")?;
+        faults::outcome(under_way).context("injecting the fault")?;
         record.effective = self.fleet.now();
         let since = record.effective;
         let recovered = |client: &RoamingSession<Worker>| client.handler.has_written_since(since);
@@ -161,10 +161,11 @@ impl Campaign<'_> {
                 let clients = &self.fleet.pool.clients;
                 let lost: Vec<_> = clients.iter().filter(|client| !recovered(client)).collect();
                 let apart = lost.first().filter(|client| !client.is_connected());
-                let why = apart.map_or("connected, and no answer", |client| client.trouble());
+                let why = apart.map_or("connected, but no response", |client| client.trouble());
                 let (n, all, seconds) = (lost.len(), clients.len(), self.args.faults.patience.as_secs());
                 bail!(
-                    "{n} of {all} clients had no write acknowledged within {seconds} s of the fault; the first: {why}"
+                    "{n} of {all} clients had no write acknowledged within {seconds} s of the fault; first client: \
+                     {why}"
                 );
             }
             self.fleet.pass(self.fleet.now() + GLANCE)?;

@@ -55,7 +55,7 @@ impl Verification {
             verification.lost += stored.lost.len() as u64;
             verification.complain(history, server, "acknowledged writes are lost", &stored.lost);
             let done = &stored.done_though_refused;
-            verification.complain(history, server, "writes that were refused are done", done);
+            verification.complain(history, server, "rejected writes were applied", done);
         }
         if let Some((first, stored)) = servers.first() {
             verification.unknown = stored.unknown.len() as u64;
@@ -63,7 +63,7 @@ impl Verification {
             for (server, others) in &servers[1..] {
                 let differ = stored.unknown.iter().zip(&others.unknown).filter(|(a, b)| a != b).count();
                 if differ > 0 {
-                    let breach = format!("{server} and {first} differ in {differ} writes of unknown outcome");
+                    let breach = format!("{server} and {first} differ in {differ} writes with unknown outcome");
                     verification.breaches.push(breach);
                 }
             }
@@ -121,7 +121,7 @@ impl Job for ReadBack<'_> {
                 let (id, fate) = self.writes[tag as usize];
                 self.stored.note(id, fate, self.history.is_found(id, err, body));
             }
-            _ => return Err(format!("{} was answered {}", kind.name(), error_name(err))),
+            _ => return Err(format!("{} returned {}", kind.name(), error_name(err))),
         }
         Ok(())
     }
@@ -270,14 +270,14 @@ mod tests {
         let (history, _) = history();
         let found = Verification::of(&history, &[holding(&history, &[0, 1, 3])]);
         assert_eq!((found.lost, found.breaches.len()), (0, 1), "{found:?}");
-        assert!(found.breaches[0].contains("refused"));
+        assert!(found.breaches[0].contains("rejected"));
     }
 
     #[test]
     fn servers_that_differ_in_an_unknown_write_are_a_breach() {
         let (history, _) = history();
         let found = Verification::of(&history, &[holding(&history, &[0, 2, 3]), holding(&history, &[0, 3])]);
-        assert_eq!(found.breaches, ["s and s differ in 1 writes of unknown outcome"]);
+        assert_eq!(found.breaches, ["s and s differ in 1 writes with unknown outcome"]);
     }
 
     #[test]

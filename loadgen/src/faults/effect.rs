@@ -120,7 +120,10 @@ impl EffectWatch {
         if self.thread.join().unwrap_or(false) {
             return Ok(());
         }
-        bail!("the fault had no effect: {} served and kept up with the ensemble throughout; {ADVICE}", self.target)
+        bail!(
+            "the fault had no effect: {} kept serving and stayed in sync with the ensemble throughout; {ADVICE}",
+            self.target
+        )
     }
 }
 

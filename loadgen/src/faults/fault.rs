@@ -25,9 +25,9 @@ pub enum Kind {
     Kill,
     /// SIGSTOP: the process is paused, and its connections stay open. SIGCONT resumes it.
     Pause,
-    /// SIGTERM: the process may shut down in order.
+    /// SIGTERM: the process can shut down gracefully.
     Stop,
-    /// The effect of the fault command.
+    /// Run the fault command.
     #[value(skip)]
     Command,
 }
@@ -76,7 +76,8 @@ impl Fault {
         Ok(spawn(move || run_to_its_end(&command, patience)))
     }
 
-    /// Undoes the fault. The task ends when the server serves again; it returns the server's process if loadgen started it.
+    /// Undoes the fault. The task ends when the server is serving again; it returns the server's process if loadgen
+    /// started it.
     pub fn undo(mut self, stop: Stop) -> Result<Task<Option<Child>>> {
         if self.args.kind() == Kind::Pause
             && let Some(pid) = self.pid
@@ -87,7 +88,7 @@ impl Fault {
         Ok(spawn(move || self.come_back(&stop)))
     }
 
-    /// Waits until the server serves. Returns its process if loadgen started it.
+    /// Waits until the server is serving. Returns its process if loadgen started it.
     fn come_back(&self, stop: &Stop) -> Result<Option<Child>> {
         let (began, address) = (Instant::now(), self.server.address);
         let is_somebody_there = || process::listening_on(address).is_ok();
@@ -100,10 +101,10 @@ impl Fault {
                 && !status.success()
             {
                 if self.start.is_none() || !is_somebody_there() {
-                    let what = command.as_deref().unwrap_or("its own command line");
+                    let what = command.as_deref().unwrap_or("its original command line");
                     let last = self.start.as_ref().and_then(|start| start.said_since(said));
-                    let last = last.map_or_else(String::new, |last| format!("; it said: {last}"));
-                    bail!("{address} was not started again: {what} ended with {status}{last}");
+                    let last = last.map_or_else(String::new, |last| format!("; last output: {last}"));
+                    bail!("{address} was not restarted: {what} exited with {status}{last}");
                 }
                 // Another process had started the server already, so that ours could not bind the port.
                 child = None;
@@ -118,7 +119,7 @@ impl Fault {
             }
             let limit = if stop.is_set() { self.args.patience.min(HASTE) } else { self.args.patience };
             if began.elapsed() > limit {
-                bail!("{address} did not serve again within {} s", limit.as_secs());
+                bail!("{address} did not resume serving within {} s", limit.as_secs());
             }
             std::thread::sleep(GLANCE);
         }
@@ -150,7 +151,7 @@ fn await_end(pid: u32, patience: Duration) -> Result<()> {
     let deadline = Instant::now() + patience;
     while !process::is_gone(pid) {
         if Instant::now() > deadline {
-            bail!("process {pid} still runs {} s after it was told to end", patience.as_secs());
+            bail!("process {pid} is still running {} s after it was signalled to exit", patience.as_secs());
         }
         std::thread::sleep(GLANCE);
     }
@@ -170,8 +171,8 @@ fn run_to_its_end(command: &str, patience: Duration) -> Result<()> {
     loop {
         match child.try_wait()? {
             Some(status) if status.success() => return Ok(()),
-            Some(status) => bail!("{command:?} ended with {status}"),
-            None if Instant::now() > deadline => bail!("{command:?} still runs after {} s", patience.as_secs()),
+            Some(status) => bail!("{command:?} failed with {status}"),
+            None if Instant::now() > deadline => bail!("{command:?} is still running after {} s", patience.as_secs()),
             None => std::thread::sleep(GLANCE),
         }
     }
@@ -182,16 +183,17 @@ fn run_to_its_end(command: &str, patience: Duration) -> Result<()> {
 /// Flags that describe a fault.
 #[derive(Clone, Debug, Args, Serialize)]
 pub struct FaultArgs {
-    /// Fault of the server.
+    /// Fault to inject into the server.
     #[arg(long, value_enum)]
     #[serde(skip)]
     pub fault: Option<Kind>,
-    /// A command that causes the fault, instead of a signal to a process on this machine.
+    /// Command that injects the fault, instead of a signal to a process on this machine.
     #[arg(long, conflicts_with = "fault", value_name = "COMMAND")]
     pub fault_command: Option<String>,
-    /// A command that starts the server, or undoes the fault command. It may end, or be the server itself; its output is not
-    /// shown. Without it, a process that was killed is started again with its own command line, environment and directory, and
-    /// continues after loadgen has ended; a child of `ringkeeper dev` is left for 15 s to be restarted by that.
+    /// Command that starts the server, or undoes the fault command. It may exit, or run the server in the foreground;
+    /// its output is not shown. Without it, a killed process is restarted with its original command line, environment
+    /// and working directory, and keeps running after loadgen exits. For a child of `ringkeeper dev`, loadgen first
+    /// waits 15 s for `dev` to restart it.
     #[arg(long, value_name = "COMMAND")]
     pub start_command: Option<String>,
     /// Another program (systemd, Kubernetes) restarts the server: loadgen only waits for it.
@@ -200,16 +202,17 @@ pub struct FaultArgs {
     /// Accept a fault command without a visible effect, such as one that only adds latency. Otherwise that is a failure.
     #[arg(long, requires = "fault_command")]
     pub allow_no_effect: bool,
-    /// Server that gets the fault.
+    /// Server to inject the fault into.
     #[arg(long, value_enum, default_value_t = Target::Leader)]
     pub target: Target,
-    /// Minimum time before the server is started again (another program may start it earlier, as `ringkeeper dev` does after a
-    /// second).
+    /// Minimum time before the server is restarted (another program may restart it earlier, as `ringkeeper dev` does
+    /// after a second).
     #[arg(long, default_value = "1s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub downtime: Duration,
-    /// Limit for each step, such as a failover or the start of a server. The run fails if a step takes longer.
-    #[arg(long, default_value = "60s", value_parser = parse_duration, value_name = "TIME")]
+    /// Timeout for each step, such as a failover or the start of a server. The run fails if a step takes longer.
+    #[arg(long = "timeout", alias = "patience", default_value = "60s")]
+    #[arg(value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub patience: Duration,
 }
@@ -220,7 +223,7 @@ pub struct FaultArgs {
 pub enum Target {
     /// The leader.
     Leader,
-    /// One of the others, chosen at random in each round.
+    /// A follower, chosen at random in each round.
     Follower,
 }
 
@@ -263,11 +266,11 @@ impl FaultArgs {
         let (mut pid, mut start) = (None, None);
         // Signals reach only processes on this machine.
         if self.fault_command.is_none() {
-            let elsewhere = "--fault-command and --start-command reach servers elsewhere (see --help)";
+            let elsewhere = "for servers on other machines, use --fault-command and --start-command (see --help)";
             let found = process::listening_on(server.address).map_err(|error| anyhow!("{error:#}; {elsewhere}"))?;
             pid = Some(found);
             if self.kind() != Kind::Pause && self.start_command.is_none() && !self.restarts_itself {
-                start = Some(Start::of(found).map_err(|error| anyhow!("{error:#}; give --start-command"))?);
+                start = Some(Start::of(found).map_err(|error| anyhow!("{error:#}; use --start-command"))?);
             }
         } else if self.fault_command.iter().chain(&self.start_command).any(|command| command.contains("{pid}")) {
             pid = Some(process::listening_on(server.address).context("{pid} needs a server on this machine")?);
@@ -285,22 +288,22 @@ impl FaultArgs {
         if servers.len() < 3 {
             let n = servers.len();
             return Err(format!(
-                "--servers names {n}: an ensemble that survives a fault has three at least; name all of them"
+                "--servers lists {n}: an ensemble needs at least three servers to survive a fault; list all of them"
             ));
         }
         for (at, server) in servers.iter().enumerate() {
             if servers[..at].iter().any(|other| other.address == server.address) {
-                return Err(format!("--servers names {server} twice"));
+                return Err(format!("--servers lists {server} twice"));
             }
         }
         if self.fault_command.is_some() && self.start_command.is_none() && !self.restarts_itself {
             return Err("--fault-command needs a --start-command that undoes it, or --restarts-itself".into());
         }
         if self.fault == Some(Kind::Pause) && (self.start_command.is_some() || self.restarts_itself) {
-            return Err("--fault pause is ended by SIGCONT: there is nothing to start".into());
+            return Err("--fault pause is undone with SIGCONT: there is no server to restart".into());
         }
         if self.downtime >= self.patience {
-            return Err("--downtime must be shorter than --patience".into());
+            return Err("--downtime must be shorter than --timeout".into());
         }
         Ok(())
     }
@@ -311,7 +314,7 @@ pub type Task<T> = JoinHandle<Result<T>>;
 
 /// Waits for the end of a task, and returns its result.
 pub fn outcome<T>(task: Task<T>) -> Result<T> {
-    task.join().unwrap_or_else(|_| Err(anyhow!("a task ended without an outcome")))
+    task.join().unwrap_or_else(|_| Err(anyhow!("a background task exited without a result")))
 }
 
 // Four-letter words. The leader is found with `srvr`, the only one that ZooKeeper allows by default.
@@ -359,13 +362,13 @@ impl Role {
 impl fmt::Display for Role {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Role::Leader => f.write_str("leads"),
-            Role::Follower => f.write_str("follows"),
-            Role::Standalone => f.write_str("stands alone, so there is nothing to fail over to"),
-            Role::NotServing => f.write_str("serves no clients"),
+            Role::Leader => f.write_str("is the leader"),
+            Role::Follower => f.write_str("is a follower"),
+            Role::Standalone => f.write_str("is a standalone server, so there is nothing to fail over to"),
+            Role::NotServing => f.write_str("is not serving clients"),
             Role::Forbidden => f.write_str("does not allow srvr (add it to 4lw.commands.whitelist)"),
-            Role::Silent(why) => write!(f, "does not answer: {why}"),
-            Role::Unclear(what) => write!(f, "answers srvr with {what}"),
+            Role::Silent(why) => write!(f, "does not respond: {why}"),
+            Role::Unclear(what) => write!(f, "responds to srvr with {what}"),
         }
     }
 }
@@ -439,7 +442,7 @@ mod tests {
         use Role::{Follower, Leader, NotServing};
         assert_eq!(leader_of(&servers, &[Follower, Leader, Follower]), Ok(1));
         let two = leader_of(&servers, &[Leader, Leader, Follower]).unwrap_err();
-        assert_eq!(two, "127.0.0.1:1 leads; 127.0.0.1:2 leads; 127.0.0.1:3 follows");
+        assert_eq!(two, "127.0.0.1:1 is the leader; 127.0.0.1:2 is the leader; 127.0.0.1:3 is a follower");
         assert!(leader_of(&servers, &[Leader, NotServing, Follower]).is_err());
         assert!(leader_of(&servers, &[Follower, Follower, Follower]).is_err());
     }

@@ -27,7 +27,7 @@ pub fn tell_who_goes_on(servers: &[Server]) {
     let ours = |pid: &u32| process::parent(*pid) == Some(std::process::id());
     for server in servers {
         if let Some(pid) = process::listening_on(server.address).ok().filter(ours) {
-            eprintln!("loadgen: {server} was started again by loadgen and goes on, as process {pid}");
+            eprintln!("loadgen: restarted {server}; it keeps running as process {pid}");
         }
     }
 }
@@ -141,7 +141,7 @@ impl FaultInjector {
         let mut fault = self.args.aim(&self.servers[target])?;
         let watch = self.args.needs_effect_watch().then(|| Before::take(&self.servers, leader, target).watch());
         let at = self.clock.now();
-        let effective = outcome(fault.set_off()?).context("the fault");
+        let effective = outcome(fault.set_off()?).context("injecting the fault");
         let until = at + nanos(self.args.downtime);
         while self.clock.now() < until && !self.stop.is_set() && effective.is_ok() {
             std::thread::sleep(GLANCE);

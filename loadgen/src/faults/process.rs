@@ -24,14 +24,14 @@ pub fn listening_on(server: SocketAddr) -> Result<u32> {
         inodes.extend(text.lines().filter_map(|line| listener(line, server)));
     }
     if inodes.is_empty() {
-        bail!("nobody listens on {server} in this network namespace");
+        bail!("nothing is listening on {server} in this network namespace");
     }
     for pid in processes()? {
         if sockets(pid).any(|inode| inodes.contains(&inode)) {
             return Ok(pid);
         }
     }
-    bail!("whose process listens on {server} cannot be seen by this user")
+    bail!("the process that listens on {server} is not visible to this user")
 }
 
 /// Returns the inode from a line of `/proc/net/tcp`, if it is a socket that listens on this address or on all.
@@ -86,7 +86,7 @@ pub fn is_gone(pid: u32) -> bool {
 }
 
 pub fn signal(pid: u32, signal: i32) -> Result<()> {
-    let pid = i32::try_from(pid).context("no process has this id")?;
+    let pid = i32::try_from(pid).context("no such process")?;
     // SAFETY: kill takes no pointers.
     if unsafe { libc::kill(pid, signal) } != 0 {
         let cause = std::io::Error::last_os_error();
@@ -124,10 +124,10 @@ pub struct Start {
 impl Start {
     pub fn of(pid: u32) -> Result<Start> {
         let at = |what: &str| format!("/proc/{pid}/{what}");
-        let unseen = || format!("how process {pid} was started cannot be seen");
+        let unseen = || format!("cannot read how process {pid} was started");
         let program = fs::read_link(at("exe")).with_context(unseen)?;
         if program.to_string_lossy().ends_with(" (deleted)") {
-            bail!("the program of process {pid} was replaced since it was started: {}", program.display());
+            bail!("the executable of process {pid} was replaced after it started: {}", program.display());
         }
         let arguments = fs::read(at("cmdline")).with_context(unseen)?;
         let environment = fs::read(at("environ")).with_context(unseen)?;
@@ -216,7 +216,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         drop(listener);
-        assert!(listening_on(address).unwrap_err().to_string().contains("nobody listens"));
+        assert!(listening_on(address).unwrap_err().to_string().contains("nothing is listening"));
         // An address for documentation: no machine has it (RFC 5737).
         let elsewhere = listening_on("192.0.2.1:2181".parse().unwrap()).unwrap_err();
         assert!(elsewhere.to_string().contains("not on this machine"), "{elsewhere}");

@@ -110,7 +110,7 @@ impl Row {
         }
         if let Some(ms) = self.gone_ms {
             let start = if self.load == Load::Expire { "the session timeout" } else { "the close requests" };
-            note(format!("znodes gone {} after {start}", duration(ms * 1e6)));
+            note(format!("znodes deleted {} after {start}", duration(ms * 1e6)));
         }
         if !self.errors.is_empty() {
             note(errors(&self.errors));

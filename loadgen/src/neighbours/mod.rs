@@ -135,7 +135,7 @@ pub struct NeighboursArgs {
     #[arg(short, long, default_value = "2s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     warmup: Duration,
-    /// Session timeout to ask for; the server may grant another.
+    /// Session timeout to request; the server may negotiate a different one.
     #[arg(long, default_value = "30s", value_parser = positive_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     session_timeout: Duration,
@@ -156,7 +156,7 @@ pub struct NeighboursArgs {
     #[command(flatten)]
     #[serde(skip)]
     files: FileArgs,
-    /// No progress, only the summary.
+    /// Print only the summary, without progress.
     #[arg(short, long)]
     #[serde(skip)]
     quiet: bool,

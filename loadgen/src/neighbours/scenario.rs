@@ -194,7 +194,7 @@ impl<'a> Scenario<'a> {
         };
         let failure = if left > 0 {
             let (left, waited) = (count(f64::from(left)), duration((now - from) as f64));
-            Some(format!("{left} ephemeral znodes are still there after {waited} (--timeout)"))
+            Some(format!("{left} ephemeral znodes still exist after {waited} (--timeout)"))
         } else if now + EXPIRY_TOLERANCE < from {
             Some(format!("the sessions expired {} before their timeout", duration((from - now) as f64)))
         } else {

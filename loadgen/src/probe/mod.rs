@@ -92,42 +92,46 @@ pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<Findings> {
 
 const EXAMPLES: &str = "\
 Examples:
-  What a write to the disk under the current directory costs, by each way in which a server's log can do it:
+  Measure a write to the disk of the current directory, with each method that a transaction log can
+  use:
       loadgen probe
 
-  The disk that a server logs to, and the round trip to each server of an ensemble:
+  Measure a server's transaction log disk, and the round-trip time to each server of an ensemble:
       loadgen probe --dir /var/lib/zookeeper -s zk1,zk2,zk3
 
-  In a file, for reports; exit status 4 if the disk is not good enough:
+  Save the results for a report; exit status 4 if the disk is too slow:
       loadgen probe --dir /var/lib/zookeeper --json probe.json --fail-if 'buffered.p99 > 10ms'
 
-What is measured: the time of one write of 4 KiB that has reached the disk when it ends, into space that was written before,
-one write after the other. The ways take turns, so that a machine that drifts hurts all alike:
-  uring-dsync      O_DIRECT|O_DSYNC through io_uring: one operation (Ringkeeper's log.driver=uring-dsync)
-  uring-fdatasync  O_DIRECT through io_uring, then a sync through io_uring (log.driver=uring-fdatasync)
-  pwrite-fdatasync O_DIRECT, then a sync, by system calls (log.driver=thread)
-  pwrite-dsync     O_DIRECT|O_DSYNC by one system call
-  buffered         a write to the page cache, then a sync, as ZooKeeper does it
-A server that promises durability cannot answer a write of one lone client sooner than its disk and the way to it allow.
-A round trip over loopback is that of two threads that wait in the kernel. The trip to a server is that of a session's
-ping, which is answered without being ordered or logged.
+The disk test measures the latency of a durable write of 4 KiB into previously written space, with
+one write in flight. The write methods are interleaved, so that drift in the machine's performance
+affects them equally:
+  uring-dsync      O_DIRECT|O_DSYNC in one io_uring operation (log.driver=uring-dsync)
+  uring-fdatasync  O_DIRECT write, then fdatasync, both through io_uring (log.driver=uring-fdatasync)
+  pwrite-fdatasync O_DIRECT write, then fdatasync, as system calls (log.driver=thread)
+  pwrite-dsync     O_DIRECT|O_DSYNC in one system call
+  buffered         a write to the page cache, then an fsync, as ZooKeeper does
 
-Figures for --fail-if: each of the ways above, loopback, wake (on another core), timer (how late a sleeper is) and server (the
-farthest one), with .mean, .p50, .p90, .p99, .p99.9, .p99.99 or .max.";
+The disk and network latencies are a lower bound for the latency of a single client's durable write.
+The loopback round trip is measured between two threads that block in the kernel. The round trip to
+a server is a session ping, which the server responds to without ordering or logging it.
 
-/// Measures the limits of the machine: synchronous writes, round trips, wake-ups
+Metrics for --fail-if: each write method above, loopback, wake (on another core), timer (how late a
+sleeping thread wakes up) and server (the slowest round trip), with .mean, .p50, .p90, .p99, .p99.9,
+.p99.99 or .max.";
+
+/// Measures the machine's baseline latencies: durable disk writes, round trips, thread wake-ups
 ///
-/// A measured latency says little without its floor. This command needs no server.
+/// These are lower bounds for the latencies of a server on this machine. This command needs no server.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen probe --help` for examples.")]
 pub struct ProbeArgs {
-    /// Directory on the file system to measure. A file of 16 MiB is made there and removed again.
+    /// Directory on the file system to measure. A temporary file of 16 MiB is created there.
     #[arg(long, default_value = ".", value_name = "DIR")]
     pub dir: PathBuf,
-    /// Servers to which the round trip is measured, HOST or HOST:PORT.
+    /// Servers to measure the round-trip time to, as HOST or HOST:PORT.
     #[arg(short, long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     pub servers: Vec<String>,
-    /// Synchronous writes by each way.
+    /// Number of synchronous writes per write method.
     #[arg(short = 'n', long, default_value = "2000", value_parser = writes, value_name = "N")]
     pub writes: u32,
     #[command(flatten)]
@@ -167,11 +171,11 @@ impl Figures for Findings {
 // Summary for people.
 
 fn summary(dir: &Path, found: &Findings) -> String {
-    let mut text = format!("What this machine allows, {}\n\n{}\n", dir.display(), machine(&found.machine));
+    let mut text = format!("Baseline latencies of this machine, {}\n\n{}\n", dir.display(), machine(&found.machine));
     let header = ["p50", "p90", "p99", "p99.9", "max"].map(|name| format!("{name:>11}")).concat();
-    let _ = writeln!(text, "{:<28}{header}", format!("a durable write of {} bytes", found.disk.block_bytes));
+    let _ = writeln!(text, "{:<28}{header}", format!("durable write of {} bytes", found.disk.block_bytes));
     for way in &found.disk.ways {
-        let missing = way.unavailable.as_deref().map(|why| format!("  not here: {why}"));
+        let missing = way.unavailable.as_deref().map(|why| format!("  not available: {why}"));
         row(&mut text, &format!("  {}", way.way), Some(&way.latency_us), missing.as_deref());
     }
     text.push_str("round trips\n");
@@ -179,15 +183,15 @@ fn summary(dir: &Path, found: &Findings) -> String {
     for server in &found.servers {
         row(&mut text, &format!("  {} (ping)", server.server), Some(&server.trip.latency_us), None);
     }
-    text.push_str("waking a thread\n");
-    row(&mut text, "  on another core", found.wake.other_core_us.as_ref(), Some("  there is one core"));
+    text.push_str("thread wake-up\n");
+    row(&mut text, "  on another core", found.wake.other_core_us.as_ref(), Some("  only one core"));
     row(&mut text, "  on the same core", found.wake.same_core_us.as_ref(), None);
-    row(&mut text, "  by a timer, lateness", found.wake.timer_us.as_ref(), None);
+    row(&mut text, "  timer delay", found.wake.timer_us.as_ref(), None);
     for failure in &found.failures {
         let _ = writeln!(text, "FAILED: {failure}");
     }
     if found.status == Status::Interrupted {
-        text.push_str("Interrupted: these are the figures up to then.\n");
+        text.push_str("Interrupted: results are partial.\n");
     }
     text
 }
@@ -207,20 +211,20 @@ fn machine(machine: &Machine) -> String {
         facts.push("a virtual machine".into());
     }
     let governor = machine.frequency_governor.as_ref();
-    facts.extend(governor.map(|governor| format!("frequency governed by {governor}")));
+    facts.extend(governor.map(|governor| format!("CPU frequency governor {governor}")));
     let source = machine.clock_source.as_ref();
-    facts.extend(source.map(|source| format!("clock {source}, {:.0} ns to read", machine.clock_read_ns)));
+    facts.extend(source.map(|source| format!("clock source {source}, {:.0} ns per read", machine.clock_read_ns)));
     let mut text = facts.join(", ") + "\n";
     if let Some(mount) = &machine.mount {
         let _ =
             writeln!(text, "{} on {} ({}), mounted at {}", mount.file_system, mount.source, mount.options, mount.point);
         if mount.file_system == "tmpfs" || mount.file_system == "ramfs" {
-            text.push_str("This is memory and no disk: what follows says nothing about durable writes.\n");
+            text.push_str("This file system is in memory: the results below say nothing about durable writes.\n");
         }
     }
     if let Some(disk) = &machine.disk {
-        let cache = disk.write_cache.as_deref().unwrap_or("not told");
-        let turning = if disk.rotational == Some(true) { ", turning" } else { "" };
+        let cache = disk.write_cache.as_deref().unwrap_or("unknown");
+        let turning = if disk.rotational == Some(true) { ", rotational" } else { "" };
         let scheduler = disk.scheduler.as_ref().map(|name| format!(", scheduler {name}")).unwrap_or_default();
         let _ = writeln!(text, "disk {}: write cache {cache}{turning}{scheduler}", disk.name);
     }

@@ -169,7 +169,7 @@ pub fn to_server(address: SocketAddr, trips: u32, stop: &Stop) -> Result<Trip> {
         frame(&mut stream, &mut answer)?;
         match ReplyHeader::decode(&answer) {
             Ok((header, _)) if header.xid == ReplyHeader::PING => Ok(()),
-            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the answer to a ping is none")),
+            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "invalid response to a ping")),
         }
     })?;
     let mut goodbye = Vec::new();
@@ -191,10 +191,10 @@ fn greet(stream: &mut TcpStream) -> Result<()> {
     let (mut bytes, mut answer) = (Vec::new(), Vec::new());
     append_connect_request(&mut bytes, &request);
     stream.write_all(&bytes)?;
-    frame(stream, &mut answer).context("it gave no session")?;
+    frame(stream, &mut answer).context("the server did not establish a session")?;
     match ConnectResponse::decode(&answer) {
         Ok(response) if response.timeout_ms > 0 => Ok(()),
-        _ => bail!("it gave no session"),
+        _ => bail!("the server did not establish a session"),
     }
 }
 
@@ -205,7 +205,7 @@ fn frame(stream: &mut TcpStream, body: &mut Vec<u8>) -> io::Result<()> {
     if length > LONGEST {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("a frame of {length} bytes: this is no server"),
+            format!("invalid frame of {length} bytes: this is not a ZooKeeper-compatible server"),
         ));
     }
     body.resize(length, 0);

@@ -4,6 +4,7 @@ use super::subject::{Better, Document, Figure, Spread, Unit, malformed};
 use super::throughput::CurvePosition;
 use crate::failover::{Phases, phases_of};
 use crate::results::Percentiles;
+use crate::verify::with_display_names;
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -87,7 +88,7 @@ pub struct Gaps {
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct RoundCourse {
-    /// Time without a write in nanoseconds, by which rounds are sorted.
+    /// Write downtime in nanoseconds, by which rounds are sorted.
     pub gap: f64,
     /// Time from the fault until the server was started again, in nanoseconds.
     pub undone: f64,
@@ -110,7 +111,7 @@ pub fn extract(file: &Path, document: &Document) -> Result<Extract> {
     };
     let extract = extracted.with_context(|| malformed(file, command))?;
     if extract.measurements.iter().all(|measurement| measurement.figures.is_empty()) {
-        bail!("{}: `loadgen {command}` wrote no figure that could be shown", file.display());
+        bail!("{}: the output of `loadgen {command}` has no results to show", file.display());
     }
     Ok(extract)
 }
@@ -141,8 +142,8 @@ impl Extract {
 fn remarks(result: &Map<String, Value>) -> Vec<String> {
     let status = result.get("status").and_then(Value::as_str).filter(|status| *status != "complete");
     let failures = result.get("failures").and_then(Value::as_array).into_iter().flatten();
-    let failures = failures.filter_map(Value::as_str).map(str::to_owned);
-    status.map(|status| format!("ended as {status}")).into_iter().chain(failures).collect()
+    let failures = failures.filter_map(Value::as_str).map(with_display_names);
+    status.map(|status| format!("status: {status}")).into_iter().chain(failures).collect()
 }
 
 // `run` and `fill`: a load and its results.
@@ -285,7 +286,7 @@ impl Load {
             figures.extend(fsync.p99_us.map(|us| Figure::new("fsync p99", Time, Neither, us * US)));
         }
         if let Some(per_node) = self.fill.as_ref().and_then(|fill| fill.rss_bytes_per_node) {
-            figures.push(Figure::new("memory per node", Bytes, Less, per_node).headline());
+            figures.push(Figure::new("memory per znode", Bytes, Less, per_node).headline());
         }
         figures
     }
@@ -294,9 +295,8 @@ impl Load {
         let mut remarks = remarks(result);
         remarks.extend(self.warnings.iter().cloned());
         let counted = |n: u64, what: &str| (n > 0).then(|| format!("{} {what}", Unit::Count.exact(n as f64)));
-        remarks
-            .extend(counted(self.unsent, "operations of the schedule were never sent: read latencies as lower bounds"));
-        remarks.extend(counted(self.unanswered, "operations were sent and never answered"));
+        remarks.extend(counted(self.unsent, "scheduled operations were never sent: the latencies are lower bounds"));
+        remarks.extend(counted(self.unanswered, "operations were sent but received no response"));
         remarks.extend(self.all.errors.iter().filter_map(|(kind, n)| counted(*n, &format!("x {kind}"))));
         remarks
     }
@@ -403,22 +403,22 @@ pub fn of_failover(result: &Value) -> Result<Measurement, serde_json::Error> {
     let gaps: Vec<Gaps> = [
         ("any client", each(|round| Some(round.write_gap_ms))),
         ("a client of a surviving server", all(|round| &round.survivor_gap_ms)),
-        ("a client of the server at fault", all(|round| &round.displaced_gap_ms)),
+        ("a client of the failed server", all(|round| &round.displaced_gap_ms)),
     ]
     .into_iter()
     .map(|(name, ms)| Gaps { name, lengths: ms.into_iter().map(|ms| ms * MS).collect() })
     .collect();
     let mut figures: Vec<Figure> = gaps
         .iter()
-        .zip(["write downtime", "gap of a survivor's client", "gap of a client of the server at fault"])
+        .zip(["write downtime", "downtime of a surviving server's client", "downtime of the failed server's client"])
         .map(|(gaps, name)| times(name, gaps.lengths.clone()).headline())
         .collect();
     let longest = Spread::of(gaps[0].lengths.iter().copied());
     figures.extend(longest.map(|gaps| Figure::new("write downtime max", Unit::Time, Better::Less, gaps.max)));
     let plain = |name, ms: Vec<f64>| times(name, ms.into_iter().map(|ms| ms * MS).collect());
-    figures.push(plain("gap before the fault", each(|round| Some(round.steady_gap_ms))));
-    figures.push(plain("gap at the server's return", each(|round| round.return_gap_ms)));
-    figures.push(plain("server back after", each(|round| round.back_ms)));
+    figures.push(plain("write gap before the fault", each(|round| Some(round.steady_gap_ms))));
+    figures.push(plain("write gap while the server rejoined", each(|round| round.return_gap_ms)));
+    figures.push(plain("server recovery time", each(|round| round.back_ms)));
     figures.retain(|figure| !figure.values.is_empty());
     figures.extend(found.counts());
     Ok(Measurement {
@@ -441,8 +441,8 @@ impl Failover {
         let mut figures = vec![
             Figure::new("rounds", Unit::Count, Better::Neither, self.rounds.len() as f64),
             count("connections lost at surviving servers", self.survivors.connections_lost),
-            count("connections lost at the server at fault", self.displaced.connections_lost),
-            count("writes of unknown outcome", self.survivors.unknown_writes + self.displaced.unknown_writes),
+            count("connections lost at the failed server", self.displaced.connections_lost),
+            count("writes with unknown outcome", self.survivors.unknown_writes + self.displaced.unknown_writes),
         ];
         figures.extend(self.verification.iter().map(|v| count("acknowledged writes missing", v.lost)));
         figures
@@ -586,7 +586,7 @@ fn unit_of(path: &str) -> (String, Unit, f64) {
 }
 
 fn words(name: &str) -> String {
-    name.replace('_', " ")
+    with_display_names(name).replace('_', " ")
 }
 
 #[cfg(test)]
@@ -611,7 +611,7 @@ mod tests {
         assert!(told.contains(&("fdatasync writes", Unit::Plain, 7.0)), "{told:?}");
         assert!(!told.iter().any(|(name, ..)| name.contains("rate")), "a course is no figure: {told:?}");
         assert_eq!((found.curves[0].name.as_str(), found.course.len()), ("sync", 2));
-        assert_eq!(found.remarks, ["ended as failed", "no disk"]);
+        assert_eq!(found.remarks, ["status: failed", "no disk"]);
     }
 
     #[test]

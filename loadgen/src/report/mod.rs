@@ -80,7 +80,7 @@ fn write_page(file: &Path, page: &str) -> Result<()> {
 }
 
 fn write_pictures<'p>(directory: &Path, pictures: impl Iterator<Item = &'p Picture>) -> Result<()> {
-    fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     for picture in pictures {
         let file = directory.join(format!("{}.svg", picture.name));
         fs::write(&file, picture.standalone()).with_context(|| format!("cannot write {}", file.display()))?;
@@ -93,32 +93,33 @@ fn write_pictures<'p>(directory: &Path, pictures: impl Iterator<Item = &'p Pictu
 
 const EXAMPLES: &str = "\
 Examples:
-  One page of one measurement:
+  A report of one measurement:
       loadgen run -s 127.0.0.1:2181 --json run.json && loadgen report run.json --html run.html
 
-  Two systems under the same loads, three repetitions each; labels come from the names of the
-  files (ringkeeper-writes-1.json, zookeeper-writes-1.json):
+  Two systems under the same loads, with three repetitions each; labels come from the file names
+  (ringkeeper-writes-1.json, zookeeper-writes-1.json):
       loadgen report results/*.json --html comparison.html --title 'Ringkeeper vs. ZooKeeper'
 
-  The same where the names do not tell:
+  The same with explicit labels:
       loadgen report --label before=a.json,b.json --label after=c.json,d.json --html change.html
 
-  Pictures alone; each follows the reader's light or dark mode:
-      loadgen report failover-*.json --svg-dir pictures
+  Charts only; each follows the reader's light or dark mode:
+      loadgen report failover-*.json --svg-dir charts
 
-What is read: the JSON files that loadgen writes, of every command. Measurements of the same command
-with the same workload (connections, depth, operations, value size, rate, kind of fault) are shown
-side by side, one row and one colour for each label. Several files of one label are its repetitions:
-their median is shown, and their range. Runs that differ only in their rate or their connections, and
-the steps of --until-saturated, also become a throughput/latency curve.
+Input: the JSON files of any loadgen command. Measurements of the same command with the same
+workload (connections, depth, operations, value size, rate, fault type) are shown side by side, with
+one row and one colour per label. Several files with the same label are repetitions: their median
+and range are shown. Runs that differ only in their rate or their connections, and the steps
+of --until-saturated, also become a throughput/latency curve.
 
-A difference counts if it passes the t-test of `loadgen compare --help`. With eight rounds or more on
-both sides it also counts if ranks differ by three standard deviations. With one measurement on a
-side the difference is shown, but not judged.";
+A difference is significant if it passes the t-test described in `loadgen compare --help`. With
+eight or more rounds on both sides, it is also significant if the ranks differ by three standard
+deviations. With only one measurement on a side, the difference is shown but its significance is not
+tested.";
 
-/// Draws results: makes an HTML page and SVG pictures from the JSON files of other commands
+/// Creates an HTML report and SVG charts from the JSON files of other commands
 ///
-/// The page is a single file without scripts; a browser in dark mode shows it dark.
+/// The page is a single file without scripts; it follows the browser's light or dark mode.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen report --help` for examples.")]
 pub struct ReportArgs {
@@ -131,7 +132,7 @@ pub struct ReportArgs {
     /// Write the page to this file; `-` is standard output. [default: report.html, unless there is --svg-dir]
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
-    /// Write the pictures to this directory, too, one file each.
+    /// Write the charts to this directory, one SVG file each.
     #[arg(long, value_name = "DIR")]
     pub svg_dir: Option<PathBuf>,
     /// Title of the page.
@@ -149,7 +150,7 @@ impl FromStr for Labelled {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Labelled, String> {
-        let (name, files) = text.split_once('=').ok_or("write NAME=FILE, or NAME=FILE,FILE,...")?;
+        let (name, files) = text.split_once('=').ok_or("expected NAME=FILE or NAME=FILE,FILE,...")?;
         let files: Vec<PathBuf> = files.split(',').filter(|file| !file.is_empty()).map(PathBuf::from).collect();
         match (name.trim(), files.is_empty()) {
             ("", _) => Err("the name before '=' is empty".into()),

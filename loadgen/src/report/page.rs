@@ -180,12 +180,12 @@ fn circumstances(html: &mut String, sources: &[Source]) {
         }
     }
     html.push_str("<section>\n<h2>How it was measured</h2>\n<h3>Machine that loadgen ran on</h3>\n");
-    let (all, machines) = (sources.iter().collect::<Vec<_>>(), "Machines in which the measurements differ");
+    let (all, machines) = (sources.iter().collect::<Vec<_>>(), "Differences between the machines");
     contrast(html, &table::contrast(&all, |source| &source.document.environment, machines));
     for command in commands {
         let of_command: Vec<&Source> = sources.iter().filter(|source| source.document.command == command).collect();
         let _ = writeln!(html, "<h3>Settings of {}</h3>", escape(command));
-        let settings = "Settings in which the measurements differ";
+        let settings = "Differences between the settings";
         contrast(html, &table::contrast(&of_command, |source| &source.document.settings, settings));
     }
     html.push_str("</section>\n");

@@ -112,8 +112,8 @@ impl Grid {
         let axis = Axis::from_zero("", figure.unit, spreads.iter().flatten().map(|spread| spread.max));
         let (from, length) = (left + self.label, self.width - self.label - NUMBER);
         let direction = match figure.better {
-            Better::More => " (more is better)",
-            Better::Less => " (less is better)",
+            Better::More => " (higher is better)",
+            Better::Less => " (lower is better)",
             Better::Neither => "",
         };
         sheet.canvas.text("", (from, top + 14.0), Anchor::Start, &format!("{}{direction}", figure.name));
@@ -321,7 +321,7 @@ fn curves_picture(lines: &[Line<'_>], title: &str, section: &Section, name: Stri
     legend.dedup();
     sheet.legend(&legend);
     let times = lines.iter().flat_map(|line| &line.curve.points).map(|point| point.1);
-    let x = Axis::nines("share of operations that took no longer", most);
+    let x = Axis::nines("fraction of operations at or below this latency", most);
     let panel = sheet.panel(300.0, x, Axis::log("latency", Unit::Time, times));
     for line in lines {
         // The last point is the maximum. Its place on the axis follows from the number of values.
@@ -353,7 +353,7 @@ fn describe_curves(lines: &[Line<'_>]) -> String {
     let told = main.map(|line| {
         let at = |wanted: f64| line.curve.points.iter().find(|(q, _)| *q >= wanted - 1e-9).map_or(0.0, |point| point.1);
         let [p50, p99, max] = [0.5, 0.99, 1.0].map(|q| Unit::Time.exact(at(q)));
-        format!("{}: half within {p50}, 99 % within {p99}, the slowest {max}.", line.label)
+        format!("{}: p50 {p50}, p99 {p99}, max {max}.", line.label)
     });
     sentences(told)
 }
@@ -386,12 +386,14 @@ fn gaps_picture(section: &Section, whose: &str, name: String) -> Option<Picture>
         .collect();
     let all = || lines.iter().flat_map(|(_, lengths)| lengths.iter().copied());
     all().next()?;
-    let mut sheet = Sheet::new(&format!("Time without a write acknowledged to {whose}"), &section.title);
-    let entry =
-        |(system, lengths): &(&System, Vec<f64>)| (system.style, format!("{} ({} gaps)", system.label, lengths.len()));
+    let mut sheet = Sheet::new(&format!("Write downtime seen by {whose}"), &section.title);
+    let entry = |(system, lengths): &(&System, Vec<f64>)| {
+        (system.style, format!("{} ({} samples)", system.label, lengths.len()))
+    };
     sheet.legend(&lines.iter().map(entry).collect::<Vec<_>>());
-    let x = Axis::log("time without an acknowledged write, around the fault", Unit::Time, all());
-    let panel = sheet.panel(230.0, x, Axis::from_zero("share of gaps that were no longer", Unit::Share, [1.0]));
+    let x = Axis::log("write downtime around the fault", Unit::Time, all());
+    let panel =
+        sheet.panel(230.0, x, Axis::from_zero("fraction of samples at or below this downtime", Unit::Share, [1.0]));
     for (system, lengths) in &lines {
         let share = |n: usize| n as f64 / lengths.len() as f64;
         let step = |(at, ns): (usize, &f64)| [(*ns, share(at)), (*ns, share(at + 1))];
@@ -407,7 +409,7 @@ fn gaps_picture(section: &Section, whose: &str, name: String) -> Option<Picture>
     let told = lines.iter().filter_map(|(system, lengths)| {
         let [median, longest] =
             [lengths.get((lengths.len() - 1) / 2)?, lengths.last()?].map(|ns| Unit::Time.exact(*ns));
-        Some(format!("{}: half within {median}, the longest {longest}.", system.label))
+        Some(format!("{}: median {median}, max {longest}.", system.label))
     });
     Some(sheet.finish(name, sentences(told)))
 }
@@ -433,7 +435,7 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Picture> {
     // The scale is limited: delayed writes are acknowledged in a burst that would flatten the rest of the curve.
     let rates: Vec<f64> = points().map(|point| point.1).filter(|rate| *rate > 0.0).collect();
     let most = Spread::of(rates).map_or(1.0, |spread| spread.max.min(spread.median * 3.0));
-    let y = Axis::from_zero("writes per second (bursts are cut off)", Unit::Rate, [most]);
+    let y = Axis::from_zero("writes per second (bursts are clipped)", Unit::Rate, [most]);
     let panel = sheet.panel(240.0, x, y);
     for (system, rounds) in &lines {
         let middle = rounds[(rounds.len() - 1) / 2];
@@ -445,7 +447,7 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Picture> {
     events(&mut sheet.canvas, &panel, &lines);
     let told = lines.iter().map(|(system, rounds)| {
         let gap = rounds[(rounds.len() - 1) / 2].gap;
-        format!("{}: no write was acknowledged for {} in the round in the middle.", system.label, Unit::Time.exact(gap))
+        format!("{}: write downtime of {} in the median round.", system.label, Unit::Time.exact(gap))
     });
     Some(sheet.finish(name, sentences(told)))
 }
@@ -455,9 +457,9 @@ fn events(canvas: &mut Canvas, panel: &Panel, lines: &[(&System, Vec<&RoundCours
     panel.event(canvas, 0.0, Anchor::Start, "fault");
     if let [(_, rounds)] = lines {
         let middle = rounds[(rounds.len() - 1) / 2];
-        panel.event(canvas, middle.undone, Anchor::End, "undone");
+        panel.event(canvas, middle.undone, Anchor::End, "fault undone");
         if let Some(returned) = middle.returned {
-            panel.event(canvas, returned, Anchor::Start, "back");
+            panel.event(canvas, returned, Anchor::Start, "recovered");
         }
     }
 }

@@ -31,7 +31,7 @@ pub fn title(command: &str, settings: &Map<String, Value>) -> String {
     match command {
         "run" => load(&number, &text),
         "failover" => fault(&number, &text),
-        "fill" => format!("fill {} nodes of {} bytes", counted(number("count")), counted(number("value_size"))),
+        "fill" => format!("fill {} znodes of {} bytes", counted(number("count")), counted(number("value_size"))),
         "sessions" => format!("{} sessions", counted(number("sessions"))),
         "watch" => format!("{} watchers", counted(number("watchers"))),
         other => other.to_owned(),
@@ -42,7 +42,7 @@ fn load<'s>(number: &impl Fn(&str) -> Option<f64>, text: &impl Fn(&str) -> Optio
     let mut words = String::new();
     if let Some(depth) = number("depth") {
         let connections = number("connections").map_or_else(|| "N".into(), |n| counted(Some(n)));
-        let _ = write!(words, "{connections} × {} deep", counted(Some(depth)));
+        let _ = write!(words, "{connections} × depth {}", counted(Some(depth)));
     }
     if let Some(mix) = text("mix") {
         let _ = write!(words, ", {}", mix.strip_suffix("=100").unwrap_or(mix));
@@ -115,15 +115,15 @@ pub struct Document {
 pub fn read(path: &Path) -> Result<Document> {
     let (file, cannot) = (path.display(), || format!("cannot read {}", path.display()));
     let size = std::fs::metadata(path).with_context(cannot)?.len();
-    ensure!(size <= LARGEST, "{file} has {size} bytes: that is no result of loadgen");
+    ensure!(size <= LARGEST, "{file} has {size} bytes: too large for a loadgen result");
     let bytes = std::fs::read(path).with_context(cannot)?;
     let value: Value = serde_json::from_slice(&bytes)
-        .with_context(|| format!("{file} is no JSON: expected a file that loadgen wrote with --json"))?;
-    let schema = value.get("schema").with_context(|| {
-        format!("{file} was not written by loadgen's --json: its outermost value has no \"schema\"")
-    })?;
+        .with_context(|| format!("{file} is not JSON: expected a file that loadgen wrote with --json"))?;
+    let schema = value
+        .get("schema")
+        .with_context(|| format!("{file} was not written by loadgen's --json: it has no top-level \"schema\""))?;
     let other = format!("this loadgen reads schema {SCHEMA}: use the version that wrote it");
-    ensure!(schema.as_u64() == Some(SCHEMA), "{file} is of schema {schema}; {other}");
+    ensure!(schema.as_u64() == Some(SCHEMA), "{file} has schema {schema}; {other}");
     let command = value.get("command").and_then(Value::as_str).unwrap_or("?").to_owned();
     let mut document: Document = serde_json::from_value(value).with_context(|| malformed(path, &command))?;
     // The disk of loadgen's working directory says nothing about the servers.
@@ -135,7 +135,7 @@ pub fn read(path: &Path) -> Result<Document> {
 
 /// Returns the error for a document with missing or malformed fields.
 pub fn malformed(path: &Path, command: &str) -> String {
-    format!("{}: not as `loadgen {command}` writes it", path.display())
+    format!("{}: not in the format that `loadgen {command}` writes", path.display())
 }
 
 // Figures: name, unit and values of a measured quantity, and their spread over repetitions.
@@ -276,7 +276,7 @@ mod tests {
     fn workloads_are_named_by_what_is_asked_of_the_servers() {
         let run =
             json!({"connections": 64, "depth": 4, "mix": "set=100", "value_size": 4096, "rate": 5000.0, "seed": 3});
-        assert_eq!(title("run", &settings(run)), "64 × 4 deep, set, 4,096 bytes, open loop of 5,000/s offered");
+        assert_eq!(title("run", &settings(run)), "64 × depth 4, set, 4,096 bytes, open loop of 5,000/s offered");
         let failover = json!({"fault": "pause", "target": "leader", "write_rate": 600.0, "read_rate": 300.0, "session_timeout": 6.0});
         assert_eq!(
             title("failover", &settings(failover)),

@@ -69,8 +69,12 @@ fn part_of_summary(section: &Section, figures: &[&Figure], is_first: bool) -> Ta
         row
     };
     Table {
-        caption: if is_first { "Medians with their range; maxima and losses of the worst repetition" } else { "" }
-            .into(),
+        caption: if is_first {
+            "Medians with their range; maxima and losses are from the worst repetition"
+        } else {
+            ""
+        }
+        .into(),
         head,
         rows: section.systems.iter().map(row).collect(),
     }
@@ -109,7 +113,7 @@ pub fn kinds(section: &Section) -> Table {
             rows.push(row);
         }
     }
-    Table { caption: "By kind of operation, of the repetition in the middle".into(), head, rows }
+    Table { caption: "By operation type, from the median repetition".into(), head, rows }
 }
 
 /// Returns the phases of the failovers, over all rounds of all repetitions of each system.
@@ -124,7 +128,7 @@ pub fn phases(section: &Section) -> Table {
             rows.push([system.label.clone(), (*name).to_owned()].into_iter().chain(cells).collect());
         }
     }
-    let head = ["", "part", "p50", "p90", "max"].map(str::to_owned).into();
+    let head = ["", "phase", "p50", "p90", "max"].map(str::to_owned).into();
     Table { caption: "Phases of the write downtime, as the new leader reports them".into(), head, rows }
 }
 
@@ -181,13 +185,13 @@ fn comparison(system: &System, base: &System, figures: &[&Figure]) -> Option<Str
     // Rounds count as repetitions, even in one file.
     let single = |system: &System| figures.iter().any(|figure| system.values(&figure.name).len() == 1);
     let caution = if single(system) || single(base) {
-        " With one measurement on a side, how much of this is chance is not known."
+        " With only one measurement on a side, the significance of the differences is unknown."
     } else {
         ""
     };
     let clauses: Vec<(&str, String)> = figures.iter().filter_map(|figure| clause(system, base, figure)).collect();
     let mut said = String::new();
-    for judgement in ["Better", "Worse", "Different", "Not judged", "Within the noise", "The same"] {
+    for judgement in ["Better", "Worse", "Different", "Significance unknown", "Within the noise", "Equal"] {
         let of_it: Vec<&str> = clauses.iter().filter(|(j, _)| *j == judgement).map(|(_, text)| text.as_str()).collect();
         if !of_it.is_empty() {
             let _ = write!(said, " {judgement}: {}.", of_it.join("; "));
@@ -202,21 +206,21 @@ fn clause(system: &System, base: &System, figure: &Figure) -> Option<(&'static s
     let (a, b) = (Spread::of(own.iter().copied())?, Spread::of(other.iter().copied())?);
     let [ours, theirs] = [a, b].map(|spread| figure.unit.exact(spread.median));
     let judgement = match verdict(&own, &other, figure.volatility()) {
-        Verdict::Same => return Some(("The same", format!("{} ({ours} against {theirs})", figure.name))),
+        Verdict::Same => return Some(("Equal", format!("{} ({ours} vs. {theirs})", figure.name))),
         // With so much noise, a ratio would look like a finding.
         Verdict::Noise if a.median.max(b.median) >= 2.0 * a.median.min(b.median) => {
-            let said = format!("{} ({ours} against {theirs}; repetitions differ as much)", figure.name);
+            let said = format!("{} ({ours} vs. {theirs}; repetitions differ as much)", figure.name);
             return Some(("Within the noise", said));
         }
         Verdict::Noise => "Within the noise",
-        Verdict::Unjudged => "Not judged",
+        Verdict::Unjudged => "Significance unknown",
         Verdict::Clear => match (figure.better, a.median > b.median) {
             (Better::More, true) | (Better::Less, false) => "Better",
             (Better::More, false) | (Better::Less, true) => "Worse",
             (Better::Neither, _) => "Different",
         },
     };
-    Some((judgement, format!("{} {} ({ours} against {theirs})", figure.name, ratio(&a, &b, figure))))
+    Some((judgement, format!("{} {} ({ours} vs. {theirs})", figure.name, ratio(&a, &b, figure))))
 }
 
 /// Formats the ratio of two medians.
@@ -344,11 +348,11 @@ mod tests {
     fn differences_are_told_with_direction_and_size() {
         assert_eq!(
             said(&[1_000.0, 1_010.0, 990.0], &[3_100.0, 3_000.0, 2_900.0]),
-            "new vs. base. Better: throughput 3.0 times as much (3,000/s against 1,000/s); \
-             p99 3.0 times shorter (333 ms against 1.00 s)."
+            "new vs. base. Better: throughput 3.0 times as much (3,000/s vs. 1,000/s); \
+             p99 3.0 times shorter (333 ms vs. 1.00 s)."
         );
         let worse = said(&[1_000.0, 1_005.0, 1_010.0], &[800.0, 803.0, 806.0]);
-        assert!(worse.contains("Worse: throughput 20 % less (803/s against 1,005/s); p99 25 % longer"), "{worse}");
+        assert!(worse.contains("Worse: throughput 20 % less (803/s vs. 1,005/s); p99 25 % longer"), "{worse}");
     }
 
     #[test]
@@ -357,10 +361,10 @@ mod tests {
         let by_chance = said(&[1_000.0, 1_020.0, 1_050.0], &[1_060.0, 1_100.0, 1_120.0]);
         assert!(!by_chance.contains("Better"), "{by_chance}");
         let wide = said(&[5.0, 15.0], &[10.0, 9_000.0]);
-        let told = wide.contains("Within the noise: throughput (4,505/s against 10");
+        let told = wide.contains("Within the noise: throughput (4,505/s vs. 10");
         assert!(told && wide.contains("; repetitions differ as much)"), "{wide}");
-        assert!(said(&[1_000.0], &[1_300.0]).contains("how much of this is chance is not known"));
-        assert!(said(&[1_000.0, 1_001.0], &[1_003.0, 1_002.0]).contains("The same: throughput"));
+        assert!(said(&[1_000.0], &[1_300.0]).contains("the significance of the differences is unknown"));
+        assert!(said(&[1_000.0, 1_001.0], &[1_003.0, 1_002.0]).contains("Equal: throughput"));
     }
 
     #[test]

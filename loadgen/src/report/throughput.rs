@@ -31,7 +31,11 @@ impl CurvePosition {
             ["rate", "until_saturated"].iter().any(|key| family.get(*key).is_some_and(|value| !value.is_null()));
         family.remove("until_saturated");
         let level = family.remove(if is_open { "rate" } else { "connections" }).and_then(|level| level.as_f64());
-        let varied = if is_open { "open loop at rising rates" } else { "closed loop with more and more connections" };
+        let varied = if is_open {
+            "open loop at increasing rates"
+        } else {
+            "closed loop with increasing numbers of connections"
+        };
         let title = format!("{}; {varied}", subject::title("run", &family));
         CurvePosition { family: Value::Object(family).to_string(), title, level: level.unwrap_or_default() }
     }
@@ -90,12 +94,12 @@ impl<'s> Curves<'s> {
     fn draw(&self, name: String) -> Picture {
         let lines: Vec<_> = self.lines.iter().map(|(style, label, levels)| (*style, *label, medians(levels))).collect();
         let points = || lines.iter().flat_map(|(_, _, points)| points);
-        let mut sheet = Sheet::new("Latency against throughput", &self.position.title);
+        let mut sheet = Sheet::new("Throughput/latency curve", &self.position.title);
         sheet.legend(&lines.iter().map(|(style, label, _)| (*style, (*label).to_owned())).collect::<Vec<_>>());
         let rates = || points().map(|point| point.achieved);
         let is_wide = Spread::of(rates()).is_some_and(|rates| rates.min > 0.0 && rates.max > WIDE * rates.min);
         let overload =
-            if points().any(LoadPoint::is_overloaded) { " (a ring: the offered rate was not reached)" } else { "" };
+            if points().any(LoadPoint::is_overloaded) { " (circled: the offered rate was not reached)" } else { "" };
         let x_title = format!("achieved operations per second{overload}");
         let x = if is_wide {
             Axis::log(&x_title, Unit::Rate, rates())

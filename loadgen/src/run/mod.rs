@@ -210,7 +210,7 @@ pub fn check_means(connections: usize, output: &OutputArgs) -> Result<()> {
 /// Removes the nodes of the run. A failure is reported, but does not change the exit status.
 fn clean_up(bench: &Bench<'_>, exit: Exit) {
     if exit == Exit::Failed {
-        eprintln!("loadgen: the nodes under {} are still there: the run failed", bench.keys.prefix());
+        eprintln!("loadgen: the znodes under {} were not deleted because the run failed", bench.keys.prefix());
         return;
     }
     // An interrupt that ended the run must not stop the cleanup. A second one ends the process.
@@ -248,65 +248,73 @@ pub fn seed_from(time: SystemTime) -> u64 {
 
 const EXAMPLES: &str = "\
 Examples:
-  A first look: 16 connections, one operation in flight on each, half reads, half writes, for ten seconds:
+  A first run: 16 connections with one operation in flight each, half reads and half writes, for ten
+  seconds:
       loadgen run -s 127.0.0.1:2181
 
-  The most writes that the server can do: 64 connections, 64 operations in flight on each:
+  Maximum write throughput: 64 connections with 64 operations in flight each:
       loadgen run -s 127.0.0.1:2181 -c 64 -d 64 --read-ratio 0 --warmup 10s
 
-  The latency of one lone client:
+  Single-client write latency:
       loadgen run -s 127.0.0.1:2181 -c 1 -d 1 --read-ratio 0
 
-  Latency under a load of 5,000 operations per second that does not wait for the server (an open loop). Latency
-  counts from the time at which an operation was meant to start, so a stall of the server shows in full:
+  Latency at 5,000 operations per second in an open loop. Latency counts from the scheduled start of
+  an operation, so a server stall shows in full (no coordinated omission):
       loadgen run -s 10.0.0.1,10.0.0.2,10.0.0.3 -c 30 --rate 5000 --mix set=20,get=75,create=2,delete=3
 
   The highest rate at which the 99th percentile stays within 5 ms:
       loadgen run -s 10.0.0.1,10.0.0.2,10.0.0.3 -c 60 --until-saturated 'p99 <= 5ms'
 
-  A workload from a file, with another number of sessions than the file says:
+  A workload from a file, overriding its number of sessions:
       loadgen run -s 127.0.0.1:2181 --workload loadgen/workloads/service-discovery.toml -c 200
 
-  Locks: ephemeral nodes come and go, transactions of three sets, gets that leave a watch; few keys get most of it:
+  Locks: ephemeral znodes, transactions of three sets, and gets that set a watch, mostly on a few
+  hot keys:
       loadgen run -s 127.0.0.1:2181 --mix ephemeral=50,multi:3=10,watch=40 --key-distribution hot:1%:90%
 
-  What an operation costs the server, with all figures in a file for later:
+  Server CPU time per operation, with all results saved to a file:
       loadgen run -s 127.0.0.1:2181 -c 64 -d 64 --server-pid $(pgrep -d, ringkeeper) --json result.json --cleanup
 
-  From two load machines, against warm servers on other hosts, with their CPU time, memory and fsyncs:
+  From two load machines, against warm servers on other hosts, with their CPU time, memory and
+  fsyncs:
       loadgen run -s zk1,zk2,zk3 -c 120 -d 64 --steady-warmup 30s --generator 'ssh load1 loadgen' --generator 'ssh load2 loadgen' \\
           --server-metrics http://zk1:7000,http://zk2:7000,http://zk3:7000
 
-  In continuous integration: exit status 4 if it is too slow, or if anything went wrong:
+  In continuous integration: exit status 4 if the servers are too slow, or if there are errors:
       loadgen run -s 127.0.0.1:2181 --rate 5000 --fail-if 'p99 > 5ms' --fail-if 'rate < 4900' --fail-if 'errors > 0'
 
-Operations: set, get, exists and children (the names of a key's siblings) are about the keys. create makes nodes of this
-run, delete removes them again; while there is nothing to delete, a create is sent in its place. ephemeral creates a node
-that goes with its session, and the next time deletes it (counted as release). multi:N is a transaction of N sets,
-check-set one of a check and a set. watch is a get that leaves a watch; the events that come are counted.
+Operations: set, get, exists and children (which lists a key's siblings) operate on the keys. create
+adds znodes that belong to this run, and delete removes them; while there is nothing to delete, a
+create is sent instead. ephemeral alternates between creating an ephemeral znode and deleting it
+(counted as release). multi:N is a transaction of N sets, and check-set a transaction of a check and
+a set. watch is a get that sets a watch; the resulting events are counted.
 
-A workload file is TOML; its keys are the names of the flags: servers, session-timeout, connect-timeout, connections,
-depth, value-size, read-ratio, mix, keys, key-distribution, keys-per-parent, prefix, rate, arrival, duration, ops, warmup,
-threads, seed. mix may be a table. Flags override the file. There are examples in loadgen/workloads:
-service-discovery.toml, locks.toml and configuration.toml.
+A workload file is TOML, and its keys are the names of the flags: servers, session-timeout,
+connect-timeout, connections, depth, value-size, read-ratio, mix, keys, key-distribution,
+keys-per-parent, prefix, rate, arrival, duration, ops, warmup, threads, seed. mix may be a table.
+Flags override the file. There are examples in loadgen/workloads: service-discovery.toml, locks.toml
+and configuration.toml.
 
-What is measured: latency of every operation that is meant to start within the window (after the warm-up), however
-late its reply comes; throughput counts replies that arrive within the window. Replies with an error code count as
-errors and not in the latencies. If --servers names several, a session that loses its connection goes on at another
-one, as those of client libraries do, and the operations that were in flight count as unanswered. The run fails when a
-session has found no server for its session timeout and --connect-timeout. With one server, a lost connection ends the
-run.
+Results: latency covers every operation that is scheduled to start within the measurement window
+(after the warm-up), however late its reply arrives. Throughput counts the replies that arrive
+within the window. Replies with an error code count as errors and are excluded from the latencies.
+If --servers lists several servers, a session that loses its connection reconnects to another one,
+as client libraries do, and the operations that were in flight count as unanswered. The run fails if
+a session cannot reach any server for its session timeout and --connect-timeout. With a single
+server, a lost connection ends the run.
 
---until-saturated doubles the rate until the bound breaks, then halves the distance until it is within 5 %. A rate also
-counts as too high if errors come, or if less than 97 % of it is completed within the window (in windows shorter than 5 s: less
-than what came before the last 150 ms). The result is the step at the rate found.
+--until-saturated doubles the rate until the bound is exceeded, then bisects until the result is
+within 5 %. A rate is also too high if there are errors, or if less than 97 % of its operations
+complete within the window (in windows shorter than 5 s: fewer than were scheduled before the last
+150 ms). The reported results are those of the step at the rate found.
 
-Figures for --fail-if and --until-saturated: mean, p50, p90, p99, p99.9, p99.99 and max, of all operations or of one kind
-(get.p99); rate; errors, unsent, unanswered; cpu (the servers' microseconds per operation). rate is the achieved rate, not the offered one.";
+Metrics for --fail-if and --until-saturated: mean, p50, p90, p99, p99.9, p99.99 and max, for all
+operations or for one type (get.p99); rate (achieved, not offered); errors, unsent, unanswered; cpu
+(server CPU microseconds per operation).";
 
-/// Puts a load on servers and measures throughput, latency and cost
+/// Generates load and measures throughput, latency and CPU cost
 ///
-/// Keys are created under the prefix first. Connections are spread over the servers in turn.
+/// Keys are created under the prefix first. Connections are assigned to the servers round-robin.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen run --help` for examples.")]
 pub struct RunArgs {
@@ -330,8 +338,8 @@ pub struct Aim {
     /// Read the workload from a file; flags override its settings.
     #[arg(long, value_name = "FILE")]
     pub workload: Option<PathBuf>,
-    /// Search for the highest rate of an open loop at which this holds, starting with --rate or 1,000 per second.
-    #[arg(long, conflicts_with = "ops", value_name = "FIGURE <= BOUND", value_parser = Threshold::parse::<Measured>)]
+    /// Search for the highest open-loop rate at which this condition holds, starting at --rate or 1,000 per second.
+    #[arg(long, conflicts_with = "ops", value_name = "METRIC <= BOUND", value_parser = Threshold::parse::<Measured>)]
     pub until_saturated: Option<Threshold>,
     /// Before --warmup, run the load for at least this long, and until the servers' CPU per operation no longer falls (the
     /// median latency, if their CPU time is not known). Give a JVM 30s.
@@ -346,7 +354,7 @@ pub struct Aim {
     /// times. The generators share --connections and --rate, start together, and their histograms are merged.
     #[arg(long, value_name = "COMMAND")]
     pub generator: Vec<String>,
-    /// Remove the nodes under the prefix afterwards.
+    /// Delete the znodes under the prefix afterwards.
     #[arg(long)]
     pub cleanup: bool,
     #[command(flatten)]

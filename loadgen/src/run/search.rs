@@ -123,7 +123,7 @@ fn check(measured: &Measured, bound: &Threshold) -> Result<String, String> {
     }
     let errors = measured.error_replies();
     if errors > 0 {
-        return Err(format!("replies with an error: {}", count(errors as f64)));
+        return Err(format!("error replies: {}", count(errors as f64)));
     }
     if !measured.keeps_up() {
         return Err(format!("only {}/s were completed", count(measured.rate)));
@@ -131,7 +131,7 @@ fn check(measured: &Measured, bound: &Threshold) -> Result<String, String> {
     let told = bound.told(measured);
     match bound.holds(measured) {
         Some(true) => Ok(told),
-        Some(false) => Err(format!("{told}: too much")),
+        Some(false) => Err(format!("{told}: bound exceeded")),
         None => Err(told),
     }
 }
@@ -162,7 +162,7 @@ impl Saturation {
                 format!("{} holds up to {}; at {}: {why}", self.bound, rate(held), rate(broke))
             }
             (Some(held), None) => format!("{} holds at {}, the highest rate that was tried", self.bound, rate(held)),
-            (None, _) => format!("{} holds at no rate that was tried", self.bound),
+            (None, _) => format!("{} does not hold at any rate that was tried", self.bound),
         }
     }
 }

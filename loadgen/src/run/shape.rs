@@ -19,31 +19,33 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Shape {
-    /// Servers, HOST or HOST:PORT; the port is 2181 unless given. [default: 127.0.0.1:2181]
+    /// Servers, as HOST or HOST:PORT; the default port is 2181. [default: 127.0.0.1:2181]
     #[arg(short, long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     #[serde(deserialize_with = "servers_in")]
     pub servers: Option<Vec<String>>,
-    /// Session timeout to ask for; the server may grant another. [default: 30s]
+    /// Session timeout to request; the server may negotiate a different one. [default: 30s]
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     #[serde(deserialize_with = "time_in")]
     pub session_timeout: Option<Duration>,
-    /// Limit for establishing a session. [default: 10s]
+    /// Timeout for establishing a session. [default: 10s]
     #[arg(long, value_parser = parse_duration, value_name = "TIME")]
     #[serde(deserialize_with = "time_in")]
     pub connect_timeout: Option<Duration>,
-    /// Sessions, each with a connection of its own. [default: 16]
+    /// Number of sessions, each with its own connection. [default: 16]
     #[arg(short, long, value_parser = connections, value_name = "N")]
     #[serde(deserialize_with = "connections_in")]
     pub connections: Option<usize>,
-    /// Operations in flight on each connection (pipelining); in an open loop, at most. [default: 1; 256 in an open loop]
+    /// Operations in flight on each connection (pipeline depth); in an open loop, the maximum. [default: 1; 256 in an
+    /// open loop]
     #[arg(short, long, value_parser = depth, value_name = "N")]
     #[serde(deserialize_with = "depth_in")]
     pub depth: Option<usize>,
-    /// Bytes of each value: 100, a range 100..4k (4k is 4096), or several by weight: 100=80,4k..16k=20. [default: 100]
+    /// Size of each value in bytes: 100, a range 100..4k (4k is 4096), or weighted sizes: 100=80,4k..16k=20. [default:
+    /// 100]
     #[arg(short, long, value_name = "BYTES")]
     #[serde(deserialize_with = "sizes_in")]
     pub value_size: Option<Sizes>,
-    /// Share of gets, 0 to 1; the others are sets. [default: 0.5]
+    /// Fraction of operations that are gets, 0 to 1; the rest are sets. [default: 0.5]
     #[arg(long, conflicts_with = "mix", value_name = "0..1", value_parser = ratio)]
     #[serde(deserialize_with = "ratio_in")]
     pub read_ratio: Option<f64>,
@@ -54,46 +56,46 @@ pub struct Shape {
     #[arg(short, long, value_parser = positive_count, value_name = "N")]
     #[serde(deserialize_with = "count_in")]
     pub keys: Option<u64>,
-    /// Choice of keys: uniform, zipfian:EXPONENT, or hot:KEYS%:OPERATIONS% (this share of the keys gets that share of the
-    /// operations). [default: uniform]
+    /// Key distribution: uniform, zipfian:EXPONENT, or hot:KEYS%:OPERATIONS% (this percentage of the keys receives that
+    /// percentage of the operations). [default: uniform]
     #[arg(long, value_name = "DISTRIBUTION")]
     #[serde(deserialize_with = "distribution_in")]
     pub key_distribution: Option<Distribution>,
-    /// Keys that share a parent: the length of the lists that `children` gets. [default: 100]
+    /// Number of keys per parent, which is the length of the lists that `children` returns. [default: 100]
     #[arg(long, value_parser = positive_count, value_name = "N")]
     #[serde(deserialize_with = "count_in")]
     pub keys_per_parent: Option<u64>,
-    /// Path under which all nodes are made. [default: /loadgen]
+    /// Path under which all znodes are created. [default: /loadgen]
     #[arg(long, value_parser = prefix, value_name = "PATH")]
     #[serde(deserialize_with = "prefix_in")]
     pub prefix: Option<String>,
-    /// Open loop: start this many operations per second, however fast the server answers. Without it, each reply starts the
-    /// next operation (closed loop).
+    /// Open loop: start this many operations per second, regardless of how fast the server responds. Without it, each
+    /// reply starts the next operation (closed loop).
     #[arg(short, long, value_name = "PER_SECOND", value_parser = rate)]
     #[serde(deserialize_with = "rate_in")]
     pub rate: Option<f64>,
-    /// Distribution of an open loop's operations in time. [default: poisson]
+    /// Arrival process of an open loop. [default: poisson]
     #[arg(long, value_enum)]
     #[serde(deserialize_with = "arrival_in")]
     pub arrival: Option<Arrival>,
-    /// Length of the measured window. [default: 10s; 5s for each step of --until-saturated]
+    /// Duration of the measurement window. [default: 10s; 5s for each step of --until-saturated]
     #[arg(short = 't', long, value_parser = parse_duration, value_name = "TIME")]
     #[serde(deserialize_with = "time_in")]
     pub duration: Option<Duration>,
-    /// Measure this many operations instead of a time.
+    /// Measure this many operations instead of a fixed duration.
     #[arg(short = 'n', long, conflicts_with = "duration", value_parser = positive_count, value_name = "N")]
     #[serde(deserialize_with = "count_in")]
     pub ops: Option<u64>,
-    /// Load before the measured window. [default: 3s; 2s for each step of --until-saturated]
+    /// Load before the measurement window. [default: 3s; 2s for each step of --until-saturated]
     #[arg(short, long, value_parser = parse_duration, value_name = "TIME")]
     #[serde(deserialize_with = "time_in")]
     pub warmup: Option<Duration>,
-    /// Threads that share the connections, on each --generator. More than one helps only if the servers leave a core for each. One thread makes
-    /// about 500,000 operations per second pipelined. [default: 1]
+    /// Number of threads that share the connections, on each --generator. More than one helps only if each has a core
+    /// that the servers do not use. One thread generates about 500,000 pipelined operations per second. [default: 1]
     #[arg(long, value_parser = threads, value_name = "N")]
     #[serde(deserialize_with = "threads_in")]
     pub threads: Option<usize>,
-    /// Seed of the choice of operations, keys and arrival times. [default: from the clock, reported]
+    /// Random seed for operations, keys and arrival times. [default: from the clock, reported]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
 }
@@ -104,13 +106,13 @@ impl Shape {
         let shape: Shape = toml::from_str(&text).with_context(|| format!("workload {}", path.display()))?;
         let both = |a: bool, b: bool, what: &str| {
             if a && b {
-                Err(anyhow::Error::msg(format!("workload {}: {what}: only one of them", path.display())))
+                Err(anyhow::Error::msg(format!("workload {}: {what}: use only one of them", path.display())))
             } else {
                 Ok(())
             }
         };
-        both(shape.mix.is_some(), shape.read_ratio.is_some(), "it has mix and read-ratio")?;
-        both(shape.ops.is_some(), shape.duration.is_some(), "it has ops and duration")?;
+        both(shape.mix.is_some(), shape.read_ratio.is_some(), "it has both mix and read-ratio")?;
+        both(shape.ops.is_some(), shape.duration.is_some(), "it has both ops and duration")?;
         Ok(shape)
     }
 
@@ -144,7 +146,7 @@ impl Shape {
 
 /// A value of a file, converted to text for the parser of the flag.
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "a text or a number, as on the command line")]
+#[serde(untagged, expecting = "a string or a number, as on the command line")]
 enum Word {
     Text(String),
     Whole(i64),
@@ -183,7 +185,7 @@ readers! {
 /// Reads a list of servers, or a text with commas.
 fn servers_in<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
     #[derive(Deserialize)]
-    #[serde(untagged, expecting = "write [\"HOST:PORT\", ...] or \"HOST:PORT,...\"")]
+    #[serde(untagged, expecting = "expected [\"HOST:PORT\", ...] or \"HOST:PORT,...\"")]
     enum Servers {
         List(Vec<String>),
         Text(String),
@@ -240,7 +242,9 @@ impl RunArgs {
         plan.target.tls = self.tls.clone();
         let (threads, connections) = (plan.all_threads(), plan.connections);
         if threads > connections {
-            return Err(format!("{threads} threads for {connections} connections: each thread needs one at least"));
+            return Err(format!(
+                "{threads} threads for {connections} connections: each thread needs at least one connection"
+            ));
         }
         if plan.aim.generator.iter().any(|command| command.trim().is_empty()) {
             return Err("--generator needs a command that starts loadgen, such as 'ssh load1 loadgen'".into());
@@ -253,10 +257,13 @@ impl Plan {
     fn new(shape: Shape, aim: Aim, output: OutputArgs) -> Result<Plan, String> {
         let searching = aim.until_saturated.is_some();
         if shape.arrival.is_some() && shape.rate.is_none() && !searching {
-            return Err("--arrival is of an open loop: it needs --rate".into());
+            return Err("--arrival applies only to an open loop: it needs --rate".into());
         }
         if shape.ops.is_some() && searching {
-            return Err("--until-saturated measures for a time: it takes no number of operations".into());
+            return Err(
+                "--until-saturated measures for a fixed duration: it cannot be combined with a number of operations"
+                    .into(),
+            );
         }
         let (duration, warmup) = if searching { (5, 2) } else { (10, 3) };
         Ok(Plan {
@@ -328,7 +335,7 @@ impl Plan {
         let connections = if self.connections == 1 { "connection" } else { "connections" };
         let arrival = format!("{:?}", self.arrival).to_lowercase();
         let schedule = match (&self.aim.until_saturated, self.rate) {
-            (Some(bound), _) => format!("open loop ({arrival}) as fast as {bound}"),
+            (Some(bound), _) => format!("open loop ({arrival}) at the highest rate with {bound}"),
             (None, Some(rate)) => format!("open loop of {}/s offered ({arrival})", exact(rate)),
             (None, None) => "closed loop".into(),
         };
@@ -338,7 +345,7 @@ impl Plan {
         };
         let Plan { connections: n, depth, mix, value_size, .. } = self;
         let servers = self.target.servers.join(",");
-        format!("{n} {connections} x {depth} deep to {servers}; {mix}; values of {value_size} bytes{keys}; {schedule}")
+        format!("{n} {connections} x depth {depth} to {servers}; {mix}; values of {value_size} bytes{keys}; {schedule}")
     }
 }
 
@@ -376,9 +383,9 @@ mod tests {
     fn what_is_wrong_with_a_file_is_told_with_its_line() {
         for (text, line, says) in [
             ("depth = 4\nsesions = 5\n", "line 2", "unknown field `sesions`, expected one of"),
-            ("depth = \"x\"\n", "line 1", "no number"),
+            ("depth = \"x\"\n", "line 1", "not a number"),
             ("\nvalue-size = \"2m\"\n", "line 2", "at most"),
-            ("mix = \"sat=1\"\n", "line 1", "no operation; there are set, get"),
+            ("mix = \"sat=1\"\n", "line 1", "; the operations are set, get"),
             ("[mix]\nget = -1\n", "line 1", "negative"),
             ("[mix]\nget = \"80\"\nchildren = \"\"\n", "line 1", "the weight of children must be a number"),
             ("[mix]\nget = 80\nexists = true\n", "line 1", "the weight of exists must be a number"),

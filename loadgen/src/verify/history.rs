@@ -154,7 +154,7 @@ impl fmt::Display for Ask {
             Ask::Children { path, .. } => write!(f, "children of {path}"),
             Ask::Sync { path } => write!(f, "sync {path}"),
             Ask::SetWatches { .. } => f.write_str("setWatches"),
-            Ask::Close => f.write_str("close of the session"),
+            Ask::Close => f.write_str("closeSession"),
         }
     }
 }
@@ -163,11 +163,11 @@ impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Op { client, session, ask, zxid, err, .. } = self;
         let s = |ns: u64| ns as f64 / 1e9;
-        write!(f, "client {client}'s {ask} (session 0x{session:x}, asked at {:.6} s, ", s(self.called))?;
+        write!(f, "client {client}'s {ask} (session 0x{session:x}, sent at {:.6} s, ", s(self.called))?;
         match self.returned.map(s) {
             None => f.write_str("outcome unknown)"),
-            Some(at) if *err == 0 => write!(f, "done by {at:.6} s with zxid 0x{zxid:x})"),
-            Some(at) => write!(f, "answered {} at {at:.6} s with zxid 0x{zxid:x})", error_name(*err)),
+            Some(at) if *err == 0 => write!(f, "succeeded by {at:.6} s with zxid 0x{zxid:x})"),
+            Some(at) => write!(f, "returned {} at {at:.6} s with zxid 0x{zxid:x})", error_name(*err)),
         }
     }
 }
@@ -220,9 +220,9 @@ pub fn read(path: &Path) -> Result<Vec<Entry>> {
         let line = line.with_context(|| format!("cannot read {name}"))?;
         let number = number + 1;
         let entry = serde_json::from_str(&line)
-            .with_context(|| format!("{name}, line {number}: this is no history of `loadgen verify`"))?;
+            .with_context(|| format!("{name}, line {number}: not a history written by `loadgen verify`"))?;
         entries.push(entry);
     }
-    anyhow::ensure!(!entries.is_empty(), "{name} holds no history: it is empty");
+    anyhow::ensure!(!entries.is_empty(), "{name} contains no history: it is empty");
     Ok(entries)
 }

@@ -66,7 +66,7 @@ pub fn work_off(pool: &mut SessionPool<Client>, patience: Nanos, stop: &Stop) ->
     match pool.clients.iter().find(|client| client.handler.unfinished() > 0) {
         Some(client) if !stop.is_set() => {
             let server = pool.dialling.servers[client.at()];
-            bail!("{server} has not answered within {} s: {}", patience / SECOND, client.trouble())
+            bail!("{server} has not responded within {} s: {}", patience / SECOND, client.trouble())
         }
         _ => bail!(Failure::Interrupted),
     }
@@ -268,7 +268,7 @@ impl SessionHandler for Client {
             Arrived::Session => self.established(connection, now, history),
             Arrived::Reply { zxid, err, body, .. } => {
                 let Some((called, ask)) = self.asked.pop_front() else {
-                    return Err("reply to what was not asked".into());
+                    return Err("reply to a request that was not sent".into());
                 };
                 let answer = script::answer(&ask, err, body)
                     .map_err(|error| format!("reply to {ask} of {} bytes: {error}", body.len()))?;

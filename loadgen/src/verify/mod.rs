@@ -8,6 +8,8 @@ mod history;
 mod load;
 mod script;
 
+pub use check::with_display_names;
+
 use crate::cli::{FileArgs, prefix, rate, seconds, within};
 use crate::engine::{Clock, Dialling, Nanos, SECOND, Stop, nanos};
 use crate::faults::{self, FIRST_LOOK, FaultArgs, FaultInjector, Server};
@@ -176,9 +178,9 @@ impl<'a> Run<'a> {
         let found = Findings { seconds: Some(seconds), faults, ..check(args, &entries, failures, interrupted) };
         // After a failure the nodes stay, for inspection.
         if args.keep || found.status == Status::Failed {
-            eprintln!("loadgen: the nodes under {} are still there", self.root);
+            eprintln!("loadgen: the znodes under {} were not deleted", self.root);
         } else if let Err(error) = self.clear(&entries) {
-            eprintln!("loadgen: removing nodes: {error:#}");
+            eprintln!("loadgen: deleting znodes: {error:#}");
         }
         faults::tell_who_goes_on(&self.servers);
         Ok(found)
@@ -237,7 +239,7 @@ fn title(args: &VerifyArgs) -> String {
     let (servers, rate, target) = (faults::names(&args.servers), count(args.rate), args.faults.target.noun());
     let faults = args.faults.chosen().map_or("no faults".into(), |kind| format!("{} for {target}", kind.noun()));
     format!(
-        "{clients} clients x {depth} deep at {servers}; {rate} operations per second offered on {keys} keys; {faults}"
+        "{clients} clients x depth {depth} at {servers}; {rate} operations per second offered on {keys} keys; {faults}"
     )
 }
 
@@ -247,27 +249,27 @@ fn summary(args: &VerifyArgs, found: &Findings) -> String {
     let mut text = format!("{}\n\n", title(args));
     let [done, refused, unknown] = [verdict.done, verdict.refused, verdict.unknown].map(number);
     let [seen, events, sessions] = [verdict.unknown_done, verdict.events, verdict.sessions].map(number);
-    let _ = write!(text, "{done} operations done, {refused} refused, {unknown} of unknown outcome ");
-    let _ = writeln!(text, "(of these {seen} were seen to be done); {events} watch events; {sessions} sessions");
+    let _ = write!(text, "{done} operations succeeded, {refused} returned an error, {unknown} with unknown outcome ");
+    let _ = writeln!(text, "({seen} of these were seen to be applied); {events} watch events; {sessions} sessions");
     for FaultSeen { server, led, at_s, back_s } in &found.faults {
         let led = if *led { "leader" } else { "follower" };
         let (at, later) = (duration(at_s * 1e9), duration((back_s - at_s) * 1e9));
-        let _ = writeln!(text, "fault at {at}: {server} ({led}), back {later} later");
+        let _ = writeln!(text, "fault at {at}: {server} ({led}), recovered {later} later");
     }
     let (lost, expired) = (number(found.connections_lost), number(found.sessions_expired));
     let time = duration(found.check_seconds * 1e9);
     let _ = writeln!(text, "{lost} connections lost, {expired} sessions expired; checked in {time}");
     if found.status == Status::Interrupted {
-        text.push_str("Interrupted: this is what there was up to then.\n");
+        text.push_str("Interrupted: results are partial.\n");
     }
     for failure in &found.failures {
-        let _ = writeln!(text, "FAILED: {failure}");
+        let _ = writeln!(text, "FAILED: {}", with_display_names(failure));
     }
     if verdict.counts.is_empty() && found.failures.is_empty() {
-        text.push_str("Every promise was kept.\n");
+        text.push_str("No consistency violations found.\n");
     } else {
         for (promise, n) in &verdict.counts {
-            let _ = writeln!(text, "BROKEN {} times: {promise}", number(*n));
+            let _ = writeln!(text, "VIOLATED {} times: {}", number(*n), with_display_names(promise));
         }
     }
     text
@@ -277,101 +279,113 @@ fn summary(args: &VerifyArgs, found: &Findings) -> String {
 
 const EXAMPLES: &str = "\
 Examples:
-  Twelve clients at three servers for half a minute; what they saw is kept:
+  Twelve clients on three servers for 30 seconds, saving the history:
       loadgen verify -s 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183 --history seen.jsonl
 
-  The same while the leader is killed every few seconds, and started again as it was started before:
+  The same while the leader is killed every few seconds and restarted with its original command
+  line:
       loadgen verify -s 127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183 --fault kill --duration 2m
 
   Servers on other machines, killed through ssh and restarted by the shipped systemd unit:
       loadgen verify -s zk1,zk2,zk3 --duration 2m --fault-every 10s \\
           --fault-command 'ssh {host} systemctl kill -s KILL ringkeeper' --restarts-itself
 
-  Check a history that was recorded before, without any server:
+  Check a recorded history, without any server:
       loadgen verify --check seen.jsonl
 
-Clients create, set, delete, read, list and watch a few nodes, so that they get into each other's way; some nodes are ephemeral
-or sequential, some changes are multis, now and then a session is closed and another one opened. Lost connections are part of it:
-the client goes on at another server with its session and its watches; an operation whose answer was lost may have been done or
-not. At the end everything is read from every server.
+Clients create, set, delete, read, list and watch a small number of znodes, so that their operations
+conflict. Some znodes are ephemeral or sequential, some writes are multis, and sessions are
+occasionally closed and replaced. Lost connections are expected: the client reconnects to another
+server with its session and its watches, and an operation whose response was lost may or may not
+have been applied. At the end, all znodes are read from every server.
 
-What is checked: writes take effect in one order, which is that of their zxids, agrees with real time and with the order in
-which each session asked; every write and every refusal fits what was there; reads are not older than what their session has
-seen, and after a sync not older than what anybody had seen before it; sequence numbers rise; watches fire once and before
-anything newer is seen; ephemeral nodes go when their session ends, and not before; nothing that was acknowledged is lost.
-A violation is told with the operations that prove it, and ends in exit status 1; the nodes are left to be looked at.
+Guarantees that are checked:
+  - Writes are applied in zxid order, which matches real time and the order in which each session
+    sent them.
+  - Every write and every error response is consistent with the preceding state.
+  - A read is never older than what its session has seen; after a sync(), than what any client saw
+    before it.
+  - Sequence numbers increase.
+  - A watch fires once, and before its session sees any newer state.
+  - Ephemeral znodes are deleted when their session ends, and not before.
+  - No acknowledged write is lost.
 
-The placeholders of commands are {id}, {host}, {port}, {server} (address and port), and {pid} if the process is known.";
+A violation is reported with the operations that prove it. The exit status is then 1, and the znodes
+are kept for inspection.
 
-/// Records what clients see, and checks that servers keep their promises
+Commands can use the placeholders {id}, {host}, {port}, {server} (address and port), and {pid} if
+the process is known.";
+
+/// Records a history of client operations, and checks it against ZooKeeper's consistency guarantees
 ///
 /// It sends conflicting operations to the servers, with or without faults, and looks for violations: lost writes, stale reads,
-/// events that come late or twice.
+/// and late or duplicate watch events.
 #[derive(Clone, Debug, Args, Serialize)]
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen verify --help` for examples.")]
 pub struct VerifyArgs {
-    /// The servers, HOST:PORT or ID=HOST:PORT. Commands can use the id; by default, servers count from 1.
+    /// The servers, as HOST:PORT or ID=HOST:PORT. Commands can use the ID as {id}; by default, servers are numbered
+    /// from 1.
     #[arg(short, long, value_name = "[ID=]HOST:PORT,...", required_unless_present = "check", value_delimiter = ',')]
     pub servers: Vec<Server>,
-    /// Check this history, without any server.
+    /// Check this recorded history, without connecting to a server.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["servers", "history", "fault", "fault_command"])]
     pub check: Option<PathBuf>,
     /// Write the history of the clients to this file, as JSON lines.
     #[arg(long, value_name = "FILE")]
     #[serde(skip)]
     pub history: Option<PathBuf>,
-    /// Clients, each with a session of its own. They start at the servers in turn.
+    /// Number of clients, each with its own session. They are initially assigned to the servers round-robin.
     #[arg(short, long, default_value_t = 12, value_parser = |text: &str| within(text, 1, 1_000), value_name = "N")]
     pub clients: usize,
     /// Operations that clients send.
     #[arg(long, value_enum, default_value_t = Load::Mixed)]
     pub load: Load,
-    /// Operations in flight for each client, at most.
+    /// Maximum number of operations in flight per client.
     #[arg(short, long, default_value_t = 4, value_parser = |text: &str| within(text, 1, 1_000), value_name = "N")]
     pub depth: usize,
-    /// Operations per second, all clients together.
+    /// Total operations per second of all clients.
     #[arg(short, long, default_value = "1000", value_name = "PER_SECOND", value_parser = rate)]
     pub rate: f64,
-    /// Length of the load.
+    /// Duration of the load.
     #[arg(short = 't', long, default_value = "30s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub duration: Duration,
-    /// Nodes that most operations use: the fewer, the more conflicts.
+    /// Number of znodes that most operations use; fewer znodes cause more conflicts.
     #[arg(short, long, default_value_t = 8, value_parser = |text: &str| within(text, 2, 10_000), value_name = "N")]
     pub keys: usize,
-    /// Do not check the promise of a sync. The leader of a ZooKeeper ensemble answers a sync at once, although a follower may
-    /// have acknowledged a write that the leader itself has yet to apply.
+    /// Do not check the guarantee of `sync()`. A ZooKeeper leader responds to a sync immediately, although a follower
+    /// may have acknowledged a write that the leader has not applied yet.
     #[arg(long)]
     pub weak_sync: bool,
     #[command(flatten)]
     #[serde(flatten)]
     pub faults: FaultArgs,
-    /// Time between two faults, from the return of the server. Without --fault and --fault-command there are no faults.
+    /// Time from a server's recovery to the next fault. Without --fault or --fault-command, no faults are injected.
     #[arg(long, default_value = "3s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub fault_every: Duration,
-    /// Session timeout to ask for; the server may grant another.
+    /// Session timeout to request; the server may negotiate a different one.
     #[arg(long, default_value = "6s", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub session_timeout: Duration,
-    /// Limit of an attempt to connect, after which the next server is tried.
+    /// Timeout for a connection attempt, after which the next server is tried.
     #[arg(long, default_value = "500ms", value_parser = parse_duration, value_name = "TIME")]
     #[serde(serialize_with = "seconds")]
     pub connect_timeout: Duration,
-    /// Path under which all nodes are made.
+    /// Path under which all znodes are created.
     #[arg(long, default_value = "/loadgen", value_parser = prefix, value_name = "PATH")]
     pub prefix: String,
-    /// Do not remove the nodes at the end.
+    /// Do not delete the znodes at the end.
     #[arg(long)]
     pub keep: bool,
-    /// Seed of the operations and of the times of the faults. [default: from the clock, reported]
+    /// Random seed for the operations and the timing of the faults. [default: from the clock, reported]
     #[arg(long, value_name = "N")]
     #[serde(skip)]
     pub seed: Option<u64>,
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,
-    /// No progress, only the summary.
+    /// Print only the summary, without progress.
     #[arg(short, long)]
     #[serde(skip)]
     pub quiet: bool,

@@ -35,9 +35,10 @@ const TERM: Nanos = 5 * SECOND;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Load {
-    /// All kinds of operations, with watches, multis, ephemeral and sequential nodes.
+    /// All operation types, including watches, multis, and ephemeral and sequential znodes.
     Mixed,
-    /// Only operations on single nodes, each in use for 5 s: a history that general checkers of linearizability can judge.
+    /// Only single-znode operations, with each znode in use for 5 s: a history that general-purpose linearizability
+    /// checkers can check.
     Registers,
 }
 

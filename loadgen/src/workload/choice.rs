@@ -41,7 +41,10 @@ impl FromStr for Distribution {
                 Distribution::Hot { keys: share_from(keys)?, operations: share_from(operations)? }
             }
             _ => {
-                return Err("write uniform, zipfian:0.99, or hot:10%:90% (a tenth of the keys, most operations)".into());
+                return Err(
+                    "expected uniform, zipfian:0.99, or hot:10%:90% (10% of the keys receive 90% of the operations)"
+                        .into(),
+                );
             }
         };
         Ok(found)
@@ -49,17 +52,23 @@ impl FromStr for Distribution {
 }
 
 fn exponent_from(text: &str) -> Result<f64, String> {
-    let exponent: f64 = text.parse().map_err(|_| format!("exponent {text:?} is no number"))?;
-    if exponent > 0.0 && exponent <= 10.0 { Ok(exponent) } else { Err("an exponent is above 0 and at most 10".into()) }
+    let exponent: f64 = text.parse().map_err(|_| format!("exponent {text:?} is not a number"))?;
+    if exponent > 0.0 && exponent <= 10.0 {
+        Ok(exponent)
+    } else {
+        Err("the exponent must be greater than 0 and at most 10".into())
+    }
 }
 
 fn share_from(text: &str) -> Result<f64, String> {
-    let percent = text.strip_suffix('%').ok_or_else(|| format!("{text:?} is no share: write 10%"))?;
-    let percent: f64 = percent.trim().parse().map_err(|_| format!("{text:?} is no share: write 10%"))?;
+    let percent =
+        text.strip_suffix('%').ok_or_else(|| format!("{text:?} is not a percentage: expected a value such as 10%"))?;
+    let percent: f64 =
+        percent.trim().parse().map_err(|_| format!("{text:?} is not a percentage: expected a value such as 10%"))?;
     if percent > 0.0 && percent <= 100.0 {
         Ok(percent / 100.0)
     } else {
-        Err("a share is above 0 and at most 100%".into())
+        Err("a percentage must be greater than 0 and at most 100%".into())
     }
 }
 
@@ -275,14 +284,14 @@ impl FromStr for Sizes {
 /// Reads `100`, `100..4k`, either with `=WEIGHT`.
 fn part_from(text: &str) -> Result<Part, String> {
     let (sizes, weight) = text.split_once('=').map_or((text, "1"), |(sizes, weight)| (sizes, weight));
-    let weight: f64 = weight.trim().parse().map_err(|_| format!("weight {weight:?} is no number"))?;
+    let weight: f64 = weight.trim().parse().map_err(|_| format!("weight {weight:?} is not a number"))?;
     if !(weight.is_finite() && weight >= 0.0) {
         return Err(format!("weight {weight}: it must not be negative"));
     }
     let (least, most) = sizes.split_once("..").unwrap_or((sizes, sizes));
     let (least, most) = (value_size(least.trim())?, value_size(most.trim())?);
     if least > most {
-        return Err(format!("{}: the smaller size comes first", sizes.trim()));
+        return Err(format!("{}: the smaller size must come first", sizes.trim()));
     }
     Ok(Part { least, most, weight })
 }

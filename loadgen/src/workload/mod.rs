@@ -241,12 +241,12 @@ impl Mix {
         let mixed = OpKind::ALL.into_iter().map(|(kind, ..)| kind).filter(is_mixed);
         let kind = mixed.clone().find(|kind| kind.name() == name).ok_or_else(|| {
             let known: Vec<_> = mixed.map(OpKind::name).collect();
-            format!("{name:?} is no operation; there are {}", known.join(", "))
+            format!("unknown operation {name:?}; the operations are {}", known.join(", "))
         })?;
         if kind == OpKind::Multi {
             let length = length.and_then(|length| length.parse().ok()).filter(|n| (1..=LARGEST_MULTI).contains(n));
             self.multi =
-                length.ok_or_else(|| format!("write multi:N, a transaction of N sets (1 to {LARGEST_MULTI})"))?;
+                length.ok_or_else(|| format!("expected multi:N, a transaction of N sets (1 to {LARGEST_MULTI})"))?;
         } else if length.is_some() {
             return Err(format!("{name} takes no number; only multi does"));
         }
@@ -274,8 +274,9 @@ impl FromStr for Mix {
     fn from_str(text: &str) -> Result<Mix, String> {
         let mut parts = Vec::new();
         for part in text.split(',') {
-            let (name, weight) = part.split_once('=').ok_or_else(|| format!("{part:?}: write KIND=WEIGHT"))?;
-            let weight: f64 = weight.trim().parse().map_err(|_| format!("{}: {weight:?} is no number", name.trim()))?;
+            let (name, weight) = part.split_once('=').ok_or_else(|| format!("{part:?}: expected KIND=WEIGHT"))?;
+            let weight: f64 =
+                weight.trim().parse().map_err(|_| format!("{}: {weight:?} is not a number", name.trim()))?;
             parts.push((name.trim(), weight));
         }
         Mix::of(parts.into_iter())
@@ -303,7 +304,7 @@ impl TryFrom<toml::Value> for Mix {
                 let parts = table.iter().map(|(name, value)| Ok((name.as_str(), weight(name, value)?)));
                 Mix::of(parts.collect::<Result<Vec<_>, String>>()?.into_iter())
             }
-            _ => Err("write \"get=80,set=20\" or { get = 80, set = 20 }".into()),
+            _ => Err("expected \"get=80,set=20\" or { get = 80, set = 20 }".into()),
         }
     }
 }
@@ -391,8 +392,8 @@ mod tests {
         assert_eq!(mix.multi(), 5);
         for (bad, why) in [
             ("set", "KIND=WEIGHT"),
-            ("sat=1", "no operation"),
-            ("set=x", "no number"),
+            ("sat=1", "unknown operation"),
+            ("set=x", "not a number"),
             ("set=-1", "negative"),
             ("set=1,set=2", "twice"),
             ("multi:2=1,multi:3=1", "twice"),
@@ -400,7 +401,7 @@ mod tests {
             ("multi:0=1", "multi:N"),
             ("multi:many=1", "multi:N"),
             ("get:3=1", "takes no number"),
-            ("release=1", "no operation"),
+            ("release=1", "unknown operation"),
             ("set=0", "nothing to do"),
         ] {
             let error = bad.parse::<Mix>().unwrap_err();

@@ -31,6 +31,35 @@ use std::collections::HashMap;
 /// Maximum number of violations of each promise that are reported in full.
 const TOLD: usize = 5;
 
+/// Names of rules in JSON, which are released and must stay, with their names in text and HTML.
+const DISPLAY_NAMES: &[(&str, &str)] = &[
+    ("a session's zxids never go back", "a session's zxids never decrease"),
+    ("a session that has ended does nothing more", "a closed session gets no further responses"),
+    ("each write has a zxid of its own", "each write has a unique zxid"),
+    (
+        "after a sync nothing is older than what was seen before it",
+        "sync() catches up with everything that any client has seen",
+    ),
+    ("refusals are as current as writes", "failed writes are in real-time order"),
+    ("sequence numbers rise", "sequence numbers increase"),
+    ("a session lives as long as it is heard", "a session does not expire before its timeout"),
+    ("what is read was written", "reads return only values that were written"),
+    ("every write fits what was there", "every write is consistent with the preceding state"),
+    ("every refusal has a reason", "every failed write is consistent with the state"),
+    (
+        "reads show the state at some point between what the session has seen and the answer",
+        "reads return a state between the session's last seen zxid and the zxid of the response",
+    ),
+    ("lists of children are what was created and not deleted", "child lists match the preceding creates and deletes"),
+    ("a watch fires before anything newer is seen", "a watch event arrives before any newer state is seen"),
+    ("a watch fires once, and for a reason", "a watch fires once, and only for a matching change"),
+];
+
+/// Replaces the JSON names of rules in a text by their display names.
+pub fn with_display_names(text: &str) -> String {
+    DISPLAY_NAMES.iter().fold(text.to_owned(), |text, &(name, shown)| text.replace(name, shown))
+}
+
 #[derive(Debug, Default, Serialize)]
 pub struct Verdict {
     /// Operations that succeeded.
@@ -168,7 +197,7 @@ fn sessions(case: &Case<'_>, verdict: &mut Verdict) {
         newest.insert(op.session, at);
         if let Some(&close) = closed.get(&op.session) {
             verdict.broken("a session that has ended does nothing more", || {
-                format!("{op} was answered after {}", case.ops[close])
+                format!("{op} received a response after {}", case.ops[close])
             });
         }
         if op.is_done() && op.ask.is_write() {
@@ -176,7 +205,7 @@ fn sessions(case: &Case<'_>, verdict: &mut Verdict) {
                 && case.ops[before].zxid >= op.zxid
             {
                 verdict.broken("a session's writes take effect in order", || {
-                    format!("{op} was asked after {}", case.ops[before])
+                    format!("{op} was sent after {}", case.ops[before])
                 });
             }
             last_write.insert(op.session, at);
@@ -193,7 +222,7 @@ fn real_time(case: &Case<'_>, sync: bool, verdict: &mut Verdict) {
     let mut taken: HashMap<i64, usize> = HashMap::new();
     for (at, op) in case.ops.iter().enumerate().filter(|(_, op)| op.returned.is_some()) {
         let (floor, whose) = case.floor[at];
-        let before = || format!("{op} was asked after {} had been answered", case.ops[whose]);
+        let before = || format!("{op} was sent after {} had completed", case.ops[whose]);
         if op.is_done() && op.ask.is_write() {
             if op.zxid <= floor {
                 verdict.broken("writes are in real-time order", before);
@@ -218,7 +247,7 @@ fn sequences(case: &Case<'_>, verdict: &mut Verdict) {
                 let parent = prefix.rsplit_once('/').map_or("", |(parent, _)| parent);
                 match path.strip_prefix(prefix.as_str()).filter(|digits| digits.len() == 10).map(str::parse) {
                     Some(Ok(number)) => made.entry(parent).or_default().push((op.zxid, number, op)),
-                    _ => verdict.broken("sequence numbers rise", || format!("{op} made {path}")),
+                    _ => verdict.broken("sequence numbers rise", || format!("{op} created {path}")),
                 }
             }
         }

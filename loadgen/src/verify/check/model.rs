@@ -147,7 +147,7 @@ impl<'h> Model<'h> {
         for op in &case.ops {
             let (Ask::Get { path, .. }, Answer::Data(data, stat)) = (&op.ask, &op.answer) else { continue };
             let Some((at, ask)) = writers.get(data.as_str()) else {
-                verdict.broken("what is read was written", || format!("{op} read {data:?}, which nobody wrote"));
+                verdict.broken("what is read was written", || format!("{op} read {data:?}, which no client wrote"));
                 continue;
             };
             let writer = case.ops[*at];
@@ -159,9 +159,9 @@ impl<'h> Model<'h> {
                 _ => false,
             };
             let wrong = if !fits {
-                Some("which was written elsewhere")
+                Some("which was written to another znode")
             } else if writer.is_refused() {
-                Some("which was refused")
+                Some("whose write was rejected")
             } else if self.effect[*at].is_some_and(|zxid| zxid != stat.mzxid) {
                 Some("which took effect at another zxid")
             } else {

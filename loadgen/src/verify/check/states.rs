@@ -40,9 +40,8 @@ pub fn check(case: &Case<'_>, model: &Model<'_>, verdict: &mut Verdict) {
 }
 
 fn by(case: &Case<'_>, change: Option<&Change>) -> String {
-    change.map_or("nothing was done to it before".into(), |change| {
-        format!("the change before was {}", case.ops[change.op])
-    })
+    change
+        .map_or("it had no earlier change".into(), |change| format!("the previous change was {}", case.ops[change.op]))
 }
 
 /// Checks each change of a node against the state before it.
@@ -64,7 +63,7 @@ fn writes(case: &Case<'_>, model: &Model<'_>, path: &str, over_time: &Path, verd
         if let (Some(above), Some(_), true) = (above, change.after, op.ask.parts().len() == 1)
             && !above.may_be(just_before, just_before, |node| node.is_some())
         {
-            verdict.broken(FITS, || format!("{op}: its parent was not there; {}", by(case, above.last(just_before))));
+            verdict.broken(FITS, || format!("{op}: its parent did not exist; {}", by(case, above.last(just_before))));
         }
         if change.after.is_none() && op.ask.parts().len() == 1 && op.ask != Ask::Close {
             for child in model.children.get(path).into_iter().flatten() {
@@ -82,19 +81,19 @@ fn writes(case: &Case<'_>, model: &Model<'_>, path: &str, over_time: &Path, verd
 fn misfit(op: &Op, path: &str, change: &Change, was: Option<Node>) -> Option<String> {
     let mut parts = op.ask.parts().iter();
     match parts.nth(change.part)? {
-        Ask::Create { .. } => was.map(|_| "was there already".into()),
+        Ask::Create { .. } => was.map(|_| "already existed".into()),
         Ask::Set { version, .. } => {
-            let Some(was) = was else { return Some("was not there".into()) };
+            let Some(was) = was else { return Some("did not exist".into()) };
             let now = change.after?;
             match (was.version, now.version) {
                 (Some(was), _) if *version >= 0 && was != *version => Some(format!("was at version {was}")),
                 (Some(was), Some(now)) if now != was + 1 => Some(format!("went from version {was} to {now}")),
-                _ if differ(was.czxid, now.czxid) => Some(format!("{path} was another node, of the same path")),
+                _ if differ(was.czxid, now.czxid) => Some(format!("{path} was a different znode with the same path")),
                 _ => None,
             }
         }
         Ask::Delete { version, .. } => match was {
-            None => Some("was not there".into()),
+            None => Some("did not exist".into()),
             Some(was) => {
                 was.version.filter(|was| *version >= 0 && was != version).map(|was| format!("was at version {was}"))
             }
@@ -113,16 +112,23 @@ fn read(case: &Case<'_>, path: &Path, at: usize, stat: &Stat, verdict: &mut Verd
     let change = path.last(stat.mzxid).filter(|change| change.zxid == stat.mzxid);
     let wrong = match change {
         None if path.maybes.iter().any(|maybe| maybe.low < stat.mzxid && stat.mzxid < maybe.high) => return,
-        None => format!("its mzxid 0x{:x} is no change of it", stat.mzxid),
+        None => format!("its mzxid 0x{:x} matches no change of this znode", stat.mzxid),
         Some(change) => match change.after {
             None => format!("it had been deleted by {}", case.ops[change.op]),
             Some(node) if differ(node.version, Some(stat.version)) => {
-                format!("version {}, but {} made {:?}", stat.version, case.ops[change.op], node.version.unwrap_or(-1))
+                format!(
+                    "version {}, but {} produced version {:?}",
+                    stat.version,
+                    case.ops[change.op],
+                    node.version.unwrap_or(-1)
+                )
             }
             Some(node) if differ(node.czxid, Some(stat.czxid)) => {
                 format!("czxid 0x{:x} is not that of {}", stat.czxid, case.ops[change.op])
             }
-            Some(_) if stat.mzxid > op.zxid => format!("mzxid 0x{:x} is newer than the answer", stat.mzxid),
+            Some(_) if stat.mzxid > op.zxid => {
+                format!("mzxid 0x{:x} is newer than the zxid of the response", stat.mzxid)
+            }
             Some(_) => match path.after(stat.mzxid).filter(|next| next.zxid <= case.seen[at]) {
                 Some(next) => format!("mzxid 0x{:x}, though the session had seen {}", stat.mzxid, case.ops[next.op]),
                 None => return,
@@ -183,7 +189,10 @@ fn refusal(case: &Case<'_>, model: &Model<'_>, at: usize, verdict: &mut Verdict)
         let node = model.path(whose);
         let promise = if op.ask.is_write() { REASON } else { READS };
         verdict.broken(promise, || {
-            format!("{op}: {whose} was never so from 0x{low:x} on; {}", by(case, node.last(op.zxid)))
+            format!(
+                "{op}: no state of {whose} since zxid 0x{low:x} explains this response; {}",
+                by(case, node.last(op.zxid))
+            )
         });
     }
 }
@@ -219,7 +228,7 @@ fn children(case: &Case<'_>, model: &Model<'_>, path: &str, mut lists: Vec<Listi
             let stray = child.len() > 10 && model.stray.contains_key(&child[..child.len() - 10]);
             if !there.contains(child.as_str()) && !stray && !model.path(child).is_uncertain(stat.pzxid, stat.pzxid) {
                 let last = by(case, model.path(child).last(stat.pzxid));
-                verdict.broken(LISTS, || format!("{op}: {child} should not be there; {last}"));
+                verdict.broken(LISTS, || format!("{op}: {child} should not be listed; {last}"));
             }
         }
         for child in there.iter().filter(|child| !listed.contains(**child)) {
@@ -232,13 +241,15 @@ fn children(case: &Case<'_>, model: &Model<'_>, path: &str, mut lists: Vec<Listi
         if let Some((change, child)) = late {
             verdict.broken(LISTS, || {
                 format!(
-                    "{op}: it is as of 0x{:x}, though the session had seen what was done to {child} by {}",
+                    "{op}: the list is as of zxid 0x{:x}, but the session had seen the change to {child} by {}",
                     stat.pzxid, case.ops[change.op]
                 )
             });
         }
         if stat.pzxid > op.zxid {
-            verdict.broken(LISTS, || format!("{op}: it is as of 0x{:x}, after the answer", stat.pzxid));
+            verdict.broken(LISTS, || {
+                format!("{op}: the list is as of zxid 0x{:x}, which is newer than the zxid of the response", stat.pzxid)
+            });
         }
     }
 }

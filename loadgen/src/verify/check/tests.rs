@@ -151,12 +151,12 @@ impl Story {
 
 #[test]
 fn a_write_fits_what_was_there() {
-    Story::new().done(2, node("/a", "a2"), 2, made("/a", 2)).breaks(FITS, "was there already");
+    Story::new().done(2, node("/a", "a2"), 2, made("/a", 2)).breaks(FITS, "already existed");
     Story::new().done(2, set("/a", "a2"), 2, changed(2, 2)).breaks(FITS, "from version 0 to 2");
     let at_version = Ask::Delete { path: "/a".into(), version: 3 };
     Story::new().done(2, at_version, 2, Answer::Nothing).breaks(FITS, "was at version 0");
     let gone = Story::new().done(2, delete("/a"), 2, Answer::Nothing);
-    gone.done(2, node("/a/x", "x1"), 3, made("/a/x", 3)).breaks(FITS, "its parent was not there");
+    gone.done(2, node("/a/x", "x1"), 3, made("/a/x", 3)).breaks(FITS, "its parent did not exist");
     let with_child = Story::new().done(2, node("/a/x", "x1"), 2, made("/a/x", 2));
     with_child.done(2, delete("/a"), 3, Answer::Nothing).breaks(FITS, "it had a child");
 }
@@ -165,9 +165,9 @@ fn a_write_fits_what_was_there() {
 fn a_set_and_a_delete_are_of_the_node_that_was_there() {
     for (ask, answer, why) in [
         (set_at(3), changed(2, 1), "/a was at version 0"),
-        (set("/b", "b1"), changed(2, 1), "/b was not there"),
-        (set("/a", "a2"), Answer::Stat(stat(0, 2, 1)), "/a was another node, of the same path"),
-        (delete("/b"), Answer::Nothing, "/b was not there"),
+        (set("/b", "b1"), changed(2, 1), "/b did not exist"),
+        (set("/a", "a2"), Answer::Stat(stat(0, 2, 1)), "/a was a different znode with the same path"),
+        (delete("/b"), Answer::Nothing, "/b did not exist"),
     ] {
         Story::new().done(2, ask, 2, answer).breaks(FITS, why);
     }
@@ -214,20 +214,20 @@ fn an_acknowledged_write_that_is_gone_is_missed() {
 
 #[test]
 fn a_value_was_written_there_and_not_refused() {
-    Story::new().done(2, get("/a", false), 1, data("never", 1, 0)).breaks(WRITTEN, "nobody wrote");
+    Story::new().done(2, get("/a", false), 1, data("never", 1, 0)).breaks(WRITTEN, "no client wrote");
     let refused = Story::new().refused(1, set_at(5), 1, -103);
-    refused.done(2, get("/a", false), 2, data("a2", 2, 1)).breaks_also(WRITTEN, "which was refused");
+    refused.done(2, get("/a", false), 2, data("a2", 2, 1)).breaks_also(WRITTEN, "whose write was rejected");
     let elsewhere = Story::new().done(1, node("/b", "b1"), 2, made("/b", 2));
-    elsewhere.done(2, get("/a", false), 2, data("b1", 2, 1)).breaks_also(WRITTEN, "which was written elsewhere");
+    elsewhere.done(2, get("/a", false), 2, data("b1", 2, 1)).breaks_also(WRITTEN, "which was written to another znode");
 }
 
 #[test]
 fn a_stat_is_of_a_change_that_there_was() {
     for (path, zxid, told, why) in [
-        ("/a", 5, stat(1, 5, 1), "its mzxid 0x5 is no change of it"),
+        ("/a", 5, stat(1, 5, 1), "its mzxid 0x5 matches no change of this znode"),
         ("/a", 1, stat(7, 1, 0), "czxid 0x7 is not that of"),
         ("/a", 1, stat(1, 1, 4), "version 4, but"),
-        ("/a", 1, stat(1, 2, 1), "mzxid 0x2 is newer than the answer"),
+        ("/a", 1, stat(1, 2, 1), "mzxid 0x2 is newer than the zxid of the response"),
         ("/gone", 4, stat(3, 4, 0), "it had been deleted by"),
     ] {
         let story = Story::new().done(1, set("/a", "a2"), 2, changed(2, 1));
@@ -241,9 +241,9 @@ fn a_stat_is_of_a_change_that_there_was() {
 #[test]
 fn a_list_is_of_one_moment_that_the_session_may_see() {
     for (session, zxid, answer, why) in [
-        (2, 2, listed(&["x", "y"], 2), "/a/y should not be there"),
-        (2, 1, listed(&["x"], 2), "it is as of 0x2, after the answer"),
-        (1, 2, listed(&[], 1), "it is as of 0x1, though the session had seen what was done to /a/x"),
+        (2, 2, listed(&["x", "y"], 2), "/a/y should not be listed"),
+        (2, 1, listed(&["x"], 2), "the list is as of zxid 0x2, which is newer"),
+        (1, 2, listed(&[], 1), "as of zxid 0x1, but the session had seen the change to /a/x"),
     ] {
         // Another session may be behind.
         let story =
@@ -271,7 +271,7 @@ fn ephemeral_nodes_go_with_their_session_and_not_before() {
     let closed = Story::new().done(1, lock("e1"), 2, locked(1, 2)).done(1, Ask::Close, 3, Answer::Nothing);
     let closed = closed.done(2, get("/a", false), 3, data("a1", 1, 0)).fine();
     let still = Answer::Data("e1".into(), Stat { owner: 1, ..stat(2, 2, 0) });
-    closed.done(2, get("/e", false), 3, still).breaks(READS, "close of the session");
+    closed.done(2, get("/e", false), 3, still).breaks(READS, "closeSession");
 }
 
 #[test]
@@ -404,7 +404,7 @@ fn sequence_numbers_rise() {
     let story = story.done(1, queued("y"), 3, made("/q/y-0000000005", 3)).fine();
     let rise = "sequence numbers rise";
     story.done(1, queued("z"), 4, made("/q/z-0000000005", 4)).breaks(rise, "create sequential /q/z- = z");
-    Story::new().done(1, queued("x"), 2, made("/q/x-12", 2)).breaks(rise, "made /q/x-12");
+    Story::new().done(1, queued("x"), 2, made("/q/x-12", 2)).breaks(rise, "created /q/x-12");
 }
 
 #[test]
@@ -420,7 +420,7 @@ fn writes_of_a_session_take_effect_in_the_order_in_which_they_were_asked() {
 fn a_refusal_is_as_current_as_a_write() {
     let story = Story::new().done(1, set("/a", "a2"), 5, changed(5, 1)).refused(2, node("/a", "a3"), 5, -110).fine();
     let current = "refusals are as current as writes: client 2's create /a = a4";
-    story.refused(2, node("/a", "a4"), 4, -110).breaks_also(current, "was asked after");
+    story.refused(2, node("/a", "a4"), 4, -110).breaks_also(current, "was sent after");
 }
 
 #[test]
@@ -439,8 +439,8 @@ fn a_watch_fires_before_what_follows_and_once() {
     let watched = idle.clone().done(1, set("/a", "a2"), 2, changed(2, 1));
     read(watched.clone()).breaks(BEFORE, "get /a");
     let good = read(watched.event(2, 2, WatcherEvent::DATA_CHANGED, "/a")).fine();
-    good.event(2, 2, WatcherEvent::DATA_CHANGED, "/a").breaks(ONCE, "had been told already");
-    idle.event(2, -1, WatcherEvent::DATA_CHANGED, "/a").breaks(ONCE, "nothing had happened");
+    good.event(2, 2, WatcherEvent::DATA_CHANGED, "/a").breaks(ONCE, "had already fired");
+    idle.event(2, -1, WatcherEvent::DATA_CHANGED, "/a").breaks(ONCE, "no such change had happened");
 }
 
 #[test]
@@ -468,8 +468,8 @@ fn a_node_that_is_made_changes_its_parents_children_though_nobody_knows_when_it_
 fn an_event_is_of_the_change_that_set_the_watch_off() {
     let story = Story::new().done(2, get("/a", true), 1, data("a1", 1, 0)).done(1, set("/a", "a2"), 2, changed(2, 1));
     let story = story.done(1, set("/a", "a3"), 3, changed(3, 2));
-    story.event(2, 3, WatcherEvent::DATA_CHANGED, "/a").breaks(ONCE, "something else before");
-    Story::new().event(2, 1, 9, "/a").breaks(ONCE, "there is no event of kind 9");
+    story.event(2, 3, WatcherEvent::DATA_CHANGED, "/a").breaks(ONCE, "another change came first");
+    Story::new().event(2, 1, 9, "/a").breaks(ONCE, "unknown event type 9");
 }
 
 /// A server to which a client brings the watch of a missing node cannot know that the node came and went meanwhile.

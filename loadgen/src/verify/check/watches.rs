@@ -51,7 +51,7 @@ pub fn check<'h>(case: &Case<'h>, model: &Model<'h>, verdict: &mut Verdict) {
                 if let Err(why) = waiting.fired(path, *kind, *zxid, model, &lists) {
                     verdict.broken(ONCE, || {
                         format!(
-                            "client {client} (session 0x{session:x}) was told at {:.6} s that {path} {}: {why}",
+                            "client {client} (session 0x{session:x}) was notified at {:.6} s that {path} {}: {why}",
                             *when as f64 / 1e9,
                             told(*kind)
                         )
@@ -67,8 +67,8 @@ fn told(kind: i32) -> &'static str {
     match kind {
         WatcherEvent::CREATED => "was created",
         WatcherEvent::DELETED => "was deleted",
-        WatcherEvent::DATA_CHANGED => "has other data",
-        WatcherEvent::CHILDREN_CHANGED => "has other children",
+        WatcherEvent::DATA_CHANGED => "had its data changed",
+        WatcherEvent::CHILDREN_CHANGED => "had its children changed",
         _ => "was changed in an unknown way",
     }
 }
@@ -133,8 +133,8 @@ impl<'h> Waiting<'h> {
             if let Some(watch) = self.watches.get(&(path, kind)).filter(|watch| watch.since == since) {
                 verdict.broken(BEFORE, || {
                     format!(
-                        "{op} came before the event of the change of {path} at 0x{zxid:x}, \
-                         which was watched by {}",
+                        "{op} returned before the watch event for the change of {path} at 0x{zxid:x}; the watch \
+                         was set by {}",
                         case.ops[watch.op]
                     )
                 });
@@ -184,12 +184,12 @@ impl<'h> Waiting<'h> {
             WatcherEvent::CREATED | WatcherEvent::DATA_CHANGED => &[Kind::Data],
             WatcherEvent::DELETED => &[Kind::Data, Kind::Child],
             WatcherEvent::CHILDREN_CHANGED => &[Kind::Child],
-            _ => return Err(format!("there is no event of kind {kind}")),
+            _ => return Err(format!("unknown event type {kind}")),
         };
         let left: Vec<(Kind, Watch)> =
             kinds.iter().filter_map(|&kind| Some((kind, self.watches.remove(&(path, kind))?))).collect();
         if left.is_empty() {
-            return Err("it had left no watch there, or had been told already".into());
+            return Err("it had set no watch on that path, or the watch had already fired".into());
         }
         for (kind, watch) in left {
             let next = changes.next(model, path, kind, watch.since);
@@ -199,6 +199,6 @@ impl<'h> Waiting<'h> {
                 return Ok(());
             }
         }
-        Err("nothing had happened there, or something else before".into())
+        Err("no such change had happened, or another change came first".into())
     }
 }
