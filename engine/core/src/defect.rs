@@ -37,7 +37,7 @@ pub enum Defect {
     LapseForgotten,
     /// Servers without data elect one of themselves while the founder, whose data all are to have, does not reach them yet.
     FounderPassedOver,
-    /// A leader needs only a majority of the voters in its configuration, whatever list was in force before.
+    /// A leader needs only a majority of the voters in its configuration, whatever list was active before.
     VotersAsConfigured,
     /// A member that is started alone goes on under the identity of its ensemble.
     AloneInOldEnsemble,
@@ -80,7 +80,7 @@ pub enum Defect {
     AheadIsCutOff,
     /// An observer that a follower feeds takes what the leader told it during an earlier attempt to follow.
     FormerAttemptCounts,
-    /// A candidate counts majorities of the lists in force, whatever groups and weights they have.
+    /// A candidate counts majorities of the active lists, whatever groups and weights they have.
     GroupsForgotten,
     /// A server with a complete copy of another ensemble becomes a member before its disk has the end of the copy.
     CopyNotDurable,
@@ -110,7 +110,7 @@ pub enum Defect {
     LeavesUnasked,
 }
 
-/// The planted defect, if any.
+/// The injected defect, if any.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Defects(Option<Defect>);
 

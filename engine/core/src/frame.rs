@@ -55,9 +55,9 @@ pub struct FrameHeader {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum FrameError {
-    #[error("frame is cut short: {have} bytes of {need}")]
+    #[error("frame is truncated: {have} of {need} bytes")]
     Short { have: usize, need: usize },
-    #[error("impossible frame length {0}")]
+    #[error("invalid frame length {0}")]
     Length(u32),
     #[error("frame checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
     Checksum { stored: u32, computed: u32 },

@@ -10,7 +10,7 @@ const PART_BITS: u32 = 2;
 const POWERS: usize = 41;
 const BUCKETS: usize = (POWERS - 1) * PARTS;
 
-/// A distribution of whole numbers. A quantile of it is at most a quarter too large.
+/// A distribution of integers. A quantile of it is at most a quarter too large.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Histogram {
     buckets: [u64; BUCKETS],

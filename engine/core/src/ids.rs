@@ -56,7 +56,7 @@ impl fmt::Debug for Zxid {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug, Archive, Serialize, Deserialize)]
 pub struct Epoch(pub u32);
 
-/// State of agreement that a server must never forget: one record, replaced as a whole, durable before it counts.
+/// State of consensus that a server must never forget: one record, replaced as a whole, durable before it counts.
 /// `current <= accepted` always; a member has an ensemble and has not lapsed.
 ///
 /// Source: ZAB (DSN'11) section IV; ZooKeeper's `acceptedEpoch` and `currentEpoch` files.
@@ -78,7 +78,7 @@ pub struct Epochs {
     pub lost_tail: bool,
     /// Other servers vote in the ensemble: committed transactions may be on their disks alone.
     pub shared: bool,
-    /// Lists of voters that were in force when the server took over the history of `current`. The next leader needs a
+    /// Voter sets that were active when the server took over the history of `current`. The next leader needs a
     /// majority of each, whatever its own configuration says.
     pub lists: VoterLists,
 }
@@ -91,7 +91,7 @@ impl Epochs {
     }
 }
 
-/// Head of a whole state: its last transaction, and the numbers that its content must match.
+/// Head of a full snapshot: its last transaction, and the numbers that its content must match.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
 pub struct StateHead {
     /// Last transaction in the state.

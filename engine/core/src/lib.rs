@@ -1,4 +1,4 @@
-//! Everything that Ringkeeper decides: protocol, tree, sessions, watches, agreement.
+//! Everything that Ringkeeper decides: protocol, tree, sessions, watches, consensus.
 //!
 //! PURE: no I/O, clock, randomness, thread or async in this crate; its dependencies have none either. Time and seeds
 //! are arguments. An error that an operator, a client or a peer can cause is a value; one that only a bug can cause is

@@ -28,12 +28,12 @@ const REPLY_OVERHEAD: usize = 64 << 10;
 pub struct MemoryBound {
     /// Bytes; 0 if the limit is unknown.
     pub limit: u64,
-    /// Share of `limit` from which on memory is short, in percent; 0: it never is.
+    /// Share of `limit` at which memory pressure begins, in percent; 0: never.
     pub percent: u8,
 }
 
 impl MemoryBound {
-    /// Returns true if memory is short when `used` bytes are in use. `was`: it was short before.
+    /// Returns true if there is memory pressure when `used` bytes are in use. `was`: there was pressure before.
     pub fn is_short(&self, used: u64, was: bool) -> bool {
         if self.percent == 0 || self.limit == 0 {
             return false;

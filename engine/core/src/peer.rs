@@ -24,11 +24,11 @@ pub enum Tail {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum BadMessage {
-    #[error("the head of a message cannot be read")]
+    #[error("cannot decode the message header")]
     Head,
-    #[error("a message has a tail that does not fit its head")]
+    #[error("the message payload does not match its header")]
     Tail,
-    #[error("the frames of a proposal are damaged")]
+    #[error("the frames of a proposal are corrupt")]
     Frames,
 }
 
@@ -61,7 +61,7 @@ enum Head {
     PayloadFor { to: u8, attempt: u64, epoch: Epoch },
 }
 
-/// A list of voters, then its groups and weights.
+/// A voter set, then its groups and weights.
 type VoterBytes = ([u8; ServerSet::BYTES], [u8; VoterList::RULE_BYTES]);
 
 #[derive(Archive, Serialize, Deserialize)]
@@ -180,7 +180,7 @@ fn status(fields: StatusFields, voters: Option<Voters>) -> Result<Message, BadMe
     })))
 }
 
-/// Decodes the configured list, then those in force; `None` if the lists are impossible.
+/// Decodes the configured list, then the active ones; `None` if the lists are impossible.
 fn told_voters(lists: impl Iterator<Item = VoterBytes>) -> Option<Voters> {
     let mut lists = lists.map(|(set, rule)| VoterList::with_rule(ServerSet::from_bytes(set), rule));
     let configured = lists.next()?.filter(|list| !list.is_empty())?;

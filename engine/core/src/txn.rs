@@ -119,7 +119,7 @@ pub mod v1 {
     pub struct Restore<'a> {
         #[rkyv(with = InlineAsBox)]
         pub path: &'a str,
-        /// Digest of the whole state after the restore, as computed by the leader.
+        /// Digest of the entire tree after the restore, as computed by the leader.
         pub digest: u64,
     }
 

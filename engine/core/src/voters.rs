@@ -1,4 +1,4 @@
-//! Sets of servers, and the lists of voters that are in force: plain values that fit into messages and into the epoch record.
+//! Sets of servers, and the voter sets that are active: plain values that fit into messages and into the epoch record.
 
 use crate::ids::ServerId;
 use core::fmt;
@@ -97,7 +97,7 @@ impl fmt::Debug for ServerSet {
     }
 }
 
-/// A list of voters, with the weight that each has. Mostly all have the same.
+/// A voter set, with the weight that each has. Mostly all have the same.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct VoterList {
     voters: ServerSet,
@@ -218,13 +218,13 @@ impl fmt::Debug for VoterList {
     }
 }
 
-/// Lists of voters that are in force: a decision takes a quorum of each. Mostly one list; while an ensemble changes from one
+/// Voter sets that are active: a decision takes a quorum of each. Mostly one list; while an ensemble changes from one
 /// list to another, both. Empty in records that were written before lists were kept.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct VoterLists([VoterList; VoterLists::MOST]);
 
 impl VoterLists {
-    /// Maximum number of lists in force at the same time.
+    /// Maximum number of active lists at the same time.
     pub const MOST: usize = 3;
     /// Length of the lists in the epoch record, without groups and weights.
     pub const BYTES: usize = VoterLists::MOST * ServerSet::BYTES;

@@ -1,4 +1,4 @@
-//! Access lists and required logins: clients learn nothing about data that they may not read.
+//! ACLs and required logins: clients learn nothing about data that they may not read.
 
 use crate::support::{Read, Server, auth, connect_request, create, get, list, reads_of, set};
 use ringkeeper_core::error_code::ErrorCode;

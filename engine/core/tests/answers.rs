@@ -32,7 +32,7 @@ fn a_multi_with_a_create_that_lacks_its_acl_cannot_be_read() {
         assert_eq!(server.call(client, &Request::Multi(list(&ops))), Err(MARSHALLING), "{op:?}");
     }
     assert!(server.tree.get("/first").is_none());
-    // A create that stands alone is read before its ACL is looked at.
+    // A create outside a multi is read before its ACL is looked at.
     let alone = Request::Create(Create { acl: None, ..step("/a", OpCode::Create, 0) });
     assert_eq!(server.call(client, &alone), Err(ErrorCode::InvalidAcl.wire()));
 }

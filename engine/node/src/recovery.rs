@@ -91,17 +91,20 @@ pub fn recover_or_give_up(
                 return Err(error);
             }
             _ if !is_certain => {
-                tracing::warn!(damage = found, "what is stored seems to be damaged: it is read once more");
+                tracing::warn!(damage = found, "stored data appears to be corrupt: reading it again");
                 suspected = Some(found);
             }
             Ok((recovery, recovered)) => go_on_without(recovery, &recovered, on_damage)?,
             Err((error, recovery)) => {
-                tracing::error!(damage = %error, "what is stored is damaged: it is given up, to be brought again by the other servers");
+                tracing::error!(
+                    damage = %error,
+                    "stored data is corrupt: discarding it, to fetch it again from the other servers"
+                );
                 let in_part = recovery.filter(|_| attempt < ATTEMPTS).map(give_up_a_part);
                 if !in_part.transpose()?.unwrap_or(false) {
                     give_up_all(dirs, log, error)?;
                 }
-                tracing::error!("this server does not vote until a leader has brought it up to date");
+                tracing::error!("this server cannot vote until it has caught up with a leader");
             }
         }
     }
@@ -123,9 +126,10 @@ fn go_on_without(recovery: Recovery, recovered: &Recovered, on_damage: OnDamage)
     match epochs.lapsed {
         true => tracing::error!(
             loss, %through,
-            "everything before is there; this server does not vote until a leader has brought it up to date, or all voters are there"
+            "all earlier transactions are intact; this server cannot vote until it has caught up with a leader, or \
+             until all voters are reachable"
         ),
-        false => tracing::error!(loss, %through, "this server goes on with what is there"),
+        false => tracing::error!(loss, %through, "continuing with the remaining data"),
     }
     Ok(())
 }
@@ -161,8 +165,8 @@ mod read_errors {
 
     /// Returns the error as one of the disk, after which starting again helps.
     pub(super) fn described(error: &OpenError) -> OpenError {
-        let source = io::Error::other("nothing is given up, since this may pass");
-        OpenError::Io { what: format!("reading what is stored has failed: {error}"), source }
+        let source = io::Error::other("no data was discarded, because the error may be transient");
+        OpenError::Io { what: format!("cannot read stored data: {error}"), source }
     }
 }
 
@@ -181,7 +185,7 @@ fn give_up_a_part(recovery: Recovery) -> Result<bool, OpenError> {
     match recovery.discard_after(good_through) {
         Ok(_) => Ok(true),
         Err(OpenError::Refused(why)) => {
-            tracing::warn!(why, "a part of it cannot be kept");
+            tracing::warn!(why, "cannot keep the data that precedes the corruption");
             Ok(false)
         }
         Err(error) => Err(error),

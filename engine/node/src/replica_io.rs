@@ -318,8 +318,8 @@ impl ReplicaIo {
     /// Cuts the log back to `to`, as the leader does not have the transactions behind it.
     fn truncate(&mut self, to: Zxid) -> Result<(), Halted> {
         self.timeline.cut_back(to);
-        tracing::warn!(%to, "cutting back the log: what is behind was never committed");
-        self.log().cut_back(to).map_err(|error| Halted(format!("cannot cut the log back to {to}: {error}")))
+        tracing::warn!(%to, "truncating the transaction log: later transactions were never committed");
+        self.log().cut_back(to).map_err(|error| Halted(format!("cannot truncate the transaction log to {to}: {error}")))
     }
 
     /// Returns true if another turn is due at once.

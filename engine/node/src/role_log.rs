@@ -18,7 +18,7 @@ pub struct SyncCounts {
     pub trunc: u64,
     /// Learners among these for which the leader's log was read.
     pub from_log: u64,
-    /// Learners that got the whole state.
+    /// Learners that got a full snapshot.
     pub snap: u64,
 }
 
@@ -36,7 +36,7 @@ pub struct RoleMeasures {
     /// Durations from the end of the election until this server was up to date with the leader, if that was another
     /// one.
     pub syncs: Histogram,
-    /// Last change of leaders; `None` for a server that stands alone.
+    /// Last change of leaders; `None` for a standalone server.
     pub change: Option<LeaderChange>,
     /// Time at which its present part began.
     pub since: Instant,
@@ -105,14 +105,14 @@ impl RoleLog {
         }
         let read_only = replica.is_read_only();
         if read_only && !self.read_only {
-            tracing::warn!(%last, "read-only: clients that take that are served without a leader");
+            tracing::warn!(%last, "entering read-only mode: serving read-only clients without a leader");
         }
         self.read_only = read_only;
         let late = replica.is_late();
         if late != std::mem::replace(&mut self.late, late) {
             match late {
                 true => tracing::warn!(%last, "clients are sent to other servers: {}", replica.why_no_leader()),
-                false if role != RoleChange::Looking => tracing::info!(%last, "clients are served again"),
+                false if role != RoleChange::Looking => tracing::info!(%last, "serving clients again"),
                 false => {}
             }
         }
@@ -159,7 +159,7 @@ impl RoleLog {
         counts.from_log += u64::from(!whole && from_log);
         let source = match (whole, from_log) {
             (true, false) => "state",
-            (true, true) => "state and log",
+            (true, true) => "snapshot and log",
             (false, false) => "memory",
             (false, true) => "log",
         };
@@ -175,6 +175,6 @@ fn tell_role(role: RoleChange, source: Option<ServerId>, last: Zxid) {
             let through = source.filter(|source| *source != leader).map(|source| source.0);
             tracing::info!(leader = leader.0, through, epoch = epoch.0, %last, "following");
         }
-        RoleChange::Looking => tracing::warn!(%last, "looking for a leader: clients are held, writes wait"),
+        RoleChange::Looking => tracing::warn!(%last, "looking for a leader: client connections stay open, writes wait"),
     }
 }

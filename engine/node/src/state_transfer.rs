@@ -1,4 +1,4 @@
-//! Transfers a whole state between servers. The leader walks its tree in slices for a learner that is too far behind.
+//! Transfers a full snapshot between servers. The leader walks its tree in slices for a learner that is too far behind.
 //! The learner stores the pieces beside its own state until all of them are on disk, then replaces its state.
 
 use crate::{Clock, Halted, ReplicaIo};
@@ -39,7 +39,7 @@ struct Receiving {
 }
 
 impl ReplicaIo {
-    /// Queues a learner that needs the whole state. Sending begins as soon as the tree can be walked.
+    /// Queues a learner that needs a full snapshot. Sending begins as soon as the tree can be walked.
     pub(crate) fn send_state(&mut self, to: ServerId) {
         self.transfers.waiting.push_back(to);
     }
@@ -51,7 +51,7 @@ impl ReplicaIo {
         let to = sending.to;
         match self.replica.state_room(to) {
             None => {
-                tracing::warn!(learner = to.0, "the learner takes no more of the state");
+                tracing::warn!(learner = to.0, "snapshot transfer aborted: the learner is no longer receiving it");
                 tree.snapshot_abort();
                 self.transfers.sending = None;
                 !self.transfers.waiting.is_empty()
@@ -62,7 +62,7 @@ impl ReplicaIo {
                 let last = tree.snapshot_slice(SLICE_NODES, &mut bytes);
                 sending.bytes += bytes.len() as u64;
                 if last {
-                    tracing::info!(learner = to.0, bytes = sending.bytes, "the state has been sent");
+                    tracing::info!(learner = to.0, bytes = sending.bytes, "snapshot sent to the learner");
                     self.transfers.sending = None;
                 }
                 self.replica.state_chunk(to, bytes.into(), last);
@@ -92,7 +92,10 @@ impl ReplicaIo {
         while let Some(to) = self.transfers.waiting.pop_front() {
             let head = tree.snapshot_begin();
             if self.replica.state_begins(to, head) {
-                tracing::info!(learner = to.0, zxid = %head.zxid, nodes = head.nodes, "sending the whole state");
+                tracing::info!(
+                    learner = to.0, zxid = %head.zxid, nodes = head.nodes,
+                    "sending a snapshot to the learner"
+                );
                 self.transfers.sending = Some(Sending { to, copy, bytes: 0 });
                 return;
             }
@@ -100,10 +103,10 @@ impl ReplicaIo {
         }
     }
 
-    /// Prepares to receive the whole state from the leader.
+    /// Prepares to receive a full snapshot from the leader.
     pub(crate) fn begin_install(&mut self, head: StateHead, tree: &mut Tree, copy: usize, clock: &impl Clock) {
         let StateHead { zxid, digest, nodes, sessions } = head;
-        tracing::info!(%zxid, nodes, "receiving the whole state from the leader");
+        tracing::info!(%zxid, nodes, "receiving a snapshot from the leader");
         // A snapshot of a state that will be replaced is of no use, nor is one for a former learner of this server.
         self.log().abort_snapshot();
         tree.snapshot_abort();
@@ -140,7 +143,7 @@ impl ReplicaIo {
             && let Err(error) = self.log().begin_snapshot(head, Origin::Installed)
         {
             // The log has not ended the aborted snapshot yet.
-            tracing::debug!(%error, "the log is not ready for the state yet");
+            tracing::debug!(%error, "the transaction log is not ready for the leader's snapshot yet");
             self.pending_install = Some(head);
             return;
         }
@@ -155,7 +158,7 @@ impl ReplicaIo {
                 Ok(())
             });
             if let Err(error) = fed {
-                tracing::error!(%error, "the state that the leader sent is damaged");
+                tracing::error!(%error, "the snapshot received from the leader is corrupt");
                 log.abort_snapshot();
                 return;
             }
@@ -181,8 +184,9 @@ impl ReplicaIo {
             self.inputs.push(Input::InstallFailed);
             return Ok(false);
         }
-        let received = receiving.tree.ok_or_else(|| Halted("an incomplete state was made durable".into()))?;
-        tracing::info!(zxid = %received.last_zxid(), nodes = received.node_count(), "the leader's state is in place");
+        let received =
+            receiving.tree.ok_or_else(|| Halted("an incomplete snapshot from the leader was made durable".into()))?;
+        tracing::info!(zxid = %received.last_zxid(), nodes = received.node_count(), "installed the leader's snapshot");
         *tree = received;
         self.timeline.restart();
         self.inputs.push(Input::Installed);
@@ -192,7 +196,7 @@ impl ReplicaIo {
 
 // Reads the log on disk for learners that lack more transactions than memory holds.
 
-/// Bytes of log that are always read rather than the whole state sent, for which the learner must give up its own, and
+/// Bytes of log that are always read rather than a full snapshot sent, for which the learner must give up its own, and
 /// its clients' connections.
 const READ_ANYWAY_BYTES: u64 = 64 << 20;
 /// Approximate bytes of a node in a state, beside its data.
@@ -214,7 +218,7 @@ struct Reading {
 }
 
 impl ReplicaIo {
-    /// Begins to read the log, unless sending the whole state is clearly cheaper. It always is for a learner without
+    /// Begins to read the log, unless sending a full snapshot is clearly cheaper. It always is for a learner without
     /// transactions, which has nothing to give up for it.
     pub(crate) fn read_log(&mut self, read: LogRead, tree: &Tree) {
         if read.first && (read.after == Zxid::ZERO || self.is_dear(&read, tree)) {
@@ -255,7 +259,10 @@ impl ReplicaIo {
             ReadOutcome::Gone | ReadOutcome::End => LogOutcome::Gone,
             ReadOutcome::Damaged(damage) => {
                 let learner = read.learner.0;
-                tracing::error!(learner, %damage, "this server's log is damaged: the learner gets the whole state instead");
+                tracing::error!(
+                    learner, %damage,
+                    "this server's transaction log is corrupt: sending the learner a snapshot instead"
+                );
                 LogOutcome::Damaged
             }
         };
@@ -306,13 +313,13 @@ impl ReplicaIo {
             wall: clock.wall(),
         };
         if let Err(error) = self.log().begin_snapshot(head, Origin::Local) {
-            tracing::error!(zxid = %head.zxid, %error, "no snapshot could be begun");
+            tracing::error!(zxid = %head.zxid, %error, "cannot start a snapshot");
             self.snapshot_failures += 1;
             tree.snapshot_abort();
             self.inputs.push(Input::SnapshotEnded { done: false });
             return;
         }
-        tracing::debug!(zxid = %head.zxid, nodes = head.nodes, "snapshot begun");
+        tracing::debug!(zxid = %head.zxid, nodes = head.nodes, "snapshot started");
         self.snapshot = Some(Progress {
             began: clock.now(),
             slice_nodes: SLICE_NODES,
@@ -380,7 +387,7 @@ impl ReplicaIo {
             }
             Some(reason) => {
                 self.snapshot_failures += 1;
-                tracing::error!(%zxid, ms, reason, "snapshot failed; the log keeps what it would have held")
+                tracing::error!(%zxid, ms, reason, "snapshot failed; its transactions remain in the transaction log")
             }
         }
         if !progress.walked {

@@ -60,10 +60,10 @@ fn current() -> Runtime {
 #[derive(Debug, Error)]
 pub enum Failed {
     /// The executor could not be started.
-    #[error("it cannot be started: {0}")]
+    #[error("it could not be started: {0}")]
     Start(#[source] io::Error),
     /// The executor was ended by a panic.
-    #[error("it ended by a panic")]
+    #[error("it panicked")]
     Panic,
 }
 

@@ -93,13 +93,15 @@ pub const MEMLOCK_BYTES: u64 = 512 << 10;
 #[derive(Debug, Error)]
 pub enum Unavailable {
     /// The kernel, or the sandbox that the process is in, refuses it.
-    #[error("the kernel refuses io_uring ({0})")]
+    #[error("the kernel denies access to io_uring ({0})")]
     Refused(io::Error),
     /// The kernel's io_uring lacks operations that are needed; 5.8 has them.
     #[error("the kernel's io_uring is too old: it lacks {0}")]
     TooOld(&'static str),
     /// The process may lock too little memory; KiB.
-    #[error("the limit on locked memory is {0} KiB, {need} KiB are needed", need = MEMLOCK_BYTES >> 10)]
+    #[error(
+        "the locked memory limit (RLIMIT_MEMLOCK) is {0} KiB, but {need} KiB are needed", need = MEMLOCK_BYTES >> 10
+    )]
     Memlock(u64),
 }
 
@@ -233,6 +235,9 @@ mod tests {
 
     #[test]
     fn the_limit_on_locked_memory_is_named() {
-        assert_eq!(Unavailable::Memlock(64).to_string(), "the limit on locked memory is 64 KiB, 512 KiB are needed");
+        assert_eq!(
+            Unavailable::Memlock(64).to_string(),
+            "the locked memory limit (RLIMIT_MEMLOCK) is 64 KiB, but 512 KiB are needed"
+        );
     }
 }

@@ -150,7 +150,7 @@ fn one_of_many(step: &MultiOp<'_>) -> Step {
     }
 }
 
-/// Returns ZooKeeper's `CreateMode` in small letters.
+/// Returns ZooKeeper's `CreateMode` in lowercase.
 fn node_type(create: &Create<'_>) -> Option<&'static str> {
     Some(match create.flags {
         _ if create.op == OpCode::CreateContainer => "container",
@@ -165,7 +165,7 @@ fn node_type(create: &Create<'_>) -> Option<&'static str> {
     })
 }
 
-/// Returns an entry of an access list as ZooKeeper's shell shows it, but without the hash of a password: readers of the
+/// Returns an entry of an ACL as ZooKeeper's shell shows it, but without the hash of a password: readers of the
 /// audit log need not have the right to read the node.
 fn shown(entry: &AclItem<'_>) -> String {
     let (scheme, id) = (entry.scheme.as_deref().unwrap_or_default(), entry.id.as_deref().unwrap_or_default());

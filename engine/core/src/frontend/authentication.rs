@@ -90,14 +90,14 @@ impl Frontend {
         let (client, scheme) = (conn.peer, "addauth");
         if conn.auth.len() + ids.len() > IDENTITIES || bytes > IDENTITY_BYTES {
             let why =
-                format!("a connection may have at most {IDENTITIES} identities, of {IDENTITY_BYTES} bytes together");
+                format!("a connection may have at most {IDENTITIES} identities, of {IDENTITY_BYTES} bytes in total");
             self.note_failure(AuthFailure { client, scheme, why });
             self.ready(id, true, |out| ReplyFrame::bare(out, xid, 0, ErrorCode::AuthFailed));
             return false;
         }
         if is_exhausted && bytes > IDENTITY_BYTES_EXHAUSTED {
             // After an error the client would give up, but another server may have memory.
-            let why = "too little memory is left for its identities (memory.limit.bytes)".to_owned();
+            let why = "not enough memory for the client's identities (memory.limit.bytes)".to_owned();
             self.note_failure(AuthFailure { client, scheme, why });
             self.close(id);
             return false;
@@ -117,7 +117,10 @@ impl Frontend {
     /// Closes the connection without an answer: after an error the client would give up, but it should try another
     /// server.
     fn send_elsewhere(&mut self, id: ConnId, name: &[u8]) {
-        let why = format!("it wants the ensemble {:?}", String::from_utf8_lossy(&name[..name.len().min(REASON_BYTES)]));
+        let why = format!(
+            "the client asked for another ensemble: {:?}",
+            String::from_utf8_lossy(&name[..name.len().min(REASON_BYTES)])
+        );
         if let Some(client) = self.peek(id).map(|conn| conn.peer) {
             self.note_failure(AuthFailure { client, scheme: "ensemble", why });
         }
@@ -156,7 +159,7 @@ impl Frontend {
             && !core::mem::replace(&mut conn.reported, true)
         {
             let (client, session) = (conn.peer, conn.session);
-            let why = format!("session 0x{:x} has not proved who it is by {schemes}, and would be refused", session.0);
+            let why = format!("session 0x{:x} has not authenticated with {schemes}, and would be rejected", session.0);
             self.note_failure(AuthFailure { client, scheme: "", why });
         }
         true
@@ -183,7 +186,8 @@ impl Frontend {
             if conn.tokens_in_vain <= TOKENS_IN_VAIN {
                 return self.ready(id, false, answered(None, ErrorCode::Ok));
             }
-            let (client, why) = (conn.peer, "this server has no users (java.security.auth.login.config)".to_owned());
+            let (client, why) =
+                (conn.peer, "this server has no users configured (java.security.auth.login.config)".to_owned());
             self.note_failure(AuthFailure { client, scheme: "SASL", why });
             return self.ready(id, true, answered(None, ErrorCode::AuthFailed));
         };

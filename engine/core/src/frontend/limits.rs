@@ -117,7 +117,7 @@ counters! {
         pub connects_throttled: u64,
         /// Connections closed because the limit of sessions was reached.
         pub sessions_refused: u64,
-        /// Connections closed because memory is short.
+        /// Connections closed because of memory pressure.
         pub sessions_refused_for_memory: u64,
         /// Connections closed because they did not ask for a session in time.
         pub sessionless_expired: u64,
@@ -150,7 +150,7 @@ impl Merge for Option<ClientAhead> {
     }
 }
 
-/// Sessions that operators may still open on each frontend while memory is short, to find the data that fills it and to
+/// Sessions that operators may still open on each frontend under memory pressure, to find the data that fills it and to
 /// delete that.
 const RESERVE: usize = 4;
 
@@ -163,7 +163,7 @@ impl Frontend {
         self.config.limits = limits;
     }
 
-    /// Sets whether memory is short. While it is, new clients get no session and writes that enlarge the tree are
+    /// Sets whether there is memory pressure. While there is, new clients get no session and writes that enlarge the tree are
     /// refused.
     pub fn set_memory_short(&mut self, short: bool) {
         self.memory_short = short;

@@ -407,7 +407,7 @@ impl Frontend {
         Ok(())
     }
 
-    /// Returns the entries of an access list as this reader sees them.
+    /// Returns the entries of an ACL as this reader sees them.
     pub(super) fn shown_acl<'t>(&self, reader: &Reader<'_>, acl: &'t AclRef) -> Vec<AclItem<'t>> {
         let Some(entries) = acl else { return crate::jute::OPEN_ACL.iter().collect() };
         let whole = self.may(reader, acl, perms::ADMIN);

@@ -169,7 +169,7 @@ impl Frontend {
         }
     }
 
-    /// Counts writes refused because memory is short, the leader's only reason to throttle, or because this step has
+    /// Counts writes refused because of memory pressure, the leader's only reason to throttle, or because this step has
     /// exceeded a quota. Every frontend gets the answer; the one that had sent the request counts it.
     fn count_refusal(&mut self, asked: ConnId, error: ErrorCode, step: usize) {
         let is_ours = asked.frontend == self.config.index;

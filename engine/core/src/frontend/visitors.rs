@@ -14,7 +14,7 @@ use core::net::SocketAddr;
 pub struct VisibleNode<'t> {
     pub data: Option<&'t [u8]>,
     pub stat: Stat,
-    /// Entries of its access list; without password hashes for visitors who may not change it.
+    /// Entries of its ACL; without password hashes for visitors who may not change it.
     pub acl: Vec<AclItem<'t>>,
     pub node: Node<'t>,
 }

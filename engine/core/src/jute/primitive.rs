@@ -20,14 +20,14 @@ pub const STAT_LEN: usize = 68;
 /// Error in the encoding of a record. A server answers -5 (`MarshallingError`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum ReadError {
-    #[error("record is cut short")]
+    #[error("record is truncated")]
     Truncated,
     /// A length below -1.
-    #[error("impossible length {0}")]
+    #[error("invalid length {0}")]
     BadLength(i32),
-    #[error("null where a value is needed")]
+    #[error("a required value is null")]
     Null,
-    #[error("operation {0} may not be part of this request")]
+    #[error("operation {0} is not allowed in this request")]
     BadOp(i32),
 }
 

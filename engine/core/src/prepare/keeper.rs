@@ -14,7 +14,7 @@ pub(super) fn is_served(path: &str) -> bool {
 }
 
 impl Prepare<'_> {
-    /// Checks a write that stands alone, and appends its frame to `out`.
+    /// Checks a write outside a multi, and appends its frame to `out`.
     pub(super) fn keepers_write(&mut self, request: &Request<'_>, out: &mut FrameBuf) -> Result<(), ErrorCode> {
         let op = match request.clone() {
             Request::Create(create) => MultiOp::Create(create),

@@ -44,7 +44,7 @@ pub struct PrepareConfig {
     pub skip_acl: bool,
     /// Schemes that lists may name, beside `digest` users and addresses.
     pub schemes: Schemes,
-    /// Memory is short: writes that make the tree larger are refused.
+    /// Memory pressure: writes that make the tree larger are refused.
     pub memory_short: bool,
     /// The nodes of ClickHouse Keeper's dialect are served: clients may not create others in their place.
     pub keeper: bool,
@@ -164,7 +164,7 @@ impl<'a> Prepare<'a> {
 
     /// Removes a node whose time is over, for the server itself (`deleteContainer` in ZooKeeper). ACLs do not prevent this, but
     /// changes since the node was found do. ZooKeeper looks at children only, and may delete a node that a client has just put in
-    /// the place of the other, or whose time has begun anew.
+    /// the place of the other, or whose time has restarted.
     pub fn reap(mut self, path: &str, out: &mut FrameBuf) -> Result<(), ErrorCode> {
         let node = self.node(path)?;
         if node.children > 0 {
@@ -215,7 +215,7 @@ impl<'a> Prepare<'a> {
         Ok(())
     }
 
-    /// Refuses growth by `bytes_more` bytes of data while memory is short.
+    /// Refuses growth by `bytes_more` bytes of data under memory pressure.
     fn check_memory(&self, bytes_more: i64) -> Result<(), ErrorCode> {
         if self.config.memory_short && bytes_more > 0 { Err(ErrorCode::ThrottledOp) } else { Ok(()) }
     }
@@ -281,7 +281,7 @@ enum Step<'a> {
 }
 
 impl Step<'_> {
-    /// Appends the frame of a step that stands alone.
+    /// Appends the frame of a step outside a multi.
     fn write(&self, header: FrameHeader, out: &mut FrameBuf) {
         let acl = self.acl_entries();
         let typed = |t: TxnType| FrameHeader { txn_type: t as i32, ..header };
@@ -334,7 +334,7 @@ impl Step<'_> {
 }
 
 impl Prepare<'_> {
-    /// Checks a write that stands alone, and notes its changes in the overlay.
+    /// Checks a write outside a multi, and notes its changes in the overlay.
     fn step<'r>(&mut self, request: &Request<'r>) -> Result<Step<'r>, ErrorCode> {
         match request {
             Request::Create(create) => self.create(create),

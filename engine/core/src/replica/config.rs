@@ -19,17 +19,17 @@ settings! {
         pub history_bytes: u64 = 64 << 20,
         /// Random: tags, and the identity of an ensemble that this server founds, are made from it.
         pub seed: u64 = 1,
-        /// The ensemble is founded with this server's data, if the server has stood alone until now or is the last one with data.
+        /// The ensemble is founded with this server's data, if the server has been standalone until now or is the last one with data.
         pub bootstrap: bool = false,
         /// ID of an ensemble. If the data belongs to it, this server leaves it, and bootstraps a new one (`ensemble.leave`).
         pub leave: Option<u64> = None,
         /// A server without an ensemble copies that of a ZooKeeper ensemble, until it takes over (`takeover.from`).
         pub copies: bool = false,
-        /// The server serves clients while it leads (`leaderServes`).
+        /// The server accepts clients while it leads (`leaderServes`).
         pub leader_serves: bool = true,
         /// Time for which the clients of a server without a leader keep their connections.
         pub hold_clients: Duration = Duration::from_secs(5),
-        /// Time without a leader after which the server serves clients that only read (`readonlymode.enabled`); `None`: never.
+        /// Time without a leader after which the server accepts read-only clients (`readonlymode.enabled`); `None`: never.
         pub read_only_after: Option<Duration> = None,
         /// New sessions are known to this server alone, until they create an ephemeral node (`localSessionsEnabled`).
         pub local_sessions: bool = false,
@@ -38,7 +38,7 @@ settings! {
         pub defects: Defects = Defects::default(),
         /// Clients may change the members of the ensemble (`reconfigEnabled`).
         pub reconfig_enabled: bool = false,
-        /// `None` for a server that stands alone.
+        /// `None` for a standalone server.
         pub reconfig: Option<ReconfigConfig> = None,
         /// Granularity of session expiry.
         pub tick: Duration = Duration::from_millis(3000),

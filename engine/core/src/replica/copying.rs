@@ -42,7 +42,7 @@ impl Comparison {
         self.expected.extend(digests);
     }
 
-    /// Begins anew with another tree, whose digest came with it.
+    /// Begins again with another tree, whose digest came with it.
     pub(super) fn restart(&mut self, zxid: Zxid) {
         self.digest = self.expected.iter().find(|(of, _)| *of == zxid).map(|(_, digest)| *digest);
         self.expected.retain(|(of, _)| *of > zxid);

@@ -1,6 +1,6 @@
 //! Requests of clients to move the leadership to a named server.
 //!
-//! The leader judges a request, and holds it while agreement moves the leadership (`zab/handover.rs`). After that the request is
+//! The leader judges a request, and holds it while consensus moves the leadership (`zab/handover.rs`). After that the request is
 //! submitted again, as all held ones are, and the next leader answers it: so the client is told when the named server leads.
 
 use super::{Replica, Turn};
@@ -40,7 +40,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Proposes the mark when agreement needs it, or refuses the request if the leadership stays.
+    /// Proposes the mark when consensus needs it, or refuses the request if the leadership stays.
     pub(super) fn attend_move(&mut self, turn: &Turn<'_>) {
         let Some(Move { tag, to }) = self.leader.as_ref().and_then(|leader| leader.leadership) else { return };
         if self.zab.successor().is_none() {

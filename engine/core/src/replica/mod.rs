@@ -69,7 +69,7 @@ pub enum Input {
     LogDurable { through: Zxid, generation: u32 },
     /// True if the log can take more. If it cannot (disk full), writes are refused and reads go on.
     LogRoom(bool),
-    /// True if memory is short. The leader then refuses writes that make the tree larger.
+    /// True under memory pressure. The leader then refuses writes that make the tree larger.
     MemoryShort(bool),
     /// The oracle permits this server to go on without the other one of two voters, or does not.
     Oracle { permits: bool },
@@ -96,7 +96,7 @@ pub enum Input {
     LogRead(LogRead, LogOutcome),
     /// The next part of the copy of a ZooKeeper ensemble, and digests of the tree that its servers had after transactions.
     Copy(CopyStep, Vec<(Zxid, u64)>),
-    /// The copy is complete: this server takes part in agreement from now on.
+    /// The copy is complete: this server takes part in consensus from now on.
     CompleteCopy(Completion),
     /// This server is about to stop: if it leads, another one should take over.
     StepDown,
@@ -194,7 +194,7 @@ pub struct Replica {
     led: Instant,
     /// Time of the last search for sessions that the other servers may end soon.
     released: Instant,
-    /// `Some` while this server serves clients that only read, without a leader.
+    /// `Some` while this server accepts read-only clients, without a leader.
     read_only: Option<LocalSessions>,
     /// `Some` if new sessions are known to this server alone.
     local: Option<Local>,
@@ -407,7 +407,7 @@ impl Replica {
         }
     }
 
-    /// Lets agreement do everything that has become possible, and acts on its output.
+    /// Lets consensus do everything that has become possible, and acts on its output.
     fn agree(&mut self, turn: &mut Turn<'_>) {
         self.zab.settle();
         self.act_on_output(turn);
@@ -522,14 +522,14 @@ impl Replica {
     /// As [`Replica::why_no_leader`]; `contradictions` are known obstacles to links between the servers.
     pub fn why_no_leader_given(&self, contradictions: &[String]) -> String {
         if self.has_ended {
-            return "a ZooKeeper ensemble goes on with this data (takeover back): stop this server".to_owned();
+            return "this data was handed back to a ZooKeeper ensemble (takeover back): stop this server".to_owned();
         }
         if self.leader.is_some() && !self.config.leader_serves {
-            return "this server leads, and leaderServes=no sends its clients to the others".to_owned();
+            return "this server leads, and leaderServes=no sends clients to the other servers".to_owned();
         }
         if self.is_copying() {
-            let copies =
-                "this server copies a ZooKeeper ensemble (takeover.from), and takes writes when it has taken over";
+            let copies = "this server is copying a ZooKeeper ensemble (takeover.from), and accepts writes only after \
+                          the takeover";
             return copies.to_owned();
         }
         self.zab.why_no_leader_given(contradictions)
@@ -552,7 +552,7 @@ impl Replica {
         self.zab.leader_knows_keeper()
     }
 
-    /// Returns true if this server serves clients that only read, since it has found no leader.
+    /// Returns true if this server accepts read-only clients, since it has found no leader.
     pub fn is_read_only(&self) -> bool {
         self.read_only.is_some()
     }

@@ -230,7 +230,7 @@ impl Replica {
         Ok(is_local)
     }
 
-    /// Returns the header of the next proposal. The caller sets the type, and tells agreement once the frame is made.
+    /// Returns the header of the next proposal. The caller sets the type, and tells consensus once the frame is made.
     pub(super) fn header(&self, wall: WallMs, session: SessionId, cxid: i32, tag: Tag) -> FrameHeader {
         let broadcast = self.zab.broadcast().expect("only a leader proposes");
         let zxid = broadcast.next_zxid().expect("admission stops when the epoch is exhausted");

@@ -7,7 +7,7 @@ use crate::exchange::Answer;
 use crate::zab::{LeaveLeader, RoleChange, RoleEnded, StepDown};
 
 impl Replica {
-    /// Returns the role in which this server serves its clients.
+    /// Returns the role in which this server handles its clients.
     pub fn role(&self) -> RoleChange {
         if self.next_role.is_some() { RoleChange::Looking } else { self.zab.role() }
     }

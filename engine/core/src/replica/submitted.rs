@@ -559,7 +559,7 @@ mod tests {
         assert_eq!(submitted.next_decision(zxid(1, 5), None, false), None, "it is to be decided again");
         let outcome = Outcome::Refused(ErrorCode::NodeExists);
         submitted.decide(tag, Decision { outcome, released_by: zxid(2, 1), round: 1 });
-        assert_eq!(submitted.next_decision(zxid(2, 1), None, false), None, "the rounds are counted anew");
+        assert_eq!(submitted.next_decision(zxid(2, 1), None, false), None, "the rounds are counted from the start");
     }
 
     #[test]

@@ -66,7 +66,7 @@ impl Exchange for Conversation {
                 Ok(Answer { token: Some(challenge.into()), principal: None })
             }
             Next::Response => self.respond(token),
-            Next::Nothing => Err("the exchange is over".into()),
+            Next::Nothing => Err("the SASL exchange is already complete".into()),
         }
     }
 }
@@ -163,7 +163,7 @@ impl Initiator for DigestMd5Login {
         let last = Response::parse(token)?;
         match &self.expected {
             Some(expected) if is_same(expected.as_bytes(), last.required("rspauth")?) => Ok(()),
-            _ => Err("the server has not proved that it knows the password".to_owned()),
+            _ => Err("the server did not prove that it knows the password".to_owned()),
         }
     }
 }
@@ -185,9 +185,10 @@ impl Response {
         let mut directives = BTreeMap::new();
         let mut rest = skip_separators(token);
         while !rest.is_empty() {
-            let (name, value, behind) = directive(rest).ok_or("the response is not made of directives")?;
+            let (name, value, behind) =
+                directive(rest).ok_or("the response is not a valid list of DIGEST-MD5 directives")?;
             if directives.insert(name.to_ascii_lowercase(), value).is_some() {
-                return Err(format!("the response has two directives {name:?}"));
+                return Err(format!("the response has a duplicate directive {name:?}"));
             }
             rest = skip_separators(behind);
         }
@@ -225,7 +226,7 @@ impl Response {
             ("digest-uri", is("digest-uri", SERVICE)),
         ];
         match checks.into_iter().find(|(_, right)| !right) {
-            Some((name, _)) => Err(format!("the response has another {name} than it should")),
+            Some((name, _)) => Err(format!("the response has an unexpected value for {name}")),
             None => Ok(()),
         }
     }
@@ -371,9 +372,9 @@ mod tests {
             ("zookeeper/zk-sasl-md5", "imap/zk-sasl-md5", "digest-uri"),
             ("utf-8", "utf-7", "charset"),
         ] {
-            assert_eq!(wrong(right.replace(from, to)), format!("the response has another {name} than it should"));
+            assert_eq!(wrong(right.replace(from, to)), format!("the response has an unexpected value for {name}"));
         }
-        assert_eq!(wrong(right.clone() + ",nonce=\"N0nce\""), "the response has two directives \"nonce\"");
+        assert_eq!(wrong(right.clone() + ",nonce=\"N0nce\""), "the response has a duplicate directive \"nonce\"");
         assert_eq!(wrong(right.replace("cnonce=\"c\",", "")), "the response has no cnonce");
         assert_eq!(wrong(right.replace(&format!(",response={OF_APP}"), "")), "the response has no response");
         for text in ["", "username", "username=\"app", "=x", "\u{0}"] {
@@ -387,10 +388,18 @@ mod tests {
         let right = response("app", OF_APP);
         let mut exchange = challenged();
         exchange.take(right.as_bytes()).unwrap();
-        assert_eq!(exchange.take(right.as_bytes()), Err("the exchange is over".into()), "a response counts once");
+        assert_eq!(
+            exchange.take(right.as_bytes()),
+            Err("the SASL exchange is already complete".into()),
+            "a response counts once"
+        );
         let mut exchange = challenged();
         exchange.take(b"username=\"app\"").unwrap_err();
-        assert_eq!(exchange.take(right.as_bytes()), Err("the exchange is over".into()), "there is no second guess");
+        assert_eq!(
+            exchange.take(right.as_bytes()),
+            Err("the SASL exchange is already complete".into()),
+            "there is no second guess"
+        );
         let mut exchange = users().begin("N0nce".to_owned());
         assert_eq!(exchange.take(right.as_bytes()).unwrap().principal, None, "a response comes after the challenge");
         assert!(exchange.take(b"").is_err());

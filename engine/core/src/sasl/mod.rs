@@ -70,11 +70,11 @@ pub struct Answer {
 /// SASL settings of a server.
 pub struct Sasl {
     pub mechanism: Box<dyn Mechanism>,
-    /// Rules that turn a principal into its name in access lists.
+    /// Rules that turn a principal into its name in ACLs.
     pub names: NameRules,
     /// Names with the super user's rights.
     pub super_users: Vec<String>,
-    /// User name in access lists that stands for every user.
+    /// User name in ACLs that stands for every user.
     pub any_user: Option<String>,
     /// A client that fails stays connected, without the identity (`allowSaslFailedClients`).
     pub allow_failed: bool,

@@ -1,4 +1,4 @@
-//! Names of principals in access lists: `client/host@REALM` may become `client`, or stay as it is.
+//! Names of principals in ACLs: `client/host@REALM` may become `client`, or stay as it is.
 //!
 //! Source: ZooKeeper's `KerberosName`, which has its rules from Hadoop.
 
@@ -64,7 +64,7 @@ struct Substitution {
 
 /// Error in the text of a rule.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-#[error("has a rule that is none: {0}")]
+#[error("has an invalid rule: {0}")]
 pub struct BadRule(String);
 
 impl NameRules {
@@ -83,20 +83,20 @@ impl NameRules {
         Ok(NameRules { rules, ..NameRules::default() })
     }
 
-    /// Returns the principal's name in access lists.
+    /// Returns the principal's name in ACLs.
     ///
     /// # Errors
     /// If it is malformed, or no rule fits: ZooKeeper then takes the name that the client asks for.
     pub fn name(&self, principal: &str) -> Result<String, String> {
-        let malformed = || format!("{principal:?} is no principal");
+        let malformed = || format!("{principal:?} is not a valid principal");
         let Principal { first, host, realm } = Principal::parse(principal).ok_or_else(malformed)?;
         let Some(realm) = realm else { return Ok(first.to_owned()) };
         let fields: Vec<&str> = [realm, first].into_iter().chain(host).collect();
         let short = self.rules.iter().find_map(|rule| rule.apply(&fields, self.default_realm.as_deref()));
-        let mut name = short.ok_or_else(|| format!("no rule of security.auth_to_local fits {principal:?}"))?;
+        let mut name = short.ok_or_else(|| format!("no rule in security.auth_to_local matches {principal:?}"))?;
         if name.contains(['/', '@']) {
             return Err(format!(
-                "a rule of security.auth_to_local makes {name:?} of {principal:?}, which is no short name"
+                "a rule in security.auth_to_local maps {principal:?} to {name:?}, which is not a short name"
             ));
         }
         if let Some(host) = host.filter(|_| self.with_host) {
@@ -115,19 +115,19 @@ impl Rule {
         if let Some(rest) = text.strip_prefix("DEFAULT") {
             return Ok((Rule::Default, rest));
         }
-        let rest = text.strip_prefix("RULE:[").ok_or("rules are DEFAULT or RULE:[...]")?;
-        let (shape, mut rest) = rest.split_once(']').ok_or("the bracket is not closed")?;
-        let (parts, format) = shape.split_once(':').ok_or("the bracket has no colon")?;
-        let parts = parts.parse().map_err(|_| "the bracket begins with the number of parts")?;
+        let rest = text.strip_prefix("RULE:[").ok_or("a rule must be DEFAULT or RULE:[...]")?;
+        let (shape, mut rest) = rest.split_once(']').ok_or("missing closing bracket")?;
+        let (parts, format) = shape.split_once(':').ok_or("missing colon inside the brackets")?;
+        let parts = parts.parse().map_err(|_| "the brackets must start with the number of principal components")?;
         let mut matching = None;
         if let Some(begun) = rest.strip_prefix('(') {
-            let (pattern, behind) = begun.split_once(')').ok_or("the parenthesis is not closed")?;
+            let (pattern, behind) = begun.split_once(')').ok_or("missing closing parenthesis")?;
             (matching, rest) = (Some(compile(&format!("^(?:{pattern})$"))?), behind);
         }
         let mut substitution = None;
         if let Some(begun) = rest.strip_prefix("s/") {
-            let (from, behind) = begun.split_once('/').ok_or("the substitution has no end")?;
-            let (to, behind) = behind.split_once('/').ok_or("the substitution has no end")?;
+            let (from, behind) = begun.split_once('/').ok_or("unterminated substitution")?;
+            let (to, behind) = behind.split_once('/').ok_or("unterminated substitution")?;
             let everywhere = behind.starts_with('g');
             rest = if everywhere { &behind[1..] } else { behind };
             substitution = Some(Substitution { from: compile(from)?, to: groups(to), everywhere });
@@ -218,7 +218,7 @@ mod tests {
             assert!(name(&short, stranger).contains("no rule"), "{stranger}");
         }
         for broken in ["a@b@c", "a/b/c@EXAMPLE.COM", "a@EXAMPLE.COM/b", "a\\/b@EXAMPLE.COM"] {
-            assert!(name(&short, broken).contains("is no principal"), "{broken}");
+            assert!(name(&short, broken).contains("is not a valid principal"), "{broken}");
         }
     }
 
@@ -238,7 +238,7 @@ mod tests {
         assert_eq!(of("RULE:[1:$1]s/(f)(o+)/$2x$1/", "foo@X"), "ooxf");
         // A pattern must match the whole name.
         assert!(of("RULE:[1:$1](o)", "foo@X").contains("no rule"));
-        assert!(of("RULE:[1:$1@$0]", "foo@X").contains("no short name"));
+        assert!(of("RULE:[1:$1@$0]", "foo@X").contains("not a short name"));
         assert!(of("RULE:[1:$3]", "foo@X").contains("no rule"));
         for bad in
             ["RULE", "RULE:[1:$1](", "RULE:[x:$1]", "RULE:[1:$1](()", "RULE:[1:$1]s/a/b", "default", "RULE:[1:$1]x"]

@@ -96,12 +96,13 @@ fn xor(a: &Hash, b: &Hash) -> Hash {
 
 /// Returns the fields of a message, `a=...,b=...`, which must come in this order.
 fn fields<'a, const N: usize>(token: &'a [u8], names: [&str; N]) -> Result<[&'a str; N], String> {
-    let text = std::str::from_utf8(token).map_err(|_| "a message of SCRAM is not text")?;
+    let text = std::str::from_utf8(token).map_err(|_| "a SCRAM message is not valid UTF-8")?;
     let mut parts = text.split(',');
     let mut fields = [""; N];
     for (field, name) in fields.iter_mut().zip(names) {
         let part = parts.next().and_then(|part| part.strip_prefix(name)).and_then(|part| part.strip_prefix('='));
-        *field = part.ok_or_else(|| format!("a message of SCRAM has no {name:?} where it should be"))?;
+        *field =
+            part.ok_or_else(|| format!("a SCRAM message lacks the attribute {name:?} at the expected position"))?;
     }
     Ok(fields)
 }
@@ -140,14 +141,14 @@ impl Exchange for Conversation {
         match std::mem::replace(&mut self.next, Next::Nothing) {
             Next::First => self.challenge(token),
             Next::Last { user, nonce, said } => self.judge(token, user, &nonce, &said),
-            Next::Nothing => Err("the exchange is over".to_owned()),
+            Next::Nothing => Err("the SASL exchange is already complete".to_owned()),
         }
     }
 }
 
 impl Conversation {
     fn challenge(&mut self, token: &[u8]) -> Result<Answer, String> {
-        let bare = token.strip_prefix(HEADER.as_bytes()).ok_or("the first message of SCRAM is of another kind")?;
+        let bare = token.strip_prefix(HEADER.as_bytes()).ok_or("the first SCRAM message has an unsupported header")?;
         let [name, theirs] = fields(bare, ["n", "r"])?;
         let user = name.replace("=2C", ",").replace("=3D", "=");
         let nonce = format!("{theirs}{}", self.nonce);
@@ -164,7 +165,7 @@ impl Conversation {
     fn judge(&self, token: &[u8], user: String, nonce: &str, said: &str) -> Result<Answer, String> {
         let [binding, given, proof] = fields(token, ["c", "r", "p"])?;
         if binding != HEADER_AGAIN || given != nonce {
-            return Err("the last message of SCRAM belongs to another exchange".to_owned());
+            return Err("the final SCRAM message belongs to another exchange".to_owned());
         }
         let said = format!("{said},c={binding},r={given}");
         let proof = BASE64.decode(proof).ok().and_then(|proof| Hash::try_from(proof).ok());
@@ -212,13 +213,13 @@ impl Initiator for ScramLogin {
             return Ok(format!("{HEADER}{}", self.first()).into());
         }
         if self.expected.is_some() {
-            return Err("the exchange should be over".to_owned());
+            return Err("unexpected challenge after the end of the SCRAM exchange".to_owned());
         }
         let [nonce, salt, rounds] = fields(token, ["r", "s", "i"])?;
-        let salt = BASE64.decode(salt).map_err(|_| "the salt is not in Base64")?;
+        let salt = BASE64.decode(salt).map_err(|_| "the salt is not valid Base64")?;
         // Fewer rounds would reveal more of the password, and far more would only cost time.
         let rounds = rounds.parse().ok().filter(|rounds| (ROUNDS..=MAX_ROUNDS).contains(rounds));
-        let rounds = rounds.ok_or("the password is to be hashed too few or too many times")?;
+        let rounds = rounds.ok_or("the SCRAM iteration count is out of range")?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
             return Err("the challenge belongs to another exchange".to_owned());
         }
@@ -239,7 +240,7 @@ impl Initiator for ScramLogin {
         let [shown] = fields(token, ["v"])?;
         match &self.expected {
             Some(expected) if is_same(expected.as_bytes(), shown.as_bytes()) => Ok(()),
-            _ => Err("the other side has not proved that it knows the password".to_owned()),
+            _ => Err("the peer did not prove that it knows the password".to_owned()),
         }
     }
 }

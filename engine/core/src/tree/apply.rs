@@ -469,9 +469,9 @@ pub struct Change {
     pub kind: EventType,
     /// Path of the node, in [`Applied::text`].
     pub path: Range<usize>,
-    /// The node's access list, before removal if it was deleted. Only clients that may read the node are notified.
+    /// The node's ACL, before removal if it was deleted. Only clients that may read the node are notified.
     pub acl: AclRef,
-    /// The parent's access list, for clients that watch its children. For [`EventType::NodeDataChanged`] and
+    /// The parent's ACL, for clients that watch its children. For [`EventType::NodeDataChanged`] and
     /// [`EventType::NodeChildrenChanged`], which do not concern the parent, the open one.
     pub parent_acl: AclRef,
 }
@@ -486,31 +486,31 @@ pub enum ApplyError {
     UnknownType(i32),
     #[error(transparent)]
     Body(#[from] BadBody),
-    #[error("impossible path {0:?}")]
+    #[error("invalid path {0:?}")]
     BadPath(String),
-    #[error("no node {0:?}")]
+    #[error("znode {0:?} does not exist")]
     NoNode(String),
-    #[error("no parent for {0:?}")]
+    #[error("the parent of {0:?} does not exist")]
     NoParent(String),
     #[error("the parent of {0:?} is ephemeral")]
     EphemeralParent(String),
-    #[error("node {0:?} exists")]
+    #[error("znode {0:?} already exists")]
     NodeExists(String),
-    #[error("node {0:?} has children")]
+    #[error("znode {0:?} has children")]
     NotEmpty(String),
-    #[error("node {path:?} with the unknown owner marker {owner:#x}")]
+    #[error("znode {path:?} has the unknown owner marker {owner:#x}")]
     Owner { path: String, owner: i64 },
-    #[error("create of {path:?} makes the parent's count of creates {stated}, but it is at {count}")]
+    #[error("create of {path:?} sets the parent's create counter to {stated}, but the counter is at {count}")]
     CreateCount { path: String, stated: i32, count: i32 },
-    #[error("no session {0}")]
+    #[error("session {0} does not exist")]
     NoSession(SessionId),
     /// Also returned for a session without an id.
-    #[error("session {0} exists")]
+    #[error("session {0} already exists")]
     SessionExists(SessionId),
     #[error("the tree cannot be replaced: {0}")]
     Restore(#[from] super::RestoreError),
-    #[error("the tree was replaced by one with digest {found:016x}, not {stated:016x}")]
+    #[error("the restored tree has digest {found:016x}, expected {stated:016x}")]
     RestoredDigest { stated: u64, found: u64 },
-    #[error("session password of {0} bytes")]
+    #[error("invalid session password length: {0} bytes")]
     Password(usize),
 }

@@ -1,4 +1,4 @@
-//! The digest is one number for the whole state: the wrapping sum of a hash for every node and session. Servers that
+//! The digest is one number for the entire tree: the wrapping sum of a hash for every node and session. Servers that
 //! have applied the same transactions have the same digest, even if their slots differ.
 //!
 //! A node adds three hashes, one for each group of fields that changes together, so that creating a child does not hash

@@ -16,14 +16,14 @@ pub enum LoadError {
     /// Records are numbered from 0.
     #[error("record {at} of the snapshot: {what}")]
     Record { at: u64, what: &'static str },
-    #[error("snapshot format {0}")]
+    #[error("unsupported snapshot format {0}")]
     Format(u32),
-    #[error("the snapshot is cut short after {records} records")]
+    #[error("the snapshot is truncated after {records} records")]
     Short { records: u64 },
-    #[error("the snapshot's nodes are no tree: {what}, node {id}")]
+    #[error("the snapshot's znodes do not form a tree: {what}, znode {id}")]
     Structure { what: &'static str, id: u32 },
     /// A number in the head or the end does not match the content.
-    #[error("the snapshot's {what}: stated {stated:#x}, found {found:#x}")]
+    #[error("the snapshot's {what} does not match: expected {stated:#x}, found {found:#x}")]
     Mismatch { what: &'static str, stated: u64, found: u64 },
 }
 
@@ -37,7 +37,7 @@ pub struct Loader {
     ended: bool,
     /// Beginning of a record whose end has not been fed yet.
     partial: Vec<u8>,
-    /// From the numbers of access lists to slots of the table. Loading counts as one user of each.
+    /// From the numbers of ACLs to slots of the table. Loading counts as one user of each.
     lists: Vec<u32>,
     /// Snapshot's id of the node in each slot.
     ids: Vec<u32>,
@@ -105,10 +105,10 @@ impl Loader {
             return Err(LoadError::Short { records: self.records });
         };
         if !self.partial.is_empty() {
-            return Err(self.wrong("behind the end"));
+            return Err(self.wrong("data after the end record"));
         }
         let tree = self.assemble(head.zxid)?;
-        check("number of nodes", head.nodes, tree.node_count() as u64)?;
+        check("number of znodes", head.nodes, tree.node_count() as u64)?;
         check("number of sessions", head.sessions, tree.sessions.len() as u64)?;
         check("digest", head.digest, tree.digest)?;
         Ok(tree)
@@ -117,7 +117,7 @@ impl Loader {
     /// Makes a tree of the nodes and sessions that were added.
     pub(super) fn assemble(mut self, zxid: Zxid) -> Result<Tree, LoadError> {
         if !self.root_seen {
-            return Err(LoadError::Structure { what: "no root", id: ROOT });
+            return Err(LoadError::Structure { what: "no root znode", id: ROOT });
         }
         self.link()?;
         self.index()?;
@@ -133,7 +133,7 @@ impl Loader {
     /// included.
     fn whole_len(&self, bytes: &[u8]) -> Result<usize, LoadError> {
         let len = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]) as usize;
-        if len > snapshot::LEN_MAX { Err(self.wrong("too long")) } else { Ok(snapshot::LEN_SIZE + len) }
+        if len > snapshot::LEN_MAX { Err(self.wrong("record too long")) } else { Ok(snapshot::LEN_SIZE + len) }
     }
 
     fn wrong(&self, what: &'static str) -> LoadError {
@@ -144,18 +144,18 @@ impl Loader {
     fn take(&mut self, bytes: &[u8]) -> Result<(), LoadError> {
         let record = snapshot::read(&bytes[snapshot::LEN_SIZE..]).ok_or_else(|| self.wrong("malformed"))?;
         if self.ended {
-            return Err(self.wrong("behind the end"));
+            return Err(self.wrong("data after the end record"));
         }
         match record {
             Record::Head { format: snapshot::FORMAT..=snapshot::FORMAT_FINALIZED, head } if self.records == 0 => {
                 self.head = Some(head);
             }
             Record::Head { format, .. } if self.records == 0 => return Err(LoadError::Format(format)),
-            Record::Head { .. } => return Err(self.wrong("a second head")),
-            _ if self.records == 0 => return Err(self.wrong("no head")),
+            Record::Head { .. } => return Err(self.wrong("duplicate header")),
+            _ if self.records == 0 => return Err(self.wrong("missing header")),
             Record::List { number, acl } => {
                 if number as usize != self.lists.len() || acl.is_empty() {
-                    return Err(self.wrong("a list out of turn"));
+                    return Err(self.wrong("empty or out-of-order ACL record"));
                 }
                 self.take_list(acl.into_iter());
             }
@@ -165,7 +165,7 @@ impl Loader {
                 self.tree.restored_at = zxid;
                 self.tree.digest = self.tree.digest.wrapping_add(digest::of_restore(zxid));
             }
-            Record::Restored { .. } => return Err(self.wrong("a restore out of turn")),
+            Record::Restored { .. } => return Err(self.wrong("unexpected restore record")),
             Record::Admissions(admissions) if self.records <= 2 && (1..=FORMAT_LEVEL).contains(&admissions.level) => {
                 self.tree.admissions = admissions;
             }
@@ -181,7 +181,7 @@ impl Loader {
         Ok(())
     }
 
-    /// Adds an access list and returns its number.
+    /// Adds an ACL and returns its number.
     pub(super) fn take_list<'a>(&mut self, acl: impl ExactSizeIterator<Item = (i32, &'a str, &'a str)> + Clone) -> u32 {
         let slot = self.tree.acls.acquire(acl);
         self.lists.push(slot);
@@ -190,7 +190,7 @@ impl Loader {
 
     pub(super) fn take_session(&mut self, id: SessionId, entry: SessionEntry) -> Result<(), LoadError> {
         if self.tree.sessions.contains_key(&id) {
-            return Err(self.wrong("a session twice"));
+            return Err(self.wrong("duplicate session"));
         }
         self.tree.set_session(id, Some(entry));
         Ok(())
@@ -198,15 +198,15 @@ impl Loader {
 
     pub(super) fn take_node(&mut self, fields: &NodeFields<'_>) -> Result<(), LoadError> {
         let NodeFields { id, parent, state: node } = *fields;
-        let kind = Kind::from_owner(node.owner).ok_or_else(|| self.wrong("an unknown owner marker"))?;
+        let kind = Kind::from_owner(node.owner).ok_or_else(|| self.wrong("unknown owner marker"))?;
         let is_root = id == ROOT;
         if is_root != (parent == NONE) || is_root != node.name.is_empty() || id == NONE {
-            return Err(self.wrong("a root that is none"));
+            return Err(self.wrong("invalid root znode"));
         }
         if node.name.contains('/') || (is_root && (self.root_seen || kind != Kind::Persistent)) {
-            return Err(self.wrong("an impossible node"));
+            return Err(self.wrong("invalid znode"));
         }
-        let acl = *self.lists.get(node.acl as usize).ok_or_else(|| self.wrong("an unknown list"))?;
+        let acl = *self.lists.get(node.acl as usize).ok_or_else(|| self.wrong("reference to an unknown ACL"))?;
         self.tree.acls.add_user(acl);
         let mut record = NodeRecord::new(node.name, node.data, kind, acl);
         (record.czxid, record.mzxid, record.pzxid) = (node.czxid, node.mzxid, node.pzxid);
@@ -237,9 +237,9 @@ impl Loader {
         let slots = SlotsById::new(&self.ids)?;
         for slot in 1..self.ids.len() as Slot {
             let wrong = |what| LoadError::Structure { what, id: self.ids[slot as usize] };
-            let parent = slots.get(self.tree.slab[slot].parent).ok_or_else(|| wrong("a parent that is not there"))?;
+            let parent = slots.get(self.tree.slab[slot].parent).ok_or_else(|| wrong("missing parent"))?;
             if self.tree.slab[parent].is_ephemeral() {
-                return Err(wrong("an ephemeral parent"));
+                return Err(wrong("ephemeral parent"));
             }
             self.tree.link(slot, parent);
         }
@@ -262,14 +262,17 @@ impl Loader {
                     other.parent == node.parent && other.name() == node.name()
                 };
                 if tree.index.find(hash, same).is_some() {
-                    return Err(LoadError::Structure { what: "two nodes of one path", id: self.ids[slot as usize] });
+                    return Err(LoadError::Structure { what: "duplicate path", id: self.ids[slot as usize] });
                 }
                 tree.index.insert(hash, slot);
             }
             if let Kind::Ephemeral(session) = kind
                 && !tree.sessions.contains_key(&session)
             {
-                return Err(LoadError::Structure { what: "no session for it", id: self.ids[slot as usize] });
+                return Err(LoadError::Structure {
+                    what: "the owning session does not exist",
+                    id: self.ids[slot as usize],
+                });
             }
             if node.is_container() || node.is_ttl() {
                 tree.reap.enter(slot, node);
@@ -283,7 +286,7 @@ impl Loader {
         }
         if visited < self.ids.len() {
             // These nodes form a cycle, each the parent of the next, which cannot be reached from the root.
-            return Err(LoadError::Structure { what: "nodes that the root does not reach", id: ROOT });
+            return Err(LoadError::Structure { what: "znodes unreachable from the root", id: ROOT });
         }
         Ok(())
     }
@@ -302,7 +305,7 @@ enum SlotsById {
 
 impl SlotsById {
     fn new(ids: &[u32]) -> Result<SlotsById, LoadError> {
-        let twice = |id| LoadError::Structure { what: "two nodes of one id", id };
+        let twice = |id| LoadError::Structure { what: "duplicate znode ID", id };
         let span = ids.iter().max().map_or(0, |max| *max as usize + 1);
         let by_slot = ids.iter().enumerate().map(|(slot, id)| (*id, slot as Slot));
         if span > ids.len().saturating_mul(8) {
@@ -339,7 +342,7 @@ pub struct NodeState<'a> {
     pub name: &'a str,
     /// `None` is null, which is not the same as empty.
     pub data: Option<&'a [u8]>,
-    /// Number of the access list, as returned by [`Builder::list`].
+    /// Number of the ACL, as returned by [`Builder::list`].
     pub acl: u32,
     pub czxid: u64,
     pub mzxid: u64,
@@ -354,7 +357,7 @@ pub struct NodeState<'a> {
     pub owner: i64,
 }
 
-/// Builds a tree. Access lists must be added before the nodes that have them, and parents before their children.
+/// Builds a tree. ACLs must be added before the nodes that have them, and parents before their children.
 /// Contradictions are refused, here or at the end.
 #[derive(Default)]
 pub struct Builder {
@@ -373,7 +376,7 @@ impl Builder {
     pub fn node(&mut self, parent: u32, node: &NodeState<'_>) -> Result<u32, LoadError> {
         let id = self.nodes;
         if node.name.len() > NAME_MAX || id == NONE {
-            return Err(LoadError::Structure { what: "a name too long, or too many nodes", id });
+            return Err(LoadError::Structure { what: "name too long, or too many znodes", id });
         }
         let parent = if id == ROOT { NONE } else { parent };
         self.loader.take_node(&NodeFields { id, parent, state: *node })?;

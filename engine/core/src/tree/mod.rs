@@ -5,8 +5,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `node` | record of a node; access lists, each stored once |
-//! | `digest` | one number for the whole state, and each node's part of it |
+//! | `node` | record of a node; ACLs, each stored once |
+//! | `digest` | one number for the entire tree, and each node's part of it |
 //! | `path`, `index` | rules and hashes of paths; from a path to a node, and the storage of nodes |
 //! | `apply` | application of one transaction, with its results and changes |
 //! | `restore` | replacement of the tree by that of a snapshot, and the changes between the two |
@@ -187,7 +187,7 @@ impl Tree {
     }
 
     /// Returns the longest leading part of a path whose names are public: every client may list each node above it. A
-    /// missing node counts as not listable, as its access list is unknown.
+    /// missing node counts as not listable, as its ACL is unknown.
     pub fn public_part<'p>(&self, path: &'p str) -> &'p str {
         let is_listed = |parent: &str| self.get(parent).is_some_and(|node| allows(node.acl(), perms::READ, &[]));
         let parents: Vec<&str> = path::ancestors(path).collect();
@@ -385,7 +385,7 @@ impl Tree {
         above.set_children(first, count - 1);
     }
 
-    /// Computes the digest anew from the nodes and sessions.
+    /// Recomputes the digest from the nodes and sessions.
     fn recomputed_digest(&self) -> u64 {
         let mut sum = self.sessions_digest();
         let mut open = vec![(ROOT, ROOT_HASH)];

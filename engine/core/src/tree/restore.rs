@@ -23,14 +23,14 @@ use thiserror::Error;
 /// Reason that the tree cannot be replaced by the snapshot stored in it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum RestoreError {
-    #[error("there is nothing at {0:?}")]
+    #[error("znode {0:?} does not exist")]
     Nothing(String),
     #[error(transparent)]
     Load(#[from] LoadError),
     /// Later transactions would make nodes that are older than the snapshot's.
-    #[error("the snapshot is of transaction {snapshot}, but the next one here is {next}")]
+    #[error("the snapshot is at zxid {snapshot}, but the next zxid here is {next}")]
     Newer { snapshot: Zxid, next: Zxid },
-    #[error("the snapshot is of transaction {snapshot}, but a node in it is of {node}")]
+    #[error("the snapshot is at zxid {snapshot}, but contains a znode with zxid {node}")]
     NodeNewer { snapshot: Zxid, node: Zxid },
 }
 

@@ -49,7 +49,7 @@ impl Walk {
         self.session.is_none_or(|last| last < id)
     }
 
-    /// Writes a node, and its access list before it if the snapshot does not have it yet.
+    /// Writes a node, and its ACL before it if the snapshot does not have it yet.
     fn write(&mut self, slot: Slot, node: &NodeRecord, kind: Kind, acls: &mut AclTable, out: &mut Vec<u8>) {
         let mut number = 0;
         if node.acl != OPEN {

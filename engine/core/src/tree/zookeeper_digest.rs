@@ -1,7 +1,7 @@
 //! ZooKeeper's digest of a tree: one number that its servers compare. A copy of a ZooKeeper ensemble is checked by it after each
 //! transaction.
 //!
-//! It is the sum of a CRC-32 of each node (path, data, stat), without the nodes below `/zookeeper`. Access lists and sessions do
+//! It is the sum of a CRC-32 of each node (path, data, stat), without the nodes below `/zookeeper`. ACLs and sessions do
 //! not count. Source: `DigestCalculator`; surface 2.5.
 
 use super::Tree;

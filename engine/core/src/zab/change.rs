@@ -60,68 +60,68 @@ impl LeaderChange {
 /// End of a server's role as leader or follower, or of an attempt at one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
 pub enum RoleEnded {
-    #[error("this server leads no more: {0}")]
+    #[error("stepping down as leader: {0}")]
     Leading(StepDown),
-    #[error("server {} is not followed any more: {why}", .leader.0)]
+    #[error("stopped following server {}: {why}", .leader.0)]
     Following { leader: ServerId, why: LeaveLeader },
 }
 
 /// Reason for a leader to step down.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
 pub enum StepDown {
-    #[error("a majority of the voters has not joined it, or not got its history, in time")]
+    #[error("timed out waiting for a quorum of voters to join and catch up")]
     NotSupported,
-    #[error("nothing was heard of a majority of the voters for too long")]
+    #[error("quorum lost: missed heartbeats from a majority of the voters")]
     QuorumLost,
-    #[error("it was not running for so long that the others may have elected another leader")]
+    #[error("this server was paused for so long that the others may have elected another leader")]
     Paused,
-    #[error("its log has made no progress for too long")]
+    #[error("this server's transaction log has stalled")]
     DiskStalled,
-    #[error("disks of its followers hang, and another server has links to enough others")]
+    #[error("followers' disks have stalled, and another server is connected to enough other voters")]
     FollowersStalled,
-    #[error("its disk is full, and the others can go on writing without it")]
+    #[error("this server's disk is full, and the others can continue to write without it")]
     DiskFull,
-    #[error("a server that joined it has a longer history, or has promised a newer epoch")]
+    #[error("a joining server has a longer history, or has accepted a newer epoch")]
     Behind,
-    #[error("the ensemble's voters have changed: the next epoch begins with them")]
+    #[error("the voter set has changed, which requires a new epoch")]
     VotersChanged,
-    #[error("the epoch has no transaction ids left: the next one begins")]
+    #[error("the epoch has run out of zxids, which requires a new epoch")]
     Exhausted,
-    #[error("the oracle no longer permits it to go on without the other voter")]
+    #[error("the oracle no longer permits this server to continue without the other voter")]
     Forbidden,
-    #[error("the other voter leads, too: both have gone on alone, and only one history can stay")]
+    #[error("split brain: the other voter is also a leader. Both continued alone, and only one history can be kept")]
     BothAlone,
-    #[error("it was asked to stop")]
+    #[error("shutdown was requested")]
     Asked,
-    #[error("a client has asked for another leader, which takes over")]
+    #[error("a client requested a leadership transfer")]
     HandedOver,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
 pub enum LeaveLeader {
-    #[error("the link to it was lost")]
+    #[error("connection lost")]
     LinkLost,
-    #[error("nothing was heard of it for too long")]
+    #[error("missed heartbeats")]
     Silent,
-    #[error("it did not answer in time")]
+    #[error("it did not respond in time")]
     NoAnswer,
-    #[error("it leads no more")]
+    #[error("it is no longer the leader")]
     LeadsNoMore,
-    #[error("it does not follow the leader any more")]
+    #[error("it no longer follows the leader")]
     FollowsNoMore,
-    #[error("it does not keep up with the leader")]
+    #[error("it lags behind the leader")]
     Lags,
-    #[error("another follower is back, and feeds this observer from now on")]
+    #[error("another follower is available again, and replicates to this observer from now on")]
     Spreads,
-    #[error("this server votes now, and follows the leader itself")]
+    #[error("this server is now a voter, and follows the leader directly")]
     Votes,
-    #[error("a newer epoch than its own was promised to another leader")]
+    #[error("this server has already accepted a newer epoch from another leader")]
     OldEpoch,
-    #[error("it leads another ensemble than the one that this server is a member of")]
+    #[error("it is the leader of a different ensemble")]
     OtherEnsemble,
-    #[error("the state that it sent could not be put in place")]
+    #[error("the snapshot that it sent could not be installed")]
     StateFailed,
-    #[error("it said what no leader says")]
+    #[error("protocol violation: it sent an unexpected message")]
     Protocol,
 }
 
@@ -130,13 +130,13 @@ pub enum LeaveLeader {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
 pub enum Notice {
     #[error(
-        "server {} has the voters {theirs} in its configuration, this server has {ours}: give all servers the same server lines, and \
-         restart them one after the other", .peer.0
+        "voter set mismatch: server {} has the voters {theirs} in its configuration, this server has {ours}: give all \
+         servers the same server.N entries, then do a rolling restart", .peer.0
     )]
     VotersDiffer { peer: ServerId, theirs: VoterList, ours: VoterList },
     #[error(
-        "this server leaves its ensemble and founds another one with its data, which ends with {last}: servers that still have data \
-         of the former ensemble can join it only with empty directories"
+        "this server is leaving its ensemble and bootstrapping a new one from its data (last zxid {last}): servers \
+         that still have data of the former ensemble can join only with empty data directories"
     )]
     FoundsAnew { last: Zxid },
     #[error(

@@ -1,5 +1,5 @@
 //! Copy of another ensemble: a server that is no member yet takes transactions that a ZooKeeper ensemble has committed, with their
-//! zxids. It takes no part in agreement until its copy is complete, or until others have completed theirs and have a leader: then it
+//! zxids. It takes no part in consensus until its copy is complete, or until others have completed theirs and have a leader: then it
 //! joins them like any server that lacks the end of the history.
 //!
 //! A complete copy makes its server a member of an ensemble whose identity follows from the end of the copied history. So all
@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub enum CopyStep {
     /// The next transactions, all committed.
     Transactions(Arc<FrameBatch>),
-    /// A whole state, which replaces the present one.
+    /// A full snapshot, which replaces the present one.
     State { head: StateHead, pieces: Vec<Arc<[u8]>> },
 }
 
@@ -141,7 +141,7 @@ impl Copying {
 }
 
 impl Zab {
-    /// Returns the progress of the copy; `None` if this server takes part in agreement.
+    /// Returns the progress of the copy; `None` if this server takes part in consensus.
     pub fn copy_status(&self) -> Option<CopyStatus> {
         let copying = self.copying.as_ref()?;
         let (last, rejected) = (copying.last(&self.shared), copying.rejected);

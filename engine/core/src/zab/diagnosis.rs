@@ -8,12 +8,12 @@ use crate::voters::VoterLists;
 use std::collections::BTreeMap;
 
 /// Reason for a server that cannot follow, or does not keep up.
-const FULL: &str = "the disk of this server's log is full: free some space";
-const OTHER_ALONE: &str = "the oracle permits this server to go on alone, but the other one may have done so while this one was down: \
-                           start that one. If its data is lost, start it with an empty directory, and this one with \
-                           ensemble.bootstrap=true";
-const ORACLE_FORBIDS: &str = "this server continues alone if its oracle file begins with 1: write that if the other server is stopped, \
-                              or has a new disk";
+const FULL: &str = "this server's transaction log disk is full: free some space";
+const OTHER_ALONE: &str = "the oracle permits this server to continue alone, but the other server may have done so \
+                           while this one was down: start the other server. If its data is lost, start it with an \
+                           empty data directory, and this one with ensemble.bootstrap=true";
+const ORACLE_FORBIDS: &str = "this server continues alone if its oracle file begins with 1: write that if the other \
+                              server is stopped or has a new disk";
 
 impl Zab {
     /// Explains to the operator why this server has looked for a leader for long, or does not keep up with the one it has.
@@ -63,7 +63,7 @@ impl Zab {
         let others: Vec<ServerId> = peers.iter().filter(|(_, status)| status.full).map(|(id, _)| *id).collect();
         match others[..] {
             [] => said,
-            _ => format!("{said}; the disk is full, and needs space, on {}", list(&others)),
+            _ => format!("{said}; the disk is full on {}: free some space there", list(&others)),
         }
     }
 
@@ -71,8 +71,8 @@ impl Zab {
     fn way_out(&self) -> String {
         let (ensemble, last) = (self.shared.epochs.ensemble, self.shared.history.last());
         if self.shared.epochs.lapsed {
-            return "save what is left of this server's data with `ringkeeper restore DATA_DIR NEW_DIR`, and start once on that with \
-                    --bootstrap true, the others with empty data directories"
+            return "recover what is left of this server's data with `ringkeeper restore DATA_DIR NEW_DIR`, start this \
+                    server once on NEW_DIR with --bootstrap true, and start the others with empty data directories"
                 .to_owned();
         }
         format!(
@@ -86,8 +86,8 @@ impl Zab {
         self.shared.may_be_a_copy().then(|| {
             let ensemble = self.shared.epochs.ensemble;
             format!(
-                "its {HAS_MOVED}, so it may be a copy, and takes no new members: restart it once with --leave {ensemble:016x} to \
-                 make it an ensemble of its own"
+                "its {HAS_MOVED}, so it may be a copy, and accepts no new members: restart it once with --leave \
+                 {ensemble:016x} to make it an ensemble of its own"
             )
         })
     }
@@ -96,7 +96,10 @@ impl Zab {
     fn relocation(&self) -> String {
         let how = match self.shared.replicated {
             true => "`ringkeeper members add`",
-            false => "their server.N entries; if they wait, too, remove the file `addresses` from dataDir and restart",
+            false => {
+                "their server.N entries; if they are also waiting, remove the file `addresses` from dataDir and \
+                 restart"
+            }
         };
         format!(
             "this server's {HAS_MOVED}, so it may be a copy: it waits for its former peers to connect, and does \
@@ -117,8 +120,8 @@ impl Zab {
         let has_quorum = shared.quorum_to_lead().is_reached_by(may_vote);
         (shared.epochs.member && is_edited && !has_quorum && !shared.went_on_alone()).then(|| {
             format!(
-                "the configuration has the voters {}, but the data has {}, whose majority is still needed. If the missing servers are \
-                 lost for good, {}",
+                "the configuration has the voters {}, but the data has {}, whose majority is still needed. If the \
+                 missing servers are permanently lost, {}",
                 *configured,
                 recorded.voters(),
                 self.way_out()
@@ -131,15 +134,19 @@ impl Zab {
             && following.is_unheard(&self.shared)
         {
             return format!(
-                "server {}, the leader, does not hear this server, which hears it: look for what holds back data on the way there",
+                "this server receives messages from the leader, server {}, but the leader receives none from this \
+                 server: check the network path to the leader",
                 following.leader.0
             );
         }
         let why = match self.shared.full_since {
             Some(_) => FULL,
-            None => "the disk of its log is too slow or stands still, or it catches up",
+            None => "its transaction log disk is slow or stalled, or it is still catching up",
         };
-        format!("this server lacks what the others have committed: {why}; it serves again by itself when it has that")
+        format!(
+            "this server lags behind the committed transactions: {why}; it resumes serving automatically when it has \
+             caught up"
+        )
     }
 }
 
@@ -154,7 +161,7 @@ struct View<'a> {
     foreign_leader: Option<ServerId>,
     /// A leader whose epoch is older than one that this server has promised.
     older_leader: Option<ServerId>,
-    /// The lists of voters that are in force; `None` if there are too many.
+    /// The voter sets that are active; `None` if there are too many.
     lists: Option<VoterLists>,
     contradictions: &'a [String],
 }
@@ -163,11 +170,12 @@ impl View<'_> {
     fn say(&self) -> String {
         let seen = self.voters(|rights| rights.is_some());
         let missing = self.voters(|rights| rights.is_none());
+        let (reachable, all) = (seen.len(), seen.len() + missing.len());
         let (seen, missing) = (list(&seen), list(&missing));
-        format!("voters in sight: {seen}; not in sight: {missing}; {}", self.reason())
+        format!("reachable voters: {reachable} of {all} ({seen}); unreachable: {missing}; {}", self.reason())
     }
 
-    /// Returns the voters whose rights are `wanted`; those of a voter out of sight are `None`.
+    /// Returns the voters whose rights are `wanted`; those of an unreachable voter are `None`.
     fn voters(&self, wanted: impl Fn(Option<VotingRights>) -> bool) -> Vec<ServerId> {
         self.quorum.voters().filter(|id| wanted(self.seen.get(id).copied())).collect()
     }
@@ -194,8 +202,10 @@ impl View<'_> {
             return reasons.join("; ");
         }
         match self.electorate {
-            Electorate::Unknown => "an ensemble is founded when all its voters are there: start the others".to_owned(),
-            _ => "a majority of the voters must be there and reach each other".to_owned(),
+            Electorate::Unknown => {
+                "bootstrapping a new ensemble requires all of its voters: start the others".to_owned()
+            }
+            _ => "no quorum: a majority of the voters must be running and able to reach each other".to_owned(),
         }
     }
 
@@ -203,8 +213,8 @@ impl View<'_> {
     fn estranged(&self) -> Option<String> {
         let leader = self.foreign_leader?.0;
         Some(format!(
-            "server {leader} leads another ensemble than the one that this server's data belongs to: to join it, start this server \
-             with an empty directory"
+            "server {leader} is the leader of a different ensemble than the one this server's data belongs to: to \
+             join it, start this server with an empty data directory"
         ))
     }
 
@@ -212,16 +222,16 @@ impl View<'_> {
     fn outrun(&self) -> Option<String> {
         let leader = self.older_leader?.0;
         Some(format!(
-            "this server cannot follow server {leader}, the leader: it has promised a newer epoch, probably in another ensemble. To join \
-             this one, start this server with an empty directory"
+            "this server cannot follow server {leader}, the leader, because this server has accepted a newer epoch, \
+             probably in another ensemble. To join this ensemble, start this server with an empty data directory"
         ))
     }
 
-    /// Names the lists that have to agree while the list of voters changes.
+    /// Names the lists that have to agree while the voter set changes.
     fn changing(&self) -> Option<String> {
         let Some(lists) = self.lists else {
             return Some(
-                "the list of voters was changed too often before a leader could be elected: undo the last change"
+                "the voter set was changed too many times before a leader could be elected: undo the last change"
                     .into(),
             );
         };
@@ -230,7 +240,8 @@ impl View<'_> {
         }
         let lists: Vec<String> = lists.iter().map(|list| list.to_string()).collect();
         Some(format!(
-            "the list of voters is being changed: for the first leader with the new one it takes a majority of each of the lists {}",
+            "the voter set is being changed: electing the first leader of the new set requires a majority of each of \
+             the sets {}",
             lists.join(" and ")
         ))
     }
@@ -242,16 +253,16 @@ impl View<'_> {
         if founders.len() > 1 {
             let founders = list(&founders);
             return Some(format!(
-                "ensemble.bootstrap is for the one server whose data is to be kept, and is set for {founders}, or --leave is: stop \
-                 the others, and start them with empty data directories"
+                "ensemble.bootstrap (or --leave) is set on {founders}, but is only for the one server whose data is \
+                 to be kept: stop the others, and start them with empty data directories"
             ));
         }
         let strangers = self.of(|rights| ![0, founder.ensemble].contains(&rights.ensemble));
         (!strangers.is_empty()).then(|| {
             let (founder, strangers) = (list(&founders), list(&strangers));
             format!(
-                "server {founder} is to found the ensemble with its data (ensemble.bootstrap), but there is data of another \
-                 ensemble on {strangers}: put their directories aside, or do without ensemble.bootstrap"
+                "{founder} is set to bootstrap the ensemble from its data (ensemble.bootstrap), but there is data of \
+                 another ensemble on {strangers}: move those data directories away, or unset ensemble.bootstrap"
             )
         })
     }
@@ -264,7 +275,8 @@ impl View<'_> {
             return None;
         }
         let why = format!(
-            "servers with an empty or replaced disk, or of another ensemble, may not vote until a leader has taken them up: {}",
+            "servers with an empty or replaced disk, or with data of another ensemble, cannot vote until a leader has \
+             admitted them: {}",
             list(&barred)
         );
         let own = self.own.0;
@@ -272,12 +284,12 @@ impl View<'_> {
         let is_last = self.seen[&self.own].member && self.quorum.voters().all(|id| id == self.own || blank(id));
         Some(match (self.stood_alone, is_last) {
             (true, _) => format!(
-                "{why}; server {own} has stood alone until now: if its data is to be that of the ensemble, start it once with \
-                 --bootstrap true"
+                "{why}; server {own} has been standalone until now: to bootstrap the ensemble from its data, start it \
+                 once with --bootstrap true"
             ),
             (false, true) => format!(
-                "{why}; only server {own} has data: if the others' is lost for good, and what they may have had beyond it, start \
-                 server {own} once with --bootstrap true"
+                "{why}; only server {own} has data: if the others' data is permanently lost, including any newer \
+                 writes that they had, start server {own} once with --bootstrap true"
             ),
             (false, false) => why,
         })
@@ -287,8 +299,9 @@ impl View<'_> {
 /// Explains why voters without data do not bootstrap an ensemble.
 fn no_bootstrap(server: ServerId) -> String {
     format!(
-        "no new ensemble is bootstrapped, because server {} has data of an existing one: start its other members. If they are \
-         gone for good, see docs/disaster-recovery.md to keep that data, or empty that server's data directory",
+        "no new ensemble is bootstrapped, because server {} has data of an existing one: start its other members. If \
+         they are permanently lost, see docs/disaster-recovery.md to keep that data, or empty that server's data \
+         directory",
         server.0
     )
 }
@@ -297,9 +310,9 @@ fn no_bootstrap(server: ServerId) -> String {
 fn lapse(lapsed: &[ServerId]) -> Option<String> {
     (!lapsed.is_empty()).then(|| {
         format!(
-            "servers that have given up damaged data: {}: they do not vote until a leader has brought them up to date, \
-             which takes a majority of servers that have lost nothing: start the others; if there are not enough of \
-             these, restore a backup, or what `ringkeeper restore DATA_DIR NEW_DIR` saves of their directories",
+            "corrupt data was discarded on {}: such a server cannot vote until it has caught up with a leader, and \
+             electing one requires a majority of servers with intact data: start the others. If too few are intact, \
+             restore a backup, or recover what is left of their data with `ringkeeper restore DATA_DIR NEW_DIR`",
             list(lapsed)
         )
     })
@@ -309,16 +322,19 @@ fn lapse(lapsed: &[ServerId]) -> Option<String> {
 fn shortness(short: &[ServerId]) -> Option<String> {
     (!short.is_empty()).then(|| {
         format!(
-            "servers whose log has lost its end: {}: they vote when a leader has brought them up to date, or when all voters are there: \
-             start the others",
+            "the end of the transaction log is missing on {}: such a server cannot vote until it has caught up with a \
+             leader, or until all voters are reachable: start the others",
             list(short)
         )
     })
 }
 
+/// Returns "none", "server 1" or "servers 2, 3": bare IDs would read as a count.
 fn list(ids: &[ServerId]) -> String {
-    if ids.is_empty() {
-        return "none".to_owned();
+    let numbers = ids.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(", ");
+    match ids.len() {
+        0 => "none".to_owned(),
+        1 => format!("server {numbers}"),
+        _ => format!("servers {numbers}"),
     }
-    ids.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(" ")
 }

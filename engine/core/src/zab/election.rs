@@ -2,7 +2,7 @@
 //!
 //! As in ZooKeeper's fast leader election the longest history wins: (epoch, zxid, id). Unlike there, votes are not gathered in
 //! rounds that end with a fixed wait: links keep order and lose nothing, so the newest status of each linked server is known, a
-//! vote is a function of those statuses, and the election ends as soon as all voters in sight agree. Votes are no promises, so
+//! vote is a function of those statuses, and the election ends as soon as all reachable voters agree. Votes are no promises, so
 //! they serve as the pre-vote: no server's epoch rises before a quorum looks for a leader and agrees on one. Servers with a
 //! leader take no part, so no election deposes a leader that works.
 //!
@@ -26,7 +26,7 @@ pub struct Outcome {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Elected {
     pub id: ServerId,
-    /// True if every voter in sight looks for a leader and agrees: waiting gains nothing.
+    /// True if every reachable voter looks for a leader and agrees: waiting gains nothing.
     pub unanimous: bool,
 }
 
@@ -76,7 +76,7 @@ pub fn look_for_leader(
             Electorate::FoundedBy(ensemble) => status.rights.ensemble == ensemble || founder_passed_over,
             _ => true,
         };
-        // A voter out of sight may have the right to vote.
+        // An unreachable voter may have the right to vote.
         let supports =
             |voter| status.reaches.contains(voter) && seen(voter).is_none_or(|status| electorate.admits(status.rights));
         looking && has_data && status.quorum(quorum).is_reached_by(supports)
@@ -126,9 +126,9 @@ pub(super) fn sign_of_an_ensemble(
 // leader has synchronised it.
 //
 // A server that has given up damaged data is worse than an empty one: the empty server shows that there may be nothing to lose,
-// this one shows that there was. While it is in sight no ensemble is founded.
+// this one shows that there was. While it is reachable no ensemble is founded.
 //
-// A server that stood alone is a member of an ensemble of its own, in which it committed everything by itself. Only its operator
+// A formerly standalone server is a member of an ensemble of its own, in which it committed everything by itself. Only its operator
 // can decide that its history becomes that of all; then servers without data may vote for it.
 
 /// Membership of a server, as its disk records it.
@@ -142,7 +142,7 @@ pub struct VotingRights {
     pub lapsed: bool,
     /// True if the server has lost only the end of its history.
     pub lost_tail: bool,
-    /// True if the server has stood alone until now, and its operator wants its data to be that of the ensemble.
+    /// True if the server has been standalone until now, and its operator wants its data to be that of the ensemble.
     pub founder: bool,
 }
 
@@ -163,18 +163,18 @@ impl From<&Epochs> for VotingRights {
 /// Servers that may vote, as one server sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Electorate {
-    /// Every voter is in sight with the same list of voters, and none is a member. Nothing can have been committed, so all may
+    /// Every voter is reachable and has the same voter set, and none is a member. Nothing can have been committed, so all may
     /// vote to found an ensemble.
     Founding,
     /// The members of this ensemble, and the servers that its leader was about to take up: they have everything that they
     /// acknowledged to it.
     Of(u64),
-    /// A server that stood alone founds this ensemble with its data; servers without data vote, too.
+    /// A formerly standalone server founds this ensemble with its data; servers without data vote, too.
     FoundedBy(u64),
-    /// Every voter of this ensemble is in sight with the same list of voters. Too few of them have lost nothing, and the others
+    /// Every voter of this ensemble is reachable and has the same voter set. Too few of them have lost nothing, and the others
     /// have lost only the end of their history. If all take part, the longest history among them is that of the ensemble.
     Reunited(u64),
-    /// No server may vote. Either no member is in sight, and voters are missing, have lapsed, or differ in their lists of voters;
+    /// No server may vote. Either no member is reachable, and voters are missing, have lapsed, or differ in their voter sets;
     /// or the ensemble to be founded contradicts existing data.
     Unknown,
 }
@@ -186,7 +186,7 @@ impl Electorate {
         if let Some(founded) = founded(own, rights, quorum.voters().filter_map(|id| Some((id, seen(id)?)))) {
             return founded;
         }
-        // A voter that stood alone may be in sight, too: a server that was about to be taken up belongs to its former leader's.
+        // A formerly standalone voter may be reachable, too: a server that was about to be taken up belongs to its former leader's.
         let members = || quorum.voters().filter_map(seen).filter(|rights| rights.member);
         let member = members().find(|member| member.ensemble == rights.ensemble).or_else(|| members().next());
         let differs = |peer: &Status| peer.configured().is_some_and(|configured| configured != quorum.list());
@@ -194,7 +194,7 @@ impl Electorate {
         if let Some(ensemble) = reunited(quorum, seen).filter(|_| agree) {
             return Electorate::Reunited(ensemble);
         }
-        // A server's own ensemble comes first: members of another one are strangers.
+        // A server's own ensemble comes first: members of another one are outsiders.
         match member {
             _ if rights.member => Electorate::Of(rights.ensemble),
             Some(member) => Electorate::Of(member.ensemble),
@@ -219,7 +219,7 @@ impl Electorate {
     }
 }
 
-/// Returns the ensemble whose voters are all in sight, if only [all of them together](Electorate::Reunited) can go on.
+/// Returns the ensemble whose voters are all reachable, if only [all of them together](Electorate::Reunited) can go on.
 fn reunited(quorum: &Quorum, seen: impl Fn(ServerId) -> Option<VotingRights>) -> Option<u64> {
     let short = quorum.voters().filter_map(&seen).find(|rights| rights.lost_tail && rights.ensemble != 0)?;
     let electorate = Electorate::Reunited(short.ensemble);
@@ -230,7 +230,7 @@ fn reunited(quorum: &Quorum, seen: impl Fn(ServerId) -> Option<VotingRights>) ->
     (all && !(has_member && quorum.is_reached_by(can_do_without))).then_some(short.ensemble)
 }
 
-/// Returns the electorate that follows from a founder in sight; `None` if there is no founder, or it does not concern a server
+/// Returns the electorate that follows from a reachable founder; `None` if there is no founder, or it does not concern a server
 /// with these rights.
 fn founded(
     own: ServerId,
@@ -304,7 +304,7 @@ mod tests {
         let third = status(1, 4, &[1, 2, 3]);
         let elected = |unanimous| Some(Elected { id: ServerId(2), unanimous });
         let two = vec![(2, votes_for(second, 2))];
-        assert_eq!(looked(3, 1, &status(1, 5, &[1, 2]), two).elected, elected(true), "the third is not in sight");
+        assert_eq!(looked(3, 1, &status(1, 5, &[1, 2]), two).elected, elected(true), "the third is unreachable");
         let late = vec![(2, votes_for(second, 2)), (3, third)];
         assert_eq!(looked(3, 1, &own, late).elected, elected(false), "the third has not voted");
         let all = vec![(2, votes_for(second, 2)), (3, votes_for(third, 2))];

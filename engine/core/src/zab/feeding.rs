@@ -170,7 +170,7 @@ impl Zab {
         if let Some(preferred) = preferred.filter(|id| self.follows(*id, leader)) {
             return Some(preferred);
         }
-        // Without a follower in sight the links to them may not be up yet.
+        // Without a reachable follower the links to them may not be up yet.
         let absent = self.voters_of(leader).filter(|id| *id != leader && !self.laggards.contains(*id));
         let awaited: Vec<ServerId> = preferred.map_or_else(|| absent.collect(), |preferred| vec![preferred]);
         let timing = self.shared.timing;
@@ -214,7 +214,7 @@ impl Zab {
         self.shared.follows_followers && !self.may_have_vote(leader) && self.can_feed(leader)
     }
 
-    /// Returns true if this server is on a list of voters that is in force, be it a former one: the leader may need its vote.
+    /// Returns true if this server is in a voter set that is active, be it a former one: the leader may need its vote.
     pub(super) fn may_have_vote(&self, leader: ServerId) -> bool {
         let shared = &self.shared;
         let status = shared.peers.get(&leader).and_then(|peer| peer.status.as_ref());
@@ -222,13 +222,13 @@ impl Zab {
         shared.quorum_to_lead().is_voter(shared.id) || status.is_some_and(votes_for)
     }
 
-    /// Returns true if a server is in sight, of a release that can feed observers, and has room on its disk. Otherwise its log lacks
+    /// Returns true if a server is reachable, of a release that can feed observers, and has room on its disk. Otherwise its log lacks
     /// what it has to send.
     pub(super) fn can_feed(&self, id: ServerId) -> bool {
         self.shared.seen(id).is_some_and(|status| status.counts_groups && !status.full)
     }
 
-    /// Returns the followers in sight, and voters that may soon follow, that can feed this server.
+    /// Returns the reachable followers, and voters that may soon follow, that can feed this server.
     fn followers_near(&self, leader: ServerId) -> Vec<ServerId> {
         let shared = &self.shared;
         let may_follow = |id: ServerId| !self.laggards.contains(id);

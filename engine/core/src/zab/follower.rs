@@ -35,7 +35,7 @@ pub(super) struct Following {
     ensemble: u64,
     /// True once the leader has begun to synchronise this server.
     synchronising: bool,
-    /// Set while a whole state is being received; proposals wait until it is in place.
+    /// Set while a full snapshot is being received; proposals wait until it is in place.
     installing: Option<Installing>,
     new_leader: Option<Zxid>,
     new_leader_acked: bool,
@@ -229,8 +229,9 @@ impl Following {
         let leads_without_ours =
             |lists: VoterLists| !lists.iter().any(|list| VoterLists::only(list) == shared.epochs.lists);
         if shared.went_on_alone() && self.leaders_lists(shared).is_none_or(|(_, lists)| leads_without_ours(lists)) {
-            let why = "this server has gone on alone by the word of the oracle, and the leader lacks what it wrote then: both have \
-                       done so. Save what is needed from one of them, and start that one again with an empty directory";
+            let why = "split brain: this server continued alone with the oracle's permission, and the leader lacks the \
+                 writes of that time, so both servers continued alone. Save the data that you need from one of them, \
+                 and restart that one with an empty data directory";
             shared.emit(Effect::Halt(why.to_owned()));
             return Err(LeaveLeader::Protocol);
         }
@@ -245,8 +246,8 @@ impl Following {
                 if to < shared.committed {
                     let committed = shared.committed;
                     let why = format!(
-                        "the leader's data ends at {to}, but this server knows that {committed} was committed: the others \
-                         have lost data, or are another ensemble"
+                        "the leader's data ends at {to}, but this server knows that {committed} was committed: the \
+                         other servers have lost data, or belong to another ensemble"
                     );
                     shared.emit(Effect::Halt(why));
                     return Err(LeaveLeader::Protocol);
@@ -382,7 +383,7 @@ impl Following {
         Ok(())
     }
 
-    /// Returns the voters in the leader's configuration, and the lists in force that it began with; `None` if it does not send
+    /// Returns the voters in the leader's configuration, and the active lists that it began with; `None` if it does not send
     /// them.
     fn leaders_lists(&self, shared: &Shared) -> Option<(VoterList, VoterLists)> {
         match shared.peers.get(&self.leader)?.status.as_ref()?.voters {

@@ -3,7 +3,7 @@
 //! The rule of elections stays: the longest history wins. So the leader makes the successor's history the longest. It takes no more
 //! proposals, waits until everything is committed and the successor has it, and proposes one transaction without effect, the
 //! mark, to the successor alone. Then it tells the successor first that it leads no more. As soon as the successor looks for a
-//! leader, this one steps down, and is no candidate while the successor is in sight.
+//! leader, this one steps down, and is no candidate while the successor is reachable.
 //!
 //! To the others the mark is a proposal that is late. If the successor dies, the leader goes on, or an ordinary election follows.
 //! Servers of earlier releases take part like any other.

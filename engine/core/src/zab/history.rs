@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Recent transactions, in order and without a gap, from after `base` through `last`. Transactions that are not known to be
-/// committed are always among them. So a whole state, which has only committed transactions, can always be continued from here.
+/// committed are always among them. So a full snapshot, which has only committed transactions, can always be continued from here.
 #[derive(Clone, Hash, Debug)]
 pub struct History {
     batches: VecDeque<Arc<FrameBatch>>,
@@ -66,7 +66,7 @@ impl History {
         }
     }
 
-    /// Forgets everything: the history is that of a whole state as of `zxid` now.
+    /// Forgets everything: the history is that of a full snapshot as of `zxid` now.
     pub fn restart(&mut self, zxid: Zxid) {
         self.batches.clear();
         (self.base, self.last, self.bytes) = (zxid, zxid, 0);

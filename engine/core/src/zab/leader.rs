@@ -37,12 +37,12 @@ pub(super) struct Leading {
     phase: Phase,
     /// Last transaction of the history that the leader begins with.
     start: Zxid,
-    /// Voters that decide. Until the leader is established, the lists of voters that were in force before it count, too.
+    /// Voters that decide. Until the leader is established, the voter sets that were active before it count, too.
     quorum: Quorum,
     pub(super) learners: BTreeMap<ServerId, Learner>,
     /// Admissions of new disks that no learner has used yet; `None` until the transaction is proposed.
     pub(super) admissions: BTreeMap<ServerId, Option<Zxid>>,
-    /// The log cannot be read after this transaction: a learner that lacks more gets the whole state.
+    /// The log cannot be read after this transaction: a learner that lacks more gets a full snapshot.
     pub(super) unreadable: Option<Zxid>,
     pub(super) broadcast: Option<Broadcast>,
     /// Rounds of confirmation: the last one that is wanted, sent, and confirmed by a quorum.
@@ -241,7 +241,7 @@ impl Leading {
         Ok(())
     }
 
-    /// Notes that a learner has got further. Slow disks, long links and large histories take their time: an attempt that began anew
+    /// Notes that a learner has got further. Slow disks, long links and large histories take their time: an attempt that began again
     /// would not be faster.
     fn note_step(&mut self, shared: &Shared, learner: ServerId) {
         if self.phase != Phase::Broadcast && self.learners.get(&learner).is_some_and(|learner| learner.counts) {
@@ -363,7 +363,7 @@ impl Leading {
         let known = shared.newest_promise.max(shared.asked.accepted).max(self.start.epoch());
         let newest = promised.max().unwrap_or_default().max(known);
         let Some(next) = newest.0.checked_add(1) else {
-            shared.emit(Effect::Halt("the last epoch there can be (2^32 - 1) has been used".into()));
+            shared.emit(Effect::Halt("the highest possible epoch (2^32 - 1) has been used".into()));
             return;
         };
         let epoch = Epoch(next);
@@ -438,7 +438,7 @@ impl Leading {
         if with(shared.id) || vouching().any(|(one, _)| with(*one)) || shared.has(Defect::StalePromiseCounted) {
             return true;
         }
-        // Releases without lists of voters answer only established leaders.
+        // Releases without voter sets answer only established leaders.
         let cannot_say = |id: ServerId| shared.seen(id).is_some_and(|status| status.voters == Voters::Untold);
         (1..=self.rounds.sent).any(|round| {
             let stood = |learner: &Learner| (learner.asked.first..=learner.confirmed).contains(&round);

@@ -251,7 +251,7 @@ impl Zab {
         let due = self.shared.peers.iter().filter(is_due).map(|(id, _)| (*id, self.is_spare_link(*id)));
         for (id, is_spare) in due.collect::<Vec<(ServerId, bool)>>() {
             if let Some(peer) = self.shared.peers.get_mut(&id) {
-                // A peer bears silences that are longer than the last ones, but not at once ten times as long.
+                // A peer tolerates silences that are longer than the last ones, but not at once ten times as long.
                 peer.pace = if is_spare { SPARE.min(peer.pace * 2) } else { 1 };
             }
             self.shared.send(id, Message::Ping);

@@ -1,4 +1,4 @@
-//! Messages of agreement between the servers of an ensemble. Names follow ZooKeeper's (`Leader.java`).
+//! Messages of consensus between the servers of an ensemble. Names follow ZooKeeper's (`Leader.java`).
 //!
 //! A link keeps order and loses nothing while it is up. Messages between a leader and its learners carry the leader's epoch, so
 //! that late messages of an earlier epoch are ignored.
@@ -37,7 +37,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// Quorum that the server needs in order to lead; `own` if it does not send its lists of voters.
+    /// Quorum that the server needs in order to lead; `own` if it does not send its voter sets.
     pub fn quorum(&self, own: &Quorum) -> Quorum {
         match self.voters {
             Voters::Told { configured, in_force } => Quorum::of(configured).and_of(in_force),
@@ -51,19 +51,19 @@ impl Status {
     }
 }
 
-/// Lists of voters of the sender. Releases up to commit 81a87b3 neither send nor read them: the first status over a link leaves
+/// Voter sets of the sender. Releases up to commit 81a87b3 neither send nor read them: the first status over a link leaves
 /// them out, and shows the peer that they can be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly every status has lists")]
 pub enum Voters {
     /// The server is of a release without lists.
     Untold,
-    /// The lists follow when the peer has shown that it can read them. Until then the server counts as out of sight.
+    /// The lists follow when the peer has shown that it can read them. Until then the server counts as unreachable.
     Later,
     Told {
         /// The voters in the server's configuration.
         configured: VoterList,
-        /// The lists that were in force in the epoch whose history the server has.
+        /// The lists that were active in the epoch whose history the server has.
         in_force: VoterLists,
     },
 }
@@ -85,7 +85,7 @@ pub enum SyncStart {
     Diff,
     /// Transactions after this one are not the leader's and must be cut off; the missing ones follow.
     Trunc(Zxid),
-    /// The learner is too far behind: the whole state as of this transaction follows.
+    /// The learner is too far behind: a full snapshot as of this transaction follows.
     Snap(StateHead),
 }
 
@@ -127,7 +127,7 @@ pub enum Message {
     Confirm { epoch: Epoch, round: u64 },
     /// Learner to leader: yes.
     Confirmed { epoch: Epoch, round: u64 },
-    /// Between an established leader and an up-to-date learner: a message for the receiver's replica, opaque to agreement. It
+    /// Between an established leader and an up-to-date learner: a message for the receiver's replica, opaque to consensus. It
     /// keeps its place among the other messages.
     Payload { epoch: Epoch, bytes: Arc<[u8]> },
     /// Observer to leader: the follower `source` has brought me your history, and passes on what you tell me. `attempt` tells

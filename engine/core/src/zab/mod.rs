@@ -1,4 +1,4 @@
-//! Agreement on the order of transactions: ZAB. Transactions are opaque here: bytes with a zxid.
+//! Consensus on the order of transactions: ZAB. Transactions are opaque here: bytes with a zxid.
 //!
 //! Has no I/O: the driver passes events in (`link_up`, `message`, `log_durable`, …), calls [`Zab::settle`], and carries out the
 //! outputs of [`Zab::take_output`] in order.
@@ -7,7 +7,7 @@
 //!   Looking ──── elected by a quorum ────► Leading    epoch promised by a quorum ► its history with a quorum ► broadcast
 //!      │  ▲                                   │
 //!      │  └── no quorum, paused, disk stalled ┘
-//!      └── a leader is in sight ────────────► Following  epoch promised ► history ► epoch ► acknowledged ► up to date
+//!      └── a leader is reachable ───────────► Following  epoch promised ► history ► epoch ► acknowledged ► up to date
 //!         ▲                                   │
 //!         └── silent, unlinked, gave up ──────┘
 //! ```
@@ -108,7 +108,7 @@ pub struct Zab {
     backoff: Backoff,
     /// Timestamps of the last change of leaders; `None` until the time is known.
     change: Option<LeaderChange>,
-    /// Set while this server copies another ensemble: it takes no part in agreement.
+    /// Set while this server copies another ensemble: it takes no part in consensus.
     copying: Option<Copying>,
     unsettled: Unsettled,
 }
@@ -638,7 +638,7 @@ impl Zab {
         matches!(self.role, Role::Looking(_))
     }
 
-    /// Returns this server's role, as the users of agreement see it: only an established leader leads, only an up-to-date learner
+    /// Returns this server's role, as the users of consensus see it: only an established leader leads, only an up-to-date learner
     /// follows.
     pub fn role(&self) -> RoleChange {
         let role = match &self.role {

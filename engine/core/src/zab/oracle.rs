@@ -85,7 +85,7 @@ impl Zab {
 }
 
 impl Shared {
-    /// List of voters with only this server.
+    /// Voter set with only this server.
     fn alone(&self) -> VoterList {
         [self.id].into_iter().collect()
     }
@@ -115,7 +115,7 @@ impl Shared {
         self.oracle.permits == Some(true) && self.quorum.list().len() == 2 && !self.may_go_on_alone()
     }
 
-    /// Returns true if the other voter's list of voters may differ from this server's for a while.
+    /// Returns true if the other voter's voter set may differ from this server's for a while.
     pub(super) fn has_oracle(&self) -> bool {
         self.oracle.permits.is_some()
     }

@@ -1,4 +1,4 @@
-//! Requests of agreement to its driver, and its results for the replica.
+//! Requests of consensus to its driver, and its results for the replica.
 
 use super::{LogRead, Message, Notice, RoleEnded, Synchronised};
 use crate::frame::FrameBatch;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 #[cfg(doc)]
 use super::Zab;
 
-/// Results of agreement, for the replica: they must be handled in order.
+/// Results of consensus, for the replica: they must be handled in order.
 #[derive(Clone, Hash, Debug)]
 pub enum Output {
     /// Work for the driver.
@@ -42,11 +42,11 @@ pub enum Effect {
     Send(ServerId, Message),
     /// End the link to a server; it may come up again.
     Unlink(ServerId),
-    /// A learner needs the whole state: when the tree can be walked, call [`Zab::state_begins`] and send the state in pieces.
+    /// A learner needs a full snapshot: when the tree can be walked, call [`Zab::state_begins`] and send the state in pieces.
     SendState(ServerId),
     /// A learner needs transactions that are only in the log: read them, beside everything else, then call [`Zab::log_read`].
     ReadLog(LogRead),
-    /// The leader begins to send the whole state: keep it beside the present one, and make it durable. Then replace the present
+    /// The leader begins to send a full snapshot: keep it beside the present state, and make it durable. Then replace the present
     /// one by it, and call [`Zab::installed`], or [`Zab::install_failed`] if that is impossible.
     BeginInstall(StateHead),
     /// The next piece of that state. Call [`Zab::chunk_taken`] when the disk has taken it.
@@ -67,7 +67,7 @@ pub enum Effect {
     Halt(String),
 }
 
-/// Role of a server, as the users of agreement see it.
+/// Role of a server, as the users of consensus see it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum RoleChange {
     /// No leader: nothing can be decided.

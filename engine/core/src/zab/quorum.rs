@@ -1,5 +1,5 @@
-//! Quorums: the sets of servers that may decide. Two quorums of a list always share a server. While the list of voters changes, a
-//! decision takes a quorum of each list in force.
+//! Quorums: the sets of servers that may decide. Two quorums of a list always share a server. While the voter set changes, a
+//! decision takes a quorum of each active list.
 
 use crate::ids::ServerId;
 use crate::voters::{VoterList, VoterLists};
@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Quorum {
     voters: VoterList,
-    /// Other lists of voters; a quorum of each must agree, too.
+    /// Other voter sets; a quorum of each must agree, too.
     others: VoterLists,
     /// True if every server of each list must agree.
     unanimous: bool,
@@ -42,7 +42,7 @@ impl Quorum {
         Quorum { unanimous: true, ..self }
     }
 
-    /// List of voters in the configuration.
+    /// Voter set in the configuration.
     pub fn list(&self) -> VoterList {
         self.voters
     }

@@ -34,7 +34,7 @@ pub struct ZabConfig {
     pub history_bytes: u64,
     /// Identity of an ensemble that this server founds; random, not 0.
     pub ensemble_seed: u64,
-    /// The ensemble is founded with this server's data, if the server has stood alone until now or is the last one with data.
+    /// The ensemble is founded with this server's data, if the server has been standalone until now or is the last one with data.
     pub bootstrap: bool,
     /// A server without an ensemble copies another one first: see [`Zab::copy`](super::Zab::copy).
     pub copies: bool,
@@ -226,7 +226,7 @@ impl Shared {
         self.emit(Effect::Truncate(to));
     }
 
-    /// Replaces the history by that of a whole state as of `zxid`.
+    /// Replaces the history by that of a full snapshot as of `zxid`.
     pub(super) fn restart_at(&mut self, zxid: Zxid) {
         self.history.restart(zxid);
         (self.durable, self.cutting) = (zxid, false);
@@ -242,12 +242,12 @@ impl Shared {
         }
     }
 
-    /// Returns the statuses of the servers in sight.
+    /// Returns the statuses of the reachable servers.
     pub(super) fn in_sight(&self) -> BTreeMap<ServerId, Status> {
         self.peers.keys().filter_map(|id| Some((*id, self.with_effective_rights(*id, self.seen(*id)?)))).collect()
     }
 
-    /// Returns the status of a server that is in sight: it was heard from lately, and has sent its complete status.
+    /// Returns the status of a server that is reachable: it was heard from lately, and has sent its complete status.
     pub(super) fn seen(&self, id: ServerId) -> Option<&Status> {
         let peer = self.peers.get(&id).filter(|peer| !peer.liveness.is_silent(self.now, &self.timing))?;
         peer.status.as_ref().filter(|status| status.voters != Voters::Later)
@@ -267,14 +267,14 @@ impl Shared {
         self.quorum.voters().all(|id| id == self.id)
     }
 
-    /// Returns the voters of all lists in force that this server has links to, and itself.
+    /// Returns the voters of all active lists that this server has links to, and itself.
     pub(super) fn reaches(&self) -> ServerSet {
         let voters = self.quorum.list().union(self.lists_in_force().voters());
         let counts = |id: ServerId| self.seen(id).is_some_and(|status| !self.is_superseded_candidate(id, status));
         voters.iter().filter(|id| *id == self.id || counts(*id)).collect()
     }
 
-    /// Quorum that this server needs in order to lead: a majority of the configured voters, and of each list that was in force in
+    /// Quorum that this server needs in order to lead: a majority of the configured voters, and of each list that was active in
     /// the epoch whose history this server has. So each quorum of that epoch shares a server with each quorum that decides now.
     pub(super) fn quorum_to_lead(&self) -> Quorum {
         self.quorum.and_of(self.lists_in_force())
@@ -308,12 +308,12 @@ impl Shared {
         }
     }
 
-    /// Lists that are in force while this server tries to lead; `None` if there are too many.
+    /// Lists that are active while this server tries to lead; `None` if there are too many.
     pub(super) fn lists_to_lead(&self) -> Option<VoterLists> {
         self.lists_in_force().and(self.quorum.list())
     }
 
-    /// Returns the lists of voters, for peers that can read them.
+    /// Returns the voter sets, for peers that can read them.
     pub(super) fn voters(&self) -> Voters {
         Voters::Told { configured: self.quorum.list(), in_force: self.lists_in_force() }
     }
@@ -332,8 +332,8 @@ impl Shared {
             && !self.has(Defect::AloneInOldEnsemble)
     }
 
-    /// Returns true for the last server that has the ensemble's data, if it is to found the ensemble anew (`ensemble.bootstrap`):
-    /// all other voters are in sight, and have no data.
+    /// Returns true for the last server that has the ensemble's data, if it is to found the ensemble again (`ensemble.bootstrap`):
+    /// all other voters are reachable, and have no data.
     pub(super) fn is_last_member(&self) -> bool {
         // Servers report their data while they look for a leader. A follower may have received everything since.
         let is_blank = |status: &Status| {
@@ -348,7 +348,7 @@ impl Shared {
 
 impl Epochs {
     /// Notes that this server has the whole history with which `epoch` of `ensemble` began. A server that was a member of another
-    /// ensemble is no member of this one yet. `lists` are in force until the leader is known to be established.
+    /// ensemble is no member of this one yet. `lists` are active until the leader is known to be established.
     pub(super) fn adopt(&mut self, epoch: Epoch, ensemble: u64, lists: Option<VoterLists>) {
         self.current = epoch;
         self.lists = lists.unwrap_or(self.lists);
@@ -359,8 +359,8 @@ impl Epochs {
         (self.lapsed, self.lost_tail) = (false, false);
     }
 
-    /// Notes that an established leader has taken this server up: its list of voters is the only one in force. `list` is `None`
-    /// if the leader sends no lists. A server that stands alone keeps none, unless it is an ensemble that can grow: its number may
+    /// Notes that an established leader has taken this server up: its voter set is the only active one. `list` is `None`
+    /// if the leader sends no lists. A standalone server keeps none, unless it is an ensemble that can grow: its number may
     /// change when it founds one.
     pub(super) fn join(&mut self, others_vote: bool, reconfigurable: bool, list: Option<VoterList>) {
         (self.member, self.shared) = (true, others_vote);

@@ -25,7 +25,7 @@ pub struct LogRead {
     pub after: Zxid,
     /// Approximate number of bytes to read.
     pub bytes: usize,
-    /// True if the learner has received nothing yet: the whole state can be sent instead if it is cheaper.
+    /// True if the learner has received nothing yet: a full snapshot can be sent instead if it is cheaper.
     pub first: bool,
     /// Identifies this read among others.
     pub number: u64,
@@ -40,7 +40,7 @@ pub enum LogOutcome {
     /// The log does not reach back that far.
     Gone,
     Damaged,
-    /// There is so much to read that the whole state is cheaper.
+    /// There is so much to read that a full snapshot is cheaper.
     Dear,
 }
 
@@ -95,7 +95,7 @@ enum Source {
     State(Snapshot),
 }
 
-/// Bytes of a whole state that were sent to a learner, and that it has taken.
+/// Bytes of a full snapshot that were sent to a learner, and that it has taken.
 #[derive(Clone, Hash, Debug, Default)]
 struct Snapshot {
     sent: u64,
@@ -141,7 +141,7 @@ impl Sync {
         Sync { to, sent: last, through, from: last, since: now, ..Sync::default() }
     }
 
-    /// Begins to synchronise a learner. The log cannot be read after `unreadable`: a learner that lacks more gets the whole state.
+    /// Begins to synchronise a learner. The log cannot be read after `unreadable`: a learner that lacks more gets a full snapshot.
     pub(super) fn start(mut self, shared: &mut Shared, leader: LeaderEpoch, unreadable: Option<Zxid>) -> Sync {
         let last = self.sent;
         if is_foreign(shared, self.to, leader.ensemble) && last > Zxid::ZERO {
@@ -166,7 +166,7 @@ impl Sync {
         shared.send(self.to, Message::Sync { epoch, ensemble, start });
     }
 
-    /// Requests the whole state for the learner: no transactions are kept that continue its history.
+    /// Requests a full snapshot for the learner: no transactions are kept that continue its history.
     pub(super) fn send_state(&mut self, shared: &mut Shared) {
         self.source = Source::State(Snapshot::default());
         shared.emit(Effect::SendState(self.to));
@@ -261,7 +261,7 @@ impl Sync {
         }
     }
 
-    /// Sends the whole state to a learner for which the log is of no use. Returns false if the learner has already been told how
+    /// Sends a full snapshot to a learner for which the log is of no use. Returns false if the learner has already been told how
     /// to begin: it is disconnected, and gets the state when it comes again.
     pub(super) fn fall_back_to_state(&mut self, shared: &mut Shared) -> bool {
         let may_begin = self.start.is_none();
@@ -381,7 +381,7 @@ impl Leading {
         }
     }
 
-    /// Passes the log's answer to the learner's synchronisation. If the answer is of no use, the learner gets the whole state; a
+    /// Passes the log's answer to the learner's synchronisation. If the answer is of no use, the learner gets a full snapshot; a
     /// learner that has already begun otherwise is disconnected, and gets the state when it comes again.
     pub(super) fn log_read(&mut self, shared: &mut Shared, read: &LogRead, outcome: LogOutcome) {
         let Some(leader) = self.leader_epoch(shared) else { return };

@@ -52,19 +52,19 @@ impl Zab {
         Quorum::of(voters).is_reached_by(|id| !excluded.contains(id) && follows(id))
     }
 
-    /// Returns true if this is the configured list of voters of every voter in sight.
+    /// Returns true if this is the configured voter set of every reachable voter.
     pub fn is_list_of_all(&self, voters: VoterList) -> bool {
         let mut peers = voters.iter().filter_map(|id| self.shared.seen(id));
         self.shared.quorum.list() == voters && peers.all(|status| status.configured() == Some(voters))
     }
 
-    /// Returns true if all servers in sight can count voters by groups and weights.
+    /// Returns true if all reachable servers can count voters by groups and weights.
     pub fn all_count_groups(&self) -> bool {
         let mut peers = self.shared.peers.values();
         peers.all(|peer| peer.status.as_ref().is_some_and(|status| status.counts_groups))
     }
 
-    /// Returns the servers in sight that cannot apply a change of the membership, being of an older release.
+    /// Returns the reachable servers that cannot apply a change of the membership, being of an older release.
     pub fn without_membership(&self) -> Vec<ServerId> {
         let peers = self.shared.peers.iter();
         let older = peers.filter(|(_, peer)| peer.status.as_ref().is_none_or(|status| !status.applies_membership));
@@ -86,7 +86,7 @@ impl Shared {
         }
     }
 
-    /// Looks for a leader with another list of voters that is in force, one with this server. Those of a new membership may be
+    /// Looks for a leader with another voter set that is active, one with this server. Those of a new membership may be
     /// gone, not know of it yet, or have shorter histories. The next leader tries it again.
     pub(super) fn try_other_voters(&mut self) {
         let other =
@@ -97,7 +97,7 @@ impl Shared {
         }
     }
 
-    /// Drops former lists of voters from the epoch record if another server of the same epoch has only one: that epoch's leader was
+    /// Drops former voter sets from the epoch record if another server of the same epoch has only one: that epoch's leader was
     /// established, and this server has not heard of it. Otherwise it could not lead without the former voters, which may be gone.
     pub(super) fn drop_former_lists(&mut self) {
         let Epochs { current, ensemble, lists, .. } = self.epochs;

@@ -490,7 +490,7 @@ pub struct RefTree {
     pub sessions: BTreeMap<i64, i32>,
 }
 
-/// Change that watches report: the event, and the two access lists that decide which clients get it.
+/// Change that watches report: the event, and the two ACLs that decide which clients get it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RefChange {
     pub what: EventType,

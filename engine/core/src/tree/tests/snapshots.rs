@@ -138,7 +138,7 @@ fn a_head_that_counts_otherwise_is_refused() {
     let bytes = take(&mut w.tree, 100);
     let borders = borders(&bytes);
     let records: Vec<&[u8]> = borders.windows(2).map(|ends| &bytes[ends[0]..ends[1]]).collect();
-    for (off, what, found) in [(25, "number of nodes", 8), (33, "number of sessions", 2)] {
+    for (off, what, found) in [(25, "number of znodes", 8), (33, "number of sessions", 2)] {
         let mut head = records[0].to_vec();
         head[off] += 1;
         let mut other = records.clone();
@@ -235,28 +235,28 @@ fn nodes_that_are_no_tree_are_named() {
     assert!(matches!(load(&[root()]), Err(LoadError::Mismatch { what: "digest", .. })), "only the digest is missing");
     assert!(matches!(load(&[node(7, 0, "a", 0), root()]), Err(LoadError::Mismatch { what: "digest", .. })));
     assert_eq!(load(&[]), structure("no root", 0));
-    assert_eq!(load(&[root(), node(7, 8, "a", 0)]), structure("a parent that is not there", 7));
-    assert_eq!(load(&[root(), node(7, 7, "a", 0)]), structure("nodes that the root does not reach", 0));
+    assert_eq!(load(&[root(), node(7, 8, "a", 0)]), structure("missing parent", 7));
+    assert_eq!(load(&[root(), node(7, 7, "a", 0)]), structure("znodes unreachable from the root", 0));
     let ring = [root(), node(1, 2, "a", 0), node(2, 3, "b", 0), node(3, 1, "c", 0)];
-    assert_eq!(load(&ring), structure("nodes that the root does not reach", 0));
-    assert_eq!(load(&[root(), node(7, 0, "a", 0), node(7, 0, "b", 0)]), structure("two nodes of one id", 7));
+    assert_eq!(load(&ring), structure("znodes unreachable from the root", 0));
+    assert_eq!(load(&[root(), node(7, 0, "a", 0), node(7, 0, "b", 0)]), structure("duplicate znode ID", 7));
     assert_eq!(
         load(&[root(), node(1 << 30, 0, "a", 0), node(1 << 30, 0, "b", 0)]),
-        structure("two nodes of one id", 1 << 30)
+        structure("duplicate znode ID", 1 << 30)
     );
     assert!(matches!(
         load(&[root(), node(1, 0, "a", 0), node(2, 0, "a", 0)]),
-        Err(LoadError::Structure { what: "two nodes of one path", .. })
+        Err(LoadError::Structure { what: "duplicate path", .. })
     ));
-    assert_eq!(load(&[root(), node(1, 0, "a", 5), node(2, 1, "b", 0)]), structure("an ephemeral parent", 2));
-    assert_eq!(load(&[root(), node(1, 0, "a", 5)]), structure("no session for it", 1));
-    assert_eq!(load(&[root(), root()]), record(2, "an impossible node"));
-    assert_eq!(load(&[node(0, NONE, "", 5)]), record(1, "an impossible node"));
-    assert_eq!(load(&[root(), node(1, 0, "a/b", 0)]), record(2, "an impossible node"));
+    assert_eq!(load(&[root(), node(1, 0, "a", 5), node(2, 1, "b", 0)]), structure("ephemeral parent", 2));
+    assert_eq!(load(&[root(), node(1, 0, "a", 5)]), structure("the owning session does not exist", 1));
+    assert_eq!(load(&[root(), root()]), record(2, "invalid znode"));
+    assert_eq!(load(&[node(0, NONE, "", 5)]), record(1, "invalid znode"));
+    assert_eq!(load(&[root(), node(1, 0, "a/b", 0)]), record(2, "invalid znode"));
     for bad in
         [node(1, NONE, "a", 0), node(1, 0, "", 0), node(0, 0, "", 0), node(NONE, 0, "a", 0), node(0, NONE, "a", 0)]
     {
-        assert_eq!(load(&[root(), bad]), record(2, "a root that is none"));
+        assert_eq!(load(&[root(), bad]), record(2, "invalid root znode"));
     }
 }
 
@@ -268,13 +268,13 @@ fn a_snapshot_that_is_not_begun_with_a_head_of_this_format_is_refused() {
     assert_eq!(load(&other, 100).unwrap_err(), LoadError::Format(4));
     let behind_head = borders(&bytes)[1];
     let wrong = |at, what| LoadError::Record { at, what };
-    assert_eq!(load(&bytes[behind_head..], 100).unwrap_err(), wrong(0, "no head"));
-    assert_eq!(load(&[bytes.clone(), bytes.clone()].concat(), 100).unwrap_err(), wrong(7, "behind the end"));
-    assert_eq!(load(&[0xFF; 8], 1).unwrap_err(), wrong(0, "too long"));
+    assert_eq!(load(&bytes[behind_head..], 100).unwrap_err(), wrong(0, "missing header"));
+    assert_eq!(load(&[bytes.clone(), bytes.clone()].concat(), 100).unwrap_err(), wrong(7, "data after the end record"));
+    assert_eq!(load(&[0xFF; 8], 1).unwrap_err(), wrong(0, "record too long"));
     assert_eq!(load(&[], 1).unwrap_err(), LoadError::Short { records: 0 });
     let mut trailing = bytes;
     trailing.push(0);
-    assert_eq!(load(&trailing, 100).unwrap_err(), wrong(7, "behind the end"));
+    assert_eq!(load(&trailing, 100).unwrap_err(), wrong(7, "data after the end record"));
 }
 
 /// The format of stored snapshots, byte for byte: a change of it needs another format number.

@@ -103,5 +103,5 @@ fn servers_that_have_both_gone_on_alone_say_so() {
     world.cut.clear();
     let ends = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.steps(2_000)));
     let why = ends.expect_err("neither history may replace the other").downcast::<String>().expect("it has a reason");
-    assert!(why.contains("both have done so"), "{why}");
+    assert!(why.contains("both servers continued alone"), "{why}");
 }

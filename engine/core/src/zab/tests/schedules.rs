@@ -1,4 +1,4 @@
-//! Schedules that agreement must survive, each forced step by step. With the planted defect that it is about the same schedule
+//! Schedules that consensus must survive, each forced step by step. With the injected defect that it is about the same schedule
 //! goes wrong, which proves that the test would notice it.
 
 use super::*;
@@ -559,7 +559,7 @@ fn a_promise_that_was_lost_with_its_disk_does_not_count() {
 }
 
 /// The leader of a new ensemble loses its disk when it has committed a transaction with a server that is no member yet. Then all
-/// three are in sight, and none is a member, as if there had never been any data.
+/// three are reachable, and none is a member, as if there had never been any data.
 #[test]
 fn nothing_is_committed_before_a_majority_are_members() {
     tell_apart(Defect::CountedBeforeMember, 3, 0..10, |world| {

@@ -199,7 +199,7 @@ impl Member {
     }
 }
 
-/// The only other server in sight lacks so much that it needs the whole state, and takes longer for it than a leader waits for silent
+/// The only other reachable server lacks so much that it needs a full snapshot, and takes longer for it than a leader waits for silent
 /// servers.
 #[test]
 fn a_leader_waits_for_a_state_that_arrives_slowly() {
@@ -255,27 +255,29 @@ fn a_server_without_a_leader_says_what_it_lacks() {
             zab.message(ServerId(2), Message::Status(status_of(role, &epochs, Zxid::ZERO).into()));
         }
         let known = zab.why_no_leader_given(&["two servers have the same id".to_owned()]);
-        assert!(known.contains("; two servers have the same id") && !known.contains("is founded"), "{known}");
+        assert!(known.contains("; two servers have the same id") && !known.contains("bootstrapping"), "{known}");
         zab.why_no_leader_given(&[])
     };
     let why_no_leader = |own, other: Option<Epochs>| explain(1, own, other.map(|epochs| (looking, epochs)));
     assert!(
         why_no_leader(Epochs::default(), None)
-            .starts_with("voters in sight: 1; not in sight: 2 3; an ensemble is founded")
+            .starts_with("reachable voters: 1 of 3 (server 1); unreachable: servers 2, 3; bootstrapping a new")
     );
-    assert!(why_no_leader(member, None).ends_with("a majority of the voters must be there and reach each other"));
+    assert!(
+        why_no_leader(member, None).ends_with("a majority of the voters must be running and able to reach each other")
+    );
     let barred = why_no_leader(member, Some(Epochs::default()));
-    assert!(barred.contains("in sight: 1 2") && barred.contains("taken them up: 2"), "{barred}");
+    assert!(barred.contains("(servers 1, 2)") && barred.contains("admitted them: server 2"), "{barred}");
     let lapsed = why_no_leader(member, Some(Epochs { lapsed: true, member: false, ..member }));
-    assert!(lapsed.contains("given up damaged data: 2: they do not vote"), "{lapsed}");
+    assert!(lapsed.contains("discarded on server 2: such a server cannot vote"), "{lapsed}");
     assert!(!lapsed.contains("empty or replaced"), "{lapsed}");
-    assert!(barred.contains("stood alone until now"), "{barred}");
+    assert!(barred.contains("standalone until now"), "{barred}");
     let grown = why_no_leader(Epochs { shared: true, ..member }, Some(Epochs::default()));
-    assert!(grown.ends_with("taken them up: 2"), "{grown}");
+    assert!(grown.ends_with("admitted them: server 2"), "{grown}");
     let stray = Epochs { accepted: Epoch(3), ensemble: 8, lapsed: true, ..Epochs::default() };
     let leader_of = |epoch| Some((RoleStatus::Leading, Epochs { current: Epoch(epoch), ..member }));
     let left_out = explain(4, stray, leader_of(2));
-    assert!(left_out.contains("cannot follow server 2") && left_out.contains("an empty directory"), "{left_out}");
+    assert!(left_out.contains("cannot follow server 2") && left_out.contains("an empty data directory"), "{left_out}");
     // That leader gives way to a voter, and one of a newer epoch can be followed.
     for (id, epoch) in [(1, 2), (4, 3)] {
         let follows = explain(id, stray, leader_of(epoch));
@@ -361,7 +363,7 @@ fn a_follower_that_its_leader_does_not_hear_is_no_place_for_clients() {
             assert!((0..world.nodes.len()).all(|at| !world.zab(at).is_late()));
         }
         world.until("clients are sent elsewhere", |world| world.zab(mute).is_late());
-        assert!(world.zab(mute).why_no_leader_given(&[]).contains("does not hear this server"));
+        assert!(world.zab(mute).why_no_leader_given(&[]).contains("receives none from this server"));
         assert!((0..world.nodes.len()).all(|at| at == mute || !world.zab(at).is_late()));
         let now = world.now;
         for to in others {

@@ -1,4 +1,4 @@
-//! Servers that run agreement alone, with simulated disks and links.
+//! Servers that run consensus alone, with simulated disks and links.
 
 use super::*;
 
@@ -60,7 +60,7 @@ pub(super) struct World {
     pub(super) swarm: u64,
     /// Bytes of recent transactions that servers keep in memory.
     pub(super) history_bytes: u64,
-    /// A server that has stood alone before, and is to found the ensemble.
+    /// A formerly standalone server, and is to found the ensemble.
     pub(super) founder: Option<usize>,
     /// True while nothing is proposed.
     pub(super) idle: bool,
@@ -75,7 +75,7 @@ pub(super) struct World {
     pub(super) observers: BTreeSet<usize>,
     /// `None` without an oracle; otherwise the server that may go on alone, if one may.
     pub(super) oracle: Option<Option<usize>>,
-    /// Servers of the previous release, which send no lists of voters.
+    /// Servers of the previous release, which send no voter sets.
     pub(super) old: BTreeSet<usize>,
     /// The last round in which each server was confirmed as the leader.
     pub(super) confirmed: BTreeMap<usize, u64>,
