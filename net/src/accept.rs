@@ -38,7 +38,7 @@ pub(crate) fn accept(listener: &TcpListener, options: SocketOptions, warnings: &
         }
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Accepted::Nobody,
         Err(error) if out_of_resources(&error) => {
-            warnings.warn(|| tracing::warn!(%error, "cannot accept connections: raise the limit of open files"));
+            warnings.warn(|| tracing::warn!(%error, "cannot accept connections: raise the open file limit"));
             Accepted::Exhausted
         }
         Err(error) => {
@@ -58,7 +58,7 @@ impl Warnings {
     pub(crate) fn refused(&mut self, peer: SocketAddr, refusal: Refusal) {
         self.warn(|| match refusal {
             Refusal::PerAddress => tracing::warn!(%peer, "too many connections from this address (maxClientCnxns)"),
-            Refusal::Total => tracing::warn!(%peer, "too many connections (maxCnxns, or the limit of open files)"),
+            Refusal::Total => tracing::warn!(%peer, "too many connections (maxCnxns, or the open file limit)"),
         });
     }
 
@@ -269,7 +269,7 @@ pub fn prepare_accepted(fd: BorrowedFd<'_>, options: SocketOptions) -> io::Resul
     Ok(())
 }
 
-/// Raises the soft limit on file descriptors to the hard one: every connection is one. Returns the limit in force.
+/// Raises the soft limit on file descriptors to the hard one: every connection is one. Returns the effective limit.
 pub fn raise_fd_limit() -> io::Result<u64> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: `limit` is a valid rlimit for the kernel to fill.

@@ -212,7 +212,7 @@ impl Connection {
     /// Has the kernel drop its unsent output when the socket is closed: the peer does not read.
     pub(crate) fn reset_on_close(&self) {
         if let Err(error) = SockRef::from(&self.fd).set_linger(Some(Duration::ZERO)) {
-            tracing::debug!(%error, peer = %self.peer, "the kernel goes on sending");
+            tracing::debug!(%error, peer = %self.peer, "cannot set SO_LINGER: the kernel keeps sending unsent output");
         }
     }
 

@@ -188,7 +188,7 @@ impl Sockets {
     fn reject_for_memory(&self, conn: &Rc<Connection>) {
         self.memory_warnings.borrow_mut().warn(|| {
             let (bytes, limit) = (conn.framer.borrow().begun_length(&self.config.rules), self.limits.get().input);
-            let why = "a request is too long for the memory that is left (memory.limit.bytes)";
+            let why = "not enough memory for a request of this size (memory.limit.bytes)";
             tracing::warn!(peer = %conn.peer, bytes, limit, "{why}: closing");
         });
         self.count(|stats| stats.bad_frames += 1);
@@ -275,7 +275,7 @@ impl Sockets {
         let conn = self.table.borrow_mut().insert(|token| Connection::new(id, peer, token, fd, transport));
         conn.counted.set(counted);
         if let Err(error) = self.readiness.add_connection(conn.fd(), conn.token) {
-            tracing::warn!(%peer, %error, "cannot watch a connection: closing it");
+            tracing::warn!(%peer, %error, "cannot register a connection with epoll: closing it");
             return self.lose(&conn);
         }
         match speaks {

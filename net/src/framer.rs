@@ -63,8 +63,8 @@ pub enum Fault {
     /// The length is below zero.
     #[error("negative frame length {0}")]
     Negative(i32),
-    /// No end of a trace is in sight.
-    #[error("the trace behind a request is longer than {TRACE_MAX} bytes")]
+    /// A trace has no end within the length limit.
+    #[error("the trace context after a request is longer than {TRACE_MAX} bytes")]
     Trace,
     /// A user pressed ^C in telnet.
     #[error("telnet interrupt")]
@@ -77,21 +77,21 @@ pub enum Fault {
 pub enum Foreign {
     /// A browser, a health check, a scraper of metrics.
     #[error(
-        "it speaks HTTP, and this port is for ZooKeeper's clients: HTTP is served on admin.serverPort, and metrics also on \
+        "the client sent HTTP to the ZooKeeper client port: HTTP is served on admin.serverPort, and metrics also on \
          metricsProvider.httpPort"
     )]
     Http,
     /// A client with TLS, on a port without.
     #[error(
-        "it speaks TLS, and this port does not: clients with TLS belong on secureClientPort, or here with \
+        "the client sent a TLS handshake to a plaintext port: connect TLS clients to secureClientPort, or set \
          client.portUnification=true"
     )]
     Tls,
     /// A load balancer that sends the client's address ahead.
-    #[error("it begins with the PROXY protocol, which is not understood here: switch it off at the load balancer")]
+    #[error("the client sent a PROXY protocol header, which is not supported: disable it at the load balancer")]
     Proxy,
     /// Printable text, probably typed by a user.
-    #[error("it begins with the text {:?}, which is no four-letter word", String::from_utf8_lossy(.0))]
+    #[error("the client sent the text {:?}, which is not a four-letter command", String::from_utf8_lossy(.0))]
     Text([u8; PREFIX]),
 }
 

@@ -237,7 +237,8 @@ impl Sockets {
             let is_delayed_here = || !(conn.held_back.get() && conn.unsent() > 0) && conn.has_input();
             if progress < PROGRESS_BYTES && !is_delayed_here() {
                 self.memory_warnings.borrow_mut().warn(|| {
-                    let why = "client has stalled within a request while others wait for memory (memory.limit.bytes)";
+                    let why =
+                        "client stalled in the middle of a request while others wait for memory (memory.limit.bytes)";
                     tracing::warn!(peer = %conn.peer, "{why}: closing");
                 });
                 self.count(|stats| stats.too_slow += 1);

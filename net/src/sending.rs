@@ -11,9 +11,8 @@ const SEND_BYTES: usize = 2 << 20;
 /// Maximum bytes that are encrypted in one step.
 const ENCRYPT_BYTES: usize = 256 << 10;
 
-pub(crate) const NOT_READING: &str = "client does not read (connection.unsent.bytes): closing";
-const NO_MEMORY: &str =
-    "client has the most unread output, and too little memory is left (memory.limit.bytes): closing";
+pub(crate) const NOT_READING: &str = "client is not reading its responses (connection.unsent.bytes): closing";
+const NO_MEMORY: &str = "not enough memory, and this client has the most unread output (memory.limit.bytes): closing";
 
 impl Sockets {
     /// Sends the first step of `bytes`, and queues the rest. The buffer may be taken.

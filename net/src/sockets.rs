@@ -354,7 +354,7 @@ impl Sockets {
     pub(crate) fn rearm(&self, conn: &Connection) {
         if let Err(error) = self.readiness.rearm(conn.fd(), conn.token) {
             // Only possible for a descriptor that is not in the set.
-            tracing::error!(%error, peer = %conn.peer, "cannot watch a connection");
+            tracing::error!(%error, peer = %conn.peer, "cannot register a connection with epoll");
         }
     }
 

@@ -161,10 +161,10 @@ impl Drop for UnderWay {
 #[derive(Debug, Error)]
 pub(crate) enum TlsRefusal {
     /// Too many handshakes are under way.
-    #[error("{0} handshakes are under way already (netty.server.outstandingHandshake.limit)")]
+    #[error("{0} handshakes are already in progress (netty.server.outstandingHandshake.limit)")]
     TooMany(u32),
     /// The certificate that the client has shown is for other addresses.
-    #[error("its certificate is not for the address that it comes from (ssl.clientHostnameVerification)")]
+    #[error("the client's certificate does not match its source address (ssl.clientHostnameVerification)")]
     Address,
     #[error("{}", explain(.0))]
     Tls(#[from] rustls::Error),
@@ -175,17 +175,18 @@ fn explain(error: &rustls::Error) -> String {
     use rustls::{AlertDescription, Error, InvalidMessage};
     let hint = match error {
         Error::InvalidMessage(InvalidMessage::InvalidContentType | InvalidMessage::MessageTooLarge) => {
-            "it does not speak TLS; clients without TLS belong on clientPort"
+            "the client does not use TLS; plaintext clients must connect to clientPort"
         }
-        Error::NoCertificatesPresented => "it showed no certificate, and ssl.clientAuth=need wants one",
-        Error::InvalidCertificate(bad) => refused(bad)
-            .unwrap_or("its certificate is not accepted; is it, or that of its authority, in ssl.trustStore.location?"),
+        Error::NoCertificatesPresented => "the client presented no certificate, and ssl.clientAuth=need requires one",
+        Error::InvalidCertificate(bad) => refused(bad).unwrap_or(
+            "the client's certificate was rejected; check that it, or its CA, is in ssl.trustStore.location",
+        ),
         Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::CertificateUnknown) => {
-            "it does not accept this server's certificate; is the authority in the client's trust store?"
+            "the client rejected this server's certificate; check that the CA is in the client's trust store"
         }
-        Error::AlertReceived(AlertDescription::BadCertificate) => "it does not accept this server's certificate",
+        Error::AlertReceived(AlertDescription::BadCertificate) => "the client rejected this server's certificate",
         Error::PeerIncompatible(_) => {
-            "it has no protocol or cipher suite in common with ssl.enabledProtocols and ssl.ciphersuites"
+            "the client has no protocol or cipher suite in common with ssl.enabledProtocols and ssl.ciphersuites"
         }
         _ => return error.to_string(),
     };
@@ -199,20 +200,22 @@ pub(crate) fn refused(bad: &rustls::CertificateError) -> Option<&'static str> {
         Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. } => {
             Some("renew its certificate, or correct the clocks")
         }
-        Bad::Revoked => Some("its authority has taken it back"),
+        Bad::Revoked => Some("its certificate was revoked by the CA"),
         Bad::UnknownRevocationStatus => {
-            Some("nobody has said yet whether it still counts (ssl.crl, ssl.ocsp): see this server's log")
+            Some("the revocation status of its certificate is not known yet (ssl.crl, ssl.ocsp): see this server's log")
         }
         Bad::ExpiredRevocationList | Bad::ExpiredRevocationListContext { .. } => {
-            Some("the list that says whether it still counts is too old: get a new one")
+            Some("the certificate revocation list (CRL) has expired: install a current one")
         }
         Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. } => Some(
-            "its certificate must be for this end of a connection (extended key usage, and key usage digitalSignature)",
+            "its certificate must be valid for its role, client or server (extended key usage, and key usage \
+             digitalSignature)",
         ),
         Bad::UnsupportedSignatureAlgorithmContext { .. }
-        | Bad::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            Some("its key must be RSA (from 2048 bits), ECDSA (P-256, P-384, P-521) or Ed25519, and signed with SHA-2")
-        }
+        | Bad::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => Some(
+            "its key must be RSA (at least 2048 bits), ECDSA (P-256, P-384, P-521) or Ed25519, and signed with \
+                 SHA-2",
+        ),
         _ => None,
     }
 }
@@ -560,7 +563,7 @@ mod tests {
         let mut plain = vec![0; 64 << 10];
         let connect = [0, 0, 0, 44, 0, 0, 0, 0, 0, 0];
         let refused = acceptor.accept().unwrap().open(&connect, &mut plain).unwrap_err();
-        assert!(refused.to_string().contains("belong on clientPort"), "{refused}");
+        assert!(refused.to_string().contains("must connect to clientPort"), "{refused}");
 
         // A client whose certificate is of another authority, and which trusts this server's certificate.
         let mut server = acceptor.accept().unwrap();

@@ -201,7 +201,7 @@ impl Sockets {
         for conn in self.handshakes.late(now) {
             if conn.phase() == Phase::Open && is_handshaking(&conn) {
                 self.count(|stats| stats.handshakes_failed += 1);
-                self.complain(&conn, &"the handshake took too long (ssl.handshake.timeout.ms)");
+                self.complain(&conn, &"the handshake timed out (ssl.handshake.timeout.ms)");
                 self.close(&conn);
             }
         }
@@ -229,15 +229,15 @@ impl Sockets {
     pub(crate) fn note_lost_handshake(&self, conn: &Connection) {
         if conn.phase() < Phase::Flushing && is_handshaking(conn) {
             self.count(|stats| stats.handshakes_failed += 1);
-            tracing::debug!(peer = %conn.peer, "client left in the middle of the TLS handshake");
+            tracing::debug!(peer = %conn.peer, "client disconnected during the TLS handshake");
         }
     }
 
     /// Logs a refused TLS connection. A misconfigured client tries again and again, so the warnings are limited.
     fn complain(&self, conn: &Connection, why: &dyn std::fmt::Display) {
         let peer = conn.peer;
-        tracing::debug!(%peer, %why, "TLS connection refused");
-        let warn = || tracing::warn!(%peer, %why, "TLS connection refused (told once in ten seconds at most)");
+        tracing::debug!(%peer, %why, "TLS connection rejected");
+        let warn = || tracing::warn!(%peer, %why, "TLS connection rejected (logged at most once every 10 s)");
         self.tls_complaints.borrow_mut().warn(warn);
     }
 }

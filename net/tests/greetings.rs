@@ -113,11 +113,11 @@ async fn dial_to(answer: Vec<u8>, error: &str) -> Vec<u8> {
 fn the_one_who_connects_judges_too() {
     on_executor(|| async {
         let cases: [(Vec<u8>, &str); 6] = [
-            (b"ZooKeeper".to_vec(), "does not speak the link protocol"),
+            (b"ZooKeeper".to_vec(), "does not use Ringkeeper's peer protocol"),
             (greeting(1, 2, |bytes| bytes[24] = b'X').to_vec(), "belongs to ensemble \"Xest\""),
-            (greeting(4, 2, |_| {}).to_vec(), "is 4 and not 1"),
-            (greeting(1, 2, |bytes| bytes[6] = 5).to_vec(), "not in its list of servers"),
-            (greeting(1, 2, |bytes| bytes[6] = 99).to_vec(), "does not know"),
+            (greeting(4, 2, |_| {}).to_vec(), "is 4, not 1"),
+            (greeting(1, 2, |bytes| bytes[6] = 5).to_vec(), "not in its member list"),
+            (greeting(1, 2, |bytes| bytes[6] = 99).to_vec(), "unknown to this version"),
             (greeting(2, 2, |_| {}).to_vec(), "same id"),
         ];
         for (answer, expected) in cases {
@@ -166,16 +166,21 @@ fn servers_with_the_same_id_name_each_other() {
         for (server, (_, own)) in servers.iter().zip(&all) {
             let others = all.iter().filter(|(id, addr)| addr != own && *id != 1);
             for (id, other) in others {
-                let at = format!("server {id} at {other}: it says that it is server 1, as this server ({own}) does");
+                let at = format!("server {id} at {other}: the peer claims to be server 1, as does this server ({own})");
                 tells(
                     server,
-                    &[&at, "two servers have the same id", &format!("this server's list has it as server {id}")],
+                    &[
+                        &at,
+                        "two servers have the same id",
+                        &format!("this server's configuration lists the peer as server {id}"),
+                    ],
                 )
                 .await;
             }
             assert!(server.nothing_seen());
         }
-        tells(&servers[1], &["whoever connects from 127.0.0.1", "its list has this one as server 2"]).await;
+        tells(&servers[1], &["connection from 127.0.0.1", "the peer's configuration lists this server as server 2"])
+            .await;
     });
 }
 
@@ -201,7 +206,7 @@ fn two_processes_do_not_take_a_link_from_each_other_for_ever() {
             answer[6]
         });
         assert_eq!(answer.await, 3);
-        tells(&server, &["another server that says that it is server 9, too, is linked from 127.0.0.1:"]).await;
+        tells(&server, &["another process that claims to be server 9 is already connected from 127.0.0.1:"]).await;
         assert!(server.nothing_seen() && server.links.is_up(ServerId(9)));
     });
 }
@@ -213,7 +218,7 @@ fn a_server_that_does_not_come_is_asked_why() {
         // Its list has another address for server 1, where its connection is accepted and gets no answer.
         let two = start(config(2, listen2, &[(1, elsewhere)]));
         let one = start(config(1, listen1, &[(2, addr2)]));
-        tells(&one, &["server 2 at", "does not connect to this server as it should"]).await;
+        tells(&one, &["server 2 at", "should connect to this server, but does not"]).await;
         assert!(one.nothing_seen() && two.nothing_seen());
         assert_eq!(two.links.contradictions(), [""; 0], "it has been asked, and no more");
     });
@@ -225,10 +230,10 @@ fn servers_of_other_lists_and_of_zookeeper_are_told_of() {
         let ((listen1, addr1), (listen2, addr2)) = (port(), port());
         let one = start(impatient(1, incarnation(1), listen1, &[(2, addr2)]));
         let stranger = start(impatient(3, incarnation(3), listen2, &[(1, addr1)]));
-        tells(&one, &["server 2 at", "the server at this address is 3 and not 2"]).await;
-        tells(&stranger, &["this server is not in its list of servers"]).await;
-        // The first bytes of a ZooKeeper follower, sent to a server that the stranger does not know: of each host only
-        // the last contradiction is kept, and the stranger connects again and again.
+        tells(&one, &["server 2 at", "the server at this address is 3, not 2"]).await;
+        tells(&stranger, &["this server is not in its member list"]).await;
+        // The first bytes of a ZooKeeper follower, sent to a server that the sender does not know: of each host only
+        // the last contradiction is kept, and the sender connects again and again.
         let (listen3, addr3) = port();
         let other = start(impatient(1, incarnation(1), listen3, &[(2, addr2)]));
         let follower = blocking(move || {
@@ -237,7 +242,7 @@ fn servers_of_other_lists_and_of_zookeeper_are_told_of() {
             crate::peers::read_rest(&mut stream)
         });
         assert_eq!(follower.await, b"");
-        tells(&other, &["it is a server of ZooKeeper"]).await;
+        tells(&other, &["it is a ZooKeeper server"]).await;
     });
 }
 
@@ -252,6 +257,6 @@ fn who_ends_the_connection_without_a_word_is_no_peer() {
             stream.read_exact(&mut [0; 64]).unwrap();
         })
         .await;
-        tells(&two, &["it ended the connection instead of saying who it is"]).await;
+        tells(&two, &["the peer closed the connection without a handshake"]).await;
     });
 }

@@ -78,7 +78,7 @@ fn a_guest_logs_in_too() {
             let one = start_logging_in(open(1, listen1, &list1), sasl(password, true, true));
             let two = start_logging_in(open(2, listen2, &list2), sasl("secret", true, true));
             if password == "guess" {
-                one.refused(2, "it has refused this server's login").await;
+                one.refused(2, "the peer rejected this server's SASL authentication").await;
                 assert!(one.nothing_seen() && two.nothing_seen());
                 continue;
             }
@@ -92,10 +92,14 @@ fn a_guest_logs_in_too() {
 fn there_is_no_link_without_the_right_login() {
     on_executor(|| async {
         for (accepts, connects, why) in [
-            (sasl("secret", true, true), None, "it insists on a login by SASL"),
-            (sasl("secret", true, true), sasl("secret", false, false), "it insists on a login by SASL"),
-            (None, sasl("secret", true, false), "it knows of no login by SASL"),
-            (sasl("secret", true, true), sasl("guess", true, true), "it has refused this server's login"),
+            (sasl("secret", true, true), None, "it requires SASL authentication"),
+            (sasl("secret", true, true), sasl("secret", false, false), "it requires SASL authentication"),
+            (None, sasl("secret", true, false), "it does not have SASL authentication enabled"),
+            (
+                sasl("secret", true, true),
+                sasl("guess", true, true),
+                "the peer rejected this server's SASL authentication",
+            ),
         ] {
             let (one, two) = two(accepts, connects);
             two.refused(1, why).await;

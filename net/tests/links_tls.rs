@@ -129,10 +129,10 @@ fn who_has_no_tls_and_who_must_have_it_are_told() {
     on_executor(|| async {
         let mut sides = Sides::trusting();
         sides.dial.1 = false;
-        sides.apart("it insists on TLS").await;
+        sides.apart("it requires TLS").await;
         let mut sides = Sides::trusting();
         sides.accept.1 = Speaks::Plain;
-        sides.apart("does it have sslQuorum=true or portUnification=true?").await;
+        sides.apart("check that it has sslQuorum=true or portUnification=true").await;
     });
 }
 
@@ -143,12 +143,12 @@ fn strangers_do_not_come_in() {
         let good = || ours.terms(HOST, &ours, true);
         let apart =
             |accept, dial, why: &'static str| Sides { accept: (accept, Speaks::Tls), dial: (dial, true) }.apart(why);
-        apart(good(), ours.terms(HOST, &ours, false), "does not accept this server's certificate").await;
-        apart(good(), foreign.terms(HOST, &ours, true), "does not accept this server's certificate").await;
-        apart(foreign.terms(HOST, &ours, true), good(), "of an authority that is not trusted here").await;
+        apart(good(), ours.terms(HOST, &ours, false), "rejected this server's certificate").await;
+        apart(good(), foreign.terms(HOST, &ours, true), "rejected this server's certificate").await;
+        apart(foreign.terms(HOST, &ours, true), good(), "issued by an untrusted CA").await;
         let elsewhere = || ours.terms("127.0.0.9", &ours, true);
-        apart(elsewhere(), good(), "its certificate is for IpAddress(127.0.0.9), and server 1 is at 127.0.0.1").await;
-        apart(good(), elsewhere(), "this server's certificate is not for the host at which it knows this server").await;
+        apart(elsewhere(), good(), "certificate is for IpAddress(127.0.0.9), but server 1 is at 127.0.0.1").await;
+        apart(good(), elsewhere(), "this server's certificate does not match the host").await;
     });
 }
 
@@ -186,7 +186,7 @@ fn what_is_renewed_holds_for_the_next_link() {
         assert_eq!(one.message(2).await.0, b"still there");
         one.links.disconnect(TWO);
         two.down(1).await;
-        two.refused(1, "of an authority that is not trusted here").await;
+        two.refused(1, "issued by an untrusted CA").await;
     });
 }
 
@@ -254,7 +254,9 @@ fn who_says_nothing_behind_the_handshake_is_ended() {
 #[test]
 fn the_one_who_connects_says_how_the_handshake_ended() {
     on_executor(|| async {
-        for (ends, why) in [(true, "ended the connection in the middle"), (false, "took too long")] {
+        for (ends, why) in
+            [(true, "closed the connection during the TLS handshake"), (false, "TLS handshake with the peer timed out")]
+        {
             let authority = Authority::new();
             let ((listen1, addr1), (listen2, addr2)) = (port(), port());
             let all = [(1, addr1), (2, addr2)];

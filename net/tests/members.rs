@@ -100,7 +100,7 @@ fn a_removed_peer_keeps_its_link_until_that_ends() {
                 exchange(&one, &two).await;
             } else {
                 assert_eq!(one.links.stats(TWO), None);
-                two.refused(1, "this server is not in its list of servers").await;
+                two.refused(1, "this server is not in its member list").await;
                 assert!(one.nothing_seen() && two.nothing_seen());
                 one.links.set_peers(list(&all));
                 linked(&one, &two).await;
@@ -239,9 +239,9 @@ fn two_guests_with_one_id_do_not_take_the_link_from_each_other_for_ever() {
             assert_eq!(server.down(id).await, LinkDown::Replaced);
             server.expect(Seen::Up(id, 200)).await;
             assert_eq!(refusal(addr, id, 100).await, 3);
-            let linked = format!("linked from {}", second.local_addr().unwrap());
+            let linked = format!("already connected from {}", second.local_addr().unwrap());
             let told = || server.links.contradictions().join("\n");
-            wait_until(&linked, told, |all| all.contains(&linked) && all.contains("connects from 127.0.0.1")).await;
+            wait_until(&linked, told, |all| all.contains(&linked) && all.contains("connection from 127.0.0.1")).await;
             assert!(server.nothing_seen());
             drop((first, second));
             assert_eq!(server.down(id).await, LinkDown::Closed);
@@ -271,7 +271,7 @@ fn a_joining_server_cannot_take_the_id_of_a_linked_peer() {
         five.expect(Seen::Up(1, incarnation(1))).await;
         one.expect(Seen::Up(5, incarnation(5))).await;
         assert_eq!(refusal(addr5, 1, 100).await, 3);
-        let linked = format!("linked from {addr1}");
+        let linked = format!("already connected from {addr1}");
         let told = || five.links.contradictions().join("\n");
         wait_until(&linked, told, |all| all.contains(&linked)).await;
         assert_eq!(refusal(addr5, 1, incarnation(1)).await, 6, "this server connects to that process");
@@ -352,12 +352,12 @@ fn the_name_in_a_certificate_counts_only_for_listed_servers() {
         let two = start(with_tls(open(2, listen2, &[(1, addr1)]), "elsewhere", &ours));
         let stranger = start(with_tls(open(3, listen3, &[(1, addr1)]), "127.0.0.1", &foreign));
         linked(&one, &two).await;
-        stranger.refused(1, "does not accept this server's certificate").await;
+        stranger.refused(1, "rejected this server's certificate").await;
         one.links.set_peers(list(&[(2, addr2)]));
         exchange(&one, &two).await;
         one.links.disconnect(TWO);
         assert_eq!((one.down(2).await, two.down(1).await), (LinkDown::Dropped, LinkDown::Closed));
-        two.refused(1, "this server's certificate is not for the host at which it knows this server").await;
+        two.refused(1, "this server's certificate does not match the host").await;
         assert!(one.nothing_seen() && two.nothing_seen() && stranger.nothing_seen());
     });
 }

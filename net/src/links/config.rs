@@ -55,7 +55,7 @@ pub struct LinkLimits {
     pub retry_max: Duration,
     /// A link whose unsent output exceeds this many bytes is dropped: its peer does not read.
     pub max_queued: usize,
-    /// A link on which nothing comes for this time, or half as long again, ends; zero: never. After a cut of the network the
+    /// A link on which nothing comes for this time, or half as long again, ends; zero: never. After a network partition the
     /// kernel may repeat its bytes only after minutes, and a new connection works at once.
     pub silence: Duration,
     /// Time that sent bytes may stay unacknowledged before the kernel ends the connection (`TCP_USER_TIMEOUT`); zero
@@ -86,7 +86,7 @@ pub struct PeerAddress {
 
 /// Text that is not a [`PeerAddress`].
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-#[error("{0:?} is not a peer address: it should be host:port, or several of them with | between")]
+#[error("{0:?} is not a peer address: expected host:port, or several of them separated by |")]
 pub struct BadPeerAddress(String);
 
 impl PeerAddress {

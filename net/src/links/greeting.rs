@@ -51,7 +51,7 @@ impl Ensemble {
         Ensemble { start, crc: crc32c(name.as_bytes()) }
     }
 
-    /// Returns the name for a log line, escaped: it may come from a stranger.
+    /// Returns the name for a log line, escaped: it may come from an unknown peer.
     pub(crate) fn shown(&self) -> String {
         let len = self.start.iter().position(|byte| *byte == 0).unwrap_or(NAME_BYTES);
         self.start[..len].escape_ascii().to_string()
@@ -145,7 +145,7 @@ fn part<const N: usize>(bytes: &[u8; GREETING_BYTES], at: usize) -> [u8; N] {
 // ```
 //
 // The checksum takes the tail first. So the checksum of a tail that goes to several peers is computed once, and that of
-// a tail that arrives in pieces is computed while they are in the processor's cache.
+// a tail that arrives in pieces is computed while they are in the CPU cache.
 
 /// Longest head of a message.
 pub const MAX_HEAD: usize = 1 << 20;
@@ -225,19 +225,19 @@ pub enum LinkDown {
     #[error("connection failed: {0}")]
     Failed(io::ErrorKind),
     /// Nothing came from the peer for too long.
-    #[error("nothing was received for too long")]
+    #[error("timed out: no data received")]
     Silent,
     /// The peer violated the link protocol.
-    #[error("protocol fault: {0}")]
+    #[error("protocol error: {0}")]
     Fault(LinkFault),
     /// TLS has rejected received bytes.
     #[error("TLS failed: {0}")]
     Tls(String),
     /// The peer has made a new connection.
-    #[error("replaced by a newer connection of the same server")]
+    #[error("replaced by a newer connection from the same server")]
     Replaced,
     /// The peer does not read its messages.
-    #[error("the peer does not read: {queued} bytes wait for it")]
+    #[error("the peer is not reading: {queued} bytes are queued for it")]
     TooSlow {
         /// Bytes that waited.
         queued: usize,
@@ -246,7 +246,7 @@ pub enum LinkDown {
     #[error("dropped by this server")]
     Dropped,
     /// This server's links are stopped.
-    #[error("this server stops")]
+    #[error("this server is shutting down")]
     Stopped,
 }
 
@@ -254,16 +254,16 @@ pub enum LinkDown {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum LinkFault {
     /// The head's length is over the limit.
-    #[error("head of {0} bytes, over the limit of {MAX_HEAD}")]
+    #[error("header of {0} bytes exceeds the limit of {MAX_HEAD}")]
     HeadTooLong(u32),
     /// The tail's length is over the limit.
-    #[error("tail of {0} bytes, over the limit of {MAX_TAIL}")]
+    #[error("payload of {0} bytes exceeds the limit of {MAX_TAIL}")]
     TailTooLong(u32),
     /// Flags that the agreed version does not know.
     #[error("unknown flags {0:08x}")]
     Flags(u32),
     /// The bytes are not those that were sent.
-    #[error("message checksum mismatch: stated {stated:08x}, computed {computed:08x}")]
+    #[error("message checksum mismatch: expected {stated:08x}, computed {computed:08x}")]
     Checksum {
         /// Checksum in the envelope.
         stated: u32,

@@ -45,104 +45,103 @@ pub(crate) struct Greeted {
 /// Reason why a connection does not become a link. The text tells the operator what is wrong, and what to check.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub(crate) enum Mismatch {
-    #[error("it does not speak the link protocol: {0}")]
+    #[error("the peer does not use Ringkeeper's peer protocol: {0}")]
     Magic(&'static str),
     #[error(
-        "it ended the connection instead of saying who it is: does something else listen there, a server of ZooKeeper \
-             perhaps?"
+        "the peer closed the connection without a handshake: check whether something else, such as a ZooKeeper \
+         server, listens on that port"
     )]
     Mute,
-    #[error("its greeting is damaged: does something on the way change the bytes?")]
+    #[error("the peer's handshake is corrupt: check whether something on the network path modifies the traffic")]
     Checksum,
-    #[error("it speaks versions {min} to {max} of the link protocol, this server {} to {}: upgrade the older of the \
-             two", VERSIONS.start(), VERSIONS.end())]
+    #[error("the peer supports versions {min} to {max} of the peer protocol, this server {} to {}: upgrade the older \
+             of the two", VERSIONS.start(), VERSIONS.end())]
     Versions { min: u16, max: u16 },
     #[error(
-        "it belongs to ensemble \"{theirs}\", this server to \"{ours}\": check the name of the ensemble and the \
-             addresses of servers on both"
+        "the peer belongs to ensemble \"{theirs}\", this server to \"{ours}\": check the ensemble name and the server \
+         addresses on both"
     )]
     Ensemble { theirs: String, ours: String },
     #[error(
-        "it says that it is server {own}, as this server{} does: two servers have the same id; {}: correct server.id, or the \
-             file myid in dataDir, of one of them", at(.here), known_as(*.own, *.listed, *.accepted)
+        "the peer claims to be server {own}, as does this server{}: two servers have the same id; {}: correct \
+         server.id, or the file myid in dataDir, on one of them", at(.here), known_as(*.own, *.listed, *.accepted)
     )]
     SameId { own: u8, listed: u8, accepted: bool, here: Option<SocketAddr> },
-    #[error(
-        "it has the same id because it is this server itself: its list of servers has its own address for another, too"
-    )]
+    #[error("the peer is this server itself: its server.N entries also list its own address for another server")]
     Itself,
     #[error(
-        "another server that says that it is server {server}, too, is linked from {linked}: two servers have the same id: \
-             correct server.id, or the file myid in dataDir, of one of them"
+        "another process that claims to be server {server} is already connected from {linked}: two servers have the \
+         same id: correct server.id, or the file myid in dataDir, on one of them"
     )]
     Twice { server: u8, linked: SocketAddr },
-    #[error("it has a former disk of server {0}, and is not at that server's address: stop it")]
+    #[error("the peer has a superseded disk of server {0}, and is not at that server's address: stop it")]
     Superseded(u8),
     #[error(
-        "it wants to talk to server {meant}, and this is server {own}: check ids and addresses in its list of servers"
+        "the peer expects server {meant} at this address, but this is server {own}: check the IDs and addresses in \
+         its server.N entries"
     )]
     Receiver { meant: u8, own: u8 },
-    #[error("server {0} is not in this server's list of servers: add it, or stop it")]
+    #[error("server {0} is not in this server's member list: add it, or stop it")]
     Unknown(u8),
     #[error(
-        "the server at this address is {sender} and not {expected}: check ids and addresses in the list of servers"
+        "the server at this address is {sender}, not {expected}: check the IDs and addresses in the server.N entries"
     )]
     Unexpected { sender: u8, expected: u8 },
-    #[error("server {0} has a lower id and only asks whether this one is there: this one connects to it")]
+    #[error("server {0} has a lower ID and is only probing this server: this server opens the connection")]
     Asks(u8),
     #[error(
-        "it is there, and does not connect to this server as it should, having the higher id: does its list of servers have \
-             the right address for this one, and can it be reached from there?"
+        "the peer is running and has the higher ID, so it should connect to this server, but does not: check that its \
+         server.N entries have the right address for this server, and that it can reach that address"
     )]
     StaysAway,
-    #[error("it refuses this server because {0}: see its log")]
+    #[error("the peer rejected this server because {0}: see its log")]
     Refused(&'static str),
-    #[error("it did not say in time who it is")]
+    #[error("timed out waiting for the peer's handshake")]
     Silent,
     #[error(
-        "it does not speak TLS, which this server insists on: set sslQuorum=true there, or portUnification=true here while \
-             the ensemble is changed over"
+        "the peer does not use TLS, which this server requires: set sslQuorum=true on the peer, or \
+         portUnification=true on this server during the migration to TLS"
     )]
     WithoutTls,
     #[error(
-        "it speaks TLS, which this server does not: set portUnification=true here, with the certificates, before another \
-             server gets sslQuorum=true"
+        "the peer uses TLS, but this server does not: set portUnification=true and configure the certificates on this \
+         server before setting sslQuorum=true on any other"
     )]
     UnexpectedTls,
-    #[error("TLS with it failed: {0}")]
+    #[error("TLS with the peer failed: {0}")]
     Tls(String),
     #[error(
-        "it ended the connection in the middle of the TLS handshake: does it have sslQuorum=true or portUnification=true? \
-             See its log"
+        "the peer closed the connection during the TLS handshake: check that it has sslQuorum=true or \
+         portUnification=true, and see its log"
     )]
     HandshakeCut,
-    #[error("the TLS handshake with it took too long (ssl.quorum.handshakeDetectionTimeoutMillis)")]
+    #[error("the TLS handshake with the peer timed out (ssl.quorum.handshakeDetectionTimeoutMillis)")]
     HandshakeSlow,
     #[error(
-        "its certificate is for {is_for}, and server {server} is at {address}: give it a certificate with that host as \
-             subjectAltName, correct its server line, or see {setting}"
+        "the peer's certificate is for {is_for}, but server {server} is at {address}: give it a certificate with that \
+         host as subjectAltName, correct its server.N entry, or see {setting}"
     )]
     Certificate { server: u8, address: String, is_for: String, setting: &'static str },
     #[error(
-        "it does not log in by SASL, which this server insists on (quorum.auth.serverRequireSasl): set \
-             quorum.auth.learnerRequireSasl=true there"
+        "the peer does not authenticate with SASL, which this server requires (quorum.auth.serverRequireSasl): set \
+         quorum.auth.learnerRequireSasl=true on the peer"
     )]
     WithoutLogin,
     #[error(
-        "it wants to log in by SASL, and this server knows of none: set quorum.auth.enableSasl=true here before another server \
-             gets quorum.auth.learnerRequireSasl=true"
+        "the peer tried to authenticate with SASL, which is not enabled on this server: set \
+         quorum.auth.enableSasl=true on this server before setting quorum.auth.learnerRequireSasl=true on any other"
     )]
     UnexpectedLogin,
     #[error(
-        "it lets servers in without a login by SASL, and this one talks to none that does (quorum.auth.learnerRequireSasl): set \
-             quorum.auth.enableSasl=true there"
+        "the peer does not have SASL authentication enabled, which this server requires \
+         (quorum.auth.learnerRequireSasl): set quorum.auth.enableSasl=true on the peer"
     )]
     NoLoginThere,
-    #[error("the login by SASL has failed: {0}")]
+    #[error("SASL authentication failed: {0}")]
     Login(String),
-    #[error("it has refused this server's login by SASL: see its log")]
+    #[error("the peer rejected this server's SASL authentication: see its log")]
     KeptOut,
-    #[error("the login by SASL took too long")]
+    #[error("SASL authentication timed out")]
     LoginSlow,
 }
 
@@ -178,7 +177,7 @@ impl Mismatch {
 }
 
 const ZOOKEEPER: &str =
-    "it is a server of ZooKeeper, and cannot be in one ensemble with this one; bring its data over, or stop it";
+    "it is a ZooKeeper server, which cannot be in the same ensemble as this server; migrate its data, or stop it";
 
 /// Identifies the sender of bytes that are no greeting.
 pub(crate) fn stranger(begins_with: &[u8]) -> Mismatch {
@@ -193,11 +192,11 @@ pub(crate) fn stranger(begins_with: &[u8]) -> Mismatch {
     Mismatch::Magic(if is_one(&LEARNERS) || is_one(&VOTERS) {
         ZOOKEEPER
     } else if is_one(&HTTP) {
-        "it speaks HTTP, which belongs on admin.serverPort or metricsProvider.httpPort"
+        "it sent HTTP; use admin.serverPort or metricsProvider.httpPort for that"
     } else if is_one(&CLIENTS) {
-        "it is a client; clients belong on clientPort"
+        "it is a client; clients must connect to clientPort"
     } else {
-        "does a client, a scanner or a ZooKeeper server use the peer port?"
+        "check whether a client, a port scanner or a ZooKeeper server is using the peer port"
     })
 }
 
@@ -208,30 +207,31 @@ fn at(here: &Option<SocketAddr>) -> String {
 /// Says which of two servers with the same id probably has the wrong one.
 fn known_as(own: u8, listed: u8, accepted: bool) -> String {
     match (listed == own, accepted) {
-        (true, _) => "one of them should have another".to_owned(),
-        (false, true) => format!("its list has this one as server {listed}"),
-        (false, false) => format!("this server's list has it as server {listed}"),
+        (true, _) => "one of them needs a different ID".to_owned(),
+        (false, true) => format!("the peer's configuration lists this server as server {listed}"),
+        (false, false) => format!("this server's configuration lists the peer as server {listed}"),
     }
 }
 
 fn refusal(code: u8) -> &'static str {
     match code {
-        1 => "there is no version of the link protocol that both speak",
+        1 => "the two have no peer protocol version in common",
         2 => "it belongs to another ensemble",
         3 => "two servers have the same id",
-        4 => "it is another server than the one that is wanted",
-        5 => "this server is not in its list of servers",
-        6 => "the server with the higher id has to connect",
-        7 => "this server's certificate is not for the host at which it knows this server",
-        8 => "it insists on TLS (sslQuorum=true there), which this server does not speak to it",
+        4 => "it is not the server that this one expected",
+        5 => "this server is not in its member list",
+        6 => "the server with the higher ID must open the connection",
+        7 => "this server's certificate does not match the host that the peer has configured for it",
+        8 => "it requires TLS (sslQuorum=true on the peer), and this server connected without TLS",
         9 => {
-            "it insists on a login by SASL (quorum.auth.serverRequireSasl=true there): set quorum.auth.learnerRequireSasl=true here"
+            "it requires SASL authentication (quorum.auth.serverRequireSasl=true on the peer): set \
+             quorum.auth.learnerRequireSasl=true on this server"
         }
-        10 => "it knows of no login by SASL: set quorum.auth.enableSasl=true there",
+        10 => "it does not have SASL authentication enabled: set quorum.auth.enableSasl=true on the peer",
         11 => {
             "another disk has replaced this one under its server ID: stop this server, or give it another ID and an empty data directory"
         }
-        _ => "of a reason that this version does not know",
+        _ => "of a reason unknown to this version",
     }
 }
 
@@ -368,7 +368,7 @@ impl Links {
         let (with, what) = match link.origin {
             Origin::Dialled(server) => (With::Peer(server), format!("server {} at {remote}: {mismatch}", server.0)),
             _ if mismatch.is_of_a_server() => {
-                (With::Stranger(remote.ip()), format!("whoever connects from {}: {mismatch}", remote.ip()))
+                (With::Stranger(remote.ip()), format!("connection from {}: {mismatch}", remote.ip()))
             }
             _ => return,
         };
@@ -434,11 +434,11 @@ mod tests {
     fn who_has_strayed_to_the_port_is_told_from_servers() {
         let said = |bytes: &[u8]| (stranger(bytes).to_string(), stranger(bytes).is_of_a_server());
         for (bytes, what, is_of_a_server) in [
-            (&b"GET / HTTP/1.1"[..], "speaks HTTP", false),
+            (&b"GET / HTTP/1.1"[..], "sent HTTP", false),
             (&[0, 0, 0, 44, 0, 0, 0, 0], "is a client", false),
-            (&[0, 0, 0, 11, 0, 0], "server of ZooKeeper", true),
-            (&[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 1, 0], "server of ZooKeeper", true),
-            (b"nonsense", "does a client, a scanner", false),
+            (&[0, 0, 0, 11, 0, 0], "it is a ZooKeeper server", true),
+            (&[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0, 1, 0], "it is a ZooKeeper server", true),
+            (b"nonsense", "whether a client, a port scanner", false),
         ] {
             let (text, of_a_server) = said(bytes);
             assert!(text.contains(what) && of_a_server == is_of_a_server, "{text}");

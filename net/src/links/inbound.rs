@@ -155,7 +155,7 @@ fn split<'a>(chunk: &mut &'a [u8], len: usize) -> &'a [u8] {
     front
 }
 
-// Accepts connections of the peers with higher ids, of guests, and of strangers.
+// Accepts connections of the peers with higher ids, of guests, and of unknown peers.
 
 /// Maximum number of connections accepted per event.
 const ACCEPTS: usize = 16;
@@ -229,15 +229,18 @@ impl Links {
     pub(crate) fn complain(&self, link: &Link, mismatch: &Mismatch) {
         let remote = link.remote;
         if self.is_usual(link, mismatch) {
-            return tracing::debug!(%remote, "a connection did not become a link: {mismatch}");
+            return tracing::debug!(%remote, "peer handshake not completed: {mismatch}");
         }
         self.note(link, mismatch);
         match (link.origin, self.peer_of(link)) {
             (Origin::Dialled(server), Some(peer)) => peer.mismatched.borrow_mut().warn(|| {
-                tracing::warn!(server = server.0, %remote, "no link to the server at this address: {mismatch}");
+                tracing::warn!(
+                    server = server.0, %remote,
+                    "handshake with the server at this address failed: {mismatch}"
+                );
             }),
             _ => self.strangers.borrow_mut().warn(|| {
-                tracing::warn!(%remote, "turned a connection to the peer port away: {mismatch}");
+                tracing::warn!(%remote, "rejected a connection to the peer port: {mismatch}");
             }),
         }
     }

@@ -57,7 +57,7 @@ impl std::fmt::Display for End {
         match self {
             End::Down(down) => down.fmt(f),
             End::Refused(mismatch) => mismatch.fmt(f),
-            End::ConnectTimeout => f.write_str("no answer to the attempt to connect"),
+            End::ConnectTimeout => f.write_str("connection attempt timed out"),
         }
     }
 }

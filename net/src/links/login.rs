@@ -208,7 +208,7 @@ impl Links {
             let token = answer.token.unwrap_or_default();
             let Some(principal) = answer.principal else { return Ok((GOES_ON, token)) };
             let admitted = self.sasl.as_ref().map_or(Ok(()), |sasl| sasl.login.admits(&principal, &hosts));
-            admitted.map(|()| (LET_IN, token)).map_err(|why| format!("it is {principal}, {why}"))
+            admitted.map(|()| (LET_IN, token)).map_err(|why| format!("the peer authenticated as {principal}, {why}"))
         });
         let (status, token) = verdict.as_ref().map_or((KEPT_OUT, &[][..]), |(status, token)| (*status, token));
         let said = frame(status, token);
@@ -236,7 +236,7 @@ impl Links {
         };
         let begun = match initiator {
             Some(initiator) => self.answers.find(link.token, initiator, token).map_err(|error| error.to_string()),
-            None => Err("it says more before it was answered".to_owned()),
+            None => Err("the peer sent another token before this server had responded".to_owned()),
         };
         if let Err(why) = begun {
             self.end(link, End::Refused(Mismatch::Login(why)));
@@ -262,7 +262,7 @@ impl Links {
                         self.end(&link, End::Down(error.into()));
                     }
                 }
-                Ok(_) => self.end(&link, End::Refused(Mismatch::Login("its own token is too long".to_owned()))),
+                Ok(_) => self.end(&link, End::Refused(Mismatch::Login("this server's token is too long".to_owned()))),
                 Err(why) => self.end(&link, End::Refused(Mismatch::Login(why))),
             }
         }
@@ -278,7 +278,7 @@ impl Login {
         };
         let len = u32::from_le_bytes(len) as usize;
         if len > MAX_TOKEN {
-            return Err(Mismatch::Login("what it says is no login".to_owned()));
+            return Err(Mismatch::Login("the peer sent an invalid SASL message".to_owned()));
         }
         self.complete(FRAME_BYTES + len, chunk);
         if self.received.len() < FRAME_BYTES + len {

@@ -302,7 +302,7 @@ impl Links {
     pub(crate) fn rearm(&self, link: &Rc<Link>) {
         if let Err(error) = self.readiness.rearm(link.fd(), link.token) {
             // Only possible for a descriptor that is not in the set.
-            tracing::error!(%error, peer = %link.remote, "cannot watch a connection");
+            tracing::error!(%error, peer = %link.remote, "cannot register a connection with epoll");
         }
     }
 
@@ -480,7 +480,7 @@ impl Links {
         if let Some(peer) = &peer {
             // The peer has connected by itself while this server probed it.
             if !link.was_up.get() && peer.link.borrow().is_some() {
-                return tracing::debug!(server = peer.id.0, reason = %end, "a connection that is not needed has ended");
+                return tracing::debug!(server = peer.id.0, reason = %end, "a redundant peer connection was closed");
             }
             peer.lost(end, Instant::now());
         }
@@ -497,7 +497,10 @@ impl Links {
                     "cannot reach a server: still trying");
             }),
             (_, end) => {
-                tracing::debug!(remote = %link.remote, reason = %end, "a connection ended before it was a link")
+                tracing::debug!(
+                    remote = %link.remote, reason = %end,
+                    "a peer connection was closed before the handshake completed"
+                )
             }
         }
     }

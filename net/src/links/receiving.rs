@@ -147,7 +147,7 @@ impl Links {
             traffic.bytes_in += received as u64;
         });
         if let Some(fault) = fault {
-            tracing::warn!(server = peer.id.0, remote = %link.remote, %fault, "a server sent what is no message");
+            tracing::warn!(server = peer.id.0, remote = %link.remote, %fault, "a peer sent an invalid message");
             self.end(link, End::Down(fault.into()));
         }
     }
@@ -257,7 +257,8 @@ impl Links {
             peer.oust(up.incarnation);
             peer.mismatched.borrow_mut().warn(|| {
                 tracing::warn!(server = peer.id.0, older = %older.remote, newer = %link.remote,
-                    "another process says that it is this server: it has started anew, or two have the same id");
+                    "another process connected with this peer's server ID: the peer has restarted, or two servers \
+                     have the same id");
             });
         }
         self.end(&older, End::Down(LinkDown::Replaced));
@@ -430,20 +431,22 @@ fn explain(refusal: &TlsRefusal) -> String {
     };
     let hint = match error {
         Error::InvalidMessage(InvalidMessage::InvalidContentType | InvalidMessage::MessageTooLarge) => {
-            "it does not speak TLS: does it have sslQuorum=true?"
+            "the peer does not use TLS: check that it has sslQuorum=true"
         }
         Error::NoCertificatesPresented => {
-            "it shows no certificate, and ssl.quorum.clientAuth=need wants one: give it one by ssl.quorum.keyStore.location"
+            "the peer presented no certificate, and ssl.quorum.clientAuth=need requires one: set \
+             ssl.quorum.keyStore.location on the peer"
         }
         // Another authority of the same name makes it a bad signature.
         Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => {
-            "its certificate is of an authority that is not trusted here: add that one to ssl.quorum.trustStore.location, \
-             or give it another certificate"
+            "the peer's certificate was issued by an untrusted CA: add the CA to ssl.quorum.trustStore.location, or \
+             give the peer another certificate"
         }
         Error::InvalidCertificate(Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. }) => {
-            "its certificate must be for both ends of a connection (extended key usage serverAuth and clientAuth)"
+            "the peer's certificate must be valid for both server and client use (extended key usage serverAuth and \
+             clientAuth)"
         }
-        Error::InvalidCertificate(bad) => refused(bad).unwrap_or("its certificate is not accepted"),
+        Error::InvalidCertificate(bad) => refused(bad).unwrap_or("the peer's certificate was rejected"),
         Error::AlertReceived(
             Alert::UnknownCA
             | Alert::CertificateUnknown
@@ -453,11 +456,11 @@ fn explain(refusal: &TlsRefusal) -> String {
             | Alert::CertificateRequired
             | Alert::DecryptError,
         ) => {
-            "it does not accept this server's certificate: is the authority in its ssl.quorum.trustStore.location? See its \
-             log"
+            "the peer rejected this server's certificate: check that the CA is in the peer's \
+             ssl.quorum.trustStore.location, and see its log"
         }
         Error::PeerIncompatible(_) | Error::AlertReceived(Alert::HandshakeFailure | Alert::ProtocolVersion) => {
-            "there is no protocol or cipher suite that both speak: compare ssl.quorum.enabledProtocols and \
+            "no protocol or cipher suite in common with the peer: compare ssl.quorum.enabledProtocols and \
              ssl.quorum.ciphersuites"
         }
         _ => return error.to_string(),

@@ -84,7 +84,7 @@ pub fn certificate_is_for(certificate: &CertificateDer<'_>, hosts: &[String]) ->
 /// The names in the certificate, as text for the operator.
 pub(crate) fn is_for_one_of(certificate: &CertificateDer<'_>, names: &[ServerName<'_>]) -> Result<(), String> {
     let Some(presented) = X509::read(certificate).map(|x509| Presented::of(&x509)) else {
-        return Err("nothing that can be read".to_owned());
+        return Err("no readable name".to_owned());
     };
     match names.iter().any(|name| presented.includes(name)) {
         true => Ok(()),

@@ -78,29 +78,29 @@ impl Inquiry {
         now: u64,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<Status, String> {
-        let strange = |_| "it is no answer of OCSP".to_owned();
+        let strange = |_| "not a valid OCSP response".to_owned();
         let answer = OcspResponse::from_der(answer).map_err(strange)?;
         let bytes = match (answer.response_status, answer.response_bytes) {
             (OcspResponseStatus::Successful, Some(bytes)) => bytes.response,
-            (status, _) => return Err(format!("the responder does not say: {status:?}")),
+            (status, _) => return Err(format!("the OCSP responder returned no certificate status: {status:?}")),
         };
         let told = BasicOcspResponse::from_der(bytes.as_bytes()).map_err(strange)?;
         if !self.is_signed(bytes.as_bytes(), now, algorithms) {
-            return Err("the answer is not signed by the authority, nor by whom it has named for that".to_owned());
+            return Err("the OCSP response is not signed by the CA or by its delegated responder".to_owned());
         }
         let one = told.tbs_response_data.responses.into_iter().find(|one| {
             let ours = (&self.id.issuer_name_hash, &self.id.issuer_key_hash, &self.id.serial_number);
             (&one.cert_id.issuer_name_hash, &one.cert_id.issuer_key_hash, &one.cert_id.serial_number) == ours
         });
-        let one = one.ok_or("the answer is about another certificate")?;
+        let one = one.ok_or("the OCSP response is for another certificate")?;
         let until = one.next_update.map_or(now + GOOD_FOR, |until| until.0.to_unix_duration().as_secs());
         if until <= now {
-            return Err("the answer is too old".to_owned());
+            return Err("the OCSP response is too old".to_owned());
         }
         match one.cert_status {
             CertStatus::Good(_) => Ok(Status { is_revoked: false, until }),
             CertStatus::Revoked(_) => Ok(Status { is_revoked: true, until }),
-            CertStatus::Unknown(_) => Err("the responder does not know the certificate".to_owned()),
+            CertStatus::Unknown(_) => Err("the OCSP responder does not know the certificate".to_owned()),
         }
     }
 

@@ -113,10 +113,10 @@ pub struct RevocationList {
 /// Reason why a revocation list cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum BadRevocationList {
-    #[error("it is no list of revoked certificates")]
+    #[error("not a valid certificate revocation list (CRL)")]
     Syntax,
     /// The list has only the changes since another one, or only some reasons, or covers several authorities.
-    #[error("it is only a part of a list, and parts are not put together here")]
+    #[error("delta, partial and indirect CRLs are not supported")]
     Part,
 }
 
