@@ -89,10 +89,10 @@ impl LogConfig {
             return Err(format!("batch size {} is not a multiple of 4096 from 4 KiB to 16 MiB", self.batch_bytes));
         }
         if self.writes_in_flight == 0 || self.writes_in_flight > 64 {
-            return Err(format!("{} writes in flight: 1 to 64 are possible", self.writes_in_flight));
+            return Err(format!("{} writes in flight: must be from 1 to 64", self.writes_in_flight));
         }
         if matches!(self.durability, Durability::Interval(d) if d.is_zero()) {
-            return Err("a sync interval of zero: use durability `always`".into());
+            return Err("the fsync interval must not be zero: use durability `always` instead".into());
         }
         Ok(())
     }
@@ -124,10 +124,14 @@ impl SnapshotConfig {
             return Err("at least one snapshot must be kept".into());
         }
         if !(-7..=19).contains(&self.level) {
-            return Err(format!("zstd level {}: -7 to 19 are possible", self.level));
+            return Err(format!("zstd level {}: must be from -7 to 19", self.level));
         }
         if self.block_bytes < 256 || self.block_bytes > crate::snapshot::MAX_BLOCK {
-            return Err(format!("snapshot block of {} bytes: 256 to {}", self.block_bytes, crate::snapshot::MAX_BLOCK));
+            return Err(format!(
+                "snapshot block of {} bytes: must be from 256 to {}",
+                self.block_bytes,
+                crate::snapshot::MAX_BLOCK
+            ));
         }
         Ok(())
     }

@@ -27,7 +27,7 @@ const MAGIC: &[u8; 8] = b"RK-EPOCH";
 const VERSION: u32 = 1;
 /// Version of a record whose voters have groups or weights: a release that does not know them must not count majorities.
 const WITH_GROUPS: u32 = 2;
-/// Bytes of the lists of voters.
+/// Bytes of the voter sets.
 const LISTS: core::ops::Range<usize> = 64..64 + VoterLists::BYTES;
 /// Bytes of their groups and weights.
 const RULES: core::ops::Range<usize> = LISTS.end..LISTS.end + VoterLists::RULE_BYTES;
@@ -35,15 +35,15 @@ const RULES: core::ops::Range<usize> = LISTS.end..LISTS.end + VoterLists::RULE_B
 /// Returns the flaw of a record by itself, if it has one.
 fn flaw(epochs: &Epochs) -> Option<&'static str> {
     if epochs.current > epochs.accepted {
-        return Some("the current epoch is above the accepted one");
+        return Some("the current epoch is greater than the accepted epoch");
     }
     if epochs.member && epochs.lapsed {
-        return Some("a member that has lapsed");
+        return Some("the server is marked both as a member and as recovering from data loss");
     }
     if epochs.lost_tail && !epochs.lapsed {
-        return Some("the end of a history was lost by a server that has not lapsed");
+        return Some("the end of the log is marked as lost, but the server is not marked as recovering from data loss");
     }
-    (epochs.member && epochs.ensemble == 0).then_some("a member of no ensemble")
+    (epochs.member && epochs.ensemble == 0).then_some("the server is marked as a member, but has no ensemble ID")
 }
 
 /// Returns the flaw of a record, by itself or as the successor of `before`, if it has one.
@@ -52,7 +52,7 @@ fn flaw_after(epochs: &Epochs, before: &Epochs) -> Option<&'static str> {
         return Some(flaw);
     }
     if epochs.accepted < before.accepted || epochs.current < before.current {
-        return Some("epochs never fall");
+        return Some("an epoch must never decrease");
     }
     // Leaving is a different matter: it makes no data of one ensemble pass for that of another. Neither does a server
     // that goes on alone, as an ensemble of its own.
@@ -81,7 +81,7 @@ pub(crate) fn encode(epochs: Epochs) -> BlockBuf {
 fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
     let bad = |what: &str| OpenError::Corrupt(Corruption::new(EPOCHS, 0, what));
     if block.len() != BLOCK {
-        return Err(bad("the epoch record is not one block long"));
+        return Err(bad("the epoch record is not exactly one block long"));
     }
     let known = if u32_at(block, 8) == VERSION { VERSION } else { WITH_GROUPS };
     check_head(block, MAGIC, known, EPOCHS, "the epoch record fails its checksum")?;
@@ -94,7 +94,7 @@ fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
         lapsed: block[33] != 0,
         shared: block[34] != 0,
         lost_tail: block[35] != 0,
-        lists: VoterLists::from_bytes(lists.0, lists.1).ok_or_else(|| bad("groups that do not fit the voters"))?,
+        lists: VoterLists::from_bytes(lists.0, lists.1).ok_or_else(|| bad("the groups do not match the voter set"))?,
     };
     flaw(&epochs).map_or(Ok(epochs), |flaw| Err(bad(flaw)))
 }
@@ -150,7 +150,7 @@ fn keep_reserve(disk: &dyn Disk) {
 }
 
 /// Like [`save`], for a server that goes on when the disk is full. Some file systems find that out only when the new record
-/// is synced; the old one is in its place then, and the next attempt begins anew.
+/// is synced; the old one is in its place then, and the next attempt begins again.
 pub(crate) fn save_described(disk: &dyn Disk, epochs: Epochs, defects: Defects) -> Result<(), NotSaved> {
     let mut placing = false;
     replace(disk, epochs, defects, &mut placing).map_err(|e| {

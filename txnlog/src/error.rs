@@ -49,19 +49,21 @@ impl fmt::Display for Corruption {
 /// Reason for which stored data cannot be used.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    #[error("stored data is damaged: {0}")]
+    #[error("stored data is corrupt: {0}")]
     Corrupt(Corruption),
     /// Files are missing, or do not fit together.
     #[error("stored data is incomplete: {0}")]
     Incomplete(String),
-    #[error("{file} has format version {version}, this program reads version {known}: use the program that wrote it")]
+    #[error(
+        "{file} has format version {version}, but this release reads version {known}: use the release that wrote it"
+    )]
     Version { file: String, version: u32, known: u32 },
     #[error("{0} is in use by another process")]
     InUse(String),
     #[error("{0}")]
     Config(String),
     /// The state machine that was being rebuilt refused its data.
-    #[error("stored data was read intact but refused: {0}")]
+    #[error("stored data was read intact but rejected: {0}")]
     Refused(String),
     #[error("{what}: {source}")]
     Io { what: String, source: io::Error },

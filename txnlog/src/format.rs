@@ -115,7 +115,7 @@ impl SegmentHeader {
         }
         let (stored, computed) = (u32_at(block, 12), head_crc(block, SEGMENT_CHECKED));
         if stored != computed {
-            return Err(bad(format!("segment header checksum is {stored:08x}, its bytes give {computed:08x}")));
+            return Err(bad(format!("segment header checksum mismatch: stored {stored:08x}, computed {computed:08x}")));
         }
         let version = u32_at(block, 8);
         if version != SEGMENT_VERSION {
@@ -124,7 +124,7 @@ impl SegmentHeader {
         let header =
             SegmentHeader { generation: u64_at(block, 16), sequence: u64_at(block, 24), len: u64_at(block, 32) };
         if Some(header.sequence) != segment_sequence(name) {
-            return Err(bad(format!("segment says that it is number {:016x}", header.sequence)));
+            return Err(bad(format!("the segment header has a different sequence number, {:016x}", header.sequence)));
         }
         if header.len != file_len {
             return Err(bad(format!("segment should have {} bytes, the file has {file_len}", header.len)));

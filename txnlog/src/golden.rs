@@ -52,8 +52,7 @@ fn headers_are_frozen() {
     }
     let list = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
     let lists = VoterLists::only(list(&[1, 2, 3])).and(list(&[1, 2, 3, 4, 255])).expect("there is room for two");
-    now +=
-        &hex("epochs, two lists of voters", &epochs::encode(Epochs { accepted, current, lists, ..Epochs::default() }));
+    now += &hex("epochs, two voter sets", &epochs::encode(Epochs { accepted, current, lists, ..Epochs::default() }));
     let grouped = VoterList::weighed(list(&[1, 2, 3]), |id| (i64::from(id.0) / 2, id.0.into())).expect("few voters");
     let lists = lists.and(grouped).expect("there is room for three");
     now += &hex("epochs, with groups", &epochs::encode(Epochs { accepted, current, lists, ..Epochs::default() }));

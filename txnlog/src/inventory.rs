@@ -109,7 +109,7 @@ mod tests {
         }
         save(&disk, &entered).unwrap();
         assert_eq!((load(&disk), entered.len(), entered[0].segment), (entered.clone(), NAMED, 37));
-        // The log was begun anew.
+        // The log was begun again.
         note(&mut entered, Entered { segment: 2, after: Zxid(5) });
         assert_eq!(entered, [Entered { segment: 2, after: Zxid(5) }]);
     }

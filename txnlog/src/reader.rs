@@ -246,7 +246,7 @@ impl Reading {
     }
 
     fn damage(&self, index: usize, segment: &Segment, expected: Expected, why: &str) -> ReadOutcome {
-        let what = format!("transactions that were durable cannot be read: {why}");
+        let what = format!("cannot read transactions that were durable: {why}");
         let corruption = Corruption::new(&segment.name, expected.offset, what);
         self.lost(index, Some(segment), corruption.between(Some(expected.last), Some(self.through)))
     }

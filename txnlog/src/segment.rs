@@ -48,7 +48,10 @@ fn keep_from_use(disk: &dyn Disk, segment: u64) {
 
 /// Makes a segment again whose file was removed before its first batch.
 pub(crate) fn make_again(disk: &dyn Disk, op: &WriteOp, defects: Defects) -> io::Result<Arc<dyn DiskFile>> {
-    tracing::error!(file = disk.describe(&segment_name(op.segment)), "this log file was removed: it is made again");
+    tracing::error!(
+        file = disk.describe(&segment_name(op.segment)),
+        "this transaction log file was deleted: creating it again"
+    );
     let (segment, generation, len) = (op.segment, op.batch.header.generation, op.segment_len);
     make(disk, &PrepareOp { segment, generation, len, reuse: None, filled: false, urgent: true }, defects, &mut |_| {})
 }
@@ -60,7 +63,7 @@ pub(crate) fn prepare_now(disk: &dyn Disk, op: &PrepareOp, defects: Defects) -> 
             WriteError::NoSpace => io::Error::from(io::ErrorKind::StorageFull),
             WriteError::Failed(e) => io::Error::other(e),
         };
-        OpenError::Io { what: format!("making {}", disk.describe(&segment_name(op.segment))), source }
+        OpenError::Io { what: format!("creating {}", disk.describe(&segment_name(op.segment))), source }
     })
 }
 

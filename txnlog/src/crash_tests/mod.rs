@@ -1,5 +1,5 @@
 //! Whole lives of a disk under crashes and faults, from seeds: everything acknowledged survives, nothing invented
-//! appears, damage is reported. Planted defects prove that these tests would notice if it were not so.
+//! appears, damage is reported. Injected defects prove that these tests would notice if it were not so.
 //!
 //! `CRASH_SEEDS=n` sets the number of seeds, `CRASH_FROM=s` the first; `CRASH_SEED=s` replays one and tells what
 //! happens in it (with `--nocapture`).

@@ -39,12 +39,15 @@ impl FsDisk {
     /// [`OpenError::InUse`] if another process has it; [`OpenError::Io`] otherwise.
     pub fn open(dir: impl Into<PathBuf>) -> Result<Arc<FsDisk>, OpenError> {
         let dir = dir.into();
-        make_dir(&dir).attempt(|| format!("making directory {}", dir.display()))?;
+        make_dir(&dir).attempt(|| format!("creating directory {}", dir.display()))?;
         let locks = [lock(&dir)?, lock_directory(&dir)?];
-        let direct = probe(&dir.join(PROBE)).attempt(|| format!("writing a probe in {}", dir.display()))?;
+        let direct = probe(&dir.join(PROBE)).attempt(|| format!("writing a test file in {}", dir.display()))?;
         File::open(&dir).and_then(|d| d.sync_all()).attempt(|| format!("syncing directory {}", dir.display()))?;
         if !direct {
-            tracing::warn!(dir = %dir.display(), "file system without direct I/O: the log goes through the page cache");
+            tracing::warn!(
+                dir = %dir.display(),
+                "the file system does not support direct I/O: the transaction log uses the page cache"
+            );
         }
         let synchronous_writes = has_synchronous_writes(&locks[1]);
         Ok(Arc::new(FsDisk { dir, direct, synchronous_writes, locks: Mutex::new(locks) }))
@@ -272,7 +275,7 @@ impl FsFile {
 
     fn guard(&self, result: io::Result<()>) -> io::Result<()> {
         if self.broken.load(Ordering::Relaxed) {
-            return Err(io::Error::other("an earlier write or sync of this file failed"));
+            return Err(io::Error::other("an earlier write or fsync of this file failed"));
         }
         if result.is_err() {
             self.broken.store(true, Ordering::Relaxed);
@@ -342,7 +345,7 @@ fn read_fully(
             Ok(n) => got += n,
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             Err(e) if e.raw_os_error() == Some(libc::EIO) && pause() => {
-                tracing::warn!(offset = offset + got as u64, error = %e, "a read has failed, and is tried again");
+                tracing::warn!(offset = offset + got as u64, error = %e, "read failed, retrying");
             }
             Err(e) => return Err(e),
         }

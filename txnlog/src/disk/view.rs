@@ -57,7 +57,7 @@ fn former_name(name: &str) -> Option<(String, u64)> {
 }
 
 fn refused<T>() -> io::Result<T> {
-    Err(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "the directory is only looked at"))
+    Err(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "the directory is opened read-only"))
 }
 
 impl Disk for ViewDisk {

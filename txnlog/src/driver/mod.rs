@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 pub(crate) fn can_use_uring(disk: &FsDisk) -> bool {
     let obstacle = uring::obstacle(disk);
     if let Some(obstacle) = &obstacle {
-        tracing::info!("{obstacle}: a thread writes the log");
+        tracing::info!("{obstacle}: falling back to a thread for transaction log writes");
     }
     obstacle.is_none()
 }

@@ -37,10 +37,10 @@ const EXHAUSTED_PAUSE: Duration = Duration::from_millis(1);
 /// one.
 pub(crate) fn obstacle(disk: &FsDisk) -> Option<String> {
     if Runtime::current().is_none() {
-        return Some("this is no executor".into());
+        return Some("the calling thread is not an executor".into());
     }
     if !disk.direct() {
-        return Some(format!("the file system of {} has no direct I/O", disk.path().display()));
+        return Some(format!("the file system of {} does not support direct I/O", disk.path().display()));
     }
     ringkeeper_runtime::probe_ring().err().map(|cause| cause.to_string())
 }
@@ -70,10 +70,10 @@ impl UringDevice {
     ) -> Result<UringDevice, OpenError> {
         if let Some(obstacle) = obstacle(&disk) {
             return Err(OpenError::Config(format!(
-                "{obstacle}, which this log driver needs: use the driver `auto` or `thread`"
+                "{obstacle}, so this log driver cannot be used: use the driver `auto` or `thread`"
             )));
         }
-        let (ring, ended) = Ring::new(Arc::clone(&completions), config).attempt(|| "making an io_uring".into())?;
+        let (ring, ended) = Ring::new(Arc::clone(&completions), config).attempt(|| "creating an io_uring".into())?;
         let ring = Rc::new(RefCell::new(ring));
         let reaper = spawn_local(reap(Rc::downgrade(&ring), ended));
         let name = segment_name(current);
@@ -83,7 +83,8 @@ impl UringDevice {
         if wants_dsync && !disk.synchronous_writes() {
             tracing::info!(
                 log = %disk.path().display(),
-                "this file system may not know synchronous writes: each write to the log is followed by a sync"
+                "this file system may not support synchronous writes: each transaction log write is followed by an \
+                 fsync"
             );
         }
         Ok(UringDevice {

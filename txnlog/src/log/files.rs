@@ -42,7 +42,7 @@ impl Log {
             let job = Job::once("segments", Arc::clone(&self.completions), move || {
                 // Without the record less is noticed, and nothing is lost.
                 if let Err(error) = inventory::save(&*disk, &entered) {
-                    tracing::debug!(%error, "the record of the log's segments was not written");
+                    tracing::debug!(%error, "cannot write the list of transaction log segments");
                 }
                 Completion::Recorded
             });
@@ -73,7 +73,7 @@ impl Log {
             Ok(found) => found,
             Err(error) => {
                 let (log, data) = (self.dirs.log.describe(""), self.dirs.data.describe(""));
-                tracing::error!(error, log, data, "the directories of this server cannot be read while it runs");
+                tracing::error!(error, log, data, "cannot read the data directories of this running server");
                 return;
             }
         };
@@ -94,7 +94,7 @@ impl Log {
             ?snapshots,
             log = self.dirs.log.describe(""),
             data = self.dirs.data.describe(""),
-            "somebody has removed files of this server while it runs; a new snapshot takes their place"
+            "data files were deleted while this server was running; taking a new snapshot to replace them"
         );
         self.snapshots.retain(|zxid| !snapshots.contains(zxid));
         for segment in segments {

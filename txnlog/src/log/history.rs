@@ -56,14 +56,14 @@ impl Log {
     /// If that would cut off a [committed](Self::committed) transaction.
     pub fn cut_back(&mut self, to: Zxid) -> Result<(), OpenError> {
         let committed = self.writer.known_committed();
-        assert!(to >= committed, "a log is not cut back to {to}: {committed} is committed");
+        assert!(to >= committed, "cannot truncate to {to}: {committed} is committed");
         let based =
             self.snapshots.iter().any(|&z| z <= to) || self.writer.segments.reaches_back_to() == Some(Zxid::ZERO);
         if !based {
-            return Err(OpenError::Refused(format!("nothing stored reaches back to {to}")));
+            return Err(OpenError::Refused(format!("no snapshot or log segment reaches back to {to}")));
         }
         if self.snapshot.as_ref().is_some_and(|s| s.origin == Origin::Installed && s.is_being_named()) {
-            return Err(OpenError::Refused("the log is just being restarted at an installed snapshot".into()));
+            return Err(OpenError::Refused("the transaction log is being restarted from an installed snapshot".into()));
         }
         self.abort_snapshot();
         if let Some(snapshot) = &mut self.snapshot {
@@ -95,10 +95,10 @@ impl Log {
     /// If one is being made already, or the log is just being reset.
     pub fn begin_snapshot(&mut self, head: SnapshotHead, origin: Origin) -> Result<(), OpenError> {
         if self.snapshot_under_way() {
-            return Err(OpenError::Refused("a snapshot is already being made".into()));
+            return Err(OpenError::Refused("a snapshot is already in progress".into()));
         }
         if self.writer.is_resetting() {
-            return Err(OpenError::Refused("the log is still being cut back or restarted".into()));
+            return Err(OpenError::Refused("the transaction log is still being truncated or restarted".into()));
         }
         match origin {
             Origin::Local => assert!(head.zxid <= self.writer.appended(), "a snapshot is of what the log has"),
@@ -170,7 +170,7 @@ impl Log {
             // It was given up already; the answer has not arrived yet.
             None if snapshot.finished => {}
             None => {
-                let result = Err("the snapshot was given up".into());
+                let result = Err("the snapshot was aborted".into());
                 let end = SnapshotEnd { zxid: snapshot.head.zxid, result, named: false };
                 self.completions.push(Completion::Snapshot(end));
             }
@@ -208,7 +208,9 @@ impl Log {
         let installed = snapshot.origin == Origin::Installed;
         match result {
             // The next one removes its file; until then the log itself says that it does not count.
-            Ok(()) if snapshot.void => self.snapshot_failed(zxid, "the log was cut back before it".into(), events),
+            Ok(()) if snapshot.void => {
+                self.snapshot_failed(zxid, "the transaction log was truncated to before the snapshot".into(), events)
+            }
             Ok(()) => self.take_up(now, zxid, installed),
             Err(error) if installed && named => {
                 // The next start may or may not find it; to go on in the old history would contradict it.
@@ -258,7 +260,7 @@ impl Log {
                 self.writer.release_through(plan.log_through);
             }
             // The log keeps its segments, too, and the next snapshot comes with another attempt.
-            Err(error) => tracing::warn!(%zxid, error, "what the snapshot makes superfluous could not be removed"),
+            Err(error) => tracing::warn!(%zxid, error, "cannot remove the files that the snapshot made obsolete"),
         }
         self.cover_removed(zxid, events);
         events.push(LogEvent::SnapshotDone { zxid });

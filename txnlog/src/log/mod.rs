@@ -258,7 +258,8 @@ impl Log {
             tracing::error!(
                 file,
                 error,
-                "the next log file cannot be made: another one is tried while the present one has room"
+                "cannot create the next transaction log file: retrying with another one while the current file has \
+                 space"
             );
         }
     }
@@ -270,7 +271,7 @@ impl Log {
         tracing::warn!(
             log,
             slow,
-            "a write to the log took more than {ms} ms (fsync.warningthresholdms): look at the disk's load"
+            "a transaction log write took more than {ms} ms (fsync.warningthresholdms): check the load on the disk"
         );
     }
 
@@ -290,7 +291,7 @@ impl Log {
 
     fn fail(&mut self, failure: LogFailed, events: &mut Vec<LogEvent>) {
         if !std::mem::replace(&mut self.failed, true) {
-            tracing::error!(error = %failure, "the log has failed");
+            tracing::error!(error = %failure, "the transaction log has failed");
             events.push(LogEvent::Failed(failure));
         }
     }
@@ -307,10 +308,14 @@ impl Log {
             self.told_room = room;
             let log = self.dirs.log.describe("");
             if room {
-                tracing::info!(log, "there is space for the log again");
+                tracing::info!(log, "disk space is available again: transaction log writes resume");
             } else {
                 let needed_bytes = self.log_config.segment_bytes;
-                tracing::error!(log, needed_bytes, "the disk is full: the log takes no more until there is space");
+                tracing::error!(
+                    log,
+                    needed_bytes,
+                    "the disk is full: transaction log writes are paused until space is available"
+                );
             }
             events.push(LogEvent::Room(room));
         }
@@ -321,8 +326,8 @@ impl Log {
 
     /// Returns the time at which [`turn`](Self::turn) is due even if nothing happens, and the reason.
     pub fn next_deadline(&self) -> Option<(Instant, &'static str)> {
-        let retry = self.saving.retry_at.map(|at| (at, "trying the epoch record again"));
-        let look = self.log_config.look_every.map(|_| (self.files.look_at, "look at the directories"));
+        let retry = self.saving.retry_at.map(|at| (at, "epoch record retry"));
+        let look = self.log_config.look_every.map(|_| (self.files.look_at, "data directory check"));
         self.writer.next_deadline().into_iter().chain(retry).chain(look).min()
     }
 
@@ -371,7 +376,8 @@ impl Log {
             if self.is_finished() {
                 if !self.writer.is_idle() {
                     tracing::warn!(
-                        "the log is closed without what its full disk had no room for: nobody relies on that"
+                        "closed the transaction log without the writes that did not fit on the full disk; this server \
+                         had not acknowledged them"
                     );
                 }
                 return Ok(());
@@ -380,7 +386,7 @@ impl Log {
                 progress = (self.writer.durable_before(), time);
             }
             if time.since(progress.1) >= CLOSE_PATIENCE {
-                let (what, error) = ("closing the log".into(), "the disk has stopped answering".into());
+                let (what, error) = ("closing the transaction log".into(), "the disk has stopped responding".into());
                 let failure = LogFailed { what, error, durable: self.writer.durable() };
                 // The device's threads wait for the disk, and dropping the device would wait for them.
                 std::mem::forget(self);
@@ -457,7 +463,7 @@ impl Log {
         let job = Job::new("read", 0, Box::new(move || reading.step()), Arc::clone(&self.completions));
         if let Err(error) = self.background.start(job) {
             // The caller can still send a snapshot, or ask again.
-            tracing::warn!(%error, "starting a thread to read the log");
+            tracing::warn!(%error, "starting a thread to read the transaction log");
             let outcome = ReadOutcome::Gone;
             self.completions.push(Completion::Read { ticket, generation: self.generation, outcome });
         }
@@ -469,7 +475,7 @@ impl Log {
         // The transactions that were read may be cut off by now.
         let outcome = if generation == self.generation { outcome } else { ReadOutcome::Gone };
         if let ReadOutcome::Damaged(corruption) = &outcome {
-            tracing::error!(log = self.dirs.log.describe(""), %corruption, "the log cannot be read back");
+            tracing::error!(log = self.dirs.log.describe(""), %corruption, "cannot read back the transaction log");
         }
         events.push(LogEvent::Read { ticket, outcome });
     }
@@ -548,12 +554,16 @@ impl Log {
             Err(NotSaved::NoRoom(why)) => {
                 tracing::error!(
                     why,
-                    "no room for the epoch record: this server cannot follow a new leader before there is"
+                    "no disk space for the epoch record: this server cannot follow a new leader until space is \
+                     available"
                 );
                 self.saving.retry_at = Some(now.plus(self.log_config.retry_after));
             }
             Err(NotSaved::Failed(error)) => {
-                self.fail(LogFailed { what: "the epoch record".into(), error, durable: self.writer.durable() }, events);
+                self.fail(
+                    LogFailed { what: "saving the epoch record".into(), error, durable: self.writer.durable() },
+                    events,
+                );
             }
         }
     }

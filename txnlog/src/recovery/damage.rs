@@ -79,11 +79,11 @@ impl Recovery {
     /// or if the part before the damage is not enough to start from: then only [`start_over`] remains. Or the disk's.
     pub fn discard_after(self, good_through: Zxid) -> Result<Epochs, OpenError> {
         let Some(damage) = self.damage.clone().filter(|d| d.good_through == good_through) else {
-            return Err(OpenError::Refused(format!("there is no damage known that begins after {good_through}")));
+            return Err(OpenError::Refused(format!("no known corruption begins after {good_through}")));
         };
         let epochs = self.epochs();
         if epochs.ensemble == 0 && !epochs.lapsed {
-            return Err(OpenError::Refused("a server that stands alone has no peer to take the lost part from".into()));
+            return Err(OpenError::Refused("a standalone server has no peer from which to fetch the lost data".into()));
         }
         self.check_that_a_start_is_left(&damage)?;
         let again =
@@ -91,7 +91,8 @@ impl Recovery {
         tracing::error!(
             file = damage.corruption.file, offset = damage.corruption.offset, damage = %damage.corruption,
             %good_through, intact_behind = again,
-            "the log is damaged: everything after the last good transaction is given up, to be brought again by peers"
+            "the transaction log is corrupt: discarding everything after the last valid transaction, to fetch it \
+             again from the other servers"
         );
         let epochs = Epochs { member: false, lapsed: true, lost_tail: false, ..epochs };
         let (data, defects) = (&*self.dirs.data, self.log_config.defects);
@@ -106,9 +107,11 @@ impl Recovery {
     /// There must be a state that the part of the log that stays continues.
     fn check_that_a_start_is_left(&self, damage: &Damage) -> Result<(), OpenError> {
         let (index, expected) = damage.at;
-        let too_little = |why: String| Err(OpenError::Refused(format!("{why}: this server must start over")));
+        let too_little = |why: String| Err(OpenError::Refused(format!("{why}: this server must discard all its data")));
         if expected.last > self.limit(index) {
-            return too_little("the mark would be lost that ends the history before the damage".into());
+            return too_little(
+                "the truncation marker that ends the history before the corruption would be lost".into(),
+            );
         }
         // A segment that is damaged from its first batch on becomes blank.
         let kept = if expected.offset == BLOCK as u64 { index } else { index + 1 };
@@ -156,21 +159,21 @@ impl Recovery {
 /// member.
 ///
 /// # Errors
-/// [`OpenError::Refused`], with nothing changed, if an intact record says that the server stands alone: no peer could
+/// [`OpenError::Refused`], with nothing changed, if an intact record says that the server is standalone: no peer could
 /// give it its data back. Or the disk's.
 pub fn start_over(dirs: &Dirs, defects: Defects) -> Result<Epochs, OpenError> {
     let Dirs { log, data } = dirs;
     let before = match epochs::load(&**data) {
         Ok(epochs) => epochs,
         Err(OpenError::Corrupt(corruption)) => {
-            tracing::error!(%corruption, "the epoch record is damaged and put aside");
+            tracing::error!(%corruption, "the epoch record is corrupt: moving it aside");
             put_aside(&**data, [EPOCHS], defects)?;
             epochs::load_copy(&**data)
         }
         Err(e) => return Err(e),
     };
     if before.is_some_and(|before| before.ensemble == 0 && !before.lapsed) {
-        return Err(OpenError::Refused("a server that stands alone would lose all that it has".into()));
+        return Err(OpenError::Refused("a standalone server would lose all its data".into()));
     }
     // Without a history there is no epoch whose history this is.
     let before = before.unwrap_or_default();
@@ -182,7 +185,10 @@ pub fn start_over(dirs: &Dirs, defects: Defects) -> Result<Epochs, OpenError> {
     inventory::forget(&**data)?;
     put_all_aside(&**data, |name| snapshot_zxid(name).is_some(), defects)?;
     put_all_aside(&**log, |name| segment_sequence(name).is_some(), defects)?;
-    tracing::error!(accepted = epochs.accepted.0, "this server starts over with nothing, as no member of its ensemble");
+    tracing::error!(
+        accepted = epochs.accepted.0,
+        "this server starts again without data, and is no longer a member of its ensemble"
+    );
     Ok(epochs)
 }
 
@@ -227,7 +233,7 @@ pub(super) fn put_aside<'n>(
             }
             aside = format!("{name}.{n}.damaged");
         }
-        tracing::warn!(file = disk.describe(name), aside, "put aside");
+        tracing::warn!(file = disk.describe(name), aside, "file moved aside");
         disk.rename(name, &aside).attempt(|| format!("renaming {}", disk.describe(name)))?;
         renamed = true;
     }
@@ -339,12 +345,12 @@ impl Recovery {
         Ok(keep)
     }
 
-    /// Writes headers anew that were damaged.
+    /// Rewrites headers that were corrupt.
     fn mend_headers(&self) -> Result<(), OpenError> {
         for segment in self.segments.iter().filter(|segment| segment.rebuilt) {
             let written = segment.file.write_at(0, &segment.header.encode());
             let synced = written.and_then(|()| sync_file(&*segment.file, self.log_config.defects));
-            synced.attempt(|| format!("mending {}", self.dirs.log.describe(&segment.name)))?;
+            synced.attempt(|| format!("repairing {}", self.dirs.log.describe(&segment.name)))?;
         }
         Ok(())
     }

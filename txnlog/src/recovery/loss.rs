@@ -52,14 +52,14 @@ impl fmt::Display for ShortLog {
                 write!(f, "the newest log files are missing, {} to {}", segment_name(first), segment_name(last))?;
             }
             None => f.write_str(
-                "the log is older than the data directory, as in copies that were made one after the other",
+                "the log is older than the data directory, which happens when the two are copied at different times",
             )?,
         }
         write!(f, ": the log ends with {}", self.ends_with)?;
         if let Some(snapshot) = self.snapshot {
-            write!(f, ", the newest snapshot is of {snapshot}")?;
+            write!(f, ", the newest snapshot is at {snapshot}")?;
         }
-        f.write_str(", and later transactions are not there")
+        f.write_str(", and later transactions are missing")
     }
 }
 

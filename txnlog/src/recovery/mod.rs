@@ -155,7 +155,7 @@ impl Recovery {
         Recovery::open_for(Purpose::Start, dirs, log, snapshot)
     }
 
-    /// Like [`open`](Self::open). If neither the epoch record nor its copy can be read, a server that stands alone
+    /// Like [`open`](Self::open). If neither the epoch record nor its copy can be read, a standalone server
     /// needs none: its promises were to itself.
     pub fn open_alone(dirs: Dirs, log: LogConfig, snapshot: SnapshotConfig) -> Result<Recovery, OpenError> {
         Recovery::open_for(Purpose::StartAlone, dirs, log, snapshot)
@@ -238,7 +238,7 @@ impl Recovery {
         (self.dirs, self.log_config, self.snapshot_config, epochs, self.entered)
     }
 
-    /// Without the epoch record and its copy, the history that is there tells a server that stands alone enough.
+    /// Without the epoch record and its copy, the history that is there tells a standalone server enough.
     fn do_without_record(&mut self) -> Result<(), OpenError> {
         let has_history = self.segments.iter().any(|segment| segment.first.is_some()) || !self.snapshots.is_empty();
         if self.epochs.is_some() || !has_history && self.record_damage.is_none() {
@@ -271,7 +271,8 @@ impl Recovery {
         let Some(first) = self.segments.first().filter(|_| promised.is_some() || !self.snapshots.is_empty()) else {
             return self.check_that_nothing_was(promised);
         };
-        let what = "a server with epochs or snapshots has begun its log, but this segment begins with no batch";
+        let what = "this segment does not begin with a batch, although the epoch record or a snapshot shows that the \
+                    log was started";
         let any = Expected { offset: BLOCK as u64, sequence: 0, last: Zxid::ZERO };
         let (_, until) = Scanner::new(first, self.log_config.defects).search(any, BLOCK as u64);
         Err(Corruption::new(&first.name, BLOCK as u64, what).between(None, until).into())
@@ -281,15 +282,15 @@ impl Recovery {
     fn check_that_nothing_was(&self, promised: Option<Epochs>) -> Result<(), OpenError> {
         if let Some(snapshot) = self.snapshots.last() {
             return Err(OpenError::Incomplete(format!(
-                "there is a snapshot of {} but no transaction log in {}",
+                "there is a snapshot at {} but no transaction log in {}",
                 snapshot.zxid,
                 self.dirs.log.describe("")
             )));
         }
         if let Some(epochs) = promised {
             return Err(OpenError::Incomplete(format!(
-                "the epoch record says that this server has taken part up to epoch {}, but there is neither snapshot \
-                 nor transaction log",
+                "the epoch record shows that this server participated up to epoch {}, but there is neither a snapshot \
+                 nor a transaction log",
                 epochs.current.0
             )));
         }
@@ -330,7 +331,7 @@ impl Recovery {
             return Ok(());
         }
         Err(OpenError::Incomplete(format!(
-            "the history reaches {last}, epoch {}, but the epoch record only knows epoch {}",
+            "the history reaches {last}, in epoch {}, but the epoch record is only at epoch {}",
             last.epoch().0,
             accepted.0
         )))
@@ -354,7 +355,7 @@ impl Recovery {
     fn missing_before(&self, behind: usize) -> String {
         let (before, behind) = (&self.segments[behind - 1], &self.segments[behind]);
         let (first, last) = (segment_name(before.sequence() + 1), segment_name(behind.sequence() - 1));
-        format!("files of the log are missing, {first} to {last}")
+        format!("transaction log files are missing, {first} to {last}")
     }
 
     /// Index of the segment to start reading in for a state at `base`: the last one that begins at or before it, if
@@ -421,7 +422,7 @@ impl Recovery {
         let later = self.segments.iter().position(|s| sequence(s).is_some_and(|n| n >= base.log_batch));
         if next.is_some_and(|n| n > base.log_batch) || later.is_some() {
             let index = later.map_or(0, |i| i.saturating_sub(1));
-            let what = "the mark is missing that restarts the log at an installed snapshot";
+            let what = "the marker that restarts the log from an installed snapshot is missing";
             let until = outcome.end.as_ref().map(|(_, expected)| expected.last);
             let found = Corruption::new(&self.segments[index].name, BLOCK as u64, what);
             return Err(found.between(Some(base.zxid), until).into());
@@ -468,14 +469,17 @@ impl Recovery {
     /// Checks that the log, which was read to its end, fits the snapshot.
     fn check_end(&self, base: Base, joined: bool, last: Zxid) -> Result<(), OpenError> {
         if !joined && last != base.zxid {
-            return Err(OpenError::Incomplete(format!("the snapshot's {} is not a transaction of the log", base.zxid)));
+            return Err(OpenError::Incomplete(format!(
+                "the snapshot's zxid {} is not in the transaction log",
+                base.zxid
+            )));
         }
         if let Some(newest) = self.snapshots.iter().filter(|s| !s.void).map(|s| s.zxid).max()
             && last < newest
             && self.purpose != Purpose::Save
         {
             return Err(OpenError::Incomplete(format!(
-                "there is a snapshot of {newest}, which cannot be used, and the log ends at {last}"
+                "the snapshot at {newest} cannot be used, and the log ends at {last}"
             )));
         }
         Ok(())

@@ -97,7 +97,8 @@ impl<'a, S: Rebuild> Run<'a, S> {
                         Some((next, expected)) => {
                             tracing::warn!(
                                 damage = %corruption, snapshot = %self.base,
-                                "a part of the log is damaged that the newest snapshot holds: nothing is lost"
+                                "part of the transaction log is corrupt, but the newest snapshot covers it: no data \
+                                 is lost"
                             );
                             self.expected = expected;
                             if next != index {
@@ -204,7 +205,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
         }
         if !self.joined && frame.prev_zxid() != self.base {
             return Err(OpenError::Incomplete(format!(
-                "the snapshot's {} is not a transaction of the log: {} follows {} there",
+                "the snapshot's zxid {} is not in the transaction log, where {} follows {}",
                 self.base,
                 frame.zxid(),
                 frame.prev_zxid()
@@ -235,7 +236,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
     }
 
     fn bad_frame(&self, segment: &Segment, header: &BatchHeader, last: Zxid, why: &str) -> OpenError {
-        let what = format!("batch with a valid checksum holds bad frames: {why}");
+        let what = format!("a batch with a valid checksum contains invalid frames: {why}");
         Corruption::new(&segment.name, self.expected.offset, what).between(Some(last), Some(header.last)).into()
     }
 }
@@ -354,13 +355,13 @@ pub fn decide(slot: Slot, behind: Behind) -> Verdict {
         (Slot::Blank | Slot::Foreign | Slot::Unreadable | Slot::End, Behind::Continues) => Verdict::NextSegment,
         // A torn tail is wiped before anything else is written: the log never goes on behind one.
         (Slot::Torn, Behind::Continues) => Verdict::Corrupt("a torn batch before a segment that continues the log"),
-        (Slot::Stray, _) => Verdict::Corrupt("a batch stands where another belongs"),
+        (Slot::Stray, _) => Verdict::Corrupt("a batch is out of sequence"),
         (Slot::Unreadable, _) => Verdict::Corrupt("unreadable"),
         (_, Behind::Unreadable) => Verdict::Corrupt("the log may end here, but what follows is unreadable"),
-        (_, Behind::Stray) => Verdict::Corrupt("a batch is missing, and one stands behind where it does not belong"),
+        (_, Behind::Stray) => Verdict::Corrupt("a batch is missing, and a later one is out of sequence"),
         (Slot::Torn, Behind::Proven) => Verdict::Corrupt("the payload of a durable batch fails its checksum"),
-        (Slot::Blank, Behind::Proven) => Verdict::Corrupt("a durable batch is missing: zeros in its place"),
-        (Slot::Foreign, Behind::Proven) => Verdict::Corrupt("the header of a durable batch is damaged"),
+        (Slot::Blank, Behind::Proven) => Verdict::Corrupt("a durable batch is missing: its position contains zeros"),
+        (Slot::Foreign, Behind::Proven) => Verdict::Corrupt("the header of a durable batch is corrupt"),
         (Slot::End, Behind::Proven) => Verdict::Corrupt("the batches at the end of the segment are missing"),
         (Slot::Blank | Slot::Foreign | Slot::End, Behind::Nothing) => Verdict::End,
         (Slot::Torn, Behind::Nothing) => Verdict::CutAndWipe,

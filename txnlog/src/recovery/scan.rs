@@ -188,7 +188,7 @@ impl<'a> Scanner<'a> {
         let payload = &batch[BATCH_HEADER..BATCH_HEADER + header.payload as usize];
         let crc = crc32c::crc32c_append(format::seed(generation), payload);
         if crc != header.payload_crc && !no_checksum {
-            let why = format!("payload checksum is {:08x}, its bytes give {crc:08x}", header.payload_crc);
+            let why = format!("payload checksum mismatch: stored {:08x}, computed {crc:08x}", header.payload_crc);
             return Found::Else(Slot::Torn, why);
         }
         Found::Batch(header, payload)
@@ -218,10 +218,10 @@ impl<'a> Scanner<'a> {
             return None;
         }
         if !header.is_plausible() {
-            return Some(format!("a header with impossible fields: {header:?}"));
+            return Some(format!("batch header with invalid fields: {header:?}"));
         }
         if header.sequence != expected.sequence {
-            return Some(format!("batch {} where {} belongs", header.sequence, expected.sequence));
+            return Some(format!("found batch {}, expected batch {}", header.sequence, expected.sequence));
         }
         let first_in_segment = expected.offset == BLOCK as u64;
         let linked = match header.kind {
@@ -234,7 +234,7 @@ impl<'a> Scanner<'a> {
             return Some(format!("batch follows {}, the log is at {}", header.prev, expected.last));
         }
         if expected.offset + header.padded_len() > self.segment.header.len {
-            return Some(format!("batch of {} bytes reaches over the end of the segment", header.padded_len()));
+            return Some(format!("batch of {} bytes extends past the end of the segment", header.padded_len()));
         }
         None
     }
@@ -301,7 +301,7 @@ pub(super) fn open_segments(
         if segment.rebuilt {
             tracing::warn!(
                 file = disk.describe(&segment.name),
-                "the header of this log file is damaged; nothing is lost, and it is written anew"
+                "the header of this transaction log file is corrupt; rewriting it, no data is lost"
             );
         }
         segments.push(segment);
@@ -326,7 +326,7 @@ pub(crate) struct BatchFrames<'p> {
     last: Zxid,
     count: u32,
     over: bool,
-    /// A planted defect lets everything pass.
+    /// An injected defect lets everything pass.
     trusting: bool,
 }
 
@@ -351,7 +351,7 @@ impl<'p> BatchFrames<'p> {
             self.over = true;
             return None;
         }
-        self.bad("the frames are not those that the header states".into())
+        self.bad("the frames do not match the batch header".into())
     }
 }
 
@@ -413,7 +413,7 @@ impl Recovery {
         let (joined, pending) = self.read_log(start, base, &mut committed, &mut outcome)?;
         let last = outcome.summary.last;
         if last < base || !joined && last != base {
-            return Err(OpenError::Incomplete(format!("{base} is not a transaction of the log, which ends at {last}")));
+            return Err(OpenError::Incomplete(format!("{base} is not in the transaction log, which ends at {last}")));
         }
         for batch in pending.into_batches() {
             batch.frames().try_for_each(|frame| sink(&frame, false)).map_err(OpenError::Refused)?;

@@ -80,7 +80,7 @@ impl FileHead {
             wall: WallMs(u64_at(block, 48) as i64),
         };
         if snapshot_zxid(name.trim_end_matches(".tmp")) != Some(head.zxid) {
-            let what = "the snapshot is of another transaction than its name says";
+            let what = "the snapshot's zxid does not match its file name";
             return Err(Corruption::new(name, 0, what).into());
         }
         let origin = if block[64] == 0 { Origin::Local } else { Origin::Installed };

@@ -107,7 +107,7 @@ impl<'a> Blocks<'a> {
     fn need(&mut self, len: usize) -> Result<usize, OpenError> {
         let end = self.at + len as u64;
         if end > self.reader.len {
-            return Err(self.bad("the snapshot is cut short"));
+            return Err(self.bad("the snapshot is truncated"));
         }
         let from = self.at / BLOCK as u64 * BLOCK as u64;
         let whole = end.next_multiple_of(BLOCK as u64).min(self.reader.len) - from;
@@ -123,9 +123,11 @@ impl<'a> Blocks<'a> {
         }
         let zxid = self.reader.head.head.zxid;
         let at = self.need(BLOCK_HEADER)?;
-        let Some(header) = BlockHeader::parse(&self.window.buf[at..]) else { return Err(self.bad("not a block")) };
+        let Some(header) = BlockHeader::parse(&self.window.buf[at..]) else {
+            return Err(self.bad("invalid block header"));
+        };
         if header.raw as usize > MAX_BLOCK || header.stored as usize > MAX_BLOCK {
-            return Err(self.bad("a block of impossible length"));
+            return Err(self.bad("invalid block length"));
         }
         let at = self.need(BLOCK_HEADER + header.stored as usize)?;
         let (head, stored) = self.window.buf[at..at + BLOCK_HEADER + header.stored as usize].split_at(BLOCK_HEADER);
@@ -133,7 +135,7 @@ impl<'a> Blocks<'a> {
             return Err(self.bad("a block fails its checksum"));
         }
         if header.index != self.totals.blocks {
-            return Err(self.bad(format!("block {} where {} belongs", header.index, self.totals.blocks)));
+            return Err(self.bad(format!("found block {}, expected block {}", header.index, self.totals.blocks)));
         }
         if header.codec == Codec::End {
             let totals = (stored.len() == TOTALS).then(|| Totals::decode(stored));
@@ -145,11 +147,11 @@ impl<'a> Blocks<'a> {
             _ => {
                 raw.reserve(header.raw as usize);
                 let done = self.decompressor.decompress_to_buffer(stored, raw);
-                done.map_err(|e| self.bad(format!("a block does not decompress: {e}")))?;
+                done.map_err(|e| self.bad(format!("cannot decompress a block: {e}")))?;
             }
         }
         if raw.len() != header.raw as usize || crc32c::crc32c(raw) != header.raw_crc {
-            return Err(self.bad("a block decompresses to something else"));
+            return Err(self.bad("a decompressed block does not match its header"));
         }
         self.totals.add(raw);
         self.at += (BLOCK_HEADER + header.stored as usize) as u64;
@@ -158,11 +160,13 @@ impl<'a> Blocks<'a> {
 
     fn end(&mut self, totals: Option<Totals>, stored: u32) -> Result<bool, OpenError> {
         if totals != Some(self.totals) {
-            return Err(self.bad(format!("the snapshot does not add up: {totals:?}, read {:?}", self.totals)));
+            return Err(
+                self.bad(format!("the snapshot's totals do not match: expected {totals:?}, read {:?}", self.totals))
+            );
         }
         self.at += BLOCK_HEADER as u64 + u64::from(stored);
         if self.at.next_multiple_of(BLOCK as u64) != self.reader.len {
-            return Err(self.bad("bytes behind the end of the snapshot"));
+            return Err(self.bad("trailing bytes after the end of the snapshot"));
         }
         self.ended = true;
         Ok(false)

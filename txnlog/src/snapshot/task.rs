@@ -186,7 +186,7 @@ impl Writing {
                 self.completions.ring();
                 Ok(Step::Wait)
             }
-            Err(TryRecvError::Disconnected) => Err(OpenError::Refused("the snapshot was given up".into())),
+            Err(TryRecvError::Disconnected) => Err(OpenError::Refused("the snapshot was aborted".into())),
         }
     }
 }
@@ -360,7 +360,7 @@ impl SnapshotWriter {
     pub fn publish(&self) -> Result<(), OpenError> {
         let (tmp, name) = (snapshot_tmp_name(self.zxid), snapshot_name(self.zxid));
         let renamed = self.disk.rename(&tmp, &name).and_then(|()| sync_dir(&*self.disk, self.config.defects));
-        renamed.attempt(|| format!("naming {}", self.disk.describe(&name)))
+        renamed.attempt(|| format!("renaming the temporary file to {}", self.disk.describe(&name)))
     }
 
     pub fn abandon(self) {
@@ -369,7 +369,7 @@ impl SnapshotWriter {
     }
 }
 
-/// Makes the log begin anew at one of this server's own snapshots, as if a leader had sent it. `log_batch` is the
+/// Makes the log begin again at one of this server's own snapshots, as if a leader had sent it. `log_batch` is the
 /// number of the next batch. The file is replaced as a whole.
 pub(crate) fn make_origin(disk: &dyn Disk, name: &str, log_batch: u64, defects: Defects) -> Result<(), OpenError> {
     let mut head = *reader::SnapshotReader::open(disk, name)?.file_head();
@@ -391,7 +391,7 @@ pub(crate) fn make_origin(disk: &dyn Disk, name: &str, log_batch: u64, defects: 
     copy().attempt(|| format!("copying {}", disk.describe(name)))?;
     reader::verify(disk, &tmp)?;
     let renamed = disk.rename(&tmp, name).and_then(|()| sync_dir(disk, defects));
-    renamed.attempt(|| format!("naming {}", disk.describe(name)))
+    renamed.attempt(|| format!("renaming the temporary file to {}", disk.describe(name)))
 }
 
 #[cfg(test)]

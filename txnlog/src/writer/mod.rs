@@ -448,7 +448,7 @@ impl LogWriter {
 
     fn next_op(&mut self) -> Option<LogOp> {
         if let Some(error) = self.segments.failure().filter(|_| self.waits_for_segment()) {
-            let what = "making the next segment, for which appended transactions wait".to_owned();
+            let what = "creation of the next log segment, which appended transactions are waiting for".to_owned();
             self.failed.get_or_insert(LogFailed { what, error: error.to_owned(), durable: self.durable });
         }
         if self.failed.is_some() {
@@ -470,9 +470,9 @@ impl LogWriter {
     /// [`poll_op`](Self::poll_op): work that was due before has then been started, or waits for an answer.
     pub fn next_deadline(&self) -> Option<(Instant, &'static str)> {
         let due = [
-            (self.segments.retry_at(self.waits_for_segment()), "next attempt to make a log segment"),
+            (self.segments.retry_at(self.waits_for_segment()), "next attempt to create a log segment"),
             (self.refused_until, "next attempt to write a batch"),
-            (self.sync_due(), "periodic log sync"),
+            (self.sync_due(), "periodic log fsync"),
             (self.seal_due(), "seal of an idle log"),
             (self.delay_ends(), "log batch delay"),
         ];
