@@ -60,7 +60,7 @@ impl Check {
             return;
         }
         if let Some(before) = self.shown.insert(at, last) {
-            assert!(last > before, "server {at} has shown {before}, and shows {last} after it");
+            assert!(last > before, "server {at} went back from {before} to {last}");
         }
         for proposal in self.order.shown(at, last) {
             self.order.next(now, &proposal);
@@ -76,7 +76,7 @@ impl Check {
             }
         }
         let expected = self.states.digest(last);
-        assert_eq!(tree.digest(), expected, "server {at} has another state at {last} than its history makes");
+        assert_eq!(tree.digest(), expected, "server {at} has a state at {last} that does not match its history");
     }
 
     /// Checks a server that is the established leader of an epoch.
@@ -87,7 +87,7 @@ impl Check {
         // A leader whose own disk is slow may find out late that a quorum had accepted its epoch, and be cut off from
         // the servers that have gone on since. It commits nothing: the order would show it.
         let (has, shown) = (tree.last_zxid(), self.order.last_through(epoch));
-        assert!(has >= shown, "server {at} leads {epoch:?} with {has}, but {shown} has been shown");
+        assert!(has >= shown, "server {at} leads {epoch:?} with {has}, but {shown} was already visible to clients");
     }
 
     /// Returns the newest acknowledged write. All writes requested from now on come after it.
@@ -105,7 +105,7 @@ impl Check {
     pub fn end<'t>(&self, trees: impl Iterator<Item = &'t Tree>) {
         for tree in trees {
             for (session, _) in tree.sessions_with_ephemerals() {
-                assert!(tree.session(session).is_some(), "{session} has ephemeral nodes, but is gone");
+                assert!(tree.session(session).is_some(), "{session} has ephemeral znodes, but no longer exists");
             }
         }
     }
@@ -179,14 +179,17 @@ impl States {
             if old.map(data) != new.as_ref().map(data) {
                 assert!(
                     told(&[EventType::NodeCreated, EventType::NodeDeleted, EventType::NodeDataChanged]),
-                    "{node} is another since {zxid}; not told"
+                    "{node} changed at {zxid}, but no watch event was sent"
                 );
             }
             let children = |view: &View| (view.stat.pzxid, view.stat.cversion, view.stat.num_children);
             if let (Some(old), Some(new)) = (old, &new)
                 && children(old) != children(new)
             {
-                assert!(told(&[EventType::NodeChildrenChanged]), "{node} has other children since {zxid}; not told");
+                assert!(
+                    told(&[EventType::NodeChildrenChanged]),
+                    "the children of {node} changed at {zxid}, but no watch event was sent"
+                );
             }
             different.push((node.clone(), new));
         }
@@ -324,18 +327,25 @@ impl Order {
         let known = self.last();
         if last <= known {
             let shown = last == Zxid::ZERO || self.shown.contains_key(&last);
-            assert!(shown, "server {at} shows {last}, which is not part of what others were shown through {known}");
+            assert!(
+                shown,
+                "server {at} exposes {last}, which is not in the history that others exposed through {known}"
+            );
             return Vec::new();
         }
         let mut new = Vec::new();
         let mut next = last;
         while next > known {
             let proposal = self.proposed.get(&next);
-            let proposal = proposal.unwrap_or_else(|| panic!("server {at} shows {next}, which nobody was sent"));
+            let proposal =
+                proposal.unwrap_or_else(|| panic!("server {at} exposes {next}, which was never sent to any server"));
             new.push(proposal.clone());
             next = proposal.prev;
         }
-        assert_eq!(next, known, "server {at} shows {last}, whose history leaves what others were shown at {next}");
+        assert_eq!(
+            next, known,
+            "server {at} exposes {last}, whose history diverges at {next} from what others exposed"
+        );
         new.reverse();
         new
     }
@@ -349,9 +359,9 @@ impl Order {
         if session == SessionId::NONE {
             return;
         }
-        assert!(!self.read_only.contains(&session), "{zxid} is of {session}, which a read-only server has opened");
+        assert!(!self.read_only.contains(&session), "{zxid} belongs to {session}, which a read-only server opened");
         let story = self.sessions.entry(session).or_default();
-        assert!(!story.is_closed, "{zxid} is of session {session}, which has ended: {:?}", story.closed);
+        assert!(!story.is_closed, "{zxid} belongs to session {session}, which is closed: {:?}", story.closed);
         if frame.txn_type() == TxnType::CloseSession as i32 {
             story.end(zxid, now);
         }

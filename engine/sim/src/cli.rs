@@ -16,11 +16,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Runs whole Ringkeeper ensembles on simulated networks, disks and clocks, under faults that a seed decides on, and
-/// checks everything that they promise.
+/// Deterministic simulator: runs complete Ringkeeper ensembles on simulated networks, disks and clocks, injects faults
+/// chosen by a seed, and checks all their guarantees.
 ///
-/// Equal seeds and equal code give equal runs, to the last message. A seed that fails is looked at with `replay`, and
-/// made small with `shrink`.
+/// The same seed and the same code reproduce a run exactly, message for message. Inspect a failing seed with `replay`,
+/// and minimize it with `shrink`.
 #[derive(Parser)]
 #[command(name = "ringkeeper-sim", version, max_term_width = 110)]
 struct Cli {
@@ -32,23 +32,23 @@ struct Cli {
 enum Command {
     /// Run many seeds
     Run(Campaign),
-    /// Run one seed, and tell what happens
+    /// Run one seed, and report the result
     ///
     /// Example: ringkeeper-sim replay 4711 --mode safety --trace | less
     Replay(Replay),
     /// Find the fewest faults with which a seed still fails, and print the command that replays just those
     Shrink(Which),
-    /// Plant one known mistake after the other, and count the seeds that it takes to find each
+    /// Inject known bugs one by one, and count the seeds needed to detect each
     Bugs(Bugs),
-    /// Force the situations that chance meets too rarely
+    /// Run scripted scenarios that random seeds reach too rarely
     Scenarios(Scenarios),
-    /// Damage the files of one, two and three servers, and start them
+    /// Corrupt the files of one, two and three servers, then start them
     Damage(Damage),
     /// Copy, restore, wipe and move servers, and edit their files, as operators do
     Operators(Operators),
-    /// Search everything that can happen to agreement in a small ensemble
+    /// Model-check the consensus protocol: explore every execution of a small ensemble
     Exhaustive(Exhaustive),
-    /// Print docs/protocol.md: the messages between servers, and runs in which they can be read
+    /// Print docs/protocol.md: the messages between servers, with example traces
     Protocol,
 }
 
@@ -72,21 +72,21 @@ pub(crate) fn main() -> ExitCode {
     if well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-// The proof that the simulator would notice: mistakes that are easily made, each planted on its own.
+// The proof that the simulator would notice: bugs that are easy to introduce, each injected on its own.
 
-/// Plant one known mistake after the other, and count the seeds that it takes to find each.
+/// Inject known bugs one by one, and count the seeds needed to detect each.
 ///
-/// Needs a build with debug assertions: one for development, or by the profile `sim`.
+/// Requires a build with debug assertions: a development build, or the `sim` profile.
 #[derive(Args)]
 struct Bugs {
-    /// Seeds that are tried for each
+    /// Maximum number of seeds to try per bug
     #[arg(long, default_value_t = 5_000)]
     seeds: u64,
     /// Only bugs whose name contains this
     #[arg(long)]
     only: Option<String>,
-    /// Try all seeds, and print the share that finds each bug and the processor time per find: this shows whether a change
-    /// to the simulator makes it better
+    /// Try all seeds, and print for each bug the share of seeds that detect it and the CPU time per detection. Use this
+    /// to check whether a change improves the simulator
     #[arg(long)]
     rate: bool,
 }
@@ -94,7 +94,7 @@ struct Bugs {
 impl Bugs {
     fn run(&self) -> bool {
         if !cfg!(debug_assertions) {
-            eprintln!("this program was built without debug assertions: there is nothing to plant");
+            eprintln!("bugs cannot be injected: this program was built without debug assertions");
             return false;
         }
         let wanted = |name: &str| self.only.as_ref().is_none_or(|only| name.contains(only.as_str()));
@@ -140,7 +140,7 @@ impl Bugs {
         });
         let (finds, spent) = (finds.into_inner(), spent.into_inner() as f64 / 1e6);
         let percent = finds as f64 * 100.0 / self.seeds as f64;
-        println!("{name:<34} {percent:>6.2} % of the seeds, one find in {:>8.3} s", spent / finds as f64);
+        println!("{name:<34} {percent:>6.2} % of the seeds, {:>8.3} s per detection", spent / finds as f64);
     }
 }
 
@@ -159,9 +159,9 @@ fn on_threads(threads: usize, work: impl Fn() + Sync) {
 
 // Damaged files.
 
-/// Damage the files of one, two and three servers, and start them.
+/// Corrupt the files of one, two and three servers, then start them.
 ///
-/// The ensemble has to go on with every acknowledged write, or to elect no leader and say why and what to do.
+/// The ensemble must either continue with every acknowledged write, or elect no leader and report the cause and the fix.
 #[derive(Args)]
 struct Damage {
     /// Number of ensembles
@@ -193,11 +193,11 @@ impl Damage {
         let outcomes = outcomes.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
         for ((servers, outcome), times) in &outcomes {
             let what = match outcome {
-                Ok(Outcome::Serves) => "serves, with everything that was acknowledged",
-                Ok(Outcome::Refuses) => "elects nobody, and says why",
+                Ok(Outcome::Serves) => "is available, with every acknowledged write",
+                Ok(Outcome::Refuses) => "elects no leader, and reports why",
                 Err(()) => "WRONG",
             };
-            println!("{times:>8}  {servers} of 3 servers damaged: the ensemble {what}");
+            println!("{times:>8}  {servers} of 3 servers corrupted: the ensemble {what}");
         }
         outcomes.keys().all(|(_, outcome)| outcome.is_ok())
     }
@@ -205,7 +205,8 @@ impl Damage {
 
 /// Copy, restore, wipe and move servers, and edit their files, as operators do.
 ///
-/// No acknowledged write may be lost, no copy may reach its original, and every refusal must name a command that works.
+/// No acknowledged write may be lost, no copy may reach its original, and a server that cannot serve must name a
+/// command that fixes the problem.
 #[derive(Args)]
 struct Operators {
     /// Number of seeds
@@ -232,7 +233,7 @@ impl Operators {
                 match operator::run(operator::Plan::of(seed), self.trace) {
                     Ok(seen) => lock(&found).seen.merge(&seen),
                     Err(what) => {
-                        println!("seed {seed}: {what}\n  look at it: ringkeeper-sim operators --from {seed} --trace");
+                        println!("seed {seed}: {what}\n  replay: ringkeeper-sim operators --from {seed} --trace");
                         lock(&found).failures.push((seed, what));
                     }
                 }
@@ -241,7 +242,7 @@ impl Operators {
         let (found, seeds) = (lock(&found), next.into_inner().min(end) - self.from);
         found.seen.iter().for_each(|(what, times)| println!("  {times:>12} {what}"));
         let missing = if seeds >= ENOUGH { operator::never_done(&found.seen) } else { Vec::new() };
-        missing.iter().for_each(|what| println!("  never: {what}"));
+        missing.iter().for_each(|what| println!("  never happened: {what}"));
         let (failed, seconds) = (found.failures.len(), began.elapsed().as_secs_f64());
         println!("operators: {failed} of {seeds} seeds failed, in {seconds:.1} s");
         failed == 0 && missing.is_empty()
@@ -250,15 +251,15 @@ impl Operators {
 
 // Forced situations.
 
-/// Force the situations that chance meets too rarely.
+/// Run scripted scenarios that random seeds reach too rarely.
 #[derive(Args)]
 struct Scenarios {
-    /// Only those whose name contains this
+    /// Only scenarios whose name contains this
     only: Option<String>,
-    /// Variations of each
+    /// Number of variations of each scenario
     #[arg(long, default_value_t = 20)]
     seeds: u64,
-    /// Tell everything that happens in the first one, and in one that shows what it should not
+    /// Print a full trace of the first variation, and of a variation in which a forbidden event occurs
     #[arg(long)]
     trace: bool,
 }
@@ -295,28 +296,30 @@ const MOST_FAILURES: usize = 10;
 
 /// Run many seeds.
 ///
-/// Example: ringkeeper-sim run --seeds 2000, or, for an hour of new seeds, ringkeeper-sim run --from 1000000 --minutes 60
+/// Example: ringkeeper-sim run --seeds 2000
+///
+/// For an hour of new seeds: ringkeeper-sim run --from 1000000 --minutes 60
 #[derive(Args)]
 struct Campaign {
-    /// Mode of the runs; without it, all
+    /// Simulation mode; by default, all modes
     #[arg(long, value_enum)]
     mode: Option<Mode>,
-    /// Seeds of each mode
+    /// Number of seeds per mode
     #[arg(long, default_value_t = 1_000)]
     seeds: u64,
     /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Ends after this many minutes, however many seeds were run
+    /// Stop after this many minutes, regardless of the number of seeds run
     #[arg(long)]
     minutes: Option<u64>,
-    /// Threads; without it, one for each core
+    /// Number of threads; by default, one per core
     #[arg(long)]
     jobs: Option<usize>,
-    /// Other executors for clients than seeds say
+    /// Number of client executors, instead of the number that each seed chooses
     #[arg(long)]
     client_loops: Option<u8>,
-    /// Run every seed twice, and compare
+    /// Run every seed twice, to check that the runs are deterministic
     #[arg(long)]
     twice: bool,
 }
@@ -368,7 +371,7 @@ impl Campaign {
         };
         let mut result = run();
         if self.twice && result.is_ok() && run() != result {
-            result = Err("two runs of it differ".into());
+            result = Err("not deterministic: two runs of this seed differ".into());
         }
         let found = &mut *lock(found);
         found.slowest = found.slowest.max((began.elapsed(), seed));
@@ -380,8 +383,8 @@ impl Campaign {
             }
             Err(what) => {
                 println!("seed {seed} ({}): {what}", mode.name());
-                println!("  look at it:    ringkeeper-sim replay {seed} --mode {} --trace", mode.name());
-                println!("  make it small: ringkeeper-sim shrink {seed} --mode {}", mode.name());
+                println!("  replay:   ringkeeper-sim replay {seed} --mode {} --trace", mode.name());
+                println!("  minimize: ringkeeper-sim shrink {seed} --mode {}", mode.name());
                 found.failures.push((seed, what));
             }
         }
@@ -410,7 +413,7 @@ fn report(mode: Mode, seeds: u64, took: Duration, found: &Found) -> bool {
     let expects_all = seeds >= ENOUGH && mode != Mode::Membership;
     let missing = if expects_all { found.seen.missing() } else { Vec::new() };
     for what in &missing {
-        println!("  never: {what}");
+        println!("  never happened: {what}");
     }
     let failed = found.failures.len();
     println!("{}: {failed} of {seeds} seeds failed", mode.name());
@@ -424,19 +427,19 @@ fn report(mode: Mode, seeds: u64, took: Duration, found: &Found) -> bool {
 struct Which {
     /// The seed
     seed: u64,
-    /// Mode of the run
+    /// Simulation mode
     #[arg(long, value_enum, default_value = "safety")]
     mode: Mode,
-    /// Only these faults, by their numbers
+    /// Inject only the faults with these numbers
     #[arg(long, value_delimiter = ',')]
     keep: Option<Vec<usize>>,
-    /// Fewer clients
+    /// Reduce the number of clients to this
     #[arg(long)]
     clients: Option<usize>,
-    /// When it becomes calm, in milliseconds
+    /// Time at which faults stop, in milliseconds
     #[arg(long)]
     calm: Option<u64>,
-    /// Other executors for clients than the seed says
+    /// Number of client executors, instead of the number that the seed chooses
     #[arg(long)]
     client_loops: Option<u8>,
 }
@@ -445,7 +448,7 @@ struct Which {
 struct Replay {
     #[command(flatten)]
     which: Which,
-    /// Tell everything that happens
+    /// Print a full trace of events
     #[arg(long)]
     trace: bool,
 }
@@ -472,7 +475,7 @@ impl Replay {
                 for (what, times) in ended.seen.iter() {
                     println!("  {times:>8} {what}");
                 }
-                println!("nothing wrong; {} events, hash {:016x}", ended.events, ended.hash);
+                println!("passed; {} events, hash {:016x}", ended.events, ended.hash);
                 true
             }
             Err(what) => {
@@ -490,7 +493,7 @@ impl Which {
             println!("seed {} does not fail", self.seed);
             return false;
         };
-        println!("it fails: {what}");
+        println!("failure: {what}");
         let mut keep: Vec<usize> = (0..plan.faults.len()).collect();
         let fails = |plan: &Plan| scenario::run(plan.clone(), false).is_err();
         fewest_faults(&plan, &mut keep, fails);
@@ -526,7 +529,7 @@ fn fewest_faults(plan: &Plan, keep: &mut Vec<usize>, fails: impl Fn(&Plan) -> bo
             let mut fewer = keep.clone();
             fewer.drain(at..(at + group).min(keep.len()));
             if fails(&with_faults(plan, &fewer)) {
-                println!("  {} faults are enough", fewer.len());
+                println!("  still fails with {} faults", fewer.len());
                 *keep = fewer;
             } else {
                 at += group;

@@ -1,4 +1,4 @@
-//! The simulator: whole ensembles of real servers (requests, sessions, tree, agreement, log and recovery, the clients'
+//! The simulator: whole ensembles of real servers (requests, sessions, tree, consensus, log and recovery, the clients'
 //! side included) on simulated networks, disks and clocks, under faults that a seed decides on.
 //!
 //! ```text

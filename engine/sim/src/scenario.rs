@@ -32,7 +32,7 @@ impl Scenario {
             seen.merge(&ended.seen);
         }
         match self.shows.iter().find(|what| seen.times(what) == 0) {
-            Some(what) => Err(format!("in {seeds} variations there was never: {what}")),
+            Some(what) => Err(format!("never happened in {seeds} variations: {what}")),
             None => Ok(seen),
         }
     }
@@ -85,8 +85,8 @@ const fn force(name: &'static str, shows: &'static [&'static str], make: fn(&mut
 pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "a leader dies again and again",
-        shows: &["kill", "leader established", "session taken up"],
-        spares: &["connection closed by a server that lives"],
+        shows: &["kill", "leader established", "session resumed"],
+        spares: &["connection closed by a running server"],
         make: |plan| (0..12).for_each(|n| at(plan, 200 + n * 100, Fault::Kill(Who::Leader, SOON))),
     },
     force("all lose power again and again, in the middle of writes", &["blackout", "torn tail"], |plan| {
@@ -127,7 +127,7 @@ pub const SCENARIOS: &[Scenario] = &[
             at(plan, 316 + n * 240, Fault::Kill(Who::Leader, SOON));
         }
     }),
-    force("the leader is cut off with its clients", &["cut", "connection lost"], |plan| {
+    force("the leader is cut off with its clients", &["partition", "connection lost"], |plan| {
         (0..3).for_each(|n| at(plan, 200 + n * 400, Fault::Isolate(Who::Leader, 350 * MS)))
     }),
     force("the leader is not heard, for good", &["leader established"], |plan| {
@@ -174,10 +174,10 @@ pub const SCENARIOS: &[Scenario] = &[
             at(plan, 410, Fault::Pause(Who::Leader, 450 * MS));
         },
     },
-    force("orderly stops, one after the other, under load", &["orderly stop"], |plan| {
+    force("orderly stops, one after the other, under load", &["graceful shutdown"], |plan| {
         (0..6).for_each(|n| at(plan, 200 + n * 200, Fault::Stop(Who::Server(n as usize % 3), SOON)))
     }),
-    force("the leadership moves round and round, and successors die", &["leadership moved"], |plan| {
+    force("the leadership moves round and round, and successors die", &["leadership transferred"], |plan| {
         for n in 0..12 {
             at(plan, 200 + n * 100, Fault::MoveLeadership(n as usize, Who::Other(n as usize / 2)));
         }
@@ -189,32 +189,32 @@ pub const SCENARIOS: &[Scenario] = &[
         at(plan, 500, Fault::Kill(Who::Leader, 200 * MS));
         at(plan, 900, Fault::ReplaceDisk(Who::Leader, 100 * MS));
     }),
-    force("a sync fails once", &["the log has failed"], |plan| {
+    force("a sync fails once", &["transaction log failed"], |plan| {
         for n in 0..4 {
             at(plan, 200 + n * 300, Fault::FailSync(Who::Leader, n % 3));
             at(plan, 350 + n * 300, Fault::FailSync(Who::Other(0), n % 3));
         }
     }),
-    force("a bit of the log rots", &["rot", "damage was given up"], |plan| {
+    force("a bit of the log rots", &["bit rot", "corrupt data discarded"], |plan| {
         // Most bits belong to nothing that a start needs.
         for n in 0..20 {
             let choice = 0x1234_5678_9ABC_DEF1_u64.wrapping_mul(2 * (n + plan.seed) + 1);
             at(plan, 250 + n * 60, Fault::Rot(Who::Other(n as usize % 2), choice));
         }
     }),
-    force("the end of a log is lost", &["end of a log lost", "damage was given up"], |plan| {
+    force("the end of a log is lost", &["end of a log lost", "corrupt data discarded"], |plan| {
         plan.limits.segment_bytes = 16 << 10;
         (0..6).for_each(|n| at(plan, 250 + n * 200, Fault::LoseLogEnd(Who::Other(n as usize % 2))));
     }),
     force(
         "all logs but that of the leader have lost their end",
-        &["end of a log lost", "damage was given up"],
+        &["end of a log lost", "corrupt data discarded"],
         |plan| {
             plan.limits.segment_bytes = 16 << 10;
             (0..3).for_each(|n| at(plan, 400 + n * 350, Fault::LoseLogEnds(Who::Leader)));
         },
     ),
-    force("a voter is lost while three become five", &["voters added", "server that ran alone"], |plan| {
+    force("a voter is lost while three become five", &["voters added", "server that ran standalone"], |plan| {
         plan.limits.voters = 5;
         plan.grows_from = Some(3);
         for (n, server) in [3, 4, 2].into_iter().enumerate() {
@@ -224,7 +224,7 @@ pub const SCENARIOS: &[Scenario] = &[
         at(plan, 750, Fault::Kill(Who::Leader, SOON));
         at(plan, 1_100, Fault::RunAlone(Who::Server(2), 300 * MS));
     }),
-    force("a read fails while each server starts", &["read error at a start"], |plan| {
+    force("a read fails while each server starts", &["read error at startup"], |plan| {
         for n in 0..6 {
             at(plan, 250 + n * 200, Fault::FailRead(Who::Server(n as usize % 3), (n * 7 + plan.seed) % 25));
         }
@@ -246,7 +246,7 @@ pub const SCENARIOS: &[Scenario] = &[
     }),
     force(
         "clients come back elsewhere while what they sent is under way",
-        &["client moved", "session taken up"],
+        &["client moved", "session resumed"],
         |plan| {
             for n in 0..10 {
                 at(plan, 200 + n * 120, Fault::Clog(Who::Other(n as usize % 2), Who::Leader, 40 * MS, 80 * MS));
@@ -260,7 +260,7 @@ pub const SCENARIOS: &[Scenario] = &[
         at(plan, 320, Fault::SilenceClient(1, 250 * MS));
         at(plan, 400, Fault::Kill(Who::Leader, SOON));
     }),
-    force("local sessions are upgraded while leaders die", &["local session lost", "session taken up"], |plan| {
+    force("local sessions are upgraded while leaders die", &["local session lost", "session resumed"], |plan| {
         plan.local_sessions = true;
         for n in 0..5 {
             at(plan, 200 + n * 240, Fault::Kill(Who::Leader, SOON));
@@ -269,7 +269,7 @@ pub const SCENARIOS: &[Scenario] = &[
     }),
     force(
         "the last of three servers is read-only",
-        &["reads of a read-only server", "writes refused by a read-only server", "read-only session over"],
+        &["reads of a read-only server", "writes rejected by a read-only server", "read-only session closed"],
         |plan| {
             plan.limits.read_only_after = Some(100 * MS);
             for n in 0..3 {
@@ -280,7 +280,7 @@ pub const SCENARIOS: &[Scenario] = &[
     ),
     force(
         "a read-only server gets a whole state from the others",
-        &["read-only session", "synchronised by SNAP", "read-only session over"],
+        &["read-only session", "synchronised by SNAP", "read-only session closed"],
         |plan| {
             plan.limits.read_only_after = Some(80 * MS);
             plan.limits.history_bytes = 1 << 10;
@@ -292,10 +292,10 @@ pub const SCENARIOS: &[Scenario] = &[
             }
         },
     ),
-    force("a server with data founds the ensemble from far away", &["founded with data"], far_founder),
+    force("a server with data founds the ensemble from far away", &["bootstrapped with data"], far_founder),
     force(
         "the founder's companion loses its disk before the third server ever ran",
-        &["founded with data", "disk replaced"],
+        &["bootstrapped with data", "disk replaced"],
         |plan| {
             let founder = (plan.seed % 3) as usize;
             let [companion, absent] = [1, 2].map(|n| (founder + n) % 3);
@@ -310,16 +310,16 @@ pub const SCENARIOS: &[Scenario] = &[
     }),
     force(
         "a server with a new disk meets the leader that it had deposed",
-        &["a deposed leader met", "disk replaced"],
+        &["deposed leader encountered", "disk replaced"],
         new_disk_meets_deposed,
     ),
     force(
         "a server with a damaged epoch record meets the leader that it had deposed",
-        &["a deposed leader met", "epoch record damaged"],
+        &["deposed leader encountered", "epoch record corrupted"],
         damaged_epochs_meet_deposed,
     ),
     force("three voters become five", &["voters added"], five_of_three),
-    force("the leader is started alone for a while", &["server that ran alone"], run_alone),
+    force("the leader is started alone for a while", &["server that ran standalone"], run_alone),
     force("few servers reach the one with the longest history", &["leader established"], longest_history_reaches_few),
     force("wall clocks jump by an hour", &["acknowledged writes"], |plan| {
         for n in 0..4 {
@@ -370,7 +370,7 @@ fn meet_deposed(plan: &mut Plan, forgets: Forgets) {
     plan.calm = 2_600 * MS;
 }
 
-/// One has the new list of voters and leads, two have the old one and lose it from sight.
+/// One has the new voter set and leads, two have the old one and can no longer reach it.
 fn five_of_three(plan: &mut Plan) {
     plan.limits.voters = 5;
     plan.grows_from = Some(3);
@@ -536,7 +536,7 @@ pub fn told(plan: Plan) -> Vec<(Time, String)> {
 pub fn keep_panics() {
     panic::set_hook(Box::new(|info| {
         let place = info.location().map(|at| format!("{}:{}", at.file(), at.line())).unwrap_or_default();
-        let what = info.payload_as_str().unwrap_or("a panic without words");
+        let what = info.payload_as_str().unwrap_or("panic without a message");
         PANIC.set(format!("{what}\n  ({place})"));
     }));
 }

@@ -60,12 +60,12 @@ pub struct Seen(BTreeMap<&'static str, u64>);
 /// Events that must happen in any thousand seeds of each mode.
 const REQUIRED: &str = "\
     acknowledged writes, blackout, client moved, connection lost, crash during a disk operation, \
-    crash while a snapshot is written, damage was given up, cut one way, cut, disk replaced, epoch rolled over, \
-    kill, leader established, leadership moved, link reset, local session lost, orderly stop, pause, power loss, \
-    read-only session, slow iteration, event loop hung, \
-    reads of a read-only server, rot, session expired, session taken up, restores, synchronised by DIFF, \
-    synchronised by SNAP, synchronised by TRUNC, torn tail, the log has failed, watch events, \
-    watch events after a reconnect, writes refused by a read-only server";
+    crash while a snapshot is written, corrupt data discarded, one-way partition, partition, disk replaced, \
+    epoch rolled over, kill, leader established, leadership transferred, link reset, local session lost, \
+    graceful shutdown, pause, power loss, read-only session, slow iteration, event loop hung, \
+    reads of a read-only server, bit rot, session expired, session resumed, restores, synchronised by DIFF, \
+    synchronised by SNAP, synchronised by TRUNC, torn tail, transaction log failed, watch events, \
+    watch events after a reconnect, writes rejected by a read-only server";
 
 impl Seen {
     pub fn note(&mut self, what: &'static str) {

@@ -19,7 +19,7 @@ fn nothing_wrong_can_happen_in_small_worlds() {
 fn every_rule_finds_a_planted_mistake() {
     scenario::keep_panics();
     for rule in Rule::value_variants() {
-        assert!(planted().iter().any(|planted| planted.rule == *rule), "no mistake is planted for {rule:?}");
+        assert!(planted().iter().any(|planted| planted.rule == *rule), "no bug is injected for {rule:?}");
     }
     for planted in planted() {
         let report = planted.search();

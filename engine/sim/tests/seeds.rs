@@ -29,7 +29,7 @@ fn a_quorum_that_is_left_in_peace_works() {
 /// These seeds meet the same situations again, as long as the servers take the same steps.
 #[test]
 fn seeds_that_have_found_a_mistake_find_it_no_more() {
-    // A follower that began anew, while its requests waited for a restore, handed them over a second time.
+    // A follower that began again, while its requests waited for a restore, handed them over a second time.
     scenario::run_seed(6_003_712, Mode::Liveness).unwrap();
     // A rule of the simulator: a leader is established late, while the others, whom it cannot hear, have gone on.
     scenario::run_seed(5_004_026, Mode::Liveness).unwrap();
@@ -43,7 +43,7 @@ fn seeds_that_have_found_a_mistake_find_it_no_more() {
     scenario::run_seed(20_023_288, Mode::Liveness).unwrap();
     // An observer that had run alone could not follow the older epoch of its former ensemble, and did not say what helps.
     scenario::run_seed(20_030_842, Mode::Liveness).unwrap();
-    // One of three had stood alone, and another one, about to be taken up, did not vote with the third.
+    // One of three had been standalone, and another one, about to be taken up, did not vote with the third.
     scenario::run_seed(20_121_148, Mode::Liveness).unwrap();
     // An observer waited for ever for a follower whose disk was full to send it the rest.
     scenario::run_seed(20_428_530, Mode::Liveness).unwrap();

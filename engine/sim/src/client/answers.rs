@@ -38,15 +38,15 @@ impl Client {
         let id = SessionId(response.session_id);
         world.trace.say(world.now, || format!("client {name}: server {at} grants {id} {ms} ms"));
         let read_only = response.read_only.expect("it was asked for, so it is told");
-        assert!(self.takes_read_only || !read_only, "client {name}: a read-only server is of no use to it");
+        assert!(self.takes_read_only || !read_only, "client {name}: cannot use a read-only server");
         if response.timeout_ms == 0 {
             return self.expired(world, read_only);
         }
         match &self.session {
             Some(session) => {
                 assert_eq!(session.read_only, read_only, "client {name}: {id} is known to one server, or to all");
-                assert_eq!(session.id, id, "client {}: a session that is taken up is the same", self.name);
-                world.seen.note("session taken up");
+                assert_eq!(session.id, id, "client {}: a resumed session must be the same session", self.name);
+                world.seen.note("session resumed");
             }
             None => self.last_write = Zxid::ZERO,
         }
@@ -79,7 +79,7 @@ impl Client {
             return self.disconnected(world);
         }
         let (_, at) =
-            closed.unwrap_or_else(|| panic!("client {}: {} is refused, but not closed", self.name, session.id));
+            closed.unwrap_or_else(|| panic!("client {}: {} was rejected, but is not closed", self.name, session.id));
         // The plan asks for clocks that are wrong by this much.
         let least = self.vouched + self.timeout() * 9 / 10;
         assert!(
@@ -102,10 +102,11 @@ impl Client {
         if header.xid == EVENT {
             return self.event(world, header.zxid, body);
         }
-        let asked = self.waiting.pop_front().unwrap_or_else(|| panic!("client {}: an answer to nothing", self.name));
-        assert_eq!(header.xid, asked.xid, "client {}: answers come in the order of the requests", self.name);
+        let asked =
+            self.waiting.pop_front().unwrap_or_else(|| panic!("client {}: response without a request", self.name));
+        assert_eq!(header.xid, asked.xid, "client {}: responses must arrive in request order", self.name);
         if asked.what == What::Login {
-            return assert_eq!((header.zxid, header.err), (0, 0), "client {}: a login is accepted", self.name);
+            return assert_eq!((header.zxid, header.err), (0, 0), "client {}: authentication must succeed", self.name);
         }
         let zxid = Zxid(header.zxid as u64);
         let before = self.last_zxid;
@@ -154,11 +155,11 @@ impl Client {
                 ErrorCode::SessionExpired,
             ];
             assert!(allowed.iter().any(|code| *code as i32 == err), "{who}");
-            return world.seen.note("move of the leadership refused");
+            return world.seen.note("leadership transfer rejected");
         }
         assert!(world.led(at) >= asked.at, "{who}: it has last led at {} ms", world.led(at) / MS);
         self.vouched = asked.at;
-        world.seen.note("leadership moved");
+        world.seen.note("leadership transferred");
     }
 
     fn members_changed(
@@ -173,7 +174,7 @@ impl Client {
         if err != 0 {
             let allowed = [ErrorCode::NewConfigNoQuorum, ErrorCode::SystemError, ErrorCode::SessionExpired];
             assert!(allowed.iter().any(|code| *code as i32 == err), "{who}");
-            return world.seen.note("change of the members refused");
+            return world.seen.note("membership change rejected");
         }
         let Ok(Response::Data { data, stat }) = Response::decode(OpCode::Reconfig, body) else { panic!("{who}") };
         let shown = world.check.states.view(CONFIG_PATH, zxid).and_then(|view| view.data.as_deref());
@@ -194,12 +195,12 @@ impl Client {
             self.answered = true;
         }
         if err != 0 {
-            assert!(zxid >= asked.floor, "{who}: judged on a state older than {}", asked.floor);
+            assert!(zxid >= asked.floor, "{who}: validated against a state older than {}", asked.floor);
             let allowed = [ErrorCode::NoNode, ErrorCode::NodeExists, ErrorCode::SystemError, ErrorCode::SessionExpired];
             let incomplete = matches!(asked.what, What::Restore(_)) && err == ErrorCode::BadArguments as i32;
             let large = asked.what == What::Clear && err == ErrorCode::NotEmpty as i32;
             assert!(incomplete || large || allowed.iter().any(|code| *code as i32 == err), "{who}");
-            world.seen.add("restore refused", u64::from(matches!(asked.what, What::Restore(_))));
+            world.seen.add("restore rejected", u64::from(matches!(asked.what, What::Restore(_))));
             return;
         }
         let Some(Session { id: session, local, .. }) = self.session else { panic!("{who}: without a session") };
@@ -236,7 +237,7 @@ impl Client {
             }
             What::Pair => {
                 let both = PAIR.iter().all(|path| view(path).is_some_and(|view| view.stat.mzxid == zxid.wire()));
-                assert!(both, "{who}: a multi is done as a whole");
+                assert!(both, "{who}: a multi must be atomic");
             }
             What::Sequential => {
                 let Ok(Response::Path(Some(path))) = Response::decode(OpCode::Create, body) else { panic!("{who}") };
@@ -422,7 +423,7 @@ impl Watching {
         }
         for ((path, kind), since) in &self.armed {
             let missed = check.states.changed(path, *since, through).find(|(_, what)| kind.is_triggered_by(*what));
-            assert_eq!(missed, None, "{path} was watched ({kind:?}) since {since}; an answer shows {through} already");
+            assert_eq!(missed, None, "{path} was watched ({kind:?}) since {since}; a response already shows {through}");
         }
     }
 
@@ -439,7 +440,10 @@ impl Watching {
                 Kind::Exists => view.is_none(),
                 Kind::Child => !replaced && (path == "/" || view.is_some_and(|view| view.stat.pzxid <= seen.wire())),
             };
-            assert!(quiet, "{path} is watched ({kind:?}) and has changed between {seen} and {at}; nobody has told");
+            assert!(
+                quiet,
+                "{path} is watched ({kind:?}) and changed between {seen} and {at}, but no watch event was sent"
+            );
             *since = at;
         }
     }

@@ -108,7 +108,7 @@ impl Client {
         let may = is_in_flight && (self.answered || !world.is_calm());
         match self.whims.as_mut().filter(|_| may).map(|whims| whims.below(1000)) {
             Some(0..LOGINS) => {
-                world.seen.note("login among requests");
+                world.seen.note("authentication between requests");
                 self.submit(world, wire, What::Login);
             }
             Some(whim) if whim < LOGINS + MOVES => self.move_away(world),
@@ -302,10 +302,10 @@ impl Client {
     }
 
     /// A server that is read-only may have turned it away because of its session. A program that wants to read has to
-    /// do without it, then: it begins anew, and has seen nothing.
+    /// do without it, then: it begins again, and has seen nothing.
     pub(super) fn turned_away(&mut self, world: &mut World) {
         if self.takes_read_only && self.session.is_some() && self.rng.percent(BEGINS_ANEW) {
-            world.seen.note("session given up");
+            world.seen.note("session abandoned");
             self.last_zxid = Zxid::ZERO;
             self.closed();
         }
@@ -315,23 +315,23 @@ impl Client {
     /// opened when that server was cut off already: ZooKeeper says the same of it.)
     pub(super) fn over(&mut self, world: &mut World, session: &Session) {
         let read_only = session.read_only;
-        world.seen.note(if read_only { "read-only session over" } else { "session unknown to a read-only server" });
+        world.seen.note(if read_only { "read-only session closed" } else { "session unknown to a read-only server" });
         self.closed();
         self.disconnected(world);
     }
 
     /// Checks the answer of a read-only server, which refuses writes and syncs. Returns true if the answer is to a
-    /// read, or another request that such a server serves.
+    /// read, or another request that such a server accepts.
     pub(super) fn may_be_read(&mut self, world: &mut World, asked: &Asked, err: i32, who: Arguments<'_>) -> bool {
         if asked.what == What::Close {
             assert_eq!(err, 0, "{who}");
-            world.seen.note("read-only session over");
+            world.seen.note("read-only session closed");
             self.closed();
             return false;
         }
         if asked.is_write() || asked.what == What::Sync {
             assert_eq!(err, ErrorCode::NotReadOnly as i32, "{who}: there is no leader");
-            world.seen.note("writes refused by a read-only server");
+            world.seen.note("writes rejected by a read-only server");
             return false;
         }
         world.seen.note("reads of a read-only server");

@@ -103,7 +103,7 @@ impl Client {
         // As the Java client: no answer for two thirds of the timeout, and another server is tried.
         let owed = !self.waiting.is_empty() || self.phase == Phase::Greeting;
         if owed && world.now - self.heard > self.timeout() * 2 / 3 {
-            world.trace.say(world.now, || format!("client {} gives server {} up", self.name, self.at));
+            world.trace.say(world.now, || format!("client {} abandons server {}", self.name, self.at));
             world.push_to_server(wire, Carried::Closed);
             return self.disconnected(world);
         }
@@ -169,7 +169,7 @@ impl Client {
                 if goes_on && world.is_running(self.at) && is_withdrawn {
                     world.seen.note("request withdrawn after two leaders");
                 } else if goes_on && world.is_running(self.at) {
-                    world.seen.note("connection closed by a server that lives");
+                    world.seen.note("connection closed by a running server");
                     let waiting = &self.waiting;
                     world
                         .trace

@@ -63,7 +63,7 @@ fn complaint(store: &Store, world: &World) -> Option<(Rule, String)> {
         return Some((Rule::LeaderInTheEnd, "no server leads".to_owned()));
     };
     if leads.unanswered {
-        return Some((Rule::Answered, format!("server {} does not learn whether it still leads", leader.0)));
+        return Some((Rule::Answered, format!("server {} gets no confirmation of its leadership", leader.0)));
     }
     let behind = all().find(|(id, facts)| *id != leader && facts.follows != Some(leader))?;
     Some((Rule::UpToDate, format!("server {} is not up to date with {}", behind.0.0, leader.0)))

@@ -1,18 +1,18 @@
-//! Small worlds, exhaustively: the agreement that ships, driven through every order of messages, lost links, crashes, damaged
+//! Small worlds, exhaustively: the consensus code that ships, driven through every order of messages, lost links, crashes, damaged
 //! disks and timeouts that bounds allow.
 //!
 //! ```text
 //!   clock   time that stands still, and fingerprints in which only distances of times count
-//!   server  one server: agreement, a disk, and the past that the rules depend on
+//!   server  one server: consensus, a disk, and the past that the rules depend on
 //!   store   each distinct server, message and line once, and the outcome of each input at a server
 //!   world   some numbers of these, and the actions that may come next
 //!   rules   rules that must hold
 //!   calm    the outcome of a world when faults stop
 //!   search  breadth first, so that the first violation has the shortest path
-//!   planted mistakes that must be found
+//!   `planted` injected bugs that must be found
 //! ```
 //!
-//! The search is this project's own: `stateright` keeps whole states in its queue and runs a server anew for each of them,
+//! The search is this project's own: `stateright` keeps complete states in its queue and runs a server again for each of them,
 //! while here a state of three servers is 64 bytes and almost every step a look into a table.
 //!
 //! Reductions of the space that lose nothing: a server settles after each input, and what it sends waits in order; a
@@ -40,60 +40,60 @@ use std::io::IsTerminal as _;
 /// State with which a search begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Start {
-    /// An established leader that all follow
+    /// An established leader that all servers follow
     Working,
-    /// Members that have just started, with nothing in their logs
+    /// Members that have just started, with empty transaction logs
     Restarted,
-    /// Servers with empty disks, which found an ensemble
+    /// Servers with empty disks, which bootstrap an ensemble
     Blank,
-    /// A server that has stood alone founds an ensemble with two empty ones
+    /// A standalone server bootstraps an ensemble together with two empty servers
     Founder,
 }
 
 /// Bounds of a search.
 #[derive(Clone, Debug, Args)]
 pub struct Bounds {
-    /// State with which it begins
+    /// Initial state
     #[arg(long, value_enum, default_value = "working")]
     pub start: Start,
-    /// Servers, at most 5
+    /// Number of servers, at most 5
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub servers: u8,
-    /// Epochs, the first leader's included
+    /// Maximum number of epochs, including the first leader's
     #[arg(long, default_value_t = 2)]
     pub epochs: u8,
-    /// Transactions, at most 8
+    /// Maximum number of transactions, at most 8
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=8))]
     pub transactions: u8,
-    /// Crashes
+    /// Maximum number of crashes
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=31))]
     pub crashes: u8,
-    /// Links that are lost, beside those of servers that crash
+    /// Maximum number of link failures, not counting the links of crashed servers
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(..=31))]
     pub cuts: u8,
-    /// Crashes after which the disk is new or damaged
+    /// Maximum number of crashes after which the disk is empty or corrupt
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=31))]
     pub losses: u8,
-    /// Times that timeouts pass at a server
+    /// Maximum number of times that a server's timeouts expire
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=31))]
     pub timeouts: u8,
-    /// Times that a leader asks whether it still leads
+    /// Maximum number of times that a leader asks a quorum to confirm its leadership
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=31))]
     pub questions: u8,
-    /// Not every order of events: disks and links are prompt, one after the other, except this many that are held up
-    /// for a while
+    /// Bound the delays instead of exploring every order of events: disks and links respond promptly and in a fixed
+    /// order, except for this many, which are delayed
     #[arg(long, value_parser = clap::value_parser!(u8).range(..=31))]
     pub delays: Option<u8>,
-    /// Look for violations of this rule alone, and go no further where another one is violated
+    /// Report only violations of this rule, and prune executions that violate another one
     #[arg(long, value_enum)]
     pub only: Option<Rule>,
-    /// States at most
+    /// Maximum number of states
     #[arg(long, default_value_t = 4_000_000_000)]
     pub states: u64,
-    /// Memory at most, in MiB
+    /// Memory limit, in MiB
     #[arg(long, default_value_t = 8 << 10)]
     pub memory: u64,
-    /// One in this many states is also checked for its outcome when faults stop; 0: none
+    /// Also check one in this many states for recovery after faults stop; 0 disables the check
     #[arg(long, default_value_t = 1000)]
     pub calm: u64,
 }
@@ -139,20 +139,21 @@ pub fn small_worlds() -> Vec<Bounds> {
     ]
 }
 
-/// Search everything that can happen to agreement in a small ensemble.
+/// Model-check the consensus protocol: explore every execution of a small ensemble.
 ///
-/// Without bounds of your own it takes seconds. Each further fault takes some 20 times as long; with --delays less.
+/// With the default bounds, this takes seconds. Each additional fault makes it about 20 times slower, or less with
+/// --delays.
 #[derive(Args)]
 pub struct Exhaustive {
     #[command(flatten)]
     bounds: Bounds,
-    /// Plant one known mistake after the other instead, each where a rule must find it; with --only, those of one rule
+    /// Instead, inject known bugs one by one and check that a rule detects each; with --only, the bugs of one rule
     #[arg(long)]
     planted: bool,
 }
 
 impl Exhaustive {
-    /// Returns true if nothing wrong was found, or all planted mistakes were.
+    /// Returns true if nothing wrong was found, or all injected bugs were.
     pub fn run(&self) -> bool {
         if self.planted {
             return find_planted(self.bounds.only);
@@ -170,7 +171,7 @@ impl Exhaustive {
 
 fn find_planted(only: Option<Rule>) -> bool {
     if !cfg!(debug_assertions) {
-        eprintln!("this program was built without debug assertions: there is nothing to plant");
+        eprintln!("bugs cannot be injected: this program was built without debug assertions");
         return false;
     }
     let mut well = true;

@@ -1,4 +1,4 @@
-//! The proof that each rule can fail: mistakes planted on purpose, and the smallest bounds in which they are found.
+//! The proof that each rule can fail: injected bugs, and the smallest bounds in which they are found.
 
 use super::{Bounds, Report, Rule, Start, search};
 use ringkeeper_core::zab::{Defect, Defects};
@@ -11,7 +11,7 @@ pub struct Planted {
 }
 
 impl Planted {
-    /// Searches until the rule is violated. Needs debug assertions, without which nothing is planted.
+    /// Searches until the rule is violated. Needs debug assertions, without which nothing is injected.
     pub fn search(&self) -> Report {
         search(&Bounds { only: Some(self.rule), ..self.bounds.clone() }, Defects::planted(self.defect), |_| {})
     }

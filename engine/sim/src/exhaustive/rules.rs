@@ -27,21 +27,23 @@ pub enum Rule {
 impl Rule {
     pub fn text(self) -> &'static str {
         match self {
-            Rule::OneLeader => "an epoch of an ensemble has one leader",
+            Rule::OneLeader => "an ensemble has one leader per epoch",
             Rule::OneTransaction => "equal zxids are the same transaction after the same predecessor",
-            Rule::ShownStays => "what a server has shown is in the history of every later leader",
-            Rule::SoundVoters => "no server votes without what it had acknowledged",
-            Rule::PromiseKept => "a server that has promised an epoch serves no older one",
-            Rule::DurableFirst => "what a server says is true after a crash",
-            Rule::WholeHistory => "a disk of an epoch has all that its leader began with",
-            Rule::NotCutOff => "nothing committed is cut off",
-            Rule::Quorums => "what is decided was decided by a quorum",
-            Rule::FoundersData => "every leader has the founder's data",
+            Rule::ShownStays => "a transaction that was visible to clients is in the history of every later leader",
+            Rule::SoundVoters => "no server votes after losing data that it had acknowledged",
+            Rule::PromiseKept => "a server that has accepted an epoch takes part in no older one",
+            Rule::DurableFirst => "what a server reports is still true after a crash",
+            Rule::WholeHistory => {
+                "a disk that has joined an epoch has the whole initial history of that epoch's leader"
+            }
+            Rule::NotCutOff => "no committed transaction is truncated",
+            Rule::Quorums => "every decision was made by a quorum",
+            Rule::FoundersData => "every leader has the data of the server that bootstrapped the ensemble",
             Rule::Confirmation => "a quorum confirms only a leader that it had not deposed",
-            Rule::LeaderInTheEnd => "once faults stop there is a leader for good",
-            Rule::Answered => "a question to a leader that stays is answered",
-            Rule::UpToDate => "every server that stays linked to a leader gets up to date",
-            Rule::Assertion => "no assertion of agreement fails",
+            Rule::LeaderInTheEnd => "once faults stop, a stable leader is elected",
+            Rule::Answered => "a stable leader's request to confirm its leadership completes",
+            Rule::UpToDate => "every server that stays connected to a leader catches up",
+            Rule::Assertion => "no assertion in the consensus code fails",
         }
     }
 }
@@ -170,7 +172,7 @@ impl Voters {
 }
 
 impl Record {
-    /// Returns the record of a server that has stood alone and has `logged` transactions of this epoch.
+    /// Returns the record of a formerly standalone server and has `logged` transactions of this epoch.
     pub(super) fn founded(ensemble: u64, epoch: Epoch, logged: u8) -> Record {
         let proposed: Vec<(u64, Zxid)> = (1..=logged).map(|n| (ensemble, Zxid::new(epoch, n.into()))).collect();
         let numbered: Vec<(Zxid, u8)> = proposed.iter().zip(1..).map(|((_, zxid), number)| (*zxid, number)).collect();
@@ -192,7 +194,9 @@ impl Record {
             Event::Shown(chain) => self.show(chain, voters),
             Event::CutOff { transactions } => {
                 let lost = transactions & self.shown.members();
-                voters.forbid(lost != 0, Rule::NotCutOff, || format!("{}, shown before, cut off", list(lost)))
+                voters.forbid(lost != 0, Rule::NotCutOff, || {
+                    format!("{} was visible to clients, and is truncated", list(lost))
+                })
             }
             Event::VotesWithout { server, transactions } => {
                 let lacks = transactions & !self.superseded;
@@ -222,7 +226,7 @@ impl Record {
 
     fn take_over(&self, epoch: Epoch, log: Chain, voters: &Voters) -> Result<(), Violation> {
         let begun = self.begun.iter().find(|(begun, _)| *begun == epoch).map_or(Chain::default(), |(_, chain)| *chain);
-        let what = || format!("a disk is of epoch {}, which began with {begun:?}, and has {log:?}", epoch.0);
+        let what = || format!("a disk is in epoch {}, which began with {begun:?}, but has {log:?}", epoch.0);
         voters.forbid(!log.starts_with(begun), Rule::WholeHistory, what)
     }
 
@@ -230,7 +234,7 @@ impl Record {
         let (ensemble, epoch, id) = leader;
         let other = self.leaders.iter().find(|other| (other.0, other.1) == (ensemble, epoch));
         voters.forbid(other.is_some_and(|other| other.2 != id), Rule::OneLeader, || {
-            format!("epoch {} has two", epoch.0)
+            format!("epoch {} has two leaders", epoch.0)
         })?;
         if !self.leaders.contains(&leader) {
             self.leaders.push(leader);
@@ -239,7 +243,9 @@ impl Record {
         let lost = self.founded_with & !history.members();
         voters.forbid(lost != 0, Rule::FoundersData, || format!("server {} leads without {}", id.0, list(lost)))?;
         let lacks = !history.starts_with(self.shown);
-        let what = || format!("server {} leads epoch {} with {history:?}; shown was {:?}", id.0, epoch.0, self.shown);
+        let what = || {
+            format!("server {} leads epoch {} with {history:?}; visible to clients was {:?}", id.0, epoch.0, self.shown)
+        };
         voters.forbid(lacks, Rule::ShownStays, what)?;
         let promised = voters.majority(|at| voters.promised[at] >= epoch);
         voters.forbid(!promised, Rule::Quorums, || format!("server {} leads epoch {} without a quorum", id.0, epoch.0))
@@ -248,12 +254,14 @@ impl Record {
     fn show(&mut self, chain: Chain, voters: &Voters) -> Result<(), Violation> {
         let agrees = chain.starts_with(self.shown) || self.shown.starts_with(chain);
         voters.forbid(!agrees, Rule::OneTransaction, || {
-            format!("one server shows {chain:?}, another {:?}", self.shown)
+            format!("one server exposes {chain:?}, another {:?}", self.shown)
         })?;
         let new = chain.members() & !self.shown.members();
         if new != 0 {
             let quorum = voters.majority(|at| voters.kept[at] & new == new);
-            voters.forbid(!quorum, Rule::Quorums, || format!("{} shown, which no quorum has", list(new)))?;
+            voters.forbid(!quorum, Rule::Quorums, || {
+                format!("{} is visible to clients, but no quorum has it", list(new))
+            })?;
             self.shown = chain;
         }
         Ok(())

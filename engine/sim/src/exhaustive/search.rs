@@ -48,16 +48,16 @@ impl fmt::Display for Report {
         }
         let Report { states, steps, depth, took, servers: (servers, inputs), calmed, .. } = self;
         let end = match self.end {
-            End::Complete => "searched to its end",
-            End::Violated => "ended by the violation",
-            End::States => "ended by the bound on states",
-            End::Memory => "ended by the bound on memory",
+            End::Complete => "search complete",
+            End::Violated => "stopped at the violation",
+            End::States => "stopped at the state limit",
+            End::Memory => "stopped at the memory limit",
         };
         let seconds = took.as_secs_f64();
         write!(
             f,
-            "{states} states, {steps} steps, depth {depth}, {seconds:.1} s: {end}\n\
-             {servers} distinct servers took {inputs} inputs; {calmed} states were fine when faults stopped"
+            "{states} states, {steps} steps, depth {depth}, {seconds:.1} s: {end}\n{servers} distinct server states \
+             processed {inputs} inputs; {calmed} states recovered after faults stopped"
         )
     }
 }
@@ -232,7 +232,7 @@ impl Search<'_> {
         match action {
             Some(action) => steps.push(world.describe(&self.store, action)),
             None => {
-                steps.push("faults stop, and what was held up goes on".to_owned());
+                steps.push("faults stop, and delayed events resume".to_owned());
                 // It fails as it did before.
                 let mut told = Some(Vec::new());
                 let _ = calm::settle(&mut self.store, world, &mut told);

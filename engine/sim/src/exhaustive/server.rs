@@ -1,4 +1,4 @@
-//! One server of a small world: the agreement that ships, a disk, and the past that the rules depend on.
+//! One server of a small world: the consensus code that ships, a disk, and the past that the rules depend on.
 //!
 //! It settles after each input. Its disk completes requests in order, so a crash loses all that is not complete: had a
 //! part of that reached the disk, the same would follow from its completion just before the crash, with the answers
@@ -92,7 +92,7 @@ pub(super) struct Server {
     zab: Zab,
     now: Instant,
     disk: Disk,
-    /// The history that agreement has, durable or not.
+    /// The history that consensus has, durable or not.
     history: Vec<(Zxid, u8)>,
     /// Peers that its end of a link is open to.
     links: u8,
@@ -398,7 +398,8 @@ impl Server {
                 self.past.answered = question.min(self.past.asked);
                 if self.past.vain_question.is_some_and(|vain| vain <= question) {
                     let why = format!(
-                        "question {question} is confirmed, though a quorum had promised a newer epoch before it"
+                        "confirmation request {question} succeeded, although a quorum had accepted a newer epoch \
+                         before it"
                     );
                     effects.push(violation(Violation::new(Rule::Confirmation, why)));
                 }
@@ -453,11 +454,11 @@ impl Server {
             _ => {}
         }
         if !holds {
-            let why = format!("server {id} says {message:?}, which its disk would not know after a crash");
+            let why = format!("server {id} sends {message:?}, which is not durable on its disk");
             return Some(Violation::new(Rule::DurableFirst, why));
         }
         (epoch < promised).then(|| {
-            let why = format!("server {id} says {message:?} after it had promised epoch {}", promised.0);
+            let why = format!("server {id} sends {message:?} after it had accepted epoch {}", promised.0);
             Violation::new(Rule::PromiseKept, why)
         })
     }

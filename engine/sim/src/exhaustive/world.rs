@@ -109,7 +109,7 @@ impl World {
             ensemble,
             member: true,
             shared,
-            // A server that has stood alone knows of no list.
+            // A formerly standalone server knows of no list.
             lists: if shared { VoterLists::only(voters(&setup).collect::<VoterList>()) } else { VoterLists::default() },
             ..Epochs::default()
         };
@@ -400,31 +400,31 @@ impl World {
         match action {
             Action::Deliver { from, to } => {
                 let message = store.first(self.lines[at(from)][at(to)]).map(|(message, _)| store.message(message));
-                format!("{} hears from {}: {}", to.0, from.0, message.map(in_words).unwrap_or_default())
+                format!("{} receives from {}: {}", to.0, from.0, message.map(in_words).unwrap_or_default())
             }
             Action::SaveEpochs(id) => format!("{}: its epochs are durable", id.0),
             Action::WriteLog(id) => format!("{}: the next write to its log is durable", id.0),
             Action::Propose(id) => format!("{} proposes a transaction", id.0),
-            Action::Confirm(id) => format!("{} asks whether it still leads", id.0),
+            Action::Confirm(id) => format!("{} requests confirmation of its leadership", id.0),
             Action::Unlink { at, peer } => format!("{} loses its link to {}", at.0, peer.0),
             Action::Link(a, b) => format!("{} and {} are linked", a.0, b.0),
-            Action::TimePasses { at, heard: 0 } => format!("{}: timeouts pass, and it hears nobody", at.0),
+            Action::TimePasses { at, heard: 0 } => format!("{}: timeouts expire, with heartbeats from no server", at.0),
             Action::TimePasses { at, heard } => {
                 let heard: Vec<String> =
                     voters(&store.setup).filter(|id| heard & bit(*id) != 0).map(|id| id.0.to_string()).collect();
-                format!("{}: timeouts pass, and it hears only {}", at.0, heard.join(" and "))
+                format!("{}: timeouts expire, with heartbeats only from {}", at.0, heard.join(" and "))
             }
-            Action::Hold(source) => format!("{}: held up", source.in_words()),
-            Action::Release(source) => format!("{}: goes on", source.in_words()),
-            Action::Pause(id) => format!("{} stands still for longer than any timeout", id.0),
+            Action::Hold(source) => format!("{}: delayed", source.in_words()),
+            Action::Release(source) => format!("{}: resumes", source.in_words()),
+            Action::Pause(id) => format!("{} is paused for longer than any timeout", id.0),
             Action::Crash(id, loss) => {
                 let lost = match loss {
                     Loss::Nothing => String::new(),
                     Loss::Disk { .. } => " with an empty disk".to_owned(),
-                    Loss::EpochRecord { .. } => " and starts over: its epoch record is damaged".to_owned(),
-                    Loss::Log { kept } => format!(" with {kept} of its transactions: its log is damaged"),
+                    Loss::EpochRecord { .. } => " and discards its data: its epoch record is corrupt".to_owned(),
+                    Loss::Log { kept } => format!(" with {kept} of its transactions: its log is corrupt"),
                 };
-                format!("{} crashes and is back{lost}", id.0)
+                format!("{} crashes and restarts{lost}", id.0)
             }
         }
     }
@@ -435,7 +435,7 @@ impl Source {
         match self {
             Source::Epochs(id) => format!("the epoch record of {}", id.0),
             Source::Log(id) => format!("the log of {}", id.0),
-            Source::Line(from, to) => format!("what {} hears from {}", to.0, from.0),
+            Source::Line(from, to) => format!("messages to {} from {}", to.0, from.0),
         }
     }
 }

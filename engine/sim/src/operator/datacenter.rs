@@ -137,7 +137,7 @@ impl Datacenter {
             assert_eq!(foreign, None, "machine {at} has a write of another ensemble");
             // Nobody can tell a single server its address.
             if let Some(current) = process.replica().membership().filter(|_| machines.len() > 1) {
-                assert_eq!(*current.members, wanted.members(None), "machine {at} has other members than intended");
+                assert_eq!(*current.members, wanted.members(None), "machine {at} has different members than intended");
             }
         }
     }

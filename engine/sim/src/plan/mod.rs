@@ -13,11 +13,11 @@ use std::fmt;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Mode {
-    /// Nothing wrong happens while faults come and go; afterwards all servers agree
+    /// No guarantee is violated while faults come and go, and all servers converge afterwards
     Safety,
-    /// A quorum is left in peace while the other faults stay for good: it must come to work, and go on
+    /// A quorum is kept free of faults while the other faults become permanent: it must recover and stay available
     Liveness,
-    /// Clients change the members of the ensemble among the faults; at the end the last members are left alone
+    /// Clients change the membership while faults are injected; at the end, only the final members remain
     Membership,
 }
 
@@ -131,7 +131,7 @@ impl Plan {
         faults.append(&mut slow_iterations(&mut Rng::new(seed ^ 0xB0_5E), calm, &limits));
         let founding =
             (rare.percent(8) && members.is_none()).then(|| Founding::draw(&mut rare, limits.voters)).map(|founding| {
-                // An observer would keep the data of the ensemble that its last member founds anew, and stay outside.
+                // An observer would keep the data of the ensemble that its last member founds again, and stay outside.
                 Founding { absent: founding.absent.filter(|_| limits.observers == 0), ..founding }
             });
         let grows_from =
@@ -165,9 +165,24 @@ impl Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "seed {} ({:?}), {} clients, calm from {} ms", self.seed, self.mode, self.clients, self.calm / MS)?;
-        writeln!(f, "client loops: {}, restless clients: {}", self.client_loops, self.restless)?;
-        writeln!(f, "local sessions: {}, followers feed observers: {}", self.local_sessions, self.follows_followers)?;
+        writeln!(
+            f,
+            "seed {} ({:?}), {} clients, faults stop at {} ms",
+            self.seed,
+            self.mode,
+            self.clients,
+            self.calm / MS
+        )?;
+        writeln!(
+            f,
+            "client loops: {}, clients reauthenticate and switch servers: {}",
+            self.client_loops, self.restless
+        )?;
+        writeln!(
+            f,
+            "local sessions: {}, followers replicate to observers: {}",
+            self.local_sessions, self.follows_followers
+        )?;
         writeln!(f, "finalized: {}", self.finalizes)?;
         writeln!(f, "{:?}", self.limits)?;
         writeln!(f, "{:?}", self.budgets)?;
@@ -184,7 +199,7 @@ impl fmt::Display for Plan {
             writeln!(f, "  [{index}] at {:>6} ms: {:?}", planned.at / MS, planned.fault)?;
         }
         for permanent in &self.permanent {
-            writeln!(f, "  for good: {permanent:?}")?;
+            writeln!(f, "  permanent: {permanent:?}")?;
         }
         if let Some(after) = self.late_blackout {
             writeln!(f, "  {} ms later: blackout", after / MS)?;
@@ -214,7 +229,7 @@ pub struct Limits {
     pub silence: Time,
     /// Time for which clients are held without a leader.
     pub hold: Time,
-    /// Time without a leader after which a server serves clients that only read; `None`: never.
+    /// Time without a leader after which a server accepts read-only clients; `None`: never.
     pub read_only_after: Option<Time>,
     /// Session timeout that clients request.
     pub session_timeout: Time,
@@ -440,11 +455,11 @@ pub enum Forgets {
     Epochs,
 }
 
-/// An ensemble that is founded by a server that has stood alone and has data (`ensemble.bootstrap`).
+/// An ensemble that is founded by a formerly standalone server and has data (`ensemble.bootstrap`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Founding {
     pub founder: usize,
-    /// Time until which it stands alone.
+    /// Time until which it is standalone.
     pub alone: Time,
     /// A server that is not started before all faults have ended.
     pub absent: Option<usize>,
@@ -592,7 +607,7 @@ pub fn depose(at: Time, silence: Time, forgets: Forgets) -> Vec<Planned> {
         // When the others are about to miss it, the leader hears nothing more from them either.
         Planned { at: at + silence * 8 / 10, fault: Fault::Isolate(Who::Leader, silence * 4) },
     ];
-    // One of these comes between the election of the new leader and the end of the old one's patience, if any does.
+    // One of these comes between the election of the new leader and the end of the old one's timeout, if any does.
     let tries = (0..8).map(|n| at + silence * (21 + n) / 20);
     faults.extend(tries.map(|at| Planned { at, fault: Fault::MeetDeposed(forgets, silence * 4) }));
     faults

@@ -30,7 +30,7 @@ impl World {
     pub fn run_damaged(&mut self, servers: usize) -> Outcome {
         self.run_until(self.plan.calm);
         self.mend();
-        self.settle("before anything was damaged");
+        self.settle("before any file was corrupted");
         let count = self.servers.len();
         (0..count).for_each(|at| self.end(at, End::Process));
         let first = self.rng.below(count as u64) as usize;
@@ -50,7 +50,7 @@ impl World {
             self.check_refusal();
             return Outcome::Refuses;
         }
-        self.settle("after files had been damaged");
+        self.settle("after files were corrupted");
         self.finish();
         Outcome::Serves
     }
@@ -81,14 +81,17 @@ impl World {
     fn check_refusal(&self) {
         let named = |text: &str, what: &str| {
             let list = text.split(what).nth(1).and_then(|rest| rest.split(':').next());
-            list.map_or(0, |list| list.split(' ').count())
+            list.map_or(0, |list| list.split(',').count())
         };
         for server in &self.servers {
             let process = server.process.as_ref().expect("a server with peers starts on damaged files");
             let text = process.replica().io.replica.why_no_leader();
-            let named = named(&text, "given up damaged data: ") + named(&text, "log has lost its end: ");
-            assert!(2 * named >= self.plan.limits.voters, "no leader, although enough have lost nothing: {text}");
-            assert!(text.contains("restore"), "no way out is named: {text}");
+            let named = named(&text, "corrupt data was discarded on ") + named(&text, "transaction log is missing on ");
+            assert!(
+                2 * named >= self.plan.limits.voters,
+                "no leader, although enough servers have intact data: {text}"
+            );
+            assert!(text.contains("restore"), "the message names no fix: {text}");
         }
     }
 }

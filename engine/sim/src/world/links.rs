@@ -72,12 +72,12 @@ impl World {
                 SyncStart::Trunc(_) => "synchronised by TRUNC",
                 SyncStart::Snap(_) => "synchronised by SNAP",
             }),
-            Message::FedBy { .. } => self.seen.note("observer fed by a follower"),
+            Message::FedBy { .. } => self.seen.note("observer replicating from a follower"),
             Message::AckEpoch { epoch, .. } | Message::AckNewLeader { epoch } => {
                 let promised = server.promised;
-                assert!(*epoch >= promised, "server {from} follows {epoch:?} after it has promised {promised:?}");
+                assert!(*epoch >= promised, "server {from} follows {epoch:?} after it has accepted {promised:?}");
                 let Some(epochs) = Server::stored_epochs(&server.disk.copy()) else { return };
-                assert!(epochs.accepted >= *epoch, "server {from} promises {epoch:?}, but has stored {epochs:?}");
+                assert!(epochs.accepted >= *epoch, "server {from} accepts {epoch:?}, but has stored {epochs:?}");
                 if matches!(message, Message::AckNewLeader { .. }) {
                     let Ok(last) = Server::stored(&self.plan, &server.disk.copy()) else { return };
                     assert!(epochs.current >= *epoch, "server {from} has joined {epoch:?}, but has stored {epochs:?}");
@@ -115,7 +115,7 @@ impl World {
         let count = self.servers[..voters].iter().filter(|server| has_it(server)).count();
         // While the ensemble grows it may be the smaller one that decides.
         let needed = self.plan.grows_from.filter(|_| !self.grown).unwrap_or(voters);
-        assert!(count > needed / 2, "server {at} shows {zxid}, which is on the disks of {count} voters only");
+        assert!(count > needed / 2, "server {at} exposes {zxid}, which is on the disks of only {count} voters");
     }
 
     pub(super) fn arrive(&mut self, from: usize, to: usize) {
@@ -237,7 +237,7 @@ impl World {
         self.queue.at(self.now + DIAL, Event::Dial);
     }
 
-    /// Returns true if each of the two is in the other's configuration: servers turn strangers away.
+    /// Returns true if each of the two is in the other's configuration: servers reject unknown peers.
     pub(super) fn know_each_other(&self, a: usize, b: usize) -> bool {
         let lists = |at: usize, other: usize| {
             let server = &self.servers[at];
@@ -279,17 +279,17 @@ impl World {
 fn brief(message: &Message) -> String {
     match message {
         Message::Status(status) => brief_status(status),
-        Message::FollowerInfo { accepted } => format!("FollowerInfo: has promised epoch {}", accepted.0),
+        Message::FollowerInfo { accepted } => format!("FollowerInfo: accepted epoch {}", accepted.0),
         Message::LeaderInfo { epoch } => format!("LeaderInfo: epoch {}", epoch.0),
         Message::AckEpoch { epoch, fresh, current, last } => {
-            let before = if *fresh { "" } else { " (before)" };
+            let before = if *fresh { "" } else { " (already accepted)" };
             format!("AckEpoch: epoch {}{before}; history of epoch {}, through {last}", epoch.0, current.0)
         }
         Message::Sync { start: SyncStart::Diff, .. } => "Sync: DIFF".to_owned(),
         Message::Sync { start: SyncStart::Trunc(last), .. } => format!("Sync: TRUNC to {last}"),
         Message::Sync { start: SyncStart::Snap(head), .. } => format!("Sync: SNAP of {}", head.zxid),
         Message::SnapChunk { bytes, last, .. } => {
-            format!("SnapChunk: {} bytes{}", bytes.len(), if *last { ", the last ones" } else { "" })
+            format!("SnapChunk: {} bytes{}", bytes.len(), if *last { ", last chunk" } else { "" })
         }
         Message::SnapTaken { bytes, .. } => format!("SnapTaken: {bytes} bytes"),
         Message::NewLeader { epoch, through } => format!("NewLeader: epoch {} begins after {through}", epoch.0),
@@ -303,7 +303,7 @@ fn brief(message: &Message) -> String {
         }
         Message::Ack { through, .. } => format!("Ack: through {through}"),
         Message::Commit { through, with_yours, .. } if with_yours > through => {
-            format!("Commit: through {through}; through {with_yours} with your own disk")
+            format!("Commit: through {through}; through {with_yours} once durable on the receiver")
         }
         Message::Commit { through, .. } => format!("Commit: through {through}"),
         Message::Ping | Message::HeartbeatSent { .. } => "Ping".to_owned(),
@@ -328,7 +328,12 @@ fn brief_status(status: &Status) -> String {
         RoleStatus::Leading => "leads".to_owned(),
     };
     let VotingRights { member, lapsed, founder, .. } = status.rights;
-    let rights = [(!member, ", no member"), (lapsed, ", lapsed"), (founder, ", founder"), (status.full, ", disk full")];
+    let rights = [
+        (!member, ", not a member"),
+        (lapsed, ", recovering from data loss"),
+        (founder, ", bootstrap server"),
+        (status.full, ", disk full"),
+    ];
     let rights: String = rights.into_iter().filter_map(|(is_so, text)| is_so.then_some(text)).collect();
     // Servers with a leader do not tell each new transaction.
     let through = match status.role {

@@ -25,7 +25,7 @@ impl World {
         let all = &self.check.voters;
         assert!(
             decided,
-            "server {at} shows {zxid}, which no quorum has on disk, only {having}; voters by epoch: {all:?}"
+            "server {at} exposes {zxid}, which no quorum has on disk, only {having}; voters by epoch: {all:?}"
         );
     }
 
@@ -39,7 +39,7 @@ impl World {
             self.step();
             assert!(self.now < until, "the members are not changed to {successors:?}: {:?}", self.check.memberships);
         }
-        self.settle("with the new members alone");
+        self.settle("with only the new members");
     }
 
     /// Notes that a client was told of a change. If it was the last one, the servers that are no members any more are switched

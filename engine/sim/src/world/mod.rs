@@ -39,7 +39,7 @@ pub struct World {
     wires: Wires,
     clients: Vec<Option<Client>>,
     rng: Rng,
-    /// The founder stands alone, and the others were never started.
+    /// The founder is standalone, and the others were never started.
     alone: bool,
     /// No fault strikes any more.
     calm: bool,
@@ -195,7 +195,7 @@ impl World {
         self.plan.members.is_none() && (at >= self.plan.limits.voters || self.lists().all(bears_it))
     }
 
-    /// Number of voters in each list that may be in force.
+    /// Number of voters in each list that may be active.
     fn lists(&self) -> impl Iterator<Item = usize> {
         let all = self.plan.limits.voters;
         let old = self.plan.grows_from.filter(|_| !self.grown);
@@ -218,7 +218,7 @@ pub enum Event {
     /// Its disk does a part of its requests.
     Disk(usize, u32),
     Start(usize),
-    /// The founder has stood alone for long enough: it founds an ensemble with the others.
+    /// The founder has been standalone for long enough: it founds an ensemble with the others.
     Found,
     /// An orderly stop comes to its end.
     Stopped(usize, u32),

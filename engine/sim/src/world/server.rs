@@ -183,7 +183,7 @@ impl Server {
                 Ok(())
             })
         });
-        frames.and_then(|frames| frames).expect("the disk of a server that stands alone is well");
+        frames.and_then(|frames| frames).expect("the disk of a standalone server has no faults");
     }
 
     /// Starts the process. `alone`: its configuration lists no other server.

@@ -44,17 +44,19 @@ impl World {
             Fault::Pause(who, time) => self.on(who, |world, at| world.pause(at, time)),
             Fault::SlowIteration(who, time) => self.on(who, |world, at| world.slow_iteration(at, time)),
             Fault::Reset(a, b) => self.between(a, b, "link reset", |world, a, b| world.reset(a, b)),
-            Fault::CutOneWay(a, b, time) => self.between(a, b, "cut one way", |world, a, b| world.cut(a, b, time)),
-            Fault::Cut(a, b, time) => self.between(a, b, "cut", |world, a, b| {
+            Fault::CutOneWay(a, b, time) => {
+                self.between(a, b, "one-way partition", |world, a, b| world.cut(a, b, time))
+            }
+            Fault::Cut(a, b, time) => self.between(a, b, "partition", |world, a, b| {
                 world.cut(a, b, time);
                 world.cut(b, a, time);
             }),
             Fault::Isolate(who, time) => self.on(who, |world, at| {
-                world.seen.note("cut");
+                world.seen.note("partition");
                 world.cut_off(at, time, true, true);
             }),
             Fault::Mute(who, time) => self.on(who, |world, at| {
-                world.seen.note("cut one way");
+                world.seen.note("one-way partition");
                 world.cut_off(at, time, true, false);
             }),
             Fault::Clog(a, b, longer, time) => self.between(a, b, "clog", |world, a, b| {
@@ -70,7 +72,7 @@ impl World {
                 world.servers[at].slow = (factor, world.now + time);
             }),
             Fault::SlowSyncs(who, longer, time) => self.on(who, |world, at| {
-                world.seen.note("slow syncs");
+                world.seen.note("slow fsyncs");
                 world.servers[at].slow_syncs = (longer, world.now + time);
             }),
             Fault::HungDisk(who, time) => self.on(who, |world, at| {
@@ -80,7 +82,7 @@ impl World {
             Fault::FailWrite(who, skip) => self.fail(who, sim::Fault::Write, skip),
             Fault::FailSyncDir(who, skip) => self.fail(who, sim::Fault::SyncDir, skip),
             Fault::FailRead(who, skip) => self.on(who, |world, at| {
-                world.seen.note("read error at a start");
+                world.seen.note("read error at startup");
                 world.end(at, End::Process);
                 let server = &mut world.servers[at];
                 server.disk_faults = true;
@@ -158,7 +160,7 @@ impl World {
     }
 
     fn stop(&mut self, at: usize, down: Time) {
-        self.seen.note("orderly stop");
+        self.seen.note("graceful shutdown");
         let life = self.servers[at].life;
         let Some(process) = self.servers[at].process(life) else { return };
         process.stopping = true;
@@ -222,8 +224,8 @@ impl World {
             disk.flip(name, offset, bit);
             return;
         }
-        self.seen.note("rot");
-        self.trace.say(self.now, || format!("server {at}: {name} rots at {offset}"));
+        self.seen.note("bit rot");
+        self.trace.say(self.now, || format!("server {at}: bit rot in {name} at {offset}"));
         self.servers[at].sound = false;
     }
 }
@@ -277,7 +279,7 @@ impl World {
         if shows_it || !self.may_forget(at) || !self.servers[at].joined {
             return;
         }
-        self.seen.note("server that ran alone");
+        self.seen.note("server that ran standalone");
         self.end(at, End::Process);
         let server = &mut self.servers[at];
         (server.runs_alone, server.strayed, server.sound) = (true, true, false);
@@ -290,7 +292,10 @@ impl World {
             // No other fault can have kept it from that.
             if self.plan.faults.iter().all(|planned| matches!(planned.fault, Fault::RunAlone(..))) {
                 let role = self.servers[at].process.as_ref().map(|process| process.role);
-                assert!(matches!(role, Some(RoleChange::Leading { .. })), "server {at} runs alone, and serves nobody");
+                assert!(
+                    matches!(role, Some(RoleChange::Leading { .. })),
+                    "server {at} runs standalone, and serves no clients"
+                );
             }
             self.end(at, End::Process);
             self.servers[at].runs_alone = false;
@@ -307,7 +312,7 @@ impl World {
         self.queue.at(self.now + ADVICE, Event::Advice(at));
         let Some(process) = &self.servers[at].process else { return };
         let advice = process.replica().io.replica.why_no_leader();
-        if advice.contains("start this server with an empty directory") {
+        if advice.contains("start this server with an empty data directory") {
             self.end(at, End::Process);
             self.replace_disk(at);
             self.queue.at(self.now + MS, Event::Start(at));
@@ -366,7 +371,7 @@ impl World {
         if len > 0 {
             server.disk.flip(EPOCHS, (choice >> 8) % len, choice as u8 & 7);
             server.sound = false;
-            self.seen.note("epoch record damaged");
+            self.seen.note("epoch record corrupted");
         }
     }
 
@@ -374,7 +379,7 @@ impl World {
         let (Some(leader), Some(deposed)) = (self.leader(), self.whom(Who::Deposed)) else { return };
         let follows = |at: &usize| matches!(self.role(*at), RoleChange::Following { .. }) && self.may_forget(*at);
         let Some(at) = (0..self.plan.limits.voters).find(follows) else { return };
-        self.seen.note("a deposed leader met");
+        self.seen.note("deposed leader encountered");
         match forgets {
             Forgets::Epochs => {
                 self.rot_epochs(at, 0);
@@ -399,10 +404,10 @@ impl World {
     }
 }
 
-// The end of all faults: everything is mended, or left as it is to stay for good.
+// The end of all faults: everything is healed, or left as it is to stay for good.
 
 impl World {
-    /// Mends everything, and starts the servers that are down. Pauses run out by themselves.
+    /// Heals all faults, and starts the servers that are down. Pauses run out by themselves.
     pub(super) fn mend(&mut self) {
         self.calm = true;
         for at in 0..self.servers.len() {
@@ -424,7 +429,7 @@ impl World {
             }
             self.queue.at(now + self.rng.below(10 * MS), Event::Start(at));
         }
-        self.trace.say(self.now, || "everything is mended".to_owned());
+        self.trace.say(self.now, || "all faults are healed".to_owned());
     }
 
     pub(super) fn go_wrong_for_good(&mut self) {
@@ -432,7 +437,7 @@ impl World {
             self.queue.at(self.now + after, Event::LateBlackout);
         }
         for permanent in self.plan.permanent.clone() {
-            self.trace.say(self.now, || format!("for good: {permanent:?}"));
+            self.trace.say(self.now, || format!("permanent: {permanent:?}"));
             match permanent {
                 Permanent::Down(at) => self.end(at, End::Process),
                 Permanent::Paused(at) => self.servers[at].stop_until(Time::MAX),

@@ -165,12 +165,12 @@ impl World {
         if server.disk.has_crashed() {
             return self.crashed(at);
         }
-        if reason.contains("cannot cut the log back") {
-            self.seen.note("a cut was refused while a state was installed");
+        if reason.contains("cannot truncate the transaction log") {
+            self.seen.note("truncation rejected during a snapshot install");
             self.end(at, End::Process);
         } else {
-            assert!(server.disk_faults, "server {at} halts for no fault of its disk: {reason}");
-            self.seen.note("the log has failed");
+            assert!(server.disk_faults, "server {at} halts without a disk fault: {reason}");
+            self.seen.note("transaction log failed");
             // A failed sync has lost data that was not stable, as a power failure would have.
             self.end(at, End::Power(CrashStyle::None));
         }
@@ -185,7 +185,7 @@ impl World {
             self.leaders_ended = [self.leaders_ended[1], now];
         }
         self.trace.note(now, &[2, at as u64]);
-        self.trace.say(now, || format!("server {at} ends: {end:?}"));
+        self.trace.say(now, || format!("server {at} stops: {end:?}"));
         let life = server.life;
         server.disk.heal();
         server.disk_faults = false;
@@ -217,8 +217,8 @@ impl World {
                     self.seen.note("torn tail");
                 }
                 if recovered.epochs.lapsed {
-                    self.seen.note("damage was given up");
-                    assert!(!self.servers[at].sound, "server {at} gives up what nothing has happened to");
+                    self.seen.note("corrupt data discarded");
+                    assert!(!self.servers[at].sound, "server {at} discards data that was not corrupted");
                 }
                 self.trace.note(self.now, &[3, at as u64, recovered.summary.last.0]);
                 let last = recovered.summary.last;
@@ -227,7 +227,7 @@ impl World {
                 let (accepted, promised) = (recovered.epochs.accepted, server.promised);
                 // The record of a server that may have lost something may be lost, too: its promises count for nothing.
                 let kept = accepted >= promised || !server.sound && !recovered.epochs.member;
-                assert!(kept, "server {at} has forgotten that it promised {promised:?}");
+                assert!(kept, "server {at} has forgotten that it accepted {promised:?}");
                 server.promised = accepted;
                 self.queue.at(self.now + self.rng.below(TICK), Event::Tick(at, life));
                 self.wake(at);
@@ -257,14 +257,14 @@ impl World {
         let disk = self.servers[founder].disk.clone();
         self.learn_log(founder, &disk);
         self.alone = false;
-        self.seen.note("founded with data");
+        self.seen.note("bootstrapped with data");
         for at in 0..self.servers.len() {
             let when = self.now + self.rng.below(40) * MS;
             self.queue.at(when, Event::Start(at));
         }
     }
 
-    /// Learns the transactions of a server that stands alone from its log: it sends them to no other server.
+    /// Learns the transactions of a standalone server from its log: it sends them to no other server.
     fn learn_log(&mut self, at: usize, disk: &SimDisk) {
         if !self.servers[at].disk.has_crashed() {
             Server::read_log(&self.plan, disk, |frame| self.check.order.proposed_one(frame));
@@ -278,14 +278,14 @@ impl World {
             && is_full(source)
         {
             // File systems that never write in place need room to wipe the end of the log.
-            self.seen.note("no room for a start");
+            self.seen.note("no disk space at startup");
         } else if server.disk_faults {
             server.disk.heal();
             server.disk_faults = false;
             server.disk.power_loss(CrashStyle::None);
         } else {
-            assert!(!server.sound, "server {at} cannot start although nothing has happened to its disk: {error}");
-            self.seen.note("damage was met");
+            assert!(!server.sound, "server {at} cannot start although its disk had no fault: {error}");
+            self.seen.note("corruption detected");
             self.replace_disk(at);
         }
         self.queue.at(self.now + RESTART, Event::Start(at));
@@ -378,9 +378,9 @@ impl World {
     }
 }
 
-// A run: faults until it becomes calm, then agreement within a bound.
+// A run: faults until it becomes calm, then consensus within a bound.
 
-/// Once everything that can be mended is, a leader must be there, and every client must have had an answer to a write,
+/// Once everything that can be healed is, a leader must be there, and every client must have had an answer to a write,
 /// within this time. It is much longer than usual, so that chance alone does not exceed it.
 const SETTLES_WITHIN: Time = 30 * SECOND;
 /// The last answers, and the last transactions, get everywhere within this time.
@@ -402,9 +402,9 @@ impl World {
         if self.has_lost_a_voter_while_growing() {
             self.finish_growth();
         }
-        self.settle("after all faults had ended");
+        self.settle("after all faults had stopped");
         if self.finish_growth() {
-            self.settle("after all servers had the new list of voters");
+            self.settle("after all servers had the new voter set");
         }
         self.grown = true;
         if self.plan.members.is_some() {
@@ -413,17 +413,17 @@ impl World {
         if self.is_liveness() {
             self.went_wrong = true;
             self.go_wrong_for_good();
-            self.settle("although a quorum was well");
+            self.settle("although a quorum was healthy");
             // By now the leader has written: one whose disk hangs is found out within this time.
             let timing = self.plan.limits.timing();
             let found_out = timing.disk_stall.max(timing.silence_max).as_nanos() as Time + 10 * LOOK;
             self.run_until(self.now + found_out);
-            self.settle("although a quorum was well");
+            self.settle("although a quorum was healthy");
             let leader = self.stable_leader();
             let full = |at: usize| self.plan.permanent.contains(&Permanent::FullDisk(at));
             assert!(
                 !leader.is_some_and(|(at, _)| full(at)),
-                "a server leads whose disk is full, although others have room"
+                "the leader's disk is full, although other servers have free space"
             );
             self.run_until(self.now + found_out);
             // One whose syncs stay slow is near the limit of a disk that stands still, and may give way at any time.
@@ -434,7 +434,7 @@ impl World {
                     .any(|permanent| matches!(permanent, Permanent::SlowSyncs(who, _) if *who == at))
             };
             if !leader.is_some_and(|(at, _)| is_slow(at)) {
-                assert_eq!(self.stable_leader(), leader, "the leader changes although a quorum is well");
+                assert_eq!(self.stable_leader(), leader, "the leader changes although a quorum is healthy");
             }
         }
         self.finish();
@@ -446,7 +446,7 @@ impl World {
         }
     }
 
-    /// Time that far servers and slow disks add to an agreement.
+    /// Time that far servers and slow disks add to reaching consensus.
     fn delays(&self) -> Time {
         let limits = &self.plan.limits;
         ATTEMPTS * (MESSAGES * limits.longest_message() + SYNCS * limits.sync_delay)
@@ -465,9 +465,9 @@ impl World {
             if led && served {
                 break;
             }
-            assert!(self.now < until, "no agreement {when}:\n{}", self.describe());
+            assert!(self.now < until, "no consensus {when}:\n{}", self.describe());
         }
-        self.seen.add("milliseconds to agreement", (self.now - since) / MS);
+        self.seen.add("milliseconds to consensus", (self.now - since) / MS);
     }
 
     /// Returns the leader and its epoch, unless epochs are short: those change without an outage.
@@ -504,7 +504,7 @@ impl World {
             if idle && self.are_equal() {
                 break;
             }
-            assert!(self.now < until, "not everything comes to an end:\n{}", self.describe());
+            assert!(self.now < until, "some operations never complete:\n{}", self.describe());
         }
         let trees: Vec<_> = self.servers.iter().filter_map(|server| Some(server.process.as_ref()?.tree())).collect();
         self.check.end(trees.iter().map(|tree| &**tree));
