@@ -194,7 +194,7 @@ fn servers_of_ringkeeper_dev_are_started_again_by_it_and_stopped_with_it() {
     assert_eq!(ran.result()["rounds"].as_array().unwrap().len(), 2, "{ran:#?}");
     assert!(!ran.stderr.contains("keeps running"), "{}", ran.stderr);
     let text = fs::read_to_string(&said).unwrap();
-    assert_eq!(text.matches("starting it again").count(), 2, "each was killed, and none could not start: {text}");
+    assert_eq!(text.matches("restarting it").count(), 2, "each was killed, and none could not start: {text}");
     signal(&dev.0, libc::SIGINT);
     assert!(dev.0.wait().unwrap().success());
     for server in servers.split(',') {

@@ -96,10 +96,10 @@ fn a_moment_can_be_restored() {
     fs::create_dir_all(at("zookeeper/version-2")).unwrap();
     refused(&[&"restore", &at("backup"), &at("restored")], "is not empty");
     for (from, zxid, why) in [
-        (at("today.snap"), "1", "is one state"),
+        (at("today.snap"), "1", "is a single snapshot"),
         (at("backup"), "0x7000000000", "does not have that state"),
-        (data, "1", "holds no backup"),
-        (at("zookeeper"), "1", "make a data directory of it with `ringkeeper import`"),
+        (data, "1", "does not contain a backup"),
+        (at("zookeeper"), "1", "convert it with `ringkeeper import`"),
     ] {
         refused(&[&"restore", &from, &at("nowhere"), &"--to-zxid", &zxid], why);
     }
@@ -123,9 +123,9 @@ fn a_backup_whose_end_is_lost_says_so_and_is_completed_by_the_next_run() {
     let pieces = fs::read_dir(&backup).unwrap().map(|entry| entry.unwrap().path());
     fs::remove_file(pieces.filter(|path| path.to_str().unwrap().contains("frames.")).max().unwrap()).unwrap();
 
-    let why = format!("has been taken through {second}, and what follows {first}");
+    let why = format!("was backed up through {second}, but the transactions after {first}");
     let said = refused(&[&"restore", &backup, &at("newest")], &why);
-    assert!(!at("newest").exists() && said.contains(&format!("--to-zxid {first} restores what is left")), "{said}");
+    assert!(!at("newest").exists() && said.contains(&format!("restore what is left with --to-zxid {first}")), "{said}");
     let list = fact(&[&"restore", &backup, &"--list"]);
     assert!(list["through_zxid"] == first && list["missing_through_zxid"] == second, "{list}");
     fact(&[&"restore", &backup, &at("left"), &"--to-zxid", &first]);
@@ -151,7 +151,7 @@ fn what_is_not_known_to_be_committed_is_left_out() {
     ensemble.kill_all();
     fact(&[&"restore", &at("backup"), &at("restored")]);
     let said = ringkeeper(&[&"export", &data, &at("exported")]);
-    assert!(said.status == Some(0) && said.err.contains("were left out"), "{said:?}");
+    assert!(said.status == Some(0) && said.err.contains("were not exported"), "{said:?}");
     for state in ["restored", "exported"] {
         let nodes = dumped(&at(state));
         assert!(nodes.contains("/committed") && !nodes.contains("/pending"), "{state}: {nodes}");
@@ -208,7 +208,7 @@ fn commands_find_the_log_where_it_is_said_to_be() {
     let missed = "nor transaction log";
     refused(&[&"backup", &data, &at("backup")], missed);
     refused(&[&"export", &data, &at("exported")], missed);
-    assert!(refused(&[&"snapshot", &"summary", &data], missed).contains("give --log-dir"));
+    assert!(refused(&[&"snapshot", &"summary", &data], missed).contains("pass --log-dir"));
     assert!(!at("backup").exists() && !at("exported").exists());
 
     let taken = fact(&[&"backup", &data, &at("backup"), &"--log-dir", &log]);

@@ -33,7 +33,7 @@ impl Dev {
         lines.find(|line| line.contains(text)).unwrap_or_else(|| panic!("ended without saying {text:?}"))
     }
 
-    /// Waits until a server serves. Returns its process id and its address.
+    /// Waits until a server is serving. Returns its process id and its address.
     fn serving(&mut self, text: &str) -> (i32, SocketAddr) {
         let line = self.wait_for(text);
         let after = |mark: &str| line.split_once(mark).unwrap().1.split([')', ' ']).next().unwrap().to_owned();
@@ -74,14 +74,14 @@ fn has_a(addr: SocketAddr) -> bool {
 fn three_servers_are_one_ensemble() {
     let dir = scratch();
     let mut dev = Dev::start(dir.path(), &[]);
-    let servers: Vec<(i32, SocketAddr)> = (0..3).map(|_| dev.serving(" serves on ")).collect();
+    let servers: Vec<(i32, SocketAddr)> = (0..3).map(|_| dev.serving(" is serving on ")).collect();
     dev.wait_for("Connect to ");
     Client::connect(servers[0].1).create("/a", b"", 0).unwrap();
     assert!(has_a(servers[1].1));
 
     assert!(signal(servers[2].0, libc::SIGKILL));
-    dev.wait_for("was killed by signal 9; starting it again");
-    let (third, addr) = dev.serving(" serves again on ");
+    dev.wait_for("was killed by signal 9; restarting it");
+    let (third, addr) = dev.serving(" is serving again on ");
     assert!(addr == servers[2].1 && has_a(addr));
     dev.wait_for("the leader is server ");
 
@@ -106,8 +106,8 @@ fn a_given_directory_stays_and_a_server_that_died_too_if_so_asked() {
 fn a_server_that_cannot_start_is_said_with_its_reason() {
     let dir = scratch();
     let mut dev = Dev::start(dir.path(), &["--servers", "1", "--", "--set", "tickTime=soon"]);
-    dev.wait_for("ended with exit status 78");
-    dev.wait_for("tickTime=soon is not a whole number");
+    dev.wait_for("exited with status 78");
+    dev.wait_for("tickTime=soon is not an integer");
     assert_eq!(dev.child.wait().unwrap().code(), Some(1));
     assert_eq!(entries(dir.path()), 0);
 }
@@ -142,7 +142,7 @@ fn a_host_is_examined_and_left_as_it_was() {
     let writes: Vec<u64> = timed.iter().map(|timing| timing["writes"].as_u64().unwrap()).collect();
     assert!(writes.iter().all(|writes| *writes <= 12) && writes.iter().any(|writes| *writes > 0), "{timed:?}");
     assert_eq!(found(&report, "configuration"), ("ok", "valid"));
-    assert!(found(&report, "directory").1.contains("will be made"), "{report:#}");
+    assert!(found(&report, "directory").1.contains("will be created"), "{report:#}");
     assert!(report["recommendation"]["settings"].as_array().unwrap().iter().any(|one| one["key"] == "log.driver"));
     assert_eq!(entries(dir.path()), 0, "nothing is left");
 }
@@ -153,7 +153,7 @@ fn the_report_for_people_has_all_parts() {
     let said =
         run(&mut command(&[&"doctor", &"--data-dir", &dir.path(), &"--set", &"clientPort=0", &"--writes", &"6"]));
     for part in
-        ["\nkernel\n", "\nstorage\n", "until it is on the disk", "uring-dsync", "log.driver=", "as it should be\n"]
+        ["\nkernel\n", "\nstorage\n", "latency of one small durable write", "uring-dsync", "log.driver=", " ok\n"]
     {
         assert!(said.out.contains(part), "{part}: {}", said.out);
     }
@@ -169,7 +169,8 @@ fn what_is_wrong_is_an_error_with_its_reason() {
     for key in ["clientPort", "admin.serverPort"] {
         let (status, report) = examine(dir.path(), &["--writes", "0", "--set", &format!("{key}={port}")]);
         let mut findings = report["findings"].as_array().unwrap().iter();
-        let taken = findings.any(|one| one["check"] == "own ports" && one["found"].as_str().unwrap().contains("taken"));
+        let taken =
+            findings.any(|one| one["check"] == "own ports" && one["found"].as_str().unwrap().contains("in use"));
         assert!(status == Some(4) && taken, "{report:#}");
     }
     // Memory is no disk. A machine without /dev/shm has other troubles.
@@ -200,7 +201,7 @@ fn sigquit_has_the_state_of_all_threads_logged() {
     let server = Server::start(Target::Ringkeeper, &[]);
     let mut client = Client::connect(server.addr());
     server.signal(libc::SIGQUIT);
-    server.wait_for("the state of this server");
+    server.wait_for("SIGQUIT: server state");
     assert!(server.has_said(&["SIGQUIT: thread", "replica"]));
     client.create("/goes-on", b"", 0).unwrap();
 }

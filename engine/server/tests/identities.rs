@@ -55,5 +55,5 @@ fn a_client_may_say_which_ensemble_it_wants() {
     });
     let server = Server::start(Target::Ringkeeper, &[("ensembleAuthName", "orders")]);
     assert!(Client::connect(server.addr()).auth("ensemble", b"billing").is_err());
-    server.wait_for("a client has failed to log in by ensemble: it wants the ensemble \"billing\"");
+    server.wait_for("client authentication failed (ensemble): the client asked for another ensemble: \"billing\"");
 }

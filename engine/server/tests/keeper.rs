@@ -1,4 +1,5 @@
-//! ClickHouse Keeper's dialect on real servers: beside ZooKeeper, which is asked for the same in several steps, and for operators.
+//! ClickHouse Keeper's dialect on real servers: compared with ZooKeeper, which does the same in several steps, and
+//! the commands for operators.
 
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, Plan};

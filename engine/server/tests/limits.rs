@@ -36,7 +36,7 @@ fn short_memory_refuses_what_grows_and_lets_go_on_what_does_not() {
         client.create("/a", b"12345", 0).unwrap();
         client.create("/b", b"", 0).unwrap();
 
-        change(&mut server, &[("memory.limit.bytes", "1000")], "memory is short");
+        change(&mut server, &[("memory.limit.bytes", "1000")], "memory pressure: rejecting");
         // Clients on this machine have a few sessions in reserve.
         let mut operators = Vec::new();
         wait_until("refused", || {
@@ -45,7 +45,7 @@ fn short_memory_refuses_what_grows_and_lets_go_on_what_does_not() {
             operators.len() == before
         });
         operators[0].get("/a", false).unwrap();
-        assert!(server.word("srvr").contains("\nWarning: memory is short"), "{}", server.word("srvr"));
+        assert!(server.word("srvr").contains("\nWarning: memory pressure"), "{}", server.word("srvr"));
         wait_until("creates refused", || client.create("/probe-", b"", 2) == Err(THROTTLED));
         assert_eq!(client.set("/a", b"123456", -1), Err(THROTTLED), "longer data");
         client.set("/a", b"1234", -1).unwrap();
@@ -57,7 +57,7 @@ fn short_memory_refuses_what_grows_and_lets_go_on_what_does_not() {
             assert!(server.metric(name) >= least, "{name}");
         }
 
-        change(&mut server, &[("memory.limit.bytes", "1000000000")], "memory is no longer short");
+        change(&mut server, &[("memory.limit.bytes", "1000000000")], "memory usage is back to normal");
         wait_until("sessions again", || gets_session(&server));
         wait_until("creates again", || client.create("/c", b"", 0).is_ok());
         assert_eq!(server.metric("memory_short"), 0);
@@ -87,7 +87,7 @@ fn sessions_are_counted_and_may_not_come_too_fast() {
     let _clients = [(); 2].map(|()| Client::connect(server.addr()));
     assert!(!gets_session(&server));
     assert_eq!(server.metric("connections_rejected_by_rate"), 1);
-    let said = "connection_throttle_tokens is 0 now, instead of 2";
+    let said = "connection_throttle_tokens changed from 2 to 0";
     change(&mut server, &[("connection_throttle_tokens", "0")], said);
     wait_until("no limit", || gets_session(&server));
 }
@@ -121,10 +121,10 @@ fn whoever_is_turned_away_is_told_of_with_the_cause() {
     let server = start(&[("jute.maxbuffer", "8192")]);
     let ahead = ConnectRequest { last_zxid_seen: i64::MAX, ..ConnectRequest::default() }.framed();
     for (bytes, cause) in [
-        (&b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n"[..], "it speaks HTTP, and this port is for ZooKeeper's clients"),
-        (&[22, 3, 1, 2, 0, 1, 0, 1, 252], "clients with TLS belong on secureClientPort"),
+        (&b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n"[..], "the client sent HTTP to the ZooKeeper client port"),
+        (&[22, 3, 1, 2, 0, 1, 0, 1, 252], "connect TLS clients to secureClientPort"),
         (b"PROXY TCP4 127.0.0.1 127.0.0.1 1 2\r\n", "PROXY protocol"),
-        (b"hello\n", "\"hell\", which is no four-letter word"),
+        (b"hello\n", "\"hell\", which is not a four-letter command"),
         (&8193_i32.to_be_bytes(), "a request of 8193 bytes is longer than jute.maxbuffer=8192"),
         (&ahead, "have seen newer data than this server has"),
     ] {
@@ -143,22 +143,22 @@ fn connections_have_limits_that_change_on_sighup() {
     assert!(!gets_session(&server));
     server.wait_for("too many connections from this address (maxClientCnxns)");
 
-    change(&mut server, &[("maxClientCnxns", "many")], "the configuration is refused; the one in force stays");
+    change(&mut server, &[("maxClientCnxns", "many")], "reload failed; keeping the current configuration");
     assert!(!gets_session(&server));
 
     let settings = [("maxClientCnxns", "5"), ("tickTime", "1000"), ("logging.level", "debug"), ("watches.max", "4")];
     let said = change(&mut server, &settings, "tickTime=1000 needs a restart");
     assert!(said.contains("until then it is 2000"), "{said}");
-    for more in ["minSessionTimeout=2000 needs a restart", "logging.level is debug now"] {
+    for more in ["minSessionTimeout=2000 needs a restart", "logging.level changed from info to debug"] {
         wait_until(more, || server.has_said(&[more]));
     }
     wait_until("another limit", || gets_session(&server));
-    // The limit may have come in force after a further attempt.
+    // The limit may have taken effect after a further attempt.
     assert!(server.metric("connection_rejected") >= 2);
     (0..200).for_each(|_| drop(clients[0].create("/n-", b"", 2).unwrap()));
-    wait_until("a message for developers", || server.has_said(&["DEBUG", "snapshot begun"]));
+    wait_until("a message for developers", || server.has_said(&["DEBUG", "snapshot started"]));
     let conf = server.told("conf");
-    assert!(conf.contains("maxClientCnxns=5\n") && conf.contains("tickTime=2000\n"), "what is in force: {conf}");
+    assert!(conf.contains("maxClientCnxns=5\n") && conf.contains("tickTime=2000\n"), "the effective settings: {conf}");
     // The executors share the new limit.
     assert_eq!(["/1", "/2"].map(|path| clients[0].exists(path, true)), [Err(NO_NODE); 2]);
     wait_until("the half of four is used up", || clients[0].exists("/3", true) == Err(THROTTLED));
@@ -184,7 +184,7 @@ fn words_are_answered_as_the_whitelist_says() {
     let clients = [(); 8].map(|()| Client::connect(server.addr()));
     let cons = server.told("cons");
     assert_eq!(cons.matches("sid=0x").count(), clients.len(), "those of all executors: {cons}");
-    let said = "4lw.commands.whitelist is srvr,ruok now";
+    let said = "4lw.commands.whitelist changed from * to srvr,ruok";
     change(&mut server, &[("4lw.commands.whitelist", "srvr,ruok")], said);
     wait_until("cons refused", || server.told("cons") == "cons is not executed because it is not in the whitelist.\n");
     assert!(server.told("ruok") == "imok" && server.told("srvr").contains("Mode: standalone"));

@@ -65,7 +65,7 @@ fn a_copy_without_a_snapshot_is_imported_and_says_whom_it_locks_out() {
     fs::copy(zookeeper.data_dir().join("version-2/log.1"), &log).unwrap();
     fs::write(at("copy/acceptedEpoch"), "").unwrap();
     let said = ringkeeper(&[&"import", &at("copy"), &at("to"), &"--json"]);
-    for warning in ["without a snapshot", "acceptedEpoch was left out", "2 nodes give permissions to users of SASL"] {
+    for warning in ["without a snapshot", "acceptedEpoch was ignored", "2 znodes grant permissions to SASL users"] {
         assert!(said.err.contains(warning), "{warning}: {said:?}");
     }
     let facts: Value = serde_json::from_str(&said.out).unwrap();
@@ -166,24 +166,24 @@ fn directories_that_are_no_source_or_no_place_are_refused() {
     file("newer/version-2/snapshot.5", b"ZKSN\0\0\0\x03........");
     file("nonsense/version-2/snapshot.5", b"hello");
     for (command, from, why) in [
-        ("import", "empty", "holds no folder version-2"),
-        ("import", "", "holds no folder version-2: give "),
+        ("import", "empty", "has no version-2 subdirectory"),
+        ("import", "", "has no version-2 subdirectory: pass "),
         ("import", "zk", "neither snapshots"),
         ("import", "newer", "snapshot.5 has format version 3"),
-        ("import", "nonsense", "snapshot.5 is no snapshot"),
+        ("import", "nonsense", "snapshot.5 is not a ZooKeeper snapshot"),
         ("import", "both/version-2/log.1", "is a file"),
         ("import", "nowhere", "does not exist"),
-        ("export", "empty", "no state of a Ringkeeper server"),
+        ("export", "empty", "contains no Ringkeeper data"),
         ("export", "zk", "`ringkeeper import` reads it"),
     ] {
         refused(&[&command, &at(from), &at("to")], why);
     }
-    let said = refused(&[&"import", &at("zk"), &at("nonsense")], "nothing is ever overwritten");
+    let said = refused(&[&"import", &at("zk"), &at("nonsense")], "existing files are never overwritten");
     assert!(said.contains("version-2"), "{said}");
     // Files in the wrong place are named.
     for (data, log, why) in [
-        ("log", "data", "give them the other way round"),
-        ("both", "log", "there are logs (log.*) in"),
+        ("log", "data", "swap the two directories"),
+        ("both", "log", "there are transaction logs (log.*) in"),
         ("data", "both", "there are snapshots (snapshot.*) in"),
         ("both", "log/../both", ""),
     ] {

@@ -175,7 +175,7 @@ fn clients_that_ask_for_anything_end_no_server() {
             }
         });
         assert!(ensemble.iter().all(|server| server.is_running()), "a server has ended");
-        let confused = |output: String| output.contains("did not fit") || output.contains("panicked");
+        let confused = |output: String| output.contains("a response did not match") || output.contains("panicked");
         assert!(!ensemble.iter().any(|server| confused(server.output())), "a server was confused");
         check(&ensemble, [writers]);
     }

@@ -54,14 +54,15 @@ fn clients_log_in_by_kerberos() {
     server.configure(&[("java.security.auth.login.config", other.to_str().unwrap())]);
     server.restart();
     assert!(!said(&server).out.contains("sasl: app"));
-    server.wait_for("a client has failed to log in by SASL");
+    server.wait_for("client authentication failed (SASL)");
 
-    // Without its key the server serves, and logs that clients cannot log in. If clients have to log in, it does not start.
+    // Without its key the server starts, and logs that clients cannot authenticate. If clients must authenticate, it
+    // does not start.
     server.stop();
     let missing = realm.section_with("Server", "zookeeper/localhost", "app/here");
     server.configure(&[("java.security.auth.login.config", missing.to_str().unwrap())]);
     server.restart();
-    server.wait_for("clients cannot log in by Kerberos: no key of zookeeper/localhost");
+    server.wait_for("Kerberos authentication is unavailable for clients: no key for zookeeper/localhost");
     server.stop();
     server.configure(&[("sessionRequireClientSASLAuth", "true")]);
     server.launch();
@@ -274,7 +275,7 @@ fn everybody_may_have_to_log_in() {
     });
 }
 
-/// Before logins are required, a dry run names the clients that would be refused.
+/// Before logins are required, a dry run names the clients that would be rejected.
 #[test]
 fn who_would_be_refused_is_told_of_before() {
     let settings = [("sessionRequireClientSASLAuth", "true"), ("enforce.auth.dryRun", "true")];
@@ -283,9 +284,9 @@ fn who_would_be_refused_is_told_of_before() {
     let mut nobody = guarded.client();
     nobody.get("/a", false).unwrap();
     nobody.get("/a", false).unwrap();
-    let line = guarded.server.wait_for("has not proved who it is by sasl, and would be refused");
+    let line = guarded.server.wait_for("has not authenticated with sasl, and would be rejected");
     assert!(line.contains(&format!("session 0x{:x}", nobody.session)), "{line}");
-    assert_eq!(guarded.server.output().matches("would be refused").count(), 1, "once a connection, and no one else");
+    assert_eq!(guarded.server.output().matches("would be rejected").count(), 1, "once a connection, and no one else");
 }
 
 #[test]
@@ -295,7 +296,7 @@ fn passwords_change_while_the_server_runs() {
     let jaas = guarded.files.path().join("jaas.conf");
     fs::write(&jaas, USERS.replace("secret", "other")).unwrap();
     guarded.server.signal(libc::SIGHUP);
-    guarded.server.wait_for("clients log in as the file has it now");
+    guarded.server.wait_for("reloaded the SASL credentials for clients");
     // The executors load the new users one by one.
     wait_until("the old password is refused", || {
         log_in(&mut guarded.client(), "app", "secret") == Err(Fault::Code(-115))
@@ -305,7 +306,7 @@ fn passwords_change_while_the_server_runs() {
     // A syntax error in the file locks no user out.
     fs::write(&jaas, "Server {").unwrap();
     guarded.server.signal(libc::SIGHUP);
-    guarded.server.wait_for("clients log in as before");
+    guarded.server.wait_for("client SASL credentials; keeping the previous ones");
     guarded.logged_in("app", "other");
 }
 

@@ -123,8 +123,8 @@ fn whoever_is_not_let_in_is_told_of_in_the_log() {
     // Without TLS.
     let mut plain = TcpStream::connect(secure.addr).unwrap();
     plain.write_all(&[&b"ruok"[..], &[0; 40]].concat()).unwrap();
-    let line = secure.server.wait_for("TLS connection refused");
-    assert!(line.contains("clients without TLS belong on clientPort"), "{line}");
+    let line = secure.server.wait_for("TLS connection rejected");
+    assert!(line.contains("plaintext clients must connect to clientPort"), "{line}");
     // Without a certificate, with one of another authority, and without trust in the server.
     assert!(secure.admits(ours, None).is_err());
     assert!(secure.admits(ours, Some(&stranger.issue("app"))).is_err());
@@ -175,7 +175,7 @@ fn certificates_are_renewed_and_connections_live_on() {
     secure.material.write("server.pem", "nonsense");
     secure.server.signal(libc::SIGHUP);
     secure.server.wait_for("is neither PEM nor PKCS12");
-    secure.server.wait_for("the one in force stays");
+    secure.server.wait_for("reload failed; keeping the current configuration");
     assert_eq!(served(&secure), before, "what cannot be used is not put into force");
 
     let renewed = secure.material.authority.issue("server");
@@ -190,7 +190,7 @@ fn certificates_are_renewed_and_connections_live_on() {
     let next = Authority::new("next");
     secure.material.write("ca.pem", &next.pem());
     secure.server.signal(libc::SIGHUP);
-    secure.server.wait_for("clients by CN=next");
+    secure.server.wait_for("trusted CAs for clients: CN=next");
     let ours = &secure.material.authority;
     assert!(secure.admits(ours, Some(&ours.issue("app"))).is_err());
     secure.admits(ours, Some(&next.issue("app"))).unwrap();
@@ -231,12 +231,12 @@ fn certificates_that_were_taken_back_let_nobody_in() {
     // The server fetches the list when a client first needs it; that client has to connect again.
     let admits = |secure: &Secure, who: &Identity| secure.admits(&secure.material.authority, Some(who)).is_ok();
     secure.server.reconfigure(&[("ssl.crl", "true")]);
-    secure.server.wait_for("ssl.crl is true now");
+    secure.server.wait_for("ssl.crl changed from false to true");
     wait_until("the list is there", || admits(&secure, &good));
     assert!(!admits(&secure, &bad));
     // There is no list of the other authority, and no address to get one from.
     assert!(!admits(&secure, &secure.material.authority.issue("app")));
-    assert!(secure.server.has_said(&["nobody has said yet whether it still counts"]));
+    assert!(secure.server.has_said(&["the revocation status of its certificate is not known yet"]));
 
     // A newer list, in a file.
     let lists = [authority.revoked(&[2, 3]).1, secure.material.authority.revoked(&[]).1].concat();
@@ -286,7 +286,7 @@ fn responders_are_asked_whether_a_certificate_still_counts() {
     // Until the responder has answered, the revoked certificate is refused, too, for another reason.
     wait_until("it is known to be revoked", || {
         assert!(!is_let_in("bad.pem"));
-        secure.server.has_said(&["its authority has taken it back"])
+        secure.server.has_said(&["its certificate was revoked by the CA"])
     });
     responder.kill().unwrap();
     responder.wait().unwrap();

@@ -1,4 +1,4 @@
-//! Tests servers where io_uring is refused, as in an ordinary container: a thread writes the log, alone and in an
+//! Tests servers where io_uring is refused, as in an ordinary container: falling back to a thread for transaction log writes, alone and in an
 //! ensemble, and clients notice nothing.
 
 use crate::sandbox::{URING, answer, lock_little_memory, refuse};
@@ -9,7 +9,7 @@ use crate::support::program::{Words, ringkeeper};
 use crate::support::server::{Server, Target, scratch};
 
 fn has_log_thread(server: &Server) -> bool {
-    server.output().matches("a thread writes the log").count() == 1
+    server.output().matches("falling back to a thread for transaction log writes").count() == 1
 }
 
 #[test]
@@ -18,7 +18,7 @@ fn the_death_of_a_leader_costs_no_acknowledged_write() {
     let mut ensemble = Ensemble::start();
     let leader = ensemble.leader();
     let output = ensemble[leader].output();
-    assert!(has_log_thread(&ensemble[leader]) && output.contains("the kernel refuses io_uring"), "{output}");
+    assert!(has_log_thread(&ensemble[leader]) && output.contains("the kernel denies access to io_uring"), "{output}");
     let writers = Load::start(&ensemble.addrs_without(leader), 4, "");
     writers.progress(300);
     ensemble[leader].kill();
@@ -68,7 +68,10 @@ fn the_host_is_examined_all_the_same() {
     let report: serde_json::Value = serde_json::from_str(&ringkeeper(words).out).unwrap();
     let finding = report["findings"].as_array().unwrap().iter().find(|finding| finding["check"] == "io_uring").unwrap();
     assert_eq!(finding["severity"], "note", "{finding:#}");
-    assert!(finding["why"].as_str().unwrap().contains("a thread writes the log"), "{finding:#}");
+    assert!(
+        finding["why"].as_str().unwrap().contains("falling back to a thread for transaction log writes"),
+        "{finding:#}"
+    );
     let timed = report["facts"]["log"].as_array().unwrap().iter().find(|timing| timing["driver"] == "thread").unwrap();
     assert!(timed["writes"].as_u64().unwrap() > 0, "{timed:#}");
 }

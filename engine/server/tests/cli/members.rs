@@ -50,7 +50,10 @@ fn members_are_listed_added_replaced_and_removed() {
     assert_eq!(list()["version"], first["version"]);
     ensemble[3].restart();
     let anonymous = ringkeeper(&[&"members", &"-s", &one, &"add", &lines[0]]);
-    assert!(anonymous.status == Some(1) && anonymous.err.contains("WRITE on /zookeeper/config"), "{anonymous:?}");
+    assert!(
+        anonymous.status == Some(1) && anonymous.err.contains("WRITE permission on /zookeeper/config"),
+        "{anonymous:?}"
+    );
     let grown = fact(&[&"members", &"-s", &one, &"add", &lines[0]]);
     assert_eq!((ids(&grown), &grown["undo"]), (vec![1, 2, 3, 4], &json!([["remove", "4"]])));
 
@@ -84,7 +87,7 @@ fn an_observer_is_promoted_in_two_steps_where_its_vote_is_needed() {
     });
     assert_eq!(role(&fact(&[&"members", &"-s", &one, &"promote", &"2"])), json!("participant"));
     assert_eq!(role(&fact(&[&"members", &"-s", &one, &"demote", &"2"])), json!("observer"));
-    refused(&[&"members", &"-s", &one, &"remove", &"1"], "no voter would be left");
+    refused(&[&"members", &"-s", &one, &"remove", &"1"], "the change would leave no voters");
 }
 
 #[test]
@@ -97,9 +100,12 @@ fn a_server_that_cannot_lead_is_refused_with_the_reason() {
     let servers = ensemble[next].addr().to_string();
     let id = |at: usize| (at + 1).to_string();
     refused(&[&"members", &"-s", &servers, &"lead", &"4"], "server 4 is an observer");
-    refused(&[&"members", &"-s", &servers, &"lead", &"9"], "server 9 is no member; the members are 1 2 3 4");
+    refused(&[&"members", &"-s", &servers, &"lead", &"9"], "server 9 is not a member; the members are 1 2 3 4");
     let anonymous = ringkeeper(&[&"members", &"-s", &servers, &"lead", &id(next)]);
-    assert!(anonymous.status == Some(1) && anonymous.err.contains("WRITE on /zookeeper/config"), "{anonymous:?}");
+    assert!(
+        anonymous.status == Some(1) && anonymous.err.contains("WRITE permission on /zookeeper/config"),
+        "{anonymous:?}"
+    );
     ensemble[other].stop();
     refused(&[&"members", &"-s", &servers, &"lead", &id(other)], "does not follow the leader");
     assert_eq!(ensemble.leader(), leader);
@@ -120,7 +126,7 @@ fn leaders_that_serve_no_clients_hand_over_as_well() {
     let mut ensemble = Ensemble::prepare(&Plan { client_ports: true, settings: &settings, ..Plan::default() });
     ensemble.iter_mut().for_each(Server::launch);
     let leader = || {
-        wait_for("two servers serve", || {
+        wait_for("two servers are serving", || {
             let away: Vec<usize> = (0..3).filter(|at| ensemble[*at].mode().is_none()).collect();
             <[usize; 1]>::try_from(away).ok()
         })[0]
@@ -168,7 +174,10 @@ fn clients_are_spread_without_a_lost_session() {
             connections(&fact(&[&"members", &"-s", &servers]), 0) >= 30 || clients.is_finished()
         });
         let anonymous = ringkeeper(&[&"members", &"-s", &servers, &"balance"]);
-        assert!(anonymous.status == Some(1) && anonymous.err.contains("WRITE on /zookeeper/config"), "{anonymous:?}");
+        assert!(
+            anonymous.status == Some(1) && anonymous.err.contains("WRITE permission on /zookeeper/config"),
+            "{anonymous:?}"
+        );
         let done = fact(&[&"members", &"-s", &servers, &"balance"]);
         assert!((0..3).all(|at| (5..=16).contains(&connections(&done, at))), "{done}");
         drop(stop_clients);

@@ -66,12 +66,12 @@ fn what_zookeeper_has_no_request_for(target: Target, server: SocketAddr) {
         let said = cli(server, &[&["deleteall", "/x"], words].concat());
         assert!(said.status == Some(status) && said.err.contains(why), "{words:?}: {}", said.err);
     };
-    fails(&["-n", "few"], 2, "-n takes a number of nodes");
-    fails(&["-n", "4", "-b", "2"], 2, "-b and -n cannot stand together");
+    fails(&["-n", "few"], 2, "-n takes a number of znodes");
+    fails(&["-n", "4", "-b", "2"], 2, "-b cannot be combined with -n");
     if target == Target::ZooKeeper {
         return fails(&["-n", "4"], 1, "without -n, `deleteall /x` deletes in batches");
     }
-    fails(&["-n", "3"], 6, "Too many nodes to delete at once: /x\n");
+    fails(&["-n", "3"], 6, "Too many znodes to delete in one request: /x\n");
     prints(server, &["deleteall", "/x", "-n", "4"], "");
     fails(&["-n", "4"], 4, "Node does not exist: /x\n");
 }
@@ -99,8 +99,8 @@ fn one_command_at_a_time(server: SocketAddr) {
     fails(&["create", "/a/b/c"], 4, "Node does not exist: /a/b/c\n", "`create /a/b` first");
     fails(&["get", "app"], 2, "Path must start with / character\n", "");
     // A command with extra words is refused, and changes nothing.
-    fails(&["set", "/app", "hello", "world"], 2, "there is one word too many: world; data with blanks", "");
-    fails(&["set", "/app", "new", "7"], 2, "there is one word too many: 7; ", "");
+    fails(&["set", "/app", "hello", "world"], 2, "unexpected argument: world; quote data that contains spaces", "");
+    fails(&["set", "/app", "new", "7"], 2, "unexpected argument: 7; ", "");
     ok(&["get", "/app"], "-1\n");
     ok(&["deleteall", "/app"], "");
     fails(&["stat", "/app"], 4, "Node does not exist: /app\n", "");
@@ -112,7 +112,7 @@ fn nodes_that_keep_their_access_list_are_counted(server: SocketAddr) {
     }
     let said = cli(server, &["setAcl", "-R", "/t", "world:anyone:cdrwa"]);
     assert_eq!(said.status, Some(8), "{}", said.err);
-    assert!(said.err.contains("Insufficient permission : /t/a (2 nodes keep their ACL)"), "{}", said.err);
+    assert!(said.err.contains("Insufficient permission : /t/a (ACL unchanged on 2 znodes)"), "{}", said.err);
     assert_eq!(cli(server, &["setAcl", "-R", "/t/b", "world:anyone:r"]).status, Some(0));
     prints(server, &["getAcl", "/t/b"], "'world,'anyone\n: r\n");
 }

@@ -173,7 +173,7 @@ fn check_history(server: SocketAddr, state: &Path) {
     shell.wait_for("[application, zookeeper]");
     shell.press("quit\r");
     assert_eq!(shell.end(), Some(0));
-    assert!(cli(server, &["help"]).out.contains("`help COMMAND` explains one"));
+    assert!(cli(server, &["help"]).out.contains("`help COMMAND` shows details"));
 }
 
 // `ringkeeper top`: an ensemble as text, as JSON, and on a terminal.
@@ -211,7 +211,7 @@ fn an_ensemble_is_seen() {
     // the hottest paths only if `4lw.commands.whitelist` allows it.
     for words in ["*", "srvr,mntr"] {
         ensemble.iter_mut().for_each(|server| server.reconfigure(&[("4lw.commands.whitelist", words)]));
-        let (hot, hint) = ("HOTTEST PATH", "hottest paths: not told; add hotp to 4lw.commands.whitelist");
+        let (hot, hint) = ("HOTTEST PATH", "hottest paths: unavailable; add hotp to 4lw.commands.whitelist");
         let view = view(&one, |view| {
             (0..100).for_each(|_| drop(client.get("/hot", false).unwrap()));
             let all = view["servers"].as_array().unwrap();
@@ -231,7 +231,7 @@ fn an_ensemble_is_seen() {
 
     ensemble[0].kill();
     // The other two may have to elect a leader first.
-    let serve = "2 of 3 servers serve, leader ";
+    let serve = "2 of 3 servers serving, leader ";
     let out = top(&[&all], |said| said.out.starts_with(serve).then(|| said.out.clone()));
     let line = out.lines().find(|line| line.starts_with(&one)).unwrap();
     assert!(line.ends_with("down: Connection refused"), "{out}");
@@ -240,7 +240,7 @@ fn an_ensemble_is_seen() {
     for size in [(80, 24), (200, 50)] {
         let mut top = Terminal::start(&["top", &all], state.path(), size);
         let screen = top.see("a view of two servers", |screen| {
-            let whole = screen.starts_with("ringkeeper top") && screen.ends_with("space stands still");
+            let whole = screen.starts_with("ringkeeper top") && screen.ends_with("space pause");
             whole && [serve, "down: Connection refused"].iter().all(|part| screen.contains(part))
         });
         assert_eq!(screen.contains("WATCHES"), size.0 == 200, "{screen}");
@@ -253,7 +253,7 @@ fn an_ensemble_is_seen() {
 fn nobody_serves() {
     let nobody = format!("127.0.0.1:{}", free_port());
     top(&["--only", &nobody], |said| {
-        let whole = said.out.starts_with("0 of 1 servers serve, no leader\n- txn/s");
+        let whole = said.out.starts_with("0 of 1 servers serving, no leader\n- txn/s");
         (said.status == Some(3) && whole && said.out.ends_with("down: Connection refused\n")).then_some(())
     });
 }

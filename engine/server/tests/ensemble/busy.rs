@@ -98,6 +98,6 @@ fn a_hung_leader_is_replaced_and_returns_as_a_follower() {
     ensemble[leader].wait_for("event loop is hung");
     Client::connect(ensemble[next].addr()).create("/meanwhile", b"", 0).unwrap();
     drop(held);
-    ensemble[leader].wait_for("it was not running for so long");
+    ensemble[leader].wait_for("this server was paused for so long");
     ensemble.wait_until_equal();
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 const SMALL_FILES: Settings<'static> = &[("log.segment.bytes", "1048576")];
 
 /// Message of a server that cannot follow, or falls behind.
-const WHY: &str = "the disk of this server's log is full";
+const WHY: &str = "this server's transaction log disk is full";
 
 /// SystemError
 const REFUSED: i32 = -1;

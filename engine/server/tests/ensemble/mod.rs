@@ -48,7 +48,7 @@ fn the_whole_state_goes_from_a_server_with_client_executors_to_another_one() {
         ensemble[follower].wipe();
         ensemble[follower].launch();
         wait_until("the state is on its way", || {
-            ensemble[leader].output().matches("sending the whole state").count() == round
+            ensemble[leader].output().matches("sending a snapshot to the learner").count() == round
         });
         let written = writers.stop();
         ensemble[follower].wait_until_serving();

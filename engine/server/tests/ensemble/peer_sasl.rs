@@ -50,7 +50,7 @@ fn an_ensemble_goes_over_to_logins_while_it_is_written_to() {
         write(&jaas, own, others);
         for server in ensemble.iter() {
             server.signal(libc::SIGHUP);
-            server.wait_for("logins between servers are as the file has them now");
+            server.wait_for("reloaded the server-to-server SASL credentials");
         }
     }
     settled.progress(100);
@@ -65,7 +65,7 @@ fn an_ensemble_goes_over_to_logins_while_it_is_written_to() {
     ensemble[2].stop();
     ensemble[2].configure(&[("java.security.auth.login.config", old.to_str().unwrap())]);
     ensemble[2].launch();
-    ensemble[2].wait_for("it has refused this server's login by SASL");
+    ensemble[2].wait_for("the peer rejected this server's SASL authentication");
     wait_until("the others say why", || {
         (0..2).any(|at| ensemble[at].has_said(&["wrong password, or no such user: \"zk\""]))
     });
@@ -101,8 +101,8 @@ fn servers_show_each_other_tickets() {
     ensemble[2].stop();
     ensemble[2].configure(&[("java.security.auth.login.config", &alice)]);
     ensemble[2].launch();
-    ensemble[2].wait_for("it has refused this server's login by SASL");
-    let why = format!("it is alice@{REALM}, and servers are called as this one is");
+    ensemble[2].wait_for("the peer rejected this server's SASL authentication");
+    let why = format!("it is alice@{REALM}, but a peer must have the same service name and realm as this server");
     wait_until("the others say why", || (0..2).any(|at| ensemble[at].has_said(&[&why])));
     assert_eq!(ensemble[2].mode(), None);
 }

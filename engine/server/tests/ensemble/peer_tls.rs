@@ -68,30 +68,30 @@ fn servers_that_are_not_taken_are_told_of_by_both_sides_until_they_have_what_the
     let mut ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
 
     material.write("foreign.pem", &Authority::new("foreign").issue("server").pem);
-    let it_says = "does not accept this server's certificate";
-    let says = (0, "UnknownIssuer: its certificate is of an authority");
+    let it_says = "rejected this server's certificate";
+    let says = (0, "UnknownIssuer: the peer's certificate was issued by an untrusted CA");
     is_turned_away(&mut ensemble, 2, &[("ssl.quorum.keyStore.location", &foreign)], it_says, says);
     // Another file, by SIGHUP.
     ensemble[2].reconfigure(&[("ssl.quorum.keyStore.location", &good)]);
     ensemble[2].wait_until_serving();
 
     material.write("elsewhere.pem", &material.authority.issue_for("server", &["zk9.example.com"]).pem);
-    let it_says = "is not for the host at which";
-    let says = (0, "for DnsName(\"zk9.example.com\"), and server 3 is at 127.0.0.1:");
+    let it_says = "does not match the host";
+    let says = (0, "for DnsName(\"zk9.example.com\"), but server 3 is at 127.0.0.1:");
     is_turned_away(&mut ensemble, 2, &[("ssl.quorum.keyStore.location", &elsewhere)], it_says, says);
     // The same file with new contents: the server notices the change.
     material.write("elsewhere.pem", &material.authority.issue("server").pem);
     ensemble[2].wait_until_serving();
 
     let both = [("sslQuorum", "false"), ("portUnification", "true")];
-    let says = (0, "it does not speak TLS, which this server insists on");
-    is_turned_away(&mut ensemble, 2, &both, "it insists on TLS", says);
+    let says = (0, "the peer does not use TLS, which this server requires");
+    is_turned_away(&mut ensemble, 2, &both, "it requires TLS", says);
     ensemble[2].stop();
     ensemble[2].configure(&[("sslQuorum", "true"), ("portUnification", "false")]);
     ensemble[2].restart();
 
-    let says = (1, "ended the connection in the middle of the TLS handshake");
-    let it_says = "it speaks TLS, which this server does not";
+    let says = (1, "closed the connection during the TLS handshake");
+    let it_says = "the peer uses TLS, but this server does not";
     is_turned_away(&mut ensemble, 0, &[("sslQuorum", "false")], it_says, says);
     ensemble[0].stop();
     ensemble[0].configure(&[("sslQuorum", "true")]);
@@ -99,9 +99,10 @@ fn servers_that_are_not_taken_are_told_of_by_both_sides_until_they_have_what_the
     ensemble.wait_until_equal();
 
     ensemble[1].reconfigure(&[("sslQuorum", "false"), ("ssl.quorum.keyStore.location", "/nowhere")]);
-    for said in
-        ["TLS between servers begins or ends with a restart", "ssl.quorum.keyStore.location=/nowhere needs a restart"]
-    {
+    for said in [
+        "TLS between servers cannot be enabled or disabled without a restart",
+        "ssl.quorum.keyStore.location=/nowhere needs a restart",
+    ] {
         wait_until(said, || ensemble[1].has_said(&[said]));
     }
 }

@@ -54,7 +54,7 @@ fn an_observer_that_survives_becomes_the_seed_of_fewer_voters() {
         servers[..3].iter().for_each(Server::wipe);
         // All voters must be there for a bootstrap, so the observer is seen first.
         [3, 0, 1].into_iter().for_each(|at| servers[at].launch());
-        wait_until("links", || servers[3].word("srvr").contains("in sight: 1 2;"));
+        wait_until("links", || servers[3].word("srvr").contains("(servers 1, 2);"));
         servers[2].launch();
         wait_until("a refusal", || servers[0].word("srvr").contains("no new ensemble is bootstrapped"));
 
@@ -119,7 +119,7 @@ fn word_after(message: &str, before: &str) -> Option<String> {
     Some(message.split_once(before)?.1.chars().take_while(char::is_ascii_alphanumeric).collect())
 }
 
-/// Waits until the servers serve. If they name a command instead, runs it as they say.
+/// Waits until the servers are serving. If they name a command instead, runs it as they say.
 fn follow_advice(servers: &mut Ensemble) {
     let names_command = |said: &String| said.contains("--leave ") || said.contains("--bootstrap true");
     let advice: Vec<String> = wait_for("a leader, or a command", || {

@@ -108,7 +108,7 @@ fn check_admin(server: &Server, read_only: bool) {
     assert_eq!(get(server.admin(), "/health/ready").status, if read_only { 503 } else { 200 });
     if read_only {
         let said = ringkeeper(&[&"cli", &"--server", &server.addr().to_string(), &"ls", &"/"]);
-        assert!(said.err.contains("only clients that read (with -r)"), "{said:?}");
+        assert!(said.err.contains("only read-only clients (-r)"), "{said:?}");
     }
 }
 

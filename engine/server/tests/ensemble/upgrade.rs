@@ -115,7 +115,7 @@ fn an_upgrade_with_replicated_members_is_rolled_back_until_it_is_finalized() {
         fleet.ensemble[at].restart();
         if at < 2 {
             fleet.make_lead(0);
-            refused(&[&"members", &"-s", &hosts, &"finalize"], "every member must be running this release");
+            refused(&[&"members", &"-s", &hosts, &"finalize"], "every member must run this release");
         }
     }
     fact(&[&"members", &"-s", &hosts, &"finalize"]);
@@ -136,7 +136,7 @@ fn a_new_ensemble_is_finalized_and_one_with_older_data_only_on_request() {
     assert!(is_pending(&upgraded));
     let (away, hosts) = ((upgraded.leader() + 1) % 3, upgraded.hosts());
     upgraded[away].stop();
-    refused(&[&"members", &"-s", &hosts, &"finalize"], "every member must be running this release");
+    refused(&[&"members", &"-s", &hosts, &"finalize"], "every member must run this release");
     upgraded[away].restart();
     fact(&[&"members", &"-s", &hosts, &"finalize"]);
     upgraded.iter_mut().for_each(Server::stop);

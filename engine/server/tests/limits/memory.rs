@@ -42,7 +42,7 @@ fn the_longest_reply_follows_the_limit() {
     within_the_limit(|server, client| {
         assert_eq!(client.call(op::MULTI_READ, read_of(900)), Err(TOO_LONG));
         wait_until("a shorter one fits", || client.call(op::MULTI_READ, read_of(8)).is_ok());
-        change(server, &[("memory.limit.bytes", "1000")], "memory is short");
+        change(server, &[("memory.limit.bytes", "1000")], "memory pressure: rejecting");
         wait_until("the new limit acts", || client.call(op::MULTI_READ, read_of(8)) == Err(TOO_LONG));
     });
 }
@@ -52,7 +52,7 @@ fn unread_replies_are_limited_together() {
     within_the_limit(|server, _| {
         let mut clients = connect(server, 60);
         clients.iter_mut().for_each(|client| _ = client.send(op::MULTI_READ, &read_of(8).0));
-        server.wait_for("too little memory is left (memory.limit.bytes): closing");
+        server.wait_for("has the most unread output (memory.limit.bytes): closing");
         wait_until("all were answered", || server.metric("outstanding_requests") == 0);
     });
 }
@@ -68,7 +68,7 @@ fn incomplete_requests_wait_in_the_kernel() {
             // The kernel may not take all of it.
             let _ = socket.write_all(most);
         }
-        server.wait_for("client has stalled within a request while others wait for memory");
+        server.wait_for("client stalled in the middle of a request while others wait for memory");
         client.create("/small", b"", 0).unwrap();
         client.create("/medium", &[7; 20_000], 0).unwrap();
     });
@@ -119,7 +119,7 @@ fn an_acl_may_not_grow_under_memory_pressure() {
     let mut client = Client::connect(server.addr());
     let acl = |entries: u8| (1..=entries).map(|n| Acl::new(31, "ip", &format!("127.0.0.{n}"))).collect::<Vec<_>>();
     client.create_acl("/a", b"", &acl(3), 0).unwrap();
-    change(&mut server, &[("memory.limit.bytes", "1000")], "memory is short");
+    change(&mut server, &[("memory.limit.bytes", "1000")], "memory pressure: rejecting");
     wait_until("creates are rejected", || client.create("/probe-", b"", 2) == Err(THROTTLED));
     assert_eq!(client.set_acl("/a", &acl(4), -1), Err(THROTTLED));
     client.set_acl("/a", &acl(2), -1).unwrap();
@@ -155,7 +155,7 @@ fn deleteall_removes_a_parent_that_is_too_large_to_list() {
     let mut client = Client::connect(server.addr());
     client.create("/queue", b"", 0).unwrap();
     (0..30).for_each(|n| _ = client.create(&format!("/queue/{n:0>50000}{}", "n".repeat(50_000)), b"", 0).unwrap());
-    change(&mut server, &[("memory.limit.bytes", "1000")], "memory is short");
+    change(&mut server, &[("memory.limit.bytes", "1000")], "memory pressure: rejecting");
     wait_until("the listing fails", || client.call(op::GET_CHILDREN, get_body("/queue")) == Err(TOO_LONG));
     let mut shell = std::process::Command::new(crate::support::server::ringkeeper_binary());
     assert!(

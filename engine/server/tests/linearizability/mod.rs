@@ -4,7 +4,7 @@
 //! the program in `judge` looks for an order of the operations on each node. A history that is refused is kept, with the
 //! servers' data and messages, the faults and a picture, in `target/tmp/histories`.
 //!
-//! `RINGKEEPER_HISTORIES` sets the number of histories without a planted defect, `RINGKEEPER_SEED` the seed of the first.
+//! `RINGKEEPER_HISTORIES` sets the number of histories without an injected defect, `RINGKEEPER_SEED` the seed of the first.
 
 mod faults;
 mod mishaps;
@@ -70,7 +70,7 @@ fn the_history_of_servers_that_acknowledge_what_is_not_durable_is_refused() {
     notices("AckBeforeDurable", |rng| Plan::of(rng, &faults, LENGTH));
 }
 
-/// Largest number of seeds until a planted defect must be noticed.
+/// Largest number of seeds until an injected defect must be noticed.
 const ATTEMPTS: u64 = 5;
 
 fn notices(defect: &'static str, plan: impl Fn(&mut Rng) -> Plan + Sync) {
@@ -135,7 +135,7 @@ impl Tools {
 struct Trial<'a> {
     seed: u64,
     servers: usize,
-    /// Defect that is planted in the servers.
+    /// Defect that is injected into the servers.
     defect: Option<&'static str>,
     /// Faults of the servers.
     plan: &'a (dyn Fn(&mut Rng) -> Plan + Sync),

@@ -232,7 +232,7 @@ fn a_server_without_a_quorum_is_live_and_not_ready(ensemble: &mut Ensemble, lead
     let survivor = ensemble[leader].admin();
     let noticed = || Some(get(survivor, "/health/ready")).filter(|answer| answer.status == 503);
     let answer = wait_for("a leader that has noticed", noticed);
-    assert!(answer.text().starts_with("not ready: no leader; voters in sight: "), "{}", answer.text());
+    assert!(answer.text().starts_with("not ready: no leader; reachable voters: "), "{}", answer.text());
     let answer = get(survivor, "/health/live");
     assert_eq!((answer.status, answer.text()), (200, "live\n"));
     let error = get(survivor, "/commands/server_stats").error();

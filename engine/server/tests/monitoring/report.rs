@@ -36,7 +36,7 @@ fn a_report_has_all_that_the_servers_tell_and_names_the_rest() {
     };
     let folder = |at: usize| ensemble[at].addr().to_string().replace(':', "_");
     let (said, files) = report("all.tar.gz", &["--auth", "digest:super:admin"]);
-    assert!(said.out.starts_with("impaired: 2 of 3 servers serve"), "{}", said.out);
+    assert!(said.out.starts_with("impaired: 2 of 3 servers serving"), "{}", said.out);
     let missing = format!("missing: all words of {}: Connection refused", ensemble[dead].addr());
     assert!(said.out.contains(&missing) && files["summary.txt"].contains(&missing), "{}", said.out);
     for at in (0..3).filter(|at| *at != dead) {
@@ -51,7 +51,7 @@ fn a_report_has_all_that_the_servers_tell_and_names_the_rest() {
     assert!(files.values().all(|text| !text.contains(digest)), "the digest of a password");
 
     let (said, files) = report("public.tar.gz", &[]);
-    assert!(said.out.contains("missing: log of ") && said.out.contains("give --auth"), "{}", said.out);
+    assert!(said.out.contains("missing: log of ") && said.out.contains("pass --auth"), "{}", said.out);
     assert!(files.keys().all(|name| !name.ends_with("log.txt")), "{:?}", files.keys());
     let alive = (dead + 1) % 3;
     assert_eq!(get(ensemble[alive].admin(), "/commands/log").status, 401);

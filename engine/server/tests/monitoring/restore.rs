@@ -227,16 +227,16 @@ fn from_the_command_line() {
     let restored = fact(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
     assert_eq!(restored["snapshot_zxid"], expected["zxid"], "{restored}");
 
-    refused(&[&"backup", &"--server", &url, &"--to", &backup], "give --into");
+    refused(&[&"backup", &"--server", &url, &"--to", &backup], "use --into");
     refused(&[&"backup", &"--server", &"https://x", &"--to", &"f"], "--tls-ca FILE");
-    refused(&[&"restore", &"--server", &url, &"--from", &file, &"--to-zxid", &"1"], "is one state");
+    refused(&[&"restore", &"--server", &url, &"--from", &file, &"--to-zxid", &"1"], "is a single snapshot");
     refused(&[&"restore", &"--server", &url, &"--from", &"/nowhere"], "/nowhere");
-    refused(&[&"restore", &"--server", &url], "give --from");
+    refused(&[&"restore", &"--server", &url], "pass --from");
     // Credentials are missing or not sufficient.
     for (words, auth, why) in [
-        (["backup", "--to"], None, "give --auth digest:user:password"),
-        (["restore", "--from"], None, "give --auth digest:user:password"),
-        (["restore", "--from"], Some("--auth=digest:a:b"), "see --auth (403)"),
+        (["backup", "--to"], None, "pass --auth digest:user:password"),
+        (["restore", "--from"], None, "pass --auth digest:user:password"),
+        (["restore", "--from"], Some("--auth=digest:a:b"), "permission denied (403): check --auth"),
     ] {
         let said = run(command(&[&words[0], &"--server", &url, &words[1], &file]).args(auth));
         assert!(said.status == Some(1) && said.err.contains(why) && !said.err.contains("Authorization"), "{said:?}");
@@ -308,14 +308,14 @@ fn what_is_no_older_snapshot_changes_nothing() {
     let (addr, bytes) = (server.admin(), snapshot(server.admin()));
     let before = hash(&server);
     let unreadable = [
-        (b"nonsense".to_vec(), "no snapshot of Ringkeeper's"),
+        (b"nonsense".to_vec(), "not a Ringkeeper snapshot"),
         ([b"ZKSN\0\0\0\x02", &bytes[8..]].concat(), "ringkeeper import"),
         (with_header(&bytes, VERSION, 2), "format version 2"),
         (with_header(&bytes, DIGEST, bytes[DIGEST] ^ 1), "digest"),
         (with(&bytes, DIGEST, bytes[DIGEST] ^ 1), "checksum"),
         (with(&bytes, 4200, bytes[4200] ^ 1), "4096"),
-        (bytes[..bytes.len() - HEADER].to_vec(), "damaged"),
-        (with_a_node_of_the_future(), "damaged"),
+        (bytes[..bytes.len() - HEADER].to_vec(), "corrupt"),
+        (with_a_node_of_the_future(), "corrupt"),
     ];
     unreadable.iter().for_each(|(snapshot, why)| refuses(&restore(addr, snapshot), 400, why));
     let lines = |method: &str, more: &str| format!("{method} /commands/restore HTTP/1.1\r\n{more}\r\n");
@@ -336,12 +336,12 @@ fn what_is_no_older_snapshot_changes_nothing() {
     assert_eq!(counts(), [0, 0]);
 
     let young = start(&[]);
-    refuses(&restore(young.admin(), &bytes), 409, "found a new ensemble");
+    refuses(&restore(young.admin(), &bytes), 409, "bootstrap a new ensemble");
     // A second attempt is allowed at once, to correct a mistake.
-    refuses(&restore(young.admin(), &bytes), 409, "found a new ensemble");
-    refuses(&restore(young.admin(), &bytes), 429, "two restores in 300 s");
+    refuses(&restore(young.admin(), &bytes), 409, "bootstrap a new ensemble");
+    refuses(&restore(young.admin(), &bytes), 429, "two restores every 300 s");
     assert_eq!(ask_for(young.admin(), AUTHORIZATION, "").status, 200, "the two are counted apart");
-    refuses(&ask_for(young.admin(), AUTHORIZATION, ""), 429, "one snapshot in 300 s");
+    refuses(&ask_for(young.admin(), AUTHORIZATION, ""), 429, "one snapshot every 300 s");
     let counts = ["snapshot_rate_limited_count", "restore_rate_limited_count"].map(|name| count(&young, name));
     assert_eq!(counts, [1, 1]);
     assert_eq!(restore(start(&[("admin.restore.enabled", "false")]).admin(), &bytes).status, 503);
@@ -357,9 +357,9 @@ fn a_stream_that_ends_early_and_one_that_comes_meanwhile() {
     first.write_all(&[head(bytes.len(), "").as_bytes(), &bytes[..HEADER]].concat()).unwrap();
     let folder = server.data_dir().join("restore.tmp");
     wait_until("the server receives", || folder.exists());
-    refuses(&restore(addr, &bytes), 409, "under way");
+    refuses(&restore(addr, &bytes), 409, "in progress");
     first.shutdown(Shutdown::Write).unwrap();
-    refuses(&read_answer(first).unwrap(), 400, "before the end");
+    refuses(&read_answer(first).unwrap(), 400, "before the request body was complete");
     assert!(!folder.exists(), "what came is removed");
     assert_eq!((hash(&server), count(&server, "restore_error_count")), (before, 1));
     assert_eq!(restore(addr, &bytes).status, 200, "the next one has its place");

@@ -69,7 +69,7 @@ fn only_who_may_gets_one() {
     }
     let server = start(&[("admin.snapshot.enabled", "false")]);
     assert_eq!(ask_for(server.admin(), AUTHORIZATION, "").status, 503);
-    refused(&[&"backup", &"--server", &url(&server), &"--into", &"/nowhere"], "switched off");
+    refused(&[&"backup", &"--server", &url(&server), &"--into", &"/nowhere"], "are disabled");
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn a_gap_is_told_and_both_its_sides_can_be_restored() {
     });
     client.close();
     let check = |backup: &Path, said: Said, snapshot: &str| {
-        assert!(said.err.contains("the log no longer reached back to 0x"), "{said:?}");
+        assert!(said.err.contains("the transaction log no longer goes back to 0x"), "{said:?}");
         let told: Value = serde_json::from_str(&said.out).unwrap();
         assert!(told[snapshot].is_string(), "{told}");
         let ranges = facts(&[&"restore", &backup, &"--list"]);

@@ -97,7 +97,7 @@ fn what_is_only_warned_about_fails_a_strict_check() {
         (b"ticktime=5\n", "DIR/zoo.cfg:2: ticktime is not a known setting; did you mean tickTime?"),
         (
             b"tickTime=5\ntickTime=6\n",
-            "DIR/zoo.cfg:3: tickTime=6 is given twice; DIR/zoo.cfg:2 is overruled; keep one of them",
+            "DIR/zoo.cfg:3: tickTime=6 is set twice, and overrides DIR/zoo.cfg:2; keep one of them",
         ),
         (
             b"X509AuthenticationProvider.superUser=CN=J\xf6rg\n",
@@ -105,7 +105,7 @@ fn what_is_only_warned_about_fails_a_strict_check() {
         ),
         (
             b"jvm.pause.monitor=true\n",
-            "DIR/zoo.cfg:2: jvm.pause.monitor=true has no effect: there is no Java virtual machine to watch",
+            "DIR/zoo.cfg:2: jvm.pause.monitor=true has no effect: there is no JVM to monitor",
         ),
     ];
     for (text, warning) in cases {

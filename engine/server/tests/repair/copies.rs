@@ -99,9 +99,7 @@ fn a_member_whose_newest_log_files_were_removed_gets_them_from_the_others() {
     ensemble[follower].restart();
     writers.progress(300);
     check(&ensemble, [writers]);
-    assert!(
-        ensemble[follower].has_said(&["missing, segment.", "does not vote until a leader has brought it up to date"])
-    );
+    assert!(ensemble[follower].has_said(&["missing, segment.", "cannot vote until it has caught up with a leader"]));
 }
 
 #[test]
@@ -118,7 +116,7 @@ fn a_server_that_stands_alone_starts_from_such_copies_too() {
     put_back(&server, tmp.path());
     server.restart();
     must_have_nodes(&server, "/before");
-    assert!(server.has_said(&["the log is older than the data directory", "goes on with what is there"]));
+    assert!(server.has_said(&["the log is older than the data directory", "continuing with the remaining data"]));
     create_nodes(&server, "/after");
     server.kill();
     server.restart();

@@ -52,9 +52,9 @@ fn a_log_that_is_damaged_in_the_middle_is_completed_by_the_others() {
     writers.progress(300);
     check(&ensemble, [writers]);
     for said in [
-        &["ERROR", "what is stored is damaged"][..],
-        &["ERROR", "does not vote until a leader has brought it up to date"],
-        &["everything after the last good transaction is given up"],
+        &["ERROR", "stored data is corrupt: discarding it"][..],
+        &["ERROR", "cannot vote until it has caught up with a leader"],
+        &["discarding everything after the last valid transaction"],
     ] {
         assert!(ensemble[follower].has_said(said), "{said:?}");
     }
@@ -70,7 +70,7 @@ const DAMAGES: [Damage; 3] = [
         |server| {
             files(server, "segment.", false).iter().for_each(|path| [0, 4096].iter().for_each(|at| flip_at(path, *at)))
         },
-        "starts over with nothing",
+        "starts again without data",
     ),
     (
         "all snapshots",
@@ -79,7 +79,7 @@ const DAMAGES: [Damage; 3] = [
             assert!(snapshots.len() > 1, "{snapshots:?}");
             snapshots.iter().for_each(|path| flip(path, 0.0));
         },
-        "starts over with nothing",
+        "starts again without data",
     ),
     // This damage loses nothing.
     ("one of several snapshots", |server| flip(files(server, "snap", false).last().unwrap(), 0.0), ""),
@@ -103,7 +103,7 @@ fn a_server_whose_files_are_damaged_starts_over_if_it_must() {
         check(&ensemble, [writers]);
         let output = &ensemble[follower].output()[before..];
         assert!(output.contains(said), "{what}: {output}");
-        assert_eq!(output.contains("what is stored is damaged"), !said.is_empty(), "{what}: {output}");
+        assert_eq!(output.contains("stored data is corrupt: discarding it"), !said.is_empty(), "{what}: {output}");
         let aside = files(&ensemble[follower], "", true);
         assert!(!aside.is_empty(), "{what}");
         aside.iter().for_each(|path| fs::remove_file(path).unwrap());
@@ -122,7 +122,7 @@ fn a_server_whose_epoch_record_is_damaged_keeps_its_data() {
     ensemble[follower].restart();
     writers.progress(300);
     check(&ensemble, [writers]);
-    let said = ["the epoch record fails its checksum", "does not vote until a leader has brought it up to date"];
+    let said = ["the epoch record fails its checksum", "cannot vote until it has caught up with a leader"];
     assert!(ensemble[follower].has_said(&said) && files(&ensemble[follower], "", true).is_empty());
 }
 
@@ -151,9 +151,13 @@ fn a_majority_that_has_lost_data_elects_nobody() {
     let damaged: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
     damaged.iter().for_each(|at| flip(&files(&ensemble[*at], "segment.", false)[0], 0.5));
     ensemble.iter_mut().for_each(Server::launch);
-    let who = format!("given up damaged data: {} {}: they do not vote", damaged[0] + 1, damaged[1] + 1);
+    let who = format!(
+        "corrupt data was discarded on servers {}, {}: such a server cannot vote",
+        damaged[0] + 1,
+        damaged[1] + 1
+    );
     for server in ensemble.iter() {
-        wait_until("the operator is told", || server.has_said(&["still no leader", &who, "in sight: none"]));
+        wait_until("the operator is told", || server.has_said(&["still no leader", &who, "unreachable: none"]));
     }
     assert!(ensemble.iter().all(|server| server.mode().is_none()), "a leader was elected without the data");
 }

@@ -1,4 +1,4 @@
-//! Tests the sources of an ensemble's data: a server that stood alone, an import, a restored backup, or the previous release.
+//! Tests the sources of an ensemble's data: a standalone server, an import, a restored backup, or the previous release.
 //!
 //! The previous release has no records of identity. `d23616a` has the files of its servers 1 and 2 of three, log and
 //! data apart. The repository leaves out the zeros at the ends of segments.
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 const BOOTSTRAP: (&str, &str) = ("ensemble.bootstrap", "true");
 const SEGMENT_BYTES: u64 = 1 << 20;
 
-/// Lets a server stand alone for a while.
+/// Runs a standalone server for a while.
 fn stand_alone(server: &mut Server) {
     let members = std::mem::take(&mut server.members);
     server.restart();
@@ -38,7 +38,7 @@ fn the_data_of_a_server_that_stood_alone_becomes_that_of_its_ensemble() {
     let mut ensemble = Ensemble::prepare(&Plan::default());
     stand_alone(&mut ensemble[0]);
     ensemble.iter_mut().for_each(Server::launch);
-    assert!(ensemble[0].wait_for("stood alone until now").contains("--bootstrap true"));
+    assert!(ensemble[0].wait_for("standalone until now").contains("--bootstrap true"));
     assert!(ensemble.iter().all(|server| server.mode().is_none()), "nobody has said whose data counts");
     // A majority is enough: the third server is not there.
     ensemble[0].kill();
@@ -64,11 +64,11 @@ fn data_of_another_ensemble_is_not_overwritten() {
     ensemble[0].configure(&[BOOTSTRAP]);
     ensemble[..2].iter_mut().for_each(Server::launch);
     wait_until("it is refused", || {
-        ensemble[0].has_said(&["still no leader", "there is data of another ensemble on 2"])
+        ensemble[0].has_said(&["still no leader", "there is data of another ensemble on server 2"])
     });
     // An empty server would form a majority with either of them, but follows neither.
     ensemble[2].launch();
-    wait_until("it is refused again", || ensemble[2].has_said(&["still no leader", "another ensemble on 2"]));
+    wait_until("it is refused again", || ensemble[2].has_said(&["still no leader", "another ensemble on server 2"]));
     assert!(ensemble.iter().all(|server| server.mode().is_none()), "somebody's data was taken");
 }
 
@@ -103,9 +103,9 @@ fn what_was_restored_is_a_stranger_to_the_ensemble_that_it_came_from() {
     fact(&[&"restore", &backup, &data]);
     ensemble[2].launch();
     wait_until("it is refused", || {
-        ensemble[2].has_said(&["another ensemble"]) || ensemble[2].has_said(&["still no leader"])
+        ensemble[2].has_said(&["different ensemble"]) || ensemble[2].has_said(&["still no leader"])
     });
-    assert_eq!(ensemble[2].mode(), None, "a stranger serves");
+    assert_eq!(ensemble[2].mode(), None, "a server of another ensemble is serving");
     client.create("/c", b"", 0).unwrap();
 }
 

@@ -15,10 +15,10 @@ fn started(settings: Settings<'_>) -> Ensemble {
     Ensemble::of(&Plan { settings: &[HOLD, settings].concat(), ..Plan::default() })
 }
 
-/// Checks that no server has sent its whole state to another one.
+/// Checks that no server has sent a snapshot to another one.
 fn no_state_was_sent(ensemble: &Ensemble, leader: usize) {
     assert!(ensemble[leader].metric("snap_count") == 0 && ensemble[leader].metric("diff_count") >= 1);
-    assert!(!ensemble.iter().any(|server| server.has_said(&["sending the whole state"])));
+    assert!(!ensemble.iter().any(|server| server.has_said(&["sending a snapshot to the learner"])));
 }
 
 #[test]

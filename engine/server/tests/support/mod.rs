@@ -52,7 +52,7 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
-/// Returns a whole number from the environment, else `default`.
+/// Returns an integer from the environment, else `default`.
 pub fn env_number(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
         Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")),

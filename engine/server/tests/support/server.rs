@@ -97,7 +97,7 @@ pub struct Server {
     pub target: Target,
     /// Program of the server, if it is Ringkeeper.
     pub program: PathBuf,
-    /// The lines of its configuration that name the servers of its ensemble; without them it stands alone.
+    /// The lines of its configuration that name the servers of its ensemble; without them it is standalone.
     pub members: String,
     /// Environment variables for its start.
     pub environment: Vec<(&'static str, PathBuf)>,
@@ -114,7 +114,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a fresh server that stands alone.
+    /// Starts a fresh standalone server.
     pub fn start(target: Target, settings: Settings<'_>) -> Server {
         let mut server = Server::prepare(target, settings);
         server.restart();
@@ -250,7 +250,7 @@ impl Server {
 
     /// Waits until it has a leader.
     pub fn wait_until_serving(&self) {
-        wait_until("a server serves", || {
+        wait_until("a server is serving", || {
             assert!(!self.has_ended(), "it has ended");
             self.mode().is_some()
         });

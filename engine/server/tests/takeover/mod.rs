@@ -51,7 +51,7 @@ impl Takeover {
             }
             server.launch();
         }
-        new.iter().for_each(|server| drop(server.wait_for("the leader's state is in place")));
+        new.iter().for_each(|server| drop(server.wait_for("installed the leader's snapshot")));
         Takeover { old, new }
     }
 
@@ -178,7 +178,7 @@ fn sessions_data_and_numbers_go_on() {
     // Ringkeeper's servers stay silent, also after a restart.
     ensembles.new[0].kill();
     ensembles.new[0].launch();
-    ensembles.new[0].wait_for("a ZooKeeper ensemble goes on with this data");
+    ensembles.new[0].wait_for("this data was handed back to a ZooKeeper ensemble");
     assert!(ensembles.new.iter().all(|server| server.mode().is_none()));
 }
 
@@ -244,7 +244,7 @@ fn a_copy_survives_what_happens_to_either_side() {
     ensembles.wait_for_copies();
     let status = printed(&mut command(&[&"takeover", &"status", &"--to", &ensembles.to()]));
     assert!(status.contains("0 transactions behind") && status.contains("next"), "{status}");
-    assert!(!status.contains("; 0 digests agree"), "{status}");
+    assert!(!status.contains("; 0 digests match"), "{status}");
     let from: Vec<String> = (0..3).map(|at| ensembles.old.line(at)).collect();
     let check = printed(&mut command(&[&"takeover", &"check", &"--from", &from.join(",")]));
     assert!(check.contains("3.5 or later") && check.contains("nothing was changed"), "{check}");
@@ -288,9 +288,12 @@ fn what_cannot_be_fenced_says_why() {
     let mut alone = Server::prepare(Target::Ringkeeper, &[]);
     alone.restart();
     let to = "127.0.0.1:1";
-    refused(&[&"takeover", &"fence", &config(&alone), &"--to", &to], "single server");
+    refused(&[&"takeover", &"fence", &config(&alone), &"--to", &to], "standalone server");
     refused(&[&"takeover", &"fence", &"/nowhere/zoo.cfg", &"--to", &to], "/nowhere/zoo.cfg");
-    refused(&[&"takeover", &"check", &"--from", &"127.0.0.1:1:1"], "no majority of the ZooKeeper servers has a leader");
+    refused(
+        &[&"takeover", &"check", &"--from", &"127.0.0.1:1:1"],
+        "no leader is recognized by a majority of the ZooKeeper servers",
+    );
     let ensemble = Ensemble::prepare(&Plan::default());
     let file = ensemble[0].data_dir().with_extension("zoo.cfg");
     std::fs::write(
@@ -298,7 +301,7 @@ fn what_cannot_be_fenced_says_why() {
         format!("dataDir={}\nserver.id=1\n{}", ensemble[0].data_dir().display(), ensemble[0].members),
     )
     .unwrap();
-    refused(&[&"takeover", &"fence", &file, &"--to", &to], "not that of a ZooKeeper server");
+    refused(&[&"takeover", &"fence", &file, &"--to", &to], "not a ZooKeeper data directory");
 }
 
 /// Clients write all the time. A random server of either side is killed at a random step, and started again.

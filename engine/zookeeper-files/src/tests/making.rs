@@ -348,7 +348,7 @@ fn what_does_not_fit_in_is_named() {
         other => panic!("{other:?}"),
     };
     assert!(refusal(load(-1, &vec![0; MAX_LEN - 500])).contains("/a: it is too large"));
-    assert!(refusal(load(9, b"")).contains("/a: its access control list is not there"));
+    assert!(refusal(load(9, b"")).contains("/a: its ACL is missing"));
     load(1, &vec![0; MAX_LEN / 2]).unwrap();
 }
 
