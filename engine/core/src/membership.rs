@@ -374,7 +374,7 @@ impl<'a> ServerLine<'a> {
         let client_part: Option<&str> = parts.next().filter(|part| !part.is_empty());
         let client = client_part.map(client_address).transpose()?;
         if parts.next().is_some_and(|part| !part.is_empty()) {
-            return Err("asks for a TLS port; give secureClientPort instead".to_owned());
+            return Err("specifies a TLS port, which is not supported here; set secureClientPort instead".to_owned());
         }
         let is_bare_ipv6 = |host: &str, text: &str| host.contains(':') && !text.starts_with('[');
         let client_host: &str = client.and_then(|(host, _)| host).unwrap_or_default();
@@ -429,7 +429,7 @@ fn client_address(text: &str) -> Result<(Option<&str>, u16), String> {
         return Ok((None, port));
     }
     let (host, rest) = host_and_rest(text, 1)?;
-    let port: u16 = port(rest).ok_or("needs [clientHost:]clientPort behind the semicolon")?;
+    let port: u16 = port(rest).ok_or("needs [clientHost:]clientPort after the semicolon")?;
     Ok((Some(host).filter(|host| !host.is_empty()), port))
 }
 
@@ -443,7 +443,7 @@ fn host_and_rest(text: &str, fields: usize) -> Result<(&str, &str), String> {
         Some(inner) => inner.split_once("]:"),
         None => bare_ipv6().or_else(|| text.split_once(':')),
     };
-    cut.ok_or_else(|| "has no port behind its host (an IPv6 address needs brackets)".to_owned())
+    cut.ok_or_else(|| "has no port after its host (an IPv6 address needs brackets)".to_owned())
 }
 
 fn port(text: &str) -> Option<u16> {

@@ -159,7 +159,7 @@ impl RoleLog {
         counts.from_log += u64::from(!whole && from_log);
         let source = match (whole, from_log) {
             (true, false) => "state",
-            (true, true) => "snapshot and log",
+            (true, true) => "state and log",
             (false, false) => "memory",
             (false, true) => "log",
         };

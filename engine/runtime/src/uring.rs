@@ -197,7 +197,7 @@ fn check_that_asking_is_survived() -> Result<(), Unavailable> {
     static SURVIVED: OnceLock<bool> = OnceLock::new();
     match SURVIVED.get_or_init(child_survives) {
         true => Ok(()),
-        false => Err(Unavailable::Refused(io::Error::other("who asks for it is killed"))),
+        false => Err(Unavailable::Refused(io::Error::other("a process that uses it is killed"))),
     }
 }
 

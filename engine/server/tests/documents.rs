@@ -274,7 +274,8 @@ fn manual() -> impl Iterator<Item = PathBuf> {
 #[test]
 fn links_lead_to_pages_and_headings_that_exist() {
     let mut broken = Vec::new();
-    let others = ["README.md", "bench-results/README.md", "deploy/README.md", "CHANGELOG.md"].map(|page| root().join(page));
+    let others =
+        ["README.md", "bench-results/README.md", "deploy/README.md", "CHANGELOG.md"].map(|page| root().join(page));
     for page in manual().chain(others) {
         let text = fs::read_to_string(&page).unwrap();
         let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));

@@ -279,7 +279,7 @@ pub const SCENARIOS: &[Scenario] = &[
         },
     ),
     force(
-        "a read-only server gets a whole state from the others",
+        "a read-only server gets a snapshot from the others",
         &["read-only session", "synchronised by SNAP", "read-only session closed"],
         |plan| {
             plan.limits.read_only_after = Some(80 * MS);
@@ -483,7 +483,7 @@ pub const BUGS: &[Bug] = &[
     forced("promise lost with the epoch record", Defect::LapsedPromiseTrusted, damaged_epochs_meet_deposed),
     forced("founder passed over", Defect::FounderPassedOver, far_founder),
     forced("voters as configured", Defect::VotersAsConfigured, five_of_three),
-    forced("candidate without patience", Defect::ImpatientCandidate, very_slow_syncs),
+    forced("candidate times out too early", Defect::ImpatientCandidate, very_slow_syncs),
     forced("longer history deposes", Defect::LongerHistoryDeposes, longest_history_reaches_few),
     forced("alone in the old ensemble", Defect::AloneInOldEnsemble, run_alone),
     forced("observers promise early", Defect::LearnersPromiseEarly, candidates_die),

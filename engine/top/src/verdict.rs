@@ -92,8 +92,11 @@ impl Verdict {
         }
         let of = format!("{} of {} servers serving", serving.len(), servers.len());
         let (health, summary) = match (leader, servers.len()) {
-            _ if is_quorum_lost => {
-                (Health::Down, format!("quorum lost, {} of {} servers running", running(&servers), servers.len()))
+            (_, 1) if is_quorum_lost => (Health::Down, format!("{} is running but has no leader", servers[0].0)),
+            (_, listed) if is_quorum_lost => {
+                let what =
+                    if is_bootstrapping(&servers) { "a new ensemble needs all its voters" } else { "quorum lost" };
+                (Health::Down, format!("{what}, {} of {listed} servers running", running(&servers)))
             }
             _ if serving.is_empty() => (Health::Down, "no server is serving".to_owned()),
             (Some(alone), 1) => (Health::Well, format!("{alone} is serving")),
@@ -164,10 +167,21 @@ pub fn state(answer: &Answer) -> String {
     }
 }
 
-/// Returns true if a server is running without a leader. With `leaderServes=no`, the leader does not serve either.
+/// Returns true if a server is running without a leader. With `leaderServes=no`, the leader does not serve either, nor does
+/// a server during a takeover.
 fn has_no_leader(answer: &Answer) -> bool {
     let Answer::Silent(Trouble::NotServing(reason)) = answer else { return false };
-    reason.is_empty() || reason.starts_with("no leader") && !reason.contains("leaderServes=no")
+    let has_other_cause = ["leaderServes=no", "(takeover"].iter().any(|cause| reason.contains(cause));
+    reason.is_empty() || reason.starts_with("no leader") && !has_other_cause
+}
+
+/// Returns true if the servers have never had a leader. Their first one needs all voters, not only a majority.
+fn is_bootstrapping(servers: &[(String, Answer)]) -> bool {
+    // The second text is that of version 0.1.0.
+    const REASONS: [&str; 2] = ["requires all of its voters", "when all its voters are there"];
+    servers.iter().any(|(_, answer)| {
+        matches!(answer, Answer::Silent(Trouble::NotServing(reason)) if REASONS.iter().any(|text| reason.contains(text)))
+    })
 }
 
 /// Counts the servers that are running, whether or not they are serving.
@@ -188,12 +202,16 @@ fn quorum_recovery_steps(servers: &[(String, Answer)]) -> Vec<String> {
             _ => steps.extend(remedy(name, answer)),
         }
     }
+    let needs_all = is_bootstrapping(servers);
     if stopped.is_empty() {
-        steps.push(format!("check that a majority of the voters are running; if they are, {NETWORK}"));
+        let voters = if needs_all { "all voters" } else { "a majority of the voters" };
+        steps.push(format!("check that {voters} are running; if they are, {NETWORK}"));
         return steps;
     }
     let needed = (servers.len() / 2 + 1).saturating_sub(running(servers)).clamp(1, stopped.len());
+    let needed = if needs_all { stopped.len() } else { needed };
     let which = match needed {
+        _ if needs_all => stopped.join(" and "),
         1 => stopped.join(" or "),
         _ => format!("{needed} of {}", stopped.join(", ")),
     };
@@ -223,6 +241,12 @@ fn remedy(name: &str, answer: &Answer) -> Option<String> {
         }
         Answer::Silent(Trouble::NotServing(reason)) if reason.contains("--leave ") => {
             format!("{name} suggests a recovery command above; see docs/disaster-recovery.md before you run it")
+        }
+        Answer::Silent(Trouble::NotServing(reason)) if reason.contains("(takeover.from)") => {
+            format!("check that {name} can reach the ZooKeeper servers in takeover.from; see its log")
+        }
+        Answer::Silent(Trouble::NotServing(reason)) if reason.contains("(takeover back)") => {
+            format!("stop {name}: its data was handed back to ZooKeeper")
         }
         Answer::Silent(Trouble::NotServing(_)) => {
             format!(
@@ -340,12 +364,28 @@ mod tests {
             (vec![up(), up(), stopped(), stopped(), stopped()], "start zk2:2181 or zk3:2181 or zk4:2181 ("),
             (vec![up(), up(), stopped()], "start zk2:2181;"),
             (vec![up(), up(), up()], "check that a majority of the voters are running"),
-            (vec![up()], "check that a majority of the voters are running"),
             (vec![up(), not_serving("disk full"), stopped()], "free up disk space on zk1:2181"),
             (vec![not_serving("no leader: restart with --leave 1"), stopped()], "zk0:2181 suggests a recovery command"),
         ] {
             let found = verdict(&answers);
             assert!(found.summary.starts_with("quorum lost") && found.next[0].starts_with(step), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn a_missing_leader_is_not_always_quorum_loss() {
+        let new =
+            || not_serving("no leader: bootstrapping a new ensemble requires all of its voters: start the others");
+        let copying = || not_serving("no leader: this server is copying a ZooKeeper ensemble (takeover.from)");
+        for (answers, summary, step) in [
+            (vec![not_serving("")], "zk0:2181 is running but has no leader", "check that a majority of the voters"),
+            (vec![new(), stopped(), stopped()], "a new ensemble needs all", "start zk1:2181 and zk2:2181; if one"),
+            (vec![new(), new(), new()], "a new ensemble needs all", "check that all voters are running"),
+            (vec![copying(), copying()], "no server is serving", "check that zk0:2181 can reach the ZooKeeper"),
+            (vec![not_serving("no leader: (takeover back)")], "no server is serving", "stop zk0:2181"),
+        ] {
+            let found = verdict(&answers);
+            assert!(found.summary.starts_with(summary) && found.next[0].starts_with(step), "{found:?}");
         }
     }
 

@@ -67,11 +67,41 @@ fn servers(text: &str) -> Result<HostList, String> {
     if !Path::new(text).is_file() {
         return HostList::parse(text).map_err(|error| error.to_string());
     }
-    let bytes = std::fs::read(text).map_err(|error| error.to_string())?;
-    let config = properties::decode(&bytes).map_err(|error| error.to_string())?.text;
+    let mut config = read_properties(text)?;
+    // With reconfigEnabled=true the server moves the server.N entries, and the client port with them, to that file.
+    let entries = properties::parse(&config).unwrap_or_default();
+    if let Some(dynamic) = entries.iter().rfind(|entry| entry.key == "dynamicConfigFile") {
+        match read_properties(&dynamic.value) {
+            Ok(members) => config = format!("{config}\n{members}"),
+            // The local server can still be found, and it names the others.
+            Err(_) if entries.iter().any(|entry| entry.key == "clientPort") => {}
+            Err(error) => return Err(format!("dynamicConfigFile={}: {error}", dynamic.value)),
+        }
+    }
     let port = config.lines().find_map(|line| line.trim().strip_prefix("clientPort")?.trim_start().strip_prefix('='));
     let port = port.and_then(|port| port.trim().parse().ok()).unwrap_or(2181);
     let found = clients(&config, port);
     let found = if found.is_empty() { format!("localhost:{port}") } else { found.join(",") };
     HostList::parse(&found).map_err(|error| error.to_string())
+}
+
+fn read_properties(file: &str) -> Result<String, String> {
+    let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
+    Ok(properties::decode(&bytes).map_err(|error| error.to_string())?.text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_servers_of_a_dynamic_configuration_file_are_found() {
+        let directory = tempfile::tempdir().unwrap();
+        let [config, dynamic] = ["zoo.cfg", "zoo.cfg.dynamic"].map(|name| directory.path().join(name));
+        std::fs::write(&config, format!("dynamicConfigFile={}\n", dynamic.display())).unwrap();
+        let found = || servers(config.to_str().unwrap()).map(|hosts| format!("{hosts:?}"));
+        assert!(found().is_err_and(|error| error.starts_with("dynamicConfigFile=")));
+        std::fs::write(&dynamic, "server.1=a:1:2:participant;0.0.0.0:7001\nserver.2=b:1:2:participant;7002\n").unwrap();
+        assert_eq!(found().unwrap(), format!("{:?}", HostList::parse("a:7001,b:7002").unwrap()));
+    }
 }

@@ -308,7 +308,7 @@ fn placeholder(key: &Key) -> String {
         (Kind::OneOf(words), _) => words.join("|"),
         (Kind::Bool, _) => "true|false".to_owned(),
         (Kind::YesNo, _) => "yes|no".to_owned(),
-        (Kind::Path, _) => "DIR".to_owned(),
+        (Kind::Path, _) => "PATH".to_owned(),
         (Kind::Shaped { .. } | Kind::Text, _) => "TEXT".to_owned(),
         (Kind::Int { .. }, "") => "N".to_owned(),
         (Kind::Int { .. }, unit) => unit.to_ascii_uppercase(),

@@ -188,7 +188,7 @@ fn lines_that_cannot_be_read_are_refused_each() {
     assert_eq!(said.len(), 3, "{said:?}");
     assert_eq!(
         said[0],
-        "zoo.cfg:3: server.2=b has no port behind its host (an IPv6 address needs brackets); \
+        "zoo.cfg:3: server.2=b has no port after its host (an IPv6 address needs brackets); \
          for example server.1=localhost:2888:3888;2181"
     );
 }

@@ -76,6 +76,6 @@ mod tests {
         let blocked = unfit(Unavailable::Refused(io::Error::from_raw_os_error(libc::EPERM)));
         let words = ["runtime=io_uring", "seccomp", "kernel.io_uring_disabled", "docker run", "runtime=auto"];
         assert!(words.iter().all(|word| blocked.contains(word)), "{blocked}");
-        assert!(unfit(Unavailable::Memlock(64)).contains("64 KiB, 512 KiB are needed"));
+        assert!(unfit(Unavailable::Memlock(64)).contains("64 KiB, but 512 KiB are needed"));
     }
 }

@@ -84,7 +84,7 @@ impl SlowEntry {
         let stages = stages.as_ref().map_or_else(|| "unknown: the request created no transaction".to_owned(), in_words);
         let path = path.as_deref().unwrap_or("-");
         if passed_over > 0 {
-            tracing::warn!(suppressed = passed_over, "some slow requests were not logged: log rate limit reached");
+            tracing::warn!(passed_over, "some slow requests were not logged: log rate limit reached");
         }
         tracing::warn!(ms, op, path, %session, %peer, stages, "slow request");
     }

@@ -182,7 +182,7 @@ pub fn all() -> Vec<Case> {
             "DIR/zoo.cfg:3: dynamicConfigFile=nowhere.dynamic cannot be read: No such file*; correct the path, or put the server.N entries in the configuration file instead"),
         // The ensemble.
         case("a server line without ports", Configuration, lines!("server.1=localhost"),
-            "DIR/zoo.cfg:3: server.1=localhost has no port behind its host (an IPv6 address needs brackets); for example server.1=localhost:2888:3888;2181"),
+            "DIR/zoo.cfg:3: server.1=localhost has no port after its host (an IPv6 address needs brackets); for example server.1=localhost:2888:3888;2181"),
         case("two servers of one number", Configuration, ensemble!("server.3=127.0.0.1:7:8\nserver.id=1"),
             "DIR/zoo.cfg:6: server.3=127.0.0.1:7:8 has the same server ID as another entry (DIR/zoo.cfg:5); give each server a unique ID"),
         case("a malformed observer", Configuration, ensemble!("server.4=127.0.0.1:7:8:obsever\nserver.id=1"),

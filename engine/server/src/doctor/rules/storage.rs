@@ -267,9 +267,9 @@ fn speed(facts: &Facts, driver: &str, times: Percentiles) -> Verdict {
     if max > facts.wanted.silence_min_ms as f64 * 1e3 && facts.wanted.peers > 0 {
         return Verdict::warning(found)
             .because(format!(
-                "if the leader's disk stalls for longer than ensemble.silence.min.ms={}, the ensemble slows down \
-                 until the other servers elect a new leader",
-                facts.wanted.silence_min_ms
+                "a stall of this length delays writes whenever a quorum needs this disk; a leader whose transaction \
+                 log stalls for more than {} ms steps down",
+                facts.wanted.silence_max_ms.max(2_000)
             ))
             .remedy("check for other I/O on the disk (iostat -x 1), or for a failing disk (smartctl -a, dmesg)")
             .remedy(remedy);
