@@ -118,7 +118,7 @@ fn the_one_who_connects_judges_too() {
             (greeting(4, 2, |_| {}).to_vec(), "is 4, not 1"),
             (greeting(1, 2, |bytes| bytes[6] = 5).to_vec(), "not in its member list"),
             (greeting(1, 2, |bytes| bytes[6] = 99).to_vec(), "unknown to this version"),
-            (greeting(2, 2, |_| {}).to_vec(), "same id"),
+            (greeting(2, 2, |_| {}).to_vec(), "this server itself"),
         ];
         for (answer, expected) in cases {
             crate::peers::assert_greets(&dial_to(answer, expected).await, 2, 1);
