@@ -28,6 +28,11 @@ impl Files {
     pub(super) fn new(entered: Vec<Entered>, now: Instant) -> Files {
         Files { entered, look_at: now, ..Files::default() }
     }
+
+    /// Returns true if no job is running. A job keeps the directories locked.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.recording && self.expected.is_none()
+    }
 }
 
 impl Log {

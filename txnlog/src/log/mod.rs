@@ -344,6 +344,8 @@ impl Log {
     /// From now on everything is written, synced and sealed without delay; a snapshot that is being made is given up.
     pub fn finish(&mut self) {
         self.abort_snapshot();
+        // On a slow disk one check of the directories could follow another, and the log would never be finished.
+        self.log_config.look_every = None;
         self.saving.give_up_retrying();
         self.writer.finish();
     }
@@ -353,7 +355,7 @@ impl Log {
     pub fn is_finished(&self) -> bool {
         let written = self.writer.is_finished() || self.writer.waits_for_space();
         let saved = self.saving.is_idle() || self.saving.retry_at.is_some();
-        written && saved && !self.snapshot_under_way() && self.reads == 0
+        written && saved && !self.snapshot_under_way() && self.reads == 0 && self.files.is_idle()
     }
 
     /// Writes, syncs and seals everything, then stops the driver. Events that come up are dropped.

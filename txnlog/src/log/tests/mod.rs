@@ -419,6 +419,25 @@ fn damage_is_reported_with_its_place() {
     assert_eq!(bench.file_of(1).len(), 64 << 10);
 }
 
+/// The job keeps the directories locked, so they could not be opened again right after the log is closed.
+#[test]
+fn a_log_is_not_finished_while_its_directories_are_checked() {
+    let every = config(64 << 10).look_every.unwrap();
+    let mut bench = Bench::with(5);
+    let now = Instant(1).plus(every);
+    bench.turn_at(now);
+    bench.log.finish();
+    bench.turn_at(now);
+    while let Some(index) = bench.device.waiting().iter().position(|waiting| *waiting != Waiting::Job("files")) {
+        bench.device.step(index);
+        bench.turn_at(now);
+    }
+    assert!(bench.log.writer().is_finished() && !bench.log.is_finished());
+    bench.step_job("files");
+    bench.turn_at(now.plus(every));
+    assert!(bench.log.is_finished(), "no further check is started");
+}
+
 /// Jobs that remove old files take the one that is written to, too.
 #[test]
 fn a_snapshot_takes_the_place_of_a_file_that_somebody_has_removed() {
