@@ -177,8 +177,11 @@ fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
     for (definition, says) in [
         (variant("settings = { log.durabilty = 'os' }"), "did you mean log.durability?"),
         (variant("matrix = { flushDelay = [0, 10] }"), "flushDelay=10 has no effect"),
-        (variant("matrix = { log.durability = ['always', 'never'] }"), "log.durability=never is neither"),
-        (variant("settings = { forceSync = false }"), "forceSync=false counts as yes"),
+        (
+            variant("matrix = { log.durability = ['always', 'never'] }"),
+            "log.durability=never is not a valid durability mode",
+        ),
+        (variant("settings = { forceSync = false }"), "forceSync=false is treated as yes"),
         (format!("[settings]\nmaxBatchSize = 1\n{}", variant("")), "[settings]: maxBatchSize=1 has no effect"),
         (format!("servers = 1\n{}", variant("settings = { ensemble.silence.min.ms = 99 }")), "has no effect"),
         (variant("settings = { admin.serverPort = 18080 }"), "cannot share a port"),
@@ -194,6 +197,9 @@ fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
     let ran = loadgen(&format!("{} --plan", place.arguments(&format!("[settings]\nflushDelay = 1\n{both}{QUICK}"))))
         .expect(0);
     assert!(ran.stderr.contains("flushDelay is omitted for r") && ran.stdout.contains("r  forceSync=no\n"), "{ran:#?}");
+    for risky in ["settings = { skipACL = 'yes' }", "settings = { log.sync.delay.us = 100 }"] {
+        loadgen(&format!("{} --plan", place.arguments(&format!("{}{QUICK}", variant(risky))))).expect(0);
+    }
 }
 
 #[test]

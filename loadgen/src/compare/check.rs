@@ -8,8 +8,16 @@ use ringkeeper_core::zookeeper_settings::{self, Place, Takes};
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// Parts of Ringkeeper's warnings about settings that do take effect, but are risky.
-const RISKS: [&str; 3] = [" lets ", " slows down every fsync", " voters, "];
+/// Parts of Ringkeeper's warnings about settings that do take effect, but are risky. A variant may be an older
+/// build, so they also match the wording of version 0.1.0.
+const RISKS: [&str; 6] = [
+    " can lose acknowledged writes",
+    " disables all ACL checks",
+    " lets ",
+    " slows down every fsync",
+    " voters, so ",
+    " voters, and ",
+];
 /// Servers on one machine cannot share these.
 const PORTS: [&str; 4] =
     ["admin.serverPort", "secureClientPort", "metricsProvider.httpPort", "metricsProvider.httpsPort"];
