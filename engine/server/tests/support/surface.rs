@@ -28,7 +28,9 @@ pub fn command_line(program: &Path) -> BTreeSet<String> {
 
 /// Returns the flags at the beginning of the lines of options: `-s`, `--servers`.
 fn flags(help: &str) -> impl Iterator<Item = &str> {
-    let options = help.lines().map(str::trim_start).filter(|line| line.starts_with('-'));
+    // A wrapped description is indented further, and can begin with a dash too: `-127 (throttled)`.
+    let entries = help.lines().filter(|line| line.len() - line.trim_start().len() <= 6);
+    let options = entries.map(str::trim_start).filter(|line| line.starts_with('-'));
     options.flat_map(|line| {
         line.split("  ")
             .next()
