@@ -205,7 +205,7 @@ fn commands_find_the_log_where_it_is_said_to_be() {
     assert!(has_segments(&log) && !has_segments(&data));
 
     // Without `--log-dir`, the commands report a missing log.
-    let missed = "nor transaction log";
+    let missed = "neither a snapshot nor a transaction log";
     refused(&[&"backup", &data, &at("backup")], missed);
     refused(&[&"export", &data, &at("exported")], missed);
     assert!(refused(&[&"snapshot", &"summary", &data], missed).contains("pass --log-dir"));

@@ -185,10 +185,10 @@ fn directories_that_are_no_source_or_no_place_are_refused() {
         ("log", "data", "swap the two directories"),
         ("both", "log", "there are transaction logs (log.*) in"),
         ("data", "both", "there are snapshots (snapshot.*) in"),
-        ("both", "log/../both", ""),
+        ("both", "log/../both", "there are no transactions to import"),
     ] {
         let said = refused(&[&"import", &at(data), &at("to"), &"--zookeeper-log-dir", &at(log)], why);
-        assert_eq!(said.contains("move away"), said.contains("there are"), "{said}");
+        assert_eq!(said.contains("move away"), why.contains(".*) in"), "{said}");
     }
     assert!(!at("to").exists(), "nothing was made");
 }

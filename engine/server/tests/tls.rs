@@ -242,7 +242,7 @@ fn certificates_that_were_taken_back_let_nobody_in() {
     let lists = [authority.revoked(&[2, 3]).1, secure.material.authority.revoked(&[]).1].concat();
     secure.material.write("lists.pem", &lists);
     secure.server.reconfigure(&[("ssl.crl.location", &secure.material.path("lists.pem"))]);
-    secure.server.wait_for("ssl.crl.location is");
+    secure.server.wait_for("ssl.crl.location changed from");
     assert!(admits(&secure, &secure.material.authority.issue("app")));
     assert!(!admits(&secure, &good));
 }

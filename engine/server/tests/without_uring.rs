@@ -1,4 +1,4 @@
-//! Tests servers where io_uring is refused, as in an ordinary container: falling back to a thread for transaction log writes, alone and in an
+//! Tests servers where io_uring is refused, as in an ordinary container: a thread writes the log, alone and in an
 //! ensemble, and clients notice nothing.
 
 use crate::sandbox::{URING, answer, lock_little_memory, refuse};
@@ -68,10 +68,7 @@ fn the_host_is_examined_all_the_same() {
     let report: serde_json::Value = serde_json::from_str(&ringkeeper(words).out).unwrap();
     let finding = report["findings"].as_array().unwrap().iter().find(|finding| finding["check"] == "io_uring").unwrap();
     assert_eq!(finding["severity"], "note", "{finding:#}");
-    assert!(
-        finding["why"].as_str().unwrap().contains("falling back to a thread for transaction log writes"),
-        "{finding:#}"
-    );
+    assert!(finding["why"].as_str().unwrap().contains("a thread writes the log"), "{finding:#}");
     let timed = report["facts"]["log"].as_array().unwrap().iter().find(|timing| timing["driver"] == "thread").unwrap();
     assert!(timed["writes"].as_u64().unwrap() > 0, "{timed:#}");
 }

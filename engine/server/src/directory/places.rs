@@ -118,8 +118,8 @@ impl Places {
             Start::From(_) => None,
             Start::Over => {
                 tracing::error!(
-                    "part of this server's data is permanently lost: it starts with an empty state, and does not \
-                     vote until a leader has brought it up to date"
+                    "part of this server's data is permanently lost: it starts with an empty state, and cannot \
+                     vote until it has caught up with a leader"
                 );
                 start_over(dirs, Defects::default())?;
                 None

@@ -102,7 +102,8 @@ fn servers_show_each_other_tickets() {
     ensemble[2].configure(&[("java.security.auth.login.config", &alice)]);
     ensemble[2].launch();
     ensemble[2].wait_for("the peer rejected this server's SASL authentication");
-    let why = format!("it is alice@{REALM}, but a peer must have the same service name and realm as this server");
+    let why =
+        format!("authenticated as alice@{REALM}, but a peer must have the same service name and realm as this server");
     wait_until("the others say why", || (0..2).any(|at| ensemble[at].has_said(&[&why])));
     assert_eq!(ensemble[2].mode(), None);
 }

@@ -37,7 +37,7 @@ fn a_report_has_all_that_the_servers_tell_and_names_the_rest() {
     let folder = |at: usize| ensemble[at].addr().to_string().replace(':', "_");
     let (said, files) = report("all.tar.gz", &["--auth", "digest:super:admin"]);
     assert!(said.out.starts_with("impaired: 2 of 3 servers serving"), "{}", said.out);
-    let missing = format!("missing: all words of {}: Connection refused", ensemble[dead].addr());
+    let missing = format!("missing: all four-letter words of {}: Connection refused", ensemble[dead].addr());
     assert!(said.out.contains(&missing) && files["summary.txt"].contains(&missing), "{}", said.out);
     for at in (0..3).filter(|at| *at != dead) {
         let file = |name: &str| &files[&format!("{}/{name}", folder(at))];

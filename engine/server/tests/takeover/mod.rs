@@ -175,10 +175,13 @@ fn sessions_data_and_numbers_go_on() {
     owner.auth("digest", workload::USER).unwrap();
     assert_same(&written, &contents(&mut owner, ""));
     assert_eq!(owner.create("/queue/n-", b"", SEQUENTIAL).unwrap(), "/queue/n-0000000004");
+    ensembles.new[0].wait_for("stopping the service permanently: a ZooKeeper ensemble will continue with this data");
     // Ringkeeper's servers stay silent, also after a restart.
     ensembles.new[0].kill();
     ensembles.new[0].launch();
-    ensembles.new[0].wait_for("this data was handed back to a ZooKeeper ensemble");
+    wait_until("the restarted server says why it does not serve", || {
+        ensembles.new[0].word("srvr").contains("this data was handed back to a ZooKeeper ensemble")
+    });
     assert!(ensembles.new.iter().all(|server| server.mode().is_none()));
 }
 

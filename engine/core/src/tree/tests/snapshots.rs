@@ -234,7 +234,7 @@ fn nodes_that_are_no_tree_are_named() {
     let record = |at, what| Err(LoadError::Record { at, what });
     assert!(matches!(load(&[root()]), Err(LoadError::Mismatch { what: "digest", .. })), "only the digest is missing");
     assert!(matches!(load(&[node(7, 0, "a", 0), root()]), Err(LoadError::Mismatch { what: "digest", .. })));
-    assert_eq!(load(&[]), structure("no root", 0));
+    assert_eq!(load(&[]), structure("no root znode", 0));
     assert_eq!(load(&[root(), node(7, 8, "a", 0)]), structure("missing parent", 7));
     assert_eq!(load(&[root(), node(7, 7, "a", 0)]), structure("znodes unreachable from the root", 0));
     let ring = [root(), node(1, 2, "a", 0), node(2, 3, "b", 0), node(3, 1, "c", 0)];

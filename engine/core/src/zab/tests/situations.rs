@@ -396,7 +396,7 @@ fn a_follower_is_late_while_its_disk_lacks_what_is_committed() {
         }
         let borne = if full { lag / 10 } else { lag };
         assert!(late.is_some_and(|after| (borne..=borne + 200).contains(&after)), "seed {seed}: late after {late:?}");
-        assert!(world.zab(slow).why_no_leader_given(&[]).contains(if full { "is full" } else { "too slow" }));
+        assert!(world.zab(slow).why_no_leader_given(&[]).contains(if full { "is full" } else { "slow or stalled" }));
         assert!((0..world.nodes.len()).all(|at| at == slow || !world.zab(at).is_late()));
         let now = world.now;
         world.nodes[slow].disk.writes.iter_mut().for_each(|(done, _)| *done = now);
