@@ -6,7 +6,7 @@
 mod fanout;
 mod listing;
 
-pub use fanout::{Cursor, Delivery, Event, Notifications};
+pub use fanout::{Cursor, Delivery, Event, FiredWatches, Notifications};
 pub use listing::WatchCursor;
 
 use crate::declare::numbered;

@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use ringkeeper_core::ids::ConnId;
+use ringkeeper_core::jute::keeper::{ListChildren, Wanted};
 use ringkeeper_core::jute::{MultiOp, Request, SetData};
 use ringkeeper_core::memory::Budgets;
 
@@ -76,6 +77,37 @@ fn long_reads_survive_large_writes_of_others() {
         assert!(
             matches!(&server.reads(conn)[..], [Read::Reply { err: 0, body, .. }] if body[..] == 50_000i32.to_be_bytes())
         );
+    }
+}
+
+#[test]
+fn a_listing_that_begins_again_sends_no_event_before_its_reply() {
+    for is_changed_before_the_restart in [true, false] {
+        let (mut server, writer) = with_little_memory();
+        with_children(&mut server, writer, "/top", 15_000);
+        let data = vec![7; MIB / 2];
+        let paths: Vec<String> = (0..12).map(|n| format!("/big{n}")).collect();
+        paths.iter().for_each(|path| _ = server.call(writer, &create(path, &data, 0)).unwrap());
+        let reader = server.client();
+        let mut writes: Vec<_> = paths.iter().map(|path| set(path, b"", -1)).collect();
+        writes.insert(if is_changed_before_the_restart { 0 } else { paths.len() }, create("/top/new", b"", 0));
+        writes.iter().for_each(|write| server.send(writer, 1, write));
+        server.turn();
+        // While a read that shows data is running, the history keeps the old data, and overflows.
+        let with = Some(Wanted { stats: true, data: true });
+        server.send(
+            reader,
+            1,
+            &Request::ListChildren(ListChildren { path: "/top".into(), watch: true, filter: 0, with }),
+        );
+        server.iteration();
+        server.report_durable();
+        server.sync();
+        let received = server.reads(reader);
+        let [Read::Reply { err: 0, body, .. }] = &received[..] else { panic!("{} frames", received.len()) };
+        assert_eq!(body[..4], 15_001i32.to_be_bytes(), "the listing has begun again");
+        server.call(writer, &create("/top/later", b"", 0)).unwrap();
+        assert_eq!(server.reads(reader).len(), 1, "the watch of the last attempt fires");
     }
 }
 

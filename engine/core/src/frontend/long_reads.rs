@@ -135,7 +135,7 @@ impl Frontend {
         let number = reads.begun;
         let mut read = LongRead { xid, op, body: body.into(), since, state, progress, reply, restarts: 0, number };
         if is_full {
-            reads.reset(id.slot, &mut read);
+            self.abandon_attempt(id, &mut read);
         }
         self.pending += 1;
         self.pending_bytes += read.bytes();
@@ -201,9 +201,15 @@ impl Frontend {
         step
     }
 
+    /// Drops what a read has done so far: its reply and its watches.
+    fn abandon_attempt(&mut self, id: ConnId, read: &mut LongRead) {
+        self.withdraw_watches(id, (read.op, &read.body), &mut read.progress);
+        self.long_reads.reset(id.slot, read);
+    }
+
     fn fail_long_read(&mut self, id: ConnId, read: &mut LongRead) -> Step {
         self.limit_counts.replies_refused += 1;
-        self.long_reads.reset(id.slot, read);
+        self.abandon_attempt(id, read);
         ReplyFrame::bare(&mut read.reply, read.xid, 0, ErrorCode::SystemError);
         self.long_reads.bytes += read.reply.len();
         Step::Done
@@ -232,14 +238,15 @@ impl Frontend {
 
     /// Lets the connection's long read begin again, behind the events that have queued up.
     pub(super) fn restart_long_read(&mut self, id: ConnId) {
-        let slot = &mut self.conns[id.slot as usize];
-        let Some(conn) = &mut slot.conn else { return };
+        let Some(conn) = self.conn(id) else { return };
         // The events that a setWatches has produced so far must not be lost, and it ends soon.
         let may_restart =
             |read: &LongRead| !restores_watches(read.op) && (read.restarts < MAX_RESTARTS || read.state.is_none());
-        let Some(read) = conn.long_read.as_mut().filter(|read| may_restart(read)) else { return };
+        let Some(mut read) = conn.long_read.take_if(|read| may_restart(read)) else { return };
         read.restarts = read.restarts.saturating_add(u8::from(read.state.is_some()));
-        self.long_reads.reset(id.slot, read);
+        self.abandon_attempt(id, &mut read);
+        let conn = self.conn(id).expect("it had the read");
+        conn.long_read = Some(read);
         conn.queued.retain(|output| !matches!(output, Outgoing::LongRead));
         conn.queued.push_back(Outgoing::LongRead);
         self.schedule(id);

@@ -18,6 +18,7 @@ use crate::tree::{CONFIG_PATH, Tree, View, ViewNode};
 use crate::watch::{WatchKind, WatcherType};
 use crate::work::{self, Work};
 use core::cell::Cell;
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -51,6 +52,8 @@ pub(super) struct Progress {
     walk: Option<Walk>,
     /// The running listing has set a watch, which must go if the listing fails.
     has_set_watch: bool,
+    /// Offsets in the request's body of the parts that have set a new watch; 0 for a single read.
+    pub(super) watching_parts: SmallVec<[usize; 2]>,
     /// Events that follow the reply: their znodes changed before the read came to set its watch.
     pub(super) late_events: Vec<u8>,
 }
@@ -200,6 +203,10 @@ impl Frontend {
             Err(error) => {
                 drop(reply);
                 ReplyFrame::bare(out, xid, zxid, error);
+                // A single `exists` fails and watches.
+                if op != OpCode::Exists {
+                    self.withdraw_watches(reader.conn, (op, body), progress);
+                }
                 if has_begun {
                     out.shrink_to_fit();
                 }
@@ -287,7 +294,7 @@ impl Frontend {
             Request::GetData { path, watch } => {
                 self.get_data(reader, path, reply)?;
                 if *watch {
-                    self.watch(reader, path, WatchKind::Data, &mut progress.late_events);
+                    self.watch(reader, path, WatchKind::Data, progress);
                 }
             }
             Request::Exists { path, .. } if path.contains('\0') => return Err(ErrorCode::BadArguments),
@@ -295,7 +302,7 @@ impl Frontend {
                 let node = self.readable(reader, path);
                 // A missing znode can be watched; one that the client may not read cannot.
                 if *watch && !matches!(node, Err(ErrorCode::NoAuth)) {
-                    self.watch(reader, path, WatchKind::Data, &mut progress.late_events);
+                    self.watch(reader, path, WatchKind::Data, progress);
                 }
                 reply.stat(&self.shown_stat(path, &node?));
             }
@@ -387,12 +394,11 @@ impl Frontend {
     ) -> Result<Step, ErrorCode> {
         let parent = self.walked(reader, &list.path, progress)?;
         if progress.walk.is_none() {
-            progress.has_set_watch =
-                list.watch && self.watch(reader, &list.path, WatchKind::Child, &mut progress.late_events);
+            progress.has_set_watch = list.watch && self.watch(reader, &list.path, WatchKind::Child, progress);
         }
         let listed = self.list_children(reader, (list, with_stat), parent, &mut progress.walk, reply);
         if listed.is_err() && progress.has_set_watch {
-            self.unwatch_children(reader, &list.path);
+            self.unwatch_children(reader, &list.path, progress);
         }
         listed
     }
@@ -430,7 +436,7 @@ fn reply_xid(read: &Read<'_>) -> i32 {
 }
 
 /// Returns the watch that a single read asks for.
-fn watch_of<'r>(request: &'r Request<'_>) -> Option<(&'r str, WatchKind)> {
+pub(super) fn watch_of<'r>(request: &'r Request<'_>) -> Option<(&'r str, WatchKind)> {
     match request {
         Request::GetData { path, watch: true } | Request::Exists { path, watch: true } => Some((path, WatchKind::Data)),
         Request::GetChildren { path, watch: true }

@@ -1,12 +1,14 @@
 //! Sets the watches that reads ask for, and restores those of a client that has reconnected.
 
 use super::Frontend;
-use super::reads::{Progress, Reader, Step};
+use super::connection::Outgoing;
+use super::reads::{Progress, Reader, Step, watch_of};
 use crate::acl::perms;
-use crate::ids::Stat;
-use crate::jute::{self, append_notification};
+use crate::ids::{ConnId, Stat};
+use crate::jute::keeper::Part;
+use crate::jute::{self, Item, OpCode, Request, append_notification};
 use crate::tree::ViewNode;
-use crate::watch::{EventType, WatchKind, WatcherType};
+use crate::watch::{EventType, FiredWatches, WatchKind, WatcherType};
 use crate::work;
 
 /// Header zxid of events for changes that happened before their watch was set.
@@ -28,30 +30,54 @@ const LISTS: [Restored; 5] =
 impl Frontend {
     /// Sets a one-shot watch as of the state that is read. If the znode has changed since, the event goes to `late_events`
     /// instead. Returns true if the connection has got a watch that it did not have.
-    pub(super) fn watch(
-        &mut self,
-        reader: &Reader<'_>,
-        path: &str,
-        kind: WatchKind,
-        late_events: &mut Vec<u8>,
-    ) -> bool {
+    pub(super) fn watch(&mut self, reader: &Reader<'_>, path: &str, kind: WatchKind, progress: &mut Progress) -> bool {
         reader.spend(3 * work::EVENT);
         if let Some(newer) = reader.view.newer() {
             let now = newer.get(path);
             let (before, after) = (reader.view.get(path).map(|node| node.stat()), now.map(|node| node.stat()));
             if let Some(event) = change_between(before, after, kind) {
-                self.replay(reader, event, path, now, late_events);
+                self.replay(reader, event, path, now, &mut progress.late_events);
                 return false;
             }
         }
         let before = self.watches.summary().watches;
         self.watches.add(reader.conn.slot, path, kind);
-        self.watches.summary().watches > before
+        let is_new = self.watches.summary().watches > before;
+        if is_new {
+            progress.watching_parts.push(progress.offset);
+        }
+        is_new
+    }
+
+    /// Takes back the watches of a read that has failed or begins again, and the events that they have queued. A client
+    /// registers its watcher when the reply arrives, and expects no event before that.
+    pub(super) fn withdraw_watches(&mut self, id: ConnId, (op, body): (OpCode, &[u8]), progress: &mut Progress) {
+        let mut fired = FiredWatches::default();
+        for offset in core::mem::take(&mut progress.watching_parts) {
+            let request = match op {
+                OpCode::MultiRead => Part::read(&mut jute::Reader::new(&body[offset..])).ok().map(|part| part.0),
+                _ => Request::decode(op.wire(), body).ok(),
+            };
+            let Some((path, kind)) = request.as_ref().and_then(watch_of) else { continue };
+            let which = if kind == WatchKind::Child { WatcherType::Children } else { WatcherType::Data };
+            if !self.watches.remove(id.slot, path, which) {
+                fired.insert(path, kind);
+            }
+        }
+        let Some(conn) = self.conn(id).filter(|_| !fired.is_empty()) else { return };
+        // Newest first: an older event for the same path belongs to a watch of an earlier request.
+        for output in conn.queued.iter_mut().rev().take_while(|output| !matches!(output, Outgoing::LongRead)) {
+            if let Outgoing::Events(delivery) = output {
+                delivery.cancel(&mut fired);
+            }
+        }
     }
 
     /// Takes back the watch of a listing that has failed.
-    pub(super) fn unwatch_children(&mut self, reader: &Reader<'_>, path: &str) {
-        self.watches.remove(reader.conn.slot, path, WatcherType::Children);
+    pub(super) fn unwatch_children(&mut self, reader: &Reader<'_>, path: &str, progress: &mut Progress) {
+        if self.watches.remove(reader.conn.slot, path, WatcherType::Children) {
+            progress.watching_parts.pop();
+        }
     }
 
     /// As with live events, the watch is used up even if the client may not learn of the change.

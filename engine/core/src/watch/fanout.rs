@@ -3,7 +3,7 @@
 //! The number of events can be the product of changes and watchers. So a transaction is only matched at once, which
 //! costs their sum; each connection then gets a [`Delivery`], which produces its events one by one, whenever there is time.
 
-use super::{EventType, ONE_SHOT, WatchTable};
+use super::{EventType, ONE_SHOT, WatchKind, WatchTable};
 use crate::acl::AclRef;
 use crate::ids::Zxid;
 use crate::tree::{Applied, path};
@@ -121,6 +121,20 @@ impl Event {
     }
 }
 
+/// One-shot watches of one connection that have fired, and whose events are to be cancelled.
+#[derive(Debug, Default)]
+pub struct FiredWatches(HashMap<Box<str>, u8>);
+
+impl FiredWatches {
+    pub fn insert(&mut self, path: &str, kind: WatchKind) {
+        *self.0.entry(path.into()).or_default() |= kind.bit();
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
 /// The events of one transaction that one connection has not been sent yet.
 #[derive(Debug)]
 pub struct Delivery {
@@ -148,6 +162,20 @@ impl Delivery {
     pub fn add(&mut self, cursor: Cursor) {
         self.cursors.push(Reverse(cursor));
         self.watches += 1;
+    }
+
+    /// Removes the watches that both this delivery and `fired` have from both. Other watches still get their events.
+    pub fn cancel(&mut self, fired: &mut FiredWatches) {
+        let mut cursors = core::mem::take(&mut self.cursors).into_vec();
+        for Reverse(cursor) in cursors.iter_mut().filter(|cursor| cursor.0.kinds & ONE_SHOT != 0) {
+            // An event that fires a one-shot watch has the watched path.
+            let matches = &self.source.lists[cursor.list as usize].matches;
+            let Some((event, _)) = matches.iter().find(|(_, kinds)| kinds & ONE_SHOT != 0) else { continue };
+            if let Some(kinds) = fired.0.get_mut(self.source.path(&self.source.events[*event as usize])) {
+                (cursor.kinds, *kinds) = (cursor.kinds & !*kinds, *kinds & !cursor.kinds);
+            }
+        }
+        self.cursors = cursors.into();
     }
 
     /// Returns the number of cursors that were added.
