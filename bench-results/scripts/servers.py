@@ -1,6 +1,8 @@
 """Servers under measurement, and loadgen, for the programs of this folder."""
 
 import atexit
+import contextlib
+import itertools
 import json
 import os
 import pathlib
@@ -172,14 +174,15 @@ def buffer(content):
 
 
 # Below the ports that the kernel gives to outgoing connections, of which hundreds are made while the servers start.
-PORTS = iter(range(20_000, 32_000))
+PORT_RANGE = range(20_000, 32_000)
+PORTS = itertools.cycle(PORT_RANGE)
 
 
 def free_port():
-    for port in PORTS:
-        with socket.socket() as free:
-            if free.connect_ex(("127.0.0.1", port)) != 0:
-                return port
+    for port in itertools.islice(PORTS, len(PORT_RANGE)):
+        with socket.socket() as free, contextlib.suppress(OSError):
+            free.bind(("127.0.0.1", port))
+            return port
     sys.exit("no port is free")
 
 
