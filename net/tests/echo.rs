@@ -70,6 +70,11 @@ pub fn start_speaking(config: SocketsConfig, speaks: Speaks) -> Server {
 
 /// As [`start_speaking`], with little memory.
 pub fn start_limited(config: SocketsConfig, speaks: Speaks, limits: MemoryLimits) -> Server {
+    // The tests of whole servers run on epoll.
+    start_on(Runtime::Uring, config, speaks, limits)
+}
+
+pub fn start_on(runtime: Runtime, config: SocketsConfig, speaks: Speaks, limits: MemoryLimits) -> Server {
     let listener = listen((Ipv4Addr::LOCALHOST, 0).into(), 1024).expect("a free port");
     let addr = listener.local_addr().expect("a bound socket");
     let (tell, told) = mpsc::channel();
@@ -85,8 +90,7 @@ pub fn start_limited(config: SocketsConfig, speaks: Speaks, limits: MemoryLimits
         tell.send(clock).expect("the starter waits");
         run(config, Listening { socket: listener, speaks }, limits, counted).await;
     };
-    // The tests of whole servers run on epoll.
-    let _ = Executor::start(Runtime::Uring, "echo", body).expect("an executor");
+    let _ = Executor::start(runtime, "echo", body).expect("an executor");
     Server { addr, clock: told.recv().expect("the executor starts"), stats }
 }
 

@@ -10,5 +10,6 @@ mod links_login;
 mod links_tls;
 mod members;
 mod peers;
+mod ring;
 mod sockets;
 mod tls;

@@ -89,8 +89,9 @@ pub fn on_executor<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + 
         ringkeeper_runtime::spawn_local(ticking).detach();
         test().await;
     };
-    // The tests of whole servers run on io_uring.
-    Executor::start(Runtime::Epoll, "test", body).expect("an executor").join().expect("the test passes");
+    // The tests of whole servers run on epoll.
+    let runtime = if ringkeeper_runtime::probe_sockets().is_ok() { Runtime::Ring } else { Runtime::Epoll };
+    Executor::start(runtime, "test", body).expect("an executor").join().expect("the test passes");
 }
 
 /// A free port, and a listening socket on it.
@@ -274,7 +275,7 @@ pub fn greeting(sender: u8, receiver: u8, change: impl FnOnce(&mut [u8; 64])) ->
     let mut bytes = [0; 64];
     bytes[..6].copy_from_slice(b"RKPEER");
     bytes[8] = 1;
-    bytes[10] = 4;
+    bytes[10] = 5;
     bytes[12] = sender;
     bytes[13] = receiver;
     bytes[16..24].copy_from_slice(&incarnation(sender).to_le_bytes());

@@ -84,7 +84,7 @@ pub struct Threads;
 
 impl Background for Threads {
     fn start(&self, job: Job) -> io::Result<Waker> {
-        let thread = std::thread::Builder::new().name(job.name.into()).spawn(move || run(job))?;
+        let thread = ringkeeper_runtime::spawn_thread(job.name, move || run(job))?;
         Ok(Waker::from(Arc::new(Unpark(thread.thread().clone()))))
     }
 }

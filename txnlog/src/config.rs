@@ -42,8 +42,9 @@ settings! {
         pub durability: Durability = Durability::Always,
         /// Bytes of a segment file; a multiple of 4 KiB, at least 16 KiB. A frame that does not fit gets a larger one.
         pub segment_bytes: u64 = 64 << 20,
-        /// Cap of one write, header and padding included; a single larger frame is still written in one piece.
-        pub batch_bytes: usize = 256 << 10,
+        /// Cap of one write, header and padding included; a single larger frame is still written in one piece. A write
+        /// takes all that waits, up to this cap, so its size follows the backlog.
+        pub batch_bytes: usize = 4 << 20,
         /// Longest time that a write waits for more transactions. Zero: no wait; transactions that arrive during a
         /// write form the next one.
         pub batch_delay: Duration = Duration::ZERO,

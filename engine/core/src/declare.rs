@@ -42,6 +42,7 @@ macro_rules! numbered {
             }
 
             /// Returns the variant with this number; `None` if there is none.
+            #[inline]
             pub const fn from_wire(number: i32) -> Option<$name> {
                 match number {
                     $($number => Some($name::$variant),)*

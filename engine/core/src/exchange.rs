@@ -3,11 +3,14 @@
 
 use crate::acl::Id;
 use crate::error_code::ErrorCode;
-use crate::frame::Frame;
+use crate::frame::{Frame, FrameBatch, FrameBuf};
 use crate::ids::{ConnId, Instant, SessionId, Stat, Tag, Zxid};
-use crate::jute::Refusal;
+use crate::jute::{OpCode, Reader, Refusal};
+use crate::shared_bytes::SharedBytes;
+use crate::tree::path::plain_hash;
 use crate::tree::{Applied, Tree};
 use core::ops::Range;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Opcode of a request to replace the tree by the snapshot in the children of a node; its body is the node's path. ZooKeeper has
@@ -30,6 +33,9 @@ pub enum FrontendRequest {
     Connect { conn: ConnId, session: SessionId, passwd: Box<[u8]>, timeout_ms: i32, read_only: bool },
     /// A request that only the replica can decide: a write, a sync, the end of the session. Its body is in the inbox's arena.
     Request { conn: ConnId, session: SessionId, since: Instant, request: Request<Range<usize>> },
+    /// A read waits between the connection's first `after` requests and the next one, and the frontend is on another executor:
+    /// it needs the znode as it is at that point.
+    Capture { conn: ConnId, after: u64, path: Box<str> },
     /// The connection is gone; it may have had a session.
     Gone { conn: ConnId, session: SessionId },
     /// The client has ended its session, which only this server knows.
@@ -52,27 +58,63 @@ pub struct Request<B> {
     pub op: i32,
     /// Identities that the connection had proved when the request was read.
     pub auth: Arc<[Id]>,
+    /// Result of `hash_of_path`, if it is known already.
+    pub path_hash: Option<u64>,
     pub body: B,
+}
+
+/// Validates and hashes the path of a setData. That needs no order, so a client executor can do it, or the leader for a group of
+/// requests. Returns `None` for other requests and for unusual paths, which are checked when they are prepared.
+pub(crate) fn hash_of_path(op: i32, body: &[u8]) -> Option<u64> {
+    let path = (op == OpCode::SetData.wire()).then(|| Reader::new(body).buffer().ok().flatten())??;
+    plain_hash(path)
 }
 
 impl<B> Request<B> {
     /// Converts the body.
     pub fn map<C>(self, body: impl FnOnce(B) -> C) -> Request<C> {
-        let Request { attached, cxid, op, auth, body: from } = self;
-        Request { attached, cxid, op, auth, body: body(from) }
+        let Request { attached, cxid, op, auth, path_hash, body: from } = self;
+        Request { attached, cxid, op, auth, path_hash, body: body(from) }
     }
 }
 
-/// Requests on their way to the replica. It is reused: the arena keeps its memory from turn to turn.
+/// Requests on their way to the replica.
 #[derive(Debug, Default)]
 pub struct Inbox {
-    requests: Vec<FrontendRequest>,
-    taken: usize,
-    arena: Vec<u8>,
+    /// Requests of other inboxes that were appended. They come before `open`.
+    earlier: Vec<Arrivals>,
+    open: Arrivals,
+    /// The request that [`Inbox::take`] has returned last.
+    taken: Option<FrontendRequest>,
 }
 
-/// Bytes of memory that an emptied arena keeps.
-const ARENA_KEPT: usize = 1 << 20;
+/// Requests of one frontend, and the arena with their bodies.
+#[derive(Debug, Default)]
+struct Arrivals {
+    requests: VecDeque<FrontendRequest>,
+    arena: FrameBuf,
+}
+
+/// Most bytes that are reserved for the requests of the next iteration.
+const ARENA_KEPT: usize = 2 << 20;
+
+/// Returns an empty arena for an iteration that is similar to the one that filled `arena`.
+fn arena_like(arena: &FrameBuf) -> FrameBuf {
+    FrameBuf::with_capacity((2 * arena.len()).min(ARENA_KEPT))
+}
+
+impl Arrivals {
+    /// Takes the arena. Its owners keep it until their requests are answered, so a mostly empty one is copied instead.
+    fn take_bodies(&mut self) -> SharedBytes {
+        if self.arena.len() < self.arena.capacity() / 8 {
+            let bodies = SharedBytes::from(&self.arena[..]);
+            self.arena.clear();
+            return bodies;
+        }
+        let next = arena_like(&self.arena);
+        core::mem::replace(&mut self.arena, next).into()
+    }
+}
 
 impl Inbox {
     pub fn new() -> Inbox {
@@ -81,54 +123,67 @@ impl Inbox {
 
     /// Adds a request without a body.
     pub fn push(&mut self, ask: FrontendRequest) {
-        self.requests.push(ask);
+        self.open.requests.push_back(ask);
     }
 
-    /// Adds a request with a copy of its body.
+    /// Adds a request with a copy of its body. That is the only copy until the leader makes a frame of it.
     pub fn push_request(&mut self, conn: ConnId, session: SessionId, since: Instant, request: Request<&[u8]>) {
-        let start = self.arena.len();
-        self.arena.extend_from_slice(request.body);
-        let request = request.map(|_| start..self.arena.len());
-        self.requests.push(FrontendRequest::Request { conn, session, since, request });
+        let Arrivals { requests, arena } = &mut self.open;
+        let start = arena.len();
+        arena.extend_from_slice(request.body);
+        requests.push_back(FrontendRequest::Request {
+            conn,
+            session,
+            since,
+            request: request.map(|_| start..arena.len()),
+        });
     }
 
     pub fn is_empty(&self) -> bool {
-        self.taken == self.requests.len()
+        self.open.requests.is_empty() && self.earlier.iter().all(|arrivals| arrivals.requests.is_empty())
     }
 
     /// Takes the next request, in the order in which they were added, and the arena that holds its body.
     pub fn take(&mut self) -> Option<(&FrontendRequest, &[u8])> {
-        let ask = self.requests.get(self.taken)?;
-        self.taken += 1;
-        Some((ask, &self.arena))
+        let arrivals =
+            self.earlier.iter_mut().chain([&mut self.open]).find(|arrivals| !arrivals.requests.is_empty())?;
+        Some((self.taken.insert(arrivals.requests.pop_front()?), &arrivals.arena[..]))
+    }
+
+    /// Frees the memory of requests that were taken one by one; does nothing while some wait.
+    pub fn recycle(&mut self) {
+        if self.is_empty() {
+            *self = Inbox::default();
+        }
+    }
+
+    /// Takes all requests, in the order in which they were added. Those with a body come with the arena that holds it.
+    pub fn drain(&mut self, mut each: impl FnMut(FrontendRequest, Option<&SharedBytes>)) {
+        for arrivals in self.earlier.iter_mut().chain([&mut self.open]) {
+            let has_bodies = arrivals.requests.iter().any(|ask| matches!(ask, FrontendRequest::Request { .. }));
+            let bodies = has_bodies.then(|| arrivals.take_bodies());
+            arrivals.requests.drain(..).for_each(|ask| each(ask, bodies.as_ref()));
+        }
+        self.earlier.clear();
     }
 
     /// Moves all requests that wait in `other` behind those that wait here.
     pub fn append(&mut self, other: &mut Inbox) {
-        if self.requests.is_empty() {
-            return core::mem::swap(self, other);
+        if !self.open.requests.is_empty() {
+            self.earlier.push(core::mem::take(&mut self.open));
         }
-        let shift = self.arena.len();
-        self.arena.extend_from_slice(&other.arena);
-        let rest = other.requests.drain(..).skip(other.taken).map(|mut ask| {
-            if let FrontendRequest::Request { request, .. } = &mut ask {
-                request.body = request.body.start + shift..request.body.end + shift;
-            }
-            ask
-        });
-        self.requests.extend(rest);
-        other.taken = 0;
-        other.arena.clear();
+        self.earlier.append(&mut other.earlier);
+        core::mem::swap(&mut self.open, &mut other.open);
     }
 
-    /// Frees the memory of requests that were taken; does nothing while some wait.
-    pub fn recycle(&mut self) {
-        if self.is_empty() {
-            self.requests.clear();
-            self.taken = 0;
-            self.arena.clear();
-            self.arena.shrink_to(ARENA_KEPT);
-        }
+    /// Takes all requests for another thread, and keeps memory for a similar number.
+    #[must_use]
+    pub fn split_off(&mut self) -> Inbox {
+        let open = Arrivals {
+            requests: VecDeque::with_capacity(self.open.requests.len()),
+            arena: arena_like(&self.open.arena),
+        };
+        core::mem::replace(self, Inbox { earlier: Vec::new(), open, taken: None })
     }
 }
 
@@ -177,6 +232,21 @@ pub enum Answer {
     Close { conn: ConnId },
 }
 
+impl Answer {
+    /// Returns the connection that the answer is for.
+    pub fn conn(&self) -> ConnId {
+        match *self {
+            Answer::Decided { conn, .. }
+            | Answer::Connected { conn, .. }
+            | Answer::Reconfigured { conn, .. }
+            | Answer::ConnectRefusedReadOnly { conn }
+            | Answer::Moved { conn }
+            | Answer::Leave { conn }
+            | Answer::Close { conn } => conn,
+        }
+    }
+}
+
 /// The request, and its connection, that a transaction came from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Origin {
@@ -196,6 +266,14 @@ pub struct Committed<'a> {
 
 /// Receives committed transactions and answers, in order. The tree is the state right after each.
 pub trait ClientSink {
+    /// Announces that the next transactions, if any, are the frames of `batch` from the offset `at` on.
+    fn next_frames(&mut self, _batch: &Arc<FrameBatch>, _at: usize) {}
+    /// Returns true if transactions are recorded for another copy of the tree.
+    fn has_transactions(&self) -> bool {
+        false
+    }
+    /// Receives a [`FrontendRequest::Capture`].
+    fn capture(&mut self, _tree: &Tree, _conn: ConnId, _after: u64, _path: &str) {}
     fn committed(&mut self, tree: &Tree, committed: &Committed<'_>);
     /// Receives an answer that changes nothing; `zxid` is the newest transaction applied by then.
     fn answer(&mut self, tree: &Tree, zxid: Zxid, answer: Answer);

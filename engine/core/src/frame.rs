@@ -93,7 +93,7 @@ impl<'a> Frame<'a> {
             return Err(FrameError::Short { have: bytes.len(), need });
         }
         let frame = Frame { bytes: &bytes[..need] };
-        let (stored, computed) = (u32_at(bytes, 4), crc32c::crc32c(&bytes[8..need]));
+        let (stored, computed) = (u32_at(bytes, 4), crate::checksum::crc32c(&bytes[8..need]));
         if stored != computed {
             return Err(FrameError::Checksum { stored, computed });
         }
@@ -108,6 +108,7 @@ impl<'a> Frame<'a> {
     }
 
     /// Returns the frame at the start of `bytes`, which this process has built or verified before.
+    #[inline]
     pub fn trusted(bytes: &'a [u8]) -> Frame<'a> {
         let need = u32_at(bytes, 0) as usize;
         assert!(need >= HEADER_LEN && need <= bytes.len(), "trusted frame of {need} bytes in {}", bytes.len());
@@ -115,38 +116,47 @@ impl<'a> Frame<'a> {
     }
 
     /// Returns the frame as it is sent and stored.
+    #[inline]
     pub fn as_bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
+    #[inline]
     pub fn body(&self) -> &'a [u8] {
         &self.bytes[HEADER_LEN..HEADER_LEN + u32_at(self.bytes, 12) as usize]
     }
 
+    #[inline]
     pub fn zxid(&self) -> Zxid {
         Zxid(u64_at(self.bytes, 16))
     }
 
+    #[inline]
     pub fn prev_zxid(&self) -> Zxid {
         Zxid(u64_at(self.bytes, 24))
     }
 
+    #[inline]
     pub fn session(&self) -> SessionId {
         SessionId(u64_at(self.bytes, 32) as i64)
     }
 
+    #[inline]
     pub fn wall(&self) -> WallMs {
         WallMs(u64_at(self.bytes, 40) as i64)
     }
 
+    #[inline]
     pub fn cxid(&self) -> i32 {
         u32_at(self.bytes, 48) as i32
     }
 
+    #[inline]
     pub fn txn_type(&self) -> i32 {
         u32_at(self.bytes, 52) as i32
     }
 
+    #[inline]
     pub fn tag(&self) -> Tag {
         Tag(u64_at(self.bytes, 56))
     }
@@ -161,7 +171,7 @@ pub fn encode(out: &mut FrameBuf, header: &FrameHeader, write_body: impl FnOnce(
     let start = out.len();
     assert!(start.is_multiple_of(ALIGN), "frames are laid end to end on 16-byte boundaries");
     assert!(header.prev_zxid < header.zxid, "the order of zxids rises");
-    out.resize(start + HEADER_LEN, 0);
+    out.extend_from_slice(&[0; HEADER_LEN]);
     write_body(out);
     let body_len = out.len() - start - HEADER_LEN;
     let len = (HEADER_LEN + body_len).next_multiple_of(ALIGN);
@@ -179,7 +189,7 @@ pub fn encode(out: &mut FrameBuf, header: &FrameHeader, write_body: impl FnOnce(
     bytes[48..52].copy_from_slice(&header.cxid.to_le_bytes());
     bytes[52..56].copy_from_slice(&header.txn_type.to_le_bytes());
     bytes[56..64].copy_from_slice(&header.tag.0.to_le_bytes());
-    let crc = crc32c::crc32c(&bytes[8..]);
+    let crc = crate::checksum::crc32c(&bytes[8..]);
     bytes[4..8].copy_from_slice(&crc.to_le_bytes());
     len
 }
@@ -302,6 +312,7 @@ pub struct Frames<'a> {
 impl<'a> Iterator for Frames<'a> {
     type Item = Frame<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Frame<'a>> {
         if self.rest.is_empty() {
             return None;
@@ -316,12 +327,14 @@ fn read_u16(b: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([b[at], b[at + 1]])
 }
 
+#[inline]
 pub fn u32_at(b: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes([b[at], b[at + 1], b[at + 2], b[at + 3]])
+    u32::from_le_bytes(*b[at..].first_chunk().expect("four bytes"))
 }
 
+#[inline]
 pub fn u64_at(b: &[u8], at: usize) -> u64 {
-    u64::from(u32_at(b, at)) | (u64::from(u32_at(b, at + 4)) << 32)
+    u64::from_le_bytes(*b[at..].first_chunk().expect("eight bytes"))
 }
 
 #[cfg(test)]

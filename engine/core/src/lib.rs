@@ -6,6 +6,7 @@
 
 pub mod acl;
 pub mod applied_batch;
+mod checksum;
 mod declare;
 pub mod defect;
 mod distinguished_name;
@@ -26,6 +27,7 @@ pub mod relocation;
 pub mod replica;
 pub mod sasl;
 pub mod session;
+pub mod shared_bytes;
 #[cfg(test)]
 mod testing;
 pub mod tree;

@@ -6,6 +6,7 @@
 
 use crate::frame::{FrameBatch, FrameBuf};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::shared_bytes::{Payload, SharedBytes};
 use crate::voters::{ServerSet, VoterList, VoterLists};
 use crate::zab::{Message, RoleStatus, StateHead, Status, SyncStart, Voters, VotingRights};
 use rkyv::rancor::Error as RkyvError;
@@ -20,6 +21,7 @@ pub enum Tail {
     None,
     Batch(Arc<FrameBatch>),
     Bytes(Arc<[u8]>),
+    Payload(Payload),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -78,12 +80,11 @@ struct StatusFields {
 pub fn encode(message: &Message) -> (AlignedVec<16>, Tail) {
     let tail = match message {
         Message::Propose { batch, .. } => Tail::Batch(Arc::clone(batch)),
-        Message::SnapChunk { bytes, .. } | Message::Payload { bytes, .. } | Message::PayloadFor { bytes, .. } => {
-            Tail::Bytes(Arc::clone(bytes))
-        }
+        Message::SnapChunk { bytes, .. } => Tail::Bytes(Arc::clone(bytes)),
+        Message::Payload { bytes, .. } | Message::PayloadFor { bytes, .. } => Tail::Payload(bytes.clone()),
         _ => Tail::None,
     };
-    let (head, buf) = (head(message), AlignedVec::<16>::new());
+    let (head, buf) = (head(message), AlignedVec::<16>::with_capacity(size_of::<ArchivedHead>()));
     let head = rkyv::api::high::to_bytes_in::<_, RkyvError>(&head, buf).expect("archiving into memory cannot fail");
     (head, tail)
 }
@@ -261,13 +262,13 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
         Head::Ping => Message::Ping,
         Head::Confirm { epoch, round } => Message::Confirm { epoch, round },
         Head::Confirmed { epoch, round } => Message::Confirmed { epoch, round },
-        Head::Payload { epoch } => Message::Payload { epoch, bytes: tail.as_slice().into() },
+        Head::Payload { epoch } => Message::Payload { epoch, bytes: SharedBytes::from(tail).into() },
         Head::FedBy { epoch, source, attempt } => Message::FedBy { epoch, source: ServerId(source), attempt },
         Head::UpToDateFor { to, attempt, epoch, committed, proposed } => {
             Message::UpToDateFor { to: ServerId(to), attempt, epoch, committed, proposed }
         }
         Head::PayloadFor { to, attempt, epoch } => {
-            Message::PayloadFor { to: ServerId(to), attempt, epoch, bytes: tail.as_slice().into() }
+            Message::PayloadFor { to: ServerId(to), attempt, epoch, bytes: SharedBytes::from(tail).into() }
         }
     })
 }
@@ -354,7 +355,7 @@ mod tests {
             Message::Ping,
             Message::Confirm { epoch, round: 3 },
             Message::Confirmed { epoch, round: 3 },
-            Message::Payload { epoch, bytes: [7; 40].into() },
+            Message::Payload { epoch, bytes: [7; 40][..].into() },
             told(RoleStatus::Leading, Voters::Later),
             told(
                 RoleStatus::Leading,
@@ -368,7 +369,7 @@ mod tests {
             ),
             Message::FedBy { epoch, source: ServerId(2), attempt: 6 },
             Message::UpToDateFor { to: ServerId(4), attempt: 6, epoch, committed, proposed: through },
-            Message::PayloadFor { to: ServerId(4), attempt: 6, epoch, bytes: [7; 40].into() },
+            Message::PayloadFor { to: ServerId(4), attempt: 6, epoch, bytes: [7; 40][..].into() },
             knows_keeper,
         ]
     }
@@ -378,6 +379,7 @@ mod tests {
             Tail::None => return None,
             Tail::Batch(batch) => batch.as_bytes(),
             Tail::Bytes(bytes) => bytes,
+            Tail::Payload(payload) => &payload.joined(),
         };
         let mut buf = FrameBuf::new();
         buf.extend_from_slice(bytes);

@@ -91,15 +91,30 @@ impl SessionTable {
     /// Extends the session's deadline after its client was heard from: it lives for its timeout from now, rounded up to the next
     /// tick. Closing sessions stay closing.
     pub fn touch(&mut self, now: Instant, id: SessionId) {
-        let tick = self.tick_ns;
-        let Some(Live { timeout, expires: Some(expires), .. }) = self.live.get_mut(&id) else { return };
-        let (timeout, old) = (*timeout, *expires);
-        let bucket = bucket_of(now, self.absent, timeout, tick);
-        if bucket != old {
-            *expires = bucket;
+        self.extend(now, id);
+    }
+
+    /// Does [`SessionTable::touch`] and [`SessionTable::check`] with one lookup.
+    pub fn touch_and_check(&mut self, now: Instant, id: SessionId, attached: Tag) -> Result<(), Rejection> {
+        match self.extend(now, id) {
+            None => Err(Rejection::Expired),
+            Some(owner) if owner != attached => Err(Rejection::Moved),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Extends the deadline of a session that is not closing, and returns its owner.
+    fn extend(&mut self, now: Instant, id: SessionId) -> Option<Tag> {
+        let live = self.live.get_mut(&id)?;
+        let (timeout, old, owner) = (live.timeout, live.expires?, live.owner);
+        // Most requests leave the session in its bucket, which is found without a division.
+        let deadline = now.plus(timeout).0 - nanos(self.absent);
+        if !(old.saturating_sub(self.tick_ns)..old).contains(&deadline) {
+            live.expires = Some(bucket_of(now, self.absent, timeout, self.tick_ns));
             self.leave(old, id);
             self.enter(now, id, timeout);
         }
+        Some(owner)
     }
 
     fn enter(&mut self, now: Instant, id: SessionId, timeout: Duration) -> u64 {

@@ -165,6 +165,13 @@ pub mod v1 {
 #[error("transaction body does not match its type")]
 pub struct BadBody;
 
+/// Returns the bytes that are the path if the body is a [`v1::SetData`] as this program archives it. Nothing is validated.
+pub(crate) fn path_of_set_data(body: &[u8]) -> Option<&[u8]> {
+    // The struct is at the end, and begins with the path's offset and length. The path is written first.
+    let root = body.len().checked_sub(size_of::<v1::ArchivedSetData<'_>>())?;
+    body.get(..crate::frame::u32_at(body, root + 4) as usize)
+}
+
 macro_rules! bodies {
     ($($write:ident, $read:ident, $type:ident $(<$life:lifetime>)?, $archived:ident $(<$static:lifetime>)?;)*) => {$(
         #[doc = concat!("Appends the archived [`v1::", stringify!($type), "`] to a frame under construction.")]

@@ -2,9 +2,8 @@
 //! tree that is published behind each bulletin.
 
 use crate::support::{Read, auth, connect_request, create, data_of, get, reads_of, set};
-use ringkeeper_core::applied_batch::AppliedBatch;
+use ringkeeper_core::applied_batch::{AppliedBatch, Outbox};
 use ringkeeper_core::exchange::Inbox;
-use ringkeeper_core::frame::Frame;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::{ConnId, Instant, WallMs};
 use ringkeeper_core::jute::{Request, WatcherEvent, append_request};
@@ -21,6 +20,7 @@ struct Spread {
     published: Tree,
     frontends: Vec<Frontend>,
     inputs: Vec<Input>,
+    outbox: Outbox,
 }
 
 impl Spread {
@@ -28,20 +28,26 @@ impl Spread {
         let tree = Tree::new();
         let replica = Replica::new(ReplicaConfig::default(), Epochs::default(), &tree, Vec::new(), 0);
         let config = |index| FrontendConfig { index, with_replica: false, ..FrontendConfig::default() };
-        let frontends = vec![Frontend::new(config(0)), Frontend::new(config(1))];
-        Spread { replica, tree, published: Tree::new(), frontends, inputs: vec![Input::Tick] }
+        let frontends = (0..2).map(|index| Frontend::new(config(index)).with_outbox()).collect();
+        Spread {
+            replica,
+            tree,
+            published: Tree::new(),
+            frontends,
+            inputs: vec![Input::Tick],
+            outbox: Outbox::default(),
+        }
     }
 
     /// Proposes, makes durable and applies all requests so far. Returns the bulletin, which waits to be delivered.
     fn replica_turns(&mut self) -> AppliedBatch {
-        let mut bulletin = AppliedBatch::default();
         let (mut inbox, mut effects) = (Inbox::new(), Vec::new());
         for frontend in &mut self.frontends {
             frontend.take_requests(&mut inbox);
         }
         loop {
-            let Spread { replica, tree, inputs, .. } = self;
-            replica.step(NOW, WallMs(1), tree, &mut inbox, inputs, &mut bulletin, &mut effects);
+            let Spread { replica, tree, inputs, outbox, .. } = self;
+            replica.step(NOW, WallMs(1), tree, &mut inbox, inputs, outbox, &mut effects);
             for effect in effects.drain(..) {
                 match effect {
                     Effect::SaveEpochs(epochs) => inputs.push(Input::EpochsSaved(epochs)),
@@ -52,18 +58,13 @@ impl Spread {
                 }
             }
             if inputs.is_empty() {
-                return bulletin;
+                return outbox.take().unwrap_or_default();
             }
         }
     }
 
     fn publish(&mut self, bulletin: &AppliedBatch) {
-        let mut rest: &[u8] = bulletin.frames();
-        while !rest.is_empty() {
-            let frame = Frame::parse(rest).unwrap();
-            self.published.apply(&frame, &mut Applied::default()).unwrap();
-            rest = &rest[frame.as_bytes().len()..];
-        }
+        bulletin.transactions().for_each(|frame| self.published.apply(&frame, &mut Applied::default()).unwrap());
     }
 
     fn deliver(&mut self, bulletin: &AppliedBatch) {
@@ -212,4 +213,45 @@ fn a_refusal_is_counted_where_it_was_asked_for() {
     spread.settle();
     let counts = [0, 1].map(|at: usize| spread.frontends[at].limit_counts().writes_refused_for_memory);
     assert_eq!(counts, [0, 1]);
+}
+
+#[test]
+fn writes_overtake_the_reads_between_them() {
+    let mut spread = Spread::start();
+    let (client, other) = (spread.client(1), spread.client(0));
+    spread.send(client, 10, &create("/a", b"0", 0));
+    spread.send(client, 11, &get("/a", true));
+    spread.send(client, 20, &set("/a", b"1", -1));
+    spread.send(client, 21, &get("/a", true));
+    spread.send(client, 22, &get("/missing", false));
+    spread.send(client, 30, &set("/a", b"rejected", 7));
+    spread.send(client, 31, &get("/a", false));
+    spread.send(client, 40, &set("/a", b"2", -1));
+    spread.send(other, 50, &get("/a", false));
+    let batch = spread.replica_turns();
+    assert_eq!(batch.transactions().count(), 3, "all writes are in one batch");
+    assert_eq!(batch.frames().len(), batch.transactions().map(|frame| frame.as_bytes().len()).sum::<usize>());
+    spread.publish(&batch);
+    spread.deliver(&batch);
+    let expected =
+        [(10, ""), (11, "0"), (-1, ""), (20, ""), (21, "1"), (22, ""), (30, ""), (31, "1"), (-1, ""), (40, "")];
+    assert_eq!(spread.values(client), expected.map(|(xid, data)| (xid, data.as_bytes().to_vec())));
+    assert_eq!([0, 1].map(|frontend| batch.is_for(frontend)), [false, true]);
+}
+
+#[test]
+fn a_read_that_is_overtaken_late_shows_the_state_before_the_later_write() {
+    let mut spread = Spread::start();
+    let client = spread.client(0);
+    spread.send(client, 10, &create("/a", b"0", 0));
+    spread.send(client, 11, &get("/a", false));
+    // The replica has answered the first write before it hears of the read.
+    let first = spread.replica_turns();
+    spread.send(client, 20, &set("/a", b"1", -1));
+    let second = spread.replica_turns();
+    spread.publish(&first);
+    spread.deliver(&first);
+    spread.publish(&second);
+    spread.deliver(&second);
+    assert_eq!(spread.values(client), [(10, Vec::new()), (11, b"0".to_vec()), (20, Vec::new())]);
 }

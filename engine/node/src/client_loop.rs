@@ -1,7 +1,7 @@
 //! The clients' part of a turn, on an executor without the replica.
 
 use crate::ReplicaLoop;
-use crate::published_tree::{PublishedTree, TreeRef};
+use crate::published_tree::{HeldTree, PublishedTree, TreeRef};
 use crate::queues::{Numbered, Queues, ToReplica};
 use ringkeeper_core::exchange::Inbox;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
@@ -41,7 +41,7 @@ impl ClientLoop {
     /// Creates the client loop with this index, for which there must be a queue. `config` has the limits of one loop.
     pub fn new(replica: &ReplicaLoop, index: u8, config: FrontendConfig) -> ClientLoop {
         let (queues, published) = replica.for_client_loops();
-        let frontend = Frontend::new(FrontendConfig { index, with_replica: false, ..config });
+        let frontend = Frontend::new(FrontendConfig { index, with_replica: false, ..config }).with_outbox();
         ClientLoop {
             frontend,
             index,
@@ -62,12 +62,18 @@ impl ClientLoop {
         drop(tree);
         self.frontend.take_requests(&mut self.requests);
         if !self.requests.is_empty() {
-            self.queues.to_replica(ToReplica::Requests(std::mem::take(&mut self.requests)));
+            self.queues.to_replica(ToReplica::Requests(self.requests.split_off()));
         }
+        self.queues.set_follows_all(self.index, self.frontend.follows_all_transactions());
         let slow = self.frontend.take_slow();
         if !slow.is_empty() {
             self.queues.to_replica(ToReplica::Slow(slow));
         }
+    }
+
+    /// Holds the published tree until the result is dropped.
+    pub fn hold_tree(&self) -> HeldTree {
+        self.published.hold()
     }
 
     /// Checks at every tick whether the replica's loop is stalled.
@@ -85,11 +91,11 @@ impl ClientLoop {
     pub(crate) fn up_to_date(&mut self) -> (&mut Frontend, TreeRef<'_>) {
         let ClientLoop { frontend, index, queues, published, early, .. } = self;
         let copy = published.read();
-        let shown = copy.batches;
+        let shown = copy.version();
         let tree = TreeRef::Published(copy);
         while let Some((number, batch)) = early.take().or_else(|| queues.next_batch(*index)) {
             if number > shown {
-                // The replica is between handing out and publishing; it wakes this executor after that.
+                // The replica is between handing out and publishing; it wakes this executor after that, if need be.
                 *early = Some((number, batch));
                 break;
             }
@@ -103,8 +109,8 @@ impl ClientLoop {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::published_tree::Trees;
-    use ringkeeper_core::applied_batch::AppliedBatch;
+    use crate::published_tree::{Changes, Trees};
+    use ringkeeper_core::applied_batch::Outbox;
     use ringkeeper_core::exchange::{Answer, ClientSink};
     use ringkeeper_core::tree::Tree;
 
@@ -112,7 +118,8 @@ mod tests {
     fn clients_are_disconnected_before_a_stalled_replica_lets_their_sessions_expire() {
         use ringkeeper_core::ids::{SessionId, Tag, Zxid};
         use ringkeeper_core::jute::{ConnectRequest, append_connect_request};
-        let (trees, queues, tree) = (Trees::new(Tree::new(), true), Queues::new(1, |_| {}), Tree::new());
+        let queues = Queues::new(1, |_| {});
+        let (trees, tree) = (Trees::new(Tree::new(), &queues), Tree::new());
         let frontend = Frontend::new(FrontendConfig { with_replica: false, ..FrontendConfig::default() });
         let (published, requests, stall) = (trees.published(), Inbox::new(), ReplicaStall::default());
         let mut clients =
@@ -146,8 +153,8 @@ mod tests {
 
     #[test]
     fn a_batch_waits_until_the_tree_that_shows_it_is_published() {
-        let mut trees = Trees::new(Tree::new(), true);
         let queues = Queues::new(1, |_| {});
+        let mut trees = Trees::new(Tree::new(), &queues);
         let frontend = Frontend::new(FrontendConfig { with_replica: false, ..FrontendConfig::default() });
         let published = trees.published();
         let requests = Inbox::new();
@@ -161,13 +168,13 @@ mod tests {
             stall: ReplicaStall::default(),
         };
         let conn = clients.frontend.open(Instant(1), "127.0.0.1:1".parse().expect("an address"));
-        let mut batch = AppliedBatch::default();
+        let mut batch = Outbox::default();
         batch.answer(&Tree::new(), trees.read().last_zxid(), Answer::Close { conn });
         drop(trees.write().expect("equal copies"));
-        queues.hand_out(&(trees.next_batch(), Arc::new(batch)), || {
+        queues.hand_out(&(1, Arc::new(batch.take().expect("an answer"))), || {
             clients.turn(Instant(2));
             assert!(clients.frontend.next_output().is_none(), "it is too early");
-            trees.publish(&ringkeeper_core::frame::FrameBuf::new(), false);
+            trees.publisher().publish(Changes::Everything);
         });
         clients.turn(Instant(3));
         assert!(clients.frontend.next_output().is_some_and(|output| output.close));

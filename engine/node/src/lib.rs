@@ -23,7 +23,7 @@ mod write_stages;
 pub use client_loop::ClientLoop;
 pub use counters::{Learner, ReplicaIoMeasures};
 pub use event_loop::{Clock, EventLoop};
-pub use published_tree::TreeRef;
+pub use published_tree::{HeldTree, TreeRef};
 pub use queues::{Queues, REPLICA};
 pub use recovery::{OnDamage, Recovered, recover, recover_or_give_up};
 pub use replica_io::{Halted, PeerLinks, ReplicaIo};

@@ -1,22 +1,20 @@
 //! Copies of the tree: one if its readers are on the replica's executor, and two if they are on others. Then one copy
 //! is read while the other is written (left-right).
 //!
-//! The writer applies a turn's transactions to the copy without readers, publishes it, and catches the other copy up
-//! when it next writes. A reader never waits for the writer to finish; a whole turn, and with it a whole multi, appears
-//! at once. Costs: a second tree, every transaction applied twice.
+//! The writer applies an iteration's transactions to the copy without readers, publishes it, and catches the other copy
+//! up when it next writes. A whole iteration, and with it a whole multi, appears at once. The copies share their values,
+//! and catching up costs a fraction of applying.
 //!
-//! The copies are behind ordinary read-write locks, which are never contended for long: a reader holds one for a
-//! request, and the writer locks only the copy that is not published.
+//! Neither side ever waits for a lock. Readers take the published copy, which is not written. If readers still hold the
+//! other one, the writer goes without it, and the last of them wakes it.
 
 use crate::Halted;
-use ringkeeper_core::frame::{Frame, FrameBuf};
-use ringkeeper_core::tree::{Applied, ApplyError, Tree};
+use crate::queues::{Queues, REPLICA};
+use ringkeeper_core::applied_batch::AppliedBatch;
+use ringkeeper_core::tree::{Journal, Tree};
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-
-/// Bytes above which the buffer of transactions for the other copy is freed after use.
-const BEHIND_KEPT: usize = 16 << 20;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
+use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// The writing side, with one copy or two.
 #[allow(clippy::large_enum_variant, reason = "there is one in a server")]
@@ -25,22 +23,16 @@ pub(crate) enum Trees {
     Two(Publisher),
 }
 
-/// A tree to be read. Hold it for a request, never across an await: the writer may be waiting.
+/// A tree to be read. Hold it for one batch of requests, never across an await: committed transactions may be waiting.
 pub enum TreeRef<'a> {
     Only(&'a Tree),
-    Published(RwLockReadGuard<'a, Copy>),
+    Published(Reading<'a>),
 }
 
 /// A tree to be written.
 pub(crate) enum TreeMut<'a> {
     Only(&'a mut Tree),
-    Unpublished(RwLockWriteGuard<'a, Copy>),
-}
-
-pub struct Copy {
-    tree: Tree,
-    /// Number of the last batch that the copy shows.
-    pub(crate) batches: u64,
+    Unpublished(RwLockWriteGuard<'a, Tree>),
 }
 
 impl Deref for TreeRef<'_> {
@@ -49,7 +41,7 @@ impl Deref for TreeRef<'_> {
     fn deref(&self) -> &Tree {
         match self {
             TreeRef::Only(tree) => tree,
-            TreeRef::Published(copy) => &copy.tree,
+            TreeRef::Published(reading) => &reading.tree,
         }
     }
 }
@@ -60,7 +52,7 @@ impl Deref for TreeMut<'_> {
     fn deref(&self) -> &Tree {
         match self {
             TreeMut::Only(tree) => tree,
-            TreeMut::Unpublished(copy) => &copy.tree,
+            TreeMut::Unpublished(tree) => tree,
         }
     }
 }
@@ -69,14 +61,21 @@ impl DerefMut for TreeMut<'_> {
     fn deref_mut(&mut self) -> &mut Tree {
         match self {
             TreeMut::Only(tree) => tree,
-            TreeMut::Unpublished(copy) => &mut copy.tree,
+            TreeMut::Unpublished(tree) => tree,
         }
     }
 }
 
+/// What the unpublished copy lacks.
+pub(crate) enum Changes {
+    Transactions(Arc<AppliedBatch>, Journal),
+    /// The published copy has another tree altogether.
+    Everything,
+}
+
 impl Trees {
-    pub(crate) fn new(tree: Tree, for_other_executors: bool) -> Trees {
-        if for_other_executors { Trees::Two(Publisher::new(tree.clone(), tree)) } else { Trees::One(tree) }
+    pub(crate) fn new(tree: Tree, queues: &Arc<Queues>) -> Trees {
+        if queues.client_loops() > 0 { Trees::Two(Publisher::new(tree, Arc::clone(queues))) } else { Trees::One(tree) }
     }
 
     /// Returns the tree as clients see it.
@@ -87,45 +86,36 @@ impl Trees {
         }
     }
 
-    /// Returns the tree to write to, with everything that was written before, and the index of its copy.
-    pub(crate) fn write(&mut self) -> Result<(TreeMut<'_>, usize), Halted> {
+    /// Returns the tree to write to, with everything that was written before, and the index of its copy. Returns `None` while
+    /// readers hold that copy; the replica's executor is woken when they have left.
+    pub(crate) fn write(&mut self) -> Result<Option<(TreeMut<'_>, usize)>, Halted> {
         match self {
-            Trees::One(tree) => Ok((TreeMut::Only(tree), 0)),
+            Trees::One(tree) => Ok(Some((TreeMut::Only(tree), 0))),
             Trees::Two(publisher) => {
                 let at = publisher.written();
-                let copy = publisher.write();
-                let copy =
-                    copy.map_err(|error| Halted(format!("the two copies of the tree have diverged: {error}")))?;
-                Ok((TreeMut::Unpublished(copy), at))
+                Ok(publisher.write()?.map(|tree| (TreeMut::Unpublished(tree), at)))
             }
         }
     }
 
     /// Returns the tree as [`Trees::write`] does, but of the wanted copy, if any. If that is the published one, the
     /// copies swap roles.
-    pub(crate) fn write_copy(&mut self, wanted: Option<usize>) -> Result<(TreeMut<'_>, usize), Halted> {
+    pub(crate) fn write_copy(&mut self, wanted: Option<usize>) -> Result<Option<(TreeMut<'_>, usize)>, Halted> {
         if let Trees::Two(publisher) = self
             && wanted.is_some_and(|copy| copy != publisher.written())
         {
-            drop(self.write()?);
-            self.publish(&FrameBuf::new(), false);
+            if publisher.write()?.is_none() {
+                return Ok(None);
+            }
+            publisher.swap();
         }
         self.write()
     }
 
-    /// Publishes the written copy to the client loops. `frames` were applied to it, or its tree was `replaced` by
-    /// another one.
-    pub(crate) fn publish(&mut self, frames: &FrameBuf, replaced: bool) {
-        if let Trees::Two(publisher) = self {
-            publisher.publish(frames, replaced);
-        }
-    }
-
-    /// Counts a batch that the next published tree shows, and returns its number.
-    pub(crate) fn next_batch(&mut self) -> u64 {
-        let Trees::Two(publisher) = self else { unreachable!("batches are for client loops") };
-        publisher.batches += 1;
-        publisher.batches
+    /// Returns the writing side of the two copies.
+    pub(crate) fn publisher(&mut self) -> &mut Publisher {
+        let Trees::Two(publisher) = self else { unreachable!("client loops come with two copies") };
+        publisher
     }
 
     /// Returns the reading side, for a client loop.
@@ -135,10 +125,65 @@ impl Trees {
     }
 }
 
+struct Copy {
+    tree: RwLock<Tree>,
+    /// Number of times that a copy had been published with changes when this one was.
+    version: AtomicU64,
+    /// True if the writer has found readers here.
+    is_awaited: AtomicBool,
+    /// Number of [`HeldTree`]s.
+    holds: AtomicUsize,
+}
+
 struct Copies {
-    copies: [RwLock<Copy>; 2],
+    copies: [Copy; 2],
     /// Index of the copy that is read.
     published: AtomicUsize,
+    queues: Arc<Queues>,
+}
+
+impl Copies {
+    /// Wakes the writer if it waits for the copy that a reader has just left.
+    fn left(&self, at: usize) {
+        // Pairs with the fence in `Publisher::write`: either the writer finds the copy free, or this finds the flag.
+        fence(Ordering::SeqCst);
+        let is_awaited = &self.copies[at].is_awaited;
+        if is_awaited.load(Ordering::Relaxed) && is_awaited.swap(false, Ordering::Relaxed) {
+            self.queues.wake(REPLICA);
+        }
+    }
+}
+
+/// A reader's hold on a copy.
+pub struct Reading<'a> {
+    /// Dropped before `leaving`.
+    tree: RwLockReadGuard<'a, Tree>,
+    leaving: Leaving<'a>,
+}
+
+struct Leaving<'a>(&'a Copies, usize);
+
+impl Drop for Leaving<'_> {
+    fn drop(&mut self) {
+        self.0.left(self.1);
+    }
+}
+
+impl Reading<'_> {
+    pub(crate) fn version(&self) -> u64 {
+        self.leaving.0.copies[self.leaving.1].version.load(Ordering::Relaxed)
+    }
+}
+
+/// Keeps the writer from a copy as a reader in the middle of a request does. A driver with one thread has no other way to
+/// interleave the two.
+pub struct HeldTree(Arc<Copies>, usize);
+
+impl Drop for HeldTree {
+    fn drop(&mut self) {
+        self.0.copies[self.1].holds.fetch_sub(1, Ordering::Relaxed);
+        self.0.left(self.1);
+    }
 }
 
 /// The reading side; one for each client loop.
@@ -146,39 +191,52 @@ struct Copies {
 pub(crate) struct PublishedTree(Arc<Copies>);
 
 impl PublishedTree {
-    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Copy> {
-        let Copies { copies, published } = &*self.0;
+    pub(crate) fn read(&self) -> Reading<'_> {
+        let Copies { copies, published, .. } = &*self.0;
         loop {
             let at = published.load(Ordering::Acquire);
-            // Locking fails only if the copy is not published any more. A reader that was held up for a turn may lock
+            // Locking fails only if the copy is not published any more. A reader that was held up for an iteration may lock
             // it when it is written but not published yet: that state must not be seen.
-            if let Ok(copy) = copies[at].try_read()
+            let reading = copies[at].tree.try_read().map(|tree| Reading { tree, leaving: Leaving(&self.0, at) });
+            if let Ok(reading) = reading
                 && published.load(Ordering::Acquire) == at
             {
-                return copy;
+                return reading;
             }
             std::hint::spin_loop();
         }
+    }
+
+    pub(crate) fn hold(&self) -> HeldTree {
+        let at = self.read().leaving.1;
+        self.0.copies[at].holds.fetch_add(1, Ordering::Relaxed);
+        HeldTree(Arc::clone(&self.0), at)
     }
 }
 
 /// The writing side of two copies.
 pub(crate) struct Publisher {
     published: PublishedTree,
-    /// Transactions that were applied to the published copy and not to the other.
-    behind: FrameBuf,
-    /// The published copy has another tree altogether, of which the other copy must become a clone.
-    replaced: bool,
-    batches: u64,
-    applied: Applied,
+    behind: Option<Changes>,
+    /// Version of the published copy.
+    version: u64,
 }
 
 impl Publisher {
-    /// Publishes `tree`; `twin` is an equal second copy.
-    fn new(tree: Tree, twin: Tree) -> Publisher {
-        let copies = [tree, twin].map(|tree| RwLock::new(Copy { tree, batches: 0 }));
-        let published = PublishedTree(Arc::new(Copies { copies, published: AtomicUsize::new(0) }));
-        Publisher { published, behind: FrameBuf::new(), replaced: false, batches: 0, applied: Applied::default() }
+    fn new(mut tree: Tree, queues: Arc<Queues>) -> Publisher {
+        tree.begin_journal();
+        let copies = [tree.twin(), tree].map(|tree| Copy {
+            tree: RwLock::new(tree),
+            version: AtomicU64::new(0),
+            is_awaited: AtomicBool::new(false),
+            holds: AtomicUsize::new(0),
+        });
+        let published = PublishedTree(Arc::new(Copies { copies, published: AtomicUsize::new(0), queues }));
+        Publisher { published, behind: None, version: 0 }
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.version
     }
 
     /// Returns the index of the copy to write to.
@@ -186,56 +244,60 @@ impl Publisher {
         1 - self.published.0.published.load(Ordering::Relaxed)
     }
 
-    /// Returns the copy to write to, caught up with the published one.
+    /// Returns the copy to write to, caught up with the published one; `None` while it has readers.
     ///
     /// # Errors
     /// A transaction that the other copy has taken does not fit this one: the copies have diverged.
-    fn write(&mut self) -> Result<RwLockWriteGuard<'_, Copy>, ApplyError> {
-        let at = self.written();
-        let copies = &self.published.0.copies;
-        let mut copy = copies[at].write().unwrap_or_else(PoisonError::into_inner);
-        if std::mem::take(&mut self.replaced) {
-            // Memory may not suffice for three trees.
-            copy.tree = Tree::new();
-            copy.tree = copies[1 - at].read().unwrap_or_else(PoisonError::into_inner).tree.clone();
-            // A snapshot walks the published copy, not this one.
-            copy.tree.snapshot_abort();
+    fn write(&mut self) -> Result<Option<RwLockWriteGuard<'_, Tree>>, Halted> {
+        let copy = &self.published.0.copies[self.written()];
+        let lock = || copy.tree.try_write().ok().filter(|_| copy.holds.load(Ordering::Relaxed) == 0);
+        let locked = lock().or_else(|| {
+            copy.is_awaited.store(true, Ordering::Relaxed);
+            fence(Ordering::SeqCst);
+            lock()
+        });
+        let Some(mut tree) = locked else { return Ok(None) };
+        match self.behind.take() {
+            None => {}
+            Some(Changes::Transactions(batch, journal)) => {
+                let repeated = tree.repeat(&self.published.read().tree, batch.transactions(), journal);
+                repeated.map_err(|error| Halted(format!("the two copies of the tree have diverged: {error}")))?;
+            }
+            Some(Changes::Everything) => {
+                // Memory may not suffice for three trees.
+                *tree = Tree::new();
+                *tree = self.published.read().tree.twin();
+                // A snapshot walks the published copy, not this one.
+                tree.snapshot_abort();
+            }
         }
-        let mut rest: &[u8] = &self.behind;
-        while !rest.is_empty() {
-            let frame = Frame::trusted(rest);
-            copy.tree.apply(&frame, &mut self.applied)?;
-            self.applied.shrink();
-            rest = &rest[frame.as_bytes().len()..];
-        }
-        self.behind.clear();
-        if self.behind.capacity() > BEHIND_KEPT {
-            self.behind = FrameBuf::new();
-        }
-        Ok(copy)
+        Ok(Some(tree))
     }
 
-    fn publish(&mut self, frames: &FrameBuf, replaced: bool) {
-        assert!(self.behind.is_empty(), "a copy is caught up before it is published");
+    /// Publishes the written copy, which has these changes, as the next version.
+    pub(crate) fn publish(&mut self, changes: Changes) {
+        self.version += 1;
+        self.swap();
+        self.behind = Some(changes);
+    }
+
+    fn swap(&mut self) {
+        assert!(self.behind.is_none(), "a copy is caught up before it is published");
         let at = self.written();
-        let Copies { copies, published } = &*self.published.0;
-        copies[at].write().unwrap_or_else(PoisonError::into_inner).batches = self.batches;
-        published.store(at, Ordering::Release);
-        if replaced {
-            self.replaced = true;
-        } else {
-            self.behind.extend_from_slice(frames);
-        }
+        self.published.0.copies[at].version.store(self.version, Ordering::Relaxed);
+        self.published.0.published.store(at, Ordering::Release);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_core::frame::{FrameHeader, encode};
+    use ringkeeper_core::applied_batch::Outbox;
+    use ringkeeper_core::exchange::{ClientSink, Committed};
+    use ringkeeper_core::frame::{Frame, FrameBatch, FrameBuf, FrameHeader, encode};
     use ringkeeper_core::ids::{SessionId, Tag, WallMs, Zxid};
+    use ringkeeper_core::tree::Applied;
     use ringkeeper_core::txn::{self, TxnType, v1};
-    use std::sync::atomic::AtomicBool;
     use std::thread;
 
     fn header(zxid: u64, txn_type: TxnType) -> FrameHeader {
@@ -261,7 +323,8 @@ mod tests {
     /// Both nodes get the same data in one transaction.
     fn set_both(zxid: u64) -> FrameBuf {
         let mut out = FrameBuf::new();
-        let data = zxid.to_string();
+        // Short values are stored in both copies, and long ones shared.
+        let data = zxid.to_string().repeat(if zxid.is_multiple_of(3) { 200 } else { 1 });
         let set = |path| v1::Op::SetData(v1::SetData { path, data: Some(data.as_bytes()), version: zxid as i32 });
         let ops = [set("/a"), set("/b")];
         encode(&mut out, &header(zxid, TxnType::Multi), |buf| txn::write_multi(buf, &v1::Multi { ops: &ops }));
@@ -269,16 +332,52 @@ mod tests {
     }
 
     fn two() -> (Trees, PublishedTree) {
-        let trees = Trees::new(Tree::new(), true);
+        let trees = Trees::new(Tree::new(), &Queues::new(1, |_| {}));
         let published = trees.published();
         (trees, published)
     }
 
     fn turn(trees: &mut Trees, frames: &FrameBuf) {
-        let (mut tree, _) = trees.write().unwrap();
-        tree.apply(&Frame::parse(frames).unwrap(), &mut Applied::default()).unwrap();
-        drop(tree);
-        trees.publish(frames, false);
+        let (batch, mut outbox, mut applied) =
+            (Arc::new(FrameBatch::new(frames.clone())), Outbox::default(), Applied::default());
+        let frame = Frame::parse(frames).unwrap();
+        let journal = loop {
+            let Some((mut tree, _)) = trees.write().unwrap() else {
+                thread::yield_now();
+                continue;
+            };
+            tree.apply(&frame, &mut applied).unwrap();
+            outbox.next_frames(&batch, 0);
+            outbox.committed(&tree, &Committed { zxid: frame.zxid(), origin: None, frame, applied: &applied });
+            break tree.take_journal();
+        };
+        trees.publisher().publish(Changes::Transactions(Arc::new(outbox.take().unwrap()), journal));
+    }
+
+    #[test]
+    fn the_writer_does_not_wait_for_a_reader_and_is_woken_when_it_leaves() {
+        let woken = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&woken);
+        let mut trees = Trees::new(Tree::new(), &Queues::new(1, move |_| _ = count.fetch_add(1, Ordering::Relaxed)));
+        let published = trees.published();
+        let reading = published.read();
+        turn(&mut trees, &create(1, "/a"));
+        assert!(trees.write().unwrap().is_none());
+        drop(published.read());
+        assert_eq!(woken.load(Ordering::Relaxed), 0, "readers of the published copy are not awaited");
+        drop(reading);
+        assert_eq!(woken.load(Ordering::Relaxed), 1);
+        assert!(trees.write().unwrap().is_some_and(|(tree, _)| tree.get("/a").is_some()));
+    }
+
+    #[test]
+    fn a_long_value_is_stored_once() {
+        let (mut trees, published) = two();
+        for frames in [create(1, "/a"), create(2, "/b"), set_both(3)] {
+            turn(&mut trees, &frames);
+        }
+        let value = |tree: &Tree| tree.get("/a").unwrap().data().unwrap().as_ptr_range();
+        assert_eq!(value(&trees.write().unwrap().unwrap().0), value(&published.read().tree));
     }
 
     #[test]
@@ -311,7 +410,7 @@ mod tests {
             reader.join().unwrap();
         }
         let digest = trees.read().digest();
-        assert_eq!(trees.write().unwrap().0.digest(), digest, "the other copy catches up to the same");
+        assert_eq!(trees.write().unwrap().unwrap().0.digest(), digest, "the other copy catches up to the same");
     }
 
     #[test]
@@ -322,23 +421,24 @@ mod tests {
         for (zxid, path) in [(1, "/a"), (2, "/b")] {
             other.apply(&Frame::parse(&create(zxid, path)).unwrap(), &mut Applied::default()).unwrap();
         }
-        let (mut tree, _) = trees.write().unwrap();
+        let (mut tree, _) = trees.write().unwrap().unwrap();
         *tree = other;
+        tree.begin_journal();
         // In the same turn a snapshot of it may begin.
         tree.snapshot_begin();
         drop(tree);
-        trees.publish(&FrameBuf::new(), true);
+        trees.publisher().publish(Changes::Everything);
         assert!(trees.read().get("/gone").is_none());
         for zxid in 3..6 {
             turn(&mut trees, &set_both(zxid));
             let tree = TreeRef::Published(published.read());
             assert_eq!(
-                (tree.last_zxid(), tree.get("/a").unwrap().data()),
+                (tree.last_zxid(), tree.get("/a").unwrap().data().map(|data| &data[..1])),
                 (Zxid(zxid), Some(&[b'0' + zxid as u8][..]))
             );
         }
         let copies = &published.0.copies;
-        let walked = copies.iter().filter(|copy| copy.read().unwrap().tree.snapshot_running().is_some());
+        let walked = copies.iter().filter(|copy| copy.tree.read().unwrap().snapshot_running().is_some());
         assert_eq!(walked.count(), 1, "one copy is walked");
     }
 
@@ -347,7 +447,7 @@ mod tests {
         let (mut trees, _) = two();
         turn(&mut trees, &create(1, "/a"));
         for wanted in [0, 1, 1, 0] {
-            let (tree, copy) = trees.write_copy(Some(wanted)).unwrap();
+            let (tree, copy) = trees.write_copy(Some(wanted)).unwrap().unwrap();
             assert_eq!((copy, tree.last_zxid()), (wanted, Zxid(1)));
             drop(tree);
             assert_eq!(trees.read().last_zxid(), Zxid(1));

@@ -6,7 +6,7 @@ use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::exchange::Inbox;
 use ringkeeper_core::frontend::SlowRequest;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 
 /// Index of the replica's executor. Those of client loops follow, in order.
 pub const REPLICA: usize = 0;
@@ -18,13 +18,15 @@ pub(crate) enum ToReplica {
     Slow(Vec<SlowRequest>),
 }
 
-/// A batch, and its number among all: a published tree has the number of the last one that it shows.
+/// A batch, and the first version of the published tree that shows it.
 pub(crate) type Numbered = (u64, Arc<AppliedBatch>);
 
 /// Queues between the replica's executor and those of client loops. Unused with `client.cores=0`.
 pub struct Queues {
     to_replica: SegQueue<ToReplica>,
     to_clients: Box<[SegQueue<Numbered>]>,
+    /// True for client loops that need every transaction at once, not only those of their own clients.
+    follow_all: Box<[AtomicBool]>,
     wake: Box<dyn Fn(usize) + Send + Sync>,
     /// Iterations of the replica's loop, by which client loops notice that it is stalled.
     pub(crate) iterations: AtomicU64,
@@ -37,6 +39,7 @@ impl Queues {
         Arc::new(Queues {
             to_replica: SegQueue::new(),
             to_clients,
+            follow_all: (0..client_loops).map(|_| AtomicBool::new(false)).collect(),
             wake: Box::new(wake),
             iterations: AtomicU64::new(0),
         })
@@ -55,11 +58,35 @@ impl Queues {
         self.to_replica.pop()
     }
 
-    /// Hands a batch to every client loop, publishes the tree that shows it, and wakes them: in this order.
-    pub(crate) fn hand_out(&self, batch: &Numbered, publish: impl FnOnce()) {
-        self.to_clients.iter().for_each(|queue| queue.push(batch.clone()));
+    pub(crate) fn wake(&self, executor: usize) {
+        (self.wake)(executor);
+    }
+
+    /// Hands a batch to every client loop, publishes the tree that shows it, and wakes those that have something to do: in this
+    /// order. The others take the batch before their next read, or at their next tick.
+    pub(crate) fn hand_out(&self, numbered: &Numbered, publish: impl FnOnce()) {
+        self.to_clients.iter().for_each(|queue| queue.push(numbered.clone()));
         publish();
-        (1..=self.to_clients.len()).for_each(|executor| (self.wake)(executor));
+        fence(Ordering::SeqCst);
+        let batch = &numbered.1;
+        for (client_loop, follows_all) in (0..=u8::MAX).zip(&self.follow_all) {
+            if batch.is_for(client_loop) || follows_all.load(Ordering::Relaxed) && batch.has_transactions() {
+                self.wake(usize::from(client_loop) + 1);
+            }
+        }
+    }
+
+    /// Sets whether a client loop is woken for every transaction.
+    pub(crate) fn set_follows_all(&self, client_loop: u8, follows_all: bool) {
+        let flag = &self.follow_all[usize::from(client_loop)];
+        if flag.load(Ordering::Relaxed) != follows_all {
+            flag.store(follows_all, Ordering::Relaxed);
+            // Pairs with the fence in `hand_out`: a batch that has missed the flag is found by one more iteration.
+            fence(Ordering::SeqCst);
+            if follows_all {
+                self.wake(usize::from(client_loop) + 1);
+            }
+        }
     }
 
     pub(crate) fn next_batch(&self, client_loop: u8) -> Option<Numbered> {

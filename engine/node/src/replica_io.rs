@@ -10,8 +10,7 @@ use ringkeeper_core::exchange::{ClientSink, Inbox};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Instant, ServerId, WallMs, Zxid};
 use ringkeeper_core::membership::Membership;
-use ringkeeper_core::replica::{Effect, Input, Replica};
-use ringkeeper_core::tree::Tree;
+use ringkeeper_core::replica::{Effect, Input, LentTree, Replica};
 use ringkeeper_core::zab::{Message, Notice, RoleChange};
 use ringkeeper_txnlog::snapshot::SnapshotHead;
 use ringkeeper_txnlog::{Log, LogEvent};
@@ -184,11 +183,16 @@ impl ReplicaIo {
         Ok(())
     }
 
+    /// Returns true if the next step cannot run on a read-only tree.
+    pub(crate) fn needs_writable_tree(&self) -> bool {
+        self.installed.is_some() || self.replica.needs_writable_tree(&self.inputs)
+    }
+
     /// Runs the replica's step.
-    pub(crate) fn step(&mut self, now: Instant, wall: WallMs, tree: &mut Tree, clients: &mut impl ClientSink) {
+    pub(crate) fn step(&mut self, now: Instant, wall: WallMs, mut tree: LentTree<'_>, clients: &mut impl ClientSink) {
         self.now = now;
         let wall = WallMs(wall.0 + self.peers.as_ref().map_or(0, |peers| peers.clock_correction()));
-        self.replica.step(now, wall, tree, &mut self.inbox, &mut self.inputs, clients, &mut self.effects);
+        self.replica.step(now, wall, tree.reborrow(), &mut self.inbox, &mut self.inputs, clients, &mut self.effects);
         if self.peers.is_some() {
             let contradictions = || self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
             self.role_log.watch_role(now, tree.last_zxid(), &self.replica, contradictions);
@@ -196,12 +200,15 @@ impl ReplicaIo {
         }
     }
 
-    /// Carries out the step's effects. `copy` is the index of the copy of the tree that is lent.
+    /// Carries out the step's effects. `copy` is the index of the copy of the tree that is lent, if that is writable.
     ///
     /// # Errors
     /// The replica has found an invariant broken, or the log cannot be cut back.
-    pub(crate) fn act(&mut self, tree: &mut Tree, copy: usize, clock: &impl Clock) -> Result<(), Halted> {
-        self.drop_abandoned_walk(tree, copy);
+    pub(crate) fn act(&mut self, mut tree: LentTree<'_>, copy: usize, clock: &impl Clock) -> Result<(), Halted> {
+        const WRITABLE: &str = "a step with a read-only tree neither takes nor installs a snapshot";
+        if let Some(tree) = tree.writable() {
+            self.drop_abandoned_walk(tree, copy);
+        }
         let mut effects = std::mem::take(&mut self.effects);
         for effect in effects.drain(..) {
             match effect {
@@ -214,11 +221,11 @@ impl ReplicaIo {
                 Effect::Send(to, message) => self.peers().send(to, &message),
                 Effect::Unlink(peer) => self.peers().unlink(peer),
                 Effect::SendState(to) => self.send_state(to),
-                Effect::ReadLog(read) => self.read_log(read, tree),
-                Effect::BeginInstall(head) => self.begin_install(head, tree, copy, clock),
+                Effect::ReadLog(read) => self.read_log(read, &tree),
+                Effect::BeginInstall(head) => self.begin_install(head, tree.writable().expect(WRITABLE), copy, clock),
                 Effect::InstallChunk { bytes, last } => self.install_chunk(bytes, last),
                 Effect::AbortInstall => self.abort_install(),
-                Effect::TakeSnapshot => self.begin_snapshot(tree, copy, clock),
+                Effect::TakeSnapshot => self.begin_snapshot(tree.writable().expect(WRITABLE), copy, clock),
                 Effect::Synchronised(how) => self.role_log.synchronised(&how),
                 Effect::RoleEnded(ended) => self.role_log.ended(ended),
                 Effect::Notice(notice) => {
@@ -232,7 +239,7 @@ impl ReplicaIo {
         }
         self.effects = effects;
         self.note_stages(tree.last_zxid(), clock);
-        if self.snapshot_wanted {
+        if let Some(tree) = tree.writable().filter(|_| self.snapshot_wanted) {
             self.begin_wanted_snapshot(tree, copy, clock);
         }
         self.continue_receiving();

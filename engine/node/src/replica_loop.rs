@@ -1,14 +1,14 @@
 //! The replica's part of a turn, whether its clients are on the same executor or on others.
 
-use crate::published_tree::{PublishedTree, TreeRef, Trees};
+use crate::published_tree::{Changes, PublishedTree, TreeRef, Trees};
 use crate::queues::{Queues, ToReplica};
 use crate::{Clock, Halted, ReplicaIo, Stages};
-use ringkeeper_core::applied_batch::AppliedBatch;
+use ringkeeper_core::applied_batch::Outbox;
 use ringkeeper_core::exchange::ClientSink;
 use ringkeeper_core::frontend::{Frontend, SlowRequest};
 use ringkeeper_core::ids::Instant;
-use ringkeeper_core::replica::Replica;
-use ringkeeper_core::tree::Tree;
+use ringkeeper_core::replica::{LentTree, Replica};
+use ringkeeper_core::tree::{Journal, Tree};
 use ringkeeper_txnlog::Log;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,13 +21,33 @@ pub struct ReplicaLoop {
     queues: Arc<Queues>,
     /// Slow requests of the client loops.
     slow: Vec<SlowRequest>,
+    outbox: Outbox,
+    /// True if readers have kept the last step from the tree. The last of them wakes this executor.
+    awaits_readers: bool,
+    /// True if they have kept a snapshot from its next slice. That comes first then, or a busy server would never finish it.
+    owes_slice: bool,
+}
+
+/// What a step has done to the tree.
+enum Written {
+    Transactions(Journal),
+    /// The tree was replaced by a state that the leader has sent.
+    Replaced,
 }
 
 impl ReplicaLoop {
     /// Creates the loop of a replica that has not been started.
     pub fn new(replica: Replica, tree: Tree, log: Log, queues: Arc<Queues>) -> ReplicaLoop {
-        let trees = Trees::new(tree, queues.client_loops() > 0);
-        ReplicaLoop { io: ReplicaIo::new(replica, log), trees, queues, slow: Vec::new() }
+        let trees = Trees::new(tree, &queues);
+        ReplicaLoop {
+            io: ReplicaIo::new(replica, log),
+            trees,
+            queues,
+            slow: Vec::new(),
+            outbox: Outbox::default(),
+            awaits_readers: false,
+            owes_slice: false,
+        }
     }
 
     /// Returns the tree as clients read it.
@@ -56,9 +76,13 @@ impl ReplicaLoop {
         } else {
             self.queues.iterations.fetch_add(1, Ordering::Relaxed);
             self.take_requests();
-            let mut batch = AppliedBatch::default();
-            let replaced = self.step(now, clock, &mut batch)?;
-            self.hand_out(batch, replaced);
+            if self.owes_slice {
+                self.continue_walks(clock)?;
+            }
+            let mut outbox = std::mem::take(&mut self.outbox);
+            let written = self.step(now, clock, &mut outbox)?;
+            self.hand_out(&mut outbox, written);
+            self.outbox = outbox;
         }
         Ok(())
     }
@@ -72,38 +96,64 @@ impl ReplicaLoop {
         }
     }
 
-    /// Runs the replica's step. Returns true if the tree was replaced by a state that the leader has sent.
-    fn step(&mut self, now: Instant, clock: &impl Clock, clients: &mut impl ClientSink) -> Result<bool, Halted> {
-        let (mut tree, copy) = self.trees.write()?;
-        let replaced = self.io.finish_install(&mut tree)?;
-        self.io.step(now, clock.wall(), &mut tree, clients);
-        self.io.act(&mut tree, copy, clock)?;
-        drop(tree);
-        self.io.turn_log(now)?;
-        Ok(replaced)
-    }
-
-    /// Hands the batch to the client loops. After the tree was replaced, an empty batch is handed out, too: client
-    /// loops expect one for every state that they read.
-    fn hand_out(&mut self, batch: AppliedBatch, replaced: bool) {
-        if batch.is_empty() && !replaced {
-            return;
+    fn step(&mut self, now: Instant, clock: &impl Clock, clients: &mut impl ClientSink) -> Result<Written, Halted> {
+        let mut written = None;
+        if let Some((mut tree, copy)) = self.trees.write()? {
+            let replaced = self.io.finish_install(&mut tree)?;
+            if replaced && self.queues.client_loops() > 0 {
+                tree.begin_journal();
+            }
+            self.io.step(now, clock.wall(), LentTree::Writable(&mut tree), clients);
+            self.io.act(LentTree::Writable(&mut tree), copy, clock)?;
+            // An unused journal stays in the tree, with its memory.
+            let journal = if clients.has_transactions() { tree.take_journal() } else { Journal::default() };
+            written = Some(if replaced { Written::Replaced } else { Written::Transactions(journal) });
         }
-        let trees = &mut self.trees;
-        let batch = (trees.next_batch(), Arc::new(batch));
-        self.queues.hand_out(&batch, || trees.publish(batch.1.frames(), replaced));
+        self.awaits_readers = written.is_none();
+        if self.awaits_readers && !self.io.needs_writable_tree() {
+            let tree = self.trees.read();
+            self.io.step(now, clock.wall(), LentTree::ReadOnly(&tree), clients);
+            self.io.act(LentTree::ReadOnly(&tree), 0, clock)?;
+        }
+        self.io.turn_log(now)?;
+        Ok(written.unwrap_or(Written::Transactions(Journal::default())))
     }
 
-    /// Continues snapshots, and whole states for other servers. Returns true if another turn is due at once.
+    /// Hands the step's batch to the client loops, and publishes the tree if it has changed.
+    fn hand_out(&mut self, outbox: &mut Outbox, written: Written) {
+        let (batch, publisher) = (outbox.take().map(Arc::new), self.trees.publisher());
+        let changes = match written {
+            Written::Replaced => Some(Changes::Everything),
+            Written::Transactions(journal) => batch
+                .clone()
+                .filter(|batch| batch.has_transactions())
+                .map(|batch| Changes::Transactions(batch, journal)),
+        };
+        let version = publisher.version() + u64::from(changes.is_some());
+        let publish = || changes.into_iter().for_each(|changes| publisher.publish(changes));
+        match batch {
+            Some(batch) => self.queues.hand_out(&(version, batch), publish),
+            None => publish(),
+        }
+    }
+
+    /// Runs background work. Returns true if another turn is due at once.
     pub(crate) fn end_turn(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
         self.io.replied(clock);
-        if !self.io.walks() {
-            return Ok(self.io.is_due());
+        let sends_on = self.continue_walks(clock)?;
+        Ok(sends_on || !self.awaits_readers && self.io.is_due())
+    }
+
+    /// Continues snapshots, for the disk and for other servers. Returns true if more can be sent at once.
+    fn continue_walks(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
+        self.owes_slice = self.io.walks();
+        if !self.owes_slice {
+            return Ok(false);
         }
-        let (mut tree, copy) = self.trees.write_copy(self.io.walked_copy())?;
+        let Some((mut tree, copy)) = self.trees.write_copy(self.io.walked_copy())? else { return Ok(false) };
+        self.owes_slice = false;
         self.io.continue_snapshot(&mut tree, clock);
-        let sends_on = self.io.continue_sending(&mut tree, copy);
-        Ok(sends_on || self.io.is_due())
+        Ok(self.io.continue_sending(&mut tree, copy))
     }
 
     /// Adds the stages of their transactions to slow requests.

@@ -5,26 +5,38 @@
 //! included: the log has drivers of its own.
 
 mod epoll;
+mod placement;
+mod ring;
+mod scheduler;
+mod signal;
 mod uring;
 
+pub use placement::{allowed_cpus, pin, spawn_thread};
+pub use ring::{DeferredOutput, RingEvent, RingSocket, RingSockets};
+use scheduler::{Reactor, Scheduler};
+use signal::Signal;
 use std::cell::Cell;
 use std::fmt;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::mpsc::{Sender, channel};
 use std::task::{Context, Poll};
+use std::thread::JoinHandle;
 use std::time::Duration;
 use thiserror::Error;
-pub use uring::{MEMLOCK_BYTES, Unavailable, probe, probe_ring};
+pub use uring::{MEMLOCK_BYTES, Unavailable, probe, probe_ring, probe_sockets};
 
 /// Kernel interface that executors run on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Runtime {
     /// io_uring, by glommio.
     Uring,
-    /// epoll, by tokio's runtime for one thread.
+    /// epoll.
     Epoll,
+    /// One io_uring ring for sockets, log writes and waiting.
+    Ring,
 }
 
 impl Runtime {
@@ -33,6 +45,7 @@ impl Runtime {
         match self {
             Runtime::Uring => "io_uring",
             Runtime::Epoll => "epoll",
+            Runtime::Ring => "ring",
         }
     }
 
@@ -73,7 +86,7 @@ pub struct Executor<T: Send + 'static>(ExecutorOn<T>);
 
 enum ExecutorOn<T: Send + 'static> {
     Uring(uring::Executor<T>),
-    Epoll(epoll::Executor<T>),
+    Own(JoinHandle<io::Result<T>>),
 }
 
 impl<T: Send + 'static> Executor<T> {
@@ -90,7 +103,16 @@ impl<T: Send + 'static> Executor<T> {
         let main = move || begin(runtime, &tell, main);
         let executor = match runtime {
             Runtime::Uring => uring::start(name, main).map(ExecutorOn::Uring),
-            Runtime::Epoll => epoll::start(name, main).map(ExecutorOn::Epoll),
+            Runtime::Epoll | Runtime::Ring => {
+                let run = move || {
+                    let reactor = match runtime {
+                        Runtime::Ring => Reactor::Ring(ring::Ring::new()?),
+                        _ => Reactor::Epoll(epoll::Epoll::new()?),
+                    };
+                    Scheduler::run(reactor, async { main().await })
+                };
+                std::thread::Builder::new().name(name.to_owned()).spawn(run).map(ExecutorOn::Own)
+            }
         };
         let executor = Executor(executor.map_err(Failed::Start)?);
         match started.recv() {
@@ -107,7 +129,7 @@ impl<T: Send + 'static> Executor<T> {
     pub fn join(self) -> Result<T, Failed> {
         match self.0 {
             ExecutorOn::Uring(executor) => uring::join(executor),
-            ExecutorOn::Epoll(executor) => epoll::join(executor),
+            ExecutorOn::Own(thread) => thread.join().map_err(|_| Failed::Panic)?.map_err(Failed::Start),
         }
     }
 }
@@ -125,14 +147,14 @@ pub struct Task<T>(TaskOn<T>);
 
 enum TaskOn<T> {
     Uring(glommio::Task<T>),
-    Epoll(epoll::Task<T>),
+    Own(scheduler::Task<T>),
 }
 
 /// Starts a task on the calling executor. It runs after every task that is ready now.
 pub fn spawn_local<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     Task(match current() {
         Runtime::Uring => TaskOn::Uring(glommio::spawn_local(future)),
-        Runtime::Epoll => TaskOn::Epoll(epoll::spawn_local(future)),
+        Runtime::Epoll | Runtime::Ring => TaskOn::Own(Scheduler::here().spawn(future)),
     })
 }
 
@@ -141,7 +163,7 @@ impl<T> Task<T> {
     pub fn detach(self) {
         match self.0 {
             TaskOn::Uring(task) => _ = task.detach(),
-            TaskOn::Epoll(task) => task.detach(),
+            TaskOn::Own(task) => task.detach(),
         }
     }
 
@@ -149,7 +171,7 @@ impl<T> Task<T> {
     pub async fn cancel(self) {
         match self.0 {
             TaskOn::Uring(task) => _ = task.cancel().await,
-            TaskOn::Epoll(task) => task.cancel().await,
+            TaskOn::Own(task) => task.cancel().await,
         }
     }
 }
@@ -160,7 +182,7 @@ impl<T> Future for Task<T> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         match &mut self.get_mut().0 {
             TaskOn::Uring(task) => Pin::new(task).poll(cx),
-            TaskOn::Epoll(task) => Pin::new(task).poll(cx),
+            TaskOn::Own(task) => Pin::new(task).poll(cx),
         }
     }
 }
@@ -169,7 +191,7 @@ impl<T> Future for Task<T> {
 pub async fn sleep(time: Duration) {
     match current() {
         Runtime::Uring => glommio::timer::sleep(time).await,
-        Runtime::Epoll => epoll::sleep(time).await,
+        Runtime::Epoll | Runtime::Ring => scheduler::sleep(time).await,
     }
 }
 
@@ -191,8 +213,33 @@ pub async fn yield_now() {
 pub async fn yield_to_io() {
     match current() {
         Runtime::Uring => uring::yield_to_io().await,
-        Runtime::Epoll => tokio::task::yield_now().await,
+        Runtime::Epoll | Runtime::Ring => scheduler::yield_to_io().await,
     }
+}
+
+/// Makes the calling executor poll for this long after its last work, instead of sleeping. glommio's executors ignore it.
+pub fn set_busy_poll(time: Duration) {
+    if let Some(scheduler) = Scheduler::current() {
+        scheduler.busy_poll.set(time);
+    }
+}
+
+fn current_ring() -> Option<Rc<ring::Ring>> {
+    if let Reactor::Ring(ring) = &Scheduler::current()?.reactor { Some(Rc::clone(ring)) } else { None }
+}
+
+/// Queues a request on the calling executor's ring. It is submitted with the next system call for a socket, or when the executor
+/// next waits. `done` gets its result, between two tasks.
+///
+/// # Safety
+/// Everything that the request refers to must stay valid until `done` is called, or for ever.
+///
+/// # Panics
+/// Unless the executor runs on [`Runtime::Ring`].
+pub unsafe fn submit(request: io_uring::squeue::Entry, done: impl FnOnce(i32) + 'static) {
+    let ring = current_ring().expect("the executor has a ring");
+    // SAFETY: the caller's guarantee.
+    unsafe { ring.submit(request, Box::new(done)) };
 }
 
 /// A file descriptor that can be waited for. It belongs to the executor on which it was made.
@@ -200,7 +247,8 @@ pub struct Arrivals(ArrivalsOn);
 
 enum ArrivalsOn {
     Uring(OwnedFd),
-    Epoll(epoll::Arrivals),
+    /// With its number in the reactor.
+    Own(OwnedFd, Rc<Signal>, usize),
 }
 
 impl Arrivals {
@@ -208,7 +256,11 @@ impl Arrivals {
     pub fn new(fd: OwnedFd) -> io::Result<Arrivals> {
         Ok(Arrivals(match current() {
             Runtime::Uring => ArrivalsOn::Uring(fd),
-            Runtime::Epoll => ArrivalsOn::Epoll(epoll::Arrivals::new(fd)?),
+            Runtime::Epoll | Runtime::Ring => {
+                let signal = Rc::default();
+                let number = Scheduler::here().reactor.watch(fd.as_fd(), &signal)?;
+                ArrivalsOn::Own(fd, signal, number)
+            }
         }))
     }
 
@@ -217,11 +269,15 @@ impl Arrivals {
     pub async fn wait(&self) -> io::Result<()> {
         match &self.0 {
             ArrivalsOn::Uring(fd) => uring::readable(fd.as_fd()).await,
-            ArrivalsOn::Epoll(arrivals) => arrivals.wait().await,
+            ArrivalsOn::Own(_, signal, _) => std::future::poll_fn(|cx| signal.poll(cx).map(Ok)).await,
         }
     }
 
-    /// Resets an eventfd, so that its past events are not reported again. On epoll they would not be anyway.
+    fn signal(&self) -> Option<&Rc<Signal>> {
+        if let ArrivalsOn::Own(_, signal, _) = &self.0 { Some(signal) } else { None }
+    }
+
+    /// Resets an eventfd, so that its past events are not reported again. Only glommio would report them.
     pub fn silence(&self) {
         if let ArrivalsOn::Uring(fd) = &self.0 {
             let _ = rustix::io::read(fd, &mut [0; 8]);
@@ -229,11 +285,18 @@ impl Arrivals {
     }
 }
 
+impl Drop for Arrivals {
+    fn drop(&mut self) {
+        if let (ArrivalsOn::Own(fd, _, number), Some(scheduler)) = (&self.0, Scheduler::current()) {
+            scheduler.reactor.forget(fd.as_fd(), *number);
+        }
+    }
+}
+
 impl AsFd for Arrivals {
     fn as_fd(&self) -> BorrowedFd<'_> {
         match &self.0 {
-            ArrivalsOn::Uring(fd) => fd.as_fd(),
-            ArrivalsOn::Epoll(arrivals) => arrivals.as_fd(),
+            ArrivalsOn::Uring(fd) | ArrivalsOn::Own(fd, ..) => fd.as_fd(),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! - no task queue with `Latency::Matters`, and the default preempt timer: a shorter one can put an executor to sleep
 //!   with tasks that are ready to run;
 //! - a short tick per executor bounds any such stall;
-//! - no spinning, no pinning by default: servers share small machines, and a spinning executor starves the kernel
+//! - no spinning: servers share small machines, and a spinning executor starves the kernel
 //!   threads that complete its own writes.
 
 use crate::Failed;
@@ -138,6 +138,16 @@ pub fn probe_ring() -> Result<(), Unavailable> {
     let mut ring = IoUring::new(1).map_err(Unavailable::Refused)?;
     check_operations(&ring, &[(opcode::Fsync::CODE, "IORING_OP_FSYNC"), (opcode::Write::CODE, "IORING_OP_WRITE")])?;
     complete_one(&mut ring).map_err(Unavailable::Refused)
+}
+
+/// Returns an error if executors cannot run on [`Runtime::Ring`](crate::Runtime::Ring).
+pub fn probe_sockets() -> Result<(), Unavailable> {
+    probe_ring()?;
+    // Linux 6.1 has added the last of the features that are needed, and rejects a ring that asks for it before.
+    crate::ring::new_uring().map(drop).map_err(|error| match error.raw_os_error() {
+        Some(libc::EINVAL) => Unavailable::TooOld("IORING_SETUP_DEFER_TASKRUN (Linux 6.1)"),
+        _ => Unavailable::Refused(error),
+    })
 }
 
 /// Returns an error if this number of executors cannot run on io_uring.

@@ -122,6 +122,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
     let sockets = sockets(&config, door, endpoint);
     let ended = executor::run(Plan {
         runtime,
+        placement: executor::Placement::of(&config),
         replica: replica(&config, seed),
         frontend: FrontendConfig { max_reply: sockets.max_unsent_together(), sasl, ..frontend(&config) },
         sockets,

@@ -24,13 +24,15 @@ const WINDOW: usize = 64;
 /// Largest number of acknowledgements before the server is killed.
 const ACKS_MAX: u64 = 2_000;
 
-const VARIANTS: [Settings<'static>; 6] = [
+const VARIANTS: [Settings<'static>; 8] = [
     &[("log.driver", "auto"), ("runtime", "auto"), ("client.cores", "0")],
     &[("log.driver", "uring-dsync"), ("client.cores", "2")],
     &[("log.driver", "uring-fdatasync"), ("client.cores", "0")],
     &[("log.driver", "thread"), ("client.cores", "2")],
     &[("log.driver", "auto"), ("runtime", "io_uring"), ("client.cores", "0")],
     &[("runtime", "io_uring"), ("client.cores", "2")],
+    &[("runtime", "ring"), ("client.cores", "0")],
+    &[("runtime", "ring"), ("client.cores", "2")],
 ];
 
 /// Contents of a session's directory: nodes whose data is overwritten again and again, with their versions; sequential

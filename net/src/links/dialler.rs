@@ -14,6 +14,7 @@ use crate::links::link::{End, Link, Stage};
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_runtime::RingSocket;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::VecDeque;
 use std::io;
@@ -277,7 +278,10 @@ impl Links {
     /// Adds a new connection to the table and to the readiness set.
     pub(crate) fn watch(&self, socket: Socket, remote: SocketAddr, origin: Origin, deadline: Instant) -> Rc<Link> {
         let token = self.next_token.replace(self.next_token.get() + 1);
-        let link = Rc::new(Link::new(token, socket, remote, origin, deadline));
+        let mut link = Link::new(token, socket, remote, origin, deadline);
+        link.ring = self.readiness.ring_socket(link.fd(), token);
+        link.stream.lock().deferred = link.ring.as_ref().map(RingSocket::deferred_output);
+        let link = Rc::new(link);
         self.table.borrow_mut().insert(token, Rc::clone(&link));
         if let Err(error) = self.readiness.add_connection(link.fd(), token) {
             self.end(&link, End::Down(error.into()));
@@ -356,7 +360,7 @@ impl Resolver {
     pub(crate) fn start(self: &Arc<Self>, peer: ServerId, address: &PeerAddress) {
         let (of, resolver) = (address.clone(), Arc::clone(self));
         let work = move || resolver.finish(resolve(peer, of));
-        if let Err(error) = std::thread::Builder::new().name("resolver".to_owned()).spawn(work) {
+        if let Err(error) = ringkeeper_runtime::spawn_thread("resolver", work) {
             let (of, problem) = (address.clone(), Some(error.to_string()));
             self.finish(Resolved { peer, of, addresses: Vec::new(), problem });
         }

@@ -30,7 +30,9 @@ pub(crate) const GREETING_BYTES: usize = 64;
 /// First bytes of every greeting.
 pub(crate) const MAGIC: [u8; 6] = *b"RKPEER";
 /// Versions of the link protocol that this program speaks.
-pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=4;
+pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=5;
+/// Version from which a tail of frames is sent without a checksum of its own.
+pub(crate) const UNSUMMED_SINCE_VERSION: u16 = 5;
 
 const NAME_BYTES: usize = 32;
 const SUMMED_BYTES: usize = 60;
@@ -156,26 +158,31 @@ pub const MAX_TAIL: usize = frame::MAX_LEN + (1 << 20);
 pub(crate) const ENVELOPE_BYTES: usize = 16;
 /// Bytes of the envelope that its checksum covers.
 const ENVELOPE_SUMMED: usize = 12;
+/// Flag: the checksum leaves the tail out. It consists of frames, and the receiver verifies the checksum of each.
+const TAIL_UNSUMMED: u32 = 1;
 
 /// A parsed envelope, with lengths within their limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Envelope {
     pub(crate) head_len: usize,
     pub(crate) tail_len: usize,
+    /// True if the checksum covers the tail.
+    pub(crate) sums_tail: bool,
     bytes: [u8; ENVELOPE_BYTES],
 }
 
 impl Envelope {
-    /// Returns the envelope of a message; `tail_crc` is the CRC-32C of its tail, 0 if it has none.
+    /// Returns the envelope of a message; `tail_crc` is the CRC-32C of its tail, or `None` to leave the tail out of the checksum.
     ///
     /// # Panics
     /// If head or tail are over their limits.
-    pub(crate) fn seal(head: &[u8], tail_len: usize, tail_crc: u32) -> [u8; ENVELOPE_BYTES] {
+    pub(crate) fn seal(head: &[u8], tail_len: usize, tail_crc: Option<u32>) -> [u8; ENVELOPE_BYTES] {
         assert!(head.len() <= MAX_HEAD && tail_len <= MAX_TAIL, "message of {} and {tail_len} bytes", head.len());
         let mut bytes = [0; ENVELOPE_BYTES];
         bytes[0..4].copy_from_slice(&(head.len() as u32).to_le_bytes());
         bytes[4..8].copy_from_slice(&(tail_len as u32).to_le_bytes());
-        let crc = sum(&bytes, tail_crc, head);
+        bytes[8..12].copy_from_slice(&tail_crc.map_or(TAIL_UNSUMMED, |_| 0).to_le_bytes());
+        let crc = sum(&bytes, tail_crc.unwrap_or(0), head);
         bytes[12..16].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
@@ -183,7 +190,7 @@ impl Envelope {
     /// Reads an envelope; its lengths are within their limits.
     pub(crate) fn parse(bytes: &[u8; ENVELOPE_BYTES]) -> Result<Envelope, LinkFault> {
         let (head_len, tail_len, flags) = (word(bytes, 0), word(bytes, 4), word(bytes, 8));
-        if flags != 0 {
+        if flags & !TAIL_UNSUMMED != 0 {
             return Err(LinkFault::Flags(flags));
         }
         if head_len as usize > MAX_HEAD {
@@ -192,10 +199,10 @@ impl Envelope {
         if tail_len as usize > MAX_TAIL {
             return Err(LinkFault::TailTooLong(tail_len));
         }
-        Ok(Envelope { head_len: head_len as usize, tail_len: tail_len as usize, bytes: *bytes })
+        Ok(Envelope { head_len: head_len as usize, tail_len: tail_len as usize, sums_tail: flags == 0, bytes: *bytes })
     }
 
-    /// Checks the message's checksum.
+    /// Checks the message's checksum. `tail_crc` must be 0 unless [`Envelope::sums_tail`].
     pub(crate) fn check(&self, tail_crc: u32, head: &[u8]) -> Result<(), LinkFault> {
         let (stated, computed) = (word(&self.bytes, ENVELOPE_SUMMED), sum(&self.bytes, tail_crc, head));
         if stated == computed { Ok(()) } else { Err(LinkFault::Checksum { stated, computed }) }
@@ -337,7 +344,7 @@ mod envelope_tests {
     #[test]
     fn every_flipped_bit_is_noticed() {
         let (head, tail) = (*b"head", *b"some tail");
-        let sealed = Envelope::seal(&head, tail.len(), tail_sum(&tail));
+        let sealed = Envelope::seal(&head, tail.len(), Some(tail_sum(&tail)));
         let whole = [&sealed[..], &head, &tail].concat();
         let open = |bytes: &[u8]| {
             let envelope = Envelope::parse(bytes.first_chunk().unwrap())?;

@@ -26,7 +26,11 @@ use std::time::Instant;
 /// Minimum number of missing bytes for which a tail is received straight into its memory.
 const DIRECT_BYTES: usize = 32 << 10;
 /// First step in which the memory of a tail grows; then it doubles.
-const STEP_BYTES: usize = 256 << 10;
+const STEP_BYTES: usize = 2 << 20;
+/// Bytes received into the shared buffer while long messages are expected: enough for the short ones between them and a head.
+const PEEK_BYTES: usize = 1 << 10;
+/// Short messages in a row after which long ones are no longer expected.
+const SHORT_RUN: u8 = 16;
 /// Capacity that is kept for the next message that comes in pieces.
 const KEPT_BYTES: usize = 16 << 10;
 
@@ -48,6 +52,10 @@ pub(crate) struct Inbound {
     tail: FrameBuf,
     /// CRC-32C of `tail`.
     crc: u32,
+    /// True if the checksum covers the tail that is arriving.
+    sums_tail: bool,
+    /// Number of short messages that may still come before long ones are no longer expected.
+    expects_long: u8,
 }
 
 impl Inbound {
@@ -63,16 +71,34 @@ impl Inbound {
         {
             let envelope = Envelope::parse(bytes)?;
             if chunk.len() - ENVELOPE_BYTES >= envelope.head_len + envelope.tail_len {
+                self.note_length(envelope.tail_len);
                 return in_place(&envelope, chunk).map(Some);
             }
         }
         self.next_in_pieces(chunk)
     }
 
+    /// Returns the number of bytes to receive into a shared buffer of `size` bytes. The tails among them will be copied.
+    pub(crate) fn wanted(&self, size: usize) -> usize {
+        if self.expects_long > 0 { size.min(self.want - self.tail.len() + PEEK_BYTES) } else { size }
+    }
+
+    fn note_length(&mut self, tail_len: usize) {
+        self.expects_long = if tail_len >= DIRECT_BYTES { SHORT_RUN } else { self.expects_long.saturating_sub(1) };
+    }
+
+    /// Adds the tail's bytes from this offset on to its checksum.
+    fn sum_tail(&mut self, from: usize) {
+        if self.sums_tail {
+            self.crc = crc32c_append(self.crc, &self.tail[from..]);
+        }
+    }
+
     /// Returns memory for the rest of the tail that is arriving, if that is worth a system call of its own.
     pub(crate) fn spare(&mut self) -> Option<&mut [MaybeUninit<u8>]> {
         let missing = self.want - self.tail.len();
-        if missing < DIRECT_BYTES {
+        // The rest of a long tail follows its beginning into the memory that is reserved for it.
+        if missing == 0 || missing < DIRECT_BYTES && self.tail.capacity() == self.tail.len() {
             return None;
         }
         if self.tail.capacity() == self.tail.len() {
@@ -93,7 +119,7 @@ impl Inbound {
         assert!(bytes <= self.tail.capacity() - len && len + bytes <= self.want, "more than there was room for");
         // SAFETY: within the capacity, and the caller promises that the bytes are initialised.
         unsafe { self.tail.set_len(len + bytes) };
-        self.crc = crc32c_append(self.crc, &self.tail[len..]);
+        self.sum_tail(len);
     }
 
     fn next_in_pieces(&mut self, chunk: &mut &[u8]) -> Result<Option<Message<'_>>, LinkFault> {
@@ -107,11 +133,12 @@ impl Inbound {
         if self.front.len() < front_len {
             return Ok(None);
         }
-        self.want = envelope.tail_len;
+        (self.want, self.sums_tail) = (envelope.tail_len, envelope.sums_tail);
         self.complete_tail(chunk);
         if self.tail.len() < self.want {
             return Ok(None);
         }
+        self.note_length(self.want);
         (self.want, self.done) = (0, true);
         let (tail, crc) = (std::mem::take(&mut self.tail), std::mem::take(&mut self.crc));
         let head = &self.front[ENVELOPE_BYTES..];
@@ -132,14 +159,14 @@ impl Inbound {
             self.tail.reserve_exact(piece.len().max(self.tail.len()).min(missing));
         }
         self.tail.extend_from_slice(piece);
-        self.crc = crc32c_append(self.crc, piece);
+        self.sum_tail(self.tail.len() - piece.len());
     }
 }
 
 fn in_place<'a>(envelope: &Envelope, chunk: &mut &'a [u8]) -> Result<Message<'a>, LinkFault> {
     split(chunk, ENVELOPE_BYTES);
     let (head, tail) = (split(chunk, envelope.head_len), split(chunk, envelope.tail_len));
-    envelope.check(tail_sum(tail), head)?;
+    envelope.check(if envelope.sums_tail { tail_sum(tail) } else { 0 }, head)?;
     let own = |tail: &[u8]| {
         let mut own = FrameBuf::with_capacity(tail.len());
         own.extend_from_slice(tail);
@@ -294,7 +321,7 @@ mod tests {
     type Owned = (Vec<u8>, Vec<u8>);
 
     fn message(head: &[u8], tail: &[u8]) -> Vec<u8> {
-        [&Envelope::seal(head, tail.len(), tail_sum(tail)), head, tail].concat()
+        [&Envelope::seal(head, tail.len(), Some(tail_sum(tail))), head, tail].concat()
     }
 
     fn sample() -> (Vec<u8>, Vec<Owned>) {

@@ -103,7 +103,7 @@ impl Answers {
             answers.done.push(Said { link, initiator, token });
             answers.waker.wake();
         };
-        std::thread::Builder::new().name("login".to_owned()).spawn(work).map(drop)
+        ringkeeper_runtime::spawn_thread("login", work).map(drop)
     }
 }
 

@@ -35,16 +35,18 @@ pub use greeting::{LinkDown, LinkFault, MAX_HEAD, MAX_TAIL};
 pub use login::{LinkLogin, LinkSasl};
 pub use outbound::Tail;
 pub use receiving::LinkTls;
+pub(crate) use receiving::as_uninit;
 pub use stream::Heartbeats;
 
 use crate::accept::Warnings;
 use crate::links::config::Peer;
 use crate::links::dialler::Resolver;
-use crate::links::greeting::{Ensemble, tail_sum};
+use crate::links::greeting::{Ensemble, UNSUMMED_SINCE_VERSION, tail_sum};
 use crate::links::identity::{Contradictions, Identity, Mismatch, Origin};
 use crate::links::inbound::Port;
 use crate::links::link::{End, Link, Stage};
 use crate::links::login::Answers;
+use crate::links::outbound::Outbound;
 use crate::links::timer::Timer;
 use crate::readiness::{Event, Readiness};
 use crate::sockets::SCRATCH_BYTES;
@@ -52,6 +54,7 @@ use crate::tls::HandshakeSteps;
 use crate::wake::ThreadWaker;
 use ringkeeper_core::frame::FrameBatch;
 use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::shared_bytes::Payload;
 use ringkeeper_core::voters::ServerSet;
 use socket2::SockRef;
 use std::cell::{Cell, RefCell};
@@ -182,13 +185,26 @@ impl Links {
     /// # Panics
     /// If head or tail are longer.
     pub fn send(&self, to: ServerId, head: &[u8], tail: Tail) -> bool {
+        self.queue(to, |outbound, version| {
+            let is_unsummed = matches!(tail, Tail::Batch(_)) && version >= UNSUMMED_SINCE_VERSION;
+            let tail_crc = (!is_unsummed).then(|| self.tail_crc(&tail));
+            outbound.push(head, tail, tail_crc)
+        })
+    }
+
+    /// As [`Links::send`], for a tail in several parts. The peer receives them as one.
+    pub fn send_parts(&self, to: ServerId, head: &[u8], tail: &Payload) -> bool {
+        self.queue(to, |outbound, _| outbound.push_parts(head, tail))
+    }
+
+    /// Lets `push`, which gets the version of the link protocol, queue a message and return its length.
+    fn queue(&self, to: ServerId, push: impl FnOnce(&mut Outbound, u16) -> usize) -> bool {
         let Some((peer, link)) = self.link(to) else {
             return false;
         };
-        let tail_crc = self.tail_crc(&tail);
         let (len, queued) = {
             let outbound = &mut link.stream.lock().outbound;
-            (outbound.push(head, tail, tail_crc), outbound.len())
+            (push(outbound, peer.up.get().map_or(0, |up| up.version)), outbound.len())
         };
         if !link.unflushed.replace(true) {
             self.unflushed.borrow_mut().push(Rc::clone(&link));
@@ -207,12 +223,14 @@ impl Links {
     /// Sends queued messages. Those that a socket has no room for follow as soon as it has. Call it at the end of a
     /// turn.
     pub fn flush(&self) {
-        for link in self.unflushed.take() {
+        let mut unflushed = self.unflushed.take();
+        for link in unflushed.drain(..) {
             link.unflushed.set(false);
             if !link.blocked.get() && link.stage() != Stage::Ended {
                 self.flush_link(&link);
             }
         }
+        self.unflushed.replace(unflushed);
     }
 
     /// Returns the handle with which another thread can send over these links.
@@ -300,7 +318,7 @@ impl Links {
 
     /// Has the connection's present readiness reported as a new event.
     pub(crate) fn rearm(&self, link: &Rc<Link>) {
-        if let Err(error) = self.readiness.rearm(link.fd(), link.token) {
+        if let Err(error) = self.readiness.rearm(link.fd(), link.token, link.ring.as_ref()) {
             // Only possible for a descriptor that is not in the set.
             tracing::error!(%error, peer = %link.remote, "cannot register a connection with epoll");
         }

@@ -2,7 +2,10 @@
 
 use crate::links::greeting::{ENVELOPE_BYTES, Envelope};
 use crate::tls::Session;
+use crc32c::crc32c_append;
 use ringkeeper_core::frame::FrameBatch;
+use ringkeeper_core::shared_bytes::{Payload, SharedBytes};
+use ringkeeper_runtime::RingSocket;
 use socket2::SockRef;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
@@ -26,7 +29,8 @@ pub enum Tail {
     /// No bulk.
     #[default]
     None,
-    /// The frames of a batch, which may be on their way to other peers and to the log at the same time.
+    /// The frames of a batch, which may be on their way to other peers and to the log at the same time. The link does not
+    /// protect them with a checksum: the receiver must verify those of the frames.
     Batch(Arc<FrameBatch>),
     /// Shared bytes.
     Shared(Arc<[u8]>),
@@ -46,10 +50,19 @@ impl Tail {
     }
 }
 
+/// The socket of a link.
+#[derive(Clone, Copy)]
+pub(crate) struct Sender<'a> {
+    pub(crate) fd: BorrowedFd<'a>,
+    /// `None` on an executor without a ring, and on other threads.
+    pub(crate) ring: Option<&'a RingSocket>,
+}
+
 enum Piece {
     /// Envelopes and heads, and short tails.
     Own(Vec<u8>),
     Tail(Tail),
+    Part(SharedBytes),
 }
 
 impl Piece {
@@ -57,6 +70,7 @@ impl Piece {
         match self {
             Piece::Own(bytes) => bytes,
             Piece::Tail(tail) => tail.as_bytes(),
+            Piece::Part(bytes) => bytes,
         }
     }
 }
@@ -84,8 +98,8 @@ impl Outbound {
         self.len += bytes.len();
     }
 
-    /// Queues a message; returns its length. `tail_crc` is the CRC-32C of the tail.
-    pub(crate) fn push(&mut self, head: &[u8], tail: Tail, tail_crc: u32) -> usize {
+    /// Queues a message; returns its length. For `tail_crc`, see [`Envelope::seal`].
+    pub(crate) fn push(&mut self, head: &[u8], tail: Tail, tail_crc: Option<u32>) -> usize {
         let bulk = tail.as_bytes();
         let len = ENVELOPE_BYTES + head.len() + bulk.len();
         let envelope = Envelope::seal(head, bulk.len(), tail_crc);
@@ -101,8 +115,24 @@ impl Outbound {
         len
     }
 
+    /// Queues a message whose tail has several parts; returns its length.
+    pub(crate) fn push_parts(&mut self, head: &[u8], tail: &Payload) -> usize {
+        let (before, crc) = (self.len, tail.parts().iter().fold(0, |crc, part| crc32c_append(crc, part)));
+        self.push_raw(&Envelope::seal(head, tail.len(), Some(crc)));
+        self.push_raw(head);
+        for part in tail.parts() {
+            if part.len() <= COPIED_TAIL {
+                self.push_raw(part);
+            } else {
+                self.pieces.push_back(Piece::Part(part.clone()));
+                self.len += part.len();
+            }
+        }
+        self.len - before
+    }
+
     /// Sends as much as one system call takes. Returns false if the socket has no room for more.
-    pub(crate) fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<bool> {
+    pub(crate) fn send(&mut self, socket: Sender<'_>) -> io::Result<bool> {
         let mut slices = [IoSlice::new(&[]); SLICES];
         let (count, offered) = self.slices(&mut slices, CALL_BYTES);
         let taken = send_now(socket, &slices[..count])?;
@@ -112,7 +142,7 @@ impl Outbound {
 
     /// Sends encrypted output; if there is none, first encrypts some of the queue. Returns false if the socket has no
     /// room for more.
-    pub(crate) fn send_sealed(&mut self, session: &mut Session, socket: BorrowedFd<'_>) -> io::Result<bool> {
+    pub(crate) fn send_sealed(&mut self, session: &mut Session, socket: Sender<'_>) -> io::Result<bool> {
         if !session.has_output() {
             let mut slices = [IoSlice::new(&[]); SLICES];
             let (count, sealed) = self.slices(&mut slices, SEALED_BYTES);
@@ -171,7 +201,7 @@ impl Outbound {
 }
 
 /// Sends the session's encrypted output. Returns false if the socket has no room for more.
-pub(crate) fn send_output(session: &mut Session, socket: BorrowedFd<'_>) -> io::Result<bool> {
+pub(crate) fn send_output(session: &mut Session, socket: Sender<'_>) -> io::Result<bool> {
     while session.has_output() {
         if session.send(&mut NonBlocking(socket))? == 0 {
             return Ok(false);
@@ -181,7 +211,7 @@ pub(crate) fn send_output(session: &mut Session, socket: BorrowedFd<'_>) -> io::
 }
 
 /// Socket to which TLS writes without blocking.
-struct NonBlocking<'a>(BorrowedFd<'a>);
+struct NonBlocking<'a>(Sender<'a>);
 
 impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -198,7 +228,12 @@ impl Write for NonBlocking<'_> {
 }
 
 /// One non-blocking `sendmsg`: the number of bytes that the kernel took, 0 if it has no room.
-fn send_now(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+fn send_now(socket: Sender<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    let direct = || send_directly(socket.fd, slices);
+    socket.ring.map_or_else(direct, |ring| ring.send(slices, direct))
+}
+
+fn send_directly(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     loop {
         let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
         match SockRef::from(&socket).send_vectored_with_flags(slices, flags) {
@@ -232,11 +267,11 @@ mod tests {
                 _ => Tail::None,
             };
             let crc = tail_sum(tail.as_bytes());
-            outbound.push(&vec![n as u8; n * 2000], tail, crc);
+            outbound.push(&vec![n as u8; n * 2000], tail, Some(crc));
         }
         let (mut got, mut buffer) = (0, vec![0; 50_000]);
         while got < count {
-            while outbound.len() > 0 && outbound.send(ours.as_fd()).unwrap() {}
+            while outbound.len() > 0 && outbound.send(Sender { fd: ours.as_fd(), ring: None }).unwrap() {}
             let received = theirs.read(&mut buffer).unwrap();
             let mut chunk = &buffer[..received];
             while let Some(message) = inbound.next(&mut chunk).unwrap() {

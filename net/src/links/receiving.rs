@@ -22,6 +22,7 @@ impl Links {
     /// Reads every link that is up, without waiting for the task. Unlike other calls, this one calls the service: use it when
     /// the executor has been busy, before peers are declared silent.
     pub fn receive_now(&self) {
+        self.readiness.collect();
         let links: Vec<Rc<Link>> = self.table.borrow().values().cloned().collect();
         links.iter().filter(|link| link.stage() == Stage::Up).for_each(|link| self.read(link, false));
     }
@@ -77,8 +78,8 @@ impl Links {
             return direct;
         }
         let mut scratch = self.scratch.borrow_mut();
-        let wanted = scratch.len();
-        let received = link.receive(as_uninit(&mut scratch[..]));
+        let wanted = link.inbound.borrow().wanted(scratch.len());
+        let received = link.receive(as_uninit(&mut scratch[..wanted]));
         if let Ok(Some(n)) = received {
             self.take(link, &scratch[..n]);
         }

@@ -148,7 +148,7 @@ impl<J: Send + 'static> Worker<J> {
                 None => std::thread::park(),
             }
         };
-        let thread = std::thread::Builder::new().name(name.into()).spawn(run)?;
+        let thread = ringkeeper_runtime::spawn_thread(name, run)?;
         Ok(Worker { jobs, thread: Some(thread) })
     }
 

@@ -1,5 +1,5 @@
-//! The log through an io_uring of its own: direct I/O. The executor that owns it may itself run on io_uring or on epoll: it
-//! waits for an eventfd, by which the ring tells that something has ended.
+//! The log through io_uring: direct I/O. It uses its executor's ring if that has one. Otherwise it has a ring of its own, and
+//! the executor waits for an eventfd, by which that tells that something has ended.
 //!
 //! With synchronous writes a commit is one operation; without, a write and then a fdatasync, which the kernel hands to a
 //! worker thread.
@@ -29,7 +29,7 @@ use std::time::Duration;
 const ENTRIES: u32 = 16;
 /// Buffers that are kept for the next writes, and how long they may be: a single large transaction makes a large batch.
 const SPARE_BUFFERS: usize = 4;
-const SPARE_BYTES: usize = 1 << 20;
+const SPARE_BYTES: usize = 4 << 20;
 /// Pause between two looks at the ring while the process lacks the resources to wait for it.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(1);
 
@@ -55,8 +55,8 @@ pub struct UringDevice {
     completions: Arc<Completions>,
     ring: Rc<RefCell<Ring>>,
     preparer: Preparer,
-    /// Takes completed operations out of the ring.
-    _reaper: Task<()>,
+    /// Takes completed operations out of the log's own ring.
+    _reaper: Option<Task<()>>,
 }
 
 impl UringDevice {
@@ -73,9 +73,19 @@ impl UringDevice {
                 "{obstacle}, so this log driver cannot be used: use the driver `auto` or `thread`"
             )));
         }
-        let (ring, ended) = Ring::new(Arc::clone(&completions), config).attempt(|| "creating an io_uring".into())?;
-        let ring = Rc::new(RefCell::new(ring));
-        let reaper = spawn_local(reap(Rc::downgrade(&ring), ended));
+        let own = (Runtime::current() != Some(Runtime::Ring)).then(|| own_ring(config)).transpose();
+        let (uring, ended) = own.attempt(|| "creating an io_uring".into())?.unzip();
+        let ring = Rc::new_cyclic(|this| {
+            RefCell::new(Ring {
+                sync_delay: (!config.sync_delay.is_zero()).then(|| Box::leak(Box::new(config.sync_delay.into())) as &_),
+                uring,
+                this: this.clone(),
+                under_way: ManuallyDrop::default(),
+                spare: Vec::new(),
+                completions: Arc::clone(&completions),
+            })
+        });
+        let reaper = ended.map(|ended| spawn_local(reap(Rc::downgrade(&ring), ended)));
         let name = segment_name(current);
         let file = disk.open_file(&name).attempt(|| format!("opening {}", disk.path().join(name).display()))?;
         let preparer = Preparer::start(Arc::clone(&disk) as Arc<_>, config, Arc::clone(&completions));
@@ -133,11 +143,15 @@ impl UringDevice {
         let mut ring = self.ring.borrow_mut();
         let mut buf = ring.spare.pop().unwrap_or_default();
         let len = op.batch.padded_len();
-        buf.resize(len, 0);
+        // A buffer keeps its length: growing it again would fill it with zeros.
+        if buf.len() < len {
+            buf = BlockBuf::new();
+            buf.resize(len.next_power_of_two().min(SPARE_BYTES).max(len), 0);
+        }
         op.batch.fill(&mut buf[..len]);
         let (fd, size) = (types::Fd(file.as_raw_fd()), u32::try_from(len).expect("batches are far smaller"));
         let entry = opcode::Write::new(fd, buf.as_ptr(), size).offset(op.offset).rw_flags(flags).build();
-        ring.begin(entry, Operation { id: op.id, step, delay, file, buf });
+        ring.begin(entry, Operation { id: op.id, step, delay, file, buf, len });
     }
 }
 
@@ -147,7 +161,7 @@ impl LogDevice for UringDevice {
             LogOp::Write(op) => self.write(&op),
             LogOp::Sync { id, segment } => {
                 let (file, buf) = (self.file(segment), BlockBuf::new());
-                let operation = Operation { id, step: Step::Sync, delay: Delay::Due, file, buf };
+                let operation = Operation { id, step: Step::Sync, delay: Delay::Due, file, buf, len: 0 };
                 self.ring.borrow_mut().begin_sync(operation);
             }
             op @ (LogOp::Prepare(_) | LogOp::Delete { .. }) => self.preparer.submit(op),
@@ -178,6 +192,8 @@ struct Operation {
     delay: Delay,
     file: Rc<File>,
     buf: BlockBuf,
+    /// Bytes of `buf` that are written.
+    len: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -200,38 +216,39 @@ enum Delay {
 }
 
 struct Ring {
-    /// `None` unless a slower disk is emulated. The kernel reads it while a timeout is submitted.
-    sync_delay: Option<types::Timespec>,
-    uring: IoUring,
+    /// `None` unless a slower disk is emulated. The kernel reads it when a timeout is submitted, perhaps after the log's end.
+    sync_delay: Option<&'static types::Timespec>,
+    /// `None` if the executor's ring is used.
+    uring: Option<IoUring>,
+    this: Weak<RefCell<Ring>>,
     /// Operations in flight, by the number under which the kernel knows them.
     under_way: ManuallyDrop<Vec<Option<Operation>>>,
     spare: Vec<BlockBuf>,
     completions: Arc<Completions>,
 }
 
-impl Ring {
-    /// Makes a ring, and the eventfd that becomes readable when an operation has ended.
-    fn new(completions: Arc<Completions>, config: &LogConfig) -> io::Result<(Ring, Arrivals)> {
-        // Completions are posted when this thread asks for them, and do not interrupt it. This needs Linux 6.1.
-        let mut deferred = IoUring::builder();
-        deferred.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
-        // With several operations in flight, Linux 7.3 at times leaves deferred completions pending without signalling the
-        // eventfd, and the log would wait for ever. With one operation, or without deferral, every completion is signalled.
-        let deferred = config.is_serial().then(|| deferred.build(ENTRIES).ok()).flatten();
-        let uring = deferred.map_or_else(|| IoUring::new(ENTRIES), Ok)?;
-        // SAFETY: no pointers; the descriptor is checked before it is owned.
-        let eventfd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
-        if eventfd < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: a new descriptor without another owner.
-        let eventfd = unsafe { OwnedFd::from_raw_fd(eventfd) };
-        uring.submitter().register_eventfd(eventfd.as_raw_fd())?;
-        let ended = Arrivals::new(eventfd)?;
-        let sync_delay = (!config.sync_delay.is_zero()).then(|| config.sync_delay.into());
-        Ok((Ring { sync_delay, uring, under_way: ManuallyDrop::default(), spare: Vec::new(), completions }, ended))
+/// Makes a ring, and the eventfd that becomes readable when an operation has ended.
+fn own_ring(config: &LogConfig) -> io::Result<(IoUring, Arrivals)> {
+    // Completions are posted when this thread asks for them, and do not interrupt it. This needs Linux 6.1.
+    let mut deferred = IoUring::builder();
+    deferred.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
+    // With several operations in flight, Linux 7.3 at times leaves deferred completions pending without signalling the
+    // eventfd, and the log would wait for ever. With one operation, or without deferral, every completion is signalled.
+    let deferred = config.is_serial().then(|| deferred.build(ENTRIES).ok()).flatten();
+    let uring = deferred.map_or_else(|| IoUring::new(ENTRIES), Ok)?;
+    // SAFETY: no pointers; the descriptor is checked before it is owned.
+    let eventfd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
+    if eventfd < 0 {
+        return Err(io::Error::last_os_error());
     }
+    // SAFETY: a new descriptor without another owner.
+    let eventfd = unsafe { OwnedFd::from_raw_fd(eventfd) };
+    uring.submitter().register_eventfd(eventfd.as_raw_fd())?;
+    let ended = Arrivals::new(eventfd)?;
+    Ok((uring, ended))
+}
 
+impl Ring {
     fn begin_sync(&mut self, operation: Operation) {
         let fd = types::Fd(operation.file.as_raw_fd());
         self.begin(opcode::Fsync::new(fd).flags(types::FsyncFlags::DATASYNC).build(), operation);
@@ -244,45 +261,47 @@ impl Ring {
             self.under_way.len() - 1
         });
         self.under_way[number] = Some(operation);
-        let entry = entry.user_data(number as u64);
-        // SAFETY: the file and the buffer are in `under_way` until the kernel has answered, or for ever.
-        unsafe { self.uring.submission().push(&entry) }.expect("what was asked before is submitted");
-        self.enter();
+        let Some(uring) = &mut self.uring else {
+            let this = self.this.clone();
+            let done =
+                move |result| this.upgrade().into_iter().for_each(|this| this.borrow_mut().completed(number, result));
+            // SAFETY: the file and the buffer are in `under_way` until the kernel has answered, or for ever.
+            return unsafe { ringkeeper_runtime::submit(entry, done) };
+        };
+        // SAFETY: as above.
+        unsafe { uring.submission().push(&entry.user_data(number as u64)) }
+            .expect("what was asked before is submitted");
+        enter(uring);
     }
 
-    /// Submits new operations, and has the kernel post the completed ones.
-    fn enter(&self) {
-        loop {
-            match self.uring.submit() {
-                Err(error) if is_passing(&error) => std::thread::yield_now(),
-                Err(error) => panic!("io_uring takes nothing more: {error}"),
-                Ok(_) => return,
-            }
-        }
-    }
-
-    /// Takes completed operations out of the ring and answers them.
+    /// Takes completed operations out of the log's own ring and answers them.
     fn reap(&mut self) {
-        if self.uring.submission().taskrun() {
-            self.enter();
+        if let Some(uring) = &mut self.uring
+            && uring.submission().taskrun()
+        {
+            enter(uring);
         }
-        loop {
-            let Some(entry) = self.uring.completion().next() else { return };
-            let operation = self.under_way[entry.user_data() as usize].take();
-            let operation = operation.expect("the kernel answers once");
-            match (operation.delay, &self.sync_delay) {
-                (Delay::Running(result), _) => self.ended(operation, result),
-                (Delay::Due, Some(delay)) if operation.step != Step::WriteThenSync => {
-                    let timeout = opcode::Timeout::new(delay).build();
-                    self.begin(timeout, Operation { delay: Delay::Running(entry.result()), ..operation });
-                }
-                _ => self.ended(operation, entry.result()),
+        while let Some(entry) = self.uring.as_mut().and_then(|uring| uring.completion().next()) {
+            self.completed(entry.user_data() as usize, entry.result());
+        }
+    }
+
+    fn completed(&mut self, number: usize, result: i32) {
+        let operation = self.under_way[number].take().expect("the kernel answers once");
+        match (operation.delay, self.sync_delay) {
+            (Delay::Running(result), _) => self.ended(operation, result),
+            (Delay::Due, Some(delay)) if operation.step != Step::WriteThenSync => {
+                self.begin(
+                    opcode::Timeout::new(delay).build(),
+                    Operation { delay: Delay::Running(result), ..operation },
+                );
             }
+            _ => self.ended(operation, result),
         }
     }
 
     fn ended(&mut self, operation: Operation, result: i32) {
-        let written = operation.buf.len();
+        let written = operation.len;
         let result = match usize::try_from(result) {
             Err(_) => Err(io::Error::from_raw_os_error(-result)),
             // A file system that has no room for all of it takes a part; asked again it says so.
@@ -305,6 +324,17 @@ impl Ring {
             self.spare.push(operation.buf);
         }
         self.completions.push(Completion::Log(done));
+    }
+}
+
+/// Submits new operations, and has the kernel post the completed ones.
+fn enter(uring: &IoUring) {
+    loop {
+        match uring.submit() {
+            Err(error) if is_passing(&error) => std::thread::yield_now(),
+            Err(error) => panic!("io_uring_enter failed: {error}"),
+            Ok(_) => return,
+        }
     }
 }
 

@@ -414,7 +414,7 @@ fn remind(completions: &Arc<Completions>) {
             std::thread::sleep(CLOSE_PATIENCE / 10);
         }
     };
-    if let Err(error) = std::thread::Builder::new().name("log-close".into()).spawn(ring) {
+    if let Err(error) = ringkeeper_runtime::spawn_thread("log-close", ring) {
         tracing::debug!(%error, "the log is closed without a limit of time");
     }
 }

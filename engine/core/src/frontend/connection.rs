@@ -43,6 +43,8 @@ pub(super) enum Pending {
     },
     /// A short read that waits for the writes before it, and when it arrived. Later writes overtake it.
     Deferred(Box<[u8]>, Instant),
+    /// Such a read that a write has overtaken while the replica is on another executor. It waits for its captured znode.
+    Overtaken(Box<[u8]>, Instant),
     /// A reply that waits for those before it. `close`: it is the last one, and the connection closes after it.
     Ready { reply: Vec<u8>, close: bool },
 }
@@ -51,7 +53,7 @@ impl Pending {
     pub(super) fn bytes(&self) -> usize {
         match self {
             Pending::Submitted { bytes, .. } => *bytes,
-            Pending::Deferred(frame, _) => frame.len(),
+            Pending::Deferred(frame, _) | Pending::Overtaken(frame, _) => frame.len(),
             Pending::Ready { reply, .. } => reply.len(),
         }
     }
@@ -120,8 +122,10 @@ pub(super) struct Conn {
     pub(super) own: bool,
     /// Requests that were started and are not answered.
     pub(super) pending: VecDeque<Pending>,
-    /// Number of [`Pending::Deferred`] among them.
+    /// Number of [`Pending::Deferred`] and [`Pending::Overtaken`] among them.
     pub(super) deferred: usize,
+    /// Number of requests that were ever submitted to the replica.
+    pub(super) submitted: u64,
     pub(super) backlog: Backlog,
     /// While a read runs, `pending` is empty and no other request is started.
     pub(super) long_read: Option<Box<LongRead>>,
@@ -176,6 +180,7 @@ impl Conn {
             own: false,
             pending: VecDeque::new(),
             deferred: 0,
+            submitted: 0,
             backlog: Backlog::default(),
             long_read: None,
             out: Vec::new(),

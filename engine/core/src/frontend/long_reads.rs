@@ -79,6 +79,10 @@ impl LongReads {
         self.history.record(applied, buffer_limit / 4, self.showing_data > 0) as Work * 3 * work::EVENT
     }
 
+    pub(super) fn are_running(&self) -> bool {
+        self.running > 0
+    }
+
     pub(super) fn tick(&mut self) {
         if !core::mem::take(&mut self.was_used) && self.running == 0 {
             self.pin = None;

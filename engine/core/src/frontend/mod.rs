@@ -16,6 +16,7 @@ mod limits;
 mod listing;
 mod listing_cache;
 mod long_reads;
+mod overtaken;
 mod reads;
 mod replies;
 mod requests;
@@ -68,7 +69,7 @@ settings! {
     pub struct FrontendConfig {
         pub index: u8 = 0,
         /// True if the replica runs on the same executor and reports each transaction as it is applied. Writes may then
-        /// be submitted ahead of waiting reads; otherwise a write waits until those have been answered.
+        /// be submitted ahead of waiting reads; otherwise that needs [`Frontend::with_outbox`].
         pub with_replica: bool = true,
         /// Limits on the load that clients cause.
         pub limits: Limits = Limits::default(),
@@ -133,6 +134,7 @@ pub struct AuthFailure {
 #[derive(Debug, Default)]
 pub struct Frontend {
     config: FrontendConfig,
+    has_outbox: bool,
     now: Instant,
     conns: Vec<Slot>,
     free: Vec<u32>,
@@ -221,6 +223,26 @@ const SPARE_CAPACITY: usize = 256 << 10;
 impl Frontend {
     pub fn new(config: FrontendConfig) -> Frontend {
         Frontend { budget: Budget::new(config.iteration_work), config, ..Frontend::default() }
+    }
+
+    /// Declares that the replica's sink is an [`Outbox`](crate::applied_batch::Outbox), which captures the znodes of reads
+    /// that writes have overtaken.
+    #[must_use]
+    pub fn with_outbox(mut self) -> Frontend {
+        self.has_outbox = true;
+        self
+    }
+
+    pub fn index(&self) -> u8 {
+        self.config.index
+    }
+
+    /// Returns true if this frontend needs to see the transactions of other frontends' connections: for its watches, its long
+    /// reads or the audit log.
+    pub fn follows_all_transactions(&self) -> bool {
+        self.watches.summary().watches > 0
+            || self.long_reads.are_running()
+            || self.config.audit && self.config.index == 0
     }
 
     /// Opens a connection that the server has made to itself on behalf of an authenticated operator. It has the super

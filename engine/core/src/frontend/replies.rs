@@ -190,7 +190,7 @@ impl Frontend {
     /// Handles the requests that waited only for the one just answered. A replica on another executor reports a whole
     /// batch while the tree already shows its end: no read may be answered from that tree before the events of the
     /// whole batch are sent.
-    fn follow_up(&mut self, id: ConnId, tree: &Tree) {
+    pub(super) fn follow_up(&mut self, id: ConnId, tree: &Tree) {
         if self.config.with_replica {
             self.advance(id, tree);
         } else {

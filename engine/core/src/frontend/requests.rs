@@ -4,11 +4,12 @@ use super::Frontend;
 use super::authentication::has_many_identities;
 use super::connection::{Conn, Operation, Pending, Phase};
 use super::keeper;
+use super::overtaken::path_to_capture;
 use super::reads::Read;
 use super::stats::path_of;
 use super::wide::WideXids;
 use crate::error_code::ErrorCode;
-use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, RESTORE, Request};
+use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, RESTORE, Request, hash_of_path};
 use crate::frame::MAX_LEN;
 use crate::ids::{ConnId, Instant, SessionId, Zxid};
 use crate::jute::keeper::Handshake;
@@ -83,9 +84,11 @@ impl Frontend {
             return false;
         };
         match OpCode::from_wire(header.op) {
-            // Only a replica on this executor shows the state between two writes, and only for a moment.
+            // The replica has the state between two writes only for a moment.
             Some(op) if is_local_read(op) => {
-                let may_defer = self.config.with_replica && is_short_read(op) && conn.deferred < OVERTAKEN_READS;
+                let may_defer = is_short_read(op)
+                    && conn.deferred < OVERTAKEN_READS
+                    && (self.config.with_replica || self.has_outbox && path_to_capture(op, body).is_some());
                 !may_defer || self.buffer_limit() < AMPLE_MEMORY && has_long_reply(op, body, tree)
             }
             Some(OpCode::Sync) => jute::Request::decode(header.op, body).is_err(),
@@ -163,7 +166,7 @@ impl Frontend {
         }
     }
 
-    fn count_request(&mut self, op: OpCode, body: &[u8]) {
+    pub(super) fn count_request(&mut self, op: OpCode, body: &[u8]) {
         self.measures.requests.count(op);
         self.sampler.request(op, body);
     }
@@ -201,12 +204,14 @@ impl Frontend {
             return self.ready(id, false, |out| ReplyFrame::bare(out, header.xid, 0, ErrorCode::MarshallingError));
         }
         let upgrade_sessions = self.config.upgrade_sessions;
+        self.overtake_reads(id);
         let Some(conn) = self.conn(id) else { return };
         let (session, attached, auth) = (conn.session, conn.attached, Arc::clone(&conn.auth));
         let (cxid, op) = (header.xid, header.op);
         if conn.local && operation == Operation::CloseSession {
             return self.end_local(id, session, cxid, tree);
         }
+        conn.submitted += 1;
         let creates_ephemeral = || jute::Request::decode(op, body).is_ok_and(|request| request.creates_ephemeral());
         if conn.local && upgrade_sessions && creates_ephemeral() {
             conn.local = false;
@@ -217,7 +222,9 @@ impl Frontend {
         self.push_pending(id, Pending::Submitted { xid: cxid, operation, since, sent, bytes, namespaces });
         self.writes.submitted(bytes);
         self.note_asked(id, cxid, op, body);
-        self.to_replica.push_request(id, session, since, Request { attached, cxid, op, auth, body });
+        // Only the leader needs the hash, but a client executor has time to spare.
+        let path_hash = if self.config.with_replica { None } else { hash_of_path(op, body) };
+        self.to_replica.push_request(id, session, since, Request { attached, cxid, op, auth, path_hash, body });
     }
 
     /// Refuses a change in a read-only session. Only this server knows that session; it can read, and be closed.

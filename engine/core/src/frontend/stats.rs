@@ -210,14 +210,17 @@ impl HotPaths {
     }
 
     fn offer(&mut self, path: &str, writes: bool) {
-        let at = match self.paths.iter().position(|entry| entry.path == path) {
-            Some(at) => at,
-            None if self.paths.len() < ENTRIES => {
-                self.paths.push(HotPath { path: path.to_owned(), reads: 0, writes: 0, missed: 0 });
-                self.paths.len() - 1
-            }
-            None => self.replace_rarest(path),
-        };
+        // Paths mostly differ at their ends, which are compared without a call.
+        let end = path.as_bytes().last_chunk::<4>();
+        let at =
+            match self.paths.iter().position(|entry| entry.path.as_bytes().last_chunk() == end && entry.path == path) {
+                Some(at) => at,
+                None if self.paths.len() < ENTRIES => {
+                    self.paths.push(HotPath { path: path.to_owned(), reads: 0, writes: 0, missed: 0 });
+                    self.paths.len() - 1
+                }
+                None => self.replace_rarest(path),
+            };
         let entry = &mut self.paths[at];
         *(if writes { &mut entry.writes } else { &mut entry.reads }) += 1;
     }

@@ -275,6 +275,11 @@ impl<'o> Writer<'o> {
 ///
 /// Source: `new String(bytes, UTF_8)` of OpenJDK 17, compared on all strings of up to 4 out of 25 telling bytes.
 pub(super) fn decode(bytes: &[u8]) -> Cow<'_, str> {
+    // For a string as short as a path, this is several times faster than the general check.
+    if bytes.is_ascii() {
+        // SAFETY: ASCII is valid UTF-8.
+        return Cow::Borrowed(unsafe { core::str::from_utf8_unchecked(bytes) });
+    }
     match core::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
         Err(_) => Cow::Owned(replace_invalid(bytes)),

@@ -16,9 +16,11 @@ use crate::exchange::Outcome;
 use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
 use crate::ids::Stat;
 use crate::jute::{AclItem, AclList, Create, List, MultiOp, OpCode, Request, SetData};
-use crate::tree::{self, CONFIG_PATH, ENDED_PATH, Kind, Tree, path};
+use crate::tree::path::Key;
+use crate::tree::{self, CONFIG_PATH, ENDED_PATH, Kind, Place, Tree, path};
 use crate::txn::{self, TxnType, v1};
 use crate::work::{self, Work};
+use core::fmt::Write as _;
 use removal::Allowance;
 use std::borrow::Cow;
 
@@ -64,6 +66,8 @@ pub struct Prepare<'a> {
     expanded: usize,
     /// Only the client's server knows its session. Such a session owns no ephemeral nodes.
     pub is_local_session: bool,
+    /// If the request is a setData whose path was validated already, the hash of that.
+    pub(crate) path_hash: Option<u64>,
     /// Limit of what the end of a session, or recursive deletes, may still put into the transaction.
     allowance: Allowance,
 }
@@ -85,6 +89,7 @@ impl<'a> Prepare<'a> {
             checker: Checker::default(),
             expanded: 0,
             is_local_session: false,
+            path_hash: None,
             allowance: Allowance::new(TXN_ZNODES),
         }
     }
@@ -199,20 +204,28 @@ impl<'a> Prepare<'a> {
         self.overlay.record(self.tree, path).ok_or(ErrorCode::NoNode)
     }
 
+    fn node_by_key(&self, key: Key<'_>) -> Result<Record, ErrorCode> {
+        self.overlay.record_by_key(self.tree, key).ok_or(ErrorCode::NoNode)
+    }
+
     fn allow(&mut self, acl: &AclRef, perm: i32) -> Result<(), ErrorCode> {
         if self.config.skip_acl || self.checker.allows(acl, perm) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
     /// Notes the deletion of a node whose existence has been checked.
     fn note_delete(&mut self, path: &str) -> Result<(), ErrorCode> {
-        let parent_path = crate::tree::path::parent(path);
-        let mut parent = self.node(parent_path)?;
-        assert!(parent.children > 0, "the parent of {path} has a child");
+        let keys = Key::with_parent(path).ok_or(ErrorCode::NoNode)?;
+        let parent = self.node_by_key(keys.0)?;
+        self.put_delete(keys, parent);
+        Ok(())
+    }
+
+    fn put_delete(&mut self, (parent_key, key): (Key<'_>, Key<'_>), mut parent: Record) {
+        assert!(parent.children > 0, "the parent of {} has a child", key.path);
         parent.children -= 1;
         parent.stamps.pzxid = self.header.zxid.wire();
-        self.overlay.put(parent_path, self.header.zxid, Some(parent));
-        self.overlay.put(path, self.header.zxid, None);
-        Ok(())
+        self.overlay.put_by_key(parent_key, self.header.zxid, Some(parent));
+        self.overlay.put_by_key(key, self.header.zxid, None);
     }
 
     /// Refuses growth by `bytes_more` bytes of data under memory pressure.
@@ -372,22 +385,23 @@ impl Prepare<'_> {
         if self.is_local_session && matches!(kind, Kind::Ephemeral(_)) {
             return Err(ErrorCode::EphemeralOnLocalSession);
         }
-        let mut node_path = request.path.clone().ok_or(ErrorCode::MarshallingError)?;
-        if !node_path.contains('/') || node_path.contains('\0') {
+        let asked = request.path.as_ref().ok_or(ErrorCode::MarshallingError)?;
+        if !asked.contains('/') || asked.contains('\0') {
             return Err(ErrorCode::BadArguments);
         }
-        let parent_path = path_before_last_slash(&node_path).to_owned();
         let acl = self.stored_acl(request.acl.as_ref())?;
-        let mut parent = self.node(&parent_path)?;
+        let (parent_key, mut key) = keys_as_zookeeper_cuts(asked)?;
+        let mut parent = self.node_by_key(parent_key)?;
         self.allow(&parent.acl, perms::CREATE)?;
-        if sequential {
-            node_path.to_mut().push_str(&format!("{:010}", parent.creates));
-        }
+        let node_path = if sequential { numbered(asked, parent.creates).into() } else { asked.clone() };
         valid(&node_path)?;
         if node_path == ENDED_PATH || self.config.keeper && keeper::is_served(&node_path) {
             return Err(ErrorCode::BadArguments);
         }
-        if self.overlay.record(self.tree, &node_path).is_some() {
+        if sequential {
+            key = Key::new(&node_path).ok_or(ErrorCode::BadArguments)?;
+        }
+        if self.node_by_key(key).is_ok() {
             return Err(ErrorCode::NodeExists);
         }
         if let Some(Kind::Ephemeral(_)) = Kind::from_owner(parent.owner) {
@@ -402,9 +416,19 @@ impl Prepare<'_> {
         let parent_cversion = parent.creates;
         let (owner, list) = (kind.owner(), acl.clone());
         let stamps = Stat { czxid: zxid, mzxid: zxid, pzxid: zxid, ctime: wall, mtime: wall, ..Stat::default() };
-        let node = Record { version: 0, aversion: 0, creates: 0, children: 0, owner, data_len, acl: list, stamps };
-        self.overlay.put(&parent_path, self.header.zxid, Some(parent));
-        self.overlay.put(&node_path, self.header.zxid, Some(node));
+        let node = Record {
+            version: 0,
+            aversion: 0,
+            creates: 0,
+            children: 0,
+            owner,
+            data_len,
+            acl: list,
+            stamps,
+            slot: Place::UNKNOWN,
+        };
+        self.overlay.put_by_key(parent_key, self.header.zxid, Some(parent));
+        self.overlay.put_by_key(key, self.header.zxid, Some(node));
         let create2 = request.op != OpCode::Create || kind == Kind::Container;
         Ok(Step::Create { path: node_path, data: request.data, acl, owner, parent_cversion, create2 })
     }
@@ -443,21 +467,26 @@ impl Prepare<'_> {
         if !node_path.contains('/') || node_path.contains('\0') || RESERVED.contains(&&**node_path) {
             return Err(ErrorCode::BadArguments);
         }
-        let parent = self.node(path_before_last_slash(node_path))?;
+        let (parent_key, key) = keys_as_zookeeper_cuts(node_path)?;
+        let parent = self.node_by_key(parent_key)?;
         self.allow(&parent.acl, perms::DELETE)?;
-        let node = self.node(node_path)?;
+        let node = self.node_by_key(key)?;
         next_version(node.version, version)?;
         if node.children > 0 {
             return Err(ErrorCode::NotEmpty);
         }
-        self.note_delete(node_path)?;
+        self.put_delete((parent_key, key), parent);
         Ok(Step::Delete { path: node_path.clone() })
     }
 
     fn set_data<'r>(&mut self, request: &SetData<'r>) -> Result<Step<'r>, ErrorCode> {
         let SetData { path: node_path, data, version: expected } = request;
-        valid(node_path)?;
-        let mut node = self.node(node_path)?;
+        let key = match self.path_hash.take() {
+            Some(hash) => Key { path: node_path, hash },
+            None => valid(node_path).and(Key::new(node_path).ok_or(ErrorCode::NoNode))?,
+        };
+        debug_assert_eq!(Key::new(node_path).map(|key| key.hash), Some(key.hash), "{node_path}");
+        let mut node = self.node_by_key(key)?;
         self.allow(&node.acl, perms::WRITE)?;
         if node_path == CONFIG_PATH && self.tree.get(CONFIG_PATH).is_some_and(|node| node.is_membership()) {
             // The ensemble would lose its members.
@@ -470,7 +499,7 @@ impl Prepare<'_> {
         self.check_memory(bytes_more)?;
         (node.version, node.data_len) = (version, data_len);
         (node.stamps.mzxid, node.stamps.mtime) = (self.header.zxid.wire(), self.header.wall.0);
-        self.overlay.put(node_path, self.header.zxid, Some(node));
+        self.overlay.put_by_key(key, self.header.zxid, Some(node));
         Ok(Step::SetData { path: node_path.clone(), data: *data, version })
     }
 
@@ -529,9 +558,18 @@ fn valid(node_path: &str) -> Result<(), ErrorCode> {
     path::validate(node_path).map_err(|_| ErrorCode::BadArguments)
 }
 
-/// Returns the parent's path as ZooKeeper cuts it: "" is the root. The path must have a slash.
-fn path_before_last_slash(node_path: &str) -> &str {
-    node_path.rsplit_once('/').map_or("", |(before, _)| before)
+/// Returns the keys of the parent and of the node itself, for a path that may be invalid. ZooKeeper looks the parent up first,
+/// and takes "/" for the root there too.
+fn keys_as_zookeeper_cuts(node_path: &str) -> Result<(Key<'_>, Key<'_>), ErrorCode> {
+    let (parent, key) = Key::with_parent(node_path).ok_or(ErrorCode::NoNode)?;
+    Ok((if parent.path == "/" { Key::ROOT } else { parent }, key))
+}
+
+/// Returns the path of a sequential node.
+fn numbered(prefix: &str, number: i32) -> String {
+    let mut path = String::with_capacity(prefix.len() + 11);
+    write!(path, "{prefix}{number:010}").expect("writing to a string cannot fail");
+    path
 }
 
 fn fixed_acl(items: Option<&AclList<'_>>, who: &[Id], config: &PrepareConfig) -> Result<AclRef, ErrorCode> {

@@ -5,16 +5,19 @@
 
 use crate::acl::AclRef;
 use crate::ids::{SessionId, Stat, Zxid};
-use crate::tree::{Kind, Tree, visible_cversion};
+use crate::tree::path::{Key, PathHash};
+use crate::tree::{Kind, Node, Place, Tree, visible_cversion};
 use crate::work::{self, Work};
-use hashbrown::HashMap;
-use hashbrown::hash_map::Entry;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 /// Number of entries for which an emptied overlay keeps memory.
 const KEPT: usize = 16_384;
+/// Bytes of paths for which it does, and below which the paths of applied changes are not removed.
+const KEPT_PATH_BYTES: usize = 256 << 10;
 
 /// Fields of a node that validation needs.
 #[derive(Clone, Debug)]
@@ -30,9 +33,26 @@ pub struct Record {
     pub acl: AclRef,
     /// Zxids and times; the other fields are not kept up to date.
     pub stamps: Stat,
+    /// Slot in the tree; [`Place::UNKNOWN`] if its creation is only proposed.
+    pub(super) slot: u32,
 }
 
 impl Record {
+    fn of(node: Node<'_>) -> Record {
+        let stat = node.stat();
+        Record {
+            version: stat.version,
+            aversion: stat.aversion,
+            creates: node.create_count(),
+            children: node.child_count(),
+            owner: node.owner(),
+            data_len: stat.data_length as usize,
+            acl: node.acl().clone(),
+            stamps: stat,
+            slot: node.slot(),
+        }
+    }
+
     /// Counts a new child, created by the transaction `zxid`.
     pub fn add_child(&mut self, zxid: Zxid) {
         let creates = self.creates.wrapping_add(1);
@@ -64,19 +84,72 @@ impl Record {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Change {
     zxid: Zxid,
+    hash: PathHash,
+    /// Position of the path among all bytes that were ever added to [`Changes::paths`].
+    path: Range<usize>,
     /// `None` if the node is deleted.
     record: Option<Record>,
+    /// Number of the change of the same path that this one has superseded.
+    supersedes: Option<usize>,
+    is_superseded: bool,
+}
+
+/// Changes in the order of their transactions, numbered without gaps. Adding one allocates nothing.
+#[derive(Debug, Default)]
+struct Changes {
+    queue: VecDeque<Change>,
+    /// Number of the first change in `queue`.
+    first: usize,
+    /// Their paths, end to end, and the position of the first byte that is kept.
+    paths: String,
+    paths_start: usize,
+}
+
+impl Changes {
+    fn get(&self, number: usize) -> &Change {
+        &self.queue[number - self.first]
+    }
+
+    fn get_mut(&mut self, number: usize) -> &mut Change {
+        &mut self.queue[number - self.first]
+    }
+
+    /// Returns the number of the next change.
+    fn end(&self) -> usize {
+        self.first + self.queue.len()
+    }
+
+    fn path(&self, change: &Change) -> &str {
+        &self.paths[change.path.start - self.paths_start..change.path.end - self.paths_start]
+    }
+
+    fn is_of(&self, number: usize, key: Key<'_>) -> bool {
+        let change = self.get(number);
+        change.hash == key.hash && self.path(change) == key.path
+    }
+
+    /// Frees the paths of applied changes, if they are the larger part.
+    fn trim(&mut self) {
+        let unused = self.queue.front().map_or(self.paths.len(), |first| first.path.start - self.paths_start);
+        if unused > KEPT_PATH_BYTES / 2 && unused > self.paths.len() / 2 {
+            self.paths.drain(..unused);
+            self.paths.shrink_to(KEPT_PATH_BYTES.max(4 * self.paths.len()));
+            self.paths_start += unused;
+        }
+    }
 }
 
 #[derive(Debug, Default)]
 pub struct Overlay {
-    changes: HashMap<Arc<str>, Change>,
-    order: VecDeque<(Zxid, Arc<str>)>,
-    /// Entries that the multi in progress has replaced, newest last.
-    undo: Option<Vec<(Arc<str>, Option<Change>)>>,
+    changes: Changes,
+    /// Number of the newest change of each path, by the hash that also finds the path in the tree. As there, names
+    /// that are chosen to collide make the search longer.
+    newest: HashTable<usize>,
+    /// Number of the first change of the multi in progress.
+    undo: Option<usize>,
     indexes: Indexes,
     /// Work of the checks since [`Overlay::take_work`].
     work: Work,
@@ -95,7 +168,15 @@ struct Indexes {
 
 impl Indexes {
     /// Notes that the entry of `path` has changed; `None` stands for a deletion or no entry.
-    fn update(&mut self, path: &Arc<str>, old: Option<&Record>, new: Option<&Record>) {
+    #[inline]
+    fn update(&mut self, path: &str, old: Option<&Record>, new: Option<&Record>) {
+        let is_persistent = |record: Option<&Record>| record.is_none_or(|record| record.owner == 0);
+        if self.sorted.is_some() || !is_persistent(old) || !is_persistent(new) {
+            self.update_sets(path, old, new);
+        }
+    }
+
+    fn update_sets(&mut self, path: &str, old: Option<&Record>, new: Option<&Record>) {
         let (old_owner, new_owner) = (old.and_then(Record::session), new.and_then(Record::session));
         if old_owner != new_owner {
             if let Some(owner) = old_owner
@@ -106,14 +187,14 @@ impl Indexes {
                 self.by_owner.remove(&owner);
             }
             if let Some(owner) = new_owner {
-                self.by_owner.entry(owner).or_default().insert(Arc::clone(path));
+                self.by_owner.entry(owner).or_default().insert(path.into());
             }
         }
         if let Some(sorted) = &mut self.sorted
             && old.is_some() != new.is_some()
         {
             if new.is_some() {
-                sorted.insert(Arc::clone(path));
+                sorted.insert(path.into());
             } else {
                 sorted.remove(path);
             }
@@ -125,88 +206,99 @@ impl Indexes {
     }
 }
 
-fn record_of(change: Option<&Change>) -> Option<&Record> {
-    change?.record.as_ref()
-}
-
 impl Overlay {
     /// Returns the node as it will be when all proposals have been applied.
     pub fn record(&self, tree: &Tree, path: &str) -> Option<Record> {
-        let path = if path.is_empty() { "/" } else { path };
-        if !self.changes.is_empty()
-            && let Some(change) = self.changes.get(path)
-        {
-            return change.record.clone();
-        }
-        tree.get(path).map(|node| {
-            let stat = node.stat();
-            Record {
-                version: stat.version,
-                aversion: stat.aversion,
-                creates: node.create_count(),
-                children: node.child_count(),
-                owner: node.owner(),
-                data_len: node.data().map_or(0, <[u8]>::len),
-                acl: node.acl().clone(),
-                stamps: stat,
-            }
-        })
+        self.record_by_key(tree, Key::new(path)?)
     }
 
-    /// Returns every path below `top`, or equal to it, with an outstanding change, and true if a node will be there. Takes time
-    /// in proportion to the whole overlay.
-    pub fn below(&self, top: &str) -> BTreeMap<&Arc<str>, bool> {
+    pub(super) fn record_by_key(&self, tree: &Tree, key: Key<'_>) -> Option<Record> {
+        match self.newest_change(key) {
+            Some(change) => change.record.clone(),
+            None => tree.get_by_key(key).map(Record::of),
+        }
+    }
+
+    fn newest_change(&self, key: Key<'_>) -> Option<&Change> {
+        self.newest.find(key.hash, |number| self.changes.is_of(*number, key)).map(|number| self.changes.get(*number))
+    }
+
+    /// Returns every path with an outstanding change, in the order of the changes, and its record.
+    fn outstanding(&self) -> impl Iterator<Item = (&str, Option<&Record>)> {
+        let newest = self.changes.queue.iter().filter(|change| !change.is_superseded);
+        newest.map(|change| (self.changes.path(change), change.record.as_ref()))
+    }
+
+    /// Returns every path below `top`, or equal to it, with an outstanding change, and true if a node will be there.
+    pub fn below(&self, top: &str) -> BTreeMap<&str, bool> {
         let is_below = |path: &str| path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        #[allow(clippy::disallowed_methods, reason = "the result is sorted")]
-        let changes = self.changes.iter().filter(|(path, _)| is_below(path));
-        changes.map(|(path, change)| (path, change.record.is_some())).collect()
+        self.outstanding().filter(|(path, _)| is_below(path)).map(|(path, record)| (path, record.is_some())).collect()
+    }
+
+    /// Returns every path with an outstanding change, and true if the session will own an ephemeral node there.
+    pub fn ephemerals(&self, owner: i64) -> impl Iterator<Item = (&str, bool)> {
+        self.outstanding().map(move |(path, record)| (path, record.is_some_and(|record| record.owner == owner)))
     }
 
     /// Returns the changed znodes that will exist below `top`, in the order of their paths.
     pub(super) fn existing_below(&mut self, top: &str) -> impl Iterator<Item = &Arc<str>> + use<'_> {
-        self.indexes.updates_left = KEPT + self.changes.len();
+        self.indexes.updates_left = KEPT + self.newest.len();
         let sorted = self.indexes.sorted.get_or_insert_with(|| {
-            self.work += work::EVENT * self.changes.len() as Work;
-            #[allow(clippy::disallowed_methods, reason = "the result is sorted")]
-            let existing = self.changes.iter().filter(|(_, change)| change.record.is_some());
-            existing.map(|(path, _)| Arc::clone(path)).collect()
+            self.work += work::EVENT * self.newest.len() as Work;
+            let existing = self.changes.queue.iter().filter(|change| !change.is_superseded && change.record.is_some());
+            existing.map(|change| self.changes.path(change).into()).collect()
         });
         // '0' follows '/'.
         let (first, end) = (format!("{top}/"), format!("{top}0"));
         sorted.range::<str, _>((Bound::Included(&*first), Bound::Excluded(&*end)))
     }
 
+    /// Returns the changes in their order, each with its transaction and the place of its znode unless it deletes that.
+    pub(crate) fn places(&self) -> impl Iterator<Item = (Zxid, Option<Place>)> {
+        let place =
+            |change: &Change| change.record.as_ref().map(|record| Place { hash: change.hash, slot: record.slot });
+        self.changes.queue.iter().map(move |change| (change.zxid, place(change)))
+    }
+
     /// Returns true if a proposal changes the node.
     pub fn changes(&self, path: &str) -> bool {
-        self.changes.contains_key(path)
+        !self.is_empty() && Key::new(path).is_some_and(|key| self.newest_change(key).is_some())
     }
 
     /// Notes the node's state after the transaction `zxid`; `None` deletes it.
+    ///
+    /// # Panics
+    /// If the path does not begin with a slash.
     pub fn put(&mut self, path: &str, zxid: Zxid, record: Option<Record>) {
-        let path = if path.is_empty() { "/" } else { path };
-        self.work += work::CHANGE / 2 + work::bytes(path.len());
-        let (key, old) = match self.changes.get_key_value_mut(path) {
-            Some((key, old)) => {
-                self.indexes.update(key, old.record.as_ref(), record.as_ref());
-                (Arc::clone(key), Some(std::mem::replace(old, Change { zxid, record })))
-            }
-            None => {
-                let key: Arc<str> = path.into();
-                self.indexes.update(&key, None, record.as_ref());
-                self.changes.insert(Arc::clone(&key), Change { zxid, record });
-                (key, None)
+        self.put_by_key(Key::new(path).expect("only valid paths are changed"), zxid, record);
+    }
+
+    pub(super) fn put_by_key(&mut self, key: Key<'_>, zxid: Zxid, record: Option<Record>) {
+        self.work += work::CHANGE / 2 + work::bytes(key.path.len());
+        let (number, changes) = (self.changes.end(), &mut self.changes);
+        let supersedes = match self.newest.entry(key.hash, |at| changes.is_of(*at, key), |at| changes.get(*at).hash) {
+            Entry::Occupied(mut newest) => Some(core::mem::replace(newest.get_mut(), number)),
+            Entry::Vacant(vacant) => {
+                vacant.insert(number);
+                None
             }
         };
-        self.order.push_back((zxid, Arc::clone(&key)));
-        if let Some(undo) = &mut self.undo {
-            undo.push((key, old));
-        }
+        let old = supersedes.map(|old| changes.get_mut(old));
+        let old = old.and_then(|old| {
+            old.is_superseded = true;
+            old.record.as_ref()
+        });
+        self.indexes.update(key.path, old, record.as_ref());
+        let start = changes.paths_start + changes.paths.len();
+        changes.paths.push_str(key.path);
+        let path = start..start + key.path.len();
+        changes.queue.push_back(Change { zxid, hash: key.hash, path, record, supersedes, is_superseded: false });
     }
 
     /// Begins a group of changes that can be rolled back together.
     pub fn begin(&mut self) {
         assert!(self.undo.is_none(), "multis do not nest");
-        self.undo = Some(Vec::new());
+        self.undo = Some(self.changes.end());
     }
 
     /// Keeps the changes since [`Overlay::begin`].
@@ -216,40 +308,38 @@ impl Overlay {
 
     /// Rolls back the changes since [`Overlay::begin`].
     pub fn roll_back(&mut self) {
-        for (path, old) in self.undo.take().unwrap_or_default().into_iter().rev() {
-            let popped = self.order.pop_back();
-            assert!(popped.is_some_and(|(_, last)| last == path), "changes are undone in reverse order");
-            self.indexes.update(&path, record_of(self.changes.get(&path)), record_of(old.as_ref()));
-            match old {
-                Some(change) => self.changes.insert(path, change),
-                None => self.changes.remove(&path),
-            };
-        }
-    }
-
-    pub fn applied(&mut self, zxid: Zxid) {
-        while let Some((_, path)) = self.order.pop_front_if(|(z, _)| *z <= zxid) {
-            if let Entry::Occupied(change) = self.changes.entry(path)
-                && change.get().zxid <= zxid
-            {
-                let (path, change) = change.remove_entry();
-                self.indexes.update(&path, change.record.as_ref(), None);
+        let Some(first) = self.undo.take() else { return };
+        let changes = &mut self.changes;
+        for number in (first..changes.end()).rev() {
+            let change = changes.queue.pop_back().expect("nothing is applied during a multi");
+            let newest = self.newest.find_entry(change.hash, |at| *at == number).expect("later changes are undone");
+            match change.supersedes {
+                Some(old) => (*newest.into_mut(), changes.get_mut(old).is_superseded) = (old, false),
+                None => _ = newest.remove(),
             }
-        }
-        debug_assert!(!self.order.is_empty() || self.changes.is_empty(), "an entry without its place in the order");
-        if self.order.is_empty() && self.order.capacity() > 4 * KEPT {
-            self.order.shrink_to(KEPT);
-            self.changes.shrink_to(KEPT);
+            let old = change.supersedes.and_then(|old| changes.get(old).record.as_ref());
+            self.indexes.update(changes.path(&change), change.record.as_ref(), old);
+            changes.paths.truncate(change.path.start - changes.paths_start);
         }
     }
 
-    /// Returns every path with an outstanding change, and true if the session will own an ephemeral node there. Takes time in
-    /// proportion to the whole overlay.
-    pub fn ephemerals(&self, owner: i64) -> impl Iterator<Item = (&Arc<str>, bool)> {
-        self.order.iter().filter_map(move |(zxid, path)| {
-            let change = self.changes.get(path).filter(|change| change.zxid == *zxid)?;
-            Some((path, change.record.as_ref().is_some_and(|record| record.owner == owner)))
-        })
+    /// Forgets the changes through this transaction, which the tree has now.
+    pub fn applied(&mut self, zxid: Zxid) {
+        let changes = &mut self.changes;
+        while let Some(change) = changes.queue.front().filter(|change| change.zxid <= zxid) {
+            if !change.is_superseded {
+                let newest = self.newest.find_entry(change.hash, |at| *at == changes.first);
+                newest.expect("a change is superseded or the newest of its path").remove();
+                self.indexes.update(changes.path(change), change.record.as_ref(), None);
+            }
+            changes.queue.pop_front();
+            changes.first += 1;
+        }
+        changes.trim();
+        if changes.queue.is_empty() && changes.queue.capacity() > 4 * KEPT {
+            changes.queue.shrink_to(KEPT);
+            self.newest = HashTable::new();
+        }
     }
 
     /// Returns the changed znodes that the session will own.
@@ -268,11 +358,11 @@ impl Overlay {
     }
 
     pub fn len(&self) -> usize {
-        self.order.len()
+        self.changes.queue.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.order.is_empty()
+        self.changes.queue.is_empty()
     }
 }
 
@@ -284,7 +374,17 @@ mod tests {
     fn record(owner: i64) -> Option<Record> {
         let acl = AclRef::default();
         let stamps = Stat::default();
-        Some(Record { version: 0, aversion: 0, creates: 0, children: 0, owner, data_len: 0, acl, stamps })
+        Some(Record {
+            version: 0,
+            aversion: 0,
+            creates: 0,
+            children: 0,
+            owner,
+            data_len: 0,
+            acl,
+            stamps,
+            slot: Place::UNKNOWN,
+        })
     }
 
     #[test]
@@ -318,5 +418,37 @@ mod tests {
         overlay.take_work();
         assert_eq!(overlay.existing_below("/a").map(|path| &**path).collect::<Vec<_>>(), ["/a/c", "/a/c/d"]);
         assert_eq!(overlay.take_work(), 0);
+    }
+
+    #[test]
+    fn the_newest_change_of_a_path_counts_until_it_is_applied() {
+        let (mut rng, tree) = (crate::testing::Rng(53), Tree::new());
+        let (mut overlay, mut model) = (Overlay::default(), Vec::<(u64, String, i64)>::new());
+        // Long paths make the overlay move those that it keeps.
+        let paths: Vec<String> = (1..9).map(|length| format!("/{}", "é".repeat(length * length * 50))).collect();
+        for zxid in 1..3_000 {
+            let kept = model.len();
+            overlay.begin();
+            for _ in 0..rng.below(4) {
+                let (path, owner) = (&paths[rng.below(8) as usize], rng.below(3) as i64);
+                overlay.put(path, Zxid(zxid), record(owner).filter(|_| owner > 0));
+                model.push((zxid, path.clone(), owner));
+            }
+            if rng.below(4) == 0 {
+                overlay.roll_back();
+                model.truncate(kept);
+            }
+            overlay.keep();
+            let applied = zxid.saturating_sub(rng.below(30));
+            overlay.applied(Zxid(applied));
+            model.retain(|(zxid, ..)| *zxid > applied);
+            for path in &paths {
+                let newest = model.iter().rfind(|(_, other, _)| other == path).map(|(.., owner)| *owner);
+                assert_eq!(overlay.changes(path), newest.is_some());
+                assert_eq!(overlay.record(&tree, path).map_or(0, |record| record.owner), newest.unwrap_or(0));
+                assert_eq!(overlay.owned_by(SessionId(1)).any(|owned| **owned == *path), newest == Some(1));
+            }
+        }
+        assert!(overlay.changes.paths_start > 0 && overlay.changes.paths.len() < 4 * KEPT_PATH_BYTES);
     }
 }

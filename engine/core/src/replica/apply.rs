@@ -2,13 +2,14 @@
 //! applied.
 
 use super::deletions::is_marked;
+use super::lookahead::Lookahead;
 use super::submitted::RequestKind;
 use super::{Replica, Turn};
 use crate::exchange::{Answer, Committed, Origin, Outcome};
 use crate::frame::Frame;
 use crate::ids::{ConnId, Epoch, SessionId, Tag, Zxid};
 use crate::jute::OpCode;
-use crate::tree::{Applied, ENDED_PATH, OpResult, Restored, SessionEntry, Tree};
+use crate::tree::{Applied, ENDED_PATH, OpResult, Place, Restored, SessionEntry, Tree};
 use crate::txn::TxnType;
 use crate::work::{self, Cause, Work};
 use crate::zab::RoleChange;
@@ -36,37 +37,45 @@ impl Replica {
     /// Applies committed transactions: `all` of them, or as many as this step can afford, which is at least one. Takes on a new
     /// role as soon as everything before it is applied.
     pub(super) fn apply_committed(&mut self, turn: &mut Turn<'_>, all: bool) -> Result<(), String> {
-        let mut current: Option<Arc<_>> = None;
+        let (mut current, mut lookahead): (Option<Arc<_>>, _) = (None, Lookahead::default());
         loop {
             if let Some((role, _)) = self.next_role.take_if(|(_, after)| *after <= turn.tree.last_zxid()) {
                 self.begin_role(turn, role);
             }
             let Some((batch, at)) = self.backlog.front() else { return Ok(()) };
-            current.take_if(|current| !Arc::ptr_eq(current, batch));
-            let frame = Frame::trusted(&current.get_or_insert_with(|| Arc::clone(batch)).as_bytes()[at..]);
             let budget = &self.stages.apply;
             let is_spent = budget.is_exhausted() || budget.spent() > 0 && turn.clients.is_saturated();
-            if frame.zxid() > self.backlog.committed() || is_spent && !all && !self.backlog.is_overfull() {
+            let is_committed = Frame::trusted(&batch.as_bytes()[at..]).zxid() <= self.backlog.committed();
+            if !is_committed || !turn.tree.is_writable() || is_spent && !all && !self.backlog.is_overfull() {
                 return Ok(());
             }
+            current.take_if(|current| !Arc::ptr_eq(current, batch));
+            let batch = current.get_or_insert_with(|| {
+                turn.clients.next_frames(batch, at);
+                Arc::clone(batch)
+            });
+            let frame = Frame::trusted(&batch.as_bytes()[at..]);
+            let place =
+                lookahead.next(&turn.tree, self.leader.as_ref(), &batch.as_bytes()[at..], self.backlog.committed());
             self.backlog.advance(frame.as_bytes().len());
             self.release(turn, Some(frame.zxid()));
-            self.apply(turn, &frame)?;
+            self.apply(turn, &frame, place)?;
         }
     }
 
-    fn apply(&mut self, turn: &mut Turn<'_>, frame: &Frame<'_>) -> Result<(), String> {
+    fn apply(&mut self, turn: &mut Turn<'_>, frame: &Frame<'_>, place: Option<Place>) -> Result<(), String> {
         let tag = frame.tag();
-        if tag.server() == self.config.id && tag != Tag::NONE {
+        if tag.server() == self.config.id && tag != Tag::NONE && !self.submitted.is_oldest(tag) {
             // Decisions on earlier requests are sent before the tree shows the transaction: reads between those and this one must
             // not see it.
             self.settle_before(turn, tag, frame.zxid().epoch());
         }
         let (mut applied, visited) = (core::mem::take(&mut self.applied), turn.tree.visited_for_quotas());
-        let mut apply = |tree: &mut Tree| tree.apply(frame, &mut applied);
+        let mut apply = |tree: &mut Tree| tree.apply_at(frame, place, &mut applied);
+        let tree = turn.tree.writable().expect("nothing is applied to a read-only tree");
         let outcome = match self.zab.copy_status() {
-            Some(_) => self.comparison.watch(frame, turn.tree, apply),
-            None => apply(turn.tree),
+            Some(_) => self.comparison.watch(frame, tree, apply),
+            None => apply(tree),
         };
         outcome.map_err(|error| format!("transaction {} cannot be applied: {error}", frame.zxid()))?;
         let work = work::CHANGE * applied.results.len().max(applied.changes.len()).max(1) as Work
@@ -88,8 +97,9 @@ impl Replica {
             leader.replacement.applied(frame.zxid());
             self.measures.proposal_size.record(frame.as_bytes().len());
         }
-        let is_upgrade = self.submitted.get(tag).is_some_and(|entry| entry.upgraded().is_some());
-        let asker = self.submitted.get(tag).map(|entry| (entry.conn, entry.cxid(), entry.kind.wants_session()));
+        let entry = self.submitted.get(tag);
+        let is_upgrade = entry.is_some_and(|entry| entry.upgraded().is_some());
+        let asker = entry.map(|entry| (entry.conn, entry.cxid(), entry.kind.wants_session()));
         let origin = match asker {
             Some((conn, cxid, false)) => Some(Origin { conn, cxid }),
             _ => None,
@@ -97,7 +107,7 @@ impl Replica {
         // The client that has changed the members is answered later.
         let changes_members = frame.txn_type() == TxnType::Reconfig as i32;
         let origin = origin.filter(|_| !changes_members);
-        turn.clients.committed(turn.tree, &Committed { zxid: frame.zxid(), origin, frame: *frame, applied: &applied });
+        turn.clients.committed(&turn.tree, &Committed { zxid: frame.zxid(), origin, frame: *frame, applied: &applied });
         let conn = asker.map(|(conn, ..)| conn);
         match applied.results.first() {
             Some(OpResult::SessionCreated { timeout_ms }) => {
@@ -137,7 +147,7 @@ impl Replica {
         // A leader has noted its own proposals, of which some may not be in the backlog yet.
         let concerns_servers = changes_members || frame.txn_type() == TxnType::Admit as i32;
         if concerns_servers && self.leader.is_none() && self.role() != RoleChange::Looking {
-            self.summarize_history(turn.tree);
+            self.summarize_history(&turn.tree);
         }
         if changes_members && asker.is_some() {
             self.answer_when_decided(tag);

@@ -67,7 +67,7 @@ impl Replica {
         let header = self.header(turn.wall, id, closing.cxid, closing.tag);
         let (config, znodes) = (self.config.prepare, self.config.txn_znodes);
         let LeaderState { overlay, batch, parked, .. } = self.leader();
-        let prepare = Prepare::new(&config, turn.tree, overlay, header).splitting_above(znodes);
+        let prepare = Prepare::new(&config, &turn.tree, overlay, header).splitting_above(znodes);
         let progress = prepare.close_step(closing.is_marked, batch);
         if progress == Progress::Pending {
             let mark = FrameHeader { txn_type: TxnType::MoveSession as i32, cxid: 0, tag: Tag::NONE, ..header };
@@ -104,7 +104,7 @@ impl Replica {
         let header = self.header(turn.wall, session, removing.cxid, removing.tag);
         let (config, znodes) = (self.config.prepare, self.config.txn_znodes);
         let LeaderState { overlay, batch, .. } = self.leader();
-        let prepare = Prepare::new(&config, turn.tree, overlay, header).splitting_above(znodes);
+        let prepare = Prepare::new(&config, &turn.tree, overlay, header).splitting_above(znodes);
         let progress = prepare.remove(&mut removing.removal, &removing.auth, batch)?;
         if progress != Progress::Pending {
             self.zab.proposed_next(header.zxid);

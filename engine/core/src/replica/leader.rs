@@ -112,7 +112,7 @@ impl Replica {
     pub(super) fn send_decisions(&mut self) {
         let Some(leader) = &mut self.leader else { return };
         for (to, message) in core::mem::take(&mut leader.forwarded) {
-            self.zab.send_payload(to, message.encode());
+            self.zab.send_parts(to, message.encode());
         }
     }
 }
@@ -145,7 +145,7 @@ impl Replica {
         }
         let (conn, timeout_ms) = (who.conn, who.timeout_ms);
         if who.session != SessionId::NONE {
-            self.submitted.push(conn, who.session, RequestKind::Resume { passwd: who.passwd, timeout_ms });
+            self.submitted.push(conn, who.session, RequestKind::Resume { passwd: who.passwd.into(), timeout_ms });
             return;
         }
         let id = self.new_session_id(turn);

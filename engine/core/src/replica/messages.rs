@@ -1,30 +1,34 @@
 //! Messages between replicas, in addition to those of ZAB: requests for the leader, its decisions, and the sessions that were
 //! heard from.
 
-use super::submitted::{Decision, RequestKind, Submitted, SubmittedRequest};
+use super::submitted::{Decision, Entry, RequestKind, Submitted, SubmittedRequest};
 use crate::acl::Id;
 use crate::error_code::ErrorCode;
-use crate::exchange::{Outcome, Request};
+use crate::exchange::{Outcome, Request, hash_of_path};
+use crate::frame::FrameBuf;
 use crate::ids::{SessionId, Tag, Zxid};
 use crate::jute::Refusal;
+use crate::shared_bytes::{Payload, SharedBytes};
 use rkyv::api::high::to_bytes_in;
-use rkyv::rancor::Error as RkyvError;
-use rkyv::util::AlignedVec;
-use rkyv::{Archive, Deserialize, Serialize};
+use rkyv::rancor::{Error as RkyvError, Fallible};
+use rkyv::ser::{Positional, Writer};
+use rkyv::vec::{ArchivedVec, VecResolver};
+use rkyv::{Archive, Deserialize, Place, Serialize, deserialize};
 use std::sync::Arc;
 
 /// Bytes of request bodies and identities at which a message to the leader is full.
 const MESSAGE_BYTES: usize = 1 << 20;
+/// Bodies up to this length are copied into the message: a part of their own costs more.
+const COPIED_BYTES: usize = 512;
 
-#[derive(Archive, Serialize, Deserialize, Default, Debug)]
+#[derive(Archive, Serialize, Default, Debug)]
 pub(super) struct ReplicaMessage {
     /// Identities that connections had proved; requests refer to them by index.
     pub(super) identities: Vec<Vec<(String, String)>>,
     /// Requests in the order in which clients sent them.
     pub(super) requests: Vec<ForwardedRequest>,
-    /// Bodies and passwords of the requests, one after the other, so that a message of a hundred requests does not take a hundred
-    /// allocations.
-    pub(super) bodies: Vec<u8>,
+    /// Bodies and passwords of the requests, one after the other, where the follower's clients or its link have left them.
+    pub(super) bodies: Payload,
     pub(super) decisions: Vec<ForwardedDecision>,
     /// Newest round of the leader that a quorum has confirmed.
     pub(super) confirmed: u64,
@@ -72,24 +76,23 @@ impl ReplicaMessage {
 
     /// Hands requests over to the leader, until the message is full.
     pub(super) fn add_requests(&mut self, submitted: &mut Submitted) {
-        let mut last_auth: Option<Arc<[Id]>> = None;
-        self.bodies.reserve(submitted.bytes_to_hand_over().min(MESSAGE_BYTES));
-        let mut identity_bytes = 0;
-        while self.bodies.len() + identity_bytes < MESSAGE_BYTES
-            && let Some(SubmittedRequest { tag, session, kind }) = submitted.hand_over()
+        let (mut last_auth, mut bytes): (Option<Arc<[Id]>>, usize) = (None, 0);
+        while bytes < MESSAGE_BYTES
+            && let Some(Entry { tag, session, kind, .. }) = submitted.hand_over_entry()
         {
-            let bytes = kind.bytes().copied().unwrap_or_default();
-            self.bodies.extend_from_slice(bytes);
-            let len = bytes.len() as u32;
-            let kind = match kind {
+            let len = kind.bytes().inspect(|body| self.bodies.push(body)).map_or(0, |body| body.len() as u32);
+            bytes += len as usize;
+            let kind = match *kind {
                 RequestKind::Open { timeout_ms, .. } => ForwardedKind::Open { timeout_ms },
                 RequestKind::Resume { timeout_ms, .. } => ForwardedKind::Resume { passwd: len, timeout_ms },
-                RequestKind::Request(Request { attached, cxid, op, auth, .. }) => {
-                    if last_auth.as_ref() != Some(&auth) {
-                        let plain = |id: &Id| (id.scheme.to_string(), id.id.to_string());
-                        self.identities.push(auth.iter().map(plain).collect());
-                        identity_bytes += auth.iter().map(|id| 16 + id.scheme.len() + id.id.len()).sum::<usize>();
-                        last_auth = Some(auth);
+                RequestKind::Request(Request { attached, cxid, op, ref auth, .. }) => {
+                    if !last_auth.as_ref().is_some_and(|last| Arc::ptr_eq(last, auth)) {
+                        if last_auth.as_ref() != Some(auth) {
+                            let plain = |id: &Id| (id.scheme.to_string(), id.id.to_string());
+                            self.identities.push(auth.iter().map(plain).collect());
+                            bytes += auth.iter().map(|id| 16 + id.scheme.len() + id.id.len()).sum::<usize>();
+                        }
+                        last_auth = Some(Arc::clone(auth));
                     }
                     let identity = self.identities.len() as u32 - 1;
                     ForwardedKind::Request { attached: attached.0, cxid, op, identity, body: len }
@@ -99,18 +102,84 @@ impl ReplicaMessage {
         }
     }
 
-    pub(super) fn encode(&self) -> Arc<[u8]> {
-        let rest = 64 * (1 + self.requests.len() + self.decisions.len());
-        let room = AlignedVec::<16>::with_capacity(self.bodies.len() + rest);
-        let bytes = to_bytes_in::<_, RkyvError>(self, room).expect("archiving into memory cannot fail");
-        Arc::from(bytes.as_slice())
+    /// Archives the message. The bodies are not copied: they become parts of the result.
+    pub(super) fn encode(&self) -> Payload {
+        let own = FrameBuf::with_capacity(64 * (4 + self.requests.len() + self.decisions.len()));
+        let writer = Splicer { own, bodies: self.bodies.parts(), spliced: Vec::new(), spliced_bytes: 0 };
+        let writer = to_bytes_in::<_, RkyvError>(self, writer).expect("archiving into memory cannot fail");
+        let (own, mut payload, mut start) = (SharedBytes::from(writer.own), Payload::default(), 0);
+        for (end, body) in writer.spliced {
+            payload.push(&own.slice(start..end));
+            payload.push(body);
+            start = end;
+        }
+        payload.push(&own.slice(start..own.len()));
+        payload
     }
 
-    /// Returns `None` if the bytes are no message.
-    pub(super) fn decode(bytes: &[u8]) -> Option<ReplicaMessage> {
-        let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());
-        aligned.extend_from_slice(bytes);
-        rkyv::from_bytes::<ReplicaMessage, RkyvError>(&aligned).ok()
+    /// Reads a message, and leaves its bodies in place. Returns `None` if the bytes are no message.
+    pub(super) fn decode(bytes: &SharedBytes) -> Option<ReplicaMessage> {
+        let archived = rkyv::access::<ArchivedReplicaMessage, RkyvError>(bytes).ok()?;
+        let start = archived.bodies.as_ptr().addr() - bytes.as_ptr().addr();
+        Some(ReplicaMessage {
+            identities: deserialize::<_, RkyvError>(&archived.identities).ok()?,
+            requests: deserialize::<_, RkyvError>(&archived.requests).ok()?,
+            bodies: bytes.slice(start..start + archived.bodies.len()).into(),
+            decisions: deserialize::<_, RkyvError>(&archived.decisions).ok()?,
+            confirmed: archived.confirmed.to_native(),
+            touched: deserialize::<_, RkyvError>(&archived.touched).ok()?,
+        })
+    }
+}
+
+/// A payload is archived like a `Vec<u8>`.
+impl Archive for Payload {
+    type Archived = ArchivedVec<u8>;
+    type Resolver = VecResolver;
+
+    fn resolve(&self, resolver: VecResolver, out: Place<ArchivedVec<u8>>) {
+        ArchivedVec::resolve_from_len(self.len(), resolver, out);
+    }
+}
+
+impl<S: Fallible + Writer + ?Sized> Serialize<S> for Payload {
+    fn serialize(&self, serializer: &mut S) -> Result<VecResolver, S::Error> {
+        let start = serializer.pos();
+        self.parts().iter().try_for_each(|part| serializer.write(part))?;
+        Ok(VecResolver::from_pos(start))
+    }
+}
+
+/// Output of the archiver that leaves gaps for the bodies, which it recognizes by their addresses.
+struct Splicer<'a> {
+    own: FrameBuf,
+    /// Parts that have not been written yet.
+    bodies: &'a [SharedBytes],
+    /// Parts that were left out, each with its offset in `own`.
+    spliced: Vec<(usize, &'a SharedBytes)>,
+    spliced_bytes: usize,
+}
+
+impl Positional for Splicer<'_> {
+    fn pos(&self) -> usize {
+        self.own.len() + self.spliced_bytes
+    }
+}
+
+impl<E> Writer<E> for Splicer<'_> {
+    fn write(&mut self, bytes: &[u8]) -> Result<(), E> {
+        if let [next, rest @ ..] = self.bodies
+            && core::ptr::eq(&**next, bytes)
+        {
+            self.bodies = rest;
+            if bytes.len() > COPIED_BYTES {
+                self.spliced.push((self.own.len(), next));
+                self.spliced_bytes += bytes.len();
+                return Ok(());
+            }
+        }
+        self.own.extend_from_slice(bytes);
+        Ok(())
     }
 }
 
@@ -123,14 +192,24 @@ impl ForwardedRequest {
         }
     }
 
+    /// Returns the [`hash_of_path`] of the request with these bytes.
+    pub(super) fn path_hash(&self, bytes: &[u8]) -> Option<u64> {
+        if let ForwardedKind::Request { op, .. } = self.kind { hash_of_path(op, bytes) } else { None }
+    }
+
     /// Returns the request with its bytes; `None` if the message lacks its identities.
-    pub(super) fn request<'a>(&self, bytes: &'a [u8], auth: &[Arc<[Id]>]) -> Option<SubmittedRequest<&'a [u8]>> {
+    pub(super) fn request<'a>(
+        &self,
+        bytes: &'a [u8],
+        auth: &[Arc<[Id]>],
+        path_hash: Option<u64>,
+    ) -> Option<SubmittedRequest<&'a [u8]>> {
         let kind = match self.kind {
             ForwardedKind::Open { timeout_ms } => RequestKind::Open { timeout_ms, upgrade: false },
             ForwardedKind::Resume { timeout_ms, .. } => RequestKind::Resume { passwd: bytes, timeout_ms },
             ForwardedKind::Request { attached, cxid, op, identity, .. } => {
                 let auth = Arc::clone(auth.get(identity as usize)?);
-                RequestKind::Request(Request { attached: Tag(attached), cxid, op, auth, body: bytes })
+                RequestKind::Request(Request { attached: Tag(attached), cxid, op, auth, path_hash, body: bytes })
             }
         };
         Some(SubmittedRequest { tag: Tag(self.tag), session: SessionId(self.session), kind })
@@ -201,23 +280,38 @@ mod tests {
         let message = ReplicaMessage {
             identities: vec![vec![("ip".into(), "127.0.0.1".into())]],
             requests: vec![ForwardedRequest { tag: 9, session: -1, kind }],
-            bodies: vec![1, 2, 3],
+            bodies: [1, 2, 3][..].into(),
             decisions: decision.iter().map(|decision| ForwardedDecision::new(7, decision)).collect(),
             confirmed: 4,
             touched: vec![1, -2],
         };
-        let bytes = message.encode();
+        let bytes = message.encode().joined();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         // Servers of the previous release read the same bytes.
         assert_eq!(hex, include_str!("../../tests/golden_forwarded.txt").trim_end(), "the bytes have changed:\n{hex}");
         let read = ReplicaMessage::decode(&bytes).unwrap();
         assert_eq!(format!("{read:?}"), format!("{message:?}"));
+        assert_eq!(read.bodies, message.bodies);
         assert_eq!(read.decisions.iter().map(|v| v.decision().unwrap()).collect::<Vec<_>>(), decision);
         for cut in 0..bytes.len() {
             // No input may cause a panic.
-            let _ = ReplicaMessage::decode(&bytes[..cut]);
+            let _ = ReplicaMessage::decode(&bytes.slice(0..cut));
         }
         let fulfilled = Decision { outcome: Outcome::Fulfilled, released_by: Zxid(8), round: 5 };
         assert_eq!(ForwardedDecision::new(7, &fulfilled).decision(), Some(fulfilled));
+    }
+
+    #[test]
+    fn long_bodies_are_sent_and_read_without_a_copy() {
+        let parts = [vec![1; 3 * COPIED_BYTES + 1], vec![2; 7], vec![3; COPIED_BYTES + 2]].map(|part| part[..].into());
+        let mut message = ReplicaMessage { touched: vec![5], ..ReplicaMessage::default() };
+        parts.iter().for_each(|part| message.bodies.push(part));
+        let payload = message.encode();
+        let is_shared = |body: &SharedBytes| payload.parts().iter().any(|part| part.as_ptr() == body.as_ptr());
+        assert_eq!(parts.each_ref().map(is_shared), [true, false, true]);
+        let received = payload.joined();
+        let read = ReplicaMessage::decode(&received).unwrap();
+        assert_eq!((&read.bodies, &read.touched), (&message.bodies, &message.touched));
+        assert!(received.as_ptr_range().contains(&read.bodies.joined().as_ptr()));
     }
 }

@@ -12,8 +12,10 @@ mod departures;
 mod identity;
 mod leader;
 mod leadership;
+mod lent_tree;
 mod listing;
 mod local_sessions;
+mod lookahead;
 mod messages;
 mod parked;
 mod read_only;
@@ -47,6 +49,7 @@ pub use copying::CopyReport;
 use core::time::Duration;
 use departures::Departures;
 use leader::LeaderState;
+pub use lent_tree::LentTree;
 pub use listing::{DeadlineCursor, ListedDeadline};
 use local_sessions::{Local, LocalSessions};
 use messages::ReplicaMessage;
@@ -140,7 +143,7 @@ struct Turn<'a> {
     ticked: bool,
     /// True if enough disks have room for proposals.
     can_write: bool,
-    tree: &'a mut Tree,
+    tree: LentTree<'a>,
     clients: &'a mut dyn ClientSink,
     effects: &'a mut Vec<Effect>,
 }
@@ -148,7 +151,7 @@ struct Turn<'a> {
 impl Turn<'_> {
     /// Sends an answer in the present state of the tree.
     fn answer(&mut self, answer: Answer) {
-        self.clients.answer(self.tree, self.tree.last_zxid(), answer);
+        self.clients.answer(&self.tree, self.tree.last_zxid(), answer);
     }
 }
 
@@ -279,20 +282,28 @@ impl Replica {
     /// Runs one iteration, which takes all of `inputs` and all of `inbox`. Work beyond its budgets is left to the next one:
     /// see [`Replica::is_due`].
     #[allow(clippy::too_many_arguments, reason = "the driver lends what it owns; a struct would only rename that")]
-    pub fn step(
+    pub fn step<'t>(
         &mut self,
         now: Instant,
         wall: WallMs,
-        tree: &mut Tree,
+        tree: impl Into<LentTree<'t>>,
         inbox: &mut Inbox,
         inputs: &mut Vec<Input>,
         clients: &mut dyn ClientSink,
         effects: &mut Vec<Effect>,
     ) {
-        if self.halted {
-            return;
+        if !self.halted {
+            let tree = tree.into();
+            self.run_step(
+                &mut Turn { now, wall, ticked: false, can_write: true, tree, clients, effects },
+                inbox,
+                inputs,
+            );
         }
-        let turn = &mut Turn { now, wall, ticked: false, can_write: true, tree, clients, effects };
+    }
+
+    fn run_step(&mut self, turn: &mut Turn<'_>, inbox: &mut Inbox, inputs: &mut Vec<Input>) {
+        let now = turn.now;
         self.budget.renew();
         self.stages = Stages::new(self.config.work_budget);
         self.note_absence(now);
@@ -310,7 +321,7 @@ impl Replica {
             if installed {
                 self.comparison.restart(turn.tree.last_zxid());
                 self.has_ended = turn.tree.get(ENDED_PATH).is_some();
-                self.summarize_history(turn.tree);
+                self.summarize_history(&turn.tree);
                 self.take_membership(turn);
             }
         }
@@ -452,7 +463,7 @@ impl Replica {
                 self.role_changed(role);
                 // A follower that has caught up needs it to recognise superseded disks.
                 if !matches!(role, RoleChange::Leading { .. }) {
-                    self.summarize_history(turn.tree);
+                    self.summarize_history(&turn.tree);
                 }
                 return self.apply_committed(turn, false);
             }

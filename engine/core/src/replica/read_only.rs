@@ -60,7 +60,7 @@ impl Replica {
         // A session that the copied ensemble has just opened may not have been copied yet: its client must not lose it.
         let copies = self.is_copying();
         let kept = self.local.as_ref().is_some_and(|local| local.known.sessions.knows(who.session));
-        let admission = admit(read_only, kept, turn.tree, who);
+        let admission = admit(read_only, kept, &turn.tree, who);
         let conn = who.conn;
         let session = if admission == Admission::Open { self.new_session_id(turn) } else { who.session };
         match (admission, &mut self.read_only) {

@@ -113,7 +113,7 @@ impl Replica {
     /// Refuses clients that may not write `/zookeeper/config`.
     pub(super) fn check_right_to_reconfigure(&mut self, turn: &Turn<'_>, auth: &[Id]) -> Result<(), ErrorCode> {
         let skip_acl = self.config.prepare.skip_acl;
-        let record = self.leader().overlay.record(turn.tree, CONFIG_PATH).ok_or(ErrorCode::NoNode)?;
+        let record = self.leader().overlay.record(&turn.tree, CONFIG_PATH).ok_or(ErrorCode::NoNode)?;
         if skip_acl || allows(&record.acl, perms::WRITE, auth) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
@@ -177,7 +177,7 @@ impl Replica {
         let RoleChange::Following { leader, .. } = role else { return };
         let entry = self.config.reconfig.as_ref().and_then(|config| config.members.get(leader));
         if let Some(entry) = entry.filter(|_| self.membership.is_none() && self.zab.can_finalize(leader)) {
-            self.zab.send_payload(leader, format!("server.{}={entry}", leader.0).as_bytes().into());
+            self.zab.send_parts(leader, format!("server.{}={entry}", leader.0).as_bytes().into());
         }
     }
 

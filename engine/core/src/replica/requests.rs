@@ -16,58 +16,60 @@ use crate::ids::{ConnId, Instant, ServerId, SessionId, Tag, WallMs, Zxid};
 use crate::jute::{self, OpCode};
 use crate::prepare::{Prepare, Removal};
 use crate::session::{Rejection, password};
+use crate::shared_bytes::{Payload, SharedBytes};
 use crate::txn::{self, TxnType, v1};
 use crate::zab::RoleChange;
 
 impl Replica {
     /// Gives every request in the inbox its place in the queue.
     pub(super) fn take_requests(&mut self, turn: &mut Turn<'_>, inbox: &mut Inbox) {
-        while let Some((ask, arena)) = inbox.take() {
-            match ask {
-                FrontendRequest::Request { conn, .. } if self.withdrawn.contains(conn) => {}
-                FrontendRequest::Request { conn, session, since, request } => {
-                    self.measures.queue.record_time(turn.now.since(*since));
-                    let mut request = request.clone().map(|range| &arena[range]);
-                    if let Some(local) = self.local.as_ref().filter(|_| request.attached == Tag::NONE) {
-                        // A session that has ended here takes no more requests.
-                        let Some(owner) = local.owner(*conn, *session) else { continue };
-                        request.attached = owner;
-                    }
-                    if request.op == OpCode::CloseSession.wire()
-                        && let Some(attached) = self.attached.get_mut(session).filter(|attached| attached.conn == *conn)
-                    {
-                        attached.is_closing = true;
-                    }
-                    self.submitted.push(*conn, *session, RequestKind::Request(request));
+        inbox.drain(|ask, bodies| self.take_request(turn, ask, bodies));
+    }
+
+    fn take_request(&mut self, turn: &mut Turn<'_>, ask: FrontendRequest, bodies: Option<&SharedBytes>) {
+        match ask {
+            FrontendRequest::Request { conn, .. } if self.withdrawn.contains(&conn) => {}
+            FrontendRequest::Request { conn, session, since, request } => {
+                self.measures.queue.record_time(turn.now.since(since));
+                let mut request = request.map(|range| bodies.expect("a request comes with its arena").slice(range));
+                if let Some(local) = self.local.as_ref().filter(|_| request.attached == Tag::NONE) {
+                    // A session that has ended here takes no more requests.
+                    let Some(owner) = local.owner(conn, session) else { return };
+                    request.attached = owner;
                 }
-                FrontendRequest::Connect { conn, session, passwd, timeout_ms, read_only } => {
-                    let range = (self.config.min_session_timeout_ms, self.config.max_session_timeout_ms);
-                    let timeout_ms = (*timeout_ms).clamp(range.0, range.1);
-                    let (conn, session, read_only) = (*conn, *session, *read_only);
-                    self.connect(turn, &SessionRequest { conn, session, passwd, timeout_ms, read_only });
+                if request.op == OpCode::CloseSession.wire()
+                    && let Some(attached) = self.attached.get_mut(&session).filter(|attached| attached.conn == conn)
+                {
+                    attached.is_closing = true;
                 }
-                FrontendRequest::EndLocal { conn, session } => {
-                    let local = self.local.as_mut().map(|local| &mut local.known);
-                    self.read_only.iter_mut().chain(local).for_each(|known| known.ended_by(*conn, *session));
-                }
-                FrontendRequest::Upgrade { conn, session } => self.upgrade(*conn, *session),
-                FrontendRequest::Gone { conn, session } => {
-                    self.withdrawn.remove(conn);
-                    if let Some(read_only) = &mut self.read_only {
-                        read_only.gone(*conn, *session);
-                    }
-                    if let Some(local) = &mut self.local {
-                        local.gone(*conn, *session);
-                    }
-                    if self.attached.get(session).is_some_and(|attached| attached.conn == *conn) {
-                        self.attached.remove(session);
-                        self.departures.disconnected(*session);
-                    }
-                }
-                FrontendRequest::Touch { session } => self.touch(turn, *session),
+                self.submitted.push(conn, session, RequestKind::Request(request));
             }
+            FrontendRequest::Connect { conn, session, passwd, timeout_ms, read_only } => {
+                let timeout_ms =
+                    timeout_ms.clamp(self.config.min_session_timeout_ms, self.config.max_session_timeout_ms);
+                self.connect(turn, &SessionRequest { conn, session, passwd: &passwd, timeout_ms, read_only });
+            }
+            FrontendRequest::Capture { conn, after, path } => turn.clients.capture(&turn.tree, conn, after, &path),
+            FrontendRequest::EndLocal { conn, session } => {
+                let local = self.local.as_mut().map(|local| &mut local.known);
+                self.read_only.iter_mut().chain(local).for_each(|known| known.ended_by(conn, session));
+            }
+            FrontendRequest::Upgrade { conn, session } => self.upgrade(conn, session),
+            FrontendRequest::Gone { conn, session } => {
+                self.withdrawn.remove(&conn);
+                if let Some(read_only) = &mut self.read_only {
+                    read_only.gone(conn, session);
+                }
+                if let Some(local) = &mut self.local {
+                    local.gone(conn, session);
+                }
+                if self.attached.get(&session).is_some_and(|attached| attached.conn == conn) {
+                    self.attached.remove(&session);
+                    self.departures.disconnected(session);
+                }
+            }
+            FrontendRequest::Touch { session } => self.touch(turn, session),
         }
-        inbox.recycle();
     }
 
     fn touch(&mut self, turn: &Turn<'_>, session: SessionId) {
@@ -150,7 +152,7 @@ impl Replica {
         session: SessionId,
         request: Request<&[u8]>,
     ) -> Result<(), Outcome> {
-        let Request { attached, cxid, op, auth, body } = request;
+        let Request { attached, cxid, op, auth, path_hash, body } = request;
         let is_local = self.check_session(turn, session, attached, op)?;
         if op == OpCode::Sync.wire() {
             return Err(Outcome::Synced);
@@ -167,7 +169,7 @@ impl Replica {
         if op == END_SERVICE {
             let (header, config) = (self.header(turn.wall, session, cxid, tag), self.config.prepare);
             let LeaderState { overlay, batch, has_ended, .. } = self.leader();
-            Prepare::new(&config, turn.tree, overlay, header).end_service(batch)?;
+            Prepare::new(&config, &turn.tree, overlay, header).end_service(batch)?;
             *has_ended = true;
             self.zab.proposed_next(header.zxid);
             return Ok(());
@@ -199,8 +201,8 @@ impl Replica {
         let header = self.header(turn.wall, session, cxid, tag);
         let (prepare_config, znodes) = (self.config.prepare, self.config.txn_znodes);
         let LeaderState { overlay, batch, .. } = self.leader();
-        let mut prepare = Prepare::new(&prepare_config, turn.tree, overlay, header).splitting_above(znodes);
-        prepare.is_local_session = is_local;
+        let mut prepare = Prepare::new(&prepare_config, &turn.tree, overlay, header).splitting_above(znodes);
+        (prepare.is_local_session, prepare.path_hash) = (is_local, path_hash);
         prepare.write(&decoded, &auth, batch)?;
         self.zab.proposed_next(header.zxid);
         Ok(())
@@ -219,8 +221,7 @@ impl Replica {
         let sessions = &mut self.leader().sessions;
         // The client's server vouches for a session that only it knows, and has ended no such session before this request.
         let is_local = attached == Tag::NONE && !sessions.knows(session) && op != OpCode::CloseSession.wire();
-        sessions.touch(turn.now, session);
-        match sessions.check(session, attached) {
+        match sessions.touch_and_check(turn.now, session, attached) {
             Err(Rejection::Expired) if is_local => {}
             // A sync changes nothing.
             Err(Rejection::Moved) if fenced && op != OpCode::Sync.wire() => return Err(Outcome::Moved),
@@ -255,14 +256,15 @@ impl Replica {
                 message.touched = core::mem::take(&mut self.touched).into_iter().map(|session| session.0).collect();
             }
             message.add_requests(&mut self.submitted);
-            if message.is_empty() || !self.zab.send_payload(leader, message.encode()) {
+            if message.is_empty() || !self.zab.send_parts(leader, message.encode()) {
                 return;
             }
         }
     }
 
-    pub(super) fn message(&mut self, now: Instant, from: ServerId, bytes: &[u8]) {
-        let Some(message) = ReplicaMessage::decode(bytes) else { return self.hear_own_address(bytes) };
+    pub(super) fn message(&mut self, now: Instant, from: ServerId, payload: &Payload) {
+        let bytes = payload.joined();
+        let Some(message) = ReplicaMessage::decode(&bytes) else { return self.hear_own_address(&bytes) };
         if let Some(leader) = &mut self.leader {
             for session in &message.touched {
                 leader.sessions.touch(now, SessionId(*session));

@@ -33,7 +33,7 @@ impl Replica {
     pub(super) fn begin_role(&mut self, turn: &mut Turn<'_>, role: RoleChange) {
         if matches!(role, RoleChange::Leading { .. }) {
             assert!(self.backlog.is_empty(), "a new leader has applied everything that it brings");
-            self.leader = Some(LeaderState::new(turn.now, &self.config, turn.tree));
+            self.leader = Some(LeaderState::new(turn.now, &self.config, &turn.tree));
         }
         // A server that was restarted while it received its first snapshot has passed over the members in that.
         if self.membership.is_none() && role != RoleChange::Looking {

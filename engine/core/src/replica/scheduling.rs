@@ -9,8 +9,10 @@ use super::parked::{Task, address_of};
 use super::submitted::{Decision, RequestKind, SubmittedRequest};
 use super::{Replica, Turn};
 use crate::acl::Id;
+use crate::exchange::hash_of_path;
 use crate::ids::{ServerId, SessionId, Zxid};
 use crate::jute::OpCode;
+use crate::tree::{GROUP, Place};
 use crate::work::{self, Budget, Cause, Work};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -112,10 +114,18 @@ impl Replica {
     fn prepare_own(&mut self, turn: &Turn<'_>) {
         // The queue lends the requests while they are prepared.
         let mut submitted = core::mem::take(&mut self.submitted);
-        while !self.stages.ordinary.is_exhausted()
-            && self.can_propose()
-            && let Some(request) = submitted.hand_over()
-        {
+        for number in 0.. {
+            if self.stages.ordinary.is_exhausted() || !self.can_propose() {
+                break;
+            }
+            if number % GROUP == 0 {
+                let hashes = submitted.upcoming().filter_map(|request| {
+                    request.path_hash = request.path_hash.or_else(|| hash_of_path(request.op, &request.body));
+                    request.path_hash
+                });
+                turn.tree.prefetch(hashes.map(Place::of), false);
+            }
+            let Some(request) = submitted.hand_over() else { break };
             let tag = request.tag;
             if let Some(decision) = self.admit(turn, request) {
                 submitted.decide(tag, decision);
@@ -145,17 +155,28 @@ impl Replica {
     ) -> Option<ReplicaMessage> {
         let identities: Vec<Arc<[Id]>> =
             message.identities.iter().map(|ids| ids.iter().map(|(scheme, id)| Id::new(scheme, id)).collect()).collect();
-        let (mut done, mut begin) = (0, 0);
+        let (bodies, mut done, mut begin) = (message.bodies.joined(), 0, 0);
+        let mut hashes = [None; GROUP];
         for forwarded in &message.requests {
             if self.stages.ordinary.left() <= reserve || !self.can_propose() {
                 message.requests.drain(..done);
-                message.bodies.drain(..begin);
+                message.bodies = bodies.slice(begin..bodies.len()).into();
                 return Some(message);
             }
-            let bytes = message.bodies[begin..].get(..forwarded.byte_count())?;
+            if done % GROUP == 0 {
+                let mut rest = &bodies[begin..];
+                hashes = core::array::from_fn(|ahead| {
+                    let request = message.requests.get(done + ahead)?;
+                    request.path_hash(rest.split_off(..request.byte_count())?)
+                });
+                turn.tree.prefetch(hashes.into_iter().flatten().map(Place::of), false);
+            }
+            let path_hash = hashes[done % GROUP];
+            let bytes = bodies[begin..].get(..forwarded.byte_count())?;
             (done, begin) = (done + 1, begin + bytes.len());
             // A server may only forward requests of its own clients.
-            let request = forwarded.request(bytes, &identities).filter(|request| request.tag.server() == from);
+            let request =
+                forwarded.request(bytes, &identities, path_hash).filter(|request| request.tag.server() == from);
             let Some(request) = request else { continue };
             let tag = request.tag;
             if let Some(decision) = self.admit(turn, request) {

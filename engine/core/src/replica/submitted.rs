@@ -5,15 +5,18 @@
 //! and not submitted twice.
 
 use crate::exchange::{Outcome, Request};
+use crate::frame::FrameBuf;
 use crate::ids::{ConnId, SessionId, Tag, Zxid};
+use crate::shared_bytes::SharedBytes;
 use hashbrown::HashMap;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
 
 /// Number of failed leaders at which a request may have been in flight before it is given up: it may be what makes them fail.
 const FAILURES_MAX: u8 = 2;
 /// Number of answered entries that may always stay behind an unanswered one.
 const SLACK_ENTRIES: usize = 4096;
+/// Bytes of their bodies that may always stay.
+const SLACK_BYTES: usize = 2 << 20;
 
 /// A decision, and the conditions for sending its answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,7 +29,7 @@ pub(super) struct Decision {
     pub(super) round: u64,
 }
 
-/// A request on its way to the leader. `B` is where its bytes are: a range of the queue's buffer, or a slice.
+/// A request on its way to the leader. `B` holds its bytes.
 pub(super) struct SubmittedRequest<B> {
     pub(super) tag: Tag,
     pub(super) session: SessionId,
@@ -58,8 +61,8 @@ impl<B> RequestKind<B> {
         match *self {
             RequestKind::Open { timeout_ms, upgrade } => RequestKind::Open { timeout_ms, upgrade },
             RequestKind::Resume { timeout_ms, .. } => RequestKind::Resume { passwd: bytes, timeout_ms },
-            RequestKind::Request(Request { attached, cxid, op, ref auth, .. }) => {
-                RequestKind::Request(Request { attached, cxid, op, auth: auth.clone(), body: bytes })
+            RequestKind::Request(Request { attached, cxid, op, ref auth, path_hash, .. }) => {
+                RequestKind::Request(Request { attached, cxid, op, auth: auth.clone(), path_hash, body: bytes })
             }
         }
     }
@@ -93,7 +96,7 @@ enum State {
 
 #[derive(Debug)]
 pub(super) struct Entry {
-    tag: Tag,
+    pub(super) tag: Tag,
     /// An earlier request of the same session, with no unanswered one in between; [`Tag::NONE`] if there is none.
     previous: Tag,
     /// True if no later request of the session has come.
@@ -102,7 +105,7 @@ pub(super) struct Entry {
     failures: u8,
     pub(super) conn: ConnId,
     pub(super) session: SessionId,
-    pub(super) kind: RequestKind<Range<u64>>,
+    pub(super) kind: RequestKind<SharedBytes>,
     state: State,
 }
 
@@ -134,7 +137,12 @@ impl Entry {
     }
 
     fn body_len(&self) -> usize {
-        self.kind.bytes().map_or(0, |range| (range.end - range.start) as usize)
+        self.kind.bytes().map_or(0, |bytes| bytes.len())
+    }
+
+    fn lend(&self) -> SubmittedRequest<&[u8]> {
+        let kind = self.kind.with(self.kind.bytes().map_or(&[][..], |bytes| bytes));
+        SubmittedRequest { tag: self.tag, session: self.session, kind }
     }
 }
 
@@ -149,7 +157,8 @@ pub(super) struct Submitted {
     /// Number of entries that are not answered, and the bytes of their bodies.
     unanswered: usize,
     unanswered_bytes: usize,
-    bodies: Bodies,
+    /// Bytes of the bodies of all entries.
+    kept_bytes: usize,
     /// Decided requests that are not answered, in the order in which their decisions arrived.
     decided: VecDeque<Tag>,
     /// Newest round of the leader that a quorum has confirmed.
@@ -163,10 +172,9 @@ impl Submitted {
         Submitted { next: first, ..Submitted::default() }
     }
 
-    pub(super) fn push(&mut self, conn: ConnId, session: SessionId, kind: RequestKind<&[u8]>) -> Tag {
+    pub(super) fn push(&mut self, conn: ConnId, session: SessionId, kind: RequestKind<SharedBytes>) -> Tag {
         let tag = self.next;
         self.next = tag.next();
-        let kind = kind.map(|bytes| self.bodies.push(bytes));
         let (previous, state) = (Tag::NONE, State::Waiting);
         self.append(Entry { tag, previous, is_newest: true, failures: 0, conn, session, kind, state });
         tag
@@ -174,30 +182,40 @@ impl Submitted {
 
     fn append(&mut self, mut entry: Entry) {
         (entry.previous, entry.is_newest) = (self.newest.insert(entry.session, entry.tag).unwrap_or(Tag::NONE), true);
-        if let Some(at) = self.at(entry.previous) {
+        if let Some(last) = self.entries.back_mut().filter(|last| last.tag == entry.previous) {
+            last.is_newest = false;
+        } else if let Some(at) = self.at(entry.previous) {
             self.entries[at].is_newest = false;
         }
         self.unanswered += 1;
         self.unanswered_bytes += entry.body_len();
+        self.kept_bytes += entry.body_len();
         self.entries.push_back(entry);
     }
 
     /// Hands the next request over to the leader, and returns it.
     pub(super) fn hand_over(&mut self) -> Option<SubmittedRequest<&[u8]>> {
+        self.hand_over_entry().map(Entry::lend)
+    }
+
+    /// Returns the requests that are handed over next, and perhaps some that are answered.
+    pub(super) fn upcoming(&mut self) -> impl Iterator<Item = &mut Request<SharedBytes>> {
+        let entries = self.entries.range_mut(self.handed_over.min(self.entries.len())..).take(crate::tree::GROUP);
+        entries
+            .filter_map(|entry| if let RequestKind::Request(request) = &mut entry.kind { Some(request) } else { None })
+    }
+
+    /// As [`Submitted::hand_over`], for a leader on another server.
+    pub(super) fn hand_over_entry(&mut self) -> Option<&Entry> {
         self.skip_done();
         let entry = self.entries.get(self.handed_over)?;
         self.handed_over += 1;
-        Some(self.lend(entry))
+        Some(entry)
     }
 
     /// Returns a request once more that was handed over, unless it was given up meanwhile.
     pub(super) fn handed(&self, tag: Tag) -> Option<SubmittedRequest<&[u8]>> {
-        self.get(tag).map(|entry| self.lend(entry))
-    }
-
-    fn lend(&self, entry: &Entry) -> SubmittedRequest<&[u8]> {
-        let kind = entry.kind.clone().map(|range| self.bodies.get(range));
-        SubmittedRequest { tag: entry.tag, session: entry.session, kind }
+        self.get(tag).map(Entry::lend)
     }
 
     /// Returns true if there may be requests that are not with the leader.
@@ -211,13 +229,6 @@ impl Submitted {
         while self.entries.get(self.handed_over).is_some_and(is_executed) {
             self.handed_over += 1;
         }
-    }
-
-    /// Returns the bytes of the requests that are not with the leader, or a little more.
-    pub(super) fn bytes_to_hand_over(&self) -> usize {
-        let mut waiting = self.entries.range(self.handed_over.min(self.entries.len())..);
-        let first = waiting.find_map(|entry| entry.kind.bytes());
-        first.map_or(0, |range| (self.bodies.end() - range.start) as usize)
     }
 
     /// Notes that the leader has failed with the requests that were handed over.
@@ -250,7 +261,12 @@ impl Submitted {
         closed.into_iter().collect()
     }
 
+    #[inline]
     fn at(&self, tag: Tag) -> Option<usize> {
+        if self.is_oldest(tag) { Some(0) } else { self.search(tag) }
+    }
+
+    fn search(&self, tag: Tag) -> Option<usize> {
         let (first, last) = (self.entries.front()?.tag, self.entries.back()?.tag);
         if tag < first || tag > last {
             return None;
@@ -261,6 +277,11 @@ impl Submitted {
         guess.or_else(|| self.entries.binary_search_by_key(&tag, |entry| entry.tag).ok())
     }
 
+    /// Returns true if no earlier request is kept, which is the usual case for one that is applied.
+    pub(super) fn is_oldest(&self, tag: Tag) -> bool {
+        self.entries.front().is_some_and(|entry| entry.tag == tag)
+    }
+
     /// Returns the request, unless it is answered already.
     pub(super) fn get(&self, tag: Tag) -> Option<&Entry> {
         self.at(tag).map(|at| &self.entries[at]).filter(|entry| !matches!(entry.state, State::Done))
@@ -269,7 +290,7 @@ impl Submitted {
     /// Returns the opcode and the body of a request, also right after its answer.
     pub(super) fn request(&self, tag: Tag) -> Option<(i32, &[u8])> {
         let RequestKind::Request(request) = &self.entries[self.at(tag)?].kind else { return None };
-        Some((request.op, self.bodies.get(request.body.clone())))
+        Some((request.op, &request.body))
     }
 
     /// Returns the earlier requests of the same connection that are not answered, in order. Those of a local session count whatever
@@ -419,9 +440,8 @@ impl Submitted {
         while self.entries.front().is_some_and(Entry::is_done) {
             self.pop();
         }
-        let kept_bytes = (self.bodies.end() - self.bodies.released) as usize;
         if self.entries.len() > 2 * self.unanswered + SLACK_ENTRIES
-            || kept_bytes > 2 * self.unanswered_bytes + 8 * SLACK
+            || self.kept_bytes > 2 * self.unanswered_bytes + SLACK_BYTES
         {
             self.compact();
         } else if self.entries.is_empty() && self.entries.capacity() > 8 * SLACK_ENTRIES {
@@ -433,10 +453,17 @@ impl Submitted {
     /// Frees the answered entries behind unanswered ones. An expensive request may wait while any number of others pass it.
     fn compact(&mut self) {
         self.handed_over = self.entries.iter().take(self.handed_over).filter(|entry| !entry.is_done()).count();
-        let (entries, bodies) = (core::mem::take(&mut self.entries), core::mem::take(&mut self.bodies));
-        (self.newest, self.unanswered, self.unanswered_bytes) = (HashMap::new(), 0, 0);
-        for entry in entries.into_iter().filter(|entry| !entry.is_done()) {
-            let kind = entry.kind.map(|range| self.bodies.push(bodies.get(range)));
+        let mut entries = core::mem::take(&mut self.entries);
+        entries.retain(|entry| !entry.is_done());
+        // The bodies that stay would keep the arenas of the others allocated.
+        let mut bodies = FrameBuf::with_capacity(self.unanswered_bytes);
+        entries.iter().filter_map(|entry| entry.kind.bytes()).for_each(|bytes| bodies.extend_from_slice(bytes));
+        let (bodies, mut end) = (SharedBytes::from(bodies), 0);
+        (self.newest, self.unanswered, self.unanswered_bytes, self.kept_bytes) = (HashMap::new(), 0, 0, 0);
+        for entry in entries {
+            let start = end;
+            end += entry.body_len();
+            let kind = entry.kind.map(|_| bodies.slice(start..end));
             self.append(Entry { kind, ..entry });
         }
     }
@@ -447,9 +474,7 @@ impl Submitted {
             self.newest.remove(&entry.session);
         }
         self.handed_over = self.handed_over.saturating_sub(1);
-        if let Some(range) = entry.kind.bytes() {
-            self.bodies.release(range.end);
-        }
+        self.kept_bytes -= entry.body_len();
         entry
     }
 
@@ -461,48 +486,6 @@ impl Submitted {
     /// Returns true if all requests are answered.
     pub(super) fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-}
-
-/// Queue of bytes: added at the end, released at the front, each body in one piece.
-#[derive(Debug, Default)]
-struct Bodies {
-    bytes: Vec<u8>,
-    /// Position of the first byte that is kept, counted from the first byte ever added.
-    start: u64,
-    released: u64,
-}
-
-/// Number of released bytes below which the rest is never moved to the front of the buffer.
-const SLACK: usize = 256 << 10;
-
-impl Bodies {
-    fn push(&mut self, body: &[u8]) -> Range<u64> {
-        let start = self.end();
-        self.bytes.extend_from_slice(body);
-        start..self.end()
-    }
-
-    fn end(&self) -> u64 {
-        self.start + self.bytes.len() as u64
-    }
-
-    fn get(&self, range: Range<u64>) -> &[u8] {
-        &self.bytes[(range.start - self.start) as usize..(range.end - self.start) as usize]
-    }
-
-    fn release(&mut self, through: u64) {
-        self.released = self.released.max(through);
-        let free = (self.released - self.start) as usize;
-        if free == self.bytes.len() {
-            self.bytes.clear();
-            self.bytes.shrink_to(4 * SLACK);
-        } else if free > SLACK && free > self.bytes.len() / 2 {
-            self.bytes.drain(..free);
-        } else {
-            return;
-        }
-        self.start = self.released;
     }
 }
 
@@ -567,7 +550,8 @@ mod tests {
         for (owner, expected) in [(Tag::NONE, &[Tag(7)][..]), (Tag(3), &[])] {
             let mut submitted = Submitted::new(Tag(7));
             let mut push = |slot, session| {
-                let request = Request { attached: owner, cxid: 1, op: 1, auth: [].into(), body: &[][..] };
+                let request =
+                    Request { attached: owner, cxid: 1, op: 1, auth: [].into(), path_hash: None, body: [][..].into() };
                 submitted.push(ConnId { frontend: 0, slot, generation: 0 }, session, RequestKind::Request(request))
             };
             push(1, SessionId(1));
@@ -578,7 +562,7 @@ mod tests {
     }
 
     fn push(submitted: &mut Submitted, client: u32, body: &[u8]) -> Tag {
-        let request = Request { attached: Tag(1), cxid: 1, op: 1, auth: [].into(), body };
+        let request = Request { attached: Tag(1), cxid: 1, op: 1, auth: [].into(), path_hash: None, body: body.into() };
         submitted.push(conn(client), SessionId(client.into()), RequestKind::Request(request))
     }
 
@@ -596,7 +580,7 @@ mod tests {
             assert_eq!(submitted.unanswered_before(tag), []);
             submitted.done(tag);
             assert_eq!(submitted.next_decision(Zxid::ZERO, None, false), None);
-            assert!(submitted.entries.len() < 2 * SLACK_ENTRIES && submitted.bodies.bytes.len() < 16 * SLACK);
+            assert!(submitted.entries.len() < 2 * SLACK_ENTRIES && submitted.kept_bytes < 2 * SLACK_BYTES);
         }
         let next = push(&mut submitted, 1, b"next");
         assert_eq!((submitted.unanswered_before(next), submitted.len()), (vec![slow], 2));

@@ -90,7 +90,7 @@ impl Replica {
             let (reaped, work) = self.measure(SessionId::NONE, "reaping", path.len(), |this| {
                 let leader = this.leader();
                 // Losing the race against a client that used or removed the node is normal.
-                let prepare = Prepare::new(&config, turn.tree, &mut leader.overlay, header);
+                let prepare = Prepare::new(&config, &turn.tree, &mut leader.overlay, header);
                 let reaped = prepare.reap(&path, &mut leader.batch).is_ok();
                 if reaped {
                     this.zab.proposed_next(header.zxid);
@@ -179,7 +179,7 @@ impl Replica {
         let due = self.snapshot_overdue
             || bytes >= self.config.snap_bytes
             || (self.applied_since_snapshot >= self.config.snap_count && is_worth_it);
-        if due && !self.snapshotting && self.log_room {
+        if due && !self.snapshotting && self.log_room && turn.tree.is_writable() {
             (self.snapshotting, self.snapshot_overdue) = (true, false);
             (self.applied_since_snapshot, self.bytes_since_snapshot) = (0, 0);
             turn.effects.push(Effect::TakeSnapshot);

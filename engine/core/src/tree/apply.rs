@@ -5,7 +5,8 @@
 use super::history::{Changing, Image};
 use super::node::{Kind, NONE, NodeRecord, ROOT, Slot};
 use super::path::{Hashed, PathHash};
-use super::{SessionEntry, Tree, digest};
+use super::twin::Twin;
+use super::{Place, SessionEntry, Tree, digest};
 use crate::acl::AclRef;
 use crate::frame::Frame;
 use crate::ids::{SessionId, Stat, Zxid};
@@ -32,6 +33,16 @@ impl Tree {
     /// # Errors
     /// [`ApplyError`] if the transaction contradicts the tree. It may then be half applied: the caller must halt.
     pub fn apply(&mut self, frame: &Frame<'_>, out: &mut Applied) -> Result<(), ApplyError> {
+        self.apply_at(frame, None, out)
+    }
+
+    /// As [`Tree::apply`]. For a setData, `place` may be that of [`txn::path_of_set_data`].
+    pub(crate) fn apply_at(
+        &mut self,
+        frame: &Frame<'_>,
+        place: Option<Place>,
+        out: &mut Applied,
+    ) -> Result<(), ApplyError> {
         out.clear();
         let (zxid, prev, last) = (frame.zxid(), frame.prev_zxid(), self.last_zxid);
         if prev != last || zxid <= last {
@@ -43,10 +54,15 @@ impl Tree {
         match kind {
             TxnType::Create => self.create(stamp, txn::read_create(frame.body())?, false, out)?,
             TxnType::Delete => self.delete(stamp, &txn::read_delete(frame.body())?.path, out)?,
-            TxnType::SetData => self.set_data(stamp, txn::read_set_data(frame.body())?, out)?,
+            TxnType::SetData => {
+                let txn = txn::read_set_data(frame.body())?;
+                let is_its_path = |path: &[u8]| core::ptr::eq(path, txn.path.as_bytes());
+                let place = place.filter(|_| txn::path_of_set_data(frame.body()).is_some_and(is_its_path));
+                self.set_data(stamp, txn, place, out)?;
+            }
             TxnType::Reconfig => {
                 let text: &str = &txn::read_reconfig(frame.body())?.text;
-                self.put_data(stamp, super::CONFIG_PATH, Some(text.as_bytes()), MEMBERSHIP, out)?;
+                self.put_data(stamp, (super::CONFIG_PATH, None), Some(text.as_bytes()), MEMBERSHIP, out)?;
             }
             TxnType::Finalize | TxnType::Admit => self.admissions.apply(frame)?,
             TxnType::SetAcl => self.set_acl(txn::read_set_acl(frame.body())?, out)?,
@@ -55,10 +71,13 @@ impl Tree {
             TxnType::CloseSession => self.close_session(stamp, frame.session(), out),
             TxnType::MoveSession => self.move_session(frame, out)?,
             TxnType::Restore => {
-                let pins = Arc::clone(&self.pins);
+                let (pins, twin) = (Arc::clone(&self.pins), core::mem::take(&mut self.twin));
                 self.restore(zxid, txn::read_restore(frame.body())?, out)?;
                 // No image leads back across a replacement of the tree.
-                (self.pins, self.images) = (pins, None);
+                (self.pins, self.images, self.twin) = (pins, None, twin);
+                if matches!(self.twin, Twin::Recording(_)) {
+                    self.share_contents();
+                }
             }
         }
         self.last_zxid = zxid;
@@ -71,7 +90,7 @@ impl Tree {
             match op {
                 v1::ArchivedOp::Create { txn, create2 } => self.create(stamp, txn, *create2, out)?,
                 v1::ArchivedOp::Delete(txn) => self.delete(stamp, &txn.path, out)?,
-                v1::ArchivedOp::SetData(txn) => self.set_data(stamp, txn, out)?,
+                v1::ArchivedOp::SetData(txn) => self.set_data(stamp, txn, None, out)?,
                 v1::ArchivedOp::Check => out.results.push(OpResult::Checked),
             }
         }
@@ -92,7 +111,7 @@ impl Tree {
         let acl = self.acls.acquire(acl_entries(&txn.acl));
 
         self.save_for_snapshot(parent);
-        let mut record = NodeRecord::new(at.name, data, kind, acl);
+        let mut record = self.twin.new_record(at.name, data, kind, acl);
         (record.czxid, record.mzxid, record.pzxid) = (stamp.zxid, stamp.zxid, stamp.zxid);
         (record.ctime, record.mtime) = (stamp.wall, stamp.wall);
         let slot = self.insert(at.hash, record, kind);
@@ -218,21 +237,38 @@ impl Tree {
         self.quota_deleted(out.path(&range), record.data_len());
     }
 
-    fn set_data(&mut self, stamp: Stamp, txn: &v1::ArchivedSetData<'_>, out: &mut Applied) -> Result<(), ApplyError> {
-        self.put_data(stamp, &txn.path, txn.data.as_ref().map(|data| &**data), txn.version.to_native(), out)
+    fn set_data(
+        &mut self,
+        stamp: Stamp,
+        txn: &v1::ArchivedSetData<'_>,
+        place: Option<Place>,
+        out: &mut Applied,
+    ) -> Result<(), ApplyError> {
+        self.put_data(stamp, (&txn.path, place), txn.data.as_ref().map(|data| &**data), txn.version.to_native(), out)
     }
 
     fn put_data(
         &mut self,
         stamp: Stamp,
-        path: &str,
+        (path, place): (&str, Option<Place>),
         data: Option<&[u8]>,
         version: i32,
         out: &mut Applied,
     ) -> Result<(), ApplyError> {
-        let (at, slot) = self.existing(path)?;
+        let Place { hash, slot } = match self.twin.next_place().or(place) {
+            Some(Place { hash, slot: Place::UNKNOWN }) => {
+                Place { hash, slot: self.find_hashed(hash, path).ok_or_else(|| ApplyError::NoNode(path.into()))? }
+            }
+            Some(known) => known,
+            None => self.existing(path).map(|(at, slot)| Place { hash: at.hash, slot })?,
+        };
+        debug_assert_eq!(self.existing(path).ok().map(|(at, slot)| (at.hash, slot)), Some((hash, slot)), "{path}");
         self.save_for_snapshot(slot);
-        let more = self.overwrite(at.hash, slot, data, (stamp.zxid, stamp.wall, version));
+        let more = self.overwrite(hash, slot, data, (stamp.zxid, stamp.wall, version));
+        if self.twin.is_repeating() {
+            self.quota_set(path, slot, more);
+            return Ok(());
+        }
         out.results.push(OpResult::SetData(self.stat_of(slot)));
         self.quota_set(path, slot, more);
         let range = out.push_path(path);
@@ -256,7 +292,7 @@ impl Tree {
         }
         let less = digest::of_data(hash, node);
         let more = data.map_or(0, <[u8]>::len) as i64 - node.data_len() as i64;
-        node.set_data(data);
+        self.twin.set_data(node, Place { hash, slot }, data);
         (node.mzxid, node.mtime, node.version) = (mzxid, mtime, version);
         self.digest = self.digest.wrapping_sub(less).wrapping_add(digest::of_data(hash, node));
         if reapable {
@@ -513,4 +549,6 @@ pub enum ApplyError {
     RestoredDigest { stated: u64, found: u64 },
     #[error("invalid session password length: {0} bytes")]
     Password(usize),
+    #[error("this copy has digest {digest:016x}, and the other one {other:016x}")]
+    Diverged { digest: u64, other: u64 },
 }

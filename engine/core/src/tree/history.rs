@@ -72,7 +72,7 @@ impl Tree {
     /// Starts to collect the images of a transaction if a reader wants them. A reader on another thread that pins the
     /// tree a moment later notices the gap, and starts again.
     pub(super) fn begin_images(&mut self) {
-        self.images = (self.pins.load(Ordering::Relaxed) > 0).then(Vec::new);
+        self.images = (self.pins.load(Ordering::Relaxed) > 0 && !self.twin.is_repeating()).then(Vec::new);
     }
 
     #[inline]

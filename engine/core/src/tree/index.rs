@@ -136,6 +136,10 @@ impl PathIndex {
         }
     }
 
+    pub fn prefetch(&self, hash: PathHash) {
+        super::prefetch::prefetch(self.homes.get(self.home(hash as u32)));
+    }
+
     /// Adds `slot`, which must not be in the table yet.
     pub fn insert(&mut self, hash: PathHash, slot: Slot) {
         let low = hash as u32;
@@ -270,6 +274,11 @@ impl Slab {
 
     pub fn len(&self) -> usize {
         self.occupied
+    }
+
+    /// Returns `None` if the slot has never been used.
+    pub fn get(&self, slot: Slot) -> Option<&NodeRecord> {
+        self.chunks.get((slot >> CHUNK_BITS) as usize)?.get(slot as usize & (CHUNK - 1))
     }
 
     /// Returns a slot above all those in use.

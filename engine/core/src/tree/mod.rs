@@ -11,6 +11,8 @@
 //! | `apply` | application of one transaction, with its results and changes |
 //! | `restore` | replacement of the tree by that of a snapshot, and the changes between the two |
 //! | `view`, `history` | read access to one state, also an earlier one, for reads that take several iterations |
+//! | `prefetch` | loading of the next transactions' nodes into the CPU's cache |
+//! | `twin` | a second copy that shares the values, for readers on other threads |
 //! | `quota`, `reap` | usage of subtrees; containers and TTL nodes that may be deleted |
 //! | `zookeeper_digest` | the number by which ZooKeeper's servers compare their trees |
 //! | `snapshot`, `loader` | the state of one zxid as bytes, and back; a tree built from nodes of another source |
@@ -24,11 +26,13 @@ mod listing;
 mod loader;
 mod node;
 pub mod path;
+mod prefetch;
 mod quota;
 mod reap;
 mod removal;
 mod restore;
 mod snapshot;
+mod twin;
 mod view;
 pub mod zookeeper_digest;
 
@@ -41,24 +45,27 @@ pub use listing::{ChildCursor, EphemeralCursor, ListedChild, ListedEphemeral, Li
 pub use loader::{Builder, LoadError, Loader, NodeState};
 pub use node::Kind;
 pub(crate) use node::visible_cversion;
+pub(crate) use prefetch::{GROUP, Place};
 pub use quota::{NamespaceQuota, QuotaUse};
 pub(crate) use quota::{counted_root, namespace};
 pub(crate) use removal::Bookmark;
 pub use restore::RestoreError;
-pub use view::{Layout, NodeId, View, ViewNode};
+pub use twin::Journal;
+pub use view::{CapturedNode, Layout, NodeId, View, ViewNode};
 
 use crate::acl::{AclRef, allows, perms};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
 use crate::membership::Membership;
 use index::{PathIndex, Slab};
 use node::{AclTable, NONE, NodeRecord, ROOT, Slot};
-use path::{Hashed, PathHash, ROOT_HASH};
+use path::{Hashed, Key, PathHash, ROOT_HASH};
 use quota::QuotaTable;
 use reap::Reapable;
 use snapshot::Walk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use twin::Twin;
 use zookeeper_digest::StoredStat;
 
 /// Path of the node with the ensemble's members.
@@ -97,6 +104,7 @@ pub struct Tree {
     pins: Arc<AtomicUsize>,
     /// Images of the transaction that is being applied, if a reader wants them.
     images: Option<Vec<Image>>,
+    twin: Twin,
 }
 
 impl Default for Tree {
@@ -159,6 +167,7 @@ impl Tree {
             snapshots_begun: 0,
             pins: Arc::default(),
             images: None,
+            twin: Twin::None,
         }
     }
 
@@ -181,8 +190,11 @@ impl Tree {
 
     /// Returns the node at `path`. "" acts like "/"; a path that does not begin with "/" names no node.
     pub fn get(&self, path: &str) -> Option<Node<'_>> {
-        let at = Hashed::new(path)?;
-        let slot = self.find_hashed(at.hash, path)?;
+        self.get_by_key(Key::new(path)?)
+    }
+
+    pub(crate) fn get_by_key(&self, key: Key<'_>) -> Option<Node<'_>> {
+        let slot = self.find_hashed(key.hash, key.path)?;
         Some(Node { tree: self, slot, record: &self.slab[slot] })
     }
 
@@ -287,7 +299,11 @@ impl Tree {
         let mut slot = slot;
         while slot != ROOT {
             let node = &self.slab[slot];
-            let Some([above @ .., b'/']) = path.strip_suffix(node.name()) else { return false };
+            let name = node.name();
+            let Some((above, end)) = path.len().checked_sub(name.len()).map(|at| path.split_at(at)) else {
+                return false;
+            };
+            let ([above @ .., b'/'], true) = (above, path::is_same_name(end, name)) else { return false };
             path = above;
             slot = node.parent;
         }
@@ -425,6 +441,10 @@ impl<'a> Node<'a> {
 
     pub fn acl(&self) -> &'a AclRef {
         self.tree.acls.get(self.record.acl)
+    }
+
+    pub(crate) fn slot(&self) -> Slot {
+        self.slot
     }
 
     pub fn child_count(&self) -> u32 {

@@ -8,7 +8,7 @@ use hashbrown::HashTable;
 use std::sync::Arc;
 
 /// Number of a record in the slab.
-pub(super) type Slot = u32;
+pub(crate) type Slot = u32;
 pub(super) const NONE: Slot = u32::MAX;
 /// Slot of the root, which is never removed.
 pub(super) const ROOT: Slot = 0;
@@ -102,7 +102,7 @@ pub(super) struct NodeRecord {
     /// CRC-32C of the data. It is stored here so that replacing the data does not read the old value.
     pub data_checksum: u32,
     /// The name, if it is long, then the data.
-    content: Box<[u8]>,
+    content: Content,
     pub czxid: u64,
     pub mzxid: u64,
     pub pzxid: u64,
@@ -122,6 +122,30 @@ pub(super) struct NodeRecord {
     child_count: u32,
     /// Slot in the ACL table.
     pub acl: u32,
+}
+
+/// Content that both copies of a tree refer to. The second indirection keeps the record as small as it is with a `Box`.
+pub(super) type SharedContent = Arc<Box<[u8]>>;
+
+/// Shortest content that is shared. Two copies of shorter ones take hardly more memory, and are overwritten in place.
+const SHARED_MIN: usize = 128;
+
+#[derive(Clone)]
+enum Content {
+    Own(Box<[u8]>),
+    Shared(SharedContent),
+}
+
+impl core::ops::Deref for Content {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Content::Own(bytes) => bytes,
+            Content::Shared(bytes) => bytes,
+        }
+    }
 }
 
 /// Returns the number of children created plus children deleted, which clients see as `cversion`.
@@ -150,8 +174,8 @@ impl NodeRecord {
             short_name,
             bits: name.len() as u32 | null | (kind.tag() << TAG_SHIFT),
             parent: NONE,
-            data_checksum: crc32c::crc32c(data.unwrap_or_default()),
-            content: [long_name, data.unwrap_or_default()].concat().into(),
+            data_checksum: crate::checksum::crc32c(data.unwrap_or_default()),
+            content: Content::Own([long_name, data.unwrap_or_default()].concat().into()),
             czxid: 0,
             mzxid: 0,
             pzxid: 0,
@@ -177,12 +201,12 @@ impl NodeRecord {
 
     /// Returns a copy without data or a long name, of which only the other fields may be read.
     pub fn without_content(&self) -> NodeRecord {
-        NodeRecord { content: Box::default(), ..*self }
+        NodeRecord { content: Content::Own(Box::default()), ..*self }
     }
 
     /// Returns a copy whose data is empty.
     pub fn without_data(&self) -> NodeRecord {
-        NodeRecord { content: self.content[..self.data_start()].into(), ..*self }
+        NodeRecord { content: Content::Own(self.content[..self.data_start()].into()), ..*self }
     }
 
     pub fn stat(&self, data_len: usize) -> Stat {
@@ -232,18 +256,53 @@ impl NodeRecord {
 
     /// Returns true if the checksum matches the data.
     pub fn keeps_its_checksum(&self) -> bool {
-        self.data_checksum == crc32c::crc32c(self.data().unwrap_or_default())
+        self.data_checksum == crate::checksum::crc32c(self.data().unwrap_or_default())
     }
 
     pub fn set_data(&mut self, data: Option<&[u8]>) {
+        self.set_known_data(data, crate::checksum::crc32c(data.unwrap_or_default()), None);
+    }
+
+    /// Sets data whose checksum is known, as is the whole content if the other copy of the tree shares it.
+    pub fn set_known_data(&mut self, data: Option<&[u8]>, checksum: u32, shared: Option<SharedContent>) {
         let (bytes, start) = (data.unwrap_or_default(), self.data_start());
-        if bytes.len() == self.data_len() {
-            self.content[start..].copy_from_slice(bytes);
-        } else {
-            self.content = [&self.content[..start], bytes].concat().into();
+        match (shared, &mut self.content) {
+            (Some(shared), content) => *content = Content::Shared(shared),
+            (None, Content::Own(content)) if content.len() == start + bytes.len() => {
+                content[start..].copy_from_slice(bytes)
+            }
+            (None, content) => *content = Content::Own([&content[..start], bytes].concat().into()),
         }
-        self.data_checksum = crc32c::crc32c(bytes);
+        self.data_checksum = checksum;
         self.bits = if data.is_none() { self.bits | NULL } else { self.bits & !NULL };
+    }
+
+    pub fn prefetch_content(&self) {
+        match &self.content {
+            Content::Own(bytes) => super::prefetch::prefetch(&**bytes),
+            // It will be replaced, not overwritten.
+            Content::Shared(shared) => super::prefetch::prefetch(&**shared),
+        }
+    }
+
+    /// Makes long content one that clones of this record share.
+    pub fn share_content(&mut self) {
+        if let Content::Own(bytes) = &mut self.content
+            && bytes.len() >= SHARED_MIN
+        {
+            self.content = Content::Shared(Arc::new(core::mem::take(bytes)));
+        }
+    }
+
+    pub fn shared_content(&self) -> Option<SharedContent> {
+        if let Content::Shared(bytes) = &self.content { Some(Arc::clone(bytes)) } else { None }
+    }
+
+    /// Frees the content in favour of that of an equal record, if that is shared.
+    pub fn adopt_content(&mut self, equal: &NodeRecord) {
+        if let Some(shared) = equal.shared_content() {
+            self.content = Content::Shared(shared);
+        }
     }
 
     pub fn is_ephemeral(&self) -> bool {

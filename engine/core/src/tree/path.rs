@@ -13,8 +13,55 @@ pub fn validate(path: &str) -> Result<(), ()> {
         return Ok(());
     }
     let rest = path.strip_prefix('/').ok_or(())?;
+    if is_plain(path.as_bytes()) {
+        return Ok(());
+    }
     let component_ok = |name: &str| !matches!(name, "" | "." | "..") && !name.chars().any(is_refused);
     if rest.split('/').all(component_ok) { Ok(()) } else { Err(()) }
+}
+
+const ONES: u64 = u64::from_le_bytes([1; 8]);
+const HIGH_BITS: u64 = ONES << 7;
+
+/// Returns the high bit of each byte of `word` that equals `byte`.
+const fn bytes_equal(word: u64, byte: u8) -> u64 {
+    let differs = word ^ (ONES * byte as u64);
+    !((differs & !HIGH_BITS).wrapping_add(!HIGH_BITS) | differs) & HIGH_BITS
+}
+
+/// Returns up to eight bytes from the offset `at` as a number, with zeros for those behind the end.
+#[inline]
+fn word_at(bytes: &[u8], at: usize) -> u64 {
+    match bytes[at..].first_chunk() {
+        Some(word) => u64::from_le_bytes(*word),
+        None => last_word(bytes, &bytes[at..]),
+    }
+}
+
+/// Returns true for the usual kind of valid path, which is recognized sixteen bytes at a time: printable ASCII, and after every
+/// slash a character other than a slash or a dot.
+#[inline]
+fn is_plain(path: &[u8]) -> bool {
+    // A dot and a slash differ in the lowest bit. Without branches, the compiler can use vector instructions.
+    let is_wrong =
+        |before: u8, byte: u8| (byte.wrapping_sub(b' ') > b'~' - b' ') | (before == b'/') & (byte | 1 == b'/');
+    let has_wrong = |bytes: &[u8; 17]| (0..16).fold(false, |wrong, at| wrong | is_wrong(bytes[at], bytes[at + 1]));
+    let wrong = match path.last_chunk() {
+        Some(last) => {
+            let (mut wrong, mut rest) = (has_wrong(last), path);
+            while let Some(chunk) = rest.first_chunk() {
+                (wrong, rest) = (wrong | has_wrong(chunk), &rest[16..]);
+            }
+            wrong
+        }
+        None => path.windows(2).any(|pair| is_wrong(pair[0], pair[1])),
+    };
+    !wrong && path.first() == Some(&b'/') && path.last() != Some(&b'/')
+}
+
+/// Returns the hash of a path if it is valid and of the usual kind, which includes that it is ASCII.
+pub(crate) fn plain_hash(path: &[u8]) -> Option<PathHash> {
+    is_plain(path).then(|| hashes(path).2)
 }
 
 /// Returns the path of the parent. The root is its own parent.
@@ -50,12 +97,13 @@ fn is_refused(c: char) -> bool {
 
 /// Hash of a path, folded component by component, so that a child's hash follows from its parent's. It is the same on
 /// every server and for all time: the digest of the tree depends on it.
-pub(super) type PathHash = u64;
+pub(crate) type PathHash = u64;
 
 pub(super) const ROOT_HASH: PathHash = 0x9E37_79B9_7F4A_7C15;
 
 const MULTIPLIER: u64 = 0xD6E8_FEB8_6659_FD93;
 
+#[inline]
 pub(super) fn child_hash(parent: PathHash, name: &[u8]) -> PathHash {
     let mut hash = parent ^ (name.len() as u64).wrapping_mul(MULTIPLIER);
     let mut chunks = name.chunks_exact(8);
@@ -72,6 +120,7 @@ pub(super) fn child_hash(parent: PathHash, name: &[u8]) -> PathHash {
 
 /// Returns the last bytes of a name, `rest`, as a number. Names are short: a call to copy them would take as long as
 /// the hash.
+#[inline]
 fn last_word(name: &[u8], rest: &[u8]) -> u64 {
     match name.last_chunk() {
         Some(last) => u64::from_le_bytes(*last) >> (64 - 8 * rest.len()),
@@ -83,6 +132,71 @@ fn last_word(name: &[u8], rest: &[u8]) -> u64 {
 pub(super) const fn fold(a: u64, b: u64) -> u64 {
     let product = (a as u128).wrapping_mul(b as u128);
     (product as u64) ^ ((product >> 64) as u64)
+}
+
+/// Returns the offset of the last component of a path other than the root, the hash of its parent, and its own.
+#[inline]
+fn hashes(path: &[u8]) -> (usize, PathHash, PathHash) {
+    let (mut parent_hash, mut start, mut offset) = (ROOT_HASH, 1, 1);
+    while offset < path.len() {
+        let mut slashes = bytes_equal(word_at(path, offset), b'/');
+        while slashes != 0 {
+            let end = offset + slashes.trailing_zeros() as usize / 8;
+            parent_hash = component_hash(parent_hash, &path[..end], start);
+            (start, slashes) = (end + 1, slashes & (slashes - 1));
+        }
+        offset += 8;
+    }
+    (start, parent_hash, component_hash(parent_hash, path, start))
+}
+
+/// Returns the [`child_hash`] of `path[start..]`. The bytes before a short name let it be loaded as one word.
+#[inline]
+fn component_hash(parent: PathHash, path: &[u8], start: usize) -> PathHash {
+    match (path.len() - start, path.last_chunk()) {
+        (len @ 1..=8, Some(last)) => {
+            let word = u64::from_le_bytes(*last) >> (64 - 8 * len);
+            fold(fold(parent ^ (len as u64).wrapping_mul(MULTIPLIER) ^ word, MULTIPLIER), ROOT_HASH)
+        }
+        _ => child_hash(parent, &path[start..]),
+    }
+}
+
+/// Returns true if the slices, which are equally long, are equal. Names are short: a call to `memcmp` would take longer.
+#[inline]
+pub(super) fn is_same_name(a: &[u8], b: &[u8]) -> bool {
+    match a.len() {
+        1..4 => a[0] == b[0] && a[a.len() / 2] == b[a.len() / 2] && a.last() == b.last(),
+        4..8 => a.first_chunk::<4>() == b.first_chunk() && a.last_chunk::<4>() == b.last_chunk(),
+        8..=16 => a.first_chunk::<8>() == b.first_chunk() && a.last_chunk::<8>() == b.last_chunk(),
+        _ => a == b,
+    }
+}
+
+/// A path with its hash, for several lookups.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Key<'a> {
+    /// "/" for the root.
+    pub path: &'a str,
+    pub hash: PathHash,
+}
+
+impl<'a> Key<'a> {
+    pub const ROOT: Key<'a> = Key { path: "/", hash: ROOT_HASH };
+
+    /// Returns `None` if the path does not begin with `/`; "" counts as the root.
+    pub fn new(path: &'a str) -> Option<Key<'a>> {
+        Hashed::new(path).map(|at| Key::of(path, at.hash))
+    }
+
+    /// Returns the keys of a path's parent and of the path itself. The root is its own parent.
+    pub fn with_parent(path: &'a str) -> Option<(Key<'a>, Key<'a>)> {
+        Hashed::new(path).map(|at| (Key::of(at.parent_path, at.parent_hash), Key::of(path, at.hash)))
+    }
+
+    fn of(path: &'a str, hash: PathHash) -> Key<'a> {
+        Key { path: if path.is_empty() { "/" } else { path }, hash }
+    }
 }
 
 /// A path, split and hashed for a lookup. The root has neither parent nor name.
@@ -106,14 +220,7 @@ impl<'a> Hashed<'a> {
         if bytes[0] != b'/' {
             return None;
         }
-        let (mut parent_hash, mut start) = (ROOT_HASH, 1);
-        for (at, byte) in bytes.iter().enumerate().skip(1) {
-            if *byte == b'/' {
-                parent_hash = child_hash(parent_hash, &bytes[start..at]);
-                start = at + 1;
-            }
-        }
-        let hash = child_hash(parent_hash, &bytes[start..]);
+        let (start, parent_hash, hash) = hashes(bytes);
         Some(Hashed { parent_path: &path[..start - 1], name: &path[start..], parent_hash, hash })
     }
 }
@@ -173,5 +280,27 @@ mod tests {
         assert_eq!(of("/zookeeper/config"), 12_260_674_162_130_670_935);
         let all = (0..=24).map(|len| child_hash(ROOT_HASH, &b"exactly 24 bytes long..."[..len]));
         assert_eq!(all.fold(0, u64::wrapping_add), 354_920_253_906_089_389);
+    }
+
+    #[test]
+    fn words_and_vectors_give_the_results_of_single_characters() {
+        const PIECES: [&str; 14] =
+            ["/", "/", "/", ".", "a", "0", "name", "abcdefg", " ", "~", "\u{7f}", "\u{1f}", "\0", "é"];
+        let mut rng = crate::testing::Rng(53);
+        for _ in 0..50_000 {
+            let usual = if rng.below(2) == 0 { 10 } else { 14 };
+            let path: String =
+                ["/"].into_iter().chain((0..=rng.below(14)).map(|_| PIECES[rng.below(usual) as usize])).collect();
+            let names = || path[1..].split('/');
+            let is_valid = names().all(|name| !matches!(name, "" | "." | "..") && !name.chars().any(is_refused));
+            assert_eq!(validate(&path).is_ok(), is_valid, "{path:?}");
+            let hash = names().fold(ROOT_HASH, |hash, name| child_hash(hash, name.as_bytes()));
+            assert_eq!(Key::new(&path).map(|key| key.hash), Some(hash), "{path:?}");
+            assert!(plain_hash(path.as_bytes()).is_none_or(|plain| plain == hash && is_valid && path.is_ascii()));
+            let mut other = path.clone().into_bytes();
+            assert!(is_same_name(path.as_bytes(), &other));
+            other[rng.below(path.len() as u64) as usize] ^= 1;
+            assert!(!is_same_name(path.as_bytes(), &other), "{path:?}");
+        }
     }
 }

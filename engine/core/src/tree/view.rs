@@ -14,6 +14,25 @@ use std::sync::atomic::AtomicUsize;
 pub struct View<'a> {
     tree: &'a Tree,
     past: Option<(&'a History, Zxid)>,
+    /// Stands for the znode at every path.
+    captured: Option<&'a CapturedNode>,
+}
+
+/// One znode, or its absence, as it was after some transaction.
+#[derive(Clone)]
+pub struct CapturedNode(Option<(Slot, NodeRecord, AclRef)>);
+
+impl core::fmt::Debug for CapturedNode {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        write!(f, "CapturedNode({:?})", self.0.as_ref().map(|(slot, ..)| slot))
+    }
+}
+
+impl Tree {
+    /// Copies the znode at `path`, for a read on another thread. A shared value is not copied.
+    pub fn capture(&self, path: &str) -> CapturedNode {
+        CapturedNode(self.get(path).map(|node| (node.slot, node.record.clone(), node.acl().clone())))
+    }
 }
 
 /// Identifies a znode within one state, so that a walk can continue there in a later iteration.
@@ -50,13 +69,18 @@ impl Layout {
 
 impl<'a> View<'a> {
     pub fn current(tree: &'a Tree) -> View<'a> {
-        View { tree, past: None }
+        View { tree, past: None, captured: None }
+    }
+
+    /// Returns a view for a read that looks at nothing but the path of the captured znode.
+    pub fn of_captured(tree: &'a Tree, node: &'a CapturedNode) -> View<'a> {
+        View { tree, past: None, captured: Some(node) }
     }
 
     /// Returns the view of an open state; `None` if the history has lost it.
     pub fn at(tree: &'a Tree, history: &'a History, state: Zxid) -> Option<View<'a>> {
         let past = (state != tree.last_zxid()).then_some((history, state));
-        history.has(tree, state).then_some(View { tree, past })
+        history.has(tree, state).then_some(View { tree, past, captured: None })
     }
 
     /// See [`Tree::restored_at`].
@@ -77,6 +101,10 @@ impl<'a> View<'a> {
     /// Returns the znode at `path`, as [`Tree::get`] does.
     #[inline]
     pub fn get(&self, path: &str) -> Option<ViewNode<'a>> {
+        if let Some(CapturedNode(captured)) = self.captured {
+            let (slot, record, acl) = captured.as_ref()?;
+            return Some(ViewNode { id: NodeId(*slot), record, content: record, data_len: None, acl });
+        }
         let hash = Hashed::new(path)?.hash;
         let present = self.tree.find_hashed(hash, path);
         let Some((history, state)) = self.past else { return present.map(|slot| self.present(slot)) };

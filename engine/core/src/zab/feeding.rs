@@ -14,8 +14,8 @@ use super::leader::{Leading, Learner};
 use super::sync::{LeaderEpoch, LogOutcome, LogRead, Sync};
 use super::{Defect, Message, Role, RoleStatus, Shared, Status, Zab};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::shared_bytes::Payload;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// Follower that feeds an observer in the leader's place, and the observer's attempt to follow.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -145,7 +145,7 @@ impl Leading {
     }
 
     /// Sends a payload to the replica of a learner. Returns false if the learner is not up to date.
-    pub(super) fn send_payload(&self, shared: &mut Shared, to: ServerId, bytes: Arc<[u8]>) -> bool {
+    pub(super) fn send_payload(&self, shared: &mut Shared, to: ServerId, bytes: Payload) -> bool {
         let learner = self.learners.get(&to).filter(|learner| learner.is_up_to_date());
         let (Some(epoch), Some(learner)) = (self.established(), learner) else { return false };
         match learner.fed_by {

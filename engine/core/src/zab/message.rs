@@ -6,6 +6,7 @@
 use super::{Quorum, VotingRights};
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Instant, ServerId, StateHead, Zxid};
+use crate::shared_bytes::Payload;
 use crate::voters::{ServerSet, VoterList, VoterLists};
 use std::sync::Arc;
 
@@ -129,14 +130,14 @@ pub enum Message {
     Confirmed { epoch: Epoch, round: u64 },
     /// Between an established leader and an up-to-date learner: a message for the receiver's replica, opaque to consensus. It
     /// keeps its place among the other messages.
-    Payload { epoch: Epoch, bytes: Arc<[u8]> },
+    Payload { epoch: Epoch, bytes: Payload },
     /// Observer to leader: the follower `source` has brought me your history, and passes on what you tell me. `attempt` tells
     /// this attempt to follow from earlier ones.
     FedBy { epoch: Epoch, source: ServerId, attempt: u64 },
     /// Leader to the follower that feeds the observer `to`, and from there to the observer: [`Message::UpToDate`].
     UpToDateFor { to: ServerId, attempt: u64, epoch: Epoch, committed: Zxid, proposed: Zxid },
     /// Leader to the follower that feeds the observer `to`, and from there to the observer: [`Message::Payload`].
-    PayloadFor { to: ServerId, attempt: u64, epoch: Epoch, bytes: Arc<[u8]> },
+    PayloadFor { to: ServerId, attempt: u64, epoch: Epoch, bytes: Payload },
     /// From a server's watchdog to its own event loop, before all other input of an iteration: the peers got a
     /// [`Message::Ping`] at this time, while the loop was busy. No link delivers this message.
     HeartbeatSent { at: Instant },

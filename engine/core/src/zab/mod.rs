@@ -37,6 +37,7 @@ mod voter_change;
 
 pub use crate::defect::{Defect, Defects};
 pub use crate::ids::{Epochs, StateHead};
+use crate::shared_bytes::Payload;
 pub use broadcast::Broadcast;
 pub use change::{LeaderChange, LeaveLeader, Notice, RoleEnded, StepDown};
 pub use copying::{Completion, CopyStatus, CopyStep};
@@ -549,6 +550,11 @@ impl Zab {
     /// Sends a payload to the replica of an up-to-date learner, or of the leader that this server is up to date with. Returns
     /// false if `to` is neither.
     pub fn send_payload(&mut self, to: ServerId, bytes: Arc<[u8]>) -> bool {
+        self.send_parts(to, Payload::from(&*bytes))
+    }
+
+    /// Does the same without a copy.
+    pub fn send_parts(&mut self, to: ServerId, bytes: Payload) -> bool {
         match &self.role {
             Role::Following(following) if following.leader == to => {
                 let Some(epoch) = following.active_epoch() else { return false };

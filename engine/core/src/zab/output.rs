@@ -3,6 +3,7 @@
 use super::{LogRead, Message, Notice, RoleEnded, Synchronised};
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Epochs, ServerId, StateHead, Zxid};
+use crate::shared_bytes::Payload;
 use std::sync::Arc;
 
 #[cfg(doc)]
@@ -23,7 +24,7 @@ pub enum Output {
     /// A quorum has confirmed this round, and those before, in which this server asked whether it leads: see [`Zab::confirm`].
     Confirmed(u64),
     /// A message from another server's replica to this server's.
-    Payload { from: ServerId, bytes: Arc<[u8]> },
+    Payload { from: ServerId, bytes: Payload },
 }
 
 /// Actions that the driver must carry out, in order. It reports to [`Zab`], or, if it drives a whole

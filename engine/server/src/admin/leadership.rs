@@ -24,7 +24,7 @@ pub(crate) fn move_to(servers: Vec<ServerId>, progress: &Arc<Progress>) {
         Ok(None) => tracing::warn!("leadership not transferred: no other server can take over"),
         Err(error) => tracing::warn!(%error, "leadership transfer may have failed"),
     };
-    if let Err(error) = thread::Builder::new().name("leadership".to_owned()).spawn(work) {
+    if let Err(error) = ringkeeper_runtime::spawn_thread("leadership", work) {
         tracing::warn!(%error, "leadership not transferred: cannot start a thread");
     }
 }

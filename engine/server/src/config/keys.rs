@@ -262,7 +262,7 @@ keys! {
         .means("When the transaction log is flushed to disk (fsync), and so which failures an acknowledged write survives. `always`: the write is on disk before it is acknowledged, and survives process and machine crashes. `interval:<ms>`: it survives a process crash, but a machine crash can lose up to that many milliseconds of writes. `os`: it survives a process crash, but a machine crash loses whatever the kernel had not yet flushed. The weaker modes take the fsync out of the write path, which mainly helps on slow disks. See tuning.md.");
     FORCE_SYNC = Key::yes_no("forceSync", Group::Log, "yes")
         .means("ZooKeeper's setting for durability: `no` is equivalent to log.durability=os. Ignored if log.durability is set.");
-    LOG_BATCH_MAX_BYTES = Key::int("log.batch.max.bytes", Group::Log, 4_096, 16 * MIB, "262144").unit("bytes")
+    LOG_BATCH_MAX_BYTES = Key::int("log.batch.max.bytes", Group::Log, 4_096, 16 * MIB, "4194304").unit("bytes")
         .means("Maximum size of a batch written to the transaction log in one operation (group commit). A single transaction may exceed it. Small values limit the writes per fsync, and so the throughput.");
     LOG_BATCH_MAX_DELAY = Key::int("log.batch.max.delay.us", Group::Log, 0, 100_000, "0").unit("µs")
         .means("Maximum time to wait for more transactions before writing a batch to the transaction log. A delay can produce larger batches, but adds write latency. With 0 there is no wait: transactions that arrive during one write form the next batch.");
@@ -287,11 +287,15 @@ keys! {
         .means("Compression level (zstd) for snapshots. Higher levels produce smaller files and use more CPU; negative levels are faster and compress less.");
 
     PROFILE = Key::one_of("profile", Group::Executors, &["shared", "dedicated"]).or("shared")
-        .means("CPU profile, which sets the default of client.cores. `shared`: one executor (a thread with an event loop) does all the work; use it if cores are few or shared with other processes. `dedicated`: half of the cores, at most 8, run client executors; use it if the machine's cores are reserved for this server.");
+        .means("CPU profile, which sets the defaults of client.cores and executor.pin. `shared`: one executor (a thread with an event loop) does all the work; use it if cores are few or shared with other processes. `dedicated`: half of the cores, at most 8, run client executors, and each executor is pinned to a CPU; use it if the machine's cores are reserved for this server.");
     CLIENT_CORES = Key::int("client.cores", Group::Executors, 0, 128, "0").unit("cores").or_derived("0, or half of the cores with profile=dedicated")
-        .means("Number of executors (threads) that serve clients, in addition to the one that orders and logs writes. With 0, that one also serves all clients, which is best on one or two cores. Client executors take over connections, reads and watches, but the znode tree is then held in memory twice.");
-    RUNTIME = Key::one_of("runtime", Group::Executors, &["auto", "io_uring", "epoll"]).or("auto")
-        .means("Async runtime of the executors. `epoll` (tokio) works everywhere. `io_uring` (glommio) uses more CPU per wake-up, and the server does not start if io_uring is unavailable. `auto` selects `epoll`. This is independent of log.driver, which selects how the transaction log is written.");
+        .means("Number of executors (threads) that serve clients, in addition to the one that orders and logs writes. With 0, that one also serves all clients, which is best on one or two cores. Client executors take over connections, reads and watches, but need a second copy of the tree. The copies share values of 128 bytes and more.");
+    RUNTIME = Key::one_of("runtime", Group::Executors, &["auto", "ring", "io_uring", "epoll"]).or("auto")
+        .means("I/O interface of the executors. `epoll` works everywhere, and `auto` selects it. `ring` (Linux 6.1) sends and receives short messages, writes the transaction log and waits through one io_uring ring per executor, which saves most system calls. `io_uring` runs on glommio, and uses more CPU per wake-up. With `ring` or `io_uring`, the server does not start if io_uring is unavailable. How the transaction log is written is selected by log.driver.");
+    EXECUTOR_PIN = Key::bool("executor.pin", Group::Executors, "false").or_derived("true with profile=dedicated")
+        .means("Pins each executor to its own CPU among those that the process may use, on separate physical cores as far as possible. Background threads are not pinned. It has no effect, and the server logs a warning, if there are more executors than free CPUs or if a cgroup CPU quota is lower than the number of CPUs. Servers in one network namespace avoid each other's CPUs; containers on one host need separate CPU sets.");
+    EXECUTOR_BUSY_POLL = Key::int("executor.busy.poll.us", Group::Executors, 0, 10_000, "0").unit("µs")
+        .means("Time for which an idle executor polls for work before it sleeps. This saves the latency of a wake-up, but keeps a CPU busy at any steady load, so use it only with cores that are reserved for this server. 0 disables it. It has no effect with runtime=io_uring.");
 
     WORDS_WHITELIST = Key::shaped("4lw.commands.whitelist", Group::Operations, "comma-separated four-letter words, or *", "srvr,ruok,mntr", key_type::words)
         .or("srvr").live()

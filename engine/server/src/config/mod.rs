@@ -210,6 +210,8 @@ pub enum RuntimeChoice {
     /// io_uring; the server does not start without it.
     Uring,
     Epoll,
+    /// One io_uring ring for sockets and the log; the server does not start without it.
+    Ring,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -90,6 +90,9 @@ fn executors(settings: &mut Settings, cores: usize) -> Executors {
         let from = format!("profile={}, {cores} cores", profile.name());
         settings.derive(&keys::CLIENT_CORES, client_cores.to_string(), &from);
     }
+    if settings.given(&keys::EXECUTOR_PIN).is_none() {
+        settings.derive(&keys::EXECUTOR_PIN, dedicated.to_string(), &format!("profile={}", profile.name()));
+    }
     let client_cores = u16::try_from(settings.int(&keys::CLIENT_CORES)).expect("the table bounds the client cores");
     Executors { profile, client_cores }
 }
@@ -98,6 +101,7 @@ fn runtime(settings: &Settings) -> RuntimeChoice {
     match settings.text(&keys::RUNTIME).map(str::to_ascii_lowercase).as_deref() {
         Some("io_uring") => RuntimeChoice::Uring,
         Some("epoll") => RuntimeChoice::Epoll,
+        Some("ring") => RuntimeChoice::Ring,
         _ => RuntimeChoice::Auto,
     }
 }
@@ -240,7 +244,9 @@ fn log(settings: &mut Settings, problems: &mut Problems) -> Log {
         _ => DriverKind::Auto,
     };
     const BLOCK: u64 = 4096;
-    if settings.int(&keys::LOG_BATCH_MAX_BYTES) > settings.int(&keys::LOG_SEGMENT_BYTES) {
+    // The default, which `doctor` also recommends, fits every segment size: a write ends with its segment anyway.
+    let batch_bytes = settings.int(&keys::LOG_BATCH_MAX_BYTES);
+    if batch_bytes != 4 << 20 && batch_bytes > settings.int(&keys::LOG_SEGMENT_BYTES) {
         let wrong = format!("is greater than log.segment.bytes={}", settings.int(&keys::LOG_SEGMENT_BYTES));
         problems.refuse(settings.problem(&keys::LOG_BATCH_MAX_BYTES, wrong, "adjust one of the two settings"));
     }

@@ -3,16 +3,15 @@
 use super::facts::{Facts, Processors, Reached};
 use super::rules::{best, micros};
 use super::timing::Percentiles;
+use crate::executor::DEDICATED_CORES;
 use serde::Serialize;
 
-/// From this number of cores on, the server is expected to have them for itself, as with `profile=auto`.
-const DEDICATED_CORES: usize = 4;
 /// Largest number of client executors that was ever tried.
 const MOST_CLIENT_CORES: usize = 4;
 /// Another driver is recommended only if its writes take less than this share of the time with uring-dsync, the first choice of
 /// `auto`. It also takes more CPU time (bench-results/README.md).
 const CLEARLY_FASTER: f64 = 0.6;
-/// With less memory than this the tree is not held twice, as client executors need it.
+/// With less memory than this, the second copy of the tree's index that client executors need is too expensive.
 const MUCH_MEMORY: u64 = 2 << 30;
 /// With less memory than this a smaller history for followers is recommended.
 const LITTLE_MEMORY: u64 = 1 << 30;
@@ -41,6 +40,13 @@ pub(super) fn recommend(facts: &Facts) -> Recommendation {
     let (profile, why) = profile(&facts.processors);
     let mut settings = vec![log_driver(facts)];
     settings.extend(batching());
+    if profile == "dedicated" {
+        settings.push(advice(
+            "profile",
+            profile,
+            "pins each executor to a CPU; use it only if no other process needs them",
+        ));
+    }
     settings.push(client_cores(facts));
     settings.extend(history(facts).into_iter().chain(snapshot_rate(facts)).chain(silence(facts)));
     for advice in &mut settings {
@@ -103,7 +109,7 @@ fn batching() -> [Advice; 2] {
             "transactions that arrive during one fsync form the next batch (group commit); a delay only adds latency \
              to every write"
         }),
-        advice("log.batch.max.bytes", 256 << 10, {
+        advice("log.batch.max.bytes", 4 << 20, {
             "smaller batches need more fsyncs for the same writes, which limits throughput"
         }),
     ]
@@ -117,7 +123,7 @@ fn client_cores(facts: &Facts) -> Advice {
             (0, "with few cores, passing requests between threads costs more than it gains".to_owned())
         }
         _ if !has_room => {
-            (0, "client executors need a second copy of the data tree, and this host has too little memory".to_owned())
+            (0, "client executors need about 150 more bytes per znode, and this host has too little memory".to_owned())
         }
         n => {
             let value = ((n - 2) / 2).min(MOST_CLIENT_CORES);

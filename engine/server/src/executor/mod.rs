@@ -5,6 +5,7 @@ mod lifecycle;
 mod own_ports;
 mod peer_clocks;
 mod peer_links;
+mod placement;
 mod public_paths;
 mod runtime;
 mod state_report;
@@ -15,6 +16,7 @@ mod worker;
 pub(crate) use clock::{Clock, Readings};
 pub(crate) use own_ports::ClientPort;
 pub(crate) use peer_clocks::TOLERATED_MS;
+pub(crate) use placement::{DEDICATED_CORES, Placement};
 pub use public_paths::PublicPaths;
 pub use runtime::Unfit;
 pub(crate) use runtime::{choose, uring_refusal};
@@ -53,6 +55,7 @@ const TICK: Duration = Duration::from_millis(20);
 pub(crate) struct Plan {
     /// Runtime of its executors.
     pub(crate) runtime: Runtime,
+    pub(crate) placement: Placement,
     pub(crate) replica: ReplicaConfig,
     pub(crate) frontend: FrontendConfig,
     pub(crate) sockets: SocketsConfig,
@@ -143,6 +146,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         }
         let clients = Clients {
             runtime: plan.runtime,
+            placement: plan.placement,
             sockets: plan.sockets,
             executors: plan.executors,
             status: plan.status,
@@ -157,6 +161,8 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
             }
             None => clients.start(loops, plan.listeners, plan.admin)?,
         };
+        // Only now: the threads that were started so far would have inherited it.
+        clients.placement.apply(REPLICA);
         tracing::info!(client_executors = started.len(), "serving");
         tell_serving();
         until_stopped(stop, &worker).await;
@@ -217,6 +223,7 @@ fn client_loops(replica: &ReplicaLoop, config: &FrontendConfig, count: u8) -> Ve
 #[derive(Clone)]
 struct Clients {
     runtime: Runtime,
+    placement: Placement,
     sockets: SocketsConfig,
     executors: Executors,
     status: Arc<ServerStatus>,
@@ -264,6 +271,7 @@ impl Clients {
 
     /// Runs a client executor until the server stops.
     async fn serve(self, number: usize, clients: ClientLoop, source: Source) -> Result<(), ServerFailed> {
+        self.placement.apply(number);
         let event_loop = EventLoop::Clients(clients);
         let worker = Worker::new(number, event_loop, self.executors.clone(), self.status, self.clock);
         let sockets = worker.open_sockets(self.sockets).map_err(failed("an epoll set"))?;

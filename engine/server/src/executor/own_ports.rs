@@ -172,7 +172,7 @@ impl ClientPort {
                 Err(error) => return tracing::error!(%address, %error, "cannot listen on the client port"),
             }
         };
-        std::thread::Builder::new().name("ports".to_owned()).spawn(work).map(drop)
+        ringkeeper_runtime::spawn_thread("ports", work).map(drop)
     }
 
     /// Accepts clients from the changed port, once it is open, and no more from the former one. Clients that are connected
@@ -203,7 +203,7 @@ fn open_apart(address: Address, backlog: i32, then: impl FnOnce(&Address, io::Re
         let listener = address.resolve().and_then(|addresses| first_that_listens(addresses, backlog));
         then(&address, listener);
     };
-    if let Err(error) = std::thread::Builder::new().name("ports".to_owned()).spawn(work) {
+    if let Err(error) = ringkeeper_runtime::spawn_thread("ports", work) {
         tracing::error!(address = named, %error, "cannot start a thread to open the port");
     }
 }

@@ -199,6 +199,10 @@ impl PeerLinks for Peers {
             peer::Tail::None => Tail::None,
             peer::Tail::Batch(batch) => Tail::Batch(batch),
             peer::Tail::Bytes(bytes) => Tail::Shared(bytes),
+            peer::Tail::Payload(payload) => {
+                self.links.send_parts(to, &head, &payload);
+                return;
+            }
         };
         // If the link has just gone, its end is among the next inputs.
         self.links.send(to, &head, tail);
@@ -238,7 +242,7 @@ impl PeerLinks for Peers {
         self.links.await_peers(ServerSet::default());
         let Some(addresses) = self.addresses.take() else { return };
         // Without the record, the next start waits for its peers again.
-        let _ = std::thread::Builder::new().name("addresses".to_owned()).spawn(move || addresses.record());
+        let _ = ringkeeper_runtime::spawn_thread("addresses", move || addresses.record());
     }
 
     fn reject(&self, peer: ServerId) {
@@ -278,6 +282,10 @@ impl LinkService for Arrivals {
     }
 
     fn message(&self, peer: ServerId, head: &[u8], tail: Option<FrameBuf>) {
+        // The replica must not see the messages behind a lost one.
+        if self.faulty.borrow().contains(&peer) {
+            return;
+        }
         if tail.is_none() && self.reports.hear(peer, head) {
             return;
         }
@@ -289,7 +297,7 @@ impl LinkService for Arrivals {
         match peer::decode(head, tail) {
             Ok(message) => self.inputs.borrow_mut().push(Input::Message(peer, message)),
             Err(error) => {
-                tracing::error!(peer = peer.0, %error, "disconnecting a peer that sent a malformed message");
+                tracing::error!(peer = peer.0, %error, "disconnecting a peer after a malformed or corrupted message");
                 self.faulty.borrow_mut().push(peer);
             }
         }

@@ -48,6 +48,10 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, Unfit> {
     if needs_uring(config.log.driver) {
         for_log?;
     }
+    if config.runtime == RuntimeChoice::Ring {
+        ringkeeper_runtime::probe_sockets().map_err(unfit(&keys::RUNTIME, true))?;
+        return Ok(Runtime::Ring);
+    }
     if config.runtime != RuntimeChoice::Uring {
         return Ok(Runtime::Epoll);
     }

@@ -317,7 +317,11 @@ pub(super) fn hotc(server: &Snapshot, out: &mut String) {
 pub(super) fn mntr(server: &Snapshot, out: &mut String) {
     for (name, value) in values(server) {
         // Monitoring agents expect numbers, except for versions and states.
-        let value = if name == "runtime" { u8::from(value == Runtime::Uring.name()).to_string() } else { value };
+        let value = if name == "runtime" {
+            u8::from([Runtime::Uring.name(), Runtime::Ring.name()].contains(&value.as_str())).to_string()
+        } else {
+            value
+        };
         line!(out, "zk_{name}\t{value}");
     }
 }

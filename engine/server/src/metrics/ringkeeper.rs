@@ -46,9 +46,9 @@ fn state(server: &Snapshot) -> Vec<Family> {
         },
         Family::gauges(
             "ringkeeper_runtime",
-            "1 for the runtime that the executors use: io_uring or epoll.",
+            "1 for the runtime that the executors use: ring, io_uring (glommio) or epoll.",
             "runtime",
-            [Runtime::Uring, Runtime::Epoll]
+            [Runtime::Uring, Runtime::Epoll, Runtime::Ring]
                 .map(|runtime| (runtime.name().to_owned(), f64::from(u8::from(server.runtime == runtime.name())))),
         ),
         Family::gauge(

@@ -125,7 +125,7 @@ impl Fetching {
             }
             busy.store(false, Ordering::Relaxed);
         };
-        if let Err(error) = std::thread::Builder::new().name("revocation".to_owned()).spawn(work) {
+        if let Err(error) = ringkeeper_runtime::spawn_thread("revocation", work) {
             self.busy.store(false, Ordering::Relaxed);
             tracing::warn!(%error, "cannot start a thread to fetch certificate revocation lists (CRLs)");
         }

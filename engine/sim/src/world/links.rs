@@ -47,10 +47,15 @@ impl World {
     /// trace.
     fn through_the_codec(&mut self, message: &Message) -> Message {
         let (head, tail) = peer::encode(message);
+        let joined;
         let tail = match &tail {
             peer::Tail::None => None,
             peer::Tail::Batch(batch) => Some(batch.as_bytes()),
             peer::Tail::Bytes(bytes) => Some(&bytes[..]),
+            peer::Tail::Payload(payload) => {
+                joined = payload.joined();
+                Some(&*joined)
+            }
         };
         self.trace.content(&head);
         let tail = tail.map(|bytes| {

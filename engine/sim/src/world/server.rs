@@ -88,6 +88,7 @@ pub struct Process {
 pub struct Executor {
     pub event_loop: EventLoop,
     pub turn_scheduled: bool,
+    pub held: Option<ringkeeper_node::HeldTree>,
 }
 
 impl Process {
@@ -218,7 +219,7 @@ impl Server {
         let (tick, hung_after) = (Duration::from_nanos(TICK), Duration::from_nanos(plan.limits.hung_after()));
         let heartbeat = plan.limits.timing().heartbeat;
         self.process = Some(Process {
-            executors: executors.map(|event_loop| Executor { event_loop, turn_scheduled: false }).collect(),
+            executors: executors.map(|event_loop| Executor { event_loop, turn_scheduled: false, held: None }).collect(),
             woken,
             accepted: 0,
             device,

@@ -1,13 +1,13 @@
 //! Turns, ticks and disk operations of processes; their beginning and end.
 
 use super::clients::Carried;
-use super::server::Server;
+use super::server::{Executor, Server};
 use super::{Event, World};
 use crate::plan::Permanent;
 use crate::trace::{MS, SECOND, Time, US};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_node::{Clock as _, REPLICA};
+use ringkeeper_node::{Clock as _, EventLoop, REPLICA};
 use ringkeeper_txnlog::disk::is_full;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::sim::{CrashStyle, SimDisk, Waiting};
@@ -54,6 +54,7 @@ impl World {
         }
         let Some(process) = server.process(life) else { return };
         process.executors[executor].turn_scheduled = false;
+        process.executors[executor].held = None;
         if executor == REPLICA {
             process.cable.set_busy(process.watchdog.begin_iteration(clock.now()));
         }
@@ -69,6 +70,12 @@ impl World {
         }
         let Some(process) = self.servers[at].process(life) else { return };
         let due = process.executors[executor].event_loop.end_turn(&clock);
+        // A slow reader: the replica must get along without that copy of the tree until this executor's next turn.
+        if let Executor { event_loop: EventLoop::Clients(clients), held, .. } = &mut process.executors[executor]
+            && self.rng.below(16) == 0
+        {
+            *held = Some(clients.hold_tree());
+        }
         let woken = process.take_woken();
         match due {
             Ok(true) => self.wake_executor(at, executor),
@@ -391,6 +398,9 @@ const MESSAGES: Time = 16;
 const SYNCS: Time = 12;
 /// Number of attempts that may fail by chance.
 const ATTEMPTS: Time = 5;
+/// Syncs for which a client may be queued if the replica has the smallest budget. Every request counts as expensive then, so
+/// one is proposed per commit, and a client that has caused much work waits until the others have caught up.
+const QUEUED_SYNCS: Time = 120;
 /// Time between two looks at the servers.
 const LOOK: Time = 10 * MS;
 
@@ -449,7 +459,8 @@ impl World {
     /// Time that far servers and slow disks add to reaching consensus.
     fn delays(&self) -> Time {
         let limits = &self.plan.limits;
-        ATTEMPTS * (MESSAGES * limits.longest_message() + SYNCS * limits.sync_delay)
+        let queued = if self.plan.budgets.replica == 1 { QUEUED_SYNCS } else { 0 };
+        ATTEMPTS * (MESSAGES * limits.longest_message() + SYNCS * limits.sync_delay) + queued * limits.sync_delay
     }
 
     /// Runs until there is a leader and all clients have been served by it.

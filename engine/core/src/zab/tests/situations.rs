@@ -48,7 +48,7 @@ fn a_learner_that_begins_anew_is_lost_after_what_it_had_sent() {
         told
     };
     told(zab);
-    let payload = || Message::Payload { epoch, bytes: [1].into() };
+    let payload = || Message::Payload { epoch, bytes: [1][..].into() };
     zab.message(learner, payload());
     zab.message(learner, Message::FollowerInfo { accepted: epoch });
     zab.message(learner, payload());

@@ -90,7 +90,7 @@ impl Worker {
             let _ = response.chunks(CHUNK).try_for_each(|chunk| sender.blocking_send(chunk.to_vec()));
             drop((response, permit));
         };
-        if let Err(error) = std::thread::Builder::new().name("four-letter".to_owned()).spawn(build) {
+        if let Err(error) = ringkeeper_runtime::spawn_thread("four-letter", build) {
             tracing::warn!(%error, word = request.word.name(), "cannot start a thread for a four-letter command");
             return None;
         }

@@ -1,0 +1,140 @@
+//! Bytes that several owners share, so that a request's body is not copied on its way from the client to the leader's frame.
+
+use crate::frame::FrameBuf;
+use core::ops::{Deref, Range};
+use std::sync::Arc;
+
+/// A range of a shared buffer. It keeps the whole buffer allocated.
+#[derive(Clone)]
+pub struct SharedBytes {
+    buffer: Arc<FrameBuf>,
+    range: Range<usize>,
+}
+
+impl SharedBytes {
+    /// Returns a range of these bytes.
+    ///
+    /// # Panics
+    /// If the range reaches beyond them.
+    #[must_use]
+    pub fn slice(&self, range: Range<usize>) -> SharedBytes {
+        assert!(range.start <= range.end && range.end <= self.range.len(), "{range:?} of {} bytes", self.range.len());
+        let start = self.range.start;
+        SharedBytes { buffer: Arc::clone(&self.buffer), range: start + range.start..start + range.end }
+    }
+}
+
+impl Deref for SharedBytes {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        &self.buffer[self.range.clone()]
+    }
+}
+
+impl From<FrameBuf> for SharedBytes {
+    fn from(buffer: FrameBuf) -> SharedBytes {
+        SharedBytes { range: 0..buffer.len(), buffer: Arc::new(buffer) }
+    }
+}
+
+impl From<&[u8]> for SharedBytes {
+    fn from(bytes: &[u8]) -> SharedBytes {
+        let mut buffer = FrameBuf::with_capacity(bytes.len());
+        buffer.extend_from_slice(bytes);
+        buffer.into()
+    }
+}
+
+impl core::fmt::Debug for SharedBytes {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        write!(f, "SharedBytes({} bytes)", self.len())
+    }
+}
+
+/// A byte string in several parts, which a socket sends with one vectored write. Payloads with the same bytes are equal, however
+/// they are divided.
+#[derive(Clone, Default, Debug)]
+pub struct Payload {
+    parts: Vec<SharedBytes>,
+}
+
+impl Payload {
+    /// Appends bytes without copying them.
+    pub fn push(&mut self, bytes: &SharedBytes) {
+        match self.parts.last_mut() {
+            _ if bytes.range.is_empty() => {}
+            Some(last) if Arc::ptr_eq(&last.buffer, &bytes.buffer) && last.range.end == bytes.range.start => {
+                last.range.end = bytes.range.end;
+            }
+            _ => self.parts.push(bytes.clone()),
+        }
+    }
+
+    pub fn parts(&self) -> &[SharedBytes] {
+        &self.parts
+    }
+
+    pub fn len(&self) -> usize {
+        self.parts.iter().map(|part| part.len()).sum()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+
+    /// Returns the bytes in one piece. They are copied only if there are several parts.
+    pub fn joined(&self) -> SharedBytes {
+        if let [only] = &self.parts[..] {
+            return only.clone();
+        }
+        let mut buffer = FrameBuf::with_capacity(self.len());
+        self.parts.iter().for_each(|part| buffer.extend_from_slice(part));
+        buffer.into()
+    }
+}
+
+impl From<SharedBytes> for Payload {
+    fn from(bytes: SharedBytes) -> Payload {
+        Payload { parts: if bytes.is_empty() { Vec::new() } else { vec![bytes] } }
+    }
+}
+
+impl From<&[u8]> for Payload {
+    fn from(bytes: &[u8]) -> Payload {
+        SharedBytes::from(bytes).into()
+    }
+}
+
+impl PartialEq for Payload {
+    fn eq(&self, other: &Payload) -> bool {
+        *self.joined() == *other.joined()
+    }
+}
+
+impl Eq for Payload {}
+
+impl core::hash::Hash for Payload {
+    fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
+        (*self.joined()).hash(state);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adjacent_ranges_of_one_buffer_become_one_part() {
+        let (first, second) = (SharedBytes::from(&b"abcdef"[..]), SharedBytes::from(&b"abcdef"[..]));
+        let mut payload = Payload::default();
+        for bytes in [first.slice(0..2), first.slice(2..3), first.slice(4..4), second.slice(3..4), second.slice(5..6)] {
+            payload.push(&bytes);
+        }
+        let parts: Vec<&[u8]> = payload.parts().iter().map(|part| &**part).collect();
+        assert_eq!(parts, [&b"abc"[..], b"d", b"f"]);
+        assert_eq!(payload, Payload::from(&b"abcdf"[..]));
+        assert_ne!(payload, Payload::from(&b"abcde"[..]));
+    }
+}

@@ -1,0 +1,92 @@
+//! Loads the znodes of coming transactions into the CPU's cache.
+//!
+//! A lookup reads a bucket, then a record, then its data, and each read waits for the one before. In a busy server all three miss
+//! the cache. Done for a group of znodes step by step, the misses of each step overlap.
+
+use super::Tree;
+use super::node::{NONE, Slot};
+use super::path::PathHash;
+
+/// Number of znodes in a group: about as many as the CPU has loads in flight.
+pub(crate) const GROUP: usize = 16;
+const CACHE_LINE: usize = 64;
+/// Most bytes of a value that are loaded. The CPU recognizes a longer run by itself.
+const DATA_BYTES: usize = 1024;
+
+/// What is known about where a znode is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Place {
+    pub hash: PathHash,
+    /// Its slot, if that is certain; otherwise [`Place::UNKNOWN`].
+    pub slot: Slot,
+}
+
+impl Place {
+    pub const UNKNOWN: Slot = NONE;
+
+    pub fn of(hash: PathHash) -> Place {
+        Place { hash, slot: Place::UNKNOWN }
+    }
+}
+
+#[inline]
+fn prefetch_line(address: *const u8) {
+    #[cfg(target_arch = "x86_64")]
+    // SAFETY: a hint, which neither reads nor faults; every x86-64 CPU has the instruction.
+    unsafe {
+        core::arch::x86_64::_mm_prefetch::<{ core::arch::x86_64::_MM_HINT_T0 }>(address.cast());
+    }
+    #[cfg(target_arch = "aarch64")]
+    // SAFETY: a hint, which neither reads nor faults.
+    unsafe {
+        core::arch::asm!("prfm pldl1keep, [{}]", in(reg) address, options(nostack, readonly, preserves_flags));
+    }
+    #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+    let _ = address;
+}
+
+#[inline]
+pub(super) fn prefetch<T: ?Sized>(value: &T) {
+    let (start, bytes) = (core::ptr::from_ref(value).cast::<u8>(), size_of_val(value).min(DATA_BYTES));
+    let mut offset = 0;
+    while offset < bytes {
+        prefetch_line(start.wrapping_add(offset));
+        offset += CACHE_LINE;
+    }
+    // The value need not begin with a line.
+    if align_of_val(value) < CACHE_LINE && bytes > 0 {
+        prefetch_line(start.wrapping_add(bytes - 1));
+    }
+}
+
+impl Tree {
+    /// Loads the first [`GROUP`] of these znodes, if they exist, and `with_data` their values too.
+    pub(crate) fn prefetch(&self, places: impl Iterator<Item = Place>, with_data: bool) {
+        let (mut group, mut count) = ([Place::of(0); GROUP], 0);
+        for (place, next) in group.iter_mut().zip(places) {
+            (*place, count) = (next, count + 1);
+            if next.slot == Place::UNKNOWN {
+                self.index.prefetch(next.hash);
+            }
+        }
+        if count < 2 {
+            return;
+        }
+        for place in &mut group[..count] {
+            if place.slot == Place::UNKNOWN {
+                place.slot = self.index.find(place.hash, |_| true).unwrap_or(NONE);
+            }
+            if let Some(record) = self.slab.get(place.slot) {
+                prefetch(record);
+            }
+        }
+        for record in group[..count].iter().filter_map(|place| self.slab.get(place.slot)) {
+            if let Some(parent) = self.slab.get(record.parent) {
+                prefetch_line(core::ptr::from_ref(parent).cast());
+            }
+            if with_data {
+                record.prefetch_content();
+            }
+        }
+    }
+}

@@ -1,0 +1,328 @@
+//! Tasks and timers of one executor. It runs the tasks that are ready in order, and then waits in its reactor.
+//!
+//! Waking a task of the same thread takes no lock. Waking one of another thread takes a system call only if that thread sleeps.
+
+use crate::epoll::Epoll;
+use crate::ring::Ring;
+use crate::signal::Signal;
+use rustix::event::{EventfdFlags, eventfd};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::{Duration, Instant};
+
+/// Polls of tasks after which I/O and timers are checked although more tasks are ready.
+const POLLS_MAX: usize = 61;
+
+/// What an executor waits in.
+pub(crate) enum Reactor {
+    Epoll(Epoll),
+    Ring(Rc<Ring>),
+}
+
+impl Reactor {
+    /// Raises the signal whenever data arrives at the descriptor. Returns a number for [`Reactor::forget`].
+    pub(crate) fn watch(&self, fd: BorrowedFd<'_>, signal: &Rc<Signal>) -> io::Result<usize> {
+        match self {
+            Reactor::Epoll(epoll) => epoll.watch(fd, signal),
+            Reactor::Ring(ring) => Ok(ring.watch(fd, signal)),
+        }
+    }
+
+    pub(crate) fn forget(&self, fd: BorrowedFd<'_>, number: usize) {
+        match self {
+            Reactor::Epoll(epoll) => epoll.forget(fd, number),
+            Reactor::Ring(ring) => ring.forget(number),
+        }
+    }
+
+    fn wait(&self, timeout: Duration) {
+        match self {
+            Reactor::Epoll(epoll) => epoll.wait(timeout),
+            Reactor::Ring(ring) => ring.wait(timeout),
+        }
+    }
+}
+
+/// The part of a scheduler that other threads use.
+struct Remote {
+    state: Mutex<RemoteState>,
+    eventfd: OwnedFd,
+}
+
+#[derive(Default)]
+struct RemoteState {
+    woken: Vec<Arc<Header>>,
+    is_asleep: bool,
+}
+
+impl Remote {
+    fn state(&self) -> MutexGuard<'_, RemoteState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The waker of a task.
+struct Header {
+    index: usize,
+    is_queued: AtomicBool,
+    remote: Arc<Remote>,
+}
+
+impl Wake for Header {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.is_queued.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        if let Some(own) = Scheduler::current().filter(|current| Arc::ptr_eq(&current.remote, &self.remote)) {
+            return own.ready.borrow_mut().push_back(Arc::clone(self));
+        }
+        let mut state = self.remote.state();
+        state.woken.push(Arc::clone(self));
+        let is_asleep = std::mem::take(&mut state.is_asleep);
+        drop(state);
+        if is_asleep {
+            // The counter is never read: it is watched edge-triggered, and cannot overflow in practice.
+            let _ = rustix::io::write(&self.remote.eventfd, &1u64.to_ne_bytes());
+        }
+    }
+}
+
+struct Slot {
+    header: Arc<Header>,
+    /// `None` while it is polled.
+    future: Option<Pin<Box<dyn Future<Output = ()>>>>,
+}
+
+pub(crate) struct Scheduler {
+    tasks: RefCell<Vec<Option<Slot>>>,
+    free: RefCell<Vec<usize>>,
+    ready: RefCell<VecDeque<Arc<Header>>>,
+    /// Tasks that continue after the next check for I/O.
+    after_io: RefCell<Vec<Waker>>,
+    timers: RefCell<BTreeMap<(Instant, u64), Waker>>,
+    timers_set: Cell<u64>,
+    /// Time for which it polls instead of sleeping, after a task has run.
+    pub(crate) busy_poll: Cell<Duration>,
+    remote: Arc<Remote>,
+    pub(crate) reactor: Reactor,
+}
+
+thread_local! {
+    static CURRENT: RefCell<Option<Rc<Scheduler>>> = const { RefCell::new(None) };
+}
+
+/// Drops the remaining tasks while their scheduler still exists, also after a panic.
+struct Running(Rc<Scheduler>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        while let tasks @ [_, ..] = &mut self.0.tasks.take()[..] {
+            self.0.free.take();
+            tasks.iter_mut().for_each(|task| *task = None);
+        }
+        CURRENT.take();
+    }
+}
+
+impl Scheduler {
+    pub(crate) fn current() -> Option<Rc<Scheduler>> {
+        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
+    }
+
+    pub(crate) fn here() -> Rc<Scheduler> {
+        Scheduler::current().expect("only an executor's own thread may ask this of it")
+    }
+
+    /// Runs `main`, and the tasks that it starts, until it ends.
+    pub(crate) fn run<T: 'static>(reactor: Reactor, main: impl Future<Output = T> + 'static) -> io::Result<T> {
+        let eventfd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        reactor.watch(eventfd.as_fd(), &Rc::default())?;
+        let running = Running(Rc::new(Scheduler {
+            tasks: RefCell::default(),
+            free: RefCell::default(),
+            ready: RefCell::default(),
+            after_io: RefCell::default(),
+            timers: RefCell::default(),
+            timers_set: Cell::new(0),
+            busy_poll: Cell::default(),
+            remote: Arc::new(Remote { state: Mutex::default(), eventfd }),
+            reactor,
+        }));
+        CURRENT.set(Some(Rc::clone(&running.0)));
+        let (main, mut has_run) = (running.0.spawn(main), Instant::now());
+        loop {
+            let polls = running.0.run_ready();
+            if let Some(result) = main.state.result.take() {
+                return Ok(result);
+            }
+            let now = Instant::now();
+            if polls > 0 {
+                has_run = now;
+            }
+            running.0.wait(now, now - has_run < running.0.busy_poll.get());
+        }
+    }
+
+    pub(crate) fn spawn<T: 'static>(&self, future: impl Future<Output = T> + 'static) -> Task<T> {
+        let state =
+            Rc::new(TaskState { result: Cell::new(None), is_cancelled: Cell::new(false), ended: Signal::default() });
+        let shared = Rc::clone(&state);
+        let future = async move {
+            {
+                let mut future = std::pin::pin!(future);
+                let run = |cx: &mut Context<'_>| match shared.is_cancelled.get() {
+                    true => Poll::Ready(None),
+                    false => future.as_mut().poll(cx).map(Some),
+                };
+                shared.result.set(std::future::poll_fn(run).await);
+            }
+            shared.ended.raise();
+        };
+        let mut tasks = self.tasks.borrow_mut();
+        let index = self.free.borrow_mut().pop().unwrap_or_else(|| {
+            tasks.push(None);
+            tasks.len() - 1
+        });
+        let header = Arc::new(Header { index, is_queued: AtomicBool::new(true), remote: Arc::clone(&self.remote) });
+        tasks[index] = Some(Slot { header: Arc::clone(&header), future: Some(Box::pin(future)) });
+        self.ready.borrow_mut().push_back(Arc::clone(&header));
+        Task { state, waker: Some(header.into()) }
+    }
+
+    /// Returns the number of tasks that were polled.
+    fn run_ready(&self) -> usize {
+        for polls in 0..POLLS_MAX {
+            let Some(header) = self.ready.borrow_mut().pop_front() else { return polls };
+            let index = header.index;
+            // A waker can outlive its task.
+            let is_its = |slot: &&mut Slot| Arc::ptr_eq(&slot.header, &header);
+            let future = self.tasks.borrow_mut()[index].as_mut().filter(is_its).and_then(|slot| slot.future.take());
+            let Some(mut future) = future else { continue };
+            header.is_queued.swap(false, Ordering::AcqRel);
+            if future.as_mut().poll(&mut Context::from_waker(&header.into())).is_ready() {
+                self.tasks.borrow_mut()[index] = None;
+                self.free.borrow_mut().push(index);
+            } else if let Some(slot) = &mut self.tasks.borrow_mut()[index] {
+                slot.future = Some(future);
+            }
+        }
+        POLLS_MAX
+    }
+
+    /// Checks for I/O, timers and wake-ups by other threads. Sleeps until there is one, unless it `is_polling` or has work.
+    fn wait(&self, now: Instant, is_polling: bool) {
+        let has_work = is_polling || !self.ready.borrow().is_empty() || !self.after_io.borrow().is_empty();
+        let sleeps = !has_work && {
+            let mut remote = self.remote.state();
+            remote.is_asleep = remote.woken.is_empty();
+            remote.is_asleep
+        };
+        let next_timer = self.timers.borrow().first_key_value().map(|((at, _), _)| *at);
+        let timeout = next_timer.map_or(Duration::from_secs(60), |at| at.saturating_duration_since(now));
+        self.reactor.wait(if sleeps { timeout } else { Duration::ZERO });
+        let mut remote = self.remote.state();
+        remote.is_asleep = false;
+        self.ready.borrow_mut().extend(remote.woken.drain(..));
+        drop(remote);
+        if next_timer.is_some() {
+            let (now, mut timers) = (Instant::now(), self.timers.borrow_mut());
+            while let Some(due) = timers.first_entry().filter(|first| first.key().0 <= now) {
+                due.remove().wake();
+            }
+        }
+        self.after_io.borrow_mut().drain(..).for_each(Waker::wake);
+    }
+}
+
+struct TaskState<T> {
+    result: Cell<Option<T>>,
+    is_cancelled: Cell<bool>,
+    /// Raised when the future has been dropped.
+    ended: Signal,
+}
+
+/// A task that ends when this is dropped.
+pub(crate) struct Task<T> {
+    state: Rc<TaskState<T>>,
+    /// `None` once it is detached or cancelled.
+    waker: Option<Waker>,
+}
+
+impl<T> Task<T> {
+    pub(crate) fn detach(mut self) {
+        self.waker = None;
+    }
+
+    pub(crate) async fn cancel(mut self) {
+        self.abort();
+        std::future::poll_fn(|cx| self.state.ended.poll(cx)).await;
+    }
+
+    fn abort(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            self.state.is_cancelled.set(true);
+            waker.wake();
+        }
+    }
+}
+
+impl<T> Drop for Task<T> {
+    fn drop(&mut self) {
+        self.abort();
+    }
+}
+
+impl<T> Future for Task<T> {
+    type Output = T;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
+        self.state.ended.poll(cx).map(|()| self.state.result.take().expect("a result is taken once"))
+    }
+}
+
+/// Removes its timer when it is dropped.
+struct Timer(Rc<Scheduler>, (Instant, u64));
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        self.0.timers.borrow_mut().remove(&self.1);
+    }
+}
+
+pub(crate) async fn sleep(time: Duration) {
+    let scheduler = Scheduler::here();
+    let key = (Instant::now() + time, scheduler.timers_set.replace(scheduler.timers_set.get() + 1));
+    let (timer, mut is_set) = (Timer(scheduler, key), false);
+    std::future::poll_fn(|cx| {
+        let mut timers = timer.0.timers.borrow_mut();
+        if std::mem::replace(&mut is_set, true) && !timers.contains_key(&key) {
+            return Poll::Ready(());
+        }
+        timers.insert(key, cx.waker().clone());
+        Poll::Pending
+    })
+    .await;
+}
+
+pub(crate) async fn yield_to_io() {
+    let mut has_waited = false;
+    std::future::poll_fn(|cx| {
+        if std::mem::replace(&mut has_waited, true) {
+            return Poll::Ready(());
+        }
+        Scheduler::here().after_io.borrow_mut().push(cx.waker().clone());
+        Poll::Pending
+    })
+    .await;
+}
