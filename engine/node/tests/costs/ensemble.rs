@@ -1,0 +1,280 @@
+//! Three servers in one thread, on a fixed schedule without faults, so that every count repeats exactly.
+
+use crate::allocations;
+use ringkeeper_core::frame::FrameBuf;
+use ringkeeper_core::frontend::{Frontend, FrontendConfig};
+use ringkeeper_core::ids::{ConnId, Instant, ServerId, WallMs};
+use ringkeeper_core::jute::{ConnectRequest, append_connect_request};
+use ringkeeper_core::peer::{self, Tail};
+use ringkeeper_core::replica::{Input, Replica, ReplicaConfig};
+use ringkeeper_core::zab::{Message, Quorum, RoleChange};
+use ringkeeper_node::{
+    ClientLoop, Clock, EventLoop, OnDamage, PeerLinks, Queues, REPLICA, ReplicaLoop, recover_or_give_up,
+};
+use ringkeeper_txnlog::Log;
+use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::recovery::Dirs;
+use ringkeeper_txnlog::sim::{SimDevice, SimDisk, Waiting};
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
+
+#[derive(Clone, Copy)]
+struct At(Instant);
+
+impl Clock for At {
+    fn now(&self) -> Instant {
+        self.0
+    }
+
+    fn wall(&self) -> WallMs {
+        WallMs(1_800_000_000_000)
+    }
+}
+
+/// Messages of one server: those that it has sent, and those that have arrived.
+#[derive(Default)]
+struct Wires {
+    sent: Vec<(ServerId, FrameBuf, Tail)>,
+    arrived: Vec<(ServerId, FrameBuf, Option<FrameBuf>)>,
+}
+
+#[derive(Clone, Default)]
+struct Links(Rc<RefCell<Wires>>);
+
+impl PeerLinks for Links {
+    fn deliver(&self, inputs: &mut Vec<Input>) {
+        for (from, head, tail) in self.0.borrow_mut().arrived.drain(..) {
+            inputs.push(Input::Message(from, peer::decode(&head, tail).expect("a valid message")));
+        }
+    }
+
+    fn send(&self, to: ServerId, message: &Message) {
+        let (head, tail) = peer::encode(message);
+        self.0.borrow_mut().sent.push((to, head, tail));
+    }
+
+    fn unlink(&self, peer: ServerId) {
+        panic!("the link to {peer:?} is dropped without a fault");
+    }
+
+    fn flush(&self) {}
+}
+
+/// What a server has done since the last reset.
+#[derive(Clone, Copy, Default)]
+pub struct Counts {
+    pub replica_allocations: u64,
+    pub client_allocations: u64,
+    /// Iterations of client executors.
+    pub wake_ups: u64,
+    pub log_writes: u64,
+    pub messages: u64,
+}
+
+pub struct Server {
+    executors: Vec<EventLoop>,
+    /// One bit for each executor whose next iteration is due.
+    due: Arc<AtomicU64>,
+    device: SimDevice,
+    links: Links,
+    pub counts: Counts,
+    /// Replies that clients have received.
+    replies: usize,
+}
+
+impl Server {
+    fn start(id: ServerId, client_loops: u8, now: Instant) -> Server {
+        let log = LogConfig { segment_bytes: 48 << 20, prepare_rate: 0, look_every: None, ..LogConfig::default() };
+        let dirs = Dirs::one(Arc::new(SimDisk::new(1)));
+        let (recovery, recovered) =
+            recover_or_give_up(&dirs, &log, &SnapshotConfig::default(), OnDamage::GiveUp).expect("an empty disk");
+        let (log, device) = Log::simulated(recovery, 1, now).expect("a working disk");
+        let config =
+            ReplicaConfig { id, quorum: Quorum::majority(SERVERS), seed: id.0.into(), ..ReplicaConfig::default() };
+        let replica = Replica::new(config, recovered.epochs, &recovered.tree, recovered.tail, 0);
+        let (due, links) = (Arc::new(AtomicU64::new(1)), Links::default());
+        let woken = Arc::clone(&due);
+        let queues = Queues::new(client_loops, move |executor| _ = woken.fetch_or(1 << executor, Ordering::Relaxed));
+        let mut replica = ReplicaLoop::new(replica, recovered.tree, log, queues);
+        replica.io.link(Box::new(links.clone()));
+        replica.io.inputs.extend(SERVERS.into_iter().filter(|peer| *peer != id).map(Input::LinkUp));
+        let clients = |index| EventLoop::Clients(ClientLoop::new(&replica, index, FrontendConfig::default()));
+        let mut executors: Vec<EventLoop> = (0..client_loops).map(clients).collect();
+        let first = match client_loops {
+            0 => EventLoop::Whole(replica, Frontend::new(FrontendConfig::default())),
+            _ => EventLoop::Replica(replica),
+        };
+        executors.insert(REPLICA, first);
+        Server { executors, due, device, links, counts: Counts::default(), replies: 0 }
+    }
+
+    fn wake(&self, executor: usize) {
+        self.due.fetch_or(1 << executor, Ordering::Relaxed);
+    }
+
+    fn role(&mut self) -> RoleChange {
+        let replica = self.executors[REPLICA].replica().expect("the first executor has the replica");
+        replica.io.replica.status(&replica.tree()).role
+    }
+
+    /// Runs `work` on an executor, and counts its allocations.
+    fn on(&mut self, executor: usize, work: impl FnOnce(&mut EventLoop)) {
+        let before = allocations::count();
+        work(&mut self.executors[executor]);
+        let Counts { replica_allocations, client_allocations, .. } = &mut self.counts;
+        *(if executor == REPLICA { replica_allocations } else { client_allocations }) += allocations::count() - before;
+    }
+
+    /// Runs one iteration of each executor that is due, the replica's last. Returns false if none is.
+    fn iterate(&mut self, clock: At) -> bool {
+        let mut has_run = false;
+        for executor in (0..self.executors.len()).rev() {
+            if self.due.fetch_and(!(1 << executor), Ordering::Relaxed) >> executor & 1 == 0 {
+                continue;
+            }
+            let (mut replies, mut is_due) = (0, false);
+            self.on(executor, |event_loop| {
+                event_loop.turn(&clock).expect("no fault");
+                while let Some(output) = event_loop.frontend().and_then(Frontend::next_output) {
+                    assert!(!output.close, "no connection is closed");
+                    replies += frames(output.bytes).count();
+                    output.bytes.clear();
+                }
+                is_due = event_loop.end_turn(&clock).expect("no fault");
+            });
+            if is_due {
+                self.wake(executor);
+            }
+            self.counts.wake_ups += u64::from(executor != REPLICA);
+            (self.replies, has_run) = (self.replies + replies, true);
+        }
+        has_run
+    }
+
+    fn use_disk(&mut self) {
+        while let Some(next) = self.device.waiting().first() {
+            self.counts.log_writes += u64::from(matches!(next, Waiting::Write { written: false, .. }));
+            assert!(self.device.step(0), "the disk works");
+        }
+        if self.device.has_rung() {
+            self.wake(REPLICA);
+        }
+    }
+}
+
+/// Splits bytes into frames, without their lengths.
+fn frames(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (length, rest) = bytes.split_first_chunk()?;
+        let frame;
+        (frame, bytes) = rest.split_at(u32::from_be_bytes(*length) as usize);
+        Some(frame)
+    })
+}
+
+#[derive(Clone, Copy)]
+pub struct Client {
+    server: usize,
+    executor: usize,
+    conn: ConnId,
+}
+
+pub struct Ensemble {
+    pub servers: [Server; 3],
+    pub leader: usize,
+    clock: At,
+    connections: usize,
+    /// Requests that were sent.
+    requests: usize,
+}
+
+impl Ensemble {
+    pub fn start(client_loops: u8) -> Ensemble {
+        let clock = At(Instant(1_000_000_000));
+        let servers = SERVERS.map(|id| Server::start(id, client_loops, clock.0));
+        let mut ensemble = Ensemble { servers, leader: 0, clock, connections: 0, requests: 0 };
+        for _ in 0..100 {
+            ensemble.clock.0 = ensemble.clock.0.plus(Duration::from_millis(20));
+            for server in &mut ensemble.servers {
+                server.executors[REPLICA].tick(ensemble.clock.0);
+                server.wake(REPLICA);
+            }
+            ensemble.settle();
+        }
+        let leads = |server: &mut Server| matches!(server.role(), RoleChange::Leading { .. });
+        ensemble.leader = ensemble.servers.iter_mut().position(leads).expect("a leader is elected");
+        ensemble
+    }
+
+    /// Opens a session. Connections are dealt out to the client executors, as a server does.
+    pub fn connect(&mut self, server: usize) -> Client {
+        let client_loops = self.servers[server].executors.len() - 1;
+        let executor = self.connections.checked_rem(client_loops).map_or(REPLICA, |index| index + 1);
+        self.connections += 1;
+        let frontend = self.servers[server].executors[executor].frontend().expect("it has clients");
+        let client = Client { server, executor, conn: frontend.open(self.clock.0, ([127, 0, 0, 1], 1).into()) };
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: 0,
+            timeout_ms: 30_000,
+            session_id: 0,
+            passwd: None,
+            read_only: None,
+        };
+        let mut bytes = Vec::new();
+        append_connect_request(&mut bytes, &request);
+        self.send(client, &bytes);
+        self.settle();
+        client
+    }
+
+    /// Lets the client's server receive requests, as one read of its socket does.
+    pub fn send(&mut self, client: Client, bytes: &[u8]) {
+        let (server, now) = (&mut self.servers[client.server], self.clock.0);
+        server.on(client.executor, |event_loop| {
+            let (frontend, tree) = event_loop.reading();
+            frames(bytes).for_each(|frame| frontend.receive(now, client.conn, frame, &tree));
+        });
+        server.wake(client.executor);
+        self.requests += frames(bytes).count();
+    }
+
+    /// Runs until nothing is left to do, and checks that every request has its reply.
+    pub fn settle(&mut self) {
+        let mut is_busy = true;
+        while std::mem::take(&mut is_busy) {
+            for at in 0..SERVERS.len() {
+                self.servers[at].use_disk();
+                is_busy |= self.servers[at].iterate(self.clock);
+                self.carry(at);
+            }
+        }
+        assert_eq!(self.servers.iter().map(|server| server.replies).sum::<usize>(), self.requests);
+    }
+
+    fn carry(&mut self, from: usize) {
+        let links = self.servers[from].links.clone();
+        for (to, head, tail) in links.0.borrow_mut().sent.drain(..) {
+            let mut received = FrameBuf::new();
+            match &tail {
+                Tail::None => {}
+                Tail::Batch(batch) => received.extend_from_slice(batch.as_bytes()),
+                Tail::Bytes(bytes) => received.extend_from_slice(bytes),
+                Tail::Payload(payload) => received.extend_from_slice(&payload.joined()),
+            }
+            let receiver = &self.servers[usize::from(to.0) - 1];
+            receiver.links.0.borrow_mut().arrived.push((
+                SERVERS[from],
+                head,
+                (!received.is_empty()).then_some(received),
+            ));
+            receiver.wake(REPLICA);
+            self.servers[from].counts.messages += 1;
+        }
+    }
+}
