@@ -283,3 +283,102 @@ pub trait ClientSink {
         false
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CONN: ConnId = ConnId { frontend: 0, slot: 0, generation: 0 };
+
+    fn push(inbox: &mut Inbox, body: &str) {
+        let (op, body) = (OpCode::SetData.wire(), body.as_bytes());
+        let request = Request { attached: Tag::NONE, cxid: 1, op, auth: Arc::new([]), path_hash: None, body };
+        inbox.push_request(CONN, SessionId(1), Instant(1), request);
+    }
+
+    fn inbox_of(bodies: &[&str]) -> Inbox {
+        let mut inbox = Inbox::new();
+        bodies.iter().for_each(|body| push(&mut inbox, body));
+        inbox
+    }
+
+    /// Returns the body of a request, or "-" if it has none.
+    fn body_of(request: &FrontendRequest, arena: &[u8]) -> String {
+        let FrontendRequest::Request { request, .. } = request else { return "-".to_owned() };
+        String::from_utf8(arena[request.body.clone()].to_vec()).unwrap()
+    }
+
+    fn take(inbox: &mut Inbox) -> Option<String> {
+        inbox.take().map(|(request, arena)| body_of(request, arena))
+    }
+
+    fn take_all(inbox: &mut Inbox) -> Vec<String> {
+        core::iter::from_fn(|| take(inbox)).collect()
+    }
+
+    fn drain(inbox: &mut Inbox) -> Vec<String> {
+        let mut bodies = Vec::new();
+        inbox.drain(|request, arena| bodies.push(body_of(&request, arena.map_or(&[], |arena| arena))));
+        bodies
+    }
+
+    #[test]
+    fn requests_keep_their_order_and_bodies_across_append_and_split_off() {
+        for read_all in [take_all, drain] {
+            let (mut replica, mut first, mut second) = (inbox_of(&["a", "bb"]), inbox_of(&["ccc"]), inbox_of(&["d"]));
+            assert_eq!(take(&mut replica).unwrap(), "a");
+            first.push(FrontendRequest::Touch { session: SessionId(1) });
+            first.append(&mut second);
+            replica.append(&mut first.split_off());
+            assert!(first.is_empty() && second.is_empty());
+            push(&mut replica, "ee");
+            push(&mut first, "fff");
+            push(&mut second, "g");
+            replica.append(&mut second);
+            replica.append(&mut first.split_off());
+            replica.append(&mut Inbox::new());
+            assert!(!replica.is_empty());
+            assert_eq!(read_all(&mut replica), ["bb", "ccc", "-", "d", "ee", "g", "fff"]);
+            assert!(replica.is_empty() && first.is_empty() && second.is_empty());
+        }
+    }
+
+    #[test]
+    fn recycling_frees_the_arenas_only_when_no_request_waits() {
+        let mut inbox = inbox_of(&["a", "bb"]);
+        inbox.append(&mut inbox_of(&["ccc"]));
+        for body in ["a", "bb", "ccc"] {
+            inbox.recycle();
+            assert_eq!(take(&mut inbox).as_deref(), Some(body));
+        }
+        assert_eq!(take(&mut inbox), None);
+        inbox.recycle();
+        assert!(inbox.earlier.is_empty() && inbox.open.arena.is_empty());
+        push(&mut inbox, "d");
+        assert_eq!(take_all(&mut inbox), ["d"]);
+    }
+
+    #[test]
+    fn shared_bodies_stay_intact_while_the_inbox_is_reused() {
+        let (mut inbox, mut shared, mut expected) = (Inbox::new(), Vec::new(), Vec::new());
+        // Short bodies leave the arena that follows long ones mostly empty: they are copied, and it is used again.
+        let rounds =
+            [("ab", 1_000, false), ("cd", 10, true), ("ef", 20, true), ("gh", 1_000, false), ("ij", 900, false)];
+        for (letters, length, is_copied) in rounds {
+            for letter in letters.chars() {
+                let body = letter.to_string().repeat(length);
+                push(&mut inbox, &body);
+                expected.push(body);
+            }
+            let filled = inbox.open.arena.as_ptr();
+            inbox.drain(|request, arena| {
+                let arena = arena.unwrap();
+                assert_eq!((arena.len(), arena.as_ptr() != filled), (2 * length, is_copied), "{letters}");
+                shared.push((request, arena.clone()));
+            });
+        }
+        inbox.recycle();
+        push(&mut inbox, &"z".repeat(2_000));
+        assert_eq!(shared.iter().map(|(request, arena)| body_of(request, arena)).collect::<Vec<_>>(), expected);
+    }
+}

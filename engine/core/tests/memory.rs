@@ -2,8 +2,8 @@
 
 use crate::support::*;
 use ringkeeper_core::ids::ConnId;
-use ringkeeper_core::jute::keeper::{ListChildren, Wanted};
-use ringkeeper_core::jute::{MultiOp, Request, SetData};
+use ringkeeper_core::jute::keeper::{FEATURE_FLAGS, ListChildren, Part, Wanted};
+use ringkeeper_core::jute::{Item, MultiOp, MultiResult, Reader, Request, SetData, WatcherEvent};
 use ringkeeper_core::memory::Budgets;
 
 const MIB: usize = 1 << 20;
@@ -108,6 +108,55 @@ fn a_listing_that_begins_again_sends_no_event_before_its_reply() {
         assert_eq!(body[..4], 15_001i32.to_be_bytes(), "the listing has begun again");
         server.call(writer, &create("/top/later", b"", 0)).unwrap();
         assert_eq!(server.reads(reader).len(), 1, "the watch of the last attempt fires");
+    }
+}
+
+#[test]
+fn a_multi_read_that_restarts_sends_no_event_before_its_reply() {
+    // The watches fire during the last attempt that is abandoned. Those of an earlier one are withdrawn without having fired.
+    for restarts in [1, 2] {
+        let (mut server, writer) = with_little_memory();
+        server.create_all(writer, ["/data", "/dir"].map(String::from), 0);
+        let data = vec![7; MIB / 2];
+        let paths: Vec<String> = (0..12 * restarts).map(|n| format!("/big{n}")).collect();
+        paths.iter().for_each(|path| _ = server.call(writer, &create(path, &data, 0)).unwrap());
+        // Only in ClickHouse Keeper's form does a multiRead set watches.
+        let reader = server.client();
+        server.call(reader, &get(FEATURE_FLAGS, false)).unwrap();
+        let children = Request::GetChildren { path: "/dir".into(), watch: true };
+        let mut parts = vec![Part(get("/data", true)), Part(exists("/node", true)), Part(children)];
+        // An attempt takes more than ten iterations.
+        parts.resize(30_000, Part(get("/dir", false)));
+        server.send(reader, 1, &Request::MultiReadOfParts(list(&parts)));
+        for (attempt, overwritten) in (1..).zip(paths.chunks(12)) {
+            assert_eq!((server.frontend.watch_summary().watches, server.reads(reader).len()), (3, 0));
+            if attempt == restarts {
+                let changes = [set("/data", b"new", -1), create("/node", b"", 0), create("/dir/a", b"", 0)];
+                changes.iter().for_each(|write| server.send(writer, 1, write));
+            }
+            // The history keeps the old data, and overflows.
+            overwritten.iter().for_each(|path| server.send(writer, 1, &set(path, b"", -1)));
+            (0..5).for_each(|_| _ = (server.report_durable(), server.iteration()));
+        }
+        server.sync();
+        let received = server.reads(reader);
+        let [Read::Reply { err: 0, body, .. }] = &received[..] else {
+            panic!("{} frames after {restarts} restarts", received.len())
+        };
+        let first = MultiResult::read(&mut Reader::new(body));
+        assert!(matches!(first, Ok(MultiResult::Data { data: Some(b"new"), .. })), "no restart: {first:?}");
+
+        for write in [set("/data", b"", -1), delete("/node", -1), create("/dir/b", b"", 0)] {
+            server.call(writer, &write).unwrap();
+        }
+        let event = |read| if let Read::Event { kind, path, .. } = read { (kind, path) } else { panic!("{read:?}") };
+        let events: Vec<(i32, String)> = server.reads(reader).into_iter().map(event).collect();
+        let expected = [
+            (WatcherEvent::DATA_CHANGED, "/data".into()),
+            (WatcherEvent::DELETED, "/node".into()),
+            (WatcherEvent::CHILDREN_CHANGED, "/dir".into()),
+        ];
+        assert_eq!(events, expected, "the watches of the last attempt fire");
     }
 }
 

@@ -421,6 +421,63 @@ mod tests {
     }
 
     #[test]
+    fn a_subtree_shows_the_newest_outstanding_change_of_each_path() {
+        let mut overlay = Overlay::default();
+        for path in ["/", "/a", "/a-", "/a/b", "/a/c", "/ab", "/b/a"] {
+            overlay.put(path, Zxid(1), record(0));
+        }
+        overlay.put("/a/b", Zxid(2), None);
+        overlay.put("/a/c/d", Zxid(2), record(0));
+        overlay.begin();
+        overlay.put("/a/c/d", Zxid(3), None);
+        overlay.put("/a/e", Zxid(3), record(0));
+        overlay.roll_back();
+        assert_eq!(overlay.below("/a"), [("/a", true), ("/a/b", false), ("/a/c", true), ("/a/c/d", true)].into());
+        overlay.applied(Zxid(1));
+        assert_eq!(overlay.below("/a"), [("/a/b", false), ("/a/c/d", true)].into());
+        overlay.applied(Zxid(2));
+        assert!(overlay.below("/a").is_empty());
+    }
+
+    #[test]
+    fn ephemerals_list_each_changed_path_once_with_its_last_owner() {
+        let mut overlay = Overlay::default();
+        for path in ["/kept", "/deleted", "/replaced"] {
+            overlay.put(path, Zxid(1), record(7));
+        }
+        overlay.put("/persistent", Zxid(1), record(0));
+        overlay.put("/replaced", Zxid(2), None);
+        overlay.put("/deleted", Zxid(2), None);
+        overlay.put("/replaced", Zxid(3), record(8));
+        let of_seven = [("/kept", true), ("/persistent", false), ("/deleted", false), ("/replaced", false)];
+        assert_eq!(overlay.ephemerals(7).collect::<Vec<_>>(), of_seven);
+        overlay.applied(Zxid(1));
+        assert_eq!(overlay.ephemerals(8).collect::<Vec<_>>(), [("/deleted", false), ("/replaced", true)]);
+    }
+
+    #[test]
+    fn paths_with_the_same_hash_are_kept_apart() {
+        // The last eight bytes of the names cancel the difference that the first eight make in the hash.
+        let (first, second) = ("/a/00000000W999998Z", "/a/00000350r3JxonzA");
+        assert_eq!(Key::new(first).unwrap().hash, Key::new(second).unwrap().hash);
+        let mut overlay = Overlay::default();
+        overlay.put(first, Zxid(1), record(7));
+        assert!(!overlay.changes(second));
+        overlay.put(second, Zxid(2), record(8));
+        overlay.begin();
+        overlay.put(second, Zxid(3), None);
+        assert_eq!(overlay.below("/a"), [(first, true), (second, false)].into());
+        overlay.roll_back();
+        assert_eq!(overlay.ephemerals(7).collect::<Vec<_>>(), [(first, true), (second, false)]);
+        assert_eq!(overlay.ephemerals(8).collect::<Vec<_>>(), [(first, false), (second, true)]);
+        // The path that was added second leaves the table first.
+        overlay.put(first, Zxid(3), None);
+        overlay.applied(Zxid(2));
+        assert_eq!(overlay.below("/a"), [(first, false)].into());
+        assert_eq!([first, second].map(|path| overlay.changes(path)), [true, false]);
+    }
+
+    #[test]
     fn the_newest_change_of_a_path_counts_until_it_is_applied() {
         let (mut rng, tree) = (crate::testing::Rng(53), Tree::new());
         let (mut overlay, mut model) = (Overlay::default(), Vec::<(u64, String, i64)>::new());
