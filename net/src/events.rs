@@ -36,6 +36,8 @@ impl Sockets {
             } else {
                 self.readiness.wait().await;
             }
+            // The same wait may have woken the links or the log behind this task. They have news only after they have run.
+            ringkeeper_runtime::yield_now().await;
             if self.service.has_news() {
                 ringkeeper_runtime::yield_now().await;
             }

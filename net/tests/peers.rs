@@ -89,7 +89,6 @@ pub fn on_executor<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + 
         ringkeeper_runtime::spawn_local(ticking).detach();
         test().await;
     };
-    // The tests of whole servers run on epoll.
     let runtime = if ringkeeper_runtime::probe_sockets().is_ok() { Runtime::Ring } else { Runtime::Epoll };
     Executor::start(runtime, "test", body).expect("an executor").join().expect("the test passes");
 }

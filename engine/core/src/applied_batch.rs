@@ -10,12 +10,15 @@ use crate::frame::{Frame, FrameBatch, FrameBuf, Frames};
 use crate::frontend::Frontend;
 use crate::ids::{ConnId, Zxid};
 use crate::tree::{Applied, CapturedNode, Change, Image, OpResult, Tree};
+use crate::watch::WatchFilter;
 use core::ops::Range;
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 /// Most entries for which a new batch reserves memory.
 const RESERVED_MAX: usize = 4096;
+/// Most entries, changes and bytes of paths of a batch that are compared with a [`WatchFilter`]. For more, a wake-up is cheaper.
+const FILTERED_MAX: [usize; 3] = [16, 16, 2 << 10];
 
 /// An iteration's transactions and answers, in order.
 #[derive(Debug, Default)]
@@ -61,6 +64,22 @@ impl AppliedBatch {
     /// Returns true if the batch has a reply for a connection of this frontend.
     pub fn is_for(&self, frontend: u8) -> bool {
         self.addressed[usize::from(frontend / 64)] >> (frontend % 64) & 1 != 0
+    }
+
+    /// Returns false if the batch fires none of the watches in the filter.
+    pub fn may_fire(&self, watches: &WatchFilter) -> bool {
+        if self.changes.is_empty() || watches.is_empty() {
+            return false;
+        }
+        let sizes = [self.entries.len(), self.changes.len(), self.text.len()];
+        let (mut changes, mut text) = (&self.changes[..], &self.text[..]);
+        sizes.iter().zip(FILTERED_MAX).any(|(size, most)| *size > most)
+            || self.entries.iter().any(|entry| {
+                let Entry::Committed { lengths: [_, count, bytes], .. } = entry else { return false };
+                let (own_changes, own_text);
+                ((own_changes, changes), (own_text, text)) = (changes.split_at(*count), text.split_at(*bytes));
+                own_changes.iter().any(|change| watches.may_match(&own_text[change.path.clone()]))
+            })
     }
 
     /// Frames of the transactions; they bring a second copy of the tree up to date.

@@ -4,14 +4,17 @@
 //! Source of the rules: ZooKeeper's `WatchManager`, `WatcherModeManager` and `DataTree`, as of 3.9.
 
 mod fanout;
+mod filter;
 mod listing;
 
 pub use fanout::{Cursor, Delivery, Event, FiredWatches, Notifications};
+pub use filter::WatchFilter;
 pub use listing::WatchCursor;
 
 use crate::declare::numbered;
 use core::hash::BuildHasher;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
+use std::sync::Arc;
 
 numbered! {
     /// Kind of change of a node, with the numbers that clients know (`Watcher.Event.EventType`).
@@ -113,11 +116,17 @@ pub struct WatchTable {
     watches: usize,
     /// No recursive watch has a longer path. The ancestors of a deep path need not all be hashed.
     longest_recursive: usize,
+    filter: Option<Arc<WatchFilter>>,
 }
 
 impl WatchTable {
     pub fn new() -> WatchTable {
         WatchTable::default()
+    }
+
+    /// Keeps the filter up to date from now on. The table must be empty.
+    pub fn set_filter(&mut self, filter: Arc<WatchFilter>) {
+        self.filter = Some(filter);
     }
 
     /// Registers a watch. Registering the same one again changes nothing.
@@ -135,6 +144,7 @@ impl WatchTable {
             if kind == WatchKind::Recursive {
                 self.longest_recursive = path.len().max(if self.recursive == 0 { 0 } else { self.longest_recursive });
                 self.recursive += 1;
+                self.filter.iter().for_each(|filter| filter.set_longest_recursive(self.longest_recursive));
             }
         }
     }
@@ -242,6 +252,9 @@ impl WatchTable {
         watchers[at].kinds &= !kinds;
         self.watches -= gone.count_ones() as usize;
         self.recursive -= usize::from(gone & RECURSIVE != 0);
+        if gone & RECURSIVE != 0 && self.recursive == 0 {
+            self.filter.iter().for_each(|filter| filter.set_longest_recursive(0));
+        }
         if watchers[at].kinds == 0 {
             remove_watcher(watchers, &mut self.by_conn, slot, at);
             self.drop_path_if_unwatched(slot);
@@ -253,6 +266,7 @@ impl WatchTable {
             return;
         }
         let entry = core::mem::take(&mut self.entries[slot as usize]);
+        self.filter.iter().for_each(|filter| filter.remove(&entry.path));
         let hash = self.hasher.hash_one(&*entry.path);
         let found = self.index.find_entry(hash, |s| *s == slot).map(hashbrown::hash_table::OccupiedEntry::remove);
         assert!(found.is_ok(), "a watched path is in the index");
@@ -265,6 +279,7 @@ impl WatchTable {
     }
 
     fn insert_path(&mut self, path: &str) -> u32 {
+        self.filter.iter().for_each(|filter| filter.insert(path));
         let entry = PathWatches { path: path.into(), watchers: Vec::new() };
         let slot = match self.free.pop() {
             Some(slot) => {

@@ -9,7 +9,9 @@ use ringkeeper_core::ids::{ConnId, Instant, WallMs};
 use ringkeeper_core::jute::{Request, WatcherEvent, append_request};
 use ringkeeper_core::replica::{Effect, Input, Replica, ReplicaConfig};
 use ringkeeper_core::tree::{Applied, Tree};
+use ringkeeper_core::watch::{WatchFilter, WatchKind, WatchTable};
 use ringkeeper_core::zab::Epochs;
+use std::sync::Arc;
 
 const NOW: Instant = Instant(1);
 
@@ -201,6 +203,32 @@ fn watches_fire_on_every_frontend() {
     for conn in [a, b] {
         let reads = reads_of(&spread.output(conn));
         assert!(matches!(&reads[0], Read::Event { kind: WatcherEvent::CREATED, .. }), "{reads:?}");
+    }
+}
+
+#[test]
+fn a_batch_may_fire_a_watch_that_only_a_later_transaction_touches() {
+    for (later, kind, may_fire) in [
+        (set("/watched", b"1", -1), WatchKind::Data, true),
+        (create("/watched/child", b"", 0), WatchKind::Child, true),
+        (create("/unrelated", b"", 0), WatchKind::Data, false),
+    ] {
+        let mut spread = Spread::start();
+        let client = spread.client(0);
+        spread.send(client, 10, &create("/watched", b"", 0));
+        spread.settle();
+        let (filter, mut watches) = (Arc::new(WatchFilter::default()), WatchTable::new());
+        watches.set_filter(Arc::clone(&filter));
+        watches.add(0, "/watched", kind);
+        // The paths differ in length, and the rejected write is an entry of the batch without a transaction.
+        spread.send(client, 20, &create("/a", b"", 0));
+        spread.send(client, 30, &set("/watched", b"rejected", 7));
+        spread.send(client, 40, &create("/a/b", b"", 0));
+        spread.send(client, 50, &later);
+        spread.send(client, 60, &set("/a", b"1", -1));
+        let batch = spread.replica_turns();
+        assert_eq!(batch.transactions().count(), 4, "all writes are in one batch");
+        assert_eq!(batch.may_fire(&filter), may_fire, "{later:?}");
     }
 }
 

@@ -30,6 +30,15 @@ struct ReplicaStall {
     iterations: u64,
     checked: Instant,
     length: Duration,
+    /// Arrivals that were counted at the last tick, and at the one before it.
+    arrivals: [u64; 2],
+}
+
+impl ReplicaStall {
+    /// Returns true if an arrival has waited for a whole tick. Reads must not wait for a stalled executor.
+    fn is_overdue(&self, processed: u64) -> bool {
+        processed < self.arrivals[1]
+    }
 }
 
 /// Most time that one tick adds to a stall: when the whole process is paused, the replica is not to blame.
@@ -41,7 +50,8 @@ impl ClientLoop {
     /// Creates the client loop with this index, for which there must be a queue. `config` has the limits of one loop.
     pub fn new(replica: &ReplicaLoop, index: u8, config: FrontendConfig) -> ClientLoop {
         let (queues, published) = replica.for_client_loops();
-        let frontend = Frontend::new(FrontendConfig { index, with_replica: false, ..config }).with_outbox();
+        let frontend = Frontend::new(FrontendConfig { index, with_replica: false, ..config });
+        let frontend = frontend.with_outbox().with_watch_filter(queues.watch_filter(index));
         ClientLoop {
             frontend,
             index,
@@ -57,18 +67,37 @@ impl ClientLoop {
     /// decide.
     pub(crate) fn turn(&mut self, now: Instant) {
         self.frontend.begin_turn(now);
+        // Read before the tree, which then shows their effects.
+        let processed = self.queues.commits.processed();
+        let released = if self.stall.is_overdue(processed) { u64::MAX } else { processed };
         let (frontend, tree) = self.up_to_date();
+        let shown = tree.version();
+        frontend.release_reads(released, &tree);
         frontend.settle(&tree);
         drop(tree);
         self.frontend.take_requests(&mut self.requests);
         if !self.requests.is_empty() {
             self.queues.to_replica(ToReplica::Requests(self.requests.split_off()));
         }
-        self.queues.set_follows_all(self.index, self.frontend.follows_all_transactions());
+        if self.frontend.has_held_reads() {
+            self.queues.await_processed(self.index, processed);
+        }
+        let has_batches = self.queues.set_takes_all(self.index, self.frontend.is_woken_by_all_transactions());
+        // The replica decides whom to wake after it has published a batch. Until then, it still sees new interests.
+        let is_published = || self.published.read().version() > shown;
+        if self.frontend.follows_all_transactions() && (has_batches || self.early.is_some()) && is_published() {
+            self.queues.wake(usize::from(self.index) + 1);
+        }
         let slow = self.frontend.take_slow();
         if !slow.is_empty() {
             self.queues.to_replica(ToReplica::Slow(slow));
         }
+    }
+
+    /// Makes the next reads wait for the input that is in the sockets of the links now.
+    pub fn await_link_input(&self) {
+        self.queues.commits.arrive_unread();
+        self.queues.wake_links();
     }
 
     /// Holds the published tree until the result is dropped.
@@ -81,7 +110,8 @@ impl ClientLoop {
         let (before, iterations) = (&self.stall, self.queues.iterations.load(Ordering::Relaxed));
         let longer = before.length + now.since(before.checked).min(TICK_MAX);
         let length = if iterations == before.iterations { longer } else { Duration::ZERO };
-        self.stall = ReplicaStall { iterations, checked: now, length };
+        let arrivals = [self.queues.commits.arrived(), before.arrivals[0]];
+        self.stall = ReplicaStall { iterations, checked: now, length, arrivals };
         if length >= STALL_MIN {
             self.frontend.replica_stalled(length);
         }
@@ -89,7 +119,9 @@ impl ClientLoop {
 
     /// Returns the published tree, after everything that it shows was reported to the frontend.
     pub(crate) fn up_to_date(&mut self) -> (&mut Frontend, TreeRef<'_>) {
-        let ClientLoop { frontend, index, queues, published, early, .. } = self;
+        let ClientLoop { frontend, index, queues, published, early, stall, .. } = self;
+        let (arrived, processed) = (queues.commits.arrived(), queues.commits.processed());
+        frontend.hold_reads(Some(arrived).filter(|_| arrived > processed && !stall.is_overdue(processed)));
         let copy = published.read();
         let shown = copy.version();
         let tree = TreeRef::Published(copy);

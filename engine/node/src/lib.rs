@@ -3,13 +3,16 @@
 //!
 //! There are two loops. [`ReplicaLoop`] does the ordered work: the replica, its log, the tree that it writes, the links
 //! to other servers. [`ClientLoop`] does the rest: connections, reads, watches, replies. An executor drives an
-//! [`EventLoop`]: both loops, or one of them, with [`Queues`] between the two. The server's executors do that, and so
+//! [`EventLoop`]: both loops, or one of them, with [`Queues`] between the two; a [`LinkLoop`] can take the
+//! links off the replica's executor. The server's executors do that, and so
 //! does the simulator, which drives whole ensembles on simulated networks, disks and clocks. Results of the simulator
 //! hold for the server, since this crate cannot tell which of them drives it.
 
 mod client_loop;
+mod commits;
 mod counters;
 mod event_loop;
+mod link_loop;
 mod published_tree;
 mod queues;
 mod recovery;
@@ -23,6 +26,7 @@ mod write_stages;
 pub use client_loop::ClientLoop;
 pub use counters::{Learner, ReplicaIoMeasures};
 pub use event_loop::{Clock, EventLoop};
+pub use link_loop::{LinkLoop, LinkQueues, QueuedLinks};
 pub use published_tree::{HeldTree, TreeRef};
 pub use queues::{Queues, REPLICA};
 pub use recovery::{OnDamage, Recovered, recover, recover_or_give_up};

@@ -46,6 +46,16 @@ impl Deref for TreeRef<'_> {
     }
 }
 
+impl TreeRef<'_> {
+    /// Returns the number of times that a changed copy had been published when this one was.
+    pub(crate) fn version(&self) -> u64 {
+        match self {
+            TreeRef::Only(_) => 0,
+            TreeRef::Published(reading) => reading.version(),
+        }
+    }
+}
+
 impl Deref for TreeMut<'_> {
     type Target = Tree;
 

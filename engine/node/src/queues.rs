@@ -1,12 +1,14 @@
 //! Queues between the executors of one server: requests go to the replica, and applied transactions come back, one
 //! message per turn and direction.
 
+use crate::commits::Commits;
 use crossbeam::queue::SegQueue;
 use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::exchange::Inbox;
 use ringkeeper_core::frontend::SlowRequest;
-use std::sync::Arc;
+use ringkeeper_core::watch::WatchFilter;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+use std::sync::{Arc, OnceLock};
 
 /// Index of the replica's executor. Those of client loops follow, in order.
 pub const REPLICA: usize = 0;
@@ -21,12 +23,23 @@ pub(crate) enum ToReplica {
 /// A batch, and the first version of the published tree that shows it.
 pub(crate) type Numbered = (u64, Arc<AppliedBatch>);
 
+/// What a client loop wants to be woken for, besides the replies to its clients.
+#[derive(Default)]
+struct Interests {
+    all_transactions: AtomicBool,
+    watches: Arc<WatchFilter>,
+    /// The next change of [`Commits::processed`].
+    processed: AtomicBool,
+}
+
 /// Queues between the replica's executor and those of client loops. Unused with `client.cores=0`.
 pub struct Queues {
     to_replica: SegQueue<ToReplica>,
     to_clients: Box<[SegQueue<Numbered>]>,
-    /// True for client loops that need every transaction at once, not only those of their own clients.
-    follow_all: Box<[AtomicBool]>,
+    interests: Box<[Interests]>,
+    pub(crate) commits: Commits,
+    /// Wakes the executor of the links, if they have their own.
+    pub(crate) wake_links: OnceLock<Box<dyn Fn() + Send + Sync>>,
     wake: Box<dyn Fn(usize) + Send + Sync>,
     /// Iterations of the replica's loop, by which client loops notice that it is stalled.
     pub(crate) iterations: AtomicU64,
@@ -39,7 +52,9 @@ impl Queues {
         Arc::new(Queues {
             to_replica: SegQueue::new(),
             to_clients,
-            follow_all: (0..client_loops).map(|_| AtomicBool::new(false)).collect(),
+            interests: (0..client_loops).map(|_| Interests::default()).collect(),
+            commits: Commits::default(),
+            wake_links: OnceLock::new(),
             wake: Box::new(wake),
             iterations: AtomicU64::new(0),
         })
@@ -62,6 +77,11 @@ impl Queues {
         (self.wake)(executor);
     }
 
+    /// Wakes the executor that has the links.
+    pub(crate) fn wake_links(&self) {
+        self.wake_links.get().map_or_else(|| self.wake(REPLICA), |wake| wake());
+    }
+
     /// Hands a batch to every client loop, publishes the tree that shows it, and wakes those that have something to do: in this
     /// order. The others take the batch before their next read, or at their next tick.
     pub(crate) fn hand_out(&self, numbered: &Numbered, publish: impl FnOnce()) {
@@ -69,23 +89,47 @@ impl Queues {
         publish();
         fence(Ordering::SeqCst);
         let batch = &numbered.1;
-        for (client_loop, follows_all) in (0..=u8::MAX).zip(&self.follow_all) {
-            if batch.is_for(client_loop) || follows_all.load(Ordering::Relaxed) && batch.has_transactions() {
+        for (client_loop, interests) in (0..=u8::MAX).zip(&self.interests) {
+            let takes_all = interests.all_transactions.load(Ordering::Relaxed) && batch.has_transactions();
+            if batch.is_for(client_loop) || takes_all || batch.may_fire(&interests.watches) {
                 self.wake(usize::from(client_loop) + 1);
             }
         }
     }
 
-    /// Sets whether a client loop is woken for every transaction.
-    pub(crate) fn set_follows_all(&self, client_loop: u8, follows_all: bool) {
-        let flag = &self.follow_all[usize::from(client_loop)];
-        if flag.load(Ordering::Relaxed) != follows_all {
-            flag.store(follows_all, Ordering::Relaxed);
-            // Pairs with the fence in `hand_out`: a batch that has missed the flag is found by one more iteration.
-            fence(Ordering::SeqCst);
-            if follows_all {
-                self.wake(usize::from(client_loop) + 1);
+    pub(crate) fn watch_filter(&self, client_loop: u8) -> Arc<WatchFilter> {
+        Arc::clone(&self.interests[usize::from(client_loop)].watches)
+    }
+
+    /// Sets whether a client loop is woken for every transaction. Returns true if batches are waiting for it: those may have been
+    /// handed out before it had this interest, or its newest watches.
+    pub(crate) fn set_takes_all(&self, client_loop: u8, takes_all: bool) -> bool {
+        let flag = &self.interests[usize::from(client_loop)].all_transactions;
+        if flag.load(Ordering::Relaxed) != takes_all {
+            flag.store(takes_all, Ordering::Relaxed);
+        }
+        // Pairs with the fence in `hand_out`: either that finds the interests, or this finds the batch.
+        fence(Ordering::SeqCst);
+        !self.to_clients[usize::from(client_loop)].is_empty()
+    }
+
+    /// Notes that the effects of these arrivals are published, and wakes the client loops that wait for that.
+    pub(crate) fn set_processed(&self, arrivals: u64) {
+        if !self.commits.set_processed(arrivals) {
+            return;
+        }
+        for (executor, Interests { processed, .. }) in (1..).zip(&self.interests) {
+            if processed.load(Ordering::SeqCst) && processed.swap(false, Ordering::SeqCst) {
+                self.wake(executor);
             }
+        }
+    }
+
+    /// Has a client loop woken as soon as more arrivals than `seen` are processed.
+    pub(crate) fn await_processed(&self, client_loop: u8, seen: u64) {
+        self.interests[usize::from(client_loop)].processed.store(true, Ordering::SeqCst);
+        if self.commits.processed() != seen {
+            self.wake(usize::from(client_loop) + 1);
         }
     }
 

@@ -5,7 +5,7 @@ use crate::state_transfer::LogReads;
 use crate::state_transfer::Progress;
 use crate::state_transfer::Transfers;
 use crate::write_stages::Timeline;
-use crate::{Clock, recovery};
+use crate::{BusyPeriod, Clock, recovery};
 use ringkeeper_core::exchange::{ClientSink, Inbox};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Instant, ServerId, WallMs, Zxid};
@@ -35,6 +35,8 @@ enum KnownMembers {
 pub trait PeerLinks {
     /// Moves the messages that have arrived to the replica's inputs.
     fn deliver(&self, inputs: &mut Vec<Input>);
+    /// Reads what is in the sockets at once, for the next [`PeerLinks::deliver`]: the event loop has been busy.
+    fn receive_now(&self) {}
     /// Queues a message; [`PeerLinks::flush`] sends it. Without a link the message is dropped; an input
     /// of its own tells the replica of the lost link.
     fn send(&self, to: ServerId, message: &Message);
@@ -91,6 +93,7 @@ pub struct ReplicaIo {
     awaits_peers: bool,
     /// Links to the other servers, if there are any.
     pub(crate) peers: Option<Box<dyn PeerLinks>>,
+    busy: Option<BusyPeriod>,
     pub(crate) transfers: Transfers,
     pub(crate) reads: LogReads,
     /// State to be received, while the log is not ready for it.
@@ -121,6 +124,7 @@ impl ReplicaIo {
             now: Instant::default(),
             members: None,
             peers: None,
+            busy: None,
             transfers: Transfers::default(),
             reads: LogReads::default(),
             pending_install: None,
@@ -296,10 +300,20 @@ impl ReplicaIo {
         self.replica.why_no_leader_given(&contradictions)
     }
 
+    /// Reports what the watchdog has done since the last iteration. The next one must follow at once.
+    pub fn was_busy(&mut self, busy: Option<BusyPeriod>) {
+        self.busy = busy;
+    }
+
     /// Takes the messages that the links have received.
     pub(crate) fn take_messages(&mut self) {
-        if let Some(peers) = &self.peers {
-            peers.deliver(&mut self.inputs);
+        let Some(peers) = &self.peers else { return };
+        if self.busy.is_some() {
+            peers.receive_now();
+        }
+        peers.deliver(&mut self.inputs);
+        if let Some(busy) = self.busy.take() {
+            busy.report(&mut self.inputs);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The replica's part of a turn, whether its clients are on the same executor or on others.
 
+use crate::commits::may_commit;
 use crate::published_tree::{Changes, PublishedTree, TreeRef, Trees};
 use crate::queues::{Queues, ToReplica};
 use crate::{Clock, Halted, ReplicaIo, Stages};
@@ -68,6 +69,13 @@ impl ReplicaLoop {
         clock: &impl Clock,
         clients: Option<&mut Frontend>,
     ) -> Result<(), Halted> {
+        let commits = &self.queues.commits;
+        if let Some(unread) = commits.unread().filter(|_| self.queues.wake_links.get().is_none()) {
+            self.io.peers.iter().for_each(|peers| peers.receive_now());
+            commits.set_read(unread);
+        }
+        // Read before the input, which then includes them.
+        let mut arrivals = commits.available();
         self.io.take_messages();
         self.io.turn_log(now)?;
         if let Some(frontend) = clients {
@@ -75,6 +83,11 @@ impl ReplicaLoop {
             self.step(now, clock, frontend)?;
         } else {
             self.queues.iterations.fetch_add(1, Ordering::Relaxed);
+            if self.io.peers.is_some() && self.io.inputs.iter().any(may_commit) {
+                // The log's events were not counted yet, nor were those of links on this executor. If something else has arrived
+                // since, the next iteration is due and includes this arrival.
+                arrivals += u64::from(self.queues.commits.arrive() == arrivals + 1);
+            }
             self.take_requests();
             if self.owes_slice {
                 self.continue_walks(clock)?;
@@ -83,6 +96,9 @@ impl ReplicaLoop {
             let written = self.step(now, clock, &mut outbox)?;
             self.hand_out(&mut outbox, written);
             self.outbox = outbox;
+            if !self.awaits_readers {
+                self.queues.set_processed(arrivals);
+            }
         }
         Ok(())
     }

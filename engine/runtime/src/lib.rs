@@ -26,7 +26,7 @@ use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use thiserror::Error;
-pub use uring::{MEMLOCK_BYTES, Unavailable, probe, probe_ring, probe_sockets};
+pub use uring::{MEMLOCK_BYTES, Unavailable, probe, probe_ring, probe_sockets, probe_sockets_as_default};
 
 /// Kernel interface that executors run on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

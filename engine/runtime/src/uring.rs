@@ -88,6 +88,8 @@ pub(crate) async fn readable(fd: BorrowedFd<'_>) -> io::Result<()> {
 
 /// Locked memory without which glommio does not start.
 pub const MEMLOCK_BYTES: u64 = 512 << 10;
+/// Locked memory of one executor with a ring, rounded up.
+const RING_MEMLOCK_BYTES: u64 = 128 << 10;
 
 /// Reason that io_uring is missing or insufficient.
 #[derive(Debug, Error)]
@@ -148,6 +150,22 @@ pub fn probe_sockets() -> Result<(), Unavailable> {
         Some(libc::EINVAL) => Unavailable::TooOld("IORING_SETUP_DEFER_TASKRUN (Linux 6.1)"),
         _ => Unavailable::Refused(error),
     })
+}
+
+/// Returns the reason unless this number of executors can run on [`Runtime::Ring`](crate::Runtime::Ring) without a drawback.
+pub fn probe_sockets_as_default(executors: usize) -> Result<(), String> {
+    probe_sockets().map_err(|cause| cause.to_string())?;
+    if !IoUring::new(1).is_ok_and(|ring| ring.params().is_feature_no_iowait()) {
+        return Err("before Linux 6.15, the idle time of an io_uring ring counts as iowait".to_owned());
+    }
+    // Rings count as locked memory, and those of the probes are released only later.
+    let needed = (MEMLOCK_BYTES + executors as u64 * RING_MEMLOCK_BYTES) >> 10;
+    match getrlimit(Resource::Memlock).current.map(|limit| limit >> 10) {
+        Some(limit) if limit < needed => {
+            Err(format!("the locked memory limit (RLIMIT_MEMLOCK) is {limit} KiB, but {needed} KiB are needed"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns an error if this number of executors cannot run on io_uring.

@@ -31,8 +31,8 @@ const VARIANTS: [Settings<'static>; 8] = [
     &[("log.driver", "thread"), ("client.cores", "2")],
     &[("log.driver", "auto"), ("runtime", "io_uring"), ("client.cores", "0")],
     &[("runtime", "io_uring"), ("client.cores", "2")],
-    &[("runtime", "ring"), ("client.cores", "0")],
-    &[("runtime", "ring"), ("client.cores", "2")],
+    &[("runtime", "epoll"), ("client.cores", "0")],
+    &[("runtime", "epoll"), ("client.cores", "2")],
 ];
 
 /// Contents of a session's directory: nodes whose data is overwritten again and again, with their versions; sequential

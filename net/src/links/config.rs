@@ -168,6 +168,11 @@ pub trait LinkService {
     /// All messages of a pass over the sockets were handed over: a turn is due. Called only after a pass with other
     /// calls.
     fn received(&self);
+
+    /// Returns true while no more messages should be read: those that were handed over still wait for another thread.
+    fn is_congested(&self) -> bool {
+        false
+    }
 }
 
 // Statistics of links, for operators.

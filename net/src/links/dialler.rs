@@ -279,7 +279,7 @@ impl Links {
     pub(crate) fn watch(&self, socket: Socket, remote: SocketAddr, origin: Origin, deadline: Instant) -> Rc<Link> {
         let token = self.next_token.replace(self.next_token.get() + 1);
         let mut link = Link::new(token, socket, remote, origin, deadline);
-        link.ring = self.readiness.ring_socket(link.fd(), token);
+        link.ring = self.readiness.ring_socket(link.fd(), token).map(RingSocket::closed_with_process);
         link.stream.lock().deferred = link.ring.as_ref().map(RingSocket::deferred_output);
         let link = Rc::new(link);
         self.table.borrow_mut().insert(token, Rc::clone(&link));

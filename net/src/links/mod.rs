@@ -63,7 +63,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 // All links of one server, as the turn sees them: send, flush, disconnect, stop.
 
@@ -73,6 +73,8 @@ pub(crate) const WAKER_TOKEN: u64 = u64::MAX - 1;
 pub(crate) const TIMER_TOKEN: u64 = u64::MAX - 2;
 /// Maximum number of bytes that one link sends before the other links have their turn.
 pub(crate) const FLUSH_BYTES: usize = 4 << 20;
+/// Time between two checks whether a congested service takes messages again.
+const CONGESTED_PAUSE: Duration = Duration::from_millis(1);
 
 /// The links of one server to all others. Only the task of [`Links::run`], and [`Links::receive_now`], call the
 /// [`LinkService`].
@@ -223,6 +225,7 @@ impl Links {
     /// Sends queued messages. Those that a socket has no room for follow as soon as it has. Call it at the end of a
     /// turn.
     pub fn flush(&self) {
+        self.heartbeats.set_reading(false);
         let mut unflushed = self.unflushed.take();
         for link in unflushed.drain(..) {
             link.unflushed.set(false);
@@ -383,7 +386,11 @@ impl Links {
             if self.stopped.get() && self.table.borrow().is_empty() {
                 return;
             }
+            while self.service.is_congested() && !self.stopped.get() {
+                ringkeeper_runtime::sleep(CONGESTED_PAUSE).await;
+            }
             self.readiness.wait().await;
+            self.heartbeats.set_reading(true);
             self.handshakes.begin_pass();
             if let Err(error) = self.readiness.take(|event| self.handle(event)) {
                 tracing::error!(%error, "epoll_wait failed");

@@ -9,7 +9,8 @@ use crate::links::receiving::Transport;
 use ringkeeper_runtime::DeferredOutput;
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A socket with its unsent output. The lock is contended only while [`Heartbeats::send`] runs.
@@ -78,6 +79,8 @@ impl StreamState {
 pub struct Heartbeats {
     /// The links that are up, by token.
     streams: Arc<Mutex<BTreeMap<u64, Arc<Stream>>>>,
+    /// True from the time that the links' task wakes up until the end of the next turn.
+    is_reading: Arc<AtomicBool>,
 }
 
 impl Heartbeats {
@@ -94,6 +97,21 @@ impl Heartbeats {
             // The executor finds a broken connection itself, when it reads.
             let _ = state.send_queued(Sender { fd: stream.fd(), ring: None }, FLUSH_BYTES);
         }
+    }
+
+    /// Returns true if a link has received something that no turn has taken yet.
+    pub fn has_unread_input(&self) -> bool {
+        let poll_for =
+            |stream: &Arc<Stream>| libc::pollfd { fd: stream.fd.as_raw_fd(), events: libc::POLLIN, revents: 0 };
+        let mut sockets: Vec<libc::pollfd> = self.streams().values().map(poll_for).collect();
+        // SAFETY: pointer and length are those of a live vector. A socket that is closed meanwhile only makes the result wrong.
+        let readable = unsafe { libc::poll(sockets.as_mut_ptr(), sockets.len() as libc::nfds_t, 0) };
+        // In this order: the flag is set before the sockets are emptied.
+        readable > 0 || self.is_reading.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_reading(&self, is_reading: bool) {
+        self.is_reading.store(is_reading, Ordering::SeqCst);
     }
 
     pub(crate) fn add(&self, token: u64, stream: &Arc<Stream>) {

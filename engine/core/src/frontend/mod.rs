@@ -11,6 +11,7 @@ mod congestion;
 mod connection;
 mod counters;
 mod events;
+mod held_reads;
 mod keeper;
 mod limits;
 mod listing;
@@ -153,6 +154,7 @@ pub struct Frontend {
     unsettled: Vec<ConnId>,
     /// Connections that wait for their share of the work, by address and slot.
     queue: FairQueue<IpAddr, u32>,
+    held_reads: held_reads::HeldReads,
     writes: WriteWindow,
     long_reads: LongReads,
     listings: ListingCache,
@@ -233,6 +235,13 @@ impl Frontend {
         self
     }
 
+    /// Keeps the filter up to date with this frontend's watches.
+    #[must_use]
+    pub fn with_watch_filter(mut self, filter: Arc<crate::watch::WatchFilter>) -> Frontend {
+        self.watches.set_filter(filter);
+        self
+    }
+
     pub fn index(&self) -> u8 {
         self.config.index
     }
@@ -240,9 +249,12 @@ impl Frontend {
     /// Returns true if this frontend needs to see the transactions of other frontends' connections: for its watches, its long
     /// reads or the audit log.
     pub fn follows_all_transactions(&self) -> bool {
-        self.watches.summary().watches > 0
-            || self.long_reads.are_running()
-            || self.config.audit && self.config.index == 0
+        self.watches.summary().watches > 0 || self.is_woken_by_all_transactions()
+    }
+
+    /// Returns true if every transaction gives this frontend work, not only those that fire its watches.
+    pub fn is_woken_by_all_transactions(&self) -> bool {
+        self.long_reads.are_running() || self.config.audit && self.config.index == 0
     }
 
     /// Opens a connection that the server has made to itself on behalf of an authenticated operator. It has the super

@@ -6,7 +6,7 @@
 //!
 //! A connection with work that is not in the queue waits for something that calls [`Frontend::resume`] or
 //! [`Frontend::schedule`]: an answer of the replica, its client reading, or memory for a long read. Or it waits
-//! for the write window.
+//! for the write window, or for [`Frontend::release_reads`].
 
 use super::Frontend;
 use super::congestion::CONGESTED_OUTPUT;
@@ -38,11 +38,12 @@ impl Frontend {
     pub(super) fn admit(&mut self, id: ConnId, frame: &[u8], tree: &Tree) {
         self.heard(id);
         let (now, is_uncontended, is_congested) = (self.now, self.is_uncontended(), self.is_congested());
-        let Some(conn) = self.conn(id) else { return };
+        let Some(conn) = self.peek(id) else { return };
         let is_next = conn.phase == Phase::Open && conn.backlog.is_empty() && conn.long_read.is_none();
+        let awaited = self.held_reads.awaited_by(conn, frame).filter(|_| is_next);
         // One ping in an iteration goes first; a pipeline of them is work like any other.
         let has_room = !is_congested || conn.output() <= CONGESTED_OUTPUT;
-        let runs_now = is_next && (is_uncontended && has_room || !conn.dirty && is_ping(frame));
+        let runs_now = is_next && awaited.is_none() && (is_uncontended && has_room || !conn.dirty && is_ping(frame));
         if runs_now && self.request(id, frame, now, tree) {
             return;
         }
@@ -53,7 +54,9 @@ impl Frontend {
         conn.backlog.push(frame, now);
         self.pending += 1;
         self.pending_bytes += frame.len();
-        if is_next && !runs_now {
+        if let Some(arrival) = awaited {
+            self.held_reads.push(arrival, id);
+        } else if is_next && !runs_now {
             // A herd of new connections has no history yet that would put it behind light clients.
             if may_be_long(frame) { self.schedule_bulk(id) } else { self.schedule(id) }
         }

@@ -9,7 +9,8 @@ use ringkeeper_core::peer::{self, Tail};
 use ringkeeper_core::replica::{Input, Replica, ReplicaConfig};
 use ringkeeper_core::zab::{Message, Quorum, RoleChange};
 use ringkeeper_node::{
-    ClientLoop, Clock, EventLoop, OnDamage, PeerLinks, Queues, REPLICA, ReplicaLoop, recover_or_give_up,
+    ClientLoop, Clock, EventLoop, LinkLoop, LinkQueues, OnDamage, PeerLinks, QueuedLinks, Queues, REPLICA, ReplicaLoop,
+    recover_or_give_up,
 };
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
@@ -22,6 +23,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
+/// Number of the executor of the links, if they have their own.
+const LINKS: usize = 63;
 
 #[derive(Clone, Copy)]
 struct At(Instant);
@@ -82,9 +85,12 @@ pub struct Server {
     due: Arc<AtomicU64>,
     device: SimDevice,
     links: Links,
+    link_loop: Option<LinkLoop>,
     pub counts: Counts,
     /// Replies that clients have received.
     replies: usize,
+    pub events: usize,
+    pub last_reply: Vec<u8>,
 }
 
 impl Server {
@@ -100,8 +106,14 @@ impl Server {
         let (due, links) = (Arc::new(AtomicU64::new(1)), Links::default());
         let woken = Arc::clone(&due);
         let queues = Queues::new(client_loops, move |executor| _ = woken.fetch_or(1 << executor, Ordering::Relaxed));
-        let mut replica = ReplicaLoop::new(replica, recovered.tree, log, queues);
+        let mut replica = ReplicaLoop::new(replica, recovered.tree, log, Arc::clone(&queues));
         replica.io.link(Box::new(links.clone()));
+        let link_loop = (client_loops >= 2).then(|| {
+            let woken = Arc::clone(&due);
+            let queues = LinkQueues::new(queues, move || _ = woken.fetch_or(1 << LINKS, Ordering::Relaxed));
+            replica.io.link(Box::new(QueuedLinks::new(Arc::clone(&queues))));
+            LinkLoop::new(Box::new(links.clone()), queues)
+        });
         replica.io.inputs.extend(SERVERS.into_iter().filter(|peer| *peer != id).map(Input::LinkUp));
         let clients = |index| EventLoop::Clients(ClientLoop::new(&replica, index, FrontendConfig::default()));
         let mut executors: Vec<EventLoop> = (0..client_loops).map(clients).collect();
@@ -110,7 +122,19 @@ impl Server {
             _ => EventLoop::Replica(replica),
         };
         executors.insert(REPLICA, first);
-        Server { executors, due, device, links, counts: Counts::default(), replies: 0 }
+        // It must not grow while allocations are counted.
+        let last_reply = Vec::with_capacity(4 << 10);
+        Server {
+            executors,
+            due,
+            device,
+            links,
+            link_loop,
+            counts: Counts::default(),
+            replies: 0,
+            events: 0,
+            last_reply,
+        }
     }
 
     fn wake(&self, executor: usize) {
@@ -130,30 +154,47 @@ impl Server {
         *(if executor == REPLICA { replica_allocations } else { client_allocations }) += allocations::count() - before;
     }
 
-    /// Runs one iteration of each executor that is due, the replica's last. Returns false if none is.
+    fn take_due(&self, executor: usize) -> bool {
+        self.due.fetch_and(!(1 << executor), Ordering::Relaxed) >> executor & 1 != 0
+    }
+
+    /// Runs one iteration of each executor that is due, the replica's after those of the clients. Returns false if none is.
     fn iterate(&mut self, clock: At) -> bool {
-        let mut has_run = false;
+        let mut has_run = self.run_links();
         for executor in (0..self.executors.len()).rev() {
-            if self.due.fetch_and(!(1 << executor), Ordering::Relaxed) >> executor & 1 == 0 {
-                continue;
-            }
-            let (mut replies, mut is_due) = (0, false);
-            self.on(executor, |event_loop| {
-                event_loop.turn(&clock).expect("no fault");
-                while let Some(output) = event_loop.frontend().and_then(Frontend::next_output) {
-                    assert!(!output.close, "no connection is closed");
-                    replies += frames(output.bytes).count();
-                    output.bytes.clear();
-                }
-                is_due = event_loop.end_turn(&clock).expect("no fault");
-            });
-            if is_due {
-                self.wake(executor);
-            }
-            self.counts.wake_ups += u64::from(executor != REPLICA);
-            (self.replies, has_run) = (self.replies + replies, true);
+            has_run |= self.run(executor, clock);
         }
-        has_run
+        self.run_links() || has_run
+    }
+
+    pub fn run_links(&mut self) -> bool {
+        self.take_due(LINKS) && self.link_loop.as_mut().map(LinkLoop::turn).is_some()
+    }
+
+    fn run(&mut self, executor: usize, clock: At) -> bool {
+        if !self.take_due(executor) {
+            return false;
+        }
+        let (mut replies, mut events, mut is_due) = (0, 0, false);
+        let mut last_reply = std::mem::take(&mut self.last_reply);
+        self.on(executor, |event_loop| {
+            event_loop.turn(&clock).expect("no fault");
+            while let Some(output) = event_loop.frontend().and_then(Frontend::next_output) {
+                assert!(!output.close, "no connection is closed");
+                for frame in frames(output.bytes) {
+                    *(if frame.starts_with(&[0xFF; 4]) { &mut events } else { &mut replies }) += 1;
+                    frame.clone_into(&mut last_reply);
+                }
+                output.bytes.clear();
+            }
+            is_due = event_loop.end_turn(&clock).expect("no fault");
+        });
+        if is_due {
+            self.wake(executor);
+        }
+        self.counts.wake_ups += u64::from(executor != REPLICA);
+        (self.replies, self.events, self.last_reply) = (self.replies + replies, self.events + events, last_reply);
+        true
     }
 
     fn use_disk(&mut self) {
@@ -246,15 +287,49 @@ impl Ensemble {
 
     /// Runs until nothing is left to do, and checks that every request has its reply.
     pub fn settle(&mut self) {
+        self.run_servers(&[0, 1, 2]);
+        assert_eq!(self.unanswered(), 0);
+    }
+
+    /// Runs these servers until they have nothing left to do.
+    pub fn run_servers(&mut self, servers: &[usize]) {
         let mut is_busy = true;
         while std::mem::take(&mut is_busy) {
-            for at in 0..SERVERS.len() {
+            for &at in servers {
                 self.servers[at].use_disk();
                 is_busy |= self.servers[at].iterate(self.clock);
                 self.carry(at);
             }
         }
-        assert_eq!(self.servers.iter().map(|server| server.replies).sum::<usize>(), self.requests);
+    }
+
+    /// Runs one iteration of the client's executor, if that is due.
+    pub fn run_executor_of(&mut self, client: Client) {
+        self.servers[client.server].run(client.executor, self.clock);
+    }
+
+    /// Lets the client's executor find input in the sockets of the links.
+    pub fn find_link_input(&self, client: Client) {
+        if let EventLoop::Clients(clients) = &self.servers[client.server].executors[client.executor] {
+            clients.await_link_input();
+        }
+    }
+
+    pub fn run_replica_of(&mut self, client: Client) {
+        self.servers[client.server].wake(REPLICA);
+        self.servers[client.server].run(REPLICA, self.clock);
+    }
+
+    /// Lets 20 ms pass for the client's executor.
+    pub fn tick_executor_of(&mut self, client: Client) {
+        self.clock.0 = self.clock.0.plus(Duration::from_millis(20));
+        self.servers[client.server].executors[client.executor].tick(self.clock.0);
+        self.servers[client.server].wake(client.executor);
+        self.run_executor_of(client);
+    }
+
+    pub fn unanswered(&self) -> usize {
+        self.requests - self.servers.iter().map(|server| server.replies).sum::<usize>()
     }
 
     fn carry(&mut self, from: usize) {
@@ -273,7 +348,7 @@ impl Ensemble {
                 head,
                 (!received.is_empty()).then_some(received),
             ));
-            receiver.wake(REPLICA);
+            receiver.wake(if receiver.link_loop.is_some() { LINKS } else { REPLICA });
             self.servers[from].counts.messages += 1;
         }
     }

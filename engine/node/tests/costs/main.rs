@@ -5,6 +5,7 @@
 
 mod allocations;
 mod ensemble;
+mod wake_ups;
 
 use ensemble::{Client, Counts, Ensemble};
 use ringkeeper_core::jute::{Create, OPEN_ACL, OpCode, Request, SetData, append_request};

@@ -23,6 +23,8 @@ const SUBMISSIONS: u32 = 256;
 const COMPLETIONS: u32 = 2048;
 /// Maximum number of system calls in a row for completions, of which recent kernels post only 20 in each.
 const COLLECTING_ROUNDS: usize = 16;
+/// Completions that such a call posts at least, if two linked requests share each.
+const FULL_ROUND: usize = 10;
 /// `user_data` of requests whose result does not matter.
 const IGNORED: u64 = u64::MAX;
 
@@ -37,6 +39,8 @@ enum Operation {
 
 enum Queued {
     Entry(squeue::Entry),
+    /// Two requests that must be in one submission.
+    Linked([squeue::Entry; 2]),
     /// The socket's deferred output, which may grow until it is submitted.
     Output(Rc<Socket>),
 }
@@ -96,6 +100,10 @@ impl Ring {
         self.queued.borrow_mut().push(Queued::Entry(entry.user_data(number as u64)));
     }
 
+    fn queue_linked(&self, entries: [squeue::Entry; 2], number: usize) {
+        self.queued.borrow_mut().push(Queued::Linked(entries.map(|entry| entry.user_data(number as u64))));
+    }
+
     /// Cancels a request. If it ends before that and its number is used again, the new request is queued behind this
     /// one, or is a send, which is repeated if it is cancelled.
     fn cancel(&self, number: usize) {
@@ -146,8 +154,11 @@ impl Ring {
         self.push_queued();
         let has_news = !self.finished.borrow().is_empty() || !self.uring.borrow_mut().completion().is_empty();
         self.enter(Some(timeout).filter(|timeout| !timeout.is_zero() && !has_news));
-        self.complete();
-        self.collect();
+        let mut rounds = 0;
+        while self.complete() && rounds < COLLECTING_ROUNDS && self.has_deferred_work() {
+            self.enter(None);
+            rounds += 1;
+        }
         let mut finished = self.finished.take();
         finished.drain(..).for_each(|(done, result)| done(result));
         finished.append(&mut self.finished.borrow_mut());
@@ -156,23 +167,30 @@ impl Ring {
 
     /// Takes the completions that the kernel has not posted yet, without waiting.
     pub(crate) fn collect(&self) {
-        for _ in 0..COLLECTING_ROUNDS {
-            if !self.uring.borrow_mut().submission().taskrun() {
-                return;
-            }
+        for _ in (0..COLLECTING_ROUNDS).take_while(|_| self.has_deferred_work()) {
             self.enter(None);
             self.complete();
         }
     }
 
+    /// Returns the kernel's hint that it has completions to post. The hint stays set after the second of two linked requests.
+    fn has_deferred_work(&self) -> bool {
+        self.uring.borrow_mut().submission().taskrun()
+    }
+
     fn push_queued(&self) {
         let mut queued = self.queued.take();
         for next in queued.drain(..) {
-            if self.uring.borrow_mut().submission().is_full() {
+            if self.uring.borrow_mut().submission().len() + 2 > SUBMISSIONS as usize {
                 self.enter(None);
             }
             let entry = match next {
                 Queued::Entry(entry) => entry,
+                Queued::Linked([first, second]) => {
+                    // SAFETY: it refers to no memory.
+                    unsafe { self.uring.borrow_mut().submission().push(&first) }.expect("room was made");
+                    second
+                }
                 Queued::Output(socket) => {
                     let Some((entry, is_immediate)) = socket.begin_send() else { continue };
                     self.immediate.set(self.immediate.get() + usize::from(is_immediate));
@@ -216,11 +234,18 @@ impl Ring {
         }
     }
 
-    fn complete(&self) {
+    /// Handles the posted completions. Returns false if they suggest that there are no others, whatever the kernel's hint says.
+    fn complete(&self) -> bool {
+        let (mut count, mut has_linked) = (0, false);
         loop {
-            let Some(entry) = self.uring.borrow_mut().completion().next() else { return };
+            let Some(entry) = self.uring.borrow_mut().completion().next() else {
+                return count >= FULL_ROUND || count > 0 && !has_linked;
+            };
+            count += 1;
             if entry.user_data() != IGNORED {
-                self.completed(entry.user_data() as usize, entry.result(), entry.flags());
+                let number = entry.user_data() as usize;
+                has_linked |= matches!(&self.operations.borrow()[number], Some(Operation::Receive(socket)) if socket.is_indirect());
+                self.completed(number, entry.result(), entry.flags());
             }
         }
     }

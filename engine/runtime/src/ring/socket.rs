@@ -4,17 +4,21 @@
 //! the ring: a multishot receive brings its input, and its output is sent when the executor next waits. It moves back as soon as
 //! anything else happens: bulk data, which would only be copied once more; back-pressure; a full socket; the end of the stream.
 //! So its owner handles all those cases in one way, and sees a non-blocking socket with edge-triggered events throughout.
+//!
+//! A receive that waits keeps its socket open after the process has died, until the kernel has torn the ring down some 10 ms
+//! later. Where that delay matters, see [`RingSocket::closed_with_process`].
 
 use super::buffers::{BUFFER_BYTES, GROUP};
 use super::{Operation, Queued, Ring};
 use crate::Arrivals;
 use crate::signal::Signal;
 use io_uring::{opcode, squeue, types};
+use rustix::event::epoll;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::rc::{Rc, Weak};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
@@ -63,6 +67,8 @@ impl RingSockets {
             fd,
             token,
             mode: Cell::new(Mode::Epoll),
+            closes_with_process: Cell::new(false),
+            indirect: RefCell::default(),
             short_reads: Cell::new(0),
             input: RefCell::default(),
             output: DeferredOutput::default(),
@@ -153,6 +159,8 @@ pub(super) struct Socket {
     fd: RawFd,
     token: u64,
     mode: Cell<Mode>,
+    closes_with_process: Cell<bool>,
+    indirect: RefCell<Option<Indirect>>,
     short_reads: Cell<u8>,
     /// Input that the ring has brought and the owner has not read.
     input: RefCell<Vec<u8>>,
@@ -164,9 +172,41 @@ pub(super) struct Socket {
     event: Cell<Option<bool>>,
 }
 
+/// Descriptors with which the ring waits for a socket without keeping it open.
+struct Indirect {
+    /// An epoll set with only this socket. It is readable while the socket is, and does not count as a reference to it.
+    epoll: OwnedFd,
+    /// The kernel looks the descriptor up when the wait ends, perhaps after the owner has closed its own.
+    socket: OwnedFd,
+}
+
+impl Indirect {
+    fn new(fd: RawFd) -> io::Result<Indirect> {
+        // SAFETY: the owner keeps the socket open while it reads.
+        let socket = unsafe { BorrowedFd::borrow_raw(fd) }.try_clone_to_owned()?;
+        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        epoll::add(&epoll, &socket, epoll::EventData::new_u64(0), epoll::EventFlags::IN | epoll::EventFlags::RDHUP)?;
+        Ok(Indirect { epoll, socket })
+    }
+
+    /// Returns a wait and the receive that follows it. Exactly one of the two has a completion.
+    fn receive(&self) -> [squeue::Entry; 2] {
+        let wait = opcode::PollAdd::new(types::Fd(self.epoll.as_raw_fd()), libc::POLLIN.cast_unsigned().into());
+        let receive = opcode::Recv::new(types::Fd(self.socket.as_raw_fd()), std::ptr::null_mut(), BUFFER_BYTES as u32);
+        [
+            wait.build().flags(squeue::Flags::IO_LINK | squeue::Flags::SKIP_SUCCESS),
+            receive.flags(libc::MSG_DONTWAIT).buf_group(GROUP).build().flags(squeue::Flags::BUFFER_SELECT),
+        ]
+    }
+}
+
 impl Socket {
     fn ring(&self) -> Option<Rc<Ring>> {
         self.set.upgrade()?.ring.upgrade()
+    }
+
+    pub(super) fn is_indirect(&self) -> bool {
+        self.closes_with_process.get()
     }
 
     fn report(self: &Rc<Self>, writable: bool) {
@@ -193,8 +233,20 @@ impl Socket {
 
     fn begin_receive(self: &Rc<Self>, ring: &Ring) {
         let number = ring.add(Operation::Receive(Rc::clone(self)));
-        ring.queue(opcode::RecvMulti::new(types::Fd(self.fd), GROUP).build(), number);
+        match &*self.indirect.borrow() {
+            Some(indirect) => ring.queue_linked(indirect.receive(), number),
+            None => ring.queue(opcode::RecvMulti::new(types::Fd(self.fd), GROUP).build(), number),
+        }
         self.mode.set(Mode::Ring(number));
+    }
+
+    /// Makes what the socket needs to move to the ring. Returns false if that fails.
+    fn prepare_move(&self) -> bool {
+        let mut indirect = self.indirect.borrow_mut();
+        if self.closes_with_process.get() && indirect.is_none() {
+            *indirect = Indirect::new(self.fd).ok();
+        }
+        indirect.is_some() == self.closes_with_process.get()
     }
 
     fn leave(&self, ring: &Ring) {
@@ -216,7 +268,9 @@ impl Socket {
     pub(super) fn receive_ended(self: &Rc<Self>, ring: &Ring, result: i32) {
         match self.mode.get() {
             Mode::Closed => {}
-            Mode::Ring(_) if result > 0 || result == -libc::ENOBUFS => self.begin_receive(ring),
+            Mode::Ring(_) if result > 0 || [-libc::ENOBUFS, -libc::EAGAIN].contains(&result) => {
+                self.begin_receive(ring)
+            }
             // The set reports the socket's present state, which includes the end of the stream.
             _ => {
                 self.mode.set(Mode::Epoll);
@@ -275,6 +329,14 @@ impl Socket {
 pub struct RingSocket(Rc<Socket>);
 
 impl RingSocket {
+    /// Makes sure that the other side notices the death of this process at once. That takes two more descriptors, and a new
+    /// request for each receive.
+    #[must_use]
+    pub fn closed_with_process(self) -> RingSocket {
+        self.0.closes_with_process.set(true);
+        self
+    }
+
     /// Receives without waiting: `None` if there is nothing, 0 at the end of the stream. `direct` is the system call.
     pub fn receive(
         &self,
@@ -315,6 +377,7 @@ impl RingSocket {
         });
         if socket.short_reads.get() >= SHORT_READS
             && let Some(ring) = socket.ring()
+            && socket.prepare_move()
             && socket.control(libc::EPOLL_CTL_DEL)
         {
             socket.begin_receive(&ring);
@@ -383,6 +446,7 @@ impl Drop for RingSocket {
     fn drop(&mut self) {
         let Some(ring) = self.0.ring() else { return self.0.mode.set(Mode::Closed) };
         if self.0.mode.get() != Mode::Epoll || !self.0.output.lock().bytes.is_empty() {
+            self.0.leave(&ring);
             // Queued requests name the socket by its descriptor, and those in flight keep it open.
             let all = types::CancelBuilder::fd(types::Fd(self.0.fd)).all();
             let cancel = opcode::AsyncCancel2::new(all).build().user_data(super::IGNORED);
@@ -393,5 +457,42 @@ impl Drop for RingSocket {
             ring.complete();
         }
         self.0.mode.set(Mode::Closed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Executor, Runtime};
+    use std::io::Read;
+    use std::os::unix::net::UnixStream;
+    use std::time::Duration;
+
+    /// Closes the descriptors of a socket for which the ring waits, as the death of the process does. Returns true if the other
+    /// side sees the end of the stream.
+    async fn is_closure_seen(closes_with_process: bool) -> bool {
+        let (ours, mut theirs) = UnixStream::pair().unwrap();
+        let epoll = Rc::new(Arrivals::new(epoll::create(epoll::CreateFlags::CLOEXEC).unwrap()).unwrap());
+        let sockets = RingSockets::new(&epoll, 0).unwrap();
+        let (socket, ring) = (sockets.socket(ours.as_raw_fd(), 1), crate::current_ring().unwrap());
+        let socket = if closes_with_process { socket.closed_with_process() } else { socket };
+        assert!(socket.0.prepare_move());
+        socket.0.begin_receive(&ring);
+        ring.flush();
+        drop((ours, socket.0.indirect.take()));
+        socket.0.mode.set(Mode::Epoll);
+        theirs.set_read_timeout(Some(Duration::from_millis(if closes_with_process { 30_000 } else { 20 }))).unwrap();
+        matches!(theirs.read(&mut [0]), Ok(0))
+    }
+
+    #[test]
+    fn only_a_multishot_receive_keeps_its_socket_open() {
+        if let Err(cause) = crate::probe_sockets() {
+            return eprintln!("SKIPPED: {cause}");
+        }
+        for closes_with_process in [false, true] {
+            let executor = Executor::start(Runtime::Ring, "test", move || is_closure_seen(closes_with_process));
+            assert_eq!(executor.unwrap().join().unwrap(), closes_with_process);
+        }
     }
 }

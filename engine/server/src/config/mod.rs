@@ -205,7 +205,7 @@ pub(crate) const fn needs_uring(driver: DriverKind) -> bool {
 /// I/O interface of the executors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RuntimeChoice {
-    /// The fastest one: epoll.
+    /// The ring where the kernel allows it, otherwise epoll.
     Auto,
     /// io_uring; the server does not start without it.
     Uring,
@@ -293,6 +293,15 @@ pub struct Audit {
 }
 
 impl Config {
+    /// Returns true if the connections to the other servers have an executor of their own.
+    pub(crate) fn has_link_executor(&self) -> bool {
+        self.ensemble.is_some() && self.executors.client_cores >= 2
+    }
+
+    pub(crate) fn executor_count(&self) -> usize {
+        1 + usize::from(self.executors.client_cores) + usize::from(self.has_link_executor())
+    }
+
     /// Reads all settings that were given. `cores` is the number of cores that the process may use.
     ///
     /// Returns the configuration with its warnings, or all problems if one of them is an error.

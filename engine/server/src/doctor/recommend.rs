@@ -127,8 +127,8 @@ fn client_cores(facts: &Facts) -> Advice {
         }
         n => {
             let value = ((n - 2) / 2).min(MOST_CLIENT_CORES);
-            let why = "this leaves one core to order and log writes, and one for the kernel. The value is an \
-                       estimate, not measured on this kind of machine: verify it with loadgen compare, and use 0 if \
+            let why = "this leaves cores to order and log writes, for peer connections and for the kernel. The value \
+                       is an estimate, not measured on this kind of machine: verify it with loadgen compare, and use 0 if \
                        there are few clients";
             (value, why.to_owned())
         }

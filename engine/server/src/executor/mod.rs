@@ -2,6 +2,7 @@
 
 mod clock;
 mod lifecycle;
+mod link_executor;
 mod own_ports;
 mod peer_clocks;
 mod peer_links;
@@ -30,12 +31,13 @@ use crate::exit::Status;
 use crate::metrics::Loaded;
 use crate::storage::{self, StorageSettings};
 use lifecycle::{StopRequest, established, tell_serving, until_stopped};
-use peer_links::Peers;
+use link_executor::{LinkPlacement, RunningLinks};
+use peer_links::PeerPlan;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::Epochs;
 use ringkeeper_core::replica::{Replica, ReplicaConfig};
 use ringkeeper_core::voters::ServerSet;
-use ringkeeper_net::links::{LinkSasl, LinksConfig};
+use ringkeeper_net::links::{Heartbeats, LinkSasl, LinksConfig};
 use ringkeeper_net::{Handover, Listening, SocketsConfig};
 use ringkeeper_node::{ClientLoop, Clock as _, EventLoop, Halted, Queues, REPLICA, ReplicaLoop};
 use ringkeeper_runtime::{Executor, Runtime, spawn_local};
@@ -110,7 +112,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         let executors = plan.executors.clone();
         Queues::new(executors.for_clients(), move |executor| executors.wake(executor))
     };
-    let replica = ReplicaLoop::new(replica, recovered.tree, log, queues);
+    let replica = ReplicaLoop::new(replica, recovered.tree, log, Arc::clone(&queues));
     let limits = plan.frontend.limits.share(plan.executors.for_clients().into());
     let config = FrontendConfig { limits, ..plan.frontend };
     let loops = client_loops(&replica, &config, plan.executors.for_clients());
@@ -121,16 +123,18 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let worker = Worker::new(REPLICA, event_loop, plan.executors.clone(), Arc::clone(&plan.status), clock);
     let sockets = loops.is_empty().then(|| worker.open_sockets(plan.sockets.clone())).transpose();
     let sockets = sockets.map_err(failed("an epoll set"))?;
-    let peers = plan
-        .links
-        .map(|links| Peers::new(links, plan.peer_sasl, worker.due(), &plan.status, follows_followers, heartbeat, clock))
-        .transpose()
-        .map_err(failed("peer connections"))?;
-    if let Some(peers) = &peers {
-        peers.await_peers(awaited.unwrap_or_default(), addresses);
-        worker.link(peers.clone());
-        spawn_local(peers.clone().run()).detach();
-    }
+    let links = plan.links.map(|config| {
+        let (status, awaited) = (Arc::clone(&plan.status), awaited.unwrap_or_default());
+        let peers = PeerPlan { config, sasl: plan.peer_sasl, status, follows_followers, awaited, addresses };
+        let own_executor = plan.placement.has_link_executor.then(|| LinkPlacement {
+            runtime: plan.runtime,
+            placement: plan.placement.clone(),
+            number: 1 + usize::from(plan.executors.for_clients()),
+            queues,
+        });
+        RunningLinks::start(peers, own_executor, &worker, heartbeat, clock)
+    });
+    let links = links.transpose()?;
     if let Some(takeover) = &plan.status.takeover {
         takeover
             .start(plan.executors.clone(), worker.copied_sessions())
@@ -141,7 +145,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let others = spawn_local(Rc::clone(&worker).watch_others());
     let reading = sockets.as_ref().map(|sockets| spawn_local(Rc::clone(sockets).run()));
     let serving = async {
-        if !established(&stop, peers.is_some() || copies, &worker).await {
+        if !established(&stop, links.is_some() || copies, &worker).await {
             return Ok(Vec::new());
         }
         let clients = Clients {
@@ -150,6 +154,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
             sockets: plan.sockets,
             executors: plan.executors,
             status: plan.status,
+            links: links.as_ref().map(RunningLinks::heartbeats),
             stop: stop.clone(),
             clock,
         };
@@ -176,9 +181,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         // These have ended already, or their grace period ends together with the replica's.
         executor.join().map_err(|error| ServerFailed::Executor(error.to_string()))?;
     }
-    if let Some(peers) = peers {
-        peers.stop();
-    }
+    links.map(RunningLinks::stop).transpose()?;
     log.cancel().await;
     others.cancel().await;
     if let Some(reading) = reading {
@@ -227,6 +230,7 @@ struct Clients {
     sockets: SocketsConfig,
     executors: Executors,
     status: Arc<ServerStatus>,
+    links: Option<Heartbeats>,
     stop: StopRequest,
     clock: Clock,
 }
@@ -274,6 +278,7 @@ impl Clients {
         self.placement.apply(number);
         let event_loop = EventLoop::Clients(clients);
         let worker = Worker::new(number, event_loop, self.executors.clone(), self.status, self.clock);
+        self.links.into_iter().for_each(|links| worker.watch_links(links));
         let sockets = worker.open_sockets(self.sockets).map_err(failed("an epoll set"))?;
         let turns = spawn_local(Rc::clone(&worker).run());
         let others = spawn_local(Rc::clone(&worker).watch_others());

@@ -1,10 +1,8 @@
 //! Links to the other servers. Received messages become the replica's input; the replica's messages are sent over the links.
 
-use super::Clock;
 use super::own_ports::OwnPorts;
 use super::peer_clocks::{self, PeerClocks};
 use super::status::ServerStatus;
-use super::watchdog::WatchdogThread;
 use crate::directory::addresses::Addresses;
 use crate::reload::Live;
 use crate::reports::{self, LinkState, Reports};
@@ -17,8 +15,8 @@ use ringkeeper_core::replica::Input;
 use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::{LinkTraits, Message};
 use ringkeeper_net::Signal;
-use ringkeeper_net::links::{LinkDown, LinkSasl, LinkService, Links, LinksConfig, PeerAddress, Tail};
-use ringkeeper_node::PeerLinks;
+use ringkeeper_net::links::{Heartbeats, LinkDown, LinkSasl, LinkService, Links, LinksConfig, PeerAddress, Tail};
+use ringkeeper_node::{LinkQueues, PeerLinks};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
@@ -51,6 +49,19 @@ pub(crate) struct Arrivals {
     /// True if there is a new link: the other servers are told the time at once.
     greets: Cell<bool>,
     due: Rc<Signal>,
+    /// Set if the replica is on another executor.
+    queues: Option<Arc<LinkQueues>>,
+}
+
+/// Parameters of the links.
+pub(super) struct PeerPlan {
+    pub(super) config: LinksConfig,
+    pub(super) sasl: Option<LinkSasl>,
+    pub(super) status: Arc<ServerStatus>,
+    pub(super) follows_followers: bool,
+    /// Peers that are not dialled until [`PeerLinks::is_at_home`].
+    pub(super) awaited: ServerSet,
+    pub(super) addresses: Option<Addresses>,
 }
 
 /// Links to the other servers, and the events that they have brought.
@@ -71,30 +82,22 @@ pub(crate) struct Peers {
     live: Arc<Live>,
     /// True if observers have no links to each other.
     follows_followers: bool,
-    watchdog: Rc<WatchdogThread>,
     /// Entries to record when the ensemble has accepted this server at its new address.
     addresses: Rc<Cell<Option<Addresses>>>,
 }
 
 impl Peers {
     /// Creates the links of this configuration. `due` is raised when they have brought events.
-    pub(crate) fn new(
-        config: LinksConfig,
-        sasl: Option<LinkSasl>,
-        due: Rc<Signal>,
-        status: &Arc<ServerStatus>,
-        follows_followers: bool,
-        heartbeat: Duration,
-        clock: Clock,
-    ) -> io::Result<Peers> {
-        let arrivals = Rc::new(Arrivals { due, reports: Arc::clone(&status.reports), ..Arrivals::default() });
+    pub(super) fn new(plan: PeerPlan, due: Rc<Signal>, queues: Option<Arc<LinkQueues>>) -> io::Result<Peers> {
+        let PeerPlan { config, sasl, status, follows_followers, awaited, addresses } = plan;
+        let arrivals = Rc::new(Arrivals { due, queues, reports: Arc::clone(&status.reports), ..Arrivals::default() });
         let (own, configured) = (config.own, Rc::new(config.peers.clone()));
         let others = Rc::new(RefCell::new(config.peers.iter().map(|(id, _)| *id).collect()));
         let links = Links::with_login(config, sasl, Rc::clone(&arrivals) as Rc<dyn LinkService>)?;
         let compared = Rc::new(Cell::new(std::time::Instant::now()));
-        let (ports, live) = (Rc::new(OwnPorts::new(Arc::clone(status))), Arc::clone(&status.live));
+        let (ports, live) = (Rc::new(OwnPorts::new(Arc::clone(&status))), Arc::clone(&status.live));
         let reported = Rc::default();
-        let watchdog = Rc::new(WatchdogThread::start(own, heartbeat, links.heartbeats(), clock)?);
+        links.await_peers(awaited);
         Ok(Peers {
             links,
             arrivals,
@@ -106,15 +109,13 @@ impl Peers {
             reported,
             live,
             follows_followers,
-            watchdog,
-            addresses: Rc::default(),
+            addresses: Rc::new(Cell::new(addresses)),
         })
     }
 
-    /// Keeps the links from dialling these peers, until [`PeerLinks::is_at_home`].
-    pub(crate) fn await_peers(&self, awaited: ServerSet, addresses: Option<Addresses>) {
-        self.links.await_peers(awaited);
-        self.addresses.set(addresses);
+    /// Returns the handle with which the watchdog sends over the links.
+    pub(super) fn heartbeats(&self) -> Heartbeats {
+        self.links.heartbeats()
     }
 
     fn set_peers(&self, peers: Vec<(ServerId, PeerAddress)>) {
@@ -180,17 +181,14 @@ impl Peers {
 
 impl PeerLinks for Peers {
     fn deliver(&self, inputs: &mut Vec<Input>) {
-        let busy = self.watchdog.begin_iteration();
-        if busy.is_some() {
-            self.links.receive_now();
-        }
         for peer in self.arrivals.faulty.borrow_mut().drain(..) {
             self.unlink(peer);
         }
         inputs.append(&mut self.arrivals.inputs.borrow_mut());
-        if let Some(busy) = busy {
-            busy.report(inputs);
-        }
+    }
+
+    fn receive_now(&self) {
+        self.links.receive_now();
     }
 
     fn send(&self, to: ServerId, message: &Message) {
@@ -313,5 +311,9 @@ impl LinkService for Arrivals {
 
     fn received(&self) {
         self.due.raise();
+    }
+
+    fn is_congested(&self) -> bool {
+        self.queues.as_ref().is_some_and(|queues| queues.is_congested())
     }
 }

@@ -13,12 +13,13 @@ pub(crate) struct Placement {
     /// The CPU of each executor; empty if they are not pinned.
     cpus: Vec<usize>,
     busy_poll: Duration,
+    pub(super) has_link_executor: bool,
 }
 
 impl Placement {
     /// Must be called on a thread that is not pinned.
     pub(crate) fn of(config: &Config) -> Placement {
-        let (settings, executors) = (&config.settings, 1 + usize::from(config.executors.client_cores));
+        let (settings, executors) = (&config.settings, config.executor_count());
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let is_chosen = [&keys::PROFILE, &keys::CLIENT_CORES].iter().any(|key| settings.given(key).is_some());
         if config.executors.profile == Profile::Shared && !is_chosen && cores >= DEDICATED_CORES {
@@ -40,7 +41,8 @@ impl Placement {
                 Err(reason) => tracing::warn!("executors are not pinned (executor.pin): {reason}"),
             }
         }
-        Placement { cpus, busy_poll: Duration::from_micros(settings.size(&keys::EXECUTOR_BUSY_POLL)) }
+        let busy_poll = Duration::from_micros(settings.size(&keys::EXECUTOR_BUSY_POLL));
+        Placement { cpus, busy_poll, has_link_executor: config.has_link_executor() }
     }
 
     /// Applies it to the calling executor, which has this number.

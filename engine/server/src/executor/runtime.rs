@@ -1,4 +1,4 @@
-//! Choice of the runtime: epoll, or io_uring if the configuration asks for it.
+//! Choice of the runtime: the one that the configuration names, or else the ring with epoll as the fallback.
 
 use crate::config::{Config, RuntimeChoice, keys, needs_uring};
 use ringkeeper_runtime::{Runtime, Unavailable};
@@ -29,7 +29,7 @@ fn remedy(cause: &Unavailable, is_runtime: bool) -> String {
         }
     };
     let without = if is_runtime {
-        "Alternatively, set runtime=auto, which uses epoll"
+        "Alternatively, set runtime=auto, which falls back to epoll"
     } else {
         "Alternatively, set log.driver=auto, which does not require io_uring"
     };
@@ -48,16 +48,26 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, Unfit> {
     if needs_uring(config.log.driver) {
         for_log?;
     }
-    if config.runtime == RuntimeChoice::Ring {
-        ringkeeper_runtime::probe_sockets().map_err(unfit(&keys::RUNTIME, true))?;
-        return Ok(Runtime::Ring);
+    let executors = config.executor_count();
+    match config.runtime {
+        RuntimeChoice::Epoll => Ok(Runtime::Epoll),
+        RuntimeChoice::Ring => ringkeeper_runtime::probe_sockets().map(|()| Runtime::Ring),
+        RuntimeChoice::Uring => ringkeeper_runtime::probe(executors).map(|()| Runtime::Uring),
+        // Operators choose this driver to keep the server from using io_uring.
+        RuntimeChoice::Auto
+            if config.settings.text(&keys::LOG_DRIVER).is_some_and(|name| name.eq_ignore_ascii_case("thread")) =>
+        {
+            Ok(Runtime::Epoll)
+        }
+        RuntimeChoice::Auto => Ok(match ringkeeper_runtime::probe_sockets_as_default(executors) {
+            Ok(()) => Runtime::Ring,
+            Err(reason) => {
+                tracing::info!(%reason, "runtime=auto selects epoll");
+                Runtime::Epoll
+            }
+        }),
     }
-    if config.runtime != RuntimeChoice::Uring {
-        return Ok(Runtime::Epoll);
-    }
-    let executors = 1 + usize::from(config.executors.client_cores);
-    ringkeeper_runtime::probe(executors).map_err(unfit(&keys::RUNTIME, true))?;
-    Ok(Runtime::Uring)
+    .map_err(unfit(&keys::RUNTIME, true))
 }
 
 /// Returns the error number with which io_uring is refused to the log; `None` if the log can use it.

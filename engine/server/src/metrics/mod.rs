@@ -64,7 +64,7 @@ pub struct Measures {
 /// Load of one executor since its start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExecutorLoad {
-    /// `replica`, `client-0`, …
+    /// `replica`, `links`, `client-0`, …
     pub name: String,
     /// Number of turns of its event loop.
     pub turns: u64,

@@ -4,6 +4,7 @@
 
 mod busy;
 mod faults;
+mod fresh_reads;
 mod full_disk;
 mod local_sessions;
 mod members;

@@ -8,7 +8,7 @@ use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::peer;
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::zab::{LinkTraits, Message, RoleStatus, Status, SyncStart, VotingRights};
-use ringkeeper_node::{BusyPeriod, PeerLinks};
+use ringkeeper_node::PeerLinks;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -27,6 +27,32 @@ impl World {
                 Leaving::Unlink(peer) => self.unlink(at, number(peer)),
             }
         }
+    }
+
+    /// Schedules a turn of the links' executor. Now and then it is late, as if its thread had been preempted.
+    pub(super) fn wake_links(&mut self, at: usize) {
+        let longest = if self.rng.below(64) == 0 { 2 * MS } else { 20 * US };
+        let when = self.now + US + self.rng.below(longest);
+        let Server { process, life, .. } = &mut self.servers[at];
+        let Some(links) = process.as_mut().and_then(|process| process.link_executor.as_mut()) else { return };
+        if !std::mem::replace(&mut links.turn_scheduled, true) {
+            self.queue.at(when, Event::LinkTurn(at, *life));
+        }
+    }
+
+    pub(super) fn link_turn(&mut self, at: usize, life: u32) {
+        let server = &mut self.servers[at];
+        if server.stopped_until > self.now {
+            return self.queue.at(server.stopped_until, Event::LinkTurn(at, life));
+        }
+        let Some(process) = server.process(life) else { return };
+        let links = process.link_executor.as_mut().expect("only such a process has these turns");
+        links.turn_scheduled = false;
+        links.link_loop.turn();
+        let woken = process.take_woken();
+        self.seen.note("links on their own executor");
+        self.carry(at);
+        woken.into_iter().for_each(|executor| self.wake_executor(at, executor));
     }
 
     pub(super) fn send(&mut self, from: usize, to: usize, message: Message) {
@@ -147,7 +173,7 @@ impl World {
     fn bring(&mut self, at: usize, input: Input) {
         if let Some(process) = &self.servers[at].process {
             process.cable.bring(input);
-            self.wake(at);
+            if process.link_executor.is_some() { self.wake_links(at) } else { self.wake(at) }
         }
     }
 
@@ -376,7 +402,6 @@ pub struct Cable(Rc<RefCell<Ends>>);
 struct Ends {
     arrived: Vec<Input>,
     left: Vec<Leaving>,
-    busy: Option<BusyPeriod>,
 }
 
 /// Request of a node to its links.
@@ -392,11 +417,6 @@ impl Cable {
         self.0.borrow_mut().arrived.push(input);
     }
 
-    /// Sets what the watchdog reports to the next iteration.
-    pub fn set_busy(&self, busy: Option<BusyPeriod>) {
-        self.0.borrow_mut().busy = busy;
-    }
-
     /// Takes the requests that the node has made since the last call, in order.
     pub fn take(&self) -> Vec<Leaving> {
         std::mem::take(&mut self.0.borrow_mut().left)
@@ -405,11 +425,7 @@ impl Cable {
 
 impl PeerLinks for Cable {
     fn deliver(&self, inputs: &mut Vec<Input>) {
-        let mut ends = self.0.borrow_mut();
-        inputs.append(&mut ends.arrived);
-        if let Some(busy) = ends.busy.take() {
-            busy.report(inputs);
-        }
+        inputs.append(&mut self.0.borrow_mut().arrived);
     }
 
     fn send(&self, to: ServerId, message: &Message) {

@@ -109,6 +109,7 @@ impl World {
         assert!(now >= self.now, "time does not go back");
         self.now = now;
         match event {
+            Event::LinkTurn(at, life) => self.link_turn(at, life),
             Event::Turn(at, executor, life) => self.turn(at, executor, life),
             Event::Tick(at, life) => self.tick(at, life),
             Event::Watchdog(at, life) => self.watchdog(at, life),
@@ -212,6 +213,8 @@ impl World {
 pub enum Event {
     /// An executor of a server's process, in this of its lives, has its turn.
     Turn(usize, usize, u32),
+    /// A turn of the executor of a server's links, in this life.
+    LinkTurn(usize, u32),
     Tick(usize, u32),
     /// Its watchdog checks the event loop.
     Watchdog(usize, u32),

@@ -14,8 +14,8 @@ use ringkeeper_core::replica::{ReconfigConfig, Replica, ReplicaConfig};
 use ringkeeper_core::voters::VoterList;
 use ringkeeper_core::zab::{Quorum, RoleChange};
 use ringkeeper_node::{
-    ClientLoop, Clock, EventLoop, OnDamage, Queues, REPLICA, Recovered, ReplicaLoop, TreeRef, Watchdog,
-    recover_or_give_up,
+    ClientLoop, Clock, EventLoop, LinkLoop, LinkQueues, OnDamage, QueuedLinks, Queues, REPLICA, Recovered, ReplicaLoop,
+    TreeRef, Watchdog, recover_or_give_up,
 };
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery};
@@ -23,7 +23,7 @@ use ringkeeper_txnlog::sim::{Rng, SimDevice, SimDisk, Waiting};
 use ringkeeper_txnlog::{Log, epochs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 pub struct Server {
     /// Its number, from 0; its id is one more.
@@ -75,6 +75,8 @@ pub struct Process {
     accepted: usize,
     pub device: SimDevice,
     pub cable: Cable,
+    /// `None` if the links are on the replica's executor.
+    pub link_executor: Option<LinkExecutor>,
     pub watchdog: Watchdog,
     pub disk_scheduled: bool,
     /// Sync that the disk has begun.
@@ -91,7 +93,18 @@ pub struct Executor {
     pub held: Option<ringkeeper_node::HeldTree>,
 }
 
+pub struct LinkExecutor {
+    pub link_loop: LinkLoop,
+    pub turn_scheduled: bool,
+    is_woken: Arc<AtomicBool>,
+}
+
 impl Process {
+    /// Returns true if the replica has woken the links' executor since the last call.
+    pub fn take_links_woken(&self) -> bool {
+        self.link_executor.as_ref().is_some_and(|links| links.is_woken.swap(false, Ordering::Relaxed))
+    }
+
     pub fn replica(&self) -> &ReplicaLoop {
         match &self.executors[REPLICA].event_loop {
             EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica,
@@ -205,9 +218,16 @@ impl Server {
         let queues = Queues::new(plan.client_loops, move |executor| {
             bits.fetch_or(1 << executor, Ordering::Relaxed);
         });
-        let mut replica = ReplicaLoop::new(replica, tree, log, queues);
+        let mut replica = ReplicaLoop::new(replica, tree, log, Arc::clone(&queues));
         let cable = Cable::default();
         replica.io.link(Box::new(cable.clone()));
+        let link_executor = (plan.client_loops >= 2).then(|| {
+            let is_woken = Arc::new(AtomicBool::new(false));
+            let flag = Arc::clone(&is_woken);
+            let queues = LinkQueues::new(queues, move || flag.store(true, Ordering::Relaxed));
+            replica.io.link(Box::new(QueuedLinks::new(Arc::clone(&queues))));
+            LinkExecutor { link_loop: LinkLoop::new(Box::new(cable.clone()), queues), turn_scheduled: false, is_woken }
+        });
         let clients: Vec<EventLoop> = (0..plan.client_loops)
             .map(|index| EventLoop::Clients(ClientLoop::new(&replica, index, frontend(plan))))
             .collect();
@@ -224,6 +244,7 @@ impl Server {
             accepted: 0,
             device,
             cable,
+            link_executor,
             watchdog: Watchdog::new(id(self.at), heartbeat, tick, hung_after, self.clock.read(now).now()),
             disk_scheduled: false,
             syncing: None,

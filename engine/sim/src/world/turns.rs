@@ -56,7 +56,8 @@ impl World {
         process.executors[executor].turn_scheduled = false;
         process.executors[executor].held = None;
         if executor == REPLICA {
-            process.cable.set_busy(process.watchdog.begin_iteration(clock.now()));
+            let busy = process.watchdog.begin_iteration(clock.now());
+            process.replica_mut().io.was_busy(busy);
         }
         if let Err(halted) = process.executors[executor].event_loop.turn(&clock) {
             return self.halted(at, &halted.0);
@@ -76,7 +77,15 @@ impl World {
         {
             *held = Some(clients.hold_tree());
         }
-        let woken = process.take_woken();
+        if let EventLoop::Clients(clients) = &process.executors[executor].event_loop
+            && self.rng.below(16) == 0
+        {
+            clients.await_link_input();
+        }
+        let (woken, wakes_links) = (process.take_woken(), process.take_links_woken());
+        if wakes_links {
+            self.wake_links(at);
+        }
         match due {
             Ok(true) => self.wake_executor(at, executor),
             Ok(false) => {}

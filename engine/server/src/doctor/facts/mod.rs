@@ -82,6 +82,7 @@ pub(in crate::doctor) struct Wanted {
     /// True if an acknowledged write survives a loss of power.
     pub durable: bool,
     pub client_cores: u16,
+    pub(in crate::doctor) has_link_executor: bool,
     /// Size of a log file, bytes.
     pub segment_bytes: u64,
     /// Recent transactions in memory, bytes; 0 for a standalone server.
@@ -110,6 +111,7 @@ impl Default for Wanted {
             driver: driver_name(DriverKind::Auto),
             durable: true,
             client_cores: 0,
+            has_link_executor: false,
             segment_bytes: 64 << 20,
             history_bytes: 0,
             peers: 0,
@@ -145,6 +147,7 @@ impl Wanted {
             driver: driver_name(config.log.driver),
             durable: config.log.durability == Durability::Always,
             client_cores: config.executors.client_cores,
+            has_link_executor: config.has_link_executor(),
             segment_bytes: config.log.segment_bytes,
             history_bytes: ensemble.map_or(0, |ensemble| ensemble.history_bytes),
             peers: ensemble.map_or(0, |ensemble| ensemble.members.len().saturating_sub(1)),

@@ -21,9 +21,9 @@ fn in_force(facts: &Facts, key: &str, own: Option<u64>) -> (Option<u64>, &'stati
 
 pub(super) fn locked_memory(facts: &Facts) -> Vec<Verdict> {
     if facts.wanted.runtime() != Some("io_uring") {
-        return vec![Verdict::ok("needed only with runtime=io_uring")];
+        return vec![Verdict::ok("required only with runtime=io_uring")];
     }
-    let executors = 1 + u64::from(facts.wanted.client_cores);
+    let executors = 1 + u64::from(facts.wanted.client_cores) + u64::from(facts.wanted.has_link_executor);
     // Only old kernels count the rings, which need the same amount again.
     let need = MEMLOCK_BYTES * executors * if facts.kernel.version < Some((5, 12)) { 2 } else { 1 };
     let (limit, whose) = in_force(facts, "LimitMEMLOCK", facts.limits.locked_memory);

@@ -4,6 +4,7 @@
 //! TLS handshakes, links to peers. It also includes idle time, but at most one [`TICK`], as every tick starts an iteration.
 
 use crate::executor::TICK;
+use crate::metrics::{ExecutorLoad, thread_time};
 use ringkeeper_core::ids::{Instant, SessionId};
 use ringkeeper_core::work::Cause;
 use std::time::Duration;
@@ -17,7 +18,7 @@ const STALL: Duration = Duration::from_millis(10);
 
 /// Parts of an iteration, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Phase {
+pub(in crate::executor) enum Phase {
     /// Reading sockets, which also answers read requests.
     Input,
     /// Requests that waited, consensus, applying transactions, watch events.
@@ -46,15 +47,15 @@ impl Phase {
 
 /// The most expensive work of an iteration.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Heaviest {
+pub(in crate::executor) struct Heaviest {
     /// Work of the frontend or the replica.
-    pub(super) request: Option<Cause>,
-    pub(super) query: Option<&'static str>,
+    pub(in crate::executor) request: Option<Cause>,
+    pub(in crate::executor) query: Option<&'static str>,
 }
 
 /// A long iteration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct LongIteration {
+pub(in crate::executor) struct LongIteration {
     wall: Duration,
     cpu: Duration,
     /// The phase that took longest.
@@ -67,7 +68,7 @@ pub(super) struct LongIteration {
 }
 
 impl LongIteration {
-    pub(super) fn log(&self, executor: &str) {
+    pub(in crate::executor) fn log(&self, executor: &str) {
         let request = self.request.as_ref();
         tracing::warn!(
             executor,
@@ -87,11 +88,11 @@ impl LongIteration {
 
 /// Counters and timestamps of an executor's iterations.
 #[derive(Debug, Default)]
-pub(super) struct Iterations {
-    pub(super) count: u64,
-    pub(super) long: u64,
+pub(in crate::executor) struct Iterations {
+    pub(in crate::executor) count: u64,
+    pub(in crate::executor) long: u64,
     /// Total duration of the long ones.
-    pub(super) long_time: Duration,
+    pub(in crate::executor) long_time: Duration,
     /// Ends of the phases of the current iteration, or of the last one.
     ends: [Instant; Phase::ALL.len()],
     /// End of the last iteration; `None` before the first.
@@ -105,14 +106,20 @@ pub(super) struct Iterations {
 }
 
 impl Iterations {
+    /// Returns the counters of the calling executor, which has this name.
+    pub(in crate::executor) fn load(&self, name: String) -> ExecutorLoad {
+        let Iterations { count: turns, long: long_iterations, long_time, .. } = *self;
+        ExecutorLoad { name, turns, busy: thread_time(), long_iterations, long_time }
+    }
+
     /// Notes that requests are being read.
-    pub(super) fn reading(&mut self, now: Instant) {
+    pub(in crate::executor) fn reading(&mut self, now: Instant) {
         self.reading_since.get_or_insert(now);
     }
 
     /// Ends [`Phase::Input`]. Returns the time for which the loop was stalled since the last call, and so could not see
     /// whether a write to the transaction log had completed.
-    pub(super) fn begin(&mut self, now: Instant) -> Option<Duration> {
+    pub(in crate::executor) fn begin(&mut self, now: Instant) -> Option<Duration> {
         self.count += 1;
         let began = std::mem::replace(&mut self.ends[Phase::Input as usize], now);
         let (reading_since, ended) = (self.reading_since.take(), self.ended?);
@@ -121,13 +128,13 @@ impl Iterations {
         Some(ended.since(began) + now.since(busy_since)).filter(|busy| *busy >= STALL)
     }
 
-    pub(super) fn end_phase(&mut self, phase: Phase, now: Instant) {
+    pub(in crate::executor) fn end_phase(&mut self, phase: Phase, now: Instant) {
         self.ends[phase as usize] = now;
     }
 
     /// Ends the last phase. Returns the iteration if it is to be logged. `cpu_time` reads the thread's CPU clock, which
     /// is a system call: at most once per [`TICK`].
-    pub(super) fn end(
+    pub(in crate::executor) fn end(
         &mut self,
         now: Instant,
         heaviest: Heaviest,

@@ -1,12 +1,13 @@
 //! Runs an executor: its event loop, the sockets that it reads and writes, and the time of its next turn. Serves the executor
 //! that does all (`client.cores=0`), that of the replica, and those of clients.
 
-mod iterations;
+pub(super) mod iterations;
 mod tick;
 mod words;
 
-use super::peer_links::Peers;
+use super::link_executor::LinkExecutor;
 use super::status::{AdminCommand, ClientFacts, Executors, Facts, ServerStatus, StatusQuery, View};
+use super::watchdog::WatchdogThread;
 use super::{Clock, First, TICK, until_first};
 use crate::four_letter::{Clocks, Reset};
 use crate::membership_files::MembershipFiles;
@@ -19,8 +20,9 @@ use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::work::{self, Work};
+use ringkeeper_net::links::Heartbeats;
 use ringkeeper_net::{Frames, Service, Signal, Sockets, SocketsConfig};
-use ringkeeper_node::{Clock as _, EventLoop, Halted, REPLICA};
+use ringkeeper_node::{Clock as _, EventLoop, Halted, PeerLinks, REPLICA};
 use ringkeeper_runtime::{sleep, spawn_local, yield_to_io};
 use ringkeeper_txnlog::Log;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -53,8 +55,14 @@ pub(super) struct Worker {
     iterations: RefCell<Iterations>,
     /// True if another executor or a status query has woken this one.
     woken: Cell<bool>,
-    /// True if there are links to other servers.
-    linked: Cell<bool>,
+    /// Set if there are links to other servers.
+    watchdog: OnceCell<WatchdogThread>,
+    /// Set on a client executor if there are links to other servers.
+    links: OnceCell<Heartbeats>,
+    /// True if their sockets have not been checked in this pass over those of the clients.
+    links_unchecked: Cell<bool>,
+    /// Set on the replica's executor if the links have their own.
+    link_executor: OnceCell<Arc<LinkExecutor>>,
     /// Set if there are links to other servers.
     membership_files: OnceCell<MembershipFiles>,
     /// True once the server is about to stop: no more requests are taken.
@@ -85,7 +93,10 @@ impl Worker {
             slow: RefCell::default(),
             iterations: RefCell::default(),
             woken: Cell::new(false),
-            linked: Cell::new(false),
+            watchdog: OnceCell::new(),
+            links: OnceCell::new(),
+            links_unchecked: Cell::new(false),
+            link_executor: OnceCell::new(),
             membership_files: OnceCell::new(),
             stopping: Cell::new(false),
             this: this.clone(),
@@ -102,6 +113,11 @@ impl Worker {
     /// Takes turns for ever; returns only when the process must end.
     pub(super) async fn run(self: Rc<Self>) -> Halted {
         loop {
+            // The replica stalls with its links, as on one thread. So the watchdog sends heartbeats, and no peer is declared
+            // failed for messages that nobody has read.
+            while self.link_executor.get().is_some_and(|links| links.is_stalled(self.clock.now())) {
+                sleep(Duration::from_millis(1)).await;
+            }
             if let Err(halted) = self.turn() {
                 return halted;
             }
@@ -143,6 +159,9 @@ impl Worker {
         let copied = self.status.takeover.as_ref().zip(event_loop.replica());
         if let Some((takeover, replica)) = copied {
             takeover.deliver(&mut replica.io.inputs);
+        }
+        if let Some((watchdog, replica)) = self.watchdog.get().zip(event_loop.replica()) {
+            replica.io.was_busy(watchdog.begin_iteration());
         }
         event_loop.turn(&self.clock)?;
         if let Some((takeover, replica)) = self.status.takeover.as_ref().zip(event_loop.replica()) {
@@ -188,8 +207,16 @@ impl Worker {
     }
 
     /// Gives the replica its links to the other servers.
-    pub(super) fn link(&self, peers: Peers) {
-        self.linked.set(true);
+    pub(super) fn link(
+        &self,
+        peers: Box<dyn PeerLinks>,
+        watchdog: WatchdogThread,
+        executor: Option<Arc<LinkExecutor>>,
+    ) {
+        assert!(self.watchdog.set(watchdog).is_ok(), "links are made once");
+        if let Some(executor) = executor {
+            self.link_executor.get_or_init(|| executor);
+        }
         if let Some(ensemble) = &self.status.ensemble {
             match MembershipFiles::start(&self.status.live.current().settings, ensemble) {
                 Ok(files) => assert!(self.membership_files.set(files).is_ok(), "links are made once"),
@@ -198,7 +225,12 @@ impl Worker {
                 }
             }
         }
-        self.with_replica(|replica| replica.io.link(Box::new(peers)));
+        self.with_replica(|replica| replica.io.link(peers));
+    }
+
+    /// Lets this client executor see whether the links to the other servers have unread input.
+    pub(super) fn watch_links(&self, links: Heartbeats) {
+        self.links.get_or_init(|| links);
     }
 
     /// Returns true if the replica takes requests.
@@ -293,6 +325,7 @@ impl Worker {
             let mut server = self.status.of_replica(&replica.io, &replica.tree(), query.needs, readings);
             if query.needs.metrics {
                 server.measures.executors.push(self.load());
+                server.measures.executors.extend(self.link_executor.get().and_then(|links| links.load()));
             }
             if query.needs.paths {
                 server.slow = self.slow.borrow().entries();
@@ -310,8 +343,7 @@ impl Worker {
     }
 
     fn load(&self) -> ExecutorLoad {
-        let Iterations { count: turns, long: long_iterations, long_time, .. } = *self.iterations.borrow();
-        ExecutorLoad { name: self.name(), turns, busy: thread_time(), long_iterations, long_time }
+        self.iterations.borrow().load(self.name())
     }
 
     fn end_phase(&self, phase: Phase) {
@@ -341,19 +373,29 @@ impl Service for Worker {
     /// Returns true if a turn is due, which may bring commits: clients are read after it. So a client that has heard of a write
     /// at another server can read it here, if the commit arrived before the request.
     fn has_news(&self) -> bool {
-        self.linked.get() && self.due.is_raised()
+        self.links_unchecked.set(self.links.get().is_some());
+        self.watchdog.get().is_some() && self.due.is_raised()
     }
 
     fn receive(&self, conn: ConnId, frames: &mut Frames<'_>) {
         let event_loop = &mut *self.event_loop.borrow_mut();
         let now = self.clock.now();
         self.iterations.borrow_mut().reading(now);
+        let mut next = frames.next();
+        if let EventLoop::Clients(clients) = event_loop
+            && next.is_some_and(Frontend::may_hold)
+            && self.links_unchecked.take()
+            && self.links.get().is_some_and(Heartbeats::has_unread_input)
+        {
+            clients.await_link_input();
+        }
         let (frontend, tree) = event_loop.reading();
-        while let Some(frame) = frames.next() {
+        while let Some(frame) = next {
             frontend.receive(now, conn, frame, &tree);
             if !self.accepts(frontend, conn) {
                 break;
             }
+            next = frames.next();
         }
         self.due.raise();
     }

@@ -1,0 +1,67 @@
+//! Tracks input that may commit transactions, from its arrival at the server until the replica has published its effects. Reads
+//! at client executors wait for that.
+
+use ringkeeper_core::replica::Input;
+use ringkeeper_core::zab::Message;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+/// Returns true if an input can make the replica commit transactions.
+pub(crate) fn may_commit(input: &Input) -> bool {
+    match input {
+        Input::Message(_, message) => {
+            matches!(message, Message::Ack { .. } | Message::Commit { .. } | Message::Propose { .. })
+        }
+        other => matches!(other, Input::LogDurable { .. }),
+    }
+}
+
+/// Each field is the number of an arrival.
+#[derive(Default)]
+pub(crate) struct Commits {
+    arrived: AtomicU64,
+    /// The last one that a client executor has seen in the sockets of the links.
+    seen_unread: AtomicU64,
+    /// The links have been read since this one.
+    read: AtomicU64,
+    processed: AtomicU64,
+}
+
+impl Commits {
+    /// Counts an arrival that the replica can take by now. Returns its number.
+    pub(crate) fn arrive(&self) -> u64 {
+        self.arrived.fetch_add(1, SeqCst) + 1
+    }
+
+    /// Counts an arrival that is still in a socket.
+    pub(crate) fn arrive_unread(&self) {
+        self.seen_unread.fetch_max(self.arrive(), SeqCst);
+    }
+
+    pub(crate) fn arrived(&self) -> u64 {
+        self.arrived.load(SeqCst)
+    }
+
+    /// Returns the number to pass to [`Commits::set_read`] if the links must be read now.
+    pub(crate) fn unread(&self) -> Option<u64> {
+        (self.seen_unread.load(SeqCst) > self.read.load(SeqCst)).then(|| self.arrived())
+    }
+
+    pub(crate) fn set_read(&self, arrivals: u64) {
+        self.read.store(arrivals, SeqCst);
+    }
+
+    /// Returns the last arrival up to which the replica can take all of them.
+    pub(crate) fn available(&self) -> u64 {
+        let (arrived, read) = (self.arrived(), self.read.load(SeqCst));
+        if self.seen_unread.load(SeqCst) > read { read } else { arrived }
+    }
+
+    pub(crate) fn processed(&self) -> u64 {
+        self.processed.load(SeqCst)
+    }
+
+    /// Returns true if that is progress.
+    pub(crate) fn set_processed(&self, arrivals: u64) -> bool {
+        self.processed.fetch_max(arrivals, SeqCst) < arrivals
+    }
+}

@@ -1,0 +1,351 @@
+//! The links to other servers on an executor of their own, which takes their system calls, checksums and TLS off the
+//! replica's thread.
+//!
+//! The replica learns of a link's events a little later than they happen. Two rules hide that from it:
+//!
+//! - A message goes only over the link that the replica knew when it sent it, never over a later one.
+//! - After the replica has ended a link, it gets no more messages from it.
+
+use crate::PeerLinks;
+use crate::commits::may_commit;
+use crate::queues::{Queues, REPLICA};
+use crossbeam::queue::SegQueue;
+use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::membership::Membership;
+use ringkeeper_core::replica::Input;
+use ringkeeper_core::zab::Message;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Received bytes that the replica has not taken, from which on further ones stay in the sockets.
+const CONGESTED_BYTES: usize = 8 << 20;
+
+/// A call of the replica to its links.
+enum Command {
+    /// For the link to a peer that has this number.
+    Link(ServerId, u64, LinkCommand),
+    SetMembers(Box<Membership>),
+    UseConfiguredMembers,
+    IsAtHome,
+    IsMember,
+}
+
+enum LinkCommand {
+    Send(Message),
+    Unlink,
+    Reject,
+}
+
+/// The queues between the two executors.
+pub struct LinkQueues {
+    commands: SegQueue<Vec<Command>>,
+    /// Inputs of the replica, with their bytes.
+    inputs: SegQueue<(Vec<Input>, usize)>,
+    input_bytes: AtomicUsize,
+    contradictions: Mutex<Vec<String>>,
+    clock_correction: AtomicI64,
+    executors: Arc<Queues>,
+}
+
+impl LinkQueues {
+    /// Creates the queues. `wake_links` makes the links' executor run [`LinkLoop::turn`].
+    pub fn new(executors: Arc<Queues>, wake_links: impl Fn() + Send + Sync + 'static) -> Arc<LinkQueues> {
+        assert!(executors.wake_links.set(Box::new(wake_links)).is_ok(), "a server has one executor for its links");
+        Arc::new(LinkQueues {
+            commands: SegQueue::new(),
+            inputs: SegQueue::new(),
+            input_bytes: AtomicUsize::new(0),
+            contradictions: Mutex::default(),
+            clock_correction: AtomicI64::new(0),
+            executors,
+        })
+    }
+
+    /// Returns true if the replica is so far behind that the links should not be read.
+    pub fn is_congested(&self) -> bool {
+        self.input_bytes.load(Ordering::Relaxed) >= CONGESTED_BYTES
+    }
+}
+
+/// Numbers the links to each peer. Both executors count the same inputs, and so agree.
+#[derive(Default)]
+struct LinkNumbers(BTreeMap<ServerId, u64>);
+
+impl LinkNumbers {
+    fn count(&mut self, input: &Input) {
+        if let Input::LinkUp(peer) = input {
+            *self.0.entry(*peer).or_default() += 1;
+        }
+    }
+
+    fn of(&self, peer: ServerId) -> u64 {
+        self.0.get(&peer).copied().unwrap_or(0)
+    }
+}
+
+/// The side of the links' executor.
+pub struct LinkLoop {
+    links: Box<dyn PeerLinks>,
+    queues: Arc<LinkQueues>,
+    numbers: LinkNumbers,
+}
+
+impl LinkLoop {
+    pub fn new(links: Box<dyn PeerLinks>, queues: Arc<LinkQueues>) -> LinkLoop {
+        LinkLoop { links, queues, numbers: LinkNumbers::default() }
+    }
+
+    /// Passes on what the links have received, and sends the replica's messages. It is due when either has happened.
+    pub fn turn(&mut self) {
+        let unread = self.queues.executors.commits.unread();
+        if unread.is_some() {
+            self.links.receive_now();
+        }
+        // This comes before the commands: the numbers must include every link that has come up.
+        let has_inputs = self.pass_inputs();
+        unread.into_iter().for_each(|arrivals| self.queues.executors.commits.set_read(arrivals));
+        if has_inputs || unread.is_some() {
+            self.queues.executors.wake(REPLICA);
+        }
+        for _ in 0..self.queues.commands.len() {
+            self.queues.commands.pop().into_iter().flatten().for_each(|command| self.run(command));
+        }
+        self.links.flush();
+    }
+
+    /// Updates what the replica may ask about the links. The driver calls it every few milliseconds.
+    pub fn tick(&self) {
+        let contradictions = self.links.contradictions();
+        *self.queues.contradictions.lock().unwrap_or_else(PoisonError::into_inner) = contradictions;
+    }
+
+    /// Returns false if there are none.
+    fn pass_inputs(&mut self) -> bool {
+        let mut inputs = Vec::new();
+        self.links.deliver(&mut inputs);
+        self.queues.clock_correction.store(self.links.clock_correction(), Ordering::Relaxed);
+        if inputs.is_empty() {
+            return false;
+        }
+        inputs.iter().for_each(|input| self.numbers.count(input));
+        let (bytes, may_commit) = (inputs.iter().map(memory_of).sum(), inputs.iter().any(may_commit));
+        self.queues.input_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.queues.inputs.push((inputs, bytes));
+        if may_commit {
+            self.queues.executors.commits.arrive();
+        }
+        true
+    }
+
+    fn run(&self, command: Command) {
+        match command {
+            Command::Link(peer, number, _) if number != self.numbers.of(peer) => {}
+            Command::Link(peer, _, LinkCommand::Send(message)) => self.links.send(peer, &message),
+            Command::Link(peer, _, LinkCommand::Unlink) => self.links.unlink(peer),
+            Command::Link(peer, _, LinkCommand::Reject) => self.links.reject(peer),
+            Command::SetMembers(members) => self.links.set_members(&members),
+            Command::UseConfiguredMembers => self.links.use_configured_members(),
+            Command::IsAtHome => self.links.is_at_home(),
+            Command::IsMember => self.links.is_member(),
+        }
+    }
+}
+
+fn memory_of(input: &Input) -> usize {
+    size_of::<Input>()
+        + match input {
+            Input::Message(_, Message::Propose { batch, .. }) => batch.as_bytes().len(),
+            Input::Message(_, Message::SnapChunk { bytes, .. }) => bytes.len(),
+            Input::Message(_, Message::Payload { bytes, .. } | Message::PayloadFor { bytes, .. }) => bytes.len(),
+            _ => 0,
+        }
+}
+
+/// The replica's side.
+pub struct QueuedLinks {
+    queues: Arc<LinkQueues>,
+    numbers: RefCell<LinkNumbers>,
+    /// Peers whose link the replica has ended, and which has not been reported down yet.
+    ended: RefCell<BTreeSet<ServerId>>,
+    unflushed: RefCell<Vec<Command>>,
+}
+
+impl QueuedLinks {
+    pub fn new(queues: Arc<LinkQueues>) -> QueuedLinks {
+        QueuedLinks { queues, numbers: RefCell::default(), ended: RefCell::default(), unflushed: RefCell::default() }
+    }
+
+    fn push(&self, command: Command) {
+        self.unflushed.borrow_mut().push(command);
+    }
+
+    fn push_for_link(&self, peer: ServerId, command: LinkCommand) {
+        self.push(Command::Link(peer, self.numbers.borrow().of(peer), command));
+    }
+}
+
+impl PeerLinks for QueuedLinks {
+    fn deliver(&self, inputs: &mut Vec<Input>) {
+        let (mut numbers, mut ended) = (self.numbers.borrow_mut(), self.ended.borrow_mut());
+        // What arrives meanwhile is left to the next iteration, or this one might never end.
+        for _ in 0..self.queues.inputs.len() {
+            let Some((arrived, bytes)) = self.queues.inputs.pop() else { break };
+            self.queues.input_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            for input in arrived {
+                numbers.count(&input);
+                match &input {
+                    Input::Message(peer, _) if ended.contains(peer) => continue,
+                    Input::LinkUp(peer) | Input::LinkDown(peer) => _ = ended.remove(peer),
+                    _ => {}
+                }
+                inputs.push(input);
+            }
+        }
+    }
+
+    fn send(&self, to: ServerId, message: &Message) {
+        self.push_for_link(to, LinkCommand::Send(message.clone()));
+    }
+
+    fn unlink(&self, peer: ServerId) {
+        self.ended.borrow_mut().insert(peer);
+        self.push_for_link(peer, LinkCommand::Unlink);
+    }
+
+    fn flush(&self) {
+        let commands = self.unflushed.take();
+        if !commands.is_empty() {
+            self.queues.commands.push(commands);
+            self.queues.executors.wake_links();
+        }
+    }
+
+    fn set_members(&self, members: &Membership) {
+        self.push(Command::SetMembers(Box::new(members.clone())));
+    }
+
+    fn use_configured_members(&self) {
+        self.push(Command::UseConfiguredMembers);
+    }
+
+    fn is_at_home(&self) {
+        self.push(Command::IsAtHome);
+    }
+
+    fn reject(&self, peer: ServerId) {
+        self.ended.borrow_mut().insert(peer);
+        self.push_for_link(peer, LinkCommand::Reject);
+    }
+
+    fn is_member(&self) {
+        self.push(Command::IsMember);
+    }
+
+    fn contradictions(&self) -> Vec<String> {
+        self.queues.contradictions.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn clock_correction(&self) -> i64 {
+        self.queues.clock_correction.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_core::ids::Epoch;
+    use std::rc::Rc;
+
+    const PEER: ServerId = ServerId(2);
+
+    /// Links that record their calls.
+    #[derive(Clone, Default)]
+    struct Recorded {
+        arrived: Rc<RefCell<Vec<Input>>>,
+        calls: Rc<RefCell<Vec<&'static str>>>,
+    }
+
+    impl PeerLinks for Recorded {
+        fn deliver(&self, inputs: &mut Vec<Input>) {
+            inputs.append(&mut self.arrived.borrow_mut());
+        }
+
+        fn send(&self, _: ServerId, _: &Message) {
+            self.calls.borrow_mut().push("send");
+        }
+
+        fn unlink(&self, _: ServerId) {
+            self.calls.borrow_mut().push("unlink");
+        }
+
+        fn flush(&self) {}
+    }
+
+    struct Bench {
+        links: Recorded,
+        link_loop: LinkLoop,
+        replica: QueuedLinks,
+    }
+
+    impl Bench {
+        fn linked() -> Bench {
+            let (queues, links) = (LinkQueues::new(Queues::new(1, |_| {}), || {}), Recorded::default());
+            let link_loop = LinkLoop::new(Box::new(links.clone()), Arc::clone(&queues));
+            let mut bench = Bench { links, link_loop, replica: QueuedLinks::new(queues) };
+            bench.turn([Input::LinkUp(PEER)]);
+            bench.delivered();
+            bench
+        }
+
+        /// Returns the calls that the links get in a turn with these arrivals.
+        fn turn(&mut self, arrived: impl IntoIterator<Item = Input>) -> Vec<&'static str> {
+            self.replica.flush();
+            self.links.arrived.borrow_mut().extend(arrived);
+            self.link_loop.turn();
+            self.links.calls.take()
+        }
+
+        fn delivered(&self) -> Vec<Input> {
+            let mut inputs = Vec::new();
+            self.replica.deliver(&mut inputs);
+            inputs
+        }
+    }
+
+    #[test]
+    fn nothing_for_a_former_link_reaches_the_next_one() {
+        let mut bench = Bench::linked();
+        bench.replica.send(PEER, &Message::Ping);
+        assert_eq!(bench.turn([]), ["send"]);
+        bench.replica.send(PEER, &Message::Ping);
+        bench.replica.unlink(PEER);
+        assert!(bench.turn([Input::LinkDown(PEER), Input::LinkUp(PEER)]).is_empty());
+        bench.delivered();
+        bench.replica.send(PEER, &Message::Ping);
+        assert_eq!(bench.turn([]), ["send"]);
+    }
+
+    #[test]
+    fn no_message_of_an_ended_link_is_delivered() {
+        let (mut bench, ping) = (Bench::linked(), || Input::Message(PEER, Message::Ping));
+        bench.replica.unlink(PEER);
+        assert_eq!(bench.turn([ping()]), ["unlink"]);
+        bench.turn([Input::LinkDown(PEER), Input::LinkUp(PEER), ping()]);
+        assert!(matches!(bench.delivered()[..], [Input::LinkDown(_), Input::LinkUp(_), Input::Message(..)]));
+    }
+
+    #[test]
+    fn a_replica_that_takes_no_input_congests_the_links() {
+        let mut bench = Bench::linked();
+        let bytes = vec![0; CONGESTED_BYTES / 2].into();
+        let chunk = Message::SnapChunk { epoch: Epoch(1), bytes, last: false };
+        for is_congested in [false, true] {
+            bench.turn([Input::Message(PEER, chunk.clone())]);
+            assert_eq!(bench.link_loop.queues.is_congested(), is_congested);
+        }
+        assert_eq!(bench.delivered().len(), 2);
+        assert!(!bench.link_loop.queues.is_congested());
+    }
+}

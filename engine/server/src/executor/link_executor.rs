@@ -1,0 +1,170 @@
+//! Starts the links to the other servers: on the replica's executor, or on an executor of their own.
+
+use super::peer_links::{PeerPlan, Peers};
+use super::watchdog::WatchdogThread;
+use super::worker::Worker;
+use super::worker::iterations::{Heaviest, Iterations, Phase};
+use super::{Clock, Placement, TICK, failed, spawn};
+use crate::exit::ServerFailed;
+use crate::metrics::{ExecutorLoad, thread_time};
+use ringkeeper_core::ids::Instant;
+use ringkeeper_net::Signal;
+use ringkeeper_net::links::Heartbeats;
+use ringkeeper_node::{Clock as _, LinkLoop, LinkQueues, PeerLinks as _, QueuedLinks, Queues};
+use ringkeeper_runtime::{Executor, Runtime, sleep, spawn_local};
+use std::cell::Cell;
+use std::io;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+const NAME: &str = "links";
+
+/// The running links.
+pub(super) enum RunningLinks {
+    WithReplica(Peers),
+    OwnExecutor(Executor<()>, Arc<LinkExecutor>, Heartbeats),
+}
+
+/// The part of the links' executor that other threads use.
+#[derive(Default)]
+pub(super) struct LinkExecutor {
+    wake: Notify,
+    is_stopped: AtomicBool,
+    /// End of its last turn.
+    turned: AtomicU64,
+    /// Its counters at the last tick.
+    load: Mutex<Option<ExecutorLoad>>,
+}
+
+/// Where the links' own executor runs.
+pub(super) struct LinkPlacement {
+    pub(super) runtime: Runtime,
+    pub(super) placement: Placement,
+    /// Its number among the executors.
+    pub(super) number: usize,
+    pub(super) queues: Arc<Queues>,
+}
+
+impl RunningLinks {
+    /// Starts the links, and gives them to the replica of `worker`. They run on its executor unless `own` is given.
+    pub(super) fn start(
+        plan: PeerPlan,
+        own: Option<LinkPlacement>,
+        worker: &Worker,
+        heartbeat: Duration,
+        clock: Clock,
+    ) -> Result<RunningLinks, ServerFailed> {
+        let (id, failed) = (plan.config.own, || failed("peer connections"));
+        let Some(LinkPlacement { runtime, placement, number, queues }) = own else {
+            let peers = Peers::new(plan, worker.due(), None).map_err(failed())?;
+            let watchdog = WatchdogThread::start(id, heartbeat, peers.heartbeats(), clock).map_err(failed())?;
+            worker.link(Box::new(peers.clone()), watchdog, None);
+            spawn_local(peers.clone().run()).detach();
+            return Ok(RunningLinks::WithReplica(peers));
+        };
+        let (shared, (report, started)) = (Arc::new(LinkExecutor::default()), channel());
+        let woken = Arc::clone(&shared);
+        let queues = LinkQueues::new(queues, move || woken.wake.notify_one());
+        let (this, its_queues) = (Arc::clone(&shared), Arc::clone(&queues));
+        let executor =
+            spawn(runtime, NAME, move || this.run(plan, its_queues, report, clock, move || placement.apply(number)))?;
+        let heartbeats = started.recv().map_err(io::Error::other).flatten().map_err(failed())?;
+        let watchdog = WatchdogThread::start(id, heartbeat, heartbeats.clone(), clock).map_err(failed())?;
+        worker.link(Box::new(QueuedLinks::new(queues)), watchdog, Some(Arc::clone(&shared)));
+        Ok(RunningLinks::OwnExecutor(executor, shared, heartbeats))
+    }
+
+    pub(super) fn heartbeats(&self) -> Heartbeats {
+        match self {
+            RunningLinks::WithReplica(peers) => peers.heartbeats(),
+            RunningLinks::OwnExecutor(.., heartbeats) => heartbeats.clone(),
+        }
+    }
+
+    /// Ends all links, after the messages that the replica has sent.
+    pub(super) fn stop(self) -> Result<(), ServerFailed> {
+        match self {
+            RunningLinks::WithReplica(peers) => peers.stop(),
+            RunningLinks::OwnExecutor(executor, shared, _) => {
+                shared.is_stopped.store(true, Ordering::Release);
+                shared.wake.notify_one();
+                executor.join().map_err(|error| ServerFailed::Executor(error.to_string()))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl LinkExecutor {
+    pub(super) fn load(&self) -> Option<ExecutorLoad> {
+        self.load.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns true if it has missed a tick.
+    pub(super) fn is_stalled(&self, now: Instant) -> bool {
+        now.since(Instant(self.turned.load(Ordering::Acquire))) > 2 * TICK
+    }
+
+    async fn run(
+        self: Arc<Self>,
+        plan: PeerPlan,
+        queues: Arc<LinkQueues>,
+        started: Sender<io::Result<Heartbeats>>,
+        clock: Clock,
+        pin: impl FnOnce(),
+    ) {
+        let (due, has_ticked) = (Rc::new(Signal::default()), Rc::new(Cell::new(false)));
+        let peers = match Peers::new(plan, Rc::clone(&due), Some(Arc::clone(&queues))) {
+            Ok(peers) => peers,
+            Err(error) => return drop(started.send(Err(error))),
+        };
+        drop(started.send(Ok(peers.heartbeats())));
+        pin();
+        let sockets = spawn_local(peers.clone().run());
+        let (this, woken) = (Arc::clone(&self), Rc::clone(&due));
+        let _wake_ups = spawn_local(async move {
+            loop {
+                this.wake.notified().await;
+                woken.raise();
+            }
+        });
+        let (ticked, tick_due) = (Rc::clone(&has_ticked), Rc::clone(&due));
+        let _ticks = spawn_local(async move {
+            loop {
+                sleep(TICK).await;
+                ticked.set(true);
+                tick_due.raise();
+            }
+        });
+        let (mut link_loop, mut iterations) = (LinkLoop::new(Box::new(peers.clone()), queues), Iterations::default());
+        loop {
+            due.wait().await;
+            // Read before the turn, which then sends the replica's last messages.
+            let (is_stopped, began) = (self.is_stopped.load(Ordering::Acquire), clock.now());
+            iterations.begin(began);
+            if self.is_stalled(began) {
+                peers.receive_now();
+            }
+            link_loop.turn();
+            let ended = clock.now();
+            self.turned.store(ended.0, Ordering::Release);
+            iterations.end_phase(Phase::Processing, began);
+            iterations.end_phase(Phase::Queries, began);
+            iterations.end_phase(Phase::Output, ended);
+            iterations.end(ended, Heaviest::default(), thread_time).inspect(|long| long.log(NAME));
+            if has_ticked.take() {
+                link_loop.tick();
+                *self.load.lock().unwrap_or_else(PoisonError::into_inner) = Some(iterations.load(NAME.to_owned()));
+            }
+            if is_stopped {
+                break;
+            }
+        }
+        peers.stop();
+        sockets.await;
+    }
+}
