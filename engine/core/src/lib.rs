@@ -28,6 +28,7 @@ pub mod replica;
 pub mod sasl;
 pub mod session;
 pub mod shared_bytes;
+pub mod takeover;
 #[cfg(test)]
 mod testing;
 pub mod tree;

@@ -17,5 +17,6 @@ mod one_server;
 mod read_only;
 mod spread;
 mod support;
+mod takeover;
 mod visitors;
 mod work_budget;
