@@ -221,13 +221,24 @@ impl Sockets {
 
     /// Accepts connections without TLS from `socket`, and no more from the socket that it replaces.
     pub fn replace_plain_listener(&self, socket: TcpListener) -> io::Result<()> {
+        self.replace_listener(socket, false)
+    }
+
+    /// Replaces the socket for connections that must use TLS, or the other one.
+    pub fn replace_listener(&self, socket: TcpListener, is_secure: bool) -> io::Result<()> {
         socket.set_nonblocking(true)?;
         let mut listeners = self.listeners.borrow_mut();
-        let plain = (LISTENER_TOKEN..).zip(&mut *listeners).find(|(_, listening)| listening.speaks != Speaks::Tls);
-        let Some((token, listening)) = plain else { return Ok(()) };
+        let mut all = (LISTENER_TOKEN..).zip(&mut *listeners);
+        let found = all.find(|(_, listening)| (listening.speaks == Speaks::Tls) == is_secure);
+        let Some((token, listening)) = found else { return Ok(()) };
         self.readiness.add_listener(socket.as_raw_fd(), token)?;
         listening.socket = socket;
         Ok(())
+    }
+
+    /// Returns true if this executor accepts connections.
+    pub fn is_accepting(&self) -> bool {
+        !self.listeners.borrow().is_empty()
     }
 
     /// Closes the listening sockets: new connections are refused by the kernel.

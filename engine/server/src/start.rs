@@ -11,6 +11,8 @@ use crate::reload::{Current, Live, Operator, Reload, connection_limits};
 use crate::sasl::{PeerLogin, Users};
 use crate::storage::StorageSettings;
 use crate::takeover::Takeover;
+use crate::takeover::ports::{Port, SharedPorts};
+use crate::takeover::record::Record;
 use crate::tls::{CertificateNames, Renewals};
 use crate::{directory, doctor, logging, reports, sasl, version};
 use ringkeeper_core::acl::Schemes;
@@ -79,7 +81,9 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
     let users = Users::new(&config, sasl.clone(), peer_login);
     let (endpoint, peer_endpoint) = (tls.for_clients(), tls.for_peers());
     let http = HttpTls { admin: tls.for_admin(), metrics: tls.for_metrics() };
-    let listeners = bind(&config)?;
+    let shared_ports = Arc::new(SharedPorts::default());
+    shared_ports.share(Record::read(&config.data.dir).into_iter().flat_map(|record| record.shared_ports));
+    let (listeners, configured): (Vec<_>, Vec<_>) = bind(&config, &shared_ports)?.into_iter().unzip();
     let seed = RandomState::new().hash_one(std::process::id());
     let ports = Ports::of(&listeners).map_err(start("the listening socket"))?;
     let members = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.members.len() as u64);
@@ -100,22 +104,12 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
         oracle,
     };
     operator.start().map_err(start("the configuration reload thread"))?;
-    let status = status(&config, live, ports, endpoint.clone(), peer_endpoint.clone());
+    let status = status(&config, live, ports, shared_ports, endpoint.clone(), peer_endpoint.clone());
     let audit = config.audit.as_ref().map(|audit| AuditLog::open(audit, &status.environment.user_name, wall()));
     let audit = audit.transpose().map_err(start("the audit log"))?.map(Arc::new);
     let status = Arc::new(ServerStatus { audit: audit.clone(), ..status });
-    let wanted = &config.clients.address;
-    if status.takeover.is_some()
-        && wanted.port != 0
-        && status.client_port.open().is_some_and(|port| port != wanted.port)
-    {
-        let open = status.client_port.open();
-        tracing::info!(
-            port = open,
-            wanted = wanted.port,
-            "the client port is in use: it will be opened once ZooKeeper has released it"
-        );
-        status.client_port.open_when_free(wanted.clone()).map_err(start("the client port"))?;
+    if status.takeover.is_some() || !status.shared_ports.shared().is_empty() {
+        status.shared_ports.start(configured, Arc::clone(&status.client_port)).map_err(start("the client ports"))?;
     }
     let executors = Executors::new(u8::try_from(config.executors.client_cores).unwrap_or(u8::MAX));
     let progress = Arc::clone(&status.progress);
@@ -181,20 +175,24 @@ fn status(
     config: &Config,
     live: Arc<Live>,
     ports: Ports,
+    shared_ports: Arc<SharedPorts>,
     tls: Option<TlsEndpoint>,
     peer_tls: Option<TlsEndpoint>,
 ) -> ServerStatus {
+    let configured = |open: u16, address: &Address| if address.port == 0 { open } else { address.port };
+    let given = ports.plain.map(|open| configured(open, &config.clients.address));
     ServerStatus {
         live,
         environment: Environment::gather(),
         data: config.data.clone(),
-        client_port: Arc::new(ClientPort::new(ports.plain, backlog(config))),
-        secure_client_port: ports.secure,
+        client_port: Arc::new(ClientPort::new(ports.plain, given, backlog(config))),
+        secure_client_port: ports.secure.zip(config.clients.secure.as_ref()).map(|(open, at)| configured(open, at)),
         tls,
         certificate_names: certificate_names(config),
         ensemble: config.ensemble.clone().map(Arc::new),
         audit: None,
-        takeover: Takeover::of(config, peer_tls).map(Arc::new),
+        takeover: Takeover::of(config, peer_tls, Arc::clone(&shared_ports)).map(Arc::new),
+        shared_ports,
         progress: Arc::default(),
         reports: Arc::default(),
     }
@@ -253,30 +251,34 @@ fn serve_http(
     Ok(())
 }
 
-/// Opens the sockets for clients.
-fn bind(config: &Config) -> Result<Vec<Listening>, ServerFailed> {
-    let clients = &config.clients;
-    let mut listening = Vec::new();
-    if clients.plain {
-        let rows = (&keys::CLIENT_PORT, &keys::CLIENT_PORT_ADDRESS);
-        let socket = match bind_one(config, rows, "clients", &clients.address) {
-            // ZooKeeper still has the port, and the machine is to keep its address.
-            Err(ServerFailed::Listen { source, .. })
-                if source.kind() == io::ErrorKind::AddrInUse && !config.takeover.is_empty() =>
+/// Opens the sockets for clients. During a takeover, a port that ZooKeeper uses on this machine stays closed for now.
+fn bind(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>, ServerFailed> {
+    let (clients, takes_over) = (&config.clients, !config.takeover.is_empty());
+    let open = |rows, whom, address: &Address, speaks| {
+        let is_shared = takes_over && shared.shared().contains(&address.port);
+        let bound = match (!is_shared).then(|| bind_one(config, rows, whom, address)) {
+            Some(Err(ServerFailed::Listen { source, .. }))
+                if takes_over && source.kind() == io::ErrorKind::AddrInUse =>
             {
-                let any_port = Address { port: 0, ..clients.address.clone() };
-                bind_one(config, rows, "clients", &any_port)?
+                None
             }
-            socket => socket?,
+            bound => bound.transpose()?,
         };
-        listening.push(Listening { socket, speaks: if clients.unified { Speaks::Either } else { Speaks::Plain } });
-    }
-    if let Some(secure) = &clients.secure {
-        let rows = (&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS);
-        let socket = bind_one(config, rows, "TLS clients", secure)?;
-        listening.push(Listening { socket, speaks: Speaks::Tls });
-    }
-    Ok(listening)
+        let port = Port { address: address.clone(), is_secure: speaks == Speaks::Tls, is_open: bound.is_some() };
+        if !port.is_open {
+            tracing::info!(wanted = address.port, "ZooKeeper uses the client port: it will be opened at the takeover");
+            shared.share([address.port]);
+        }
+        let socket = bound.map_or_else(|| bind_one(config, rows, whom, &Address { port: 0, ..address.clone() }), Ok)?;
+        Ok((Listening { socket, speaks }, port))
+    };
+    let plain = clients.plain.then(|| {
+        let speaks = if clients.unified { Speaks::Either } else { Speaks::Plain };
+        open((&keys::CLIENT_PORT, &keys::CLIENT_PORT_ADDRESS), "clients", &clients.address, speaks)
+    });
+    let rows = (&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS);
+    let secure = clients.secure.as_ref().map(|address| open(rows, "TLS clients", address, Speaks::Tls));
+    plain.into_iter().chain(secure).collect()
 }
 
 fn bind_one(

@@ -191,6 +191,17 @@ pub fn into_tree(mut from: DataTree) -> Result<(Tree, Dropped), FileError> {
     Ok((build(&from)?, dropped))
 }
 
+impl DataTree {
+    /// Gives each ephemeral znode whose session is gone a session with this timeout. A running ZooKeeper keeps such znodes, so a
+    /// copy must, too. They expire after a takeover.
+    pub fn adopt_orphans(&mut self, timeout_ms: i32) {
+        let is_session = |owner: &i64| matches!(Kind::from_owner(*owner), Some(Kind::Ephemeral(_)));
+        for owner in self.owners().filter(is_session).collect::<Vec<_>>() {
+            self.sessions.entry(owner).or_insert(timeout_ms);
+        }
+    }
+}
+
 /// Source: `ZooKeeperServer.loadData`.
 fn drop_orphans(from: &mut DataTree) -> Result<usize, FileError> {
     let mut gone = Vec::new();

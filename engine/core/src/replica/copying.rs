@@ -28,7 +28,7 @@ pub struct CopyReport {
     pub applied: Zxid,
     /// Number of transactions after which the trees had the same digest.
     pub agreed: u64,
-    /// First transaction after which they had not.
+    /// First transaction after which they had not, unless they have agreed again since.
     pub differs_since: Option<Zxid>,
 }
 
@@ -59,7 +59,8 @@ impl Comparison {
         self.digest = Some(digest);
         while let Some((_, expected)) = self.expected.pop_front_if(|(zxid, _)| *zxid <= frame.zxid()) {
             if expected == digest {
-                self.agreed += 1;
+                // ZooKeeper logs a wrong digest for some transactions on the root, although the trees are equal.
+                (self.agreed, self.differs_since) = (self.agreed + 1, None);
             } else {
                 self.differs_since.get_or_insert(frame.zxid());
             }
@@ -72,6 +73,21 @@ impl Replica {
     /// Returns true if this server copies a ZooKeeper ensemble, and takes no part in its own yet.
     pub fn is_copying(&self) -> bool {
         self.zab.copy_status().is_some()
+    }
+
+    /// Returns ZooKeeper's digest of the copy.
+    pub fn copy_digest(&self) -> Option<u64> {
+        self.comparison.digest
+    }
+
+    /// Returns the ID of the ensemble that this server's data belongs to; 0 for none.
+    pub fn ensemble_id(&self) -> u64 {
+        self.zab.epochs().ensemble
+    }
+
+    /// Returns true once the data was handed back to ZooKeeper.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
     }
 
     /// Returns the progress of the copy; `None` if this server copies nothing, or no longer.

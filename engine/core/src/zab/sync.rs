@@ -409,8 +409,12 @@ impl Leading {
 }
 
 /// Returns true if a learner's history belongs to another ensemble: equal zxids mean nothing then. A history that belongs to no
-/// ensemble is empty, or was received before the learner could take over an epoch.
+/// ensemble is empty, or was received before the learner could take over an epoch. If it has an epoch, it is a copy of ZooKeeper's
+/// data that was never verified.
 fn is_foreign(shared: &Shared, learner: ServerId, ensemble: u64) -> bool {
     let status = shared.peers.get(&learner).and_then(|peer| peer.status.as_ref());
-    status.is_some_and(|status| ![0, ensemble].contains(&status.rights.ensemble))
+    status.is_some_and(|status| match status.rights.ensemble {
+        0 => status.current.0 > 0,
+        own => own != ensemble,
+    })
 }

@@ -1,15 +1,17 @@
-//! The admin command takeover: tells how far the copy of a ZooKeeper ensemble is, and takes the receipts of its fenced servers.
+//! The admin command takeover: tells how far the copy of a ZooKeeper ensemble is, and takes receipts and votes.
 
 use super::context::{AdminContext, Caller, Refusal};
 use super::http::{Body, Method, Request, Response, Upload, status};
 use super::own_session::{Failed, OwnSession};
 use super::{answer, snapshot};
 use crate::four_letter::Needs;
-use crate::takeover::receipt::Receipt;
+use crate::takeover::Takeover;
+use crate::takeover::receipt::{MOST_BYTES, Receipt};
+use crate::takeover::record::{Record, Standing};
 use serde_json::{Value, json};
 
-/// Longest receipt with the end of a log. A copy that is further behind is not ready for a takeover.
-const MOST: u64 = 256 << 20;
+/// Longest message of a command that decides.
+const MOST_VOTE_BYTES: u64 = 64 << 10;
 
 pub(super) fn answer(
     name: &'static str,
@@ -26,9 +28,12 @@ pub(super) fn answer(
         },
         Method::Get | Method::Head => facts(context),
         Method::Post if argument("back").is_some() => back(request, caller, context),
-        Method::Post => match argument("undo") {
-            Some(fence) => undo(fence, request, caller, context),
-            None => take(request, upload, caller, context),
+        Method::Post if argument("check").is_some() => admit(request, caller, context).and_then(|()| facts(context)),
+        Method::Post if argument("probe").is_some() => probe(request, caller, context),
+        Method::Post => match (argument("undo"), argument("vote")) {
+            (Some(fence), _) => undo(fence, request, caller, context),
+            (None, Some(disk)) => vote(disk, request, upload, caller, context),
+            (None, None) => take(request, upload, caller, context),
         },
     };
     match done {
@@ -39,8 +44,18 @@ pub(super) fn answer(
 
 fn facts(context: &AdminContext) -> Result<Value, Refusal> {
     let server = context.ask(Needs::default(), None)?;
-    let mut facts =
-        context.status.takeover.as_ref().map_or_else(|| json!({"state": "none"}), |takeover| takeover.facts());
+    let mut facts = match &context.status.takeover {
+        Some(takeover) => takeover.facts(server.ensemble_id),
+        // The rollback needs the decision long after `takeover.from` was removed. This server does not vote any more.
+        None => match Record::read(&context.data().dir) {
+            Some(record) => {
+                let (voters, progress) = Default::default();
+                json!({"state": "none", "decision": Standing { server: server.server_id, voters, progress, record }})
+            }
+            None => json!({"state": "none"}),
+        },
+    };
+    facts["ensemble_id"] = server.ensemble_id.into();
     facts["serving"] = server.serving.into();
     facts["has_ended"] = server.has_ended.into();
     facts["nodes"] = server.node_count.into();
@@ -53,7 +68,7 @@ fn take(request: &Request, upload: &mut Upload<'_>, caller: &Caller, context: &A
     let Some(length) = upload.length else {
         return Err(Refusal::new(status::LENGTH_REQUIRED, "the Content-Length header is required to upload a receipt"));
     };
-    if length > MOST {
+    if length > MOST_BYTES {
         let why = format!(
             "this server is missing {length} bytes of the transaction log: wait for the copy to catch up, then run the \
              fence command again"
@@ -71,12 +86,50 @@ fn take(request: &Request, upload: &mut Upload<'_>, caller: &Caller, context: &A
     facts(context)
 }
 
+fn takeover(context: &AdminContext) -> Result<&Takeover, Refusal> {
+    let none = || Refusal::new(status::CONFLICT, "no takeover is configured on this server (takeover.from)");
+    context.status.takeover.as_deref().ok_or_else(none)
+}
+
+/// Adds the ZooKeeper servers that run to the facts.
+fn probe(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
+    admit(request, caller, context)?;
+    let running = context.status.takeover.as_ref().map(|takeover| takeover.running());
+    let mut facts = facts(context)?;
+    facts["running"] = running.into();
+    Ok(facts)
+}
+
+fn vote(
+    disk: &str,
+    request: &Request,
+    upload: &mut Upload<'_>,
+    caller: &Caller,
+    context: &AdminContext,
+) -> Result<Value, Refusal> {
+    admit(request, caller, context)?;
+    let (takeover, mut bytes) = (takeover(context)?, Vec::new());
+    let mut cast = || {
+        anyhow::ensure!(
+            upload.length.is_some_and(|length| length <= MOST_VOTE_BYTES),
+            "the vote is missing or too long"
+        );
+        upload.save(&mut bytes)?;
+        takeover.vote(disk.parse()?, &serde_json::from_slice(&bytes)?)
+    };
+    let is_granted = cast().map_err(|why| Refusal::new(status::BAD_REQUEST, format!("{why:#}")))?;
+    let mut facts = facts(context)?;
+    facts["granted"] = is_granted.into();
+    Ok(facts)
+}
+
+/// Answers the undo of a command of release 0.1, which asks every server instead of a majority.
 fn undo(fence: &str, request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
     admit(request, caller, context)?;
-    let Some(takeover) = &context.status.takeover else {
-        return Err(Refusal::new(status::CONFLICT, "no takeover is configured on this server (takeover.from)"));
-    };
-    takeover.undo(fence).map_err(|why| Refusal::new(status::CONFLICT, why))?;
+    if !takeover(context)?.is_unaffected_by(fence) {
+        let why = "Ringkeeper may have taken over: run `takeover fence --undo` with the release that this server runs";
+        return Err(Refusal::new(status::CONFLICT, why));
+    }
     facts(context)
 }
 
@@ -97,10 +150,10 @@ fn back(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Va
     facts(context)
 }
 
-/// Sends the state with which the service has ended.
+/// Sends the state with which the service has ended or, for a rehearsal, the present one.
 fn last_state(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Response, Refusal> {
     admit(request, caller, context)?;
-    if !context.ask(Needs::default(), None)?.has_ended {
+    if request.argument("rehearsal").is_none() && !context.ask(Needs::default(), None)?.has_ended {
         return Err(Refusal::new(
             status::CONFLICT,
             "this server has not yet learned that the ensemble has stopped serving: try again",

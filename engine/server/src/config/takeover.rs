@@ -49,7 +49,7 @@ pub fn parse(text: &str) -> Result<Vec<Origin>, String> {
     if servers.is_empty() { Err("lists no servers".to_owned()) } else { Ok(servers) }
 }
 
-fn origin(text: &str) -> Result<Origin, String> {
+pub(crate) fn origin(text: &str) -> Result<Origin, String> {
     let wrong = || format!("contains {text:?}, which is not of the form host:2888:3888");
     let bare = text.rsplit_once('=').map_or(text, |(_, address)| address);
     let bare = bare.split([';', '|']).next().unwrap_or_default();

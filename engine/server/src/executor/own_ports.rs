@@ -12,10 +12,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
-
-/// Time between attempts to open a port that is in use.
-const PORT_PAUSE: Duration = Duration::from_millis(10);
 
 /// Ports of this server's line.
 pub(super) struct OwnPorts {
@@ -113,11 +109,18 @@ struct State {
     given: Option<u16>,
     /// Socket of the given port, until clients are accepted from it.
     opened: Option<TcpListener>,
+    /// The same for the port of TLS clients.
+    opened_secure: Option<TcpListener>,
 }
 
 impl ClientPort {
-    pub(crate) fn new(open: Option<u16>, backlog: i32) -> ClientPort {
-        ClientPort { backlog, state: Mutex::new(State { open, given: open, opened: None }) }
+    /// `given` differs from `open` while a ZooKeeper server has the configured port.
+    pub(crate) fn new(open: Option<u16>, given: Option<u16>, backlog: i32) -> ClientPort {
+        ClientPort { backlog, state: Mutex::new(State { open, given, opened: None, opened_secure: None }) }
+    }
+
+    pub(crate) fn backlog(&self) -> i32 {
+        self.backlog
     }
 
     /// Returns the port on which clients are accepted.
@@ -157,36 +160,28 @@ impl ClientPort {
         });
     }
 
-    /// Opens the configured port as soon as the ZooKeeper server that has it on this machine has ended. Until then this server has
-    /// clients on another one.
-    pub(crate) fn open_when_free(self: &Arc<Self>, address: Address) -> io::Result<()> {
-        let this = Arc::clone(self);
-        this.state().given = Some(address.port);
-        let work = move || loop {
-            match address.resolve().and_then(|addresses| first_that_listens(addresses, this.backlog)) {
-                Ok(listener) => {
-                    this.state().opened = Some(listener);
-                    return;
-                }
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(PORT_PAUSE),
-                Err(error) => return tracing::error!(%address, %error, "cannot listen on the client port"),
-            }
-        };
-        ringkeeper_runtime::spawn_thread("ports", work).map(drop)
+    /// Has clients accepted from this socket instead of the present one.
+    pub(crate) fn replace(&self, listener: TcpListener, is_secure: bool) {
+        let state = &mut *self.state();
+        *(if is_secure { &mut state.opened_secure } else { &mut state.opened }) = Some(listener);
     }
 
     /// Accepts clients from the changed port, once it is open, and no more from the former one. Clients that are connected
     /// stay. Only the executor that accepts the server's clients changes anything.
     pub(super) fn accept_from_changed(&self, sockets: &Sockets) {
         let mut state = self.state();
+        if let Some(listener) = state.opened_secure.take_if(|_| sockets.is_accepting())
+            && let Err(error) = sockets.replace_listener(listener, true)
+        {
+            tracing::error!(%error, "cannot accept TLS clients on the new port; the previous port stays open");
+        }
         if state.opened.is_none() || sockets.plain_port().is_none() {
             return;
         }
         let Some(listener) = state.opened.take() else { return };
         match sockets.replace_plain_listener(listener) {
             Ok(()) => {
-                let given = state.given;
-                let former = std::mem::replace(&mut state.open, given);
+                let former = std::mem::replace(&mut state.open, sockets.plain_port());
                 tracing::info!(port = state.open, former, "client port changed");
             }
             Err(error) => {

@@ -67,6 +67,8 @@ pub struct Snapshot {
     pub serving: bool,
     /// True once the ensemble has ended its service, as a ZooKeeper ensemble goes on with its data.
     pub has_ended: bool,
+    /// ID of the ensemble that the server's data belongs to; 0 for none.
+    pub ensemble_id: u64,
     /// True if the server answers words with its facts: it serves all clients, or only read-only ones.
     pub answers: bool,
     pub mode: Mode,

@@ -11,6 +11,7 @@ mod page;
 pub mod prometheus;
 mod ringkeeper;
 mod slow;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod zookeeper;
@@ -25,6 +26,8 @@ pub(crate) use slow::named;
 pub use slow::{SlowEntry, SlowLog};
 pub(crate) use zookeeper::decimals;
 pub use zookeeper::gauges;
+
+pub use crate::takeover::requests::{Stage as TakeoverStage, TakeoverMeasures};
 
 use crate::four_letter::Snapshot;
 use crate::reload::{MemoryUse, own_metrics};
@@ -57,6 +60,8 @@ pub struct Measures {
     /// Cost of loading the stored state; `None` until that is done.
     pub loaded: Option<Loaded>,
     pub executors: Vec<ExecutorLoad>,
+    /// `None` without `takeover.from`.
+    pub takeover: Option<TakeoverMeasures>,
 }
 
 // Load of the executors.

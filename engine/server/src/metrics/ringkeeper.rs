@@ -24,6 +24,7 @@ pub fn families(server: &Snapshot) -> Vec<Family> {
     all.extend(writes(measures));
     all.extend(log(measures));
     all.extend(executors(measures));
+    all.extend(measures.takeover.into_iter().flat_map(super::takeover::families));
     all
 }
 

@@ -273,6 +273,8 @@ fn leader_with_all_metrics() -> Snapshot {
     let (config, _) = Config::load(&inputs, 2).unwrap();
     let mut measures = Measures { certificate_seconds: Some(1), clock_difference_ms: Some(1), ..self::measures() };
     measures.frontend.quota_exceeded.insert("app".into(), 1);
+    let stage = super::TakeoverStage::Copying;
+    measures.takeover = Some(super::TakeoverMeasures { stage, is_following: true, lag: 1, differs: false, fenced: 1 });
     let (name, busy) = ("replica".to_owned(), Duration::ZERO);
     measures.executors.push(ExecutorLoad { name, turns: 1, busy, long_iterations: 0, long_time: Duration::ZERO });
     let phase = Duration::from_millis(1);

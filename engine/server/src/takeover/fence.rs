@@ -7,138 +7,145 @@
 //! version-2/currentEpoch.tmp/fence.json    a directory where ZooKeeper writes the next epoch before it leads or follows
 //! ```
 
-use super::receipt::Receipt;
-use crate::config::{Config, address, keys};
+use super::members::is_wildcard;
+use super::zoo_cfg::ZooCfg;
+use crate::config::{Origin, address};
 use crate::offline::source::create;
-use crate::offline::zookeeper::{self, ZooKeeperDirs};
+use crate::offline::zookeeper::ZooKeeperDirs;
 use anyhow::Context as _;
-use ringkeeper_core::tree::Tree;
-use ringkeeper_zookeeper_files::{Files as _, LogReader, log_zxid, snapshot_zxid};
-use rustix::fs::{CWD, RenameFlags, renameat_with};
-use serde_json::{Value, json};
+use ringkeeper_core::takeover::{Disks, FenceId};
+use rustix::fs::{Access, access};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Write as _};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::io::{self, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
-const EPOCH: &str = "currentEpoch";
+pub(super) const EPOCH: &str = "currentEpoch";
+pub(super) const VERSION: &str = "version-2";
 const KEPT: &str = "currentEpoch.before-takeover";
 const BLOCK: &str = "currentEpoch.tmp";
 const RECORD: &str = "fence.json";
 /// A process on this machine answers at once.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// A process that was told to end may take a moment.
-const ENDS_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const ENDS_WITHIN: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// A server of the old ensemble, by its configuration.
 pub(crate) struct OldServer {
-    pub(crate) id: i64,
-    /// Voters of its ensemble.
-    pub(crate) voters: BTreeSet<i64>,
-    /// Addresses at which the server listens as long as it lives.
-    elections: Vec<(String, u16)>,
-    folder: PathBuf,
-    data: PathBuf,
-    log: Option<PathBuf>,
+    pub(crate) config: ZooCfg,
+    pub(super) folder: PathBuf,
+    /// Keeps other commands from these directories.
+    _lock: File,
 }
 
 /// A fence, as its record has it.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Fence {
-    /// Random name.
+    /// Its ID, in hexadecimal.
+    #[serde(rename = "fence")]
     pub(crate) name: String,
     /// Ringkeeper ensemble that the fence is for.
     pub(crate) ensemble: String,
     /// Admin servers that may have its receipt.
     pub(crate) told: BTreeSet<String>,
+    /// The directories of the new servers that vote on it; `None` in a fence of release 0.1.
+    #[serde(default)]
+    pub(crate) disks: Option<Disks>,
+    /// True once a server may have accepted its undo.
+    #[serde(default)]
+    pub(crate) is_undoing: bool,
+    /// The ID of the new ensemble, if that had taken over before this fence was made.
+    #[serde(default)]
+    pub(crate) after: Option<u64>,
 }
 
-/// End of a fenced server's log.
-pub(crate) struct LogEnd {
-    pub(crate) epoch: i64,
-    pub(crate) accepted: i64,
-    pub(crate) last: i64,
-    /// Transactions behind the wanted one, with their zxids, as bytes.
-    behind: Vec<(i64, Vec<u8>)>,
-}
-
-impl LogEnd {
-    /// Returns the transactions behind `after`, which is not before the wanted one.
-    pub(crate) fn behind(&self, after: i64) -> impl Iterator<Item = &[u8]> {
-        self.behind.iter().filter(move |(zxid, _)| *zxid > after).map(|(_, payload)| &**payload)
+impl Fence {
+    pub(crate) fn new(id: FenceId, ensemble: String) -> Fence {
+        let (name, told, disks) = (format!("{id:016x}"), BTreeSet::new(), Some(Disks::new()));
+        Fence { name, ensemble, told, disks, is_undoing: false, after: None }
     }
-}
 
-/// Returns what speaks against the end of a server; `None` if it has ended.
-fn still_there(at: SocketAddr) -> Option<String> {
-    match TcpStream::connect_timeout(&at, ANSWERS_WITHIN) {
-        Ok(_) => Some("still accepts connections".to_owned()),
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => None,
-        Err(error) => Some(format!("may still be running ({error})")),
+    pub(crate) fn id(&self) -> FenceId {
+        FenceId::from_str_radix(&self.name, 16).unwrap_or(0)
     }
 }
 
 impl OldServer {
-    pub(crate) fn of(config: &Config) -> anyhow::Result<OldServer> {
-        let ensemble = config.ensemble.as_ref().context(
-            "this configuration is for a standalone server: stop it, and use `ringkeeper import`, which converts all \
-             of its data",
-        )?;
-        let (me, data) = (ensemble.me(), &config.data);
-        anyhow::ensure!(me.votes, "server {} is an observer: only voters are fenced; just stop it", me.id);
-        let elections = me.peer.iter().zip(&me.elections).map(|((host, _), port)| (host.clone(), *port)).collect();
-        let folder = data.dir.join("version-2");
+    /// Reads the configuration, and waits for other commands that work on this server.
+    pub(crate) fn open(file: &Path) -> anyhow::Result<OldServer> {
+        let config = ZooCfg::read(file)?;
+        let id = config.id;
+        let own = config.members.servers.get(&id);
+        let own = own.with_context(|| format!("server {id} is not a member of its ensemble: just stop it"))?;
+        anyhow::ensure!(own.votes, "server {id} is an observer: only voters are fenced; just stop it");
+        let folder = config.data.join(VERSION);
         anyhow::ensure!(
             folder.join(EPOCH).exists(),
             "{} has no {EPOCH} file: it is not a ZooKeeper data directory",
             folder.display()
         );
-        let log = config.settings.given(&keys::DATA_LOG_DIR).map(|_| data.log_dir.clone());
-        let log = log.filter(|log| *log != data.dir);
-        let voters = ensemble.ids(true).map(i64::from).collect();
-        Ok(OldServer { id: me.id.into(), voters, elections, folder, data: data.dir.clone(), log })
+        let lock = File::open(&config.data).with_context(|| config.data.display().to_string())?;
+        if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+            eprintln!("waiting for another takeover command on this server");
+            lock.lock()?;
+        }
+        Ok(OldServer { config, folder, _lock: lock })
+    }
+
+    pub(crate) fn id(&self) -> i64 {
+        self.config.id
     }
 
     /// Waits until the server has ended. Only a refused connection proves that: an idle server has no file open, a paused one still
-    /// accepts, and silence may be that of a packet filter.
+    /// accepts, and silence may be that of a packet filter. Returns false if its address proves nothing on this machine, like
+    /// `0.0.0.0` or the name of a stopped container.
     ///
     /// # Errors
-    /// It does not end, or it is not known whether it has.
-    pub(crate) fn wait_until_ended(&self) -> anyhow::Result<()> {
-        let begun = Instant::now();
-        for (host, port) in &self.elections {
-            let shown = address(host, *port);
-            for at in (host.as_str(), *port).to_socket_addrs().with_context(|| shown.clone())? {
-                while let Some(wrong) = still_there(at) {
-                    if begun.elapsed() > ENDS_WITHIN {
-                        anyhow::bail!("server {} {wrong} at {shown}: stop it, then retry", self.id);
+    /// It does not end.
+    pub(crate) fn wait_until_ended(&self) -> anyhow::Result<bool> {
+        let (begun, own) = (Instant::now(), &self.config.members.servers[&self.id()].addresses);
+        let mut is_proven = !own.is_empty();
+        for Origin { host, election, .. } in own {
+            let resolved: Vec<_> = (host.as_str(), *election).to_socket_addrs().into_iter().flatten().collect();
+            is_proven &= !resolved.is_empty() && !is_wildcard(host);
+            for at in resolved {
+                let refusal = loop {
+                    if let Err(error) = TcpStream::connect_timeout(&at, ANSWERS_WITHIN) {
+                        break error;
                     }
+                    anyhow::ensure!(
+                        begun.elapsed() < ENDS_WITHIN,
+                        "server {} still accepts connections at {}: stop it, then retry",
+                        self.id(),
+                        address(host, *election)
+                    );
                     std::thread::sleep(PAUSE);
-                }
+                };
+                is_proven &= refusal.kind() == io::ErrorKind::ConnectionRefused;
             }
         }
-        Ok(())
+        Ok(is_proven)
     }
 
     /// Returns the fence, if there is one.
     pub(crate) fn fence(&self) -> anyhow::Result<Option<Fence>> {
         let path = self.folder.join(BLOCK).join(RECORD);
-        let text = match fs::read(&path) {
-            Ok(text) => text,
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-                return Ok(None);
-            }
-            Err(error) => return Err(error).with_context(|| path.display().to_string()),
-        };
-        let facts: Value = serde_json::from_slice(&text).with_context(|| path.display().to_string())?;
-        let text = |name: &str| facts[name].as_str().unwrap_or_default().to_owned();
-        let told =
-            facts["told"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
-        Ok(Some(Fence { name: text("fence"), ensemble: text("ensemble"), told }))
+        match fs::read(&path) {
+            Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(|| path.display().to_string())?)),
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+            Err(error) => Err(error).with_context(|| path.display().to_string()),
+        }
+    }
+
+    /// Returns an error unless this user can make a fence.
+    pub(crate) fn check_writable(&self) -> anyhow::Result<()> {
+        let writable = access(&self.folder, Access::WRITE_OK);
+        writable.with_context(|| format!("cannot write to {}: run this as ZooKeeper's user", self.folder.display()))
     }
 
     /// Makes the fence, or adds to it. Each step is durable before the next. Repeated, it changes nothing.
@@ -154,9 +161,8 @@ impl OldServer {
             fs::remove_file(&block)?;
         }
         fs::create_dir_all(&block).with_context(|| block.display().to_string())?;
-        let facts = json!({"fence": fence.name, "ensemble": fence.ensemble, "told": fence.told});
-        self.write(&block.join(RECORD), format!("{facts:#}\n").as_bytes())?;
-        self.sync()
+        self.write(&block.join(RECORD), format!("{}\n", serde_json::to_string_pretty(fence)?).as_bytes())?;
+        sync(&self.folder)
     }
 
     /// Removes the fence: the server can start again.
@@ -164,39 +170,13 @@ impl OldServer {
         let (epoch, kept, block) = (self.folder.join(EPOCH), self.folder.join(KEPT), self.folder.join(BLOCK));
         if kept.exists() {
             fs::rename(&kept, &epoch).with_context(|| epoch.display().to_string())?;
-            self.sync()?;
+            sync(&self.folder)?;
         }
         // Last, since the record tells who has to agree.
         if block.is_dir() {
             fs::remove_dir_all(&block).with_context(|| block.display().to_string())?;
         }
-        self.sync()
-    }
-
-    /// Replaces the data by this tree, and removes the fence with it: the server can start again. The old data stays beside it.
-    pub(crate) fn replace(&self, tree: &Tree) -> anyhow::Result<PathBuf> {
-        let new = self.data.join("takeover-back");
-        if new.exists() {
-            fs::remove_dir_all(&new)?;
-        }
-        zookeeper::write(&new, tree, true)?;
-        let (like, folder) = (fs::metadata(self.folder.join(EPOCH))?, new.join("version-2"));
-        for path in fs::read_dir(&folder)?.map(|entry| Ok(entry?.path())).chain([Ok(folder.clone())]) {
-            let path: PathBuf = path.map_err(|error: io::Error| error)?;
-            // Only root can give a file away; without that the owner is right already.
-            let _ = chown(&path, Some(like.uid()), Some(like.gid()));
-        }
-        if let Some(log) = &self.log {
-            // These logs end before the new state, and would only be in the way.
-            let logs = log.join("version-2");
-            fs::rename(&logs, log.join("version-2.before-back"))
-                .or_else(|error| if logs.exists() { Err(error) } else { Ok(()) })?;
-        }
-        // In one step: with neither folder in place, the server would start without data.
-        renameat_with(CWD, &folder, CWD, &self.folder, RenameFlags::EXCHANGE)
-            .with_context(|| format!("exchanging {} and {}", folder.display(), self.folder.display()))?;
-        File::open(&self.data).and_then(|dir| dir.sync_all())?;
-        Ok(new)
+        sync(&self.folder)
     }
 
     /// Replaces a file as a whole, durably, with the owner and the permissions of the old epoch: the server must be able to read it.
@@ -212,46 +192,32 @@ impl OldServer {
             fs::rename(&new, path)
         });
         written.with_context(|| format!("writing {}", path.display()))?;
-        self.sync()
+        sync(path.parent().unwrap_or(&self.folder))
     }
 
-    fn sync(&self) -> anyhow::Result<()> {
-        File::open(&self.folder).and_then(|dir| dir.sync_all()).with_context(|| self.folder.display().to_string())
-    }
-
-    /// Returns the end of the log, with all transactions behind `after`.
-    pub(crate) fn log_end(&self, after: i64) -> anyhow::Result<LogEnd> {
+    /// Returns the epoch whose history the server has, and the newest one that it has promised.
+    pub(crate) fn epochs(&self) -> anyhow::Result<(i64, i64)> {
         let read = |name: &str| -> anyhow::Result<i64> {
             let path = self.folder.join(name);
             let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
             text.trim().parse().with_context(|| format!("{} does not contain a valid epoch", path.display()))
         };
-        let (epoch, accepted) = (read(KEPT)?, read("acceptedEpoch")?);
-        let dirs = ZooKeeperDirs::find(&self.data, self.log.as_deref())?;
-        let names = dirs.names()?;
-        let newest_snapshot = names.iter().filter_map(|name| snapshot_zxid(name)).max().unwrap_or(0);
-        let mut logs: Vec<(i64, &String)> = names.iter().filter_map(|name| Some((log_zxid(name)?, name))).collect();
-        logs.sort_unstable();
-        let first = logs.partition_point(|(zxid, _)| *zxid <= after + 1).saturating_sub(1);
-        let (mut last, mut behind) = (0, Vec::new());
-        for (zxid, name) in &logs[first..] {
-            let file = BufReader::with_capacity(1 << 20, dirs.open(name)?);
-            let mut reader = LogReader::open(name, file)?.behind_snapshot(*zxid, after);
-            while let Some(entry) = reader.next_entry()? {
-                let zxid = entry.header.zxid;
-                if zxid > after && zxid > last {
-                    behind.push((zxid, reader.payload().to_vec()));
-                }
-                last = last.max(zxid);
-            }
-        }
-        Ok(LogEnd { epoch, accepted, last: last.max(newest_snapshot), behind })
+        Ok((read(EPOCH).or_else(|error| read(KEPT).map_err(|_| error))?, read("acceptedEpoch")?))
     }
 
-    /// Returns the receipt of a fence. `copied` is the last transaction that any copy has.
-    pub(crate) fn receipt(&self, fence: &Fence, log: &LogEnd, copied: i64, without: &BTreeSet<i64>) -> Receipt {
-        let LogEnd { epoch, accepted, last, .. } = *log;
-        let (voters, without) = (self.voters.clone(), without.clone());
-        Receipt { server: self.id, fence: fence.name.clone(), epoch, accepted, last, voters, without, copied }
+    pub(crate) fn dirs(&self) -> anyhow::Result<ZooKeeperDirs> {
+        ZooKeeperDirs::find(&self.config.data, self.config.log.as_deref())
     }
+
+    /// Returns the time at which the server last wrote a transaction log.
+    pub(crate) fn last_written(&self) -> anyhow::Result<Option<SystemTime>> {
+        let logs = self.config.log.as_ref().map_or(self.folder.clone(), |log| log.join(VERSION));
+        let entries = fs::read_dir(&logs).with_context(|| logs.display().to_string())?.flatten();
+        let logs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("log."));
+        Ok(logs.filter_map(|entry| entry.metadata().ok()?.modified().ok()).max())
+    }
+}
+
+pub(super) fn sync(dir: &Path) -> anyhow::Result<()> {
+    File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| dir.display().to_string())
 }

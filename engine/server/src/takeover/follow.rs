@@ -1,7 +1,7 @@
-//! The thread that copies the old ensemble. It finds the leader, takes what the copy lacks, and then each transaction. When every
-//! voter is fenced, it completes the copy.
+//! The thread that copies the old ensemble. It finds the leader, takes what the copy lacks, and then each transaction.
 
-use super::old_ensemble::voters;
+use super::members::OldMembers;
+use super::record::{Mark, Record};
 use super::{Source, Takeover};
 use crate::executor::Executors;
 use anyhow::Context as _;
@@ -11,7 +11,7 @@ use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::CopyStep;
 use ringkeeper_zookeeper_files::{DataTree, Entry, Txn, append_frame, into_tree};
-use ringkeeper_zookeeper_observer::{Joined, Learner, News, Start};
+use ringkeeper_zookeeper_observer::{Error, Joined, Learner, News, Start};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -21,97 +21,125 @@ use std::time::{Duration, Instant};
 /// Read timeout for the leader. It sends something at each half `tickTime`.
 const SILENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(200);
+/// Shortest and longest wait after a snapshot was fetched in vain. Each costs the leader memory and I/O.
+const BACKOFF: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(300)];
+/// Time from which a failed attempt to join is taken to have cost the leader a snapshot.
+const COSTLY: Duration = Duration::from_secs(2);
+/// Marks that are kept, so that a server whose log lags has some of them.
+const MARKS: usize = 64;
+/// Timeout of the sessions that orphaned ephemeral znodes get.
+pub(crate) const ORPHAN_TIMEOUT_MS: i32 = 30_000;
 /// Nodes in a piece of a state.
 const SLICE_NODES: usize = 1 << 14;
 
 /// Part of a copy, and the digests that ZooKeeper's servers had after its transactions.
 type Compared = (CopyStep, Vec<(Zxid, u64)>);
 
+/// When and how the next attempt to follow is made.
+struct Attempts {
+    due: Instant,
+    backoff: Duration,
+    /// True if only a snapshot can continue the copy.
+    has_diverged: bool,
+}
+
+impl Attempts {
+    fn ended(&mut self, is_wasted: bool, has_followed: bool) {
+        self.due = Instant::now() + if is_wasted { self.backoff } else { PAUSE };
+        if is_wasted {
+            self.backoff = (2 * self.backoff).min(BACKOFF[1]);
+        } else if has_followed {
+            self.backoff = BACKOFF[0];
+        }
+    }
+}
+
 impl Takeover {
     /// Copies the old ensemble until this server takes part in consensus. `sessions` are those that the copy has
     /// already; `None` if this server takes part in consensus.
     pub(crate) fn start(self: &Arc<Self>, executors: Executors, sessions: Option<BTreeSet<i64>>) -> io::Result<()> {
-        self.read_receipts(sessions.is_none());
+        let mut shared = self.lock();
+        shared.record = Record::read(&self.dir);
         let Some(sessions) = sessions else {
-            tracing::info!("this server already has its own data: takeover.from has no effect, and can be removed");
+            self.remove_receipts();
+            self.is_unused.store(shared.record.is_none(), Ordering::Relaxed);
+            if shared.record.is_some() {
+                tracing::info!("this server copies no more: takeover.from has no effect, and can be removed");
+            } else {
+                tracing::warn!(
+                    "this server already has its own data: takeover.from has no effect. Remove it if that data is \
+                     in use; for a new takeover, restart with an empty data directory"
+                );
+            }
             return Ok(());
         };
-        self.lock().early = sessions;
+        let record = Record { shared_ports: self.ports.shared(), ..shared.record.clone().unwrap_or_else(Record::new) };
+        shared.receipts.set_members(OldMembers::parse(&record.membership));
+        self.store(&mut shared, record).map_err(|error| io::Error::other(format!("{error:#}")))?;
+        self.read_receipts(&mut shared);
+        shared.early = sessions;
+        drop(shared);
         let this = Arc::clone(self);
         let run = move || this.run(&executors);
         std::thread::Builder::new().name("takeover".to_owned()).spawn(run).map(drop)
     }
 
     fn run(&self, executors: &Executors) {
-        let mut told = None;
+        let (mut told, mut attempts) =
+            (None, Attempts { due: Instant::now(), backoff: BACKOFF[0], has_diverged: false });
         while !self.over.load(Ordering::Relaxed) {
-            let Some(report) = self.lock().report else {
-                self.wait(PAUSE);
-                continue;
-            };
-            if report.status.complete || self.complete(executors) {
-                self.wait(PAUSE);
-                continue;
+            let report = self.lock().report;
+            let report = report.filter(|report| !report.status.complete && !self.complete(executors));
+            if let Some(report) = report.filter(|_| attempts.due <= Instant::now()) {
+                let mut is_wasted = false;
+                let ended = self.follow(executors, report.status.last, &mut attempts, &mut is_wasted);
+                let mut shared = self.lock();
+                attempts.ended(is_wasted || shared.store_failure.is_some(), shared.source.since.is_some());
+                let trouble = shared.store_failure.clone().or(ended.err().map(|error| format!("{error:#}")));
+                if trouble.is_some() && trouble != told {
+                    tracing::warn!(trouble, "not replicating from the ZooKeeper ensemble");
+                }
+                told.clone_from(&trouble);
+                shared.source = Source { trouble, ..Source::default() };
             }
-            let ended = self.follow(executors, report.status.last, report.status.rejected);
-            let trouble = ended.err().map(|error| format!("{error:#}"));
-            if trouble.is_some() && trouble != told {
-                tracing::warn!(trouble, "not replicating from the ZooKeeper ensemble");
-            }
-            told.clone_from(&trouble);
-            self.lock().source = Source { trouble, ..Source::default() };
             self.wait(PAUSE);
         }
-        self.read_receipts(true);
+        self.remove_receipts();
     }
 
-    /// Completes the copy if every voter of the old ensemble is fenced. Returns true if it is.
-    fn complete(&self, executors: &Executors) -> bool {
-        let mut shared = self.lock();
-        let last = shared.last();
-        let is_idle = shared.inputs.is_empty() && shared.unapplied.is_empty();
-        let Ok((missing, completion)) = shared.receipts.completion(last) else { return false };
-        if shared.decided || !is_idle {
-            return true;
-        }
-        if let Some(zxid) = shared.report.and_then(|report| report.differs_since) {
-            shared.source.trouble =
-                Some(format!("the copy differs from ZooKeeper's data since {zxid}: start over with empty directories"));
-            return true;
-        }
-        tracing::info!(transactions = missing.len(), last = %completion.last, "every server of the old ensemble is fenced: taking over");
-        match batch(&missing, Zxid(last.cast_unsigned()), &shared.early) {
-            Ok(Some((step, digests))) => shared.inputs.push(Input::Copy(step, digests)),
-            Ok(None) => {}
-            Err(error) => {
-                shared.source.trouble = Some(format!("{error:#}"));
-                return true;
-            }
-        }
-        shared.decided = true;
-        shared.inputs.push(Input::CompleteCopy(completion));
-        drop(shared);
-        executors.wake(ringkeeper_node::REPLICA);
-        true
-    }
-
-    /// Follows the present leader until the connection ends. `last` is the last transaction of the copy.
-    fn follow(&self, executors: &Executors, last: Zxid, rejected: u64) -> anyhow::Result<()> {
+    /// Follows the present leader until the connection ends. `last` is the last transaction of the copy. `is_wasted` is set if the
+    /// leader has sent a snapshot that was not taken.
+    fn follow(
+        &self,
+        executors: &Executors,
+        last: Zxid,
+        attempts: &mut Attempts,
+        is_wasted: &mut bool,
+    ) -> anyhow::Result<()> {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
         tracing::info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
         self.lock().source.leader = Some((leader.to_string(), socket));
-        let Joined { mut learner, start, epoch, membership } =
-            Learner::join(stream, self.old.own, last.wire()).with_context(|| format!("following {leader}"))?;
+        let (begun, known) = (Instant::now(), if attempts.has_diverged { 0 } else { last.wire() });
+        let joined = Learner::join(stream, self.old.own, known).inspect_err(|error| {
+            // After an undo, the copy may have transactions of the fenced logs that were never committed.
+            attempts.has_diverged |= matches!(error, Error::Diverged { .. });
+            *is_wasted = matches!(error, Error::Data(_) | Error::Protocol(_)) || begun.elapsed() > COSTLY;
+        });
+        let Joined { mut learner, start, epoch, membership } = joined.with_context(|| format!("following {leader}"))?;
+        *is_wasted = true;
         let mut last = match start {
-            Start::State(state) => self.take_state(executors, *state)?,
+            Start::State(state) => self.take_state(executors, *state, last)?,
             Start::Transactions(entries) => self.take(executors, &entries, last)?,
         };
+        (*is_wasted, attempts.has_diverged) = (false, false);
         tracing::info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
+        self.take_members(membership.unwrap_or_default())?;
         {
             let mut shared = self.lock();
-            shared.receipts.set_voters(voters(membership.as_deref().unwrap_or_default()));
+            (shared.ready, shared.probed) = (None, None);
             let source = &mut shared.source;
             (source.epoch, source.proposed, source.since) = (epoch, last.wire(), Some(Instant::now()));
+            source.trouble = None;
             if let Some((_, stream)) = &source.leader {
                 stream.set_read_timeout(Some(SILENCE))?;
             }
@@ -125,9 +153,23 @@ impl Takeover {
                 }
                 News::Proposed(zxid) => self.lock().source.proposed = zxid,
             }
-            let is_rejected = self.lock().report.is_none_or(|report| report.status.rejected != rejected);
-            anyhow::ensure!(!is_rejected, "this server could not store the copy");
         }
+    }
+
+    /// Stores the members that the leader has sent, and leaves the client ports of those on this machine to them.
+    fn take_members(&self, membership: String) -> anyhow::Result<()> {
+        let members = OldMembers::parse(&membership);
+        self.ports.share(members.local_client_ports());
+        let mut shared = self.lock();
+        shared.receipts.set_members(members);
+        let record = shared.record.clone().expect("a copy has a record");
+        self.store(&mut shared, Record { membership, shared_ports: self.ports.shared(), ..record })
+    }
+
+    fn mark(&self, mark: Mark) {
+        let marks = &mut self.lock().marks;
+        marks.push_back(mark);
+        marks.drain(..marks.len().saturating_sub(MARKS));
     }
 
     /// Gives transactions to the replica. Returns the last one.
@@ -135,18 +177,26 @@ impl Takeover {
         let Some((step, digests)) = batch(entries, last, &self.lock().early)? else { return Ok(last) };
         let CopyStep::Transactions(batch) = &step else { unreachable!("a batch was made") };
         let (last, bytes) = (batch.last(), batch.as_bytes().len());
+        entries.last().into_iter().for_each(|entry| self.mark(Mark::of(entry)));
         self.give(executors, Input::Copy(step, digests), last, bytes);
         Ok(last)
     }
 
     /// Gives a snapshot to the replica. Returns its last transaction.
-    fn take_state(&self, executors: &Executors, state: DataTree) -> anyhow::Result<Zxid> {
+    fn take_state(&self, executors: &Executors, mut state: DataTree, copied: Zxid) -> anyhow::Result<Zxid> {
         let sent = state.digest().value;
+        anyhow::ensure!(
+            state.last_zxid() >= copied.wire(),
+            "the ZooKeeper leader is at 0x{:x}, but this copy is at {copied}: restart with an empty data directory",
+            state.last_zxid()
+        );
+        state.adopt_orphans(ORPHAN_TIMEOUT_MS);
         let (mut tree, _) = into_tree(state)?;
         let (last, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.zookeeper_digest());
         anyhow::ensure!(digest == sent, "the copy differs from what the leader has sent: please report this");
         tracing::info!(%last, nodes, "received a snapshot from the ZooKeeper ensemble");
         self.lock().early = tree.sessions().map(|(id, _)| id.0).collect();
+        self.mark(Mark::Snapshot { zxid: last.wire(), digest });
         let (step, bytes) = whole(&mut tree);
         self.give(executors, Input::Copy(step, vec![(last, digest)]), last, bytes);
         Ok(last)
@@ -155,7 +205,7 @@ impl Takeover {
 
 /// Makes frames of transactions behind `last`, and collects the digests that ZooKeeper's servers had after them; `None` without any.
 /// The transactions that create `early` sessions change nothing: the copy has these already.
-fn batch(entries: &[Entry], last: Zxid, early: &BTreeSet<i64>) -> anyhow::Result<Option<Compared>> {
+pub(super) fn batch(entries: &[Entry], last: Zxid, early: &BTreeSet<i64>) -> anyhow::Result<Option<Compared>> {
     let (mut frames, mut digests, mut prev) = (FrameBuf::new(), Vec::new(), last);
     for entry in entries {
         if matches!(entry.txn, Txn::CreateSession { .. }) && early.contains(&entry.header.session) {

@@ -1,40 +1,49 @@
 //! Takeover of a running ZooKeeper ensemble. The server copies it as an observer that is not in its configuration, until every voter
-//! of it is fenced; then the copy is completed from their logs, and Ringkeeper goes on with it.
+//! of it is fenced. Then the copy is completed from their logs, and a majority [decides](ringkeeper_core::takeover) to go on with it.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `follow` | the thread that copies |
-//! | `old_ensemble`, `dial` | the ZooKeeper servers, their leader, and connections to them |
-//! | `receipt` | when the takeover is complete, and with which transactions |
-//! | `fence` | makes the directories of a ZooKeeper server unusable for it, and reads the end of its log |
+//! | `follow`, `complete` | the thread that copies, and its last steps |
+//! | `requests`, `record` | what the commands ask of a server, and what it stores for them |
+//! | `receipt` | with which transactions a copy is complete |
+//! | `ports` | client ports that ZooKeeper uses, too |
+//! | `old_ensemble`, `members`, `dial` | the ZooKeeper servers, their leader, and connections to them |
+//! | `zoo_cfg`, `fence`, `log_end`, `rollback` | the files of a ZooKeeper server, for the commands on its machine |
 
+mod complete;
 pub(crate) mod dial;
 pub(crate) mod fence;
-mod follow;
+pub(crate) mod follow;
+pub(crate) mod log_end;
+pub(crate) mod members;
 pub(crate) mod old_ensemble;
+pub(crate) mod ports;
 pub(crate) mod receipt;
+pub(crate) mod record;
+pub(crate) mod requests;
+mod rollback;
+pub(crate) mod zoo_cfg;
 
 use crate::config::Config;
 use crate::executor::Executors;
 use crate::four_letter::Environment;
 use crate::offline::source::names;
-use crate::offline::zookeeper::whole_file;
 use dial::Dialler;
 use old_ensemble::OldEnsemble;
-use receipt::{Incomplete, Receipt, Receipts};
+use ports::SharedPorts;
+use receipt::{Receipt, Receipts};
+use record::{Mark, Record};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::replica::{CopyReport, Input};
+use ringkeeper_core::takeover::{Acceptor, Fences};
 use ringkeeper_net::TlsEndpoint;
 use ringkeeper_node::REPLICA;
-use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeSet, VecDeque};
-use std::fs::File;
-use std::io::Write as _;
 use std::net::{Shutdown, TcpStream};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Name of a receipt's file; the number of the fenced server follows.
@@ -48,10 +57,15 @@ pub(crate) struct Takeover {
     old: OldEnsemble,
     /// Name of this server's own ensemble.
     ensemble: String,
-    /// Directory in which receipts are kept: with them, a server that starts again can complete its copy.
+    server: u8,
+    voters: BTreeSet<u8>,
+    /// Directory of the record and the receipts: with them, a server that starts again can complete its copy.
     dir: PathBuf,
+    ports: Arc<SharedPorts>,
     /// True once this server takes part in consensus.
     over: AtomicBool,
+    /// True if it had data of its own at its start, and was never a copy.
+    is_unused: AtomicBool,
     shared: Mutex<Shared>,
     changed: Condvar,
 }
@@ -62,13 +76,30 @@ struct Shared {
     inputs: Vec<Input>,
     /// Last transaction and size of each input that is not applied yet.
     unapplied: VecDeque<(Zxid, usize)>,
-    /// The replica's last report.
+    /// The replica's last report, and ZooKeeper's digest of its tree.
     report: Option<CopyReport>,
+    digest: Option<u64>,
     /// Sessions that the copy began with. Servers through 3.5 show a session before its transaction, which may still come.
     early: BTreeSet<i64>,
+    /// The newest points of the copied history.
+    marks: VecDeque<Mark>,
+    /// As on the disk; `None` unless this server is or was a copy.
+    record: Option<Record>,
     receipts: Receipts,
-    /// True once all receipts were there: no fence can be undone any more.
-    decided: bool,
+    /// Time of the last check that has found no ZooKeeper server running, if no receipt has come since.
+    probed: Option<Instant>,
+    /// The fences with which the copy is complete and verified.
+    ready: Option<Fences>,
+    /// Reason that it is not, although every voter is fenced.
+    obstacle: Option<String>,
+    /// Time at which the receipts were last discarded, because ZooKeeper was running.
+    found_running: Option<Instant>,
+    /// Set from a failure to store the copy until the next success.
+    store_failure: Option<String>,
+    /// True once the replica was told to become a member.
+    is_completing: bool,
+    /// True if something has changed since the thread last waited.
+    has_news: bool,
     source: Source,
 }
 
@@ -87,14 +118,18 @@ struct Source {
 
 impl Takeover {
     /// Creates the takeover that the configuration asks for; `None` if it asks for none. `tls` is for connections to other servers.
-    pub(crate) fn of(config: &Config, tls: Option<TlsEndpoint>) -> Option<Takeover> {
+    pub(crate) fn of(config: &Config, tls: Option<TlsEndpoint>, ports: Arc<SharedPorts>) -> Option<Takeover> {
         let from = Some(config.takeover.clone()).filter(|from| !from.is_empty())?;
         let server = config.ensemble.as_ref().map_or(1, |ensemble| ensemble.id);
         Some(Takeover {
             old: OldEnsemble::new(from, server.into(), Dialler::new(config, tls)),
             ensemble: ensemble(config),
+            server,
+            voters: config.ensemble.as_ref().map_or([server].into(), |ensemble| ensemble.ids(true).collect()),
             dir: config.data.dir.clone(),
+            ports,
             over: AtomicBool::new(false),
+            is_unused: AtomicBool::new(false),
             shared: Mutex::default(),
             changed: Condvar::new(),
         })
@@ -102,6 +137,11 @@ impl Takeover {
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns true if this server's data does not come from ZooKeeper, so it must not answer ZooKeeper's clients.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.is_unused.load(Ordering::Relaxed)
     }
 
     /// Moves the copied transactions to the replica's inputs.
@@ -112,24 +152,34 @@ impl Takeover {
     }
 
     /// Takes the replica's report after a turn; `None` once this server takes part in consensus.
-    pub(crate) fn report(&self, report: Option<CopyReport>) {
+    pub(crate) fn report(&self, report: Option<CopyReport>, digest: Option<u64>) {
         if self.over.load(Ordering::Relaxed) {
             return;
         }
         let mut shared = self.lock();
-        if let Some(report) = report {
-            while shared.unapplied.pop_front_if(|(zxid, _)| *zxid <= report.applied).is_some() {}
-        } else {
-            self.over.store(true, Ordering::Relaxed);
-            shared.hang_up();
+        let before = std::mem::replace(&mut shared.report, report);
+        shared.digest = digest;
+        let unapplied = shared.unapplied.len();
+        match (before, report) {
+            (_, None) => {
+                self.over.store(true, Ordering::Relaxed);
+                shared.hang_up();
+            }
+            (Some(before), Some(now)) if before.status.rejected != now.status.rejected => {
+                shared.unapplied.clear();
+                shared.store_failure =
+                    Some("cannot store the copy: see the server log, and the free disk space".into());
+                shared.hang_up();
+            }
+            (_, Some(now)) => {
+                while shared.unapplied.pop_front_if(|(zxid, _)| *zxid <= now.applied).is_some() {
+                    shared.store_failure = None;
+                }
+            }
         }
-        let rejected = |report: Option<CopyReport>| report.map(|report| report.status.rejected);
-        if rejected(shared.report) != rejected(report) {
-            shared.unapplied.clear();
+        if before != report || report.is_none() || shared.unapplied.len() != unapplied {
+            self.notify(shared);
         }
-        shared.report = report;
-        drop(shared);
-        self.changed.notify_all();
     }
 
     /// Gives the replica an input that ends with `last`; waits while it has too much that is not applied.
@@ -146,107 +196,48 @@ impl Takeover {
         executors.wake(REPLICA);
     }
 
-    /// Takes the receipt of a fenced server with the end of its log, as bytes. Returns it when it is on the disk.
-    ///
-    /// # Errors
-    /// The bytes are no receipt, the fence was undone, or the disk has failed.
-    pub(crate) fn take_receipt(&self, bytes: &[u8]) -> anyhow::Result<Receipt> {
-        let (receipt, log) = Receipt::decode(bytes)?;
-        let mut shared = self.lock();
-        anyhow::ensure!(!shared.receipts.is_undone(&receipt.fence), "this fence was undone: fence the server again");
-        if !self.over.load(Ordering::Relaxed) {
-            whole_file(&self.dir.join(file_name(receipt.server)), |file| file.write_all(bytes))?;
-            self.sync()?;
-        }
-        shared.receipts.take(receipt.clone(), log);
-        // A machine that is gone does not close its connections.
-        let last = shared.last();
-        if shared.receipts.completion(last).is_ok() {
-            shared.hang_up();
-        }
-        drop(shared);
-        self.changed.notify_all();
-        Ok(receipt)
-    }
-
-    /// Gives up a fence, so that its server may start again.
-    ///
-    /// # Errors
-    /// Ringkeeper goes on with the copy, or the disk has failed.
-    pub(crate) fn undo(&self, fence: &str) -> anyhow::Result<()> {
-        let mut shared = self.lock();
-        let is_late = shared.decided || self.over.load(Ordering::Relaxed);
-        anyhow::ensure!(!is_late, "Ringkeeper has taken over: its servers may have acknowledged writes");
-        if let Some(server) = shared.receipts.undo(fence) {
-            std::fs::remove_file(self.dir.join(file_name(server)))?;
-            self.sync()?;
+    /// Makes a record durable, unless it is the stored one.
+    fn store(&self, shared: &mut Shared, record: Record) -> anyhow::Result<()> {
+        if shared.record.as_ref() != Some(&record) {
+            record.write(&self.dir)?;
+            shared.record = Some(record);
         }
         Ok(())
     }
 
-    /// Reads the receipts that this server had before its start. Those of a takeover that is over are removed.
-    fn read_receipts(&self, is_over: bool) {
-        let Ok(names) = names(&self.dir) else { return };
-        for name in names.iter().filter(|name| name.starts_with(RECEIPT)) {
-            let path = self.dir.join(name);
+    fn receipt_files(&self) -> Vec<PathBuf> {
+        let names = names(&self.dir).unwrap_or_default();
+        names.iter().filter(|name| name.starts_with(RECEIPT)).map(|name| self.dir.join(name)).collect()
+    }
+
+    /// Reads the receipts that this server had before its start.
+    fn read_receipts(&self, shared: &mut Shared) {
+        let disk = shared.record.as_ref().map(|record| record.disk);
+        for path in self.receipt_files() {
             let read = || Receipt::decode(&std::fs::read(&path)?);
             match read() {
-                Ok((receipt, log)) if !is_over => self.lock().receipts.take(receipt, log),
+                Ok((receipt, log)) if Some(receipt.disk) == disk => _ = shared.receipts.take(receipt, log),
                 // An unfinished file, or one that is of no use any more.
                 _ => drop(std::fs::remove_file(&path)),
             }
         }
     }
 
-    fn sync(&self) -> anyhow::Result<()> {
-        Ok(File::open(&self.dir)?.sync_all()?)
+    fn remove_receipts(&self) {
+        self.receipt_files().iter().for_each(|path| drop(std::fs::remove_file(path)));
     }
 
-    /// Describes the takeover for operators and for `ringkeeper takeover`.
-    pub(crate) fn facts(&self) -> Value {
-        let shared = self.lock();
-        let zxid = |zxid: i64| format!("0x{zxid:x}");
-        if self.over.load(Ordering::Relaxed) {
-            return json!({"state": "over", "ensemble": self.ensemble});
-        }
-        let (source, last) = (&shared.source, shared.last());
-        let fenced = shared.receipts.iter().map(|receipt| {
-            let (server, epoch) = (receipt.server, receipt.epoch);
-            json!({"server": server, "fence": receipt.fence, "epoch": epoch, "last_zxid": zxid(receipt.last)})
-        });
-        let (wanted, wrong) = match shared.receipts.completion(last) {
-            Ok(_) => (Vec::new(), None),
-            Err(Incomplete::NotFenced(missing)) => (missing.into_iter().collect(), None),
-            Err(Incomplete::LogMissing(server)) => (vec![server], None),
-            Err(Incomplete::Contradiction(wrong)) => (Vec::new(), Some(wrong)),
-        };
-        let report = shared.report;
-        json!({
-            "ensemble": self.ensemble,
-            "state": if shared.decided { "completing" } else { "copying" },
-            "leader": source.leader.as_ref().map(|(leader, _)| leader),
-            "leader_epoch": source.epoch,
-            "following_seconds": source.since.map(|since| since.elapsed().as_secs()),
-            "last_zxid": zxid(last),
-            "proposed_zxid": zxid(source.proposed.max(last)),
-            "voters": shared.receipts.voters(),
-            "digests_agree": report.map(|report| report.agreed),
-            "digests_differ_since": report.and_then(|report| report.differs_since).map(|zxid| zxid.to_string()),
-            "fenced": fenced.collect::<Vec<_>>(),
-            "missing": wanted,
-            "contradiction": wrong,
-            "trouble": source.trouble,
-        })
+    fn notify(&self, mut shared: MutexGuard<'_, Shared>) {
+        shared.has_news = true;
+        drop(shared);
+        self.changed.notify_all();
     }
 
-    /// Waits until the replica has reported a change, or for a moment.
-    fn wait(&self, patience: Duration) {
-        drop(self.changed.wait_timeout(self.lock(), patience));
+    /// Waits until something has changed, at most for this time.
+    fn wait(&self, timeout: Duration) {
+        let waited = self.changed.wait_timeout_while(self.lock(), timeout, |shared| !shared.has_news);
+        waited.unwrap_or_else(PoisonError::into_inner).0.has_news = false;
     }
-}
-
-fn file_name(server: i64) -> String {
-    format!("{RECEIPT}{server}")
 }
 
 /// Returns a name that all servers of an ensemble have, and no others.
@@ -263,6 +254,14 @@ impl Shared {
     /// Last transaction that the copy has.
     fn last(&self) -> i64 {
         self.report.map_or(0, |report| report.status.last.wire())
+    }
+
+    fn votes(&self) -> Acceptor {
+        self.record.as_ref().map(|record| record.votes.clone()).unwrap_or_default()
+    }
+
+    fn is_fenced(&self) -> bool {
+        self.receipts.are_complete(&self.votes())
     }
 
     /// Ends the connection to the leader.

@@ -4,13 +4,15 @@ use super::dial::{Dialler, Stream};
 use crate::config::Origin;
 use anyhow::Context as _;
 use ringkeeper_zookeeper_observer::{Vote, ask, elected};
-use std::collections::BTreeSet;
 use std::io;
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 /// Time that a leader has for its state and its quorum.
 const JOINS_WITHIN: Duration = Duration::from_secs(120);
+/// Time that a server has for its vote.
+const VOTES_WITHIN: Duration = Duration::from_secs(5);
 /// ZooKeeper compares the numbers of servers, and lets only the higher one ask.
 const ABOVE_ALL: i64 = 1 << 40;
 
@@ -30,16 +32,36 @@ impl OldEnsemble {
 
     /// Asks all servers for the leader.
     pub(crate) fn votes(&self) -> Vec<io::Result<Vote>> {
+        // ZooKeeper keeps one connection for each number, and several threads may ask at once.
+        static ASKED: AtomicI64 = AtomicI64::new(0);
+        let own = self.own + (ASKED.fetch_add(1, Ordering::Relaxed) % 16) * (1 << 16);
         let vote = |origin: &Origin| {
-            let (stream, _) = self.dialler.connect(&origin.host, origin.election)?;
+            let (stream, socket) = self.dialler.connect(&origin.host, origin.election)?;
+            socket.set_read_timeout(Some(VOTES_WITHIN))?;
             let mut login = self.dialler.login(&origin.host);
-            ask(stream, self.own, login.as_deref_mut().map(|login| login as _))
+            ask(stream, own, login.as_deref_mut().map(|login| login as _))
         };
         std::thread::scope(|scope| {
             let asked: Vec<_> = self.servers.iter().map(|origin| scope.spawn(move || vote(origin))).collect();
             let no_answer = |_| Err(io::Error::other("no response"));
             asked.into_iter().map(|vote| vote.join().unwrap_or_else(no_answer)).collect()
         })
+    }
+
+    /// Returns the servers that vote, reject this server, or accept a connection and stay silent, as a paused one does. A proxy in
+    /// front of a stopped server closes the connection instead.
+    pub(crate) fn running(&self) -> Vec<&Origin> {
+        use io::ErrorKind::{ConnectionReset, InvalidData, PermissionDenied, UnexpectedEof, WouldBlock};
+        let has = |vote: &io::Result<Vote>, kinds: &[io::ErrorKind]| {
+            vote.as_ref().is_err_and(|error| kinds.contains(&error.kind()))
+        };
+        let runs = |vote: &io::Result<Vote>| vote.is_ok() || has(vote, &[WouldBlock, InvalidData, PermissionDenied]);
+        let first = self.votes();
+        // A running server closes a connection, too, if another one comes under the same number.
+        let is_unclear = first.iter().any(|vote| has(vote, &[UnexpectedEof, ConnectionReset]));
+        let second = if is_unclear { self.votes() } else { Vec::new() };
+        let found = (0..first.len()).filter(|at| runs(&first[*at]) || second.get(*at).is_some_and(runs));
+        found.map(|at| &self.servers[at]).collect()
     }
 
     /// Connects to the leader as a learner does. The second connection is the same one, for its timeouts and its end.
@@ -56,28 +78,5 @@ impl OldEnsemble {
         let (stream, socket) = self.dialler.leader(leader).with_context(|| leader.to_string())?;
         socket.set_read_timeout(Some(JOINS_WITHIN))?;
         Ok((leader, stream, socket))
-    }
-}
-
-/// Returns the numbers of the voters in a membership, as the servers of 3.5 and later send it.
-pub(super) fn voters(membership: &str) -> BTreeSet<i64> {
-    let voter = |line: &str| {
-        let (number, address) = line.trim().strip_prefix("server.")?.split_once('=')?;
-        let observes = address.split(';').next().is_some_and(|address| address.trim_end().ends_with(":observer"));
-        if observes { None } else { number.parse().ok() }
-    };
-    membership.lines().filter_map(voter).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn voters_are_those_that_do_not_observe() {
-        let membership = "server.1=a:2888:3888:participant;0.0.0.0:2181\nserver.2=b:2888:3888;2181\n\
-                          server.5=c:2888:3888:observer;0.0.0.0:2181\nversion=100000000";
-        assert_eq!(voters(membership), BTreeSet::from([1, 2]));
-        assert_eq!(voters(""), BTreeSet::new());
     }
 }

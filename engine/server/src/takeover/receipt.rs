@@ -1,34 +1,40 @@
-//! Decides when a takeover is complete: every voter of the old ensemble is fenced, and the copy has all that they had committed.
+//! Decides when a copy is complete: every voter of the old ensemble is fenced, and the copy has all that they had committed.
 //!
 //! A fenced server has ended, and cannot start. It hands over the end of its log. What the old ensemble has acknowledged is in the
 //! logs of a majority of its voters, so the log that would win ZooKeeper's election has all of it.
 
+use super::log_end::is_epoch_start;
+use super::members::OldMembers;
+use super::record::ensemble_id;
 use anyhow::Context as _;
 use ringkeeper_core::ids::{Epoch, Zxid};
+use ringkeeper_core::takeover::{Acceptor, FenceId, Fences};
 use ringkeeper_core::zab::Completion;
-use ringkeeper_zookeeper_files::{Entry, follows};
-use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
+use ringkeeper_zookeeper_files::{Entry, Txn, TxnHeader, follows};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Longest transaction that ZooKeeper can have.
-const LONGEST: usize = 1 << 30;
+/// Longest receipt with the end of a log. A copy that is further behind is not ready for a takeover.
+pub(crate) const MOST_BYTES: u64 = 256 << 20;
 
 /// Epochs, last transaction and voters of a fenced ZooKeeper server.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Receipt {
     /// Its number in the old ensemble.
     pub(crate) server: i64,
     /// Identity of this fence: another one follows if this one is undone.
-    pub(crate) fence: String,
+    pub(crate) fence: FenceId,
+    /// The directory of the new server that it is for.
+    pub(crate) disk: u64,
     /// Epoch whose history the server has.
     pub(crate) epoch: i64,
     /// Newest epoch that it has promised.
     pub(crate) accepted: i64,
     /// Last transaction in its log.
     pub(crate) last: i64,
-    /// Voters of the old ensemble.
+    /// Voters in its configuration, and the version of that.
     pub(crate) voters: BTreeSet<i64>,
+    pub(crate) version: i64,
     /// Voters that are gone for good, and cannot be fenced.
     pub(crate) without: BTreeSet<i64>,
     /// Last transaction that any copy had when the fence was made.
@@ -38,17 +44,7 @@ pub(crate) struct Receipt {
 impl Receipt {
     /// Formats the receipt and the end of the log: a line of JSON, then each transaction behind its length.
     pub(crate) fn encode<'a>(&self, log: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-        let facts = json!({
-            "server": self.server,
-            "fence": self.fence,
-            "epoch": self.epoch,
-            "accepted_epoch": self.accepted,
-            "last_zxid": self.last,
-            "voters": self.voters,
-            "without": self.without,
-            "copied_zxid": self.copied,
-        });
-        let mut bytes = facts.to_string().into_bytes();
+        let mut bytes = serde_json::to_vec(self).expect("a receipt consists of numbers");
         bytes.push(b'\n');
         for payload in log {
             bytes.extend((payload.len() as u32).to_be_bytes());
@@ -59,27 +55,13 @@ impl Receipt {
 
     pub(crate) fn decode(bytes: &[u8]) -> anyhow::Result<(Receipt, Vec<Entry>)> {
         let end = bytes.iter().position(|byte| *byte == b'\n').context("the request contains no fence receipt")?;
-        let facts: Value = serde_json::from_slice(&bytes[..end]).context("the receipt is not valid JSON")?;
-        let number = |name: &str| facts[name].as_i64().with_context(|| format!("the receipt has no {name}"));
-        let numbers = |name: &str| -> BTreeSet<i64> {
-            facts[name].as_array().into_iter().flatten().filter_map(Value::as_i64).collect()
-        };
-        let receipt = Receipt {
-            server: number("server")?,
-            fence: facts["fence"].as_str().context("the receipt has no fence")?.to_owned(),
-            epoch: number("epoch")?,
-            accepted: number("accepted_epoch")?,
-            last: number("last_zxid")?,
-            voters: numbers("voters"),
-            without: numbers("without"),
-            copied: number("copied_zxid")?,
-        };
+        let receipt: Receipt = serde_json::from_slice(&bytes[..end])
+            .context("the receipt is not valid: run `takeover fence` with the release that this server runs")?;
         anyhow::ensure!(receipt.voters.contains(&receipt.server), "server {} is not a voter", receipt.server);
         let (mut log, mut rest) = (Vec::new(), &bytes[end + 1..]);
         while let Some((length, behind)) = rest.split_first_chunk() {
-            let length = u32::from_be_bytes(*length) as usize;
-            anyhow::ensure!(length <= LONGEST && length <= behind.len(), "a transaction is truncated");
-            let (payload, behind) = behind.split_at(length);
+            let split = behind.split_at_checked(u32::from_be_bytes(*length) as usize);
+            let (payload, behind) = split.context("a transaction is truncated")?;
             log.push(Entry::read("the fenced server's log", payload)?);
             rest = behind;
         }
@@ -88,182 +70,236 @@ impl Receipt {
     }
 }
 
-/// Receipts of one takeover.
+/// Receipts of one takeover, by the fenced server.
 #[derive(Default, Debug)]
 pub(crate) struct Receipts {
     held: BTreeMap<i64, (Receipt, Vec<Entry>)>,
-    /// Fences that were undone: a receipt for one of them may still be on its way.
-    undone: BTreeSet<String>,
-    /// Voters that the old ensemble has agreed on; empty if the servers' configurations name them, as before 3.5.
-    agreed: BTreeSet<i64>,
+    /// Members that the old ensemble's leader has sent; none before 3.5.
+    copied: OldMembers,
 }
 
-/// Reason why a takeover cannot be completed yet.
+/// Reason why a copy cannot be completed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Incomplete {
     /// These voters are not fenced.
     NotFenced(BTreeSet<i64>),
-    /// The copy needs the log of this server behind its own last transaction.
-    LogMissing(i64),
     Contradiction(String),
 }
 
+/// How a copy is completed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Continuation {
+    pub(crate) missing: Vec<Entry>,
+    /// ZooKeeper's digest of the tree after the last transaction.
+    pub(crate) digest: Option<u64>,
+    pub(crate) fences: Fences,
+    pub(crate) completion: Completion,
+}
+
 impl Receipts {
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Receipt> {
-        self.held.values().map(|(receipt, _)| receipt)
+    pub(crate) fn set_members(&mut self, copied: OldMembers) {
+        self.copied = copied;
     }
 
-    /// Sets the voters that the old ensemble has agreed on.
-    pub(crate) fn set_voters(&mut self, agreed: BTreeSet<i64>) {
-        self.agreed = agreed;
+    /// Returns false if the receipt has nothing new.
+    pub(crate) fn take(&mut self, receipt: Receipt, log: Vec<Entry>) -> bool {
+        let before = self.held.insert(receipt.server, (receipt.clone(), log));
+        before.is_none_or(|(before, _)| Receipt { copied: receipt.copied, ..before } != receipt)
     }
 
-    /// Returns the voters of the old ensemble, as far as they are known.
-    pub(crate) fn voters(&self) -> BTreeSet<i64> {
-        if self.agreed.is_empty() {
-            self.iter().flat_map(|receipt| receipt.voters.iter().copied()).collect()
-        } else {
-            self.agreed.clone()
+    pub(crate) fn clear(&mut self) {
+        self.held.clear();
+    }
+
+    pub(crate) fn held(&self) -> Fences {
+        self.held.values().map(|(receipt, _)| receipt.fence).collect()
+    }
+
+    /// Returns the receipts whose fences are not undone.
+    pub(crate) fn standing(&self, votes: &Acceptor) -> impl Iterator<Item = &Receipt> {
+        self.held.values().map(|(receipt, _)| receipt).filter(|receipt| votes.counts(receipt.fence))
+    }
+
+    /// Returns the voters of the old ensemble: those of the newest configuration that is known, and of every later one that a
+    /// log has, committed or not.
+    pub(crate) fn voters(&self, votes: &Acceptor) -> BTreeSet<i64> {
+        let configured = self.standing(votes).map(|receipt| (receipt.version, receipt.voters.clone()));
+        let mut known: Vec<_> = configured.chain([(self.copied.version, self.copied.voters())]).collect();
+        let newest = known.iter().map(|(version, _)| *version).max().unwrap_or(0);
+        for entry in self.standing(votes).flat_map(|receipt| &self.held[&receipt.server].1) {
+            if let Txn::SetData { path, data: Some(text), .. } = &entry.txn
+                && path == "/zookeeper/config"
+            {
+                known.push((entry.header.zxid, OldMembers::parse(&String::from_utf8_lossy(text)).voters()));
+            }
         }
+        known.into_iter().filter(|(version, _)| *version >= newest).flat_map(|(_, voters)| voters).collect()
     }
 
-    pub(crate) fn is_undone(&self, fence: &str) -> bool {
-        self.undone.contains(fence)
+    /// Returns the receipts that complete the fence. A minority of the voters may be gone for good; their receipts are then left
+    /// out if they come after all, so that all servers use the same ones.
+    fn complete_set(&self, votes: &Acceptor) -> Result<Vec<&Receipt>, Incomplete> {
+        let voters = self.voters(votes);
+        let mut gone: BTreeSet<i64> = self.standing(votes).flat_map(|receipt| receipt.without.clone()).collect();
+        if gone.len() * 2 >= voters.len() || self.copied.is_weighted {
+            gone.clear();
+        }
+        let needed = &voters - &gone;
+        let set: Vec<&Receipt> = self.standing(votes).filter(|receipt| needed.contains(&receipt.server)).collect();
+        let missing = &needed - &set.iter().map(|receipt| receipt.server).collect();
+        if missing.is_empty() && !set.is_empty() { Ok(set) } else { Err(Incomplete::NotFenced(missing)) }
     }
 
-    pub(crate) fn take(&mut self, receipt: Receipt, log: Vec<Entry>) {
-        self.held.insert(receipt.server, (receipt, log));
+    pub(crate) fn are_complete(&self, votes: &Acceptor) -> bool {
+        self.complete_set(votes).is_ok()
     }
 
-    /// Forgets the receipt of a fence, for good. Returns its server, if there was a receipt.
-    pub(crate) fn undo(&mut self, fence: &str) -> Option<i64> {
-        self.undone.insert(fence.to_owned());
-        let server = self.iter().find(|receipt| receipt.fence == fence)?.server;
-        self.held.remove(&server);
-        Some(server)
-    }
-
-    /// Returns the voters that are not fenced. A few may be gone for good, as long as they could not go on by themselves.
-    fn not_fenced(&self) -> BTreeSet<i64> {
-        let voters = self.voters();
-        let gone: BTreeSet<i64> = self.iter().flat_map(|receipt| receipt.without.iter().copied()).collect();
-        let missing: BTreeSet<i64> = voters.iter().copied().filter(|voter| !self.held.contains_key(voter)).collect();
-        let is_harmless = missing.is_subset(&gone) && missing.len() * 2 < voters.len();
-        if is_harmless { BTreeSet::new() } else { missing }
-    }
-
-    /// Decides how a copy that ends with `last` is completed: with these transactions, and this end. All servers that have the same
-    /// receipts come to the same end.
-    pub(crate) fn completion(&self, last: i64) -> Result<(Vec<Entry>, Completion), Incomplete> {
-        let missing = self.not_fenced();
-        if !missing.is_empty() || self.held.is_empty() {
-            return Err(Incomplete::NotFenced(missing));
+    /// Decides how a copy that ends with `last` is completed. All servers that have the same receipts come to the same state.
+    pub(crate) fn continuation(&self, last: i64, votes: &Acceptor) -> Result<Continuation, Incomplete> {
+        let set = self.complete_set(votes)?;
+        let wrong = |text: String| Err(Incomplete::Contradiction(text));
+        if last == 0 {
+            return wrong("this server has no copy: it will get the data from the others".to_owned());
         }
         // A server that had joined its leader a moment before may have an epoch without the history that belongs to it.
-        let copied = self.iter().map(|receipt| receipt.copied).max().unwrap_or_default();
-        let whole = self.held.values().filter(|(receipt, _)| receipt.last >= copied);
-        let Some((longest, log)) = whole.max_by_key(|(receipt, _)| (receipt.epoch, receipt.last)) else {
-            let wrong =
-                format!("transaction 0x{copied:x} was replicated, but no fenced server has it in its transaction log");
-            return Err(Incomplete::Contradiction(wrong));
+        let has =
+            |receipt: &Receipt, zxid: i64| receipt.last >= zxid || is_epoch_start(zxid) && receipt.epoch >= zxid >> 32;
+        let copied = set.iter().map(|receipt| receipt.copied).fold(last, i64::max);
+        let whole =
+            set.iter().filter(|receipt| has(receipt, last) && set.iter().all(|other| has(receipt, other.copied)));
+        let Some(end) = whole.clone().map(|receipt| (receipt.epoch, receipt.last)).max() else {
+            return wrong(format!(
+                "transaction 0x{copied:x} was replicated, but no fenced server has it in its transaction log"
+            ));
         };
-        if last > longest.last {
-            let wrong = format!(
-                "the copy has transaction 0x{last:x}, but the old ensemble's last transaction is 0x{:x}",
-                longest.last
-            );
-            return Err(Incomplete::Contradiction(wrong));
+        let longest = whole.filter(|receipt| (receipt.epoch, receipt.last) == end);
+        let mut logs = longest.map(|receipt| &self.held[&receipt.server].1);
+        let Some(log) = logs.find(|log| continues(log, last, end.1)) else {
+            return wrong(format!(
+                "no fenced server's transaction log continues the copy from 0x{last:x} to 0x{:x}",
+                end.1
+            ));
+        };
+        let mut missing: Vec<Entry> = log.iter().filter(|entry| entry.header.zxid > last).cloned().collect();
+        // A copy that has got a snapshot from a leader without transactions is at the start of its epoch. All must end alike.
+        let zxid = end.1.max(end.0 << 32);
+        if zxid > end.1.max(last) {
+            let header = TxnHeader { session: 0, cxid: 0, zxid, time: 0, kind: -1 };
+            missing.push(Entry { offset: 0, header, txn: Txn::Error(0), digest: None });
         }
-        let missing: Vec<Entry> = log.iter().filter(|entry| entry.header.zxid > last).cloned().collect();
-        let (mut reached, mut is_chain) = (last, true);
-        for entry in &missing {
-            is_chain &= reached == 0 || follows(reached, entry.header.zxid);
-            reached = entry.header.zxid;
-        }
-        if !is_chain || reached != longest.last {
-            return Err(Incomplete::LogMissing(longest.server));
-        }
-        let epochs = self.iter().map(|receipt| receipt.epoch.max(receipt.accepted).max(receipt.last >> 32));
+        let final_entry = log.last().filter(|entry| entry.header.zxid == end.1);
+        let digest = final_entry.and_then(|entry| entry.digest).filter(|digest| digest.is_known());
+        let epochs = set.iter().map(|receipt| receipt.epoch.max(receipt.accepted).max(receipt.last >> 32));
         let epoch = Epoch(u32::try_from(epochs.max().unwrap_or_default()).unwrap_or(u32::MAX - 1));
-        let last = Zxid(longest.last.cast_unsigned());
-        Ok((missing, Completion { ensemble: self.identity(), epoch, last }))
+        let fences = set.iter().map(|receipt| receipt.fence).collect();
+        let completion = Completion { ensemble: ensemble_id(&fences), epoch, last: Zxid(zxid.cast_unsigned()) };
+        Ok(Continuation { missing, digest: digest.map(|digest| digest.value), fences, completion })
     }
+}
 
-    /// Returns the identity of the ensemble that goes on: another one for each set of fences.
-    fn identity(&self) -> u64 {
-        let mut hash = Sha256::new();
-        for receipt in self.iter() {
-            hash.update(format!("{}={}\n", receipt.server, receipt.fence));
-        }
-        let bytes = hash.finalize();
-        u64::from_be_bytes(*bytes.first_chunk().expect("a hash has 32 bytes")) | 1
-    }
+/// Returns true if a log provably leads from `last` to `end`. The first transaction of an epoch can follow any other, so the log
+/// must then have the copy's own last one, too.
+fn continues(log: &[Entry], last: i64, end: i64) -> bool {
+    let zxids: Vec<i64> = log.iter().map(|entry| entry.header.zxid).collect();
+    let (known, missing) = zxids.split_at(zxids.partition_point(|zxid| *zxid <= last));
+    let Some(first) = missing.first() else { return end == last || end < last && is_epoch_start(last) };
+    let overlaps = known.last().is_some_and(|known| *known == last || is_epoch_start(last));
+    (*first == last + 1 || overlaps && follows(last, *first))
+        && missing.windows(2).all(|pair| follows(pair[0], pair[1]))
+        && missing.last() == Some(&end)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_core::takeover::Proposal;
+
+    const E1: i64 = 1 << 32;
+    const E2: i64 = 2 << 32;
+
+    fn header(zxid: i64, kind: i32) -> Vec<u8> {
+        let (session, cxid, time) = (1_i64, 1_i32, 1_i64);
+        [&session.to_be_bytes()[..], &cxid.to_be_bytes(), &zxid.to_be_bytes(), &time.to_be_bytes(), &kind.to_be_bytes()]
+            .concat()
+    }
 
     /// Payload of a refused request, the shortest transaction.
     fn payload(zxid: i64) -> Vec<u8> {
-        let (session, cxid, time, kind, code) = (1_i64, 1_i32, 1_i64, -1_i32, -101_i32);
-        let head = [&session.to_be_bytes()[..], &cxid.to_be_bytes(), &zxid.to_be_bytes()].concat();
-        [&head[..], &time.to_be_bytes(), &kind.to_be_bytes(), &code.to_be_bytes()].concat()
+        [header(zxid, -1), (-101_i32).to_be_bytes().to_vec()].concat()
     }
 
     fn receipt(server: i64, epoch: i64, last: i64, copied: i64) -> Receipt {
-        let (fence, voters) = (format!("fence-{server}"), BTreeSet::from([1, 2, 3]));
-        Receipt { server, fence, epoch, accepted: epoch, last, voters, without: BTreeSet::new(), copied }
+        let (fence, voters, without) = (server.cast_unsigned(), BTreeSet::from([1, 2, 3]), BTreeSet::new());
+        Receipt { server, fence, disk: 0, epoch, accepted: epoch, last, voters, version: 0, without, copied }
     }
 
-    /// Takes a receipt as it comes over the wire, with the log from `after` on.
-    fn take(receipts: &mut Receipts, receipt: &Receipt, after: i64) {
-        let log: Vec<Vec<u8>> = (after + 1..=receipt.last).map(payload).collect();
+    /// Takes a receipt as it comes over the wire, with these transactions.
+    fn take(receipts: &mut Receipts, receipt: &Receipt, zxids: impl IntoIterator<Item = i64>) {
+        let log: Vec<Vec<u8>> = zxids.into_iter().map(payload).collect();
         let (read, log) = Receipt::decode(&receipt.encode(log.iter().map(|payload| &**payload))).unwrap();
         assert_eq!(read, *receipt);
         receipts.take(read, log);
     }
 
-    fn zxids(entries: &[Entry]) -> Vec<i64> {
-        entries.iter().map(|entry| entry.header.zxid).collect()
+    /// Returns the receipts of three servers with the same log.
+    fn equal(epoch: i64, copied: i64, log: &[i64]) -> Receipts {
+        let mut receipts = Receipts::default();
+        (1..=3).for_each(|id| take(&mut receipts, &receipt(id, epoch, log[log.len() - 1], copied), log.to_vec()));
+        receipts
     }
 
-    const E1: i64 = 1 << 32;
+    fn missing(receipts: &Receipts, last: i64) -> Result<Vec<i64>, Incomplete> {
+        let continuation = receipts.continuation(last, &Acceptor::default())?;
+        Ok(continuation.missing.iter().map(|entry| entry.header.zxid).collect())
+    }
+
+    fn is_refused(receipts: &Receipts, last: i64) -> bool {
+        matches!(missing(receipts, last), Err(Incomplete::Contradiction(_)))
+    }
 
     #[test]
     fn every_voter_must_be_fenced() {
         let mut receipts = Receipts::default();
-        assert_eq!(receipts.completion(0), Err(Incomplete::NotFenced(BTreeSet::new())));
-        take(&mut receipts, &receipt(1, 1, E1 + 5, E1 + 3), E1 + 3);
-        take(&mut receipts, &receipt(3, 1, E1 + 4, E1 + 3), E1 + 3);
-        assert_eq!(receipts.completion(E1 + 3), Err(Incomplete::NotFenced([2].into())));
-        take(&mut receipts, &receipt(2, 1, E1 + 4, E1 + 3), E1 + 3);
-        let (missing, end) = receipts.completion(E1 + 3).unwrap();
-        assert_eq!((zxids(&missing), end.epoch, end.last), (vec![E1 + 4, E1 + 5], Epoch(1), Zxid(E1 as u64 + 5)));
-        // A copy that has more comes to the same end.
-        assert_eq!(receipts.completion(E1 + 5), Ok((Vec::new(), end)));
-        assert!(matches!(receipts.completion(E1 + 6), Err(Incomplete::Contradiction(_))));
-        assert_eq!(receipts.completion(E1 + 1), Err(Incomplete::LogMissing(1)), "its log is there from 4 on");
+        assert_eq!(missing(&receipts, 0), Err(Incomplete::NotFenced(BTreeSet::new())));
+        take(&mut receipts, &receipt(1, 1, E1 + 5, E1 + 3), E1 + 3..=E1 + 5);
+        take(&mut receipts, &receipt(3, 1, E1 + 4, E1 + 3), E1 + 3..=E1 + 4);
+        assert_eq!(missing(&receipts, E1 + 3), Err(Incomplete::NotFenced([2].into())));
+        take(&mut receipts, &receipt(2, 1, E1 + 4, E1 + 3), E1 + 3..=E1 + 4);
+        assert_eq!(missing(&receipts, E1 + 3), Ok(vec![E1 + 4, E1 + 5]));
+        assert_eq!(missing(&receipts, E1 + 5), Ok(Vec::new()));
+        assert!(is_refused(&receipts, E1 + 6) && is_refused(&receipts, E1 + 1));
+    }
+
+    #[test]
+    fn a_copy_is_not_completed_across_a_gap() {
+        let purged = equal(2, E1 + 3, &[E2 + 1, E2 + 2]);
+        assert!(is_refused(&purged, 0) && is_refused(&purged, E1 + 3));
+        let whole = equal(2, E1 + 3, &[E1 + 3, E2 + 1]);
+        assert_eq!(missing(&whole, E1 + 3), Ok(vec![E2 + 1]));
+        assert!(is_refused(&whole, E1 + 4), "a leader has truncated the copy's last transaction");
+    }
+
+    #[test]
+    fn the_start_of_an_epoch_is_the_end_of_the_one_before() {
+        let quiet = equal(2, E2, &[E1 + 3]);
+        assert_eq!((missing(&quiet, E2), missing(&quiet, E1 + 3)), (Ok(Vec::new()), Ok(vec![E2])));
+        assert_eq!(missing(&equal(2, E2, &[E1 + 3, E2 + 1]), E2), Ok(vec![E2 + 1]));
+        assert!(is_refused(&equal(1, E2, &[E1 + 3]), E2), "these servers have never seen that leader");
     }
 
     #[test]
     fn writes_that_a_later_leader_has_cut_off_stay_away() {
-        let mut receipts = Receipts::default();
-        take(&mut receipts, &receipt(1, 1, E1 + 0x168, E1 + 0x160), E1 + 0x160);
-        take(&mut receipts, &receipt(2, 2, E1 + 0x164, E1 + 0x160), E1 + 0x160);
-        take(&mut receipts, &receipt(3, 2, E1 + 0x164, E1 + 0x160), E1 + 0x160);
-        let (missing, end) = receipts.completion(E1 + 0x160).unwrap();
-        assert_eq!((missing.len(), end.last, end.epoch), (4, Zxid(E1 as u64 + 0x164), Epoch(2)));
+        let mut receipts = equal(2, E1 + 1, &[E1 + 1, E1 + 2]);
+        take(&mut receipts, &receipt(1, 1, E1 + 8, E1 + 1), E1 + 1..=E1 + 8);
+        assert_eq!(missing(&receipts, E1 + 1), Ok(vec![E1 + 2, E2]));
     }
 
     #[test]
     fn a_log_without_the_copied_transactions_does_not_count() {
-        let mut receipts = Receipts::default();
-        take(&mut receipts, &receipt(1, 3, E1, E1 + 8), E1);
-        take(&mut receipts, &receipt(2, 2, E1 + 9, E1 + 8), E1 + 8);
-        take(&mut receipts, &receipt(3, 2, E1 + 8, E1 + 8), E1 + 8);
-        let (missing, end) = receipts.completion(E1 + 8).unwrap();
-        assert_eq!((zxids(&missing), end.epoch), (vec![E1 + 9], Epoch(3)));
+        let mut receipts = equal(2, E1 + 8, &[E1 + 8, E1 + 9]);
+        take(&mut receipts, &receipt(1, 3, E1 + 1, E1 + 8), []);
+        let Continuation { missing, completion, .. } = receipts.continuation(E1 + 8, &Acceptor::default()).unwrap();
+        assert_eq!((missing.len(), completion.epoch), (2, Epoch(3)));
     }
 
     #[test]
@@ -273,26 +309,36 @@ mod tests {
             without: gone.iter().copied().collect(),
             ..receipt(server, 1, E1 + 1, E1 + 1)
         };
-        take(&mut receipts, &without(1, &[2, 3]), E1 + 1);
-        assert_eq!(receipts.completion(E1 + 1), Err(Incomplete::NotFenced([2, 3].into())), "they could go on");
-        take(&mut receipts, &without(2, &[]), E1 + 1);
-        assert!(receipts.completion(E1 + 1).is_ok());
+        take(&mut receipts, &without(1, &[2, 3]), []);
+        assert_eq!(missing(&receipts, E1 + 1), Err(Incomplete::NotFenced([2, 3].into())), "they could go on");
+        take(&mut receipts, &without(1, &[3]), []);
+        take(&mut receipts, &without(2, &[]), []);
+        assert!(missing(&receipts, E1 + 1).is_ok());
+        receipts.set_members(OldMembers::parse("group.1=1:2:3\nweight.3=5"));
+        assert_eq!(missing(&receipts, E1 + 1), Err(Incomplete::NotFenced([3].into())), "it may be a quorum alone");
     }
 
     #[test]
-    fn an_undone_fence_is_no_fence_and_does_not_come_back() {
-        let mut receipts = Receipts::default();
-        for server in [1, 2, 3] {
-            take(&mut receipts, &receipt(server, 1, E1 + 1, E1 + 1), E1 + 1);
-        }
-        let (_, before) = receipts.completion(E1 + 1).unwrap();
-        assert_eq!(receipts.undo("fence-2"), Some(2));
-        assert_eq!(receipts.completion(E1 + 1), Err(Incomplete::NotFenced([2].into())));
-        assert!(receipts.is_undone("fence-2"), "another receipt may be on its way");
-        assert_eq!(receipts.undo("fence-2"), None);
-        let again = Receipt { fence: "another".to_owned(), ..receipt(2, 1, E1 + 1, E1 + 1) };
-        take(&mut receipts, &again, E1 + 1);
-        assert_ne!(receipts.completion(E1 + 1).unwrap().1.ensemble, before.ensemble);
+    fn voters_of_a_reconfiguration_that_the_copy_has_missed_must_be_fenced() {
+        let mut receipts = equal(1, E1 + 1, &[E1 + 1]);
+        receipts.set_members(OldMembers::parse("server.1=a\nserver.2=b\nserver.3=c\nversion=0"));
+        let text = |text: &str| [&(text.len() as i32).to_be_bytes()[..], text.as_bytes()].concat();
+        let proposed = [header(E1 + 2, 16), text("/zookeeper/config"), text("server.1=a\nserver.4=d"), vec![0xFF; 4]];
+        receipts.take(receipt(1, 1, E1 + 2, E1 + 1), vec![Entry::read("a test", &proposed.concat()).unwrap()]);
+        assert_eq!(missing(&receipts, E1 + 1), Err(Incomplete::NotFenced([4].into())));
+        let committed = Receipt { voters: [1, 4, 5].into(), version: E1 + 2, ..receipt(1, 1, E1 + 2, E1 + 1) };
+        take(&mut receipts, &committed, []);
+        assert_eq!(missing(&receipts, E1 + 1), Err(Incomplete::NotFenced([4, 5].into())));
+    }
+
+    #[test]
+    fn an_undone_fence_is_no_fence() {
+        let (mut receipts, mut votes) = (equal(1, E1 + 1, &[E1 + 1]), Acceptor::default());
+        let before = receipts.continuation(E1 + 1, &votes).unwrap().completion;
+        votes.accept(1, &Proposal::Undo(2));
+        assert_eq!(receipts.continuation(E1 + 1, &votes), Err(Incomplete::NotFenced([2].into())));
+        take(&mut receipts, &Receipt { fence: 9, ..receipt(2, 1, E1 + 1, E1 + 1) }, []);
+        assert_ne!(receipts.continuation(E1 + 1, &votes).unwrap().completion.ensemble, before.ensemble);
     }
 
     #[test]

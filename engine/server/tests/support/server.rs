@@ -211,7 +211,8 @@ impl Server {
         let config = self.write_config();
         let mut command = match self.target {
             Target::ZooKeeper => {
-                let mut command = java(ZOOKEEPER_CLASS_PATH);
+                let other = std::env::var("RINGKEEPER_ZOOKEEPER_CLASS_PATH");
+                let mut command = java(other.as_deref().unwrap_or(ZOOKEEPER_CLASS_PATH));
                 // Settings without ZooKeeper's own prefix are not taken from its file.
                 let is_bare = |key: &str| ["znode.", "readonly", "java."].iter().any(|prefix| key.starts_with(prefix));
                 let bare = self.settings.iter().filter(|(key, _)| is_bare(key));

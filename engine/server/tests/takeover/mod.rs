@@ -2,6 +2,8 @@
 //!
 //! `RINGKEEPER_TAKEOVERS=20` repeats the takeovers in which random servers are killed.
 
+mod slips;
+
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::http::get;

@@ -439,3 +439,18 @@ fn what_a_newer_zookeeper_adds_behind_the_nodes_is_passed_over() {
         assert!(Memory::with(&[("snapshot.4", &newer[..len])]).load().is_err(), "cut to {len}");
     }
 }
+
+#[test]
+fn a_copy_keeps_ephemeral_znodes_whose_session_is_gone() {
+    let with_orphan = || {
+        let mut state = crate::DataTree::before_the_first_transaction();
+        let entry = crate::Entry::read("a test", &payload(1, 1, &create("/orphan", true, -1))).unwrap();
+        state.apply(&entry.header, &entry.txn);
+        state
+    };
+    let (mut state, sent) = (with_orphan(), with_orphan().digest().value);
+    assert_ne!(crate::into_tree(with_orphan()).unwrap().0.zookeeper_digest(), sent, "an import drops it");
+    state.adopt_orphans(1_000);
+    let (tree, _) = crate::into_tree(state).unwrap();
+    assert_eq!((tree.zookeeper_digest(), tree.session_count()), (sent, 1));
+}

@@ -121,7 +121,7 @@ fn a_member_has_the_whole_copy_on_its_disk() {
 }
 
 #[test]
-fn a_server_that_has_missed_the_end_joins_the_others() {
+fn a_copy_that_has_missed_the_end_is_replaced_by_a_snapshot() {
     let (mut world, origin) = World::copying(1, Defects::default());
     for at in 0..3 {
         world.copy(at, &origin, 10 + at);
@@ -139,12 +139,13 @@ fn a_server_that_has_missed_the_end_joins_the_others() {
     assert!(world.zab(2).copy_status().is_some(), "it may complete its own copy");
     world.steps(2_000);
     assert_eq!(world.zab(2).copy_status(), None);
-    world.heal();
-    assert!(world.nodes.iter().all(|node| node.disk.epochs.ensemble == 99 && node.disk.epochs.member));
-    // Its data is that of an ensemble now.
-    world.crash(2);
-    world.start(2);
-    assert_eq!(world.zab(2).copy_status(), None);
+    // Nobody has verified its data. This world has no snapshots, so the request is all that happens.
+    assert!(world.seen.contains_key("snapshot requested for a copy"));
+    assert!(!world.nodes[2].disk.epochs.member);
+    // The data of the others is that of an ensemble now.
+    world.crash(0);
+    world.start(0);
+    assert_eq!(world.zab(0).copy_status(), None);
 }
 
 #[test]

@@ -1,11 +1,14 @@
 //! `ringkeeper takeover back`: runs on the machine of a fenced ZooKeeper server. Ends the service of Ringkeeper for good, and gives the
 //! old server everything that was written since.
 
-use super::{address, configuration, facts, servers};
+use super::check::DEFAULT_MAX_BUFFER;
+use super::survey::{NewServer, Survey};
+use super::{pause, urls};
 use crate::cli::admin_client::{self, Address};
 use crate::offline::source::read_snapshot;
 use crate::scratch::Scratch;
-use crate::takeover::fence::OldServer;
+use crate::takeover::fence::{Fence, OldServer};
+use crate::takeover::record::ensemble_id;
 use anyhow::Context as _;
 use clap::ArgMatches;
 use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, encode};
@@ -13,72 +16,143 @@ use ringkeeper_core::ids::{SessionId, Tag, WallMs, Zxid};
 use ringkeeper_core::tree::{Applied, ENDED_PATH, Tree};
 use ringkeeper_core::txn::{self, TxnType, v1};
 use ringkeeper_txnlog::snapshot::snapshot_name;
+use ringkeeper_zookeeper_files::nodes;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
-use std::thread;
 use std::time::{Duration, Instant};
 
-const PAUSE: Duration = Duration::from_millis(20);
 /// Time in which a server must have applied the end of the service.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let file = arguments.get_one::<PathBuf>("file").expect("it is required");
-    let server = OldServer::of(&configuration(file)?)?;
-    let fence = server.fence()?;
-    let fence = fence.with_context(|| format!("server {} is not fenced: there is nothing to roll back", server.id))?;
+    let server = OldServer::open(arguments.get_one::<PathBuf>("file").expect("it is required"))?;
+    let (id, force) = (server.id(), arguments.get_flag("force"));
+    let fence = server.fence()?.with_context(|| format!("server {id} is not fenced: there is nothing to roll back"))?;
     server.wait_until_ended()?;
-    let given = servers(arguments)?;
-    let known = fence.told.iter().map(|url| address(arguments, url)).collect::<anyhow::Result<Vec<Address>>>()?;
-    let to = if given.is_empty() { known } else { given };
-    let source = end(&to)?;
+    let mut survey = match urls(arguments).next() {
+        Some(_) => Survey::take(arguments, urls(arguments))?,
+        None => Survey::take(arguments, fence.told.iter())?,
+    };
+    let ensemble = successor(&fence, &survey, force)?;
+    survey.check_release()?;
+    let has_ended = |server: &NewServer| server.facts["has_ended"] == true;
+    let source = wait_for(&mut survey, ensemble, |server| server.is_serving() || has_ended(server))?;
+    let is_final =
+        survey.servers.iter().any(|server| server.address.authority == source.authority && has_ended(server));
+    let tree = state(&source, !is_final)?;
+    check_state(&server, &tree, force)?;
+    if !is_final || arguments.get_flag("dry-run") {
+        server.rehearse(&tree)?;
+    }
+    if arguments.get_flag("dry-run") {
+        println!("checked    server {id} can take {} znodes at {}", tree.node_count(), tree.last_zxid());
+        println!("ready      nothing was changed");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let tree = if is_final {
+        tree
+    } else {
+        drop(tree);
+        let rejection = std::cell::Cell::new(None);
+        let end = |server: &NewServer| {
+            // A server that has just failed is asked again.
+            if server.is_serving() && !has_ended(server) {
+                let answer = admin_client::ask(&server.address, "POST", "takeover?back", None, &mut |_| {});
+                rejection.set(answer.ok().and_then(|answer| answer.or_refusal().err()));
+            }
+            has_ended(server)
+        };
+        let source = wait_for(&mut survey, ensemble, end).map_err(|error| rejection.take().unwrap_or(error))?;
+        state(&source, false).context("Ringkeeper has stopped: run this command again")?
+    };
     println!("stopped    Ringkeeper accepts no more writes");
-    let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-back")?;
-    let tree = last_state(source, scratch.path())?;
-    let old = server.replace(&tree)?;
-    println!(
-        "back       server {} has {} znodes at {}: start ZooKeeper",
-        server.id,
-        tree.node_count(),
-        tree.last_zxid()
-    );
-    println!(
-        "kept       {}: the server's previous data; remove it after you have verified the rollback",
-        old.display()
-    );
+    let kept = server.replace(&tree).context("Ringkeeper has stopped: fix this, and run the command again")?;
+    println!("back       server {id} has {} znodes at {}: start ZooKeeper", tree.node_count(), tree.last_zxid());
+    for dir in kept {
+        println!(
+            "kept       {}: the server's previous data; remove it after you have verified the rollback",
+            dir.display()
+        );
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Ends the service, and returns a server that knows of it.
-fn end(to: &[Address]) -> anyhow::Result<&Address> {
-    let (begun, mut failure) = (Instant::now(), None);
-    loop {
-        for server in to {
-            match facts(server) {
-                Ok(facts) if facts["has_ended"] == true => return Ok(server),
-                Ok(facts) if facts["serving"] == true => {
-                    let ended = admin_client::ask(server, "POST", "takeover?back", None, &mut |_| {})?;
-                    drop(ended.or_refusal()?);
-                }
-                Ok(_) => {}
-                Err(error) => failure = Some(error),
-            }
-        }
-        if begun.elapsed() > ENDS_WITHIN {
-            let silent = failure.map_or_else(String::new, |error| format!(": {error:#}"));
-            anyhow::bail!("no Ringkeeper server confirmed that the ensemble has stopped accepting writes{silent}");
-        }
-        thread::sleep(PAUSE);
+/// Returns the ID of the ensemble that has taken over with this fence; `None` if any ensemble is accepted.
+fn successor(fence: &Fence, survey: &Survey, force: bool) -> anyhow::Result<Option<u64>> {
+    let decided = survey.standings().filter_map(|standing| standing.record.votes.decided.as_ref());
+    let mut ids = decided.filter(|fences| fences.contains(&fence.id()) || fence.after == Some(ensemble_id(fences)));
+    match ids.next() {
+        Some(fences) => Ok(Some(ensemble_id(fences))),
+        None if force => Ok(None),
+        // Release 0.1 has recorded no decision.
+        None if fence.disks.is_none() && survey.standings().next().is_none() => Ok(None),
+        None => anyhow::bail!(
+            "none of these servers has taken over with this server's fence{}: see `ringkeeper takeover status`. If all \
+             servers of the takeover have been replaced since, add --force",
+            survey.silence()
+        ),
     }
 }
 
-/// Receives the state with which the service has ended, without the node that says so.
-fn last_state(from: &Address, dir: &Path) -> anyhow::Result<Tree> {
-    let mut answer = admin_client::ask(from, "GET", "takeover?state", None, &mut |_| {})?.or_refusal()?;
-    let path = dir.join(snapshot_name(answer.last_zxid()?));
+/// Returns a server of the ensemble as soon as `is_found` holds for one.
+fn wait_for(
+    survey: &mut Survey,
+    ensemble: Option<u64>,
+    is_found: impl Fn(&NewServer) -> bool,
+) -> anyhow::Result<Address> {
+    let begun = Instant::now();
+    loop {
+        for server in survey.servers.iter().filter(|server| ensemble.is_none_or(|id| server.facts["ensemble_id"] == id))
+        {
+            if is_found(server) {
+                return Ok(server.address.clone());
+            }
+        }
+        anyhow::ensure!(
+            begun.elapsed() < ENDS_WITHIN,
+            "Ringkeeper has no quorum, so it cannot stop its writes{}: start a majority of its servers. Without one, \
+             see docs/takeover.md",
+            survey.silence()
+        );
+        pause();
+        survey.refresh("check")?;
+    }
+}
+
+/// Checks that ZooKeeper can load the tree.
+fn check_state(server: &OldServer, tree: &Tree, force: bool) -> anyhow::Result<()> {
+    let (epoch, _) = server.epochs()?;
+    // ZooKeeper's limit is a flag of Java. Its own znodes show how high it is at least.
+    let (mut limit, mut largest) = (DEFAULT_MAX_BUFFER, (0, String::new()));
+    for (path, node) in nodes(tree) {
+        let size = node.data().map_or(0, <[u8]>::len);
+        if node.stat().mzxid >> 32 <= epoch {
+            limit = limit.max(size);
+        } else if size > largest.0 {
+            largest = (size, path);
+        }
+    }
+    let (size, path) = largest;
+    anyhow::ensure!(
+        size <= limit || force,
+        "{path:?} has {size} bytes, more than ZooKeeper loads by default: start ZooKeeper with a higher \
+         -Djute.maxbuffer, and add --force"
+    );
+    Ok(())
+}
+
+/// Receives the present state for a rehearsal, or else the one with which the service has ended, without the znode that says so.
+fn state(from: &Address, is_rehearsal: bool) -> anyhow::Result<Tree> {
+    let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-back")?;
+    let command = if is_rehearsal { "takeover?state&rehearsal" } else { "takeover?state" };
+    let mut answer = admin_client::ask(from, "GET", command, None, &mut |_| {})?.or_refusal()?;
+    let path = scratch.path().join(snapshot_name(answer.last_zxid()?));
     answer.save(&mut File::create(&path)?, &mut |_| {})?;
     let mut tree = read_snapshot(&path, &mut || ())?;
+    if tree.get(ENDED_PATH).is_none() {
+        return Ok(tree);
+    }
     let (last, mut frame) = (tree.last_zxid(), FrameBuf::new());
     let header = FrameHeader {
         zxid: Zxid(last.0 + 1),

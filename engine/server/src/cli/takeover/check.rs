@@ -3,6 +3,8 @@
 use super::super::offline::{Lockout, tree_facts};
 use crate::config::Origin;
 use crate::takeover::dial::{Dialler, connect};
+use crate::takeover::follow::ORPHAN_TIMEOUT_MS;
+use crate::takeover::members::OldMembers;
 use crate::takeover::old_ensemble::OldEnsemble;
 use crate::tls::Renewals;
 use anyhow::Context as _;
@@ -24,12 +26,18 @@ const QUORUM: u16 = 2888;
 const CLIENT_PORT: u16 = 2181;
 /// Schemes of ACLs that Ringkeeper knows.
 const SCHEMES: [&str; 5] = ["world", "digest", "ip", "x509", "sasl"];
+/// Default of `jute.maxbuffer`.
+pub(super) const DEFAULT_MAX_BUFFER: usize = 0xF_FFFF;
+pub(super) const LOCAL_SESSIONS: &str =
+    "local sessions (localSessionsEnabled) are not replicated, and expire at the cutover: their clients must reconnect";
 
 pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let mut max_buffer = DEFAULT_MAX_BUFFER;
     let old = match arguments.get_one::<PathBuf>("file") {
         Some(file) => {
             let config = super::configuration(file)?;
             anyhow::ensure!(!config.takeover.is_empty(), "{}: takeover.from is not set", file.display());
+            max_buffer = config.clients.max_frame as usize;
             let tls = Renewals::begin(&config)?.for_peers();
             OldEnsemble::new(config.takeover.clone(), OBSERVER, Dialler::new(&config, tls))
         }
@@ -46,12 +54,17 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
             Err(error) => println!("{:<10} {origin}   {error}", "no reply"),
         }
     }
+    // The leader queues every write for a learner that does not read, until its heap is full.
+    signal_hook::flag::register(libc::SIGTSTP, std::sync::Arc::default())?;
     let begun = Instant::now();
     let (leader, stream, _) = old.connect_to_leader()?;
-    let Joined { start, epoch, .. } =
+    let Joined { start, epoch, membership, .. } =
         Learner::join(stream, old.own, 0).with_context(|| format!("following {leader}"))?;
-    let Start::State(state) = start else { anyhow::bail!("{leader} has no state yet: there is nothing to take over") };
+    let Start::State(mut state) = start else {
+        anyhow::bail!("{leader} has no state yet: there is nothing to take over")
+    };
     let digest = state.digest();
+    state.adopt_orphans(ORPHAN_TIMEOUT_MS);
     let (tree, _) = into_tree(*state).context("Ringkeeper cannot load this tree")?;
     let (facts, seconds) = (tree_facts(&tree), begun.elapsed().as_secs_f64());
     let number = |name: &str| facts[name].as_u64().unwrap_or_default();
@@ -86,8 +99,43 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     if let Some(warning) = Lockout::of(&tree).warning() {
         println!("{:<10} {warning}", "warning");
     }
+    let members = OldMembers::parse(&membership.unwrap_or_default());
+    let local_sessions = old.servers.iter().any(|origin| has_local_sessions(origin, &members));
+    for warning in
+        client_warnings(&tree, &members, max_buffer).into_iter().chain(local_sessions.then(|| LOCAL_SESSIONS.into()))
+    {
+        println!("{:<10} {warning}", "warning");
+    }
     println!("{:<10} nothing was changed", "ready");
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns what clients will notice of a takeover.
+fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if members.servers.values().any(|member| member.client_port.is_some()) {
+        warnings.push(
+            "the server.N entries have client ports, so Curator replaces its connection string by the old servers. \
+             Unless the new servers get the same addresses, set ensembleTracker(false), or those clients lose their \
+             sessions"
+                .to_owned(),
+        );
+    }
+    let mut large = nodes(tree).filter(|(_, node)| node.data().is_some_and(|data| data.len() > max_buffer));
+    if let Some((path, _)) = large.next() {
+        warnings.push(format!(
+            "{} znodes, such as {path:?}, are larger than jute.maxbuffer ({max_buffer}): raise it on the new servers, \
+             or clients cannot write them",
+            1 + large.count()
+        ));
+    }
+    warnings
+}
+
+/// Returns true if the server reports local sessions. It can do so only if it allows `mntr`.
+fn has_local_sessions(origin: &Origin, members: &OldMembers) -> bool {
+    let text = word(origin, members, "mntr").unwrap_or_default();
+    text.lines().filter_map(|line| line.strip_prefix("zk_local_sessions")).any(|count| count.trim() != "0")
 }
 
 /// Counts the entries of ACLs by their scheme, without those of lists that are open to everyone or ZooKeeper's own.
@@ -114,16 +162,19 @@ fn role(state: State) -> &'static str {
 /// Returns the server's version, if its client port tells it.
 fn version(vote: &Vote, origin: &Origin) -> String {
     let Some(membership) = &vote.membership else { return "3.4".to_owned() };
-    let line = membership.lines().find(|line| line.contains(&format!(":{}:{}", origin.quorum, origin.election)));
-    let port = line.and_then(|line| line.rsplit_once([';', ':'])).and_then(|(_, port)| port.trim().parse::<u16>().ok());
-    let port = port.or((origin.quorum == QUORUM).then_some(CLIENT_PORT));
-    let told = port.and_then(|port| connect(&origin.host, port).ok()).and_then(|mut stream| {
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
-        stream.write_all(b"srvr").ok()?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text).ok()?;
-        let version = text.lines().next()?.split_once("version: ")?.1;
-        version.split(['-', ',']).next().map(str::to_owned)
-    });
-    told.unwrap_or_else(|| "3.5 or later".to_owned())
+    let text = word(origin, &OldMembers::parse(membership), "srvr").unwrap_or_default();
+    let version = text.lines().next().and_then(|line| line.split_once("version: ")?.1.split(['-', ',']).next());
+    version.unwrap_or("3.5 or later").to_owned()
+}
+
+/// Sends a four-letter word to a server, if its client port is known.
+fn word(origin: &Origin, members: &OldMembers, word: &str) -> Option<String> {
+    let has_ports = |at: &Origin| (at.quorum, at.election) == (origin.quorum, origin.election);
+    let port = members.servers.values().find(|member| member.addresses.iter().any(has_ports));
+    let port = port.and_then(|member| member.client_port).or((origin.quorum == QUORUM).then_some(CLIENT_PORT))?;
+    let (mut stream, mut text) = (connect(&origin.host, port).ok()?, String::new());
+    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.write_all(word.as_bytes()).ok()?;
+    stream.read_to_string(&mut text).ok()?;
+    Some(text)
 }

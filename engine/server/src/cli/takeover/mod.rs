@@ -2,8 +2,11 @@
 
 mod back;
 mod check;
+mod checks;
 mod fence;
 mod status;
+mod survey;
+mod undo;
 
 use super::admin_client::{self, Address};
 use super::{option, switch, tls_arguments, tls_given};
@@ -26,6 +29,8 @@ Examples:
     ringkeeper takeover check --from zk1:2888:3888,zk2:2888:3888,zk3:2888:3888
   Show the progress of the new servers, which have takeover.from in their configuration:
     ringkeeper takeover status --to rk1:8080,rk2:8080,rk3:8080
+  On each old machine, while ZooKeeper is still running:
+    ringkeeper takeover fence /etc/zookeeper/conf/zoo.cfg --to rk1:8080,rk2:8080,rk3:8080 --dry-run
   On each old machine, after stopping ZooKeeper:
     ringkeeper takeover fence /etc/zookeeper/conf/zoo.cfg --to rk1:8080,rk2:8080,rk3:8080
   Roll back before Ringkeeper has taken over, then start ZooKeeper again:
@@ -49,7 +54,7 @@ pub(super) fn command() -> Command {
     let from = option("from", "HOST:2888:3888,...", from).value_parser(parse).conflicts_with("file");
     let file = || Arg::new("file").value_name("ZOO_CFG").value_parser(value_parser!(PathBuf));
     let without = "Comma-separated IDs of ZooKeeper servers whose machines are permanently lost";
-    let without = option("without", "ID,...", without).value_delimiter(',').value_parser(value_parser!(u8));
+    let without = option("without", "ID,...", without).value_delimiter(',').value_parser(value_parser!(i64));
     Command::new("takeover")
         .about("Take over a running ZooKeeper ensemble, with its sessions and locks")
         .subcommand_required(true)
@@ -77,11 +82,13 @@ pub(super) fn command() -> Command {
                 .arg(to().required_unless_present("undo"))
                 .args(access())
                 .arg(without.conflicts_with("undo"))
+                .arg(switch("dry-run", "Run the checks while ZooKeeper is running, and change nothing").conflicts_with("undo"))
                 .arg(switch("undo", "Let the ZooKeeper server start again, unless Ringkeeper has taken over"))
                 .arg(
                     switch(
                         "force",
-                        "Undo even if a Ringkeeper server does not respond; that server must never start again",
+                        "Undo without a majority of the Ringkeeper servers; those that do not respond must never start again \
+                         with their data",
                     )
                     .requires("undo"),
                 ),
@@ -92,7 +99,13 @@ pub(super) fn command() -> Command {
                 )
                 .arg(file().required(true).help("Configuration file of the ZooKeeper server on this machine"))
                 .arg(to())
-                .args(access()),
+                .args(access())
+                .arg(switch("dry-run", "Run the checks while Ringkeeper is serving, and change nothing"))
+                .arg(switch(
+                    "force",
+                    "Roll back although no server has the record of this takeover, or ZooKeeper may be unable to load a \
+                     large znode",
+                )),
         ])
         .after_help(EXAMPLES)
 }
@@ -121,9 +134,13 @@ fn configuration(file: &Path) -> anyhow::Result<Config> {
 }
 
 /// Returns the admin servers that are given.
-fn servers(arguments: &ArgMatches) -> anyhow::Result<Vec<Address>> {
-    let urls = arguments.get_many::<String>("to").into_iter().flatten();
-    urls.map(|url| address(arguments, url)).collect()
+fn urls(arguments: &ArgMatches) -> impl Iterator<Item = &String> {
+    arguments.get_many::<String>("to").into_iter().flatten()
+}
+
+/// Waits before the next question. The time varies, so that commands that run at once do not keep outbidding each other.
+fn pause() {
+    std::thread::sleep(Duration::from_millis(5 + crate::takeover::record::random() % 20));
 }
 
 fn address(arguments: &ArgMatches, url: &str) -> anyhow::Result<Address> {

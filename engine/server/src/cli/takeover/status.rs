@@ -1,91 +1,149 @@
 //! `ringkeeper takeover status`: tells how far each server is, and what the operator does next.
 
-use super::{facts, list, numbers, servers, zxid};
+use super::survey::{NewServer, Survey};
+use super::{address, facts, list, numbers, urls, zxid};
+use crate::takeover::requests::lag;
 use clap::ArgMatches;
+use ringkeeper_core::takeover::committed;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 /// Transactions by which a copy may be behind when the old servers are ended: the rest comes from their logs.
 const MOST_BEHIND: i64 = 1000;
 /// A leader of ZooKeeper that has led for less may have followers whose logs lack what was committed before (ZOOKEEPER-4785).
 const SETTLED_SECONDS: u64 = 30;
+const FENCE: &str = "run `ringkeeper takeover fence ZOO_CFG --to ...`";
+const UNDO: &str = "run `ringkeeper takeover fence ZOO_CFG --undo` on each fenced machine, and start ZooKeeper";
 
 pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let servers = servers(arguments)?;
-    let told: Vec<(String, anyhow::Result<Value>)> =
-        servers.iter().map(|server| (server.authority.clone(), facts(server))).collect();
+    let addresses = urls(arguments).map(|url| address(arguments, url)).collect::<anyhow::Result<Vec<_>>>()?;
+    let told: Vec<anyhow::Result<Value>> = addresses.iter().map(facts).collect();
     if arguments.get_flag("json") {
-        for (server, facts) in told {
+        for (server, facts) in addresses.iter().zip(told) {
             let facts = facts.unwrap_or_else(|error| json!({"error": format!("{error:#}")}));
-            println!("{}", json!({"server": server, "takeover": facts}));
+            println!("{}", json!({"server": server.authority, "takeover": facts}));
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let width = told.iter().map(|(server, _)| server.len()).max().unwrap_or(0);
-    for (server, facts) in &told {
-        println!("{server:width$}   {}", facts.as_ref().map_or_else(|error| format!("{error:#}"), line));
+    let answered = addresses.iter().zip(&told).filter_map(|(to, facts)| Some((to, facts.as_ref().ok()?)));
+    let survey = Survey::of(answered.map(|(to, facts)| NewServer::new(to.clone(), facts.clone())).collect());
+    let successor = survey.successors().next().map(|server| &server.facts["ensemble_id"]);
+    let width = addresses.iter().map(|server| server.authority.len()).max().unwrap_or(0);
+    for (server, facts) in addresses.iter().zip(&told) {
+        let line = |facts: &Value| line(facts, successor == Some(&facts["ensemble_id"]));
+        println!("{:width$}   {}", server.authority, facts.as_ref().map_or_else(|error| format!("{error:#}"), line));
     }
-    let answers: Vec<&Value> = told.iter().filter_map(|(_, facts)| facts.as_ref().ok()).collect();
-    if let Some(first) = answers.first() {
-        println!("{:width$}   {}", "next", next(first, &answers));
+    if !survey.servers.is_empty() {
+        println!("{:width$}   {}", "next", next(&survey));
     }
-    Ok(ExitCode::from(u8::from(answers.is_empty())))
+    Ok(ExitCode::from(u8::from(survey.servers.is_empty())))
 }
 
-/// Describes one server.
-fn line(facts: &Value) -> String {
-    match facts["state"].as_str() {
-        Some("none") => return "no takeover is configured (takeover.from)".to_owned(),
-        Some("over") if facts["serving"] == true => return "has taken over, and is serving".to_owned(),
-        Some("over") => return "has taken over, and is waiting for a leader".to_owned(),
-        Some("completing") => return "is taking over".to_owned(),
-        _ => {}
+/// Describes one server. A successor has the data of the takeover, whether or not it knows the decision.
+fn line(facts: &Value, is_successor: bool) -> String {
+    let is_over = is_successor || facts["state"] == "over";
+    let fixed = match facts["state"].as_str() {
+        _ if facts["has_ended"] == true => Some("was rolled back, and accepts no more writes"),
+        _ if is_over && facts["serving"] == true => Some("has taken over, and is serving"),
+        _ if is_over => Some("has taken over, and is waiting for a leader"),
+        Some("none") => Some("no takeover is configured (takeover.from)"),
+        Some("own_data") => Some("has data of its own, so takeover.from has no effect"),
+        Some("completing") => Some("is taking over"),
+        _ => None,
+    };
+    if let Some(line) = fixed {
+        return line.to_owned();
     }
-    let (last, behind) = (facts["last_zxid"].as_str().unwrap_or("0x0"), behind(facts));
-    let source = match (facts["leader"].as_str(), facts["trouble"].as_str()) {
-        (Some(leader), _) => format!("follows {leader}, {behind} transactions behind"),
-        (None, Some(trouble)) => trouble.to_owned(),
+    let source = match (facts["contradiction"].as_str().or(facts["trouble"].as_str()), facts["leader"].as_str()) {
+        (Some(trouble), _) => trouble.to_owned(),
+        (None, Some(leader)) => format!("follows {leader}, {} transactions behind", behind(facts)),
         (None, None) => "looking for the leader".to_owned(),
     };
     let differs = facts["digests_differ_since"].as_str().map(|zxid| format!("; digests differ since {zxid}"));
-    let agree = facts["digests_agree"].as_u64().unwrap_or(0);
+    let (last, agree) = (facts["last_zxid"].as_str().unwrap_or("0x0"), facts["digests_agree"].as_u64().unwrap_or(0));
     format!("at {last}: {source}; {agree} digests match{}", differs.unwrap_or_default())
 }
 
 fn behind(facts: &Value) -> i64 {
-    let (last, proposed) = (zxid(facts, "last_zxid"), zxid(facts, "proposed_zxid"));
-    // Zxids of different epochs cannot be counted.
-    if last >> 32 == proposed >> 32 { proposed - last } else { i64::from(proposed > last) }
+    lag(zxid(facts, "last_zxid"), zxid(facts, "proposed_zxid"))
 }
 
 /// Says what the operator does next, or what there is to wait for.
-fn next(first: &Value, all: &[&Value]) -> String {
-    let any = |is: fn(&Value) -> bool| all.iter().any(|facts| is(facts));
-    if any(|facts| facts["state"] == "over") {
-        return "nothing: Ringkeeper has taken over. Remove takeover.from from the configuration".to_owned();
+fn next(survey: &Survey) -> String {
+    let any = |is: &dyn Fn(&NewServer) -> bool| survey.servers.iter().any(is);
+    if any(&|server| server.facts["has_ended"] == true) {
+        return "run `ringkeeper takeover back ZOO_CFG` on each machine that is still fenced, and start ZooKeeper"
+            .into();
     }
-    if any(|facts| facts["digests_differ_since"].is_string()) {
-        return "restart each server whose copy differs with an empty directory, and report this as a bug".to_owned();
+    if survey.successors().any(NewServer::is_serving) || any(&|server| server.is("over") && server.is_serving()) {
+        return "nothing: Ringkeeper has taken over. Remove takeover.from from the configuration".into();
     }
-    if any(|facts| zxid(facts, "last_zxid") == 0) {
-        return "wait until every server has its copy".to_owned();
+    let has_majority = survey.is_majority(|_| true);
+    let start = "start a majority of the new servers, and list them in --to";
+    if committed(&survey.replies()).is_some() {
+        let first = if has_majority { String::new() } else { format!("{start}; then ") };
+        return format!("{first}{FENCE} again on each ZooKeeper machine: the takeover cannot be undone any more");
     }
-    if all.iter().any(|facts| behind(facts) > MOST_BEHIND) {
+    if any(&|server| server.is("own_data")) {
+        return "these servers copy nothing. If their data is in use, as after a takeover by release 0.1, remove \
+                takeover.from. Only if it can be discarded, restart them with empty data directories"
+            .into();
+    }
+    if survey.standings().next().is_none() {
+        return "set takeover.from on the new servers, and run them and this command from the same release".into();
+    }
+    let has_fences = any(&|server| server.facts["fenced"].as_array().is_some_and(|fenced| !fenced.is_empty()));
+    let is_stopped = !any(&|server| server.facts["leader"].is_string());
+    match (has_majority, has_fences) {
+        (false, false) => start.into(),
+        (false, true) => format!("{start}. If they will never serve, stop them all, and {UNDO}, with --force"),
+        (true, true) => after_a_fence(survey),
+        (true, false) if is_stopped => format!(
+            "make ZooKeeper reachable at takeover.from. If you have stopped it for the cutover, {FENCE} on each of its \
+             machines; if you want it back, {UNDO}"
+        ),
+        (true, false) => before_the_cutover(survey),
+    }
+}
+
+fn after_a_fence(survey: &Survey) -> String {
+    if !survey.is_majority(|copy| copy.has_copy() && copy.facts["contradiction"].is_null()) {
+        return format!("too few copies can be completed: {UNDO}");
+    }
+    let missing: BTreeSet<i64> = survey.servers.iter().flat_map(|copy| numbers(&copy.facts, "missing")).collect();
+    match missing.into_iter().collect::<Vec<_>>()[..] {
+        [] => format!("{FENCE} again on any ZooKeeper machine. To go back instead, {UNDO}"),
+        ref missing => {
+            format!("{FENCE} on ZooKeeper server {}, after it has stopped. To go back instead, {UNDO}", list(missing))
+        }
+    }
+}
+
+fn before_the_cutover(survey: &Survey) -> String {
+    let any = |is: &dyn Fn(&Value) -> bool| survey.servers.iter().any(|server| is(&server.facts));
+    if any(&|facts| facts["digests_differ_since"].is_string()) {
+        return "write to any znode. If the digests still differ, restart those servers with empty directories, and \
+                report this as a bug"
+            .into();
+    }
+    if any(&|facts| facts["cannot_store"] == true) {
+        return "give each server enough disk space for its copy".into();
+    }
+    let is_following = |copy: &NewServer| copy.has_copy() && copy.facts["following_seconds"].is_u64();
+    if any(&|facts| zxid(facts, "last_zxid") == 0) || !survey.is_majority(is_following) {
+        return "wait until every server has its copy, and follows the ZooKeeper leader".into();
+    }
+    if any(&|facts| behind(facts) > MOST_BEHIND) {
         return format!("wait until every server is less than {MOST_BEHIND} transactions behind");
     }
-    let (fenced, voters) = (first["fenced"].as_array().map_or(0, Vec::len), numbers(first, "voters"));
-    let missing = numbers(first, "missing");
-    if fenced > 0 {
-        return format!("run `ringkeeper takeover fence` on ZooKeeper server {}, after it has stopped", list(&missing));
-    }
-    let age = first["following_seconds"].as_u64().unwrap_or(0);
-    if age < SETTLED_SECONDS && first["leader"].is_string() {
+    let age = survey.servers.iter().filter_map(|copy| copy.facts["following_seconds"].as_u64()).max().unwrap_or(0);
+    if age < SETTLED_SECONDS {
         return format!("wait {} s: the leader may have been elected only recently", SETTLED_SECONDS - age);
     }
-    let which = if voters.is_empty() {
-        "all ZooKeeper servers".to_owned()
-    } else {
-        format!("ZooKeeper servers {}", list(&voters))
+    let which = match &numbers(&survey.servers[0].facts, "voters")[..] {
+        [] => "all ZooKeeper servers".to_owned(),
+        voters => format!("ZooKeeper servers {}", list(voters)),
     };
     format!("stop {which}, and run `ringkeeper takeover fence ZOO_CFG` on each, at the same time")
 }
@@ -93,32 +151,68 @@ fn next(first: &Value, all: &[&Value]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::admin_client::Address;
+    use crate::takeover::record::{Progress, Record, Standing, ensemble_id};
 
-    fn copying(last: &str, proposed: &str) -> Value {
+    fn copying(server: u8) -> Value {
+        let decision =
+            Standing { server, voters: [1, 2, 3].into(), progress: Progress::default(), record: Record::new() };
         json!({
-            "state": "copying", "leader": "zk3:2888:3888", "last_zxid": last, "proposed_zxid": proposed, "digests_agree": 7,
-            "voters": [1, 2, 3], "missing": [], "fenced": [], "following_seconds": 60,
+            "state": "copying", "leader": "zk3:2888:3888", "last_zxid": "0x700000005", "proposed_zxid": "0x700000005",
+            "digests_agree": 7, "voters": [1, 2, 3], "missing": [], "fenced": [], "following_seconds": 60,
+            "decision": decision,
         })
     }
 
-    #[test]
-    fn the_next_step_follows_from_the_facts() {
-        let ready = copying("0x700000005", "0x700000005");
-        let said = |facts: &Value| next(facts, &[facts]);
-        assert_eq!(line(&ready), "at 0x700000005: follows zk3:2888:3888, 0 transactions behind; 7 digests match");
-        assert!(said(&ready).starts_with("stop ZooKeeper servers 1 2 3, and run"));
-        assert!(said(&copying("0x700000005", "0x700001005")).starts_with("wait until every server is less than"));
-        assert!(said(&copying("0x0", "0x700000005")).contains("has its copy"));
-        let with = |name: &str, value: Value| {
-            let mut facts = ready.clone();
-            facts[name] = value;
-            facts
+    /// Returns the advice for this many servers, after a change of each.
+    fn advice(servers: u8, change: impl Fn(&mut Value)) -> String {
+        let server = |id| {
+            let mut facts = copying(id);
+            change(&mut facts);
+            NewServer::new(Address::parse("server", None, None).unwrap(), facts)
         };
-        assert!(said(&with("following_seconds", 4.into())).starts_with("wait 26 s"));
-        let mut fenced = with("fenced", json!([{"server": 1}]));
-        fenced["missing"] = json!([2, 3]);
-        assert!(said(&fenced).contains("server 2 3, after it has stopped"));
-        assert!(said(&with("digests_differ_since", "0x700000004".into())).starts_with("restart each server"));
-        assert!(said(&with("state", "over".into())).starts_with("nothing:"));
+        next(&Survey::of((1..=servers).map(server).collect()))
+    }
+
+    #[test]
+    fn the_cutover_needs_a_majority_of_current_copies() {
+        assert_eq!(
+            line(&copying(1), false),
+            "at 0x700000005: follows zk3:2888:3888, 0 transactions behind; 7 digests match"
+        );
+        assert!(advice(2, |_| {}).starts_with("stop ZooKeeper servers 1 2 3, and run"));
+        assert!(advice(1, |_| {}).starts_with("start a majority"));
+        for (name, value, expected) in [
+            ("proposed_zxid", json!("0x700001005"), "wait until every server is less than"),
+            ("last_zxid", json!("0x0"), "wait until every server has its copy"),
+            ("following_seconds", json!(4), "wait 26 s"),
+            ("digests_differ_since", json!("0x700000004"), "write to any znode"),
+            ("cannot_store", json!(true), "give each server enough disk space"),
+            ("state", json!("own_data"), "these servers copy nothing"),
+        ] {
+            assert!(advice(3, |facts| facts[name] = value.clone()).starts_with(expected), "{name}");
+        }
+    }
+
+    #[test]
+    fn every_state_after_a_fence_has_a_way_out() {
+        let fenced = |facts: &mut Value| (facts["fenced"], facts["missing"]) = (json!([{"server": 1}]), json!([2, 3]));
+        assert!(advice(3, fenced).contains("server 2 3, after it has stopped"));
+        assert!(advice(1, fenced).contains("--force"));
+        let with = |change: fn(&mut Value)| {
+            advice(3, |facts| {
+                fenced(facts);
+                change(facts);
+            })
+        };
+        assert!(with(|facts| facts["contradiction"] = "a gap".into()).starts_with("too few copies"));
+        let accepted = with(|facts| facts["decision"]["record"]["votes"]["completion"] = json!([1, [7]]));
+        assert!(accepted.contains("cannot be undone"), "{accepted}");
+        let serving = with(|facts| {
+            facts["decision"]["record"]["votes"]["decided"] = json!([7]);
+            (facts["ensemble_id"], facts["serving"]) = (ensemble_id(&[7].into()).into(), true.into());
+        });
+        assert!(serving.starts_with("nothing:"), "{serving}");
+        assert!(with(|facts| facts["has_ended"] = true.into()).contains("takeover back"));
     }
 }

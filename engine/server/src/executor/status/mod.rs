@@ -17,6 +17,7 @@ use crate::metrics::{AdminMeasures, ChangeTimes, ExecutorLoad, Measures, own_lin
 use crate::reload::Live;
 use crate::reports::Reports;
 use crate::takeover::Takeover;
+use crate::takeover::ports::SharedPorts;
 use crate::tls::{self, CertificateNames};
 use ringkeeper_core::frontend::{Frontend, FrontendMeasures, FrontendStats, HotPaths, LimitCounts};
 use ringkeeper_core::ids::Instant;
@@ -50,6 +51,7 @@ pub(crate) struct ServerStatus {
     pub(crate) audit: Option<Arc<AuditLog>>,
     /// Set if this server takes over a ZooKeeper ensemble.
     pub(crate) takeover: Option<Arc<Takeover>>,
+    pub(crate) shared_ports: Arc<SharedPorts>,
     pub(crate) progress: Arc<Progress>,
     /// Reports of this server and of the others.
     pub(crate) reports: Arc<Reports>,
@@ -80,6 +82,7 @@ impl ServerStatus {
         let mut facts = Snapshot {
             serving: status.serving,
             has_ended: status.has_ended,
+            ensemble_id: io.replica.ensemble_id(),
             answers: status.serving || status.read_only,
             mode: self.mode(&status, members.as_ref()),
             role: Some(status.role),
@@ -161,6 +164,7 @@ impl ServerStatus {
             facts.measures.certificate_seconds =
                 self.live.certificate_ends().map(|ends| (ends.0 - tls::now().0).div_euclid(1000));
             facts.measures.clock_difference_ms = self.ensemble.as_ref().map(|_| self.live.clock_difference());
+            facts.measures.takeover = self.takeover.as_ref().map(|takeover| takeover.measures(facts.ensemble_id));
             facts.resident_bytes = resident_bytes();
             facts.metrics = own_lines(&facts);
             facts.descriptors = Descriptors::gather();

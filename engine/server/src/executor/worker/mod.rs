@@ -165,7 +165,7 @@ impl Worker {
         }
         event_loop.turn(&self.clock)?;
         if let Some((takeover, replica)) = self.status.takeover.as_ref().zip(event_loop.replica()) {
-            takeover.report(replica.io.replica.copy_report(&replica.tree()));
+            takeover.report(replica.io.replica.copy_report(&replica.tree()), replica.io.replica.copy_digest());
         }
         let slow = event_loop.take_slow();
         if !slow.is_empty() {

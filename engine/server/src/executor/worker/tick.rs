@@ -23,6 +23,9 @@ impl Worker {
         }
         if let Some(replica) = event_loop.replica() {
             self.live.set_leader_knows_keeper(replica.io.replica.leader_knows_keeper());
+            let is_unused = self.status.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
+            let replica = &replica.io.replica;
+            self.status.shared_ports.set_ours(!(replica.is_copying() || replica.has_ended() || is_unused));
         }
         let now = std::time::Instant::now();
         if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {

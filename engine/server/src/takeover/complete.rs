@@ -1,0 +1,85 @@
+//! Makes a copy ready when every ZooKeeper voter is fenced, and lets it take over when a majority has decided that.
+
+use super::Takeover;
+use super::follow::batch;
+use super::receipt::Continuation;
+use crate::executor::Executors;
+use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::replica::Input;
+use ringkeeper_node::REPLICA;
+use std::time::{Duration, Instant};
+
+/// Interval between checks for running ZooKeeper servers. A server that has missed an undo learns of it that way.
+const PROBE_EVERY: Duration = Duration::from_secs(5);
+
+impl Takeover {
+    /// Takes the next step towards the takeover. Returns false if there is a ZooKeeper ensemble to follow instead.
+    pub(super) fn complete(&self, executors: &Executors) -> bool {
+        if !self.lock().is_fenced() {
+            return false;
+        }
+        if !self.is_zookeeper_gone() {
+            return false;
+        }
+        let mut guard = self.lock();
+        let shared = &mut *guard;
+        if shared.is_completing || !shared.inputs.is_empty() || !shared.unapplied.is_empty() {
+            return true;
+        }
+        let (last, votes) = (shared.last(), shared.votes());
+        let Ok(Continuation { missing, digest, fences, completion }) = shared.receipts.continuation(last, &votes)
+        else {
+            return true;
+        };
+        let differs_since = shared.report.and_then(|report| report.differs_since);
+        match batch(&missing, Zxid(last.cast_unsigned()), &shared.early) {
+            Err(error) => shared.obstacle = Some(format!("{error:#}")),
+            Ok(Some(_)) if shared.store_failure.is_some() => shared.obstacle.clone_from(&shared.store_failure),
+            Ok(Some((step, digests))) => {
+                tracing::info!(transactions = missing.len(), "all ZooKeeper voters are fenced: completing the copy");
+                shared.inputs.push(Input::Copy(step, digests));
+                shared.unapplied.push_back((completion.last, 0));
+            }
+            Ok(None) if differs_since.is_some() || digest.zip(shared.digest).is_some_and(|(one, own)| one != own) => {
+                let since = differs_since.unwrap_or(completion.last);
+                shared.obstacle = Some(format!("the copy differs from ZooKeeper's data since {since}"));
+            }
+            Ok(None) if votes.decided.as_ref() == Some(&fences) => {
+                tracing::info!(last = %completion.last, "a majority has decided to take over");
+                shared.is_completing = true;
+                shared.inputs.push(Input::CompleteCopy(completion));
+            }
+            Ok(None) => (shared.ready, shared.obstacle) = (Some(fences), None),
+        }
+        if !shared.inputs.is_empty() {
+            executors.wake(REPLICA);
+        }
+        true
+    }
+
+    /// Returns true if no server of `takeover.from` runs. Otherwise the receipts are discarded: a server that ran after it was
+    /// fenced may have acknowledged writes that its receipt lacks.
+    fn is_zookeeper_gone(&self) -> bool {
+        let mut shared = self.lock();
+        let is_decided = shared.votes().decided.is_some();
+        if shared.probed.is_some_and(|probed| is_decided || probed.elapsed() < PROBE_EVERY) {
+            return true;
+        }
+        shared.probed = Some(Instant::now());
+        drop(shared);
+        let running = self.running();
+        if running.is_empty() {
+            // The disk may have space again.
+            self.lock().store_failure = None;
+            return true;
+        }
+        let obstacle = format!("ZooKeeper is running at {}: stop it", running.join(", "));
+        tracing::warn!("not taking over: {obstacle}");
+        let mut shared = self.lock();
+        (shared.obstacle, shared.ready, shared.probed) = (Some(obstacle), None, None);
+        shared.found_running = Some(Instant::now());
+        shared.receipts.clear();
+        self.remove_receipts();
+        false
+    }
+}

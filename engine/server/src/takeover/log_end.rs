@@ -1,0 +1,92 @@
+//! Reads the end of a ZooKeeper server's transaction log, and compares it with what the new servers have copied.
+
+use super::record::Mark;
+use crate::offline::zookeeper::ZooKeeperDirs;
+use ringkeeper_zookeeper_files::{Entry, Files as _, LogReader, log_zxid, snapshot_zxid};
+use std::io::BufReader;
+
+/// Returns true for a zxid that stands for the start of an epoch. A leader has it until its first transaction.
+pub(crate) fn is_epoch_start(zxid: i64) -> bool {
+    zxid & 0xFFFF_FFFF == 0
+}
+
+/// Whether a log belongs to the copied history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Kinship {
+    /// The log has none of the marks.
+    #[default]
+    Unknown,
+    Same,
+    /// It has another transaction with this zxid.
+    Differs(i64),
+}
+
+#[derive(Default)]
+pub(crate) struct LogEnd {
+    pub(crate) last: i64,
+    /// The last transaction up to the wanted one, and all later ones, with their zxids.
+    entries: Vec<(i64, Vec<u8>)>,
+    by_transaction: Kinship,
+    /// Counts only without a common transaction: now and then, ZooKeeper logs a wrong digest.
+    by_digest: Kinship,
+}
+
+impl LogEnd {
+    /// Reads the log from the transaction `from` on.
+    pub(crate) fn read(dirs: &ZooKeeperDirs, from: i64, marks: &[Mark]) -> anyhow::Result<LogEnd> {
+        let names = dirs.names()?;
+        let mut logs: Vec<(i64, &String)> = names.iter().filter_map(|name| Some((log_zxid(name)?, name))).collect();
+        logs.sort_unstable();
+        let first = logs.partition_point(|(zxid, _)| *zxid <= from).saturating_sub(1);
+        let mut end = LogEnd::default();
+        let marks: std::collections::BTreeMap<i64, Mark> = marks.iter().map(|mark| (mark.zxid(), *mark)).collect();
+        for (zxid, name) in &logs[first..] {
+            let file = BufReader::with_capacity(1 << 20, dirs.open(name)?);
+            let mut reader = LogReader::open(name, file)?.behind_snapshot(*zxid, from);
+            while let Some(entry) = reader.next_entry()? {
+                let zxid = entry.header.zxid;
+                marks.get(&zxid).into_iter().for_each(|mark| end.compare(&entry, *mark));
+                if zxid > end.last {
+                    if zxid <= from {
+                        end.entries.clear();
+                    }
+                    end.entries.push((zxid, reader.payload().to_vec()));
+                    end.last = zxid;
+                }
+            }
+        }
+        let snapshots = names.iter().filter_map(|name| snapshot_zxid(name));
+        end.last = snapshots.filter(|zxid| !is_epoch_start(*zxid)).fold(end.last, i64::max);
+        Ok(end)
+    }
+
+    fn compare(&mut self, entry: &Entry, mark: Mark) {
+        let verdict = |is_same| if is_same { Kinship::Same } else { Kinship::Differs(entry.header.zxid) };
+        match (mark, entry.digest.filter(|digest| digest.is_known())) {
+            (Mark::Transaction { .. }, _) => self.by_transaction = verdict(Mark::of(entry) == mark),
+            (Mark::Snapshot { digest, .. }, Some(logged)) => self.by_digest = verdict(logged.value == digest),
+            (Mark::Snapshot { .. }, None) => {}
+        }
+    }
+
+    pub(crate) fn kinship(&self) -> Kinship {
+        if self.by_transaction == Kinship::Unknown { self.by_digest } else { self.by_transaction }
+    }
+
+    /// Returns what a copy that ends with `last` needs: the last transaction up to that one, as proof, and all later ones.
+    pub(crate) fn from(&self, last: i64) -> impl Iterator<Item = &[u8]> {
+        let first = self.entries.partition_point(|(zxid, _)| *zxid <= last).saturating_sub(1);
+        self.entries[first..].iter().map(|(_, payload)| &**payload)
+    }
+}
+
+impl Mark {
+    pub(crate) fn of(entry: &Entry) -> Mark {
+        Mark::Transaction { zxid: entry.header.zxid, time: entry.header.time, cxid: entry.header.cxid }
+    }
+
+    fn zxid(self) -> i64 {
+        let (Mark::Transaction { zxid, .. } | Mark::Snapshot { zxid, .. }) = self;
+        zxid
+    }
+}

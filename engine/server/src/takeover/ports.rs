@@ -1,0 +1,85 @@
+//! Client ports that a new server shares with a ZooKeeper server on its machine. It listens on them only between the takeover and
+//! the rollback, and otherwise on ports that the kernel picks.
+
+use crate::config::Address;
+use crate::executor::ClientPort;
+use ringkeeper_net::first_that_listens;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Time between attempts to open a port that is in use.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// A configured client port.
+pub(crate) struct Port {
+    pub(crate) address: Address,
+    pub(crate) is_secure: bool,
+    /// True while the server listens on it.
+    pub(crate) is_open: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SharedPorts {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    shared: BTreeSet<u16>,
+    /// True if Ringkeeper's side serves; `None` until the server has loaded its data.
+    are_ours: Option<bool>,
+}
+
+impl SharedPorts {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn shared(&self) -> BTreeSet<u16> {
+        self.state().shared.clone()
+    }
+
+    pub(crate) fn share(&self, ports: impl IntoIterator<Item = u16>) {
+        self.state().shared.extend(ports);
+        self.changed.notify_one();
+    }
+
+    pub(crate) fn set_ours(&self, are_ours: bool) {
+        if self.state().are_ours.replace(are_ours) != Some(are_ours) {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Starts the thread that opens and closes the ports.
+    pub(crate) fn start(self: &Arc<Self>, mut ports: Vec<Port>, clients: Arc<ClientPort>) -> io::Result<()> {
+        let this = Arc::clone(self);
+        let run = move || loop {
+            let is_wrong = |port: &Port, state: &State| {
+                state.shared.contains(&port.address.port) && state.are_ours.is_some_and(|ours| ours != port.is_open)
+            };
+            let state = this.changed.wait_while(this.state(), |state| !ports.iter().any(|port| is_wrong(port, state)));
+            let state = state.unwrap_or_else(PoisonError::into_inner);
+            let wrong: Vec<&mut Port> = ports.iter_mut().filter(|port| is_wrong(port, &state)).collect();
+            drop(state);
+            for port in wrong {
+                let address =
+                    Address { port: if port.is_open { 0 } else { port.address.port }, ..port.address.clone() };
+                match address.resolve().and_then(|addresses| first_that_listens(addresses, clients.backlog())) {
+                    Ok(listener) => {
+                        clients.replace(listener, port.is_secure);
+                        port.is_open = !port.is_open;
+                    }
+                    Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(PAUSE),
+                    Err(error) => {
+                        tracing::error!(%address, %error, "cannot listen on the client port");
+                        std::thread::sleep(1_000 * PAUSE);
+                    }
+                }
+            }
+        };
+        ringkeeper_runtime::spawn_thread("ports", run).map(drop)
+    }
+}

@@ -1,0 +1,131 @@
+//! What a new server stores about a takeover, and what it tells the commands about its part in the decision.
+
+use crate::offline::zookeeper::whole_file;
+use ringkeeper_core::takeover::{Acceptor, Ballot, FenceId, Fences, Reply};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::Path;
+
+const FILE: &str = "takeover";
+const FORMAT: u32 = 1;
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Acceptor")]
+struct AcceptorFields {
+    promised: Ballot,
+    completion: Option<(Ballot, Fences)>,
+    undone: BTreeMap<FenceId, Ballot>,
+    decided: Option<Fences>,
+}
+
+/// The file `takeover`. It exists from the first start as a copy on, and stays after the takeover, for the rollback.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(super) format: u32,
+    /// Random identity of this directory.
+    pub(crate) disk: u64,
+    #[serde(with = "AcceptorFields")]
+    pub(crate) votes: Acceptor,
+    /// The ZooKeeper ensemble's members, as its leader has sent them; empty before 3.5.
+    pub(crate) membership: String,
+    /// Client ports that a ZooKeeper server on this machine uses, too.
+    pub(crate) shared_ports: BTreeSet<u16>,
+}
+
+impl Record {
+    pub(crate) fn new() -> Record {
+        let (votes, membership, shared_ports) = Default::default();
+        Record { format: FORMAT, disk: random(), votes, membership, shared_ports }
+    }
+
+    /// Returns `None` if there is no readable record. A new one has another disk, so lost votes cannot be cast again.
+    pub(crate) fn read(dir: &Path) -> Option<Record> {
+        let record: Record = serde_json::from_slice(&std::fs::read(dir.join(FILE)).ok()?).ok()?;
+        (record.format == FORMAT).then_some(record)
+    }
+
+    pub(crate) fn write(&self, dir: &Path) -> anyhow::Result<()> {
+        whole_file(&dir.join(FILE), |file| Ok(serde_json::to_writer(file, self)?))?;
+        Ok(File::open(dir)?.sync_all()?)
+    }
+}
+
+/// A point in the copied history, by which a fenced server's log is recognized.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Mark {
+    Transaction { zxid: i64, time: i64, cxid: i32 },
+    Snapshot { zxid: i64, digest: u64 },
+}
+
+/// The field `decision` of the admin command `takeover`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Standing {
+    pub(crate) server: u8,
+    /// Voters of the new ensemble.
+    pub(crate) voters: BTreeSet<u8>,
+    pub(crate) progress: Progress,
+    pub(crate) record: Record,
+}
+
+/// The part of a [`Standing`] that is not stored.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) held: Fences,
+    pub(crate) ready: Option<Fences>,
+    pub(crate) marks: Vec<Mark>,
+}
+
+impl Standing {
+    /// Returns `None` for an observer.
+    pub(crate) fn reply(&self) -> Option<Reply> {
+        self.voters.contains(&self.server).then(|| Reply {
+            server: self.server,
+            disk: self.record.disk,
+            votes: self.record.votes.clone(),
+            held: self.progress.held.clone(),
+            ready: self.progress.ready.clone(),
+        })
+    }
+}
+
+/// A message of a command that decides.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Vote {
+    Prepare(Ballot),
+    Complete(Ballot, Fences),
+    Undo(Ballot, FenceId),
+    Learn(Fences),
+}
+
+/// Returns the ID of the ensemble that continues after these fences.
+pub(crate) fn ensemble_id(fences: &Fences) -> u64 {
+    let mut hash = Sha256::new();
+    fences.iter().for_each(|fence| hash.update(fence.to_be_bytes()));
+    u64::from_be_bytes(*hash.finalize().first_chunk().expect("a hash has 32 bytes")) | 1
+}
+
+pub(crate) fn random() -> u64 {
+    getrandom::u64().expect("the system has random numbers")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_core::takeover::Proposal;
+
+    #[test]
+    fn votes_survive_the_file_and_the_admin_command() {
+        let (dir, mut record) = (tempfile::tempdir().unwrap(), Record::new());
+        record.votes.accept(1, &Proposal::Undo(u64::MAX));
+        record.votes.accept(2, &Proposal::Complete([1, u64::MAX - 1].into()));
+        record.write(dir.path()).unwrap();
+        assert_eq!(Record::read(dir.path()).as_ref(), Some(&record));
+        let standing = Standing { server: 1, voters: [1].into(), progress: Progress::default(), record };
+        let sent: Standing = serde_json::from_value(serde_json::json!(standing)).unwrap();
+        assert_eq!(sent.reply(), standing.reply());
+        std::fs::write(dir.path().join(FILE), "{").unwrap();
+        assert_eq!(Record::read(dir.path()), None);
+    }
+}

@@ -1,0 +1,71 @@
+//! Gives a fenced ZooKeeper server a new state. Its former files stay beside it.
+
+use super::fence::{EPOCH, OldServer, VERSION, sync};
+use crate::offline::zookeeper;
+use crate::scratch::Scratch;
+use anyhow::Context as _;
+use ringkeeper_core::tree::Tree;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::{Path, PathBuf};
+
+impl OldServer {
+    /// Does all that [`OldServer::replace`] does with this tree, in directories of its own, and removes them again.
+    pub(crate) fn rehearse(&self, tree: &Tree) -> anyhow::Result<()> {
+        for dir in [&self.config.data].into_iter().chain(&self.config.log) {
+            let (folder, scratch) = (dir.join(VERSION), Scratch::new(dir, "takeover-rehearsal"));
+            let scratch = scratch.with_context(|| format!("cannot write to {}", dir.display()))?;
+            // An earlier attempt has moved the transaction logs away if there is no folder.
+            if let Ok(found) = fs::symlink_metadata(&folder) {
+                anyhow::ensure!(
+                    found.is_dir() && found.dev() == fs::metadata(dir)?.dev(),
+                    "{} is a link or a mount point, so it cannot be exchanged: make it a directory",
+                    folder.display()
+                );
+            }
+            if *dir == self.config.data {
+                let (new, other) = (scratch.path().join("new"), scratch.path().join("other"));
+                zookeeper::write(&new, tree, true)?;
+                fs::create_dir(&other)?;
+                exchange(&new, &other)?;
+            }
+        }
+        self.check_writable()
+    }
+
+    /// Replaces the data by this tree, and removes the fence with it: the server can start again. Returns the directories with the
+    /// former data.
+    pub(crate) fn replace(&self, tree: &Tree) -> anyhow::Result<Vec<PathBuf>> {
+        let new = unused(&self.config.data, "takeover-back");
+        zookeeper::write(&new, tree, true)?;
+        let (like, folder) = (fs::metadata(self.folder.join(EPOCH))?, new.join(VERSION));
+        for path in fs::read_dir(&folder)?.flatten().map(|entry| entry.path()).chain([folder.clone()]) {
+            // Only root can give a file away; without that the owner is right already.
+            let _ = chown(&path, Some(like.uid()), Some(like.gid()));
+        }
+        let mut kept = vec![new];
+        if let Some(log) = self.config.log.as_ref().filter(|log| log.join(VERSION).exists()) {
+            // These logs end before the new state, and would only be in the way.
+            let (logs, moved) = (log.join(VERSION), unused(log, "version-2.before-back"));
+            fs::rename(&logs, &moved).with_context(|| format!("moving {} to {}", logs.display(), moved.display()))?;
+            sync(log)?;
+            kept.push(moved);
+        }
+        // In one step: with neither folder in place, the server would start without data.
+        exchange(&folder, &self.folder)?;
+        sync(&self.config.data)?;
+        Ok(kept)
+    }
+}
+
+fn exchange(one: &Path, other: &Path) -> anyhow::Result<()> {
+    let exchanged = renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE);
+    exchanged.with_context(|| format!("the file system cannot exchange {} and {}", one.display(), other.display()))
+}
+
+/// Returns a path in `dir` that does not exist: the name, or the name with a number.
+fn unused(dir: &Path, name: &str) -> PathBuf {
+    let mut names = std::iter::once(name.to_owned()).chain((2..).map(|number| format!("{name}.{number}")));
+    names.find_map(|name| Some(dir.join(name)).filter(|path| !path.exists())).expect("there are enough numbers")
+}
