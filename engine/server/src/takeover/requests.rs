@@ -1,5 +1,6 @@
 //! What a new server does for the commands `ringkeeper takeover`: it reports its state, takes receipts, and votes.
 
+use super::log_end::is_epoch_start;
 use super::members::{OldMembers, is_same};
 use super::receipt::{Incomplete, Receipt};
 use super::record::{Progress, Record, Standing, Vote, ensemble_id};
@@ -52,7 +53,11 @@ pub struct TakeoverMeasures {
 
 /// Returns the number of transactions between two zxids; at most 1 across epochs, where they cannot be counted.
 pub(crate) fn lag(last: i64, proposed: i64) -> i64 {
-    if last >> 32 == proposed >> 32 { (proposed - last).max(0) } else { i64::from(proposed > last) }
+    if last >> 32 == proposed >> 32 {
+        (proposed - last).max(0)
+    } else {
+        i64::from(proposed > last && !is_epoch_start(proposed))
+    }
 }
 
 impl Takeover {

@@ -34,7 +34,17 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     server.check_writable()?;
     server.epochs()?;
     let mut survey = Survey::take(arguments, urls(arguments))?;
-    let (ensemble, before) = (checks::new_servers(&survey)?, server.fence()?);
+    let before = server.fence()?;
+    let is_decided = before.as_ref().zip(survey.decided()).is_some_and(|(fence, fences)| fences.contains(&fence.id()));
+    // Without takeover.from, the servers take part in nothing more.
+    if is_decided
+        && survey.servers.iter().all(|server| server.is("none"))
+        && survey.successors().any(NewServer::is_serving)
+    {
+        println!("serving    Ringkeeper has taken over");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let ensemble = checks::new_servers(&survey)?;
     if let Some(fence) = before.as_ref().filter(|fence| fence.ensemble != ensemble) {
         let told: Vec<&str> = fence.told.iter().map(String::as_str).collect();
         let (id, told) = (server.id(), told.join(" "));

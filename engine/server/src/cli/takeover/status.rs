@@ -77,7 +77,7 @@ fn next(survey: &Survey) -> String {
             .into();
     }
     if survey.successors().any(NewServer::is_serving) || any(&|server| server.is("over") && server.is_serving()) {
-        return "nothing: Ringkeeper has taken over. Remove takeover.from from the configuration".into();
+        return "nothing: Ringkeeper has taken over. If takeover.from is still set, remove it".into();
     }
     let has_majority = survey.is_majority(|_| true);
     let start = "start a majority of the new servers, and list them in --to";

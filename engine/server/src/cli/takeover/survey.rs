@@ -8,13 +8,16 @@ use clap::ArgMatches;
 use ringkeeper_core::takeover::{Ballot, Blocked, Fences, Goal, Proposal, Reply, Round};
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// Time for which other servers are awaited once a majority has answered. ZooKeeper may be down meanwhile.
 const GRACE: Duration = Duration::from_secs(1);
-/// Time for which they are not awaited at all after one was late.
+/// Time for which a command waits for servers that are starting.
+const STARTS_WITHIN: Duration = Duration::from_secs(10);
+/// Time for which slow servers are hardly awaited after one was late.
 const HURRY: Duration = Duration::from_secs(5);
 
 /// A new server that has answered.
@@ -61,6 +64,8 @@ pub(super) struct Survey {
     /// Time at which a server last missed the grace period.
     late: Option<Instant>,
     waits_for_all: bool,
+    /// True if a server has answered that it is unavailable, as it does while it loads its data.
+    is_starting: bool,
 }
 
 /// A request: its query and its body.
@@ -68,7 +73,14 @@ type Request = (String, Option<Vec<u8>>);
 
 impl Survey {
     pub(super) fn of(servers: Vec<NewServer>) -> Survey {
-        Survey { addresses: Vec::new(), servers, silent: Vec::new(), late: None, waits_for_all: false }
+        Survey {
+            addresses: Vec::new(),
+            servers,
+            silent: Vec::new(),
+            late: None,
+            waits_for_all: false,
+            is_starting: false,
+        }
     }
 
     /// Asks these admin servers.
@@ -78,7 +90,12 @@ impl Survey {
     pub(super) fn take<'a>(arguments: &ArgMatches, urls: impl Iterator<Item = &'a String>) -> anyhow::Result<Survey> {
         let addresses = urls.map(|url| address(arguments, url)).collect::<anyhow::Result<_>>()?;
         let mut survey = Survey { addresses, ..Survey::of(Vec::new()) };
+        let begun = Instant::now();
         survey.refresh("check")?;
+        while survey.is_starting && !survey.is_majority(|_| true) && begun.elapsed() < STARTS_WITHIN {
+            super::pause();
+            survey.refresh("check")?;
+        }
         Ok(survey)
     }
 
@@ -94,6 +111,7 @@ impl Survey {
         if let Some(denial) = answers.denial.filter(|_| answers.servers.len() * 2 <= self.addresses.len()) {
             anyhow::bail!(denial);
         }
+        self.is_starting = answers.errors.iter().any(|error| error.contains("(503)"));
         (self.servers, self.silent) = (answers.servers, answers.errors);
         Ok(())
     }
@@ -118,7 +136,7 @@ impl Survey {
     /// Sends a request to each server for which there is one.
     pub(super) fn post(&self, request: impl Fn(&NewServer) -> Option<Request>) -> Answers {
         let requests = self.servers.iter().filter_map(|server| Some((server.address.clone(), request(server)?)));
-        post_all(requests.collect(), None)
+        post_all(requests.collect(), Some(GRACE).filter(|_| !self.waits_for_all))
     }
 
     pub(super) fn standings(&self) -> impl Iterator<Item = &Standing> {
@@ -252,6 +270,11 @@ fn post(to: &Address, (query, body): Request) -> anyhow::Result<anyhow::Result<N
     let (command, name) = (format!("takeover?{query}"), || to.authority.clone());
     let answer = match admin_client::send_body(to, "POST", &command, body.map(Body::bytes), &mut |_| {}) {
         Ok(answer) => answer,
+        Err(error)
+            if error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::WouldBlock) =>
+        {
+            return Ok(Err(anyhow::anyhow!("{}: no response in time", name())));
+        }
         Err(error) => return Ok(Err(error)),
     };
     let status = answer.status;
