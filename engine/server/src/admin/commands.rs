@@ -1,14 +1,12 @@
-//! Table of the admin commands, and routing of requests. Names, fields and errors are ZooKeeper's (`Commands.java`).
+//! The admin commands. Names, fields and errors are ZooKeeper's (`Commands.java`).
 
 use super::answer::{Asked, Fields, response};
-use super::context::{AdminContext, Caller, NoFacts, Refusal};
-use super::http::{Method, Request, Response, Upload, status};
-use super::{console, json, restore, snapshot, takeover};
+use super::context::{AdminContext, Caller, Refusal};
+use super::http::{Method, Pool, Request, Response, Upload, status};
+use super::{json, restore, snapshot, takeover};
 use crate::executor::{AdminCommand, Lane};
-use crate::four_letter::{Needs, Reset, Snapshot};
+use crate::four_letter::{Needs, Reset};
 use crate::logging;
-use crate::metrics::{self, prometheus};
-use ringkeeper_core::zab::RoleChange;
 use serde_json::{Value, json};
 
 struct Command {
@@ -103,13 +101,32 @@ fn names() -> Vec<&'static str> {
     names
 }
 
-/// Returns the page with links to all commands.
-fn list(url: &str) -> Response {
-    let links = names().into_iter().map(|name| format!("<a href=\"{url}/{name}\">{name}</a>\n<br/>\n"));
-    Response::new(status::OK, "text/html; charset=utf-8", links.collect::<String>().into_bytes())
+/// Returns the page with links to all commands, which begin with `base`.
+pub(super) fn list(base: &str) -> Response {
+    Response::html(names().into_iter().map(|name| format!("<a href=\"{base}/{name}\">{name}</a>\n<br/>\n")).collect())
 }
 
-fn answer(name: &str, request: &Request, upload: &mut Upload<'_>, caller: &Caller, context: &AdminContext) -> Response {
+/// Returns the threads on which a command runs.
+pub(super) fn pool(name: &str) -> Pool {
+    match COMMANDS.iter().find(|command| command.names.contains(&name)) {
+        Some(command) if Lane::of(command.needs, command.before).is_some_and(Lane::is_listing) => Pool::Listings,
+        Some(command) => match command.names[0] {
+            "ruok" | "is_read_only" | "leader" | "zabstate" => Pool::Probes,
+            "monitor" | "server_stats" => Pool::Metrics,
+            _ => Pool::Commands,
+        },
+        None if [SNAPSHOT, RESTORE, &[TRANSACTIONS, LOG, TAKEOVER]].concat().contains(&name) => Pool::Privileged,
+        None => Pool::Commands,
+    }
+}
+
+pub(super) fn answer(
+    name: &str,
+    request: &Request,
+    upload: &mut Upload<'_>,
+    caller: &Caller,
+    context: &AdminContext,
+) -> Response {
     if SNAPSHOT.contains(&name) {
         return snapshot::answer(SNAPSHOT[0], request, caller, context);
     }
@@ -123,7 +140,7 @@ fn answer(name: &str, request: &Request, upload: &mut Upload<'_>, caller: &Calle
         return snapshot::transactions(TRANSACTIONS, request, caller, context);
     }
     if request.method == Method::Post {
-        return Response::text(status::METHOD_NOT_ALLOWED, "method not allowed: use GET\n");
+        return Response::method_not_allowed("GET, HEAD");
     }
     if name == LOG {
         return log(request, caller, context);
@@ -131,6 +148,10 @@ fn answer(name: &str, request: &Request, upload: &mut Upload<'_>, caller: &Calle
     let Some(command) = COMMANDS.iter().find(|command| command.names.contains(&name)) else {
         return response(name, status::OK, Some(format!("Unknown command: {name}")), Value::Null);
     };
+    if command.before.is_some() && request.provenance.is_cross_site() {
+        let error = "a link on another site cannot reset statistics: enter the address yourself".to_owned();
+        return response(command.names[0], status::FORBIDDEN, Some(error), Value::Null);
+    }
     let lane = Lane::of(command.needs, command.before).filter(|lane| lane.is_listing());
     match lane.map(|lane| context.enter(lane)).transpose() {
         Ok(permit) => run(command, name, request, caller, context).holding(permit),
@@ -168,116 +189,9 @@ fn log(request: &Request, caller: &Caller, context: &AdminContext) -> Response {
     }
 }
 
-// Routes requests by their path.
-
-/// Set of pages that a port serves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Site {
-    Admin,
-    /// Only `/metrics`.
-    Metrics,
-}
-
-pub(super) fn route(
-    site: Site,
-    request: &Request,
-    upload: &mut Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Response {
-    let path = request.path.trim_end_matches('/');
-    let url = context.settings.command_url.as_str();
-    if path == "/metrics" {
-        return only_told(request, || metrics(context));
-    }
-    if site == Site::Metrics {
-        return Response::text(status::NOT_FOUND, "not found: this port serves only /metrics\n");
-    }
-    let in_console = request.path.strip_prefix(console::ROOT).filter(|_| context.settings.console);
-    if let Some(below) = in_console.filter(|below| below.is_empty() || below.starts_with('/')) {
-        return console::answer(below, request, upload, caller, context);
-    }
-    match path {
-        "/health/live" => only_told(request, || live(context)),
-        "/health/ready" => only_told(request, || ready(context)),
-        "/ready" => only_told(request, || ready_as_in_keeper(context)),
-        "" => only_told(request, || home(url, context.settings.console)),
-        _ if path == url => only_told(request, || list(url)),
-        _ => match path.strip_prefix(url).and_then(|rest| rest.strip_prefix('/')) {
-            Some(name) => answer(name, request, upload, caller, context),
-            None => Response::text(status::NOT_FOUND, format!("not found: the admin commands are at {url}\n")),
-        },
-    }
-}
-
-/// Runs the handler of a page that only reads; such pages refuse POST.
-fn only_told(request: &Request, route: impl FnOnce() -> Response) -> Response {
-    match request.method {
-        Method::Get | Method::Head => route(),
-        Method::Post => Response::text(status::METHOD_NOT_ALLOWED, "method not allowed: use GET\n"),
-    }
-}
-
-fn metrics(context: &AdminContext) -> Response {
-    match context.ask(Needs { metrics: true, ..Needs::default() }, None) {
-        Ok(server) => {
-            let text = prometheus::text(&metrics::families(&server));
-            Response::new(status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
-        }
-        Err(why) => Response::text(status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {why}\n")),
-    }
-}
-
-fn home(url: &str, has_console: bool) -> Response {
-    let console = if has_console { format!("{}/\n", console::ROOT) } else { String::new() };
-    Response::text(status::OK, format!("{console}{url}\n/metrics\n/health/live\n/health/ready\n"))
-}
-
-// `/health/live` and `/health/ready`, for systems that start, stop and replace servers.
-
-/// Reports whether the process is alive: its executors answer, or it is still starting. A server without a quorum is alive, too,
-/// because a restart would not help it.
-fn live(context: &AdminContext) -> Response {
-    match context.ask(Needs::default(), None) {
-        Ok(_) => Response::text(status::OK, "live\n"),
-        Err(NoFacts::Starting) => Response::text(status::OK, format!("live: {}\n", NoFacts::Starting)),
-        Err(silent) => Response::text(status::SERVICE_UNAVAILABLE, format!("not live: {silent}\n")),
-    }
-}
-
-/// Reports whether the server accepts clients: it leads, or it follows a leader and keeps up with it.
-fn ready(context: &AdminContext) -> Response {
-    match context.ask(Needs::default(), None) {
-        Ok(server) => readiness(&server),
-        Err(why) => Response::text(status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
-    }
-}
-
-/// Reports the same in the form of ClickHouse Keeper, for whoever comes from there.
-fn ready_as_in_keeper(context: &AdminContext) -> Response {
-    let server = context.ask(Needs::default(), None).unwrap_or_default();
-    let (code, word) = if server.serving { (status::OK, "ok") } else { (status::SERVICE_UNAVAILABLE, "not ready") };
-    let details = json!({ "role": server.mode.name(), "hasLeader": server.serving });
-    let body = json!({ "status": word, "details": details }).to_string();
-    Response::new(code, "application/json", body.into_bytes())
-}
-
-fn readiness(server: &Snapshot) -> Response {
-    if server.serving {
-        return Response::text(status::OK, format!("ready: {}\n", server.mode.name()));
-    }
-    let why = match server.why_no_leader.as_str() {
-        "" => "no leader; the first epoch has not been written to disk yet".to_owned(),
-        why if matches!(server.role, Some(RoleChange::Following { .. })) => why.to_owned(),
-        why => format!("no leader; {why}"),
-    };
-    Response::text(status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::http::{Body, Status};
     use std::collections::BTreeSet;
 
     /// Commands that ZooKeeper 3.9 lists at /commands.
@@ -291,20 +205,5 @@ mod tests {
         let ours: BTreeSet<&str> = names().into_iter().collect();
         assert!(ZOOKEEPER.split(' ').all(|name| ours.contains(name)));
         assert_eq!(ours.len(), 28 + 5, "and hot_paths, log, slow_requests, takeover, transactions");
-    }
-
-    fn told(server: &Snapshot) -> (Status, String) {
-        let response = readiness(server);
-        let Body::Bytes(bytes) = response.body else { panic!("a file") };
-        (response.status, String::from_utf8(bytes).unwrap())
-    }
-
-    #[test]
-    fn a_server_is_ready_when_it_serves() {
-        let server = Snapshot { serving: true, ..Snapshot::default() };
-        assert_eq!(told(&server), (status::OK, "ready: standalone\n".to_owned()));
-        let server = Snapshot { why_no_leader: "no quorum".to_owned(), ..Snapshot::default() };
-        let (status, text) = told(&server);
-        assert!(status == status::SERVICE_UNAVAILABLE && text.contains("no leader; no quorum"), "{text}");
     }
 }

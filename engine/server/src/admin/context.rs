@@ -202,7 +202,7 @@ pub(super) fn alone<'a>(door: &'a Mutex<()>, busy: &str) -> Result<MutexGuard<'a
 // ZooKeeper accepts every caller if that list grants all permissions to everyone, as on a new server. Then any client that
 // reaches the port gets all data. Here the list must name the caller, unless it is the super user.
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Caller {
     pub(super) addr: SocketAddr,
     /// Identities from the caller's certificate; empty without one.

@@ -1,21 +1,21 @@
 //! HTTP server for ZooKeeper's admin commands, Prometheus' metrics and health checks.
 //!
-//! Threads of its own ask the executors, as four-letter words do, and never block one. The number of connections, the size of a
-//! request and its time are limited.
+//! Handlers run on threads of their own. They query the executors, as four-letter words do, and never block one.
 
 mod answer;
 mod commands;
 mod console;
 mod context;
+mod health;
 mod http;
 pub(crate) mod json;
 pub(crate) mod leadership;
-mod listener;
 mod own_session;
 mod restore;
+mod routes;
 mod snapshot;
 mod takeover;
 
-pub(crate) use commands::Site;
 pub(crate) use context::{Access, AdminContext, Progress};
-pub(crate) use listener::{Secure, listen, serve};
+pub(crate) use http::{Secure, listen, serve};
+pub(crate) use routes::Site;

@@ -15,6 +15,7 @@ use ringkeeper_core::jute::{self, AclItem, AclList, Create, OpCode};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{snapshot_name, zxid_of_file};
+use rustix::fs::statvfs;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -52,15 +53,15 @@ fn restore(
         return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
     }
     if request.method != Method::Post {
-        return Err(Refusal::new(status::METHOD_NOT_ALLOWED, "send the snapshot with POST"));
+        let header = Some(("Allow", "POST".to_owned()));
+        return Err(Refusal { header, ..Refusal::new(status::METHOD_NOT_ALLOWED, "send the snapshot with POST") });
     }
     context.admit(request, caller, "cannot restore: the server has no leader")?;
-    if upload.length.is_none() {
-        return Err(Refusal::new(
-            status::LENGTH_REQUIRED,
-            "the Content-Length header is required to upload a snapshot",
-        ));
-    }
+    let Some(length) = upload.length else {
+        let why = "the Content-Length header is required to upload a snapshot";
+        return Err(Refusal::new(status::LENGTH_REQUIRED, why));
+    };
+    check_disk_space(length, &context.data().dir)?;
     let _alone = alone(&context.restoring, "another restore is in progress")?;
     let begun = Instant::now();
     if !context.restores.take(begun) {
@@ -73,6 +74,16 @@ fn restore(
         Err(_) => measures.restore_errors += 1,
     });
     restored
+}
+
+/// Checks that the upload cannot fill the disk: it is stored once as received, and again in the transaction log.
+fn check_disk_space(length: u64, data_dir: &Path) -> Result<(), Refusal> {
+    let free = statvfs(data_dir).map_or(u64::MAX, |space| space.f_bavail.saturating_mul(space.f_frsize));
+    if length <= free / 2 {
+        return Ok(());
+    }
+    let why = format!("the snapshot has {length} bytes and needs twice as much disk space, but only {free} are free");
+    Err(Refusal::new(status::CONTENT_TOO_LARGE, why))
 }
 
 fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Refusal> {
@@ -345,7 +356,7 @@ mod tests {
         assert!(has_room(400, memory(500, 1000), 90).is_ok());
         let refused = has_room(401, memory(500, 1000), 90).unwrap_err();
         assert!(refused.why.starts_with("about 401 bytes") && refused.why.contains("400 are free"), "{refused:?}");
-        assert_eq!(refused.status, "413 Content Too Large");
+        assert_eq!(refused.status, status::CONTENT_TOO_LARGE);
         assert!(has_room(1, memory(950, 1000), 90).is_err(), "more than the share is used");
         assert!(has_room(u64::MAX, memory(500, 1000), 0).is_ok(), "no share is no limit");
         assert!(has_room(u64::MAX, memory(500, 0), 90).is_ok(), "what is not known is no limit");

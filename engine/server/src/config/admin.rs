@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::key_type::list;
 use super::keys;
 use super::membership::Address;
 use super::problem::{Problem, Problems};
@@ -27,6 +28,8 @@ pub struct Admin {
     pub metrics: Option<Address>,
     /// Address and TLS of the port that serves `/metrics` over HTTPS.
     pub secure_metrics: Option<(Address, Tls)>,
+    /// Host names under which browsers may address the admin server, in addition to its own.
+    pub allowed_hosts: Vec<String>,
     /// Path below which the commands are.
     pub command_url: String,
     /// A connection that is silent for this long is closed.
@@ -57,6 +60,7 @@ pub(super) fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
         or_plain: !settings.is_on(&keys::ADMIN_FORCE_HTTPS),
         metrics: (prometheus && plain).then(|| settings.address(&keys::METRICS_HOST, &keys::METRICS_PORT)),
         secure_metrics: secure.map(|tls| (settings.address(&keys::METRICS_HOST, &keys::METRICS_HTTPS_PORT), tls)),
+        allowed_hosts: list(settings.text(&keys::ADMIN_ALLOWED_HOSTS).unwrap_or_default()).map(str::to_owned).collect(),
         command_url: settings.text(&keys::ADMIN_COMMAND_URL).unwrap_or_default().trim_end_matches('/').to_owned(),
         idle: settings.millis(&keys::ADMIN_IDLE),
         console: settings.is_on(&keys::ADMIN_CONSOLE),
@@ -89,6 +93,20 @@ pub(super) fn command_url(text: &str) -> Result<(), String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/-_.~".contains(c);
     let is_path = text.starts_with('/') && !text.trim_matches('/').is_empty() && text.chars().all(plain);
     if is_path { Ok(()) } else { Err("is not a valid URL path".to_owned()) }
+}
+
+/// Checks for a list of host names, each of which may be `*` or begin with `*.`.
+pub(super) fn host_names(text: &str) -> Result<(), String> {
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let is_valid = |entry: &&str| {
+        *entry == "*"
+            || is_name(entry.strip_prefix("*.").unwrap_or(entry))
+            || entry.trim_matches(['[', ']']).parse::<std::net::Ipv6Addr>().is_ok()
+    };
+    match list(text).find(|entry| !is_valid(entry)) {
+        Some(entry) => Err(format!("contains `{entry}`, which is not a host name without scheme and port")),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -127,6 +145,9 @@ mod tests {
     fn what_cannot_be_is_said() {
         let errors = refused("dataDir=/d\nadmin.commandURL=commands");
         assert!(errors[0].contains("is not a valid URL path"), "{errors:?}");
+        let errors = refused("dataDir=/d\nadmin.allowedHosts=a, https://zk.example.com");
+        assert!(errors[0].contains("`https://zk.example.com`, which is not a host name"), "{errors:?}");
+        assert_eq!(load("admin.allowedHosts=a, *.b.c").0.allowed_hosts, ["a", "*.b.c"]);
         let provider = format!("metricsProvider.className={PROMETHEUS}");
         let errors = refused(&format!("dataDir=/d\nadmin.serverPort=7000\n{provider}"));
         assert!(errors[0].contains("conflicts with the port of the admin server"), "{errors:?}");

@@ -306,10 +306,12 @@ keys! {
         .means("TCP port of the admin server. With 0 the operating system picks a free port, which is logged.");
     ADMIN_ADDRESS = Key::text("admin.serverAddress", Group::Operations).or("0.0.0.0")
         .means("IP address or host name on which the admin server listens. Use 127.0.0.1 to allow only local connections.");
+    ADMIN_ALLOWED_HOSTS = Key::shaped("admin.allowedHosts", Group::Operations, "host names, separated by commas", "zk.example.com,*.svc.cluster.local", admin::host_names)
+        .means("Host names that requests to the admin server may use, as a protection against DNS rebinding; `*.example.com` matches a whole domain, and `*` any name. IP addresses, `localhost` and the machine's host name are always allowed. If this is not set, names are checked only if admin.serverAddress is a loopback address. Health checks and /metrics accept any name.");
     ADMIN_COMMAND_URL = Key::shaped("admin.commandURL", Group::Operations, "a URL path", "/commands", admin::command_url).or("/commands")
         .means("URL path prefix of the admin commands.");
     ADMIN_IDLE = Key::int("admin.idleTimeout", Group::Operations, 1, I32_MAX, "30000").unit("ms")
-        .means("Idle timeout for connections to the admin server and the metrics port.");
+        .means("Idle timeout for connections to the admin server and the metrics port. It is also the time by which an upload or a download may fall behind a rate of 16 KiB/s.");
     ADMIN_FORCE_HTTPS = Key::bool("admin.forceHttps", Group::Operations, "false")
         .means("Makes the admin server accept only HTTPS. It uses the key store and trust store of the ssl.quorum.* settings, even if TLS between servers is off, and reloads them in the same way.");
     ADMIN_PORT_UNIFICATION = Key::bool("admin.portUnification", Group::Operations, "false")

@@ -7,8 +7,7 @@ use crate::support::ports::free_port;
 use crate::support::server::{ADMIN, SUPER, Server, Target};
 use crate::support::wire::{Acl, op};
 use crate::support::{wait_for, wait_until};
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::process::Command;
 
 /// Returns the value of a series, which is named with its labels.
@@ -279,7 +278,7 @@ fn clients_that_leave_and_the_start_are_measured() {
 }
 
 #[test]
-fn odd_questions_are_answered_and_hold_nobody_up() {
+fn invalid_requests_get_an_error_status() {
     let server = Server::start(Target::Ringkeeper, &[ADMIN]);
     let addr = server.admin();
     assert_eq!(get(addr, "/commands/nope").error(), "Unknown command: nope");
@@ -294,19 +293,4 @@ fn odd_questions_are_answered_and_hold_nobody_up() {
     ] {
         assert_eq!(ask(addr, request).status, status, "{}", &request[..20.min(request.len())]);
     }
-    // Silent connections take all places. Clients are served meanwhile, and the places become free again. Those of the
-    // requests above may be free only now.
-    let is_served = || {
-        let (mut stream, mut text) = (TcpStream::connect(addr).unwrap(), String::new());
-        let _ = stream.write_all(b"GET /health/live HTTP/1.1\r\n\r\n").and_then(|()| stream.read_to_string(&mut text));
-        text.starts_with("HTTP/1.1 200 ")
-    };
-    let mut silent = Vec::new();
-    wait_until("no place left", || {
-        silent.extend((0..40).map(|_| TcpStream::connect(addr).unwrap()));
-        !is_served()
-    });
-    Client::connect(server.addr()).create("/served", b"", 0).unwrap();
-    drop(silent);
-    wait_until("free places", is_served);
 }

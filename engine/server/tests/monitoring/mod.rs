@@ -2,6 +2,7 @@
 //! word by word and field by field with those of Debian's ZooKeeper.
 
 mod fields;
+mod http;
 mod https;
 mod load;
 mod metrics;

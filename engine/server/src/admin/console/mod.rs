@@ -7,6 +7,7 @@
 //!
 //! A visitor has the rights of a client with the same identities.
 
+mod admission;
 mod assets;
 mod changes;
 mod ensemble;
@@ -18,7 +19,7 @@ mod tree;
 mod visits;
 
 use super::context::{AdminContext, Caller, NoFacts};
-use super::http::{Method, Request, Response, Status, Upload, status};
+use super::http::{Method, Request, Response, Status, status};
 use crate::executor::Reader;
 use crate::reports::{self, Answer, Wanted};
 use ringkeeper_core::acl::{Id, host_address};
@@ -29,16 +30,16 @@ use std::time::Duration;
 use tree::Lists;
 use visits::{Visit, Visits};
 
+pub(super) use admission::body_limit;
+
 /// Path of the console.
 pub(super) const ROOT: &str = "/console";
 
-/// Longest body of a request: the largest data of a node, in base64.
-const MAX_BODY: u64 = 48 << 20;
 /// Time limit for a read of the tree.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// State of the console between two requests.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Console {
     visits: Visits,
     lists: Lists,
@@ -153,27 +154,25 @@ impl From<ErrorCode> for Refused {
 type Told = Result<Value, Refused>;
 
 /// Answers a request to a path below [`ROOT`], given without it.
-pub(super) fn answer(
-    path: &str,
-    request: &Request,
-    upload: &mut Upload<'_>,
-    caller: &Caller,
-    context: &AdminContext,
-) -> Response {
+pub(super) fn answer(path: &str, request: &Request, body: &[u8], caller: &Caller, context: &AdminContext) -> Response {
     let mut response = match path.strip_prefix("/api/") {
         Some(name) => {
-            let visit = request.cookie(&visits::cookie_name(context)).and_then(|key| context.console.visits.find(key));
-            let asked = Asked { request, caller, context, visit };
+            let asked = Asked { request, caller, context, visit: visits::of(request, context) };
             match request.method {
-                Method::Post => change(name, &asked, upload),
+                Method::Post => change(name, &asked, body),
                 Method::Get | Method::Head => respond(read(name, &asked)),
             }
         }
-        None if request.method == Method::Post => {
-            Response::text(status::METHOD_NOT_ALLOWED, "method not allowed: use GET\n")
-        }
+        None if request.method == Method::Post => Response::method_not_allowed("GET, HEAD"),
         None => assets::answer(path),
     };
+    response.headers.extend(assets::protection());
+    response
+}
+
+/// Returns an error in the form that the page expects.
+pub(super) fn reject(status: Status, why: impl ToString) -> Response {
+    let mut response = respond(Err(Refused::new(status, why)));
     response.headers.extend(assets::protection());
     response
 }
@@ -200,42 +199,26 @@ fn read(name: &str, asked: &Asked<'_>) -> Told {
     }
 }
 
-/// Answers a request that changes something, or begins or ends a visit. All but the first need the visit's token.
-fn change(name: &str, asked: &Asked<'_>, upload: &mut Upload<'_>) -> Response {
-    if name == "visit" {
-        return visits::begin(asked);
-    }
-    let refused = |status, why: &str| respond(Err(Refused::new(status, why)));
-    let Some(visit) = asked.visit.as_ref().filter(|visit| visit.has_token(asked.request.token.as_deref())) else {
-        return refused(status::FORBIDDEN, "the console session has expired: reload the page");
-    };
-    let body = match body(upload) {
-        Ok(body) => body,
-        Err(refusal) => return respond(Err(refusal)),
-    };
-    match name {
-        "login" => visits::log_in(asked, visit, &body),
-        "logout" => visits::log_out(asked, visit),
-        _ if !asked.context.settings.console_writes => {
-            refused(status::FORBIDDEN, "the console is read-only: set admin.console.write=true to allow changes")
-        }
-        "create" => respond(changes::create(asked, &body)),
-        "set" => respond(changes::set(asked, &body)),
-        "delete" => respond(changes::delete(asked, &body)),
-        "end-session" => respond(sessions::end(asked, &body)),
-        _ => refused(status::NOT_FOUND, "unknown console command"),
+/// Answers a POST request that [`body_limit`] has admitted.
+fn change(name: &str, asked: &Asked<'_>, bytes: &[u8]) -> Response {
+    let body: Value = serde_json::from_slice(bytes).unwrap_or_default();
+    match (name, &asked.visit) {
+        ("visit", _) => visits::begin(asked),
+        (_, None) => respond(Err(Refused::new(status::FORBIDDEN, admission::EXPIRED))),
+        ("login", Some(visit)) => visits::log_in(asked, visit, bytes),
+        ("logout", Some(visit)) => visits::log_out(asked, visit),
+        _ => respond(write(name, asked, &body)),
     }
 }
 
-/// Reads the JSON of a request's body.
-fn body(upload: &mut Upload<'_>) -> Told {
-    let bad = |why: String| Refused::new(status::BAD_REQUEST, why);
-    if upload.length.is_some_and(|length| length > MAX_BODY) {
-        return Err(Refused::new(status::CONTENT_TOO_LARGE, "the request is too large for a znode"));
+fn write(name: &str, asked: &Asked<'_>, body: &Value) -> Told {
+    match name {
+        "create" => changes::create(asked, body),
+        "set" => changes::set(asked, body),
+        "delete" => changes::delete(asked, body),
+        "end-session" => sessions::end(asked, body),
+        _ => Err(Refused::new(status::NOT_FOUND, "unknown console command")),
     }
-    let mut bytes = Vec::new();
-    upload.save(&mut bytes).map_err(|error| bad(format!("cannot receive the request body: {error}")))?;
-    serde_json::from_slice(&bytes).map_err(|error| bad(format!("the request body is not valid JSON: {error}")))
 }
 
 #[cfg(test)]

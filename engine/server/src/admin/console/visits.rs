@@ -2,9 +2,10 @@
 //! logged in. They are lost when the server ends.
 
 use super::super::context::AdminContext;
-use super::super::http::{Response, status};
+use super::super::http::{Request, Response, status};
 use super::{Asked, Refused, respond};
 use ringkeeper_core::acl::{Id, user_name};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
@@ -17,9 +18,10 @@ const IDLE: Duration = Duration::from_secs(60 * 60);
 const MOST: usize = 1_000;
 /// Attempts to log in that an address has in each [`MINUTE`].
 const ATTEMPTS: usize = 10;
+const LOGGED_USER_CHARS: usize = 128;
 const MINUTE: Duration = Duration::from_secs(60);
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(super) struct Visit {
     key: String,
     token: String,
@@ -36,7 +38,7 @@ impl Visit {
 }
 
 /// All visits, and the last attempts to log in.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Visits {
     open: Mutex<HashMap<String, Visit>>,
     attempts: Mutex<HashMap<IpAddr, VecDeque<Instant>>>,
@@ -95,9 +97,16 @@ impl Visits {
     }
 }
 
-/// Returns the name of the cookie. Browsers send the cookies of a host to each of its ports, and several servers may share a host.
-pub(super) fn cookie_name(context: &AdminContext) -> String {
-    format!("ringkeeper-console-{}", context.settings.listen.as_ref().map_or(0, |address| address.port))
+/// Returns the name of the cookie. Browsers send the cookies of a host to each of its ports, and several servers may
+/// share a host, directly or through port forwarding.
+fn cookie_name(context: &AdminContext) -> String {
+    let port = context.settings.listen.as_ref().map_or(0, |address| address.port);
+    format!("ringkeeper-console-{port}-{}", context.status.ensemble.as_ref().map_or(0, |ensemble| ensemble.id))
+}
+
+/// Returns the visit that the request's cookie names.
+pub(super) fn of(request: &Request, context: &AdminContext) -> Option<Visit> {
+    context.console.visits.find(request.cookie(&cookie_name(context))?)
 }
 
 /// Answers with the facts of a visit, and sets its cookie.
@@ -115,7 +124,8 @@ fn welcome(asked: &Asked<'_>, visit: &Visit) -> Response {
         "hasDigest": asked.context.access.digest.is_some(),
     })));
     let secure = if asked.caller.secure { "; Secure" } else { "" };
-    let cookie = format!("{}={}; Path=/; HttpOnly; SameSite=Strict{secure}", cookie_name(asked.context), visit.key);
+    // Without `Path`, a browser returns the cookie only to this API, under whichever prefix a proxy serves it.
+    let cookie = format!("{}={}; HttpOnly; SameSite=Strict{secure}", cookie_name(asked.context), visit.key);
     response.headers.push(("Set-Cookie", cookie));
     response
 }
@@ -133,15 +143,25 @@ pub(super) fn begin(asked: &Asked<'_>) -> Response {
     welcome(asked, &visit)
 }
 
-pub(super) fn log_in(asked: &Asked<'_>, visit: &Visit, body: &Value) -> Response {
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Login {
+    scheme: String,
+    user: String,
+    password: String,
+}
+
+pub(super) fn log_in(asked: &Asked<'_>, visit: &Visit, body: &[u8]) -> Response {
     let context = asked.context;
     if !context.console.visits.admits_attempt(asked.caller.addr.ip(), Instant::now()) {
         let why = format!("too many login attempts (limit: {ATTEMPTS} per minute): try again later");
         return respond(Err(Refused::new(status::TOO_MANY_REQUESTS, why)));
     }
-    let text = |name: &str| body[name].as_str().unwrap_or_default();
-    let (user, password) = (text("user"), text("password"));
-    let proved = match text("scheme") {
+    let Ok(Login { scheme, user, password }) = &serde_json::from_slice(body) else {
+        let why = "the request body must be a JSON object with the strings scheme, user and password";
+        return respond(Err(Refused::new(status::BAD_REQUEST, why)));
+    };
+    let proved = match scheme.as_str() {
         _ if user.is_empty() => None,
         "sasl" => context.status.live.current().sasl.as_ref().and_then(|sasl| sasl.log_in(user, password)),
         _ => context.access.digest.map(|digest| {
@@ -149,6 +169,7 @@ pub(super) fn log_in(asked: &Asked<'_>, visit: &Visit, body: &Value) -> Response
         }),
     };
     let Some(identities) = proved else {
+        let user: String = user.chars().take(LOGGED_USER_CHARS).collect();
         tracing::warn!(peer = %asked.caller.addr, user, "console login failed");
         return respond(Err(Refused::new(status::UNAUTHORIZED, "invalid user name or password")));
     };

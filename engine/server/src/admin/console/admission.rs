@@ -1,0 +1,45 @@
+//! Decides from the head of a POST request whether the console accepts it, and how long its body may be.
+
+use super::{reject, visits};
+use crate::admin::context::AdminContext;
+use crate::admin::http::{Method, Request, Response, status};
+use crate::admin::routes::BodyLimit;
+use crate::config::keys;
+
+pub(super) const EXPIRED: &str = "the console session has expired: reload the page";
+
+/// Limit of a body with credentials or a session ID.
+const SHORT_BODY: usize = 4 << 10;
+/// Limit of a body with a path and an ACL.
+const BODY_WITHOUT_DATA: usize = 64 << 10;
+
+/// Returns the limit of the request's body; `None` if no body is read. `path` is below the console's root.
+/// Errors: the response that rejects the request.
+pub(in crate::admin) fn body_limit(
+    path: &str,
+    request: &Request,
+    context: &AdminContext,
+) -> Result<Option<BodyLimit>, Response> {
+    let name = match path.strip_prefix("/api/") {
+        Some(name) if request.method == Method::Post && name != "visit" => name,
+        _ => return Ok(None),
+    };
+    if !visits::of(request, context).is_some_and(|visit| visit.has_token(request.token.as_deref())) {
+        return Err(reject(status::FORBIDDEN, EXPIRED));
+    }
+    let at_most = |bytes| BodyLimit { bytes, error: format!("the request is larger than {} KiB", bytes >> 10) };
+    match name {
+        "logout" => Ok(None),
+        "login" => Ok(Some(at_most(SHORT_BODY))),
+        _ if !context.settings.console_writes => {
+            Err(reject(status::FORBIDDEN, "the console is read-only: set admin.console.write=true to allow changes"))
+        }
+        "end-session" => Ok(Some(at_most(SHORT_BODY))),
+        "create" | "set" => {
+            let largest = usize::try_from(context.status.live.current().settings.int(&keys::MAX_BUFFER)).unwrap_or(0);
+            let error = format!("the data is too large for a znode: the limit is {largest} bytes (jute.maxbuffer)");
+            Ok(Some(BodyLimit { bytes: largest.div_ceil(3) * 4 + BODY_WITHOUT_DATA, error }))
+        }
+        _ => Ok(Some(at_most(BODY_WITHOUT_DATA))),
+    }
+}

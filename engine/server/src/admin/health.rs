@@ -1,0 +1,78 @@
+//! `/metrics`, and the health checks for systems that start, stop and replace servers.
+
+use super::context::{AdminContext, NoFacts};
+use super::http::{Response, status};
+use crate::four_letter::{Needs, Snapshot};
+use crate::metrics::{self, prometheus};
+use ringkeeper_core::zab::RoleChange;
+use serde_json::json;
+
+pub(super) fn metrics(context: &AdminContext) -> Response {
+    match context.ask(Needs { metrics: true, ..Needs::default() }, None) {
+        Ok(server) => {
+            let text = prometheus::text(&metrics::families(&server));
+            Response::new(status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
+        }
+        Err(why) => Response::text(status::SERVICE_UNAVAILABLE, format!("metrics unavailable: {why}\n")),
+    }
+}
+
+/// Reports whether the process is alive: its executors answer, or it is still starting. A server without a quorum is alive, too,
+/// because a restart would not help it.
+pub(super) fn live(context: &AdminContext) -> Response {
+    match context.ask(Needs::default(), None) {
+        Ok(_) => Response::text(status::OK, "live\n"),
+        Err(NoFacts::Starting) => Response::text(status::OK, format!("live: {}\n", NoFacts::Starting)),
+        Err(silent) => Response::text(status::SERVICE_UNAVAILABLE, format!("not live: {silent}\n")),
+    }
+}
+
+/// Reports whether the server accepts clients: it leads, or it follows a leader and keeps up with it.
+pub(super) fn ready(context: &AdminContext) -> Response {
+    match context.ask(Needs::default(), None) {
+        Ok(server) => readiness(&server),
+        Err(why) => Response::text(status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
+    }
+}
+
+/// Reports the same in the form of ClickHouse Keeper, for whoever comes from there.
+pub(super) fn ready_as_in_keeper(context: &AdminContext) -> Response {
+    let server = context.ask(Needs::default(), None).unwrap_or_default();
+    let (code, word) = if server.serving { (status::OK, "ok") } else { (status::SERVICE_UNAVAILABLE, "not ready") };
+    let details = json!({ "role": server.mode.name(), "hasLeader": server.serving });
+    let body = json!({ "status": word, "details": details }).to_string();
+    Response::new(code, "application/json", body.into_bytes())
+}
+
+fn readiness(server: &Snapshot) -> Response {
+    if server.serving {
+        return Response::text(status::OK, format!("ready: {}\n", server.mode.name()));
+    }
+    let why = match server.why_no_leader.as_str() {
+        "" => "no leader; the first epoch has not been written to disk yet".to_owned(),
+        why if matches!(server.role, Some(RoleChange::Following { .. })) => why.to_owned(),
+        why => format!("no leader; {why}"),
+    };
+    Response::text(status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::http::{Body, Status};
+
+    fn told(server: &Snapshot) -> (Status, String) {
+        let response = readiness(server);
+        let Body::Bytes(bytes) = response.body else { panic!("a file") };
+        (response.status, String::from_utf8(bytes).unwrap())
+    }
+
+    #[test]
+    fn a_server_is_ready_when_it_serves() {
+        let server = Snapshot { serving: true, ..Snapshot::default() };
+        assert_eq!(told(&server), (status::OK, "ready: standalone\n".to_owned()));
+        let server = Snapshot { why_no_leader: "no quorum".to_owned(), ..Snapshot::default() };
+        let (status, text) = told(&server);
+        assert!(status == status::SERVICE_UNAVAILABLE && text.contains("no leader; no quorum"), "{text}");
+    }
+}

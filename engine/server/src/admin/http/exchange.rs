@@ -1,0 +1,79 @@
+//! One request and its response: the checks, the body, then the handler. Nothing here blocks.
+
+use super::connections::Slot;
+use super::listener::Port;
+use super::request::Request;
+use super::response::{Body, Outgoing, Response, status};
+use super::upload::{PendingBody, Upload};
+use super::workers::WorkerError;
+use crate::admin::context::Caller;
+use crate::admin::routes::Route;
+use hyper::body::Incoming;
+use hyper::header::CONTENT_LENGTH;
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+pub(super) async fn respond(
+    port: &Port,
+    slot: &Arc<Slot>,
+    caller: Caller,
+    request: hyper::Request<Incoming>,
+) -> hyper::http::Result<hyper::Response<Outgoing>> {
+    let (head, body) = request.into_parts();
+    let body = PendingBody::new(body, head.headers.contains_key(CONTENT_LENGTH));
+    let response = match Request::new(&head) {
+        Ok(_) if port.requires_tls() && !caller.secure => {
+            Response::text(status::BAD_REQUEST, "this port requires TLS: use https://\n")
+        }
+        Ok(request) => handle(port, slot, caller, request, body).await.unwrap_or_else(|rejection| rejection),
+        Err(rejection) => rejection,
+    };
+    match &response.body {
+        Body::Bytes(bytes) => slot.set_buffered(bytes.capacity()),
+        // There is one of each kind at a time.
+        Body::Listing(_) => {}
+        Body::File(..) => slot.protect(),
+    }
+    let mut response = response.into_hyper()?;
+    *response.extensions_mut() = port.header_spellings.clone();
+    Ok(response)
+}
+
+async fn handle(
+    port: &Port,
+    slot: &Arc<Slot>,
+    caller: Caller,
+    request: Request,
+    mut body: PendingBody,
+) -> Result<Response, Response> {
+    let route = Route::of(port.site, &request.path, &port.context.settings);
+    if route.checks_origin() {
+        port.hosts.check(&request.provenance, caller.secure).map_err(|foreign| {
+            tracing::warn!(peer = %caller.addr, error = %foreign, "admin request rejected");
+            route.reject(status::FORBIDDEN, foreign)
+        })?;
+    }
+    let mut received = Vec::new();
+    if let Some(limit) = route.body_limit(&request, &port.context)? {
+        let collected = body.collect(limit.bytes, port.request_timeout(), |bytes| slot.set_buffered(bytes));
+        received = collected.await.map_err(|error| match error.kind() {
+            ErrorKind::FileTooLarge => route.reject(status::CONTENT_TOO_LARGE, limit.error),
+            ErrorKind::TimedOut => {
+                tracing::warn!(peer = %caller.addr, %error, "admin request timed out in its body");
+                route.reject(status::REQUEST_TIMEOUT, format!("cannot receive the request body: {error}"))
+            }
+            _ => route.reject(status::BAD_REQUEST, format!("cannot receive the request body: {error}")),
+        })?;
+    }
+    // A handler may outlive its connection, whose slot must then be free.
+    let (context, slot, target) = (Arc::clone(&port.context), Arc::downgrade(slot), route.clone());
+    let handler = move || {
+        let protect = || slot.upgrade().into_iter().for_each(|slot| slot.protect());
+        let mut upload = Upload::new(body, context.settings.idle, &protect);
+        target.answer(&request, &received, &mut upload, &caller, &context)
+    };
+    port.workers.run(route.pool(), handler).await.map_err(|error| match error {
+        WorkerError::Overloaded => route.reject(status::SERVICE_UNAVAILABLE, error),
+        WorkerError::Panicked => route.reject(status::INTERNAL_SERVER_ERROR, error),
+    })
+}

@@ -1,0 +1,202 @@
+//! Accepts the connections of a port, performs their TLS handshakes, and hands them to hyper.
+
+use super::connections::{Connections, Slot};
+use super::origin::HostPolicy;
+use super::pace::PacedSocket;
+use super::workers::Workers;
+use super::{exchange, header_case};
+use crate::admin::context::{AdminContext, Caller};
+use crate::admin::routes::Site;
+use crate::config::Address;
+use hyper::http::Extensions;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use ringkeeper_net::{TlsEndpoint, begins_tls};
+use socket2::SockRef;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+/// Maximum length of a request's head in bytes.
+const MAX_HEAD: usize = 16 << 10;
+const MAX_HEADERS: usize = 64;
+/// Time for the head of a request, and again for a short body.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for which the rest of a request is discarded after the response.
+const LINGER: Duration = Duration::from_secs(2);
+/// Limit of the kernel's unsent bytes per socket, which would otherwise grow to megabytes for a slow reader.
+const MAX_UNSENT: u32 = 128 << 10;
+/// Pause after a failure to accept: file descriptors may have run out.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// TLS settings of a port.
+#[derive(Debug, Clone)]
+pub(crate) struct Secure {
+    pub(crate) endpoint: TlsEndpoint,
+    /// Connections without TLS are accepted, too.
+    pub(crate) or_plain: bool,
+}
+
+impl Secure {
+    /// Returns the protocols of the port, for messages.
+    pub(crate) const fn speaks(&self) -> &'static str {
+        if self.or_plain { "HTTP and HTTPS" } else { "HTTPS" }
+    }
+}
+
+/// What the connections of one port share.
+pub(super) struct Port {
+    pub(super) site: Site,
+    pub(super) context: Arc<AdminContext>,
+    pub(super) hosts: HostPolicy,
+    pub(super) workers: Workers,
+    pub(super) header_spellings: Extensions,
+    secure: Option<Secure>,
+}
+
+impl Port {
+    pub(super) fn requires_tls(&self) -> bool {
+        self.secure.as_ref().is_some_and(|secure| !secure.or_plain)
+    }
+
+    pub(super) fn request_timeout(&self) -> Duration {
+        REQUEST_TIMEOUT.min(self.context.settings.idle)
+    }
+}
+
+/// Binds the first of the addresses that can be bound.
+/// Errors: none of them can be bound.
+pub(crate) fn listen(address: &Address) -> io::Result<std::net::TcpListener> {
+    std::net::TcpListener::bind(&*address.resolve()?)
+}
+
+/// Serves a site on a thread of its own until the process exits.
+/// Errors: the thread or its event loop cannot be created.
+pub(crate) fn serve(
+    listener: std::net::TcpListener,
+    site: Site,
+    context: Arc<AdminContext>,
+    secure: Option<Secure>,
+) -> io::Result<()> {
+    let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let bound_name = context.settings.listen.as_ref().and_then(|address| address.host.clone());
+    let own_names = [hostname].into_iter().chain(bound_name);
+    let hosts = HostPolicy::new(&context.settings.allowed_hosts, own_names, listener.local_addr()?.ip());
+    let runtime = tokio::runtime::Builder::new_current_thread().thread_name("admin-worker").enable_all().build()?;
+    listener.set_nonblocking(true)?;
+    let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
+    let header_spellings = runtime.block_on(header_case::spellings());
+    let port = Arc::new(Port { site, context, hosts, workers: Workers::new(), header_spellings, secure });
+    std::thread::Builder::new().name("admin".into()).spawn(move || runtime.block_on(accept(listener, port)))?;
+    Ok(())
+}
+
+async fn accept(listener: TcpListener, port: Arc<Port>) {
+    let connections = Connections::default();
+    loop {
+        let (socket, peer) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::debug!(%error, "cannot accept a connection to the admin server");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let ((slot, evicted), port) = (connections.admit(peer), Arc::clone(&port));
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = evicted => {}
+                served = connection(socket, peer, &port, Arc::new(slot)) => if let Err(error) = served {
+                    tracing::debug!(%peer, %error, "admin server connection failed");
+                }
+            }
+        });
+        // A flood of new connections must not evict requests that the event loop has had no time to read.
+        tokio::task::yield_now().await;
+    }
+}
+
+async fn connection(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Arc<Slot>) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    SockRef::from(&socket).set_tcp_notsent_lowat(MAX_UNSENT)?;
+    let mut first = [0];
+    if port.secure.is_some() && timeout(port.request_timeout(), socket.peek(&mut first)).await?? == 0 {
+        return Ok(());
+    }
+    let (context, socket) = (&port.context, PacedSocket::new(socket, port.context.settings.idle));
+    let caller = |certificate: Option<&[u8]>, secure| {
+        let identities = context.access.certificate_names.identities(certificate);
+        Caller { addr, identities, secure }
+    };
+    let Some(secure) = port.secure.as_ref().filter(|_| begins_tls(first[0])) else {
+        if port.secure.as_ref().is_some_and(|secure| secure.or_plain) {
+            context.status.live.count_admin(|measures| measures.without_tls += 1);
+        }
+        return request(socket, caller(None, false), port, &slot).await;
+    };
+    let (config, handshake_timeout) = secure.endpoint.accepting();
+    match timeout(handshake_timeout, TlsAcceptor::from(config).accept(socket).into_fallible()).await {
+        Ok(Ok(stream)) => {
+            let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            let caller = caller(certificate.map(|der| &**der), true);
+            request(stream, caller, port, &slot).await
+        }
+        Ok(Err((error, socket))) => {
+            tracing::info!(%addr, %error, "TLS handshake failed on the admin server");
+            close(socket).await
+        }
+        Err(_) => {
+            tracing::info!(%addr, error = %"the TLS handshake timed out", "TLS handshake failed on the admin server");
+            Ok(())
+        }
+    }
+}
+
+/// Serves one request, and closes the connection.
+async fn request(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    caller: Caller,
+    port: &Port,
+    slot: &Arc<Slot>,
+) -> io::Result<()> {
+    let peer = caller.addr;
+    let service = service_fn(|request| exchange::respond(port, slot, caller.clone(), request));
+    let served = http1::Builder::new()
+        .keep_alive(false)
+        // `nc` closes its sending side after the request.
+        .half_close(true)
+        .max_buf_size(MAX_HEAD)
+        .max_headers(MAX_HEADERS)
+        .timer(TokioTimer::new())
+        .header_read_timeout(port.request_timeout())
+        .title_case_headers(true)
+        .serve_connection(TokioIo::new(&mut stream), service);
+    let served = served.await;
+    slot.set_buffered(0);
+    match served {
+        // After a parse error, hyper has sent a response.
+        Err(error) if !error.is_parse() => return Err(io::Error::other(format!("{:#}", anyhow::Error::new(error)))),
+        Err(error) => tracing::debug!(%peer, %error, "malformed HTTP request"),
+        Ok(()) => {}
+    }
+    close(stream).await
+}
+
+/// Closes the sending side, then discards incoming data for a moment. Closing with unread data would reset the
+/// connection, and the client could lose the response.
+async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+    let discard = async {
+        // hyper may have done this already.
+        let _ = stream.shutdown().await;
+        let mut buffer = vec![0; MAX_HEAD];
+        while stream.read(&mut buffer).await.is_ok_and(|read| read > 0) {}
+    };
+    Ok(timeout(LINGER, discard).await?)
+}

@@ -1,0 +1,21 @@
+//! The HTTP layer of the admin server and the metrics ports, on hyper.
+//!
+//! One thread per port runs the I/O of all its connections, so a slow caller costs no thread. Handlers block, and run
+//! on worker threads. Each connection carries one request.
+
+mod connections;
+mod exchange;
+mod header_case;
+mod listener;
+mod origin;
+mod pace;
+mod request;
+mod response;
+mod upload;
+mod workers;
+
+pub(crate) use listener::{Secure, listen, serve};
+pub(super) use request::{Method, Request};
+pub(super) use response::{Body, Response, Status, status};
+pub(super) use upload::Upload;
+pub(super) use workers::Pool;

@@ -1,0 +1,158 @@
+//! A response as the handlers build it, and its conversion for hyper.
+
+use hyper::body::{Bytes, Frame, SizeHint};
+use hyper::header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE};
+use std::fs::File;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::sync::OwnedSemaphorePermit;
+
+pub type Status = hyper::StatusCode;
+
+pub mod status {
+    use super::Status;
+
+    pub const OK: Status = Status::OK;
+    pub const MOVED: Status = Status::PERMANENT_REDIRECT;
+    pub const BAD_REQUEST: Status = Status::BAD_REQUEST;
+    pub const UNAUTHORIZED: Status = Status::UNAUTHORIZED;
+    pub const FORBIDDEN: Status = Status::FORBIDDEN;
+    pub const NOT_FOUND: Status = Status::NOT_FOUND;
+    pub const METHOD_NOT_ALLOWED: Status = Status::METHOD_NOT_ALLOWED;
+    pub const REQUEST_TIMEOUT: Status = Status::REQUEST_TIMEOUT;
+    pub const CONFLICT: Status = Status::CONFLICT;
+    pub const GONE: Status = Status::GONE;
+    pub const LENGTH_REQUIRED: Status = Status::LENGTH_REQUIRED;
+    pub const CONTENT_TOO_LARGE: Status = Status::PAYLOAD_TOO_LARGE;
+    pub const TOO_MANY_REQUESTS: Status = Status::TOO_MANY_REQUESTS;
+    pub const INTERNAL_SERVER_ERROR: Status = Status::INTERNAL_SERVER_ERROR;
+    pub const SERVICE_UNAVAILABLE: Status = Status::SERVICE_UNAVAILABLE;
+}
+
+/// Body of a response.
+#[derive(Debug)]
+pub enum Body {
+    Bytes(Vec<u8>),
+    /// A large listing. The next one of its kind starts when this one is sent.
+    Listing(Listing),
+    /// The first bytes of a file, and their number. Only callers who may read all data get files.
+    File(File, u64),
+}
+
+#[derive(Debug)]
+pub struct Listing {
+    bytes: Vec<u8>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Listing {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+#[derive(Debug)]
+pub struct Response {
+    pub status: Status,
+    pub content_type: &'static str,
+    pub headers: Vec<(&'static str, String)>,
+    pub body: Body,
+}
+
+impl Response {
+    pub fn text(status: Status, text: impl Into<String>) -> Response {
+        Response::new(status, "text/plain; charset=utf-8", text.into().into_bytes())
+    }
+
+    pub fn html(page: String) -> Response {
+        Response::new(status::OK, "text/html; charset=utf-8", page.into_bytes())
+    }
+
+    pub fn new(status: Status, content_type: &'static str, bytes: Vec<u8>) -> Response {
+        Response { status, content_type, headers: Vec::new(), body: Body::Bytes(bytes) }
+    }
+
+    pub fn method_not_allowed(allowed: &str) -> Response {
+        let response = Response::text(status::METHOD_NOT_ALLOWED, format!("method not allowed: use {allowed}\n"));
+        Response { headers: vec![("Allow", allowed.to_owned())], ..response }
+    }
+
+    /// Keeps the permit of a listing until the response is sent, if the response is large.
+    pub fn holding(self, permit: Option<OwnedSemaphorePermit>) -> Response {
+        const LARGE: usize = 1 << 20;
+        let body = match (self.body, permit) {
+            (Body::Bytes(bytes), Some(permit)) if bytes.len() > LARGE => {
+                Body::Listing(Listing { bytes, _permit: permit })
+            }
+            (body, _) => body,
+        };
+        Response { body, ..self }
+    }
+
+    /// Errors: a header is invalid.
+    pub(super) fn into_hyper(self) -> hyper::http::Result<hyper::Response<Outgoing>> {
+        let body = match self.body {
+            Body::Bytes(bytes) => Outgoing::Memory(Bytes::from(bytes)),
+            Body::Listing(listing) => Outgoing::Memory(Bytes::from_owner(listing)),
+            Body::File(file, left) => Outgoing::File { file: file.into(), left, buffer: Vec::new() },
+        };
+        let head = hyper::Response::builder()
+            .status(self.status)
+            .header(CONTENT_TYPE, self.content_type)
+            .header(CONTENT_LENGTH, body.left())
+            .header(CACHE_CONTROL, "no-store")
+            .header(CONNECTION, "close");
+        self.headers.into_iter().fold(head, |head, (name, value)| head.header(name, value)).body(body)
+    }
+}
+
+/// The part of a body that hyper has not taken yet.
+pub(super) enum Outgoing {
+    Memory(Bytes),
+    File { file: tokio::fs::File, left: u64, buffer: Vec<u8> },
+}
+
+impl Outgoing {
+    fn left(&self) -> u64 {
+        match self {
+            Outgoing::Memory(bytes) => bytes.len() as u64,
+            Outgoing::File { left, .. } => *left,
+        }
+    }
+}
+
+impl hyper::body::Body for Outgoing {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        const CHUNK: u64 = 256 << 10;
+        if self.is_end_stream() {
+            return Poll::Ready(None);
+        }
+        let chunk = match self.get_mut() {
+            Outgoing::Memory(bytes) => std::mem::take(bytes),
+            Outgoing::File { file, left, buffer } => {
+                buffer.resize(CHUNK.min(*left) as usize, 0);
+                let mut into = ReadBuf::new(buffer);
+                ready!(Pin::new(file).poll_read(context, &mut into))?;
+                if into.filled().is_empty() {
+                    return Poll::Ready(Some(Err(io::Error::other("the file was truncated while it was being sent"))));
+                }
+                *left -= into.filled().len() as u64;
+                Bytes::copy_from_slice(into.filled())
+            }
+        };
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.left() == 0
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.left())
+    }
+}

@@ -1,0 +1,85 @@
+//! Request bodies. hyper reads none of a body, and sends no `100 Continue`, before one of these functions asks for it.
+
+use super::pace::Pace;
+use hyper::body::{Body as _, Bytes, Incoming};
+use std::future::poll_fn;
+use std::io::{self, Write};
+use std::pin::Pin;
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+
+/// A body that has not been read yet.
+pub(super) struct PendingBody {
+    incoming: Incoming,
+    /// Value of `Content-Length`; `None` without that header, or with chunked encoding.
+    pub(super) length: Option<u64>,
+}
+
+impl PendingBody {
+    pub(super) fn new(incoming: Incoming, has_length: bool) -> PendingBody {
+        PendingBody { length: incoming.size_hint().exact().filter(|_| has_length), incoming }
+    }
+
+    /// Returns the next chunk; `None` at the end.
+    async fn next(&mut self, pace: &mut Pace) -> io::Result<Option<Bytes>> {
+        let since = Instant::now();
+        let frame = poll_fn(|context| Pin::new(&mut self.incoming).poll_frame(context));
+        let frame = tokio::time::timeout(pace.remaining(), frame).await.map_err(|_| pace.exceeded())?;
+        let frame = frame.transpose().map_err(|error| io::Error::other(format!("{:#}", anyhow::Error::new(error))))?;
+        let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
+        pace.record(since.elapsed(), chunk.as_ref().map_or(0, Bytes::len));
+        Ok(chunk)
+    }
+
+    /// Reads the whole body without occupying a thread. `on_growth` gets the number of bytes received so far.
+    /// Errors: `FileTooLarge` beyond the limit, `TimedOut`, or the connection fails.
+    pub(super) async fn collect(
+        &mut self,
+        limit: usize,
+        timeout: Duration,
+        on_growth: impl Fn(usize),
+    ) -> io::Result<Vec<u8>> {
+        if self.length.is_some_and(|length| length > limit as u64) {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        let (mut bytes, mut pace) = (Vec::new(), Pace::new(timeout));
+        while let Some(chunk) = self.next(&mut pace).await? {
+            if bytes.len() + chunk.len() > limit {
+                return Err(io::ErrorKind::FileTooLarge.into());
+            }
+            bytes.extend_from_slice(&chunk);
+            on_growth(bytes.len());
+        }
+        Ok(bytes)
+    }
+}
+
+/// A body that a handler reads on its worker thread, after it has checked that the caller may replace all data.
+pub struct Upload<'a> {
+    body: PendingBody,
+    /// Length of the body in bytes, if the client states it.
+    pub length: Option<u64>,
+    timeout: Duration,
+    /// Exempts the connection from eviction.
+    protect: &'a dyn Fn(),
+}
+
+impl<'a> Upload<'a> {
+    pub(super) fn new(body: PendingBody, timeout: Duration, protect: &'a dyn Fn()) -> Upload<'a> {
+        Upload { length: body.length, body, timeout, protect }
+    }
+
+    /// Writes the whole body to `to`. The handler has checked [`Upload::length`] against its limit.
+    /// Errors: the length is unknown, the connection fails or is too slow, or `to` fails.
+    pub fn save(&mut self, to: &mut impl Write) -> io::Result<()> {
+        if self.length.is_none() {
+            return Err(io::Error::other("the Content-Length header is required"));
+        }
+        (self.protect)();
+        let (runtime, mut pace) = (Handle::current(), Pace::new(self.timeout));
+        while let Some(chunk) = runtime.block_on(self.body.next(&mut pace))? {
+            to.write_all(&chunk)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,141 @@
+//! Routes requests by their path, and says for each route what is checked before its handler runs.
+
+use super::context::{AdminContext, Caller};
+use super::http::{Method, Pool, Request, Response, Status, Upload, status};
+use super::{answer, commands, console, health};
+use crate::config::Admin;
+use serde_json::Value;
+
+/// Set of routes that a port serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Site {
+    Admin,
+    /// Only `/metrics`.
+    Metrics,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Route {
+    Metrics,
+    Live,
+    Ready,
+    KeeperReady,
+    Home,
+    CommandList,
+    Command(String),
+    /// With the path below the console's root.
+    Console(String),
+    NotFound(Site),
+}
+
+/// The size of a body that is read into memory, and the error for a larger one.
+pub(super) struct BodyLimit {
+    pub(super) bytes: usize,
+    pub(super) error: String,
+}
+
+impl Route {
+    pub(super) fn of(site: Site, path: &str, settings: &Admin) -> Route {
+        let in_console = path.strip_prefix(console::ROOT).filter(|_| settings.console);
+        let in_console = in_console.filter(|below| below.is_empty() || below.starts_with('/'));
+        match (path.trim_end_matches('/'), in_console) {
+            ("/metrics", _) => Route::Metrics,
+            _ if site == Site::Metrics => Route::NotFound(site),
+            (_, Some(below)) => Route::Console(below.to_owned()),
+            ("/health/live", _) => Route::Live,
+            ("/health/ready", _) => Route::Ready,
+            ("/ready", _) => Route::KeeperReady,
+            ("", _) => Route::Home,
+            (path, _) => match path.strip_prefix(&settings.command_url) {
+                Some("") => Route::CommandList,
+                Some(rest) if rest.starts_with('/') => Route::Command(rest[1..].to_owned()),
+                _ => Route::NotFound(site),
+            },
+        }
+    }
+
+    pub(super) fn pool(&self) -> Pool {
+        match self {
+            Route::Metrics => Pool::Metrics,
+            Route::Live | Route::Ready | Route::KeeperReady => Pool::Probes,
+            Route::Home | Route::CommandList | Route::NotFound(_) => Pool::Commands,
+            Route::Command(name) => commands::pool(name),
+            Route::Console(_) => Pool::Console,
+        }
+    }
+
+    /// Returns false for routes that load balancers and scrapers request under any name.
+    pub(super) fn checks_origin(&self) -> bool {
+        match self {
+            Route::Metrics | Route::Live | Route::Ready | Route::KeeperReady | Route::NotFound(_) => false,
+            Route::Command(name) => name != "ruok",
+            Route::Home | Route::CommandList | Route::Console(_) => true,
+        }
+    }
+
+    /// Returns the limit of a body that is read before the handler runs; `None` if there is none. It does not block.
+    /// Errors: the response to a caller who may not send this request.
+    pub(super) fn body_limit(&self, request: &Request, context: &AdminContext) -> Result<Option<BodyLimit>, Response> {
+        match self {
+            Route::Console(path) => console::body_limit(path, request, context),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns an error in the format of the route.
+    pub(super) fn reject(&self, status: Status, why: impl ToString) -> Response {
+        match self {
+            Route::Console(_) => console::reject(status, why),
+            Route::Command(name) => answer::response(name, status, Some(why.to_string()), Value::Null),
+            _ => Response::text(status, why.to_string() + "\n"),
+        }
+    }
+
+    /// Runs the handler. `body` was read as [`Route::body_limit`] said; commands read theirs from `upload`.
+    pub(super) fn answer(
+        &self,
+        request: &Request,
+        body: &[u8],
+        upload: &mut Upload<'_>,
+        caller: &Caller,
+        context: &AdminContext,
+    ) -> Response {
+        let url = context.settings.command_url.as_str();
+        match self {
+            Route::Command(name) => commands::answer(name, request, upload, caller, context),
+            Route::Console(path) => console::answer(path, request, body, caller, context),
+            Route::NotFound(Site::Metrics) => {
+                self.reject(status::NOT_FOUND, "not found: this port serves only /metrics")
+            }
+            Route::NotFound(Site::Admin) => {
+                self.reject(status::NOT_FOUND, format!("not found: the admin commands are at {url}"))
+            }
+            _ if request.method == Method::Post => Response::method_not_allowed("GET, HEAD"),
+            Route::Metrics => health::metrics(context),
+            Route::Live => health::live(context),
+            Route::Ready => health::ready(context),
+            Route::KeeperReady => health::ready_as_in_keeper(context),
+            Route::Home => home(request, &context.settings),
+            // Browsers get relative links, which also work under a proxy's prefix. Programs get ZooKeeper's.
+            Route::CommandList if !request.accepts_html => commands::list(url),
+            Route::CommandList if request.path.ends_with('/') => commands::list("."),
+            Route::CommandList => commands::list(url.rsplit('/').next().unwrap_or_default()),
+        }
+    }
+}
+
+/// Lists what the admin server offers: as links for a browser, otherwise as lines of text.
+fn home(request: &Request, settings: &Admin) -> Response {
+    let console = settings.console.then(|| format!("{}/", console::ROOT));
+    let paths =
+        console.as_deref().into_iter().chain([&settings.command_url, "/metrics", "/health/live", "/health/ready"]);
+    if !request.accepts_html {
+        return Response::text(status::OK, paths.map(|path| format!("{path}\n")).collect::<String>());
+    }
+    let links: String = paths.map(|path| format!("<li><a href=\".{path}\">{path}</a></li>\n")).collect();
+    Response::html(format!(
+        "<!doctype html>\n<html lang=\"en\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
+         <meta name=\"color-scheme\" content=\"light dark\">\n<title>Ringkeeper</title>\n\
+         <h1>Ringkeeper admin server</h1>\n<ul>\n{links}</ul>\n</html>\n"
+    ))
+}
