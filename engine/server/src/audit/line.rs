@@ -50,7 +50,7 @@ impl Form {
         let session = (record.session != SessionId::NONE).then(|| format!("0x{:x}", record.session.0));
         [
             ("session", session.map(Cow::Owned)),
-            ("user", Some(record.users().map_or(Cow::Borrowed(&*self.user), Cow::Owned))),
+            ("user", Some(super::limits::users(record).map_or(Cow::Borrowed(&*self.user), Cow::Owned))),
             ("ip", record.host().map(Cow::Owned)),
             ("operation", Some(record.operation.into())),
             ("znode", record.path.as_deref().map(Cow::Borrowed)),

@@ -1,10 +1,13 @@
 //! The audit log: records each change with its user, address and result. Executors hand the records to a thread that writes them.
 
 mod file;
+mod limits;
 mod line;
 
 use crate::config::Audit;
+use crate::logging::REPORT_INTERVAL;
 use file::AuditFile;
+use limits::FailureLimit;
 use line::Form;
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, WallMs};
@@ -12,7 +15,7 @@ use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -50,6 +53,7 @@ struct Shared {
     /// Memory that the server has left.
     headroom: AtomicUsize,
     lost: AtomicU64,
+    failures: FailureLimit,
     /// The last records, oldest first.
     last: Mutex<VecDeque<(WallMs, AuditRecord)>>,
 }
@@ -96,7 +100,11 @@ impl AuditLog {
         self.shared.headroom.store(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn write(&self, now: WallMs, records: Vec<AuditRecord>) {
+    pub(crate) fn write(&self, now: WallMs, mut records: Vec<AuditRecord>) {
+        self.shared.failures.apply(&mut records);
+        if records.is_empty() {
+            return;
+        }
         let (count, bytes) = (records.len(), bytes_of(&records));
         let limit = (self.shared.headroom.load(Ordering::Relaxed) / HEADROOM_FRACTION).max(MIN_WAITING_BYTES);
         let waiting = self.shared.waiting.fetch_add(count, Ordering::Relaxed);
@@ -119,7 +127,7 @@ impl AuditLog {
         let fields = |(at, record): &(WallMs, AuditRecord)| {
             json!({
                 "at": at.0,
-                "user": record.users(),
+                "user": limits::users(record),
                 "address": record.host(),
                 "operation": record.operation,
                 "path": record.path,
@@ -160,7 +168,16 @@ struct Writer {
 
 impl Writer {
     fn run(mut self, batches: &Receiver<Batch>) {
-        while let Ok(first) = batches.recv() {
+        loop {
+            self.shared.failures.report(Instant::now());
+            let first = match batches.recv_timeout(REPORT_INTERVAL) {
+                Ok(first) => first,
+                Err(RecvTimeoutError::Timeout) => continue,
+                // The last report is due at once.
+                Err(RecvTimeoutError::Disconnected) => {
+                    return self.shared.failures.report(Instant::now() + REPORT_INTERVAL);
+                }
+            };
             std::thread::sleep(TOGETHER);
             let (mut lines, mut count) = (String::new(), 0);
             for (now, mut records) in std::iter::once(first).chain(batches.try_iter()) {
@@ -216,7 +233,7 @@ mod tests {
     fn long_records_wait_only_within_the_memory_that_is_left() {
         // Without a writer, every record waits.
         let log = AuditLog { shared: Arc::default(), writer: Mutex::new(None) };
-        let long = AuditRecord { path: Some("x".repeat(1 << 20).into()), ..of_server("delete", AuditOutcome::Failure) };
+        let long = AuditRecord { path: Some("x".repeat(1 << 20).into()), ..of_server("delete", AuditOutcome::Success) };
         log.set_headroom(160 << 20);
         (0..30).for_each(|_| log.write(WallMs(0), vec![long.clone()]));
         assert_eq!((log.shared.waiting.load(Ordering::Relaxed), log.shared.lost.load(Ordering::Relaxed)), (10, 20));

@@ -59,6 +59,7 @@ impl Operator {
                 if asked.swap(false, Ordering::Relaxed) {
                     self.read_again();
                 }
+                self.logging.report_suppressed(Instant::now());
                 self.tls.look(Instant::now());
                 if let Some(ends) = self.tls.ends() {
                     self.live.set_certificate_ends(ends);

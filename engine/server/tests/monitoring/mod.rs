@@ -5,6 +5,7 @@ mod fields;
 mod http;
 mod https;
 mod load;
+mod log_limits;
 mod metrics;
 mod provider;
 mod report;

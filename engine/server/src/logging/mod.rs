@@ -1,24 +1,40 @@
 //! The server's log: lines on standard error, as text or JSON, with a level that can change at run time. The newest lines also
 //! stay in memory, for the admin command `log`.
 
+mod limits;
+mod rate;
+
+pub(crate) use limits::TRUNCATED;
+pub(crate) use rate::{REPORT_INTERVAL, RateLimit};
+
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
 use crate::config::{Logging, LoggingFormat};
+use limits::{Limited, Statements};
 
-/// Changes the log filter of a running server.
+/// Controls the log of a running server.
 #[derive(Debug, Clone)]
-pub struct Handle(reload::Handle<EnvFilter, Registry>);
+pub struct Handle {
+    filter: reload::Handle<EnvFilter, Registry>,
+    statements: Arc<Statements>,
+}
 
 impl Handle {
     /// Applies a new filter, in the syntax of `logging.level`.
     pub fn set_filter(&self, directives: &str) -> anyhow::Result<()> {
-        Ok(self.0.reload(EnvFilter::try_new(directives)?)?)
+        Ok(self.filter.reload(EnvFilter::try_new(directives)?)?)
+    }
+
+    /// Logs how many entries the rate limits have suppressed. Must be called regularly.
+    pub fn report_suppressed(&self, now: Instant) {
+        self.statements.report_suppressed(now);
     }
 }
 
@@ -32,8 +48,10 @@ pub fn start(logging: &Logging) -> anyhow::Result<Handle> {
         LoggingFormat::Json => lines.json().flatten_event(true).boxed(),
     };
     let recent = fmt::layer().with_writer(|| RecentWriter).with_ansi(false).log_internal_errors(false);
-    tracing_subscriber::registry().with(filter).with(lines).with(recent).try_init()?;
-    Ok(Handle(handle))
+    let statements = Arc::<Statements>::default();
+    let limited = Limited { output: lines.and_then(recent), statements: Arc::clone(&statements) };
+    tracing_subscriber::registry().with(filter).with(limited).try_init()?;
+    Ok(Handle { filter: handle, statements })
 }
 
 /// Maximum number of log bytes that stay in memory.

@@ -1,0 +1,102 @@
+//! Bounds what a client can write to the audit log without changing anything.
+
+use crate::logging::{RateLimit, TRUNCATED};
+use ringkeeper_core::acl::{Id, user_name};
+use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+/// Maximum bytes of the path and of the ACL of a failed request, and of the user names in any record.
+const FIELD_BYTES: usize = 1 << 10;
+/// Failed requests that are recorded at once, and per second after that.
+const BURST: u32 = 1_000;
+const PER_SECOND: u32 = 100;
+
+/// Limit on the records of failed requests. Without it they could displace the records of changes, in the queue and in
+/// the rotated files.
+#[derive(Debug)]
+pub(super) struct FailureLimit(Mutex<RateLimit>);
+
+impl Default for FailureLimit {
+    fn default() -> FailureLimit {
+        FailureLimit(Mutex::new(RateLimit::new(BURST, PER_SECOND)))
+    }
+}
+
+impl FailureLimit {
+    fn lock(&self) -> MutexGuard<'_, RateLimit> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Removes the failures that exceed the rate, and truncates the others.
+    pub(super) fn apply(&self, records: &mut Vec<AuditRecord>) {
+        records.retain_mut(|record| {
+            if record.outcome != AuditOutcome::Failure {
+                return true;
+            }
+            for text in [&mut record.path, &mut record.acl].into_iter().flatten() {
+                if text.len() > FIELD_BYTES {
+                    *text = format!("{}{TRUNCATED}", &text[..text.floor_char_boundary(FIELD_BYTES)]).into();
+                }
+            }
+            self.lock().admit(Instant::now())
+        });
+    }
+
+    /// Logs how many failures were not recorded, if a report is due at this time.
+    pub(super) fn report(&self, now: Instant) {
+        let suppressed = self.lock().take_suppressed(now);
+        if let Some(suppressed) = suppressed {
+            tracing::warn!(suppressed, "audit log rate limit reached: some failed requests were not recorded");
+        }
+    }
+}
+
+/// Returns the client's user names, joined by commas; `None` for the server itself.
+///
+/// A client can make up `digest` users of any length. If the list is too long they come last, so that they cannot
+/// displace a verified identity.
+pub(super) fn users(record: &AuditRecord) -> Option<String> {
+    let (who, _) = record.client.as_ref()?;
+    if who.iter().map(|id| id.id.len()).sum::<usize>() <= FIELD_BYTES {
+        return record.users();
+    }
+    let is_digest = |id: &&Id| &*id.scheme == "digest";
+    let ids = who.iter().filter(|id| !is_digest(id)).chain(who.iter().filter(is_digest));
+    let mut users = String::new();
+    for name in ids.map(user_name).filter(|name| !name.is_empty()) {
+        users.push_str(if users.is_empty() { "" } else { "," });
+        let kept = name.floor_char_boundary(FIELD_BYTES.saturating_sub(users.len()));
+        users.push_str(&name[..kept]);
+        if kept < name.len() {
+            return Some(users + TRUNCATED);
+        }
+    }
+    Some(users)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::of_server;
+    use super::*;
+
+    #[test]
+    fn failures_are_limited_and_changes_are_not() {
+        let record = |outcome| AuditRecord { path: Some("ü".repeat(1_000).into()), ..of_server("create", outcome) };
+        let outcomes = [AuditOutcome::Failure, AuditOutcome::Success, AuditOutcome::Invoked];
+        let mut records: Vec<_> = (0..10_000).flat_map(|_| outcomes.map(record)).collect();
+        FailureLimit::default().apply(&mut records);
+        let (failures, changes): (Vec<_>, Vec<_>) = records.iter().partition(|one| one.outcome == outcomes[0]);
+        assert!((BURST as usize..10_000).contains(&failures.len()));
+        assert!(failures.iter().all(|one| one.path.as_ref().unwrap().len() == FIELD_BYTES + TRUNCATED.len()));
+        assert!(changes.len() == 20_000 && changes.iter().all(|one| **one == record(one.outcome)));
+    }
+
+    #[test]
+    fn made_up_users_do_not_displace_a_verified_one() {
+        let who = [Id::new("digest", &format!("{}:hash", "u".repeat(100_000))), Id::new("sasl", "app")];
+        let client = Some((who.into(), ([10, 0, 0, 7], 1).into()));
+        let users = users(&AuditRecord { client, ..of_server("create", AuditOutcome::Success) }).unwrap();
+        assert!(users.starts_with("app,uuu") && users.len() == FIELD_BYTES + TRUNCATED.len(), "{users}");
+    }
+}
