@@ -20,6 +20,7 @@ mod reload;
 mod reports;
 mod sasl;
 mod scratch;
+mod secret;
 mod start;
 mod storage;
 mod takeover;

@@ -464,7 +464,7 @@ fn frontend(config: &Config) -> FrontendConfig {
     FrontendConfig {
         limits: config.limits.clients.clone(),
         iteration_work: ringkeeper_core::work::ITERATION,
-        super_digest: access.super_digest.clone(),
+        super_digest: access.super_digest.as_ref().map(|digest| digest.expose().to_owned()),
         digest: access.digest,
         ensemble_names: access.ensemble_names.clone(),
         skip_acl: access.skip_acl,

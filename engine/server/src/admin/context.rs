@@ -6,6 +6,7 @@ use super::http::{Request, Response, Status, status};
 use crate::config::{Admin, Data};
 use crate::executor::{AdminCommand, Executors, Lane, ServerStatus};
 use crate::four_letter::{Needs, Snapshot};
+use crate::secret::Secret;
 use crate::tls::CertificateNames;
 use ringkeeper_core::acl::{Acl, AclRef, DigestAlgorithm, Id, allows, perms};
 use ringkeeper_net::Handover;
@@ -57,7 +58,7 @@ pub(crate) enum NoFacts {
 /// Settings that identify callers who may read or replace all data.
 #[derive(Debug, Clone)]
 pub(crate) struct Access {
-    pub(crate) super_digest: Option<String>,
+    pub(crate) super_digest: Option<Secret>,
     pub(crate) digest: Option<DigestAlgorithm>,
     /// Finds the identities of a certificate's owner.
     pub(crate) certificate_names: CertificateNames,
@@ -132,7 +133,7 @@ impl AdminContext {
     }
 
     pub(super) fn check(&self, request: &Request, caller: &Caller, server: &Snapshot) -> Result<(), Denied> {
-        let (super_digest, digest) = (self.access.super_digest.as_deref(), self.access.digest);
+        let (super_digest, digest) = (self.access.super_digest.as_ref().map(Secret::expose), self.access.digest);
         check(request.authorization.as_deref(), caller, &server.root_acl, super_digest, digest)
     }
 

@@ -112,7 +112,7 @@ pub(super) fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting>
             let remedy = "write server.N=host:2888:3888;2181 for each server, separated by spaces";
             problems.refuse(Problem::at(
                 Source::Env(SERVERS.to_owned()),
-                &entry,
+                &crate::secret::redact(&entry),
                 "is not a valid server entry",
                 remedy,
             ));

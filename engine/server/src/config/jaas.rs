@@ -147,7 +147,8 @@ impl Tokens<'_> {
         let token = self.next()?;
         let flag = self.word(token, "required, requisite, sufficient or optional")?;
         if !["required", "requisite", "sufficient", "optional"].iter().any(|known| flag.eq_ignore_ascii_case(known)) {
-            return self.wrong(format!("the control flag (such as required) is missing after {class}"));
+            // After a stray `;`, the class is the rest of a password.
+            return self.wrong("the control flag (such as required) is missing after the module's class".to_owned());
         }
         let mut options = Vec::new();
         loop {
@@ -201,7 +202,7 @@ mod tests {
         assert_eq!(wrong("Server {\n a.B required;\n}"), "line 3: ';' is missing");
         assert_eq!(
             wrong("Server {\n a.B user_a=\"secret\";\n};"),
-            "line 2: the control flag (such as required) is missing after a.B"
+            "line 2: the control flag (such as required) is missing after the module's class"
         );
         assert_eq!(wrong("Server {\n a.B required user_a \"secret\";\n};"), "line 2: '=' is missing");
         assert_eq!(wrong("Server {\n a.B required user_a=\"secret;\n};"), "line 2: a quoted string is not closed");

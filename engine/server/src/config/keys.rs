@@ -299,7 +299,7 @@ keys! {
 
     WORDS_WHITELIST = Key::shaped("4lw.commands.whitelist", Group::Operations, "comma-separated four-letter words, or *", "srvr,ruok,mntr", key_type::words)
         .or("srvr").live()
-        .means("Four-letter words (commands) that the server accepts. srvr is always enabled. `*` enables all except csnp, rqld and ydld, which have side effects and must be listed explicitly.");
+        .means("Four-letter words (commands) that the server accepts. srvr is always enabled. `*` enables all except csnp, rqld and ydld, which have side effects and must be listed explicitly. dump, wchc and wchp list the paths of protected znodes only if they are listed explicitly.");
     ADMIN_ENABLE = Key::bool("admin.enableServer", Group::Operations, "false").or_derived("true if admin.serverPort is set, otherwise false")
         .means("Enables the admin server, which serves the admin commands, /metrics and /health over HTTP. ZooKeeper up to 3.9 enables it by default. As in ZooKeeper 3.10, it is opt-in here, because it is open to anyone who can reach the port. If the port is in use, the server does not start.");
     ADMIN_PORT = Key::int("admin.serverPort", Group::Operations, 0, 65_535, "8080")

@@ -11,6 +11,7 @@ pub mod keeper;
 pub mod key_type;
 pub mod keys;
 mod limits;
+mod masking;
 mod membership;
 pub mod page;
 mod peer_sasl;
@@ -41,6 +42,7 @@ pub use admin::Admin;
 pub use ensemble::Ensemble;
 pub use key_type::Key;
 pub use limits::Limits;
+pub(crate) use masking::masked_file;
 pub(crate) use membership::address;
 pub use membership::{Address, Member};
 pub use peer_sasl::{OwnLogin, PeerSasl, login};
@@ -54,6 +56,7 @@ pub(crate) use tls::CONVERT;
 pub use tls::{ClientAuth, Password, PeerTls, Revocation, Store, Tls, Whom};
 
 use crate::four_letter::Whitelist;
+use crate::secret::Secret;
 
 /// Typed configuration of the server.
 #[derive(Debug, Clone)]
@@ -155,7 +158,7 @@ pub struct TreeRules {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Access {
-    pub super_digest: Option<String>,
+    pub super_digest: Option<Secret>,
     /// Hash for passwords of the scheme `digest`; `None`: the scheme is not available.
     pub digest: Option<DigestAlgorithm>,
     /// Names of this ensemble that the scheme `ensemble` accepts; empty: every name. `None`: the scheme is not available.

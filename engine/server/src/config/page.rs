@@ -84,6 +84,9 @@ It changes nothing. If the check fails, it exits with the same [status](#exit-st
 An unknown setting causes a warning that suggests the closest known name; on the command line it is an error. An invalid
 value is an error, reported with the file, the line, the problem and a fix. All errors are reported at once.
 
+Messages and listings never show a password, or the value of an unknown or ignored setting, which may be a misspelled
+password setting. A line that is not of the form `name=value` is reported only by its number.
+
 ## Reloading
 
 On SIGHUP, the server reloads its configuration. Settings marked *Live* in the tables take effect immediately; the others

@@ -27,7 +27,7 @@ pub struct PeerSasl {
 pub enum OwnLogin {
     Password {
         user: String,
-        password: String,
+        password: crate::secret::Secret,
     },
     /// A ticket for the other server's principal `service`, in which `_HOST` stands for its host.
     Kerberos {
@@ -145,7 +145,7 @@ fn own(module: Module, service: &str) -> Result<OwnLogin, String> {
                 Logins::Passwords(_) => unreachable!("these are the options of Kerberos"),
             }
         }
-        DIGEST_MODULE => Ok(OwnLogin::Password { user: option("username")?, password: option("password")? }),
+        DIGEST_MODULE => Ok(OwnLogin::Password { user: option("username")?, password: option("password")?.into() }),
         class => Err(format!("uses the unsupported login module {class}")),
     }
 }
@@ -176,7 +176,7 @@ mod tests {
             let (config, warnings) = valid(text);
             let sasl = config.ensemble.unwrap().sasl.unwrap();
             assert_eq!((sasl.dial, sasl.required, warnings), (true, false, Vec::new()));
-            assert_eq!(sasl.own, OwnLogin::Password { user: "zk".to_owned(), password: "s".to_owned() });
+            assert_eq!(sasl.own, OwnLogin::Password { user: "zk".to_owned(), password: "s".into() });
             assert!(!format!("{sasl:?}").contains("\"s\""), "{sasl:?}");
         });
         with(&passwords, "", |text| assert_eq!(valid(text).0.ensemble.unwrap().sasl, None));

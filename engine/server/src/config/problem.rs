@@ -1,6 +1,5 @@
 //! Errors and warnings about a configuration, each with its place and a remedy.
 
-use super::keys;
 use super::settings::{Setting, Source};
 use crate::exit::Status;
 use std::fmt;
@@ -22,11 +21,7 @@ pub struct Problem {
 impl Problem {
     /// Describes a problem with a given value. Secrets are not repeated.
     pub fn new(given: &Setting, wrong: impl Into<String>, remedy: impl Into<String>) -> Problem {
-        let subject = match keys::find(&given.name) {
-            Some(key) if key.secret => given.name.clone(),
-            _ => format!("{}={}", given.name, given.value),
-        };
-        Problem::at(given.source.clone(), &subject, wrong, remedy)
+        Problem::at(given.source.clone(), &given.printable(), wrong, remedy)
     }
 
     /// Describes a problem with anything else.

@@ -199,7 +199,14 @@ pub(super) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> V
                 let wrong = "the file is not UTF-8; it is read as Latin-1, as Java would";
                 problems.warn(at(entry.line, wrong, "save it as UTF-8"));
             }
-            entries.into_iter().map(|e| Setting { name: e.key, value: e.value, source: source(e.line) }).collect()
+            let setting = |entry: properties::Entry| {
+                // Without `=`, an unknown key may be the first word of a stray password. A key without a value is not
+                // printed.
+                let is_stray = !decoded.text[entry.range].contains('=') && keys::find(&entry.key).is_none();
+                let value = if is_stray { String::new() } else { entry.value };
+                Setting { name: entry.key, value, source: source(entry.line) }
+            };
+            entries.into_iter().map(setting).collect()
         }
         Err(error) => {
             problems.refuse(at(error.line, &error.to_string(), "write a backslash as \\\\"));
@@ -239,7 +246,12 @@ pub(super) fn from_dynamic_file(
             "server" | "group" | "weight" => return true,
             _ => ("is not allowed in dynamicConfigFile", "move it to the configuration file"),
         };
-        problems.refuse(Problem::at(entry.source.clone(), &entry.name, wrong, remedy));
+        problems.refuse(Problem::at(
+            entry.source.clone(),
+            entry.printable_name().unwrap_or("this entry"),
+            wrong,
+            remedy,
+        ));
         false
     });
     entries

@@ -5,9 +5,9 @@ use super::key_type::list;
 use super::problem::Problems;
 use super::settings::Settings;
 use super::{Key, keys, properties};
+use crate::secret::Secret;
 use ringkeeper_core::sasl::names::{NameRules, Principal};
 use std::collections::BTreeMap;
-use std::fmt::{Debug, Formatter};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -40,12 +40,13 @@ pub enum Logins {
 }
 
 /// Users and their passwords.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Users(pub BTreeMap<String, String>);
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Users(pub BTreeMap<String, Secret>);
 
-impl Debug for Users {
-    fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
+impl Users {
+    /// Returns the passwords for a mechanism that checks them.
+    pub fn expose(&self) -> BTreeMap<String, String> {
+        self.0.iter().map(|(user, password)| (user.clone(), password.expose().to_owned())).collect()
     }
 }
 
@@ -55,14 +56,14 @@ pub(super) type Wrong = (String, &'static str);
 /// Returns the setting that contains the logins or names their file, and its name in messages; `None` if there are no logins.
 pub(super) fn place(settings: &Settings) -> Option<(&'static Key, &str)> {
     let file = settings.text(&keys::JAAS_FILE).map(|path| (&keys::JAAS_FILE, path));
-    file.or_else(|| settings.text(&keys::JAAS_TEXT).map(|_| (&keys::JAAS_TEXT, keys::JAAS_TEXT.name)))
+    file.or_else(|| settings.given(&keys::JAAS_TEXT).map(|_| (&keys::JAAS_TEXT, keys::JAAS_TEXT.name)))
 }
 
 /// Returns the modules of a section; `None` if there is no such section.
 pub(super) fn section(settings: &Settings, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
-    match (settings.text(&keys::JAAS_FILE), settings.text(&keys::JAAS_TEXT)) {
+    match (settings.text(&keys::JAAS_FILE), settings.secret(&keys::JAAS_TEXT)) {
         (Some(path), _) => section_of_file(Path::new(path), name),
-        (None, text) => section_of(text.unwrap_or_default(), name),
+        (None, text) => section_of(text.as_ref().map_or("", Secret::expose), name),
     }
 }
 
@@ -108,8 +109,8 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Sasl
         }
         module => {
             let mut users = users(module.map(|module| module.options).unwrap_or_default());
-            if let Some(password) = settings.text(&keys::SASL_SUPER_PASSWORD) {
-                users.insert("super".to_owned(), password.to_owned());
+            if let Some(password) = settings.secret(&keys::SASL_SUPER_PASSWORD) {
+                users.insert("super".to_owned(), password);
             }
             if users.is_empty() {
                 let wrong = format!("defines no users in section {section}, so no client can authenticate");
@@ -129,8 +130,8 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Sasl
 }
 
 /// Returns the users that the options define, with their passwords.
-pub(super) fn users(options: Vec<(String, String)>) -> BTreeMap<String, String> {
-    let user = |(name, password): (String, String)| Some((name.strip_prefix(USER)?.to_owned(), password));
+pub(super) fn users(options: Vec<(String, String)>) -> BTreeMap<String, Secret> {
+    let user = |(name, password): (String, String)| Some((name.strip_prefix(USER)?.to_owned(), password.into()));
     options.into_iter().filter_map(user).collect()
 }
 
@@ -198,7 +199,7 @@ mod tests {
 
     fn users(config: &Config) -> Vec<(&str, &str)> {
         let Some(Sasl { logins: Logins::Passwords(users), .. }) = &config.access.sasl else { panic!("there are none") };
-        users.0.iter().map(|(user, password)| (&**user, &**password)).collect()
+        users.0.iter().map(|(user, password)| (&**user, password.expose())).collect()
     }
 
     const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";

@@ -1,10 +1,12 @@
 //! Resolves the effective value of each setting: flag over environment over file over flags for Java over default.
 
 use super::key_type::{ENV_PREFIX, Effect, Fallback, Group, Key, Kind, parse_int};
+use super::masking::MASK;
 use super::membership::{Address, bare_host};
 use super::problem::{Problem, Problems};
 use super::zookeeper::{self, Place};
 use super::{keys, problem, reading};
+use crate::secret::{Secret, redact};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
@@ -51,27 +53,27 @@ impl fmt::Display for Source {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Setting {
     /// The name as in the table; for a member of a family its full name.
     pub name: String,
-    /// The value as given, trimmed.
+    /// The value as given, trimmed. Messages use [`Setting::printable`] instead.
     pub value: String,
     pub source: Source,
 }
 
 impl fmt::Display for Setting {
-    /// Shows the source, too, if the setting was given: `zoo.cfg:3: tickTime=2000`. Not for secrets.
+    /// Shows the source, too, if the setting was given: `zoo.cfg:3: tickTime=2000`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !matches!(self.source, Source::Default | Source::Derived(_)) {
             write!(f, "{}: ", self.source)?;
         }
-        write!(f, "{}={}", self.name, self.value)
+        f.write_str(&self.printable())
     }
 }
 
 /// Raw inputs of the configuration.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 pub struct Inputs {
     /// Path and content of the configuration file.
     pub file: Option<(PathBuf, Vec<u8>)>,
@@ -83,7 +85,7 @@ pub struct Inputs {
 }
 
 /// Effective values.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 pub struct Settings {
     exact: BTreeMap<&'static str, Setting>,
     members: BTreeMap<String, Setting>,
@@ -178,6 +180,16 @@ impl Settings {
 
     /// Returns the effective value as text; `None` if the setting is unset.
     pub fn text(&self, key: &Key) -> Option<&str> {
+        assert!(!key.secret, "{} is a secret", key.name);
+        self.value(key)
+    }
+
+    /// Returns the value of a secret setting; `None` if it is unset.
+    pub fn secret(&self, key: &Key) -> Option<Secret> {
+        self.value(key).map(Secret::from)
+    }
+
+    fn value(&self, key: &Key) -> Option<&str> {
         match (self.given(key), key.default) {
             (Some(setting), _) => Some(&setting.value),
             (None, Fallback::Value(value)) => Some(value),
@@ -229,7 +241,7 @@ impl Settings {
     /// Returns every setting that has an effect, with its effective value (secrets masked) and its source.
     pub fn effective(&self) -> Vec<Setting> {
         let exact = keys::HONOURED.iter().filter(|key| !key.family).map(|key| self.show(key));
-        exact.chain(self.members.values().cloned()).collect()
+        exact.chain(self.members.values().filter_map(Setting::masked)).collect()
     }
 
     /// Returns a setting with its source and the effective value, for messages.
@@ -239,12 +251,11 @@ impl Settings {
 
     /// Returns the effective value for messages; secrets are masked.
     pub(super) fn shown(&self, key: &Key) -> String {
-        let value = match self.text(key) {
-            Some(_) if key.secret => "(set, not shown)",
-            Some(value) => value,
-            None => "(none)",
-        };
-        value.to_owned()
+        match self.value(key) {
+            Some(_) if key.secret => MASK.to_owned(),
+            Some(value) => redact(value).into_owned(),
+            None => "(none)".to_owned(),
+        }
     }
 
     fn show(&self, key: &Key) -> Setting {
@@ -283,7 +294,7 @@ fn unknown(given: &Setting, problems: &mut Problems) {
         _ => problem::among(&given.name, keys::all().map(|key| key.name.to_owned())),
     };
     let remedy = near.map_or_else(|| "remove it".to_owned(), |name| format!("did you mean {name}?"));
-    let problem = Problem::at(given.source.clone(), &given.name, "is not a known setting", remedy);
+    let problem = Problem::new(given, "is not a known setting", remedy);
     match given.source {
         Source::Flag(_) => problems.refuse(problem),
         _ => problems.warn(problem),
@@ -353,17 +364,22 @@ pub struct Change {
 pub fn changes(running: &Settings, read: &Settings, waiting: &[Group]) -> Vec<Change> {
     let reconfig = running.is_on(&keys::RECONFIG) && read.is_on(&keys::RECONFIG);
     let is_list = |key: &Key| key.name == keys::DYNAMIC_CONFIG_FILE.name;
-    let exact = keys::HONOURED.iter().filter(|key| !key.family && running.text(key) != read.text(key));
+    let exact = keys::HONOURED.iter().filter(|key| !key.family && running.value(key) != read.value(key));
     let exact = exact.filter(|key| !(reconfig && is_list(key)));
     let exact = exact.map(|key| {
         let (before, after) = (running.shown(key), read.shown(key));
         Change { name: key.name.to_owned(), before, after, live: is_live(key, waiting) }
     });
-    let servers: BTreeSet<&String> =
-        [running, read].into_iter().flat_map(|all| all.members(&keys::SERVER)).map(|member| &member.name).collect();
+    let servers: BTreeSet<&str> = [running, read]
+        .into_iter()
+        .flat_map(|all| all.members(&keys::SERVER))
+        .filter_map(Setting::printable_name)
+        .collect();
     let members = servers.into_iter().map(|name| {
-        let value = |all: &Settings| all.members.get(name).map_or("(none)".to_owned(), |member| member.value.clone());
-        Change { name: name.clone(), before: value(running), after: value(read), live: false }
+        let value = |all: &Settings| {
+            all.members.get(name).and_then(Setting::masked).map_or("(none)".to_owned(), |member| member.value)
+        };
+        Change { name: name.to_owned(), before: value(running), after: value(read), live: false }
     });
     exact.chain(members.filter(|change| !reconfig && change.before != change.after)).collect()
 }

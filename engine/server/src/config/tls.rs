@@ -5,6 +5,7 @@ use super::keys;
 use super::membership::Member;
 use super::problem::{Problem, Problems};
 use super::settings::Settings;
+use crate::secret::Secret;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -115,23 +116,13 @@ pub struct Store {
     pub setting: String,
 }
 
-#[derive(Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Password {
     #[default]
     None,
-    Is(String),
+    Is(Secret),
     /// The password is the content of this file.
     In(PathBuf),
-}
-
-impl std::fmt::Debug for Password {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Password::None => f.write_str("None"),
-            Password::Is(_) => f.write_str("Is(..)"),
-            Password::In(path) => f.debug_tuple("In").field(path).finish(),
-        }
-    }
 }
 
 /// Certificate requirement for a connecting peer.
@@ -292,11 +283,11 @@ fn store(settings: &Settings, name: &str, problems: &mut Problems) -> Option<Sto
         problems.refuse(settings.problem(row("type"), "is a Bouncy Castle format, which is not supported", remedy));
     }
     let path = PathBuf::from(settings.text(row("location"))?);
-    let text = |what| settings.text(row(what)).filter(|text| !text.is_empty());
+    let file = settings.text(row("passwordPath")).filter(|path| !path.is_empty());
     // The file has precedence over the setting, as in ZooKeeper.
-    let password = match (text("passwordPath"), text("password")) {
+    let password = match (file, settings.secret(row("password")).filter(|password| !password.expose().is_empty())) {
         (Some(path), _) => Password::In(path.into()),
-        (None, Some(password)) => Password::Is(password.to_owned()),
+        (None, Some(password)) => Password::Is(password),
         (None, None) => Password::None,
     };
     Some(Store { path, password, setting: settings.named(row("location")) })
@@ -346,7 +337,7 @@ mod tests {
         assert!(!config.clients.plain, "as in ZooKeeper, who gives only a TLS port gets no other");
         assert!(config.settings.effective().iter().all(|setting| !setting.value.contains("hunter2")));
         let tls = config.tls.unwrap();
-        assert_eq!(tls.key_store.password, Password::Is("hunter2".to_owned()));
+        assert_eq!(tls.key_store.password, Password::Is("hunter2".into()));
         assert_eq!(tls.trust_store.unwrap().password, Password::In("/p".into()));
         assert_eq!((tls.client_auth, tls.follow_files, tls.max_handshakes), (ClientAuth::Want, true, 7));
         assert_eq!(tls.cipher_suites.unwrap(), ["TLS_AES_128_GCM_SHA256", "X"]);
@@ -439,7 +430,7 @@ mod tests {
         assert_eq!((peers.dial, peers.or_plain, warnings), (true, false, Vec::<String>::new()));
         let tls = peers.tls;
         assert_eq!((tls.whom, tls.client_auth, tls.follow_files), (Whom::Servers, ClientAuth::Need, true));
-        assert_eq!((tls.key_store.path, tls.key_store.password), ("/k.pem".into(), Password::Is("hunter2".to_owned())));
+        assert_eq!((tls.key_store.path, tls.key_store.password), ("/k.pem".into(), Password::Is("hunter2".into())));
         assert_eq!(tls.trust_store.unwrap().password, Password::In("/p".into()));
         assert_eq!((tls.v12, tls.v13, tls.cipher_suites), (true, false, Some(vec!["X".to_owned()])));
         assert_eq!((tls.handshake_timeout, tls.max_handshakes), (Duration::from_millis(70), 0));

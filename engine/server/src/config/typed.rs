@@ -194,7 +194,7 @@ fn access(settings: &Settings, problems: &mut Problems) -> Access {
     Access {
         super_subject: settings.text(&keys::X509_SUPER_USER).map(str::to_owned),
         alternative_name: alternative_name(settings, problems),
-        super_digest: settings.text(&keys::SUPER_DIGEST).map(str::to_owned),
+        super_digest: settings.secret(&keys::SUPER_DIGEST),
         digest: settings
             .is_on(&keys::DIGEST)
             .then(|| settings.text(&keys::DIGEST_ALGORITHM).and_then(DigestAlgorithm::parse).unwrap_or_default()),

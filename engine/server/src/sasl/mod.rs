@@ -54,7 +54,7 @@ pub(crate) fn of_client(file: &Path, section: &str) -> Result<Login, String> {
     let own = login(file, section, "zookeeper/_HOST")?;
     Ok(Login::new(move |host| {
         Ok(match &own {
-            OwnLogin::Password { user, password } => Box::new(DigestMd5Login::new(user, password, nonce())),
+            OwnLogin::Password { user, password } => Box::new(DigestMd5Login::new(user, password.expose(), nonce())),
             OwnLogin::Kerberos { principal, key_table, service } => {
                 Box::new(TicketLogin::new(principal, key_table, service.replace("_HOST", &host.to_lowercase())))
             }
@@ -66,7 +66,7 @@ pub(crate) fn of_client(file: &Path, section: &str) -> Result<Login, String> {
 pub(crate) fn at_zookeeper(own: &OwnLogin, host: &str) -> Box<dyn Initiator> {
     match own {
         OwnLogin::Password { user, password } => {
-            Box::new(DigestMd5Login::new(user, password, nonce()).between_servers())
+            Box::new(DigestMd5Login::new(user, password.expose(), nonce()).between_servers())
         }
         OwnLogin::Kerberos { principal, key_table, service } => {
             Box::new(TicketLogin::new(principal, key_table, service.replace("_HOST", &host.to_lowercase())))
@@ -76,7 +76,7 @@ pub(crate) fn at_zookeeper(own: &OwnLogin, host: &str) -> Box<dyn Initiator> {
 
 fn mechanism(logins: &Logins) -> Result<Box<dyn Mechanism>, String> {
     Ok(match logins {
-        Logins::Passwords(users) => Box::new(DigestMd5::new(users.0.clone())),
+        Logins::Passwords(users) => Box::new(DigestMd5::new(users.expose())),
         Logins::Kerberos { principal, key_table } => Box::new(Kerberos::open(principal, key_table)?),
     })
 }

@@ -24,7 +24,7 @@ struct Inner {
 impl Inner {
     fn new(config: &PeerSasl) -> Result<Arc<Inner>, String> {
         let mechanism: Box<dyn Mechanism> = match &config.servers {
-            Logins::Passwords(users) => Box::new(Scram::new(users.0.clone(), random())),
+            Logins::Passwords(users) => Box::new(Scram::new(users.expose(), random())),
             Logins::Kerberos { principal, key_table } => Box::new(Kerberos::open(principal, key_table)?),
         };
         Ok(Arc::new(Inner { mechanism, own: config.own.clone() }))
@@ -64,7 +64,7 @@ impl LinkLogin for PeerLogin {
 
     fn initiate(&self, hosts: &[String]) -> Result<Box<dyn Initiator>, String> {
         Ok(match &self.current().own {
-            OwnLogin::Password { user, password } => Box::new(ScramLogin::new(user, password, nonce())),
+            OwnLogin::Password { user, password } => Box::new(ScramLogin::new(user, password.expose(), nonce())),
             OwnLogin::Kerberos { principal, key_table, service } => {
                 let host = hosts.first().map(|host| host.to_lowercase()).unwrap_or_default();
                 Box::new(TicketLogin::new(principal, key_table, service.replace("_HOST", &host)))

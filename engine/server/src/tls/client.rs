@@ -90,7 +90,7 @@ fn of_entries(entries: &BTreeMap<String, String>, path: &Path) -> Result<Option<
         let location = get(&format!("ssl.{which}.location"))?;
         let password = match (get(&format!("ssl.{which}.passwordPath")), get(&format!("ssl.{which}.password"))) {
             (Some(path), _) => Password::In(path.into()),
-            (None, Some(password)) => Password::Is(password.clone()),
+            (None, Some(password)) => Password::Is(password.as_str().into()),
             (None, None) => Password::None,
         };
         let setting = format!("{}: zookeeper.ssl.{which}.location={location}", path.display());
@@ -297,7 +297,7 @@ mod tests {
         assert_eq!((tls.trust_store.path, tls.key_store), (PathBuf::from("/t"), None));
         let more = "zookeeper.ssl.keyStore.location=/k\nzookeeper.ssl.keyStore.password=p";
         let tls = read(&format!("{secure}{more}")).unwrap().unwrap();
-        assert_eq!(tls.key_store.unwrap().password, Password::Is("p".to_owned()));
+        assert_eq!(tls.key_store.unwrap().password, Password::Is("p".into()));
         assert!(read("zookeeper.client.secure=true").unwrap_err().contains("trustStore"));
         assert!(
             read(&format!("{secure}zookeeper.ssl.hostnameVerification=false")).unwrap_err().contains("impersonate")

@@ -116,7 +116,7 @@ impl Store {
     fn password(&self) -> Result<Option<String>, Unusable> {
         match &self.password {
             Password::None => Ok(None),
-            Password::Is(password) => Ok(Some(password.clone())),
+            Password::Is(password) => Ok(Some(password.expose().to_owned())),
             Password::In(path) => {
                 // Editors end the last line, and some begin the file with a byte order mark.
                 let bare = |text: String| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
@@ -307,7 +307,7 @@ mod tests {
     }
 
     fn is(password: &str) -> Password {
-        Password::Is(password.to_owned())
+        Password::Is(password.into())
     }
 
     #[test]

@@ -178,9 +178,9 @@ fn passwords_open_keys_and_stores() {
     };
     let in_file = || Password::In(bench.file("password", "secret\n"));
     for path in [&pem, &bench.dir.path().join("store.p12")] {
-        assert_eq!(with(path, Password::Is("secret".to_owned())).unwrap(), "CN=server", "{}", path.display());
+        assert_eq!(with(path, Password::Is("secret".into())).unwrap(), "CN=server", "{}", path.display());
         assert_eq!(with(path, in_file()).unwrap(), "CN=server");
-        let wrong = with(path, Password::Is("wrong".to_owned())).unwrap_err();
+        let wrong = with(path, Password::Is("wrong".into())).unwrap_err();
         assert!(wrong.contains("password") && !wrong.contains("secret"), "{wrong}");
     }
     assert!(with(&pem, Password::None).unwrap_err().contains("passwordPath=FILE"));

@@ -103,10 +103,7 @@ fn what_is_only_warned_about_fails_a_strict_check() {
             b"X509AuthenticationProvider.superUser=CN=J\xf6rg\n",
             "DIR/zoo.cfg:2: the file is not UTF-8; it is read as Latin-1, as Java would; save it as UTF-8",
         ),
-        (
-            b"jvm.pause.monitor=true\n",
-            "DIR/zoo.cfg:2: jvm.pause.monitor=true has no effect: there is no JVM to monitor",
-        ),
+        (b"jvm.pause.monitor=true\n", "DIR/zoo.cfg:2: jvm.pause.monitor has no effect: there is no JVM to monitor"),
     ];
     for (text, warning) in cases {
         let place = Place::new();

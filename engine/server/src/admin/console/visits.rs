@@ -165,7 +165,10 @@ pub(super) fn log_in(asked: &Asked<'_>, visit: &Visit, body: &[u8]) -> Response 
         _ if user.is_empty() => None,
         "sasl" => context.status.live.current().sasl.as_ref().and_then(|sasl| sasl.log_in(user, password)),
         _ => context.access.digest.map(|digest| {
-            digest.identities(format!("{user}:{password}").as_bytes(), context.access.super_digest.as_deref())
+            digest.identities(
+                format!("{user}:{password}").as_bytes(),
+                context.access.super_digest.as_ref().map(crate::secret::Secret::expose),
+            )
         }),
     };
     let Some(identities) = proved else {

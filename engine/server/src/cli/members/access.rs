@@ -1,5 +1,6 @@
 //! Ways to the servers: sessions, and questions without a session, with the login and the certificates of the command line.
 
+use crate::secret::Secret;
 use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::Membership;
@@ -15,7 +16,7 @@ pub(super) struct Access {
     pub(super) tls: Option<Tls>,
     pub(super) login: Option<Login>,
     /// Scheme and credential of a further identity.
-    pub(super) auth: Option<(String, String)>,
+    pub(super) auth: Option<(String, Secret)>,
     /// Time for a server to answer.
     pub(super) patience: Duration,
 }
@@ -34,7 +35,7 @@ impl Access {
 
     fn authorised(&self, client: Client) -> Result<Client, Error> {
         if let Some((scheme, credential)) = &self.auth {
-            client.add_auth(scheme, credential.as_bytes())?;
+            client.add_auth(scheme, credential.expose().as_bytes())?;
         }
         Ok(client)
     }

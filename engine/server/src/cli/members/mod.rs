@@ -124,7 +124,7 @@ fn access(arguments: &ArgMatches) -> Result<Access, String> {
         tls_given(arguments).map(|tls| tls.load().map(Tls::new)).transpose().map_err(|error| error.to_string())?;
     let auth = match arguments.get_one::<String>("auth").map(|auth| auth.split_once(':')) {
         None => None,
-        Some(Some((scheme, credential))) => Some((scheme.to_owned(), credential.to_owned())),
+        Some(Some((scheme, credential))) => Some((scheme.to_owned(), credential.into())),
         Some(None) => return Err("--auth: expected digest:user:password".to_owned()),
     };
     let servers: HostList = arguments.get_one::<HostList>("server").expect("it has a default").clone();

@@ -253,7 +253,7 @@ fn what_would_weaken_security_is_refused_and_the_rest_only_warned_about() {
 fn secrets_are_not_shown() {
     let digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
     let (config, warnings) = valid(&format!("dataDir=/d\nDigestAuthenticationProvider.superDigest={digest}"));
-    assert_eq!(config.access.super_digest.as_deref(), Some(digest));
+    assert_eq!(config.access.super_digest, Some(digest.into()));
     assert_eq!(warnings.len(), 0);
     assert!(config.settings.effective().iter().all(|setting| !setting.value.contains("D/In")));
     let errors = refused("dataDir=/d\nDigestAuthenticationProvider.superDigest=super:hunter2");

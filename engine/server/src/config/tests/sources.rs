@@ -222,7 +222,7 @@ fn users_in_variables_can_log_in() {
     let (config, problems) = image(&env, &[]).unwrap();
     assert_eq!(told(&problems.warnings), Vec::<String>::new());
     let Some(Sasl { logins: Logins::Passwords(users), .. }) = &config.access.sasl else { panic!("nobody can log in") };
-    assert_eq!((&*users.0["app"], &*users.0["other"]), ("se\"cr\\et", "x"));
+    assert_eq!((users.0["app"].expose(), users.0["other"].expose()), ("se\"cr\\et", "x"));
     assert_eq!(config.access.required_schemes.as_deref(), Some(&["sasl".to_owned()][..]));
     let between = config.ensemble.unwrap().sasl.unwrap();
     assert!(between.dial && between.required);
@@ -269,7 +269,7 @@ fn what_bitnamis_image_has_of_its_own() {
     let secure = on.clients.secure.map(|address| address.port);
     assert_eq!((on.clients.plain, on.clients.address.port, secure), (true, 2181, Some(3181)));
     assert_eq!(on.admin.metrics.map(|address| address.port), Some(9141));
-    assert_eq!(on.settings.text(&keys::SSL_KEY_STORE_PASSWORD), Some("no"), "it is no switch");
+    assert_eq!(on.settings.secret(&keys::SSL_KEY_STORE_PASSWORD), Some("no".into()), "it is no switch");
     std::fs::remove_file(&secret).unwrap();
     let problems = image(&env, &[]).unwrap_err();
     assert!(

@@ -1,0 +1,61 @@
+//! Secrets: a string type that cannot be printed, and the redaction of text that may contain a password.
+
+use regex::Regex;
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::LazyLock;
+
+/// A password, a password hash or a text that contains one. It has no `Display`, and its `Debug` omits the value.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(Box<str>);
+
+impl Secret {
+    /// Returns the value, for checking or sending it. It must not end up in a message.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<&str> for Secret {
+    fn from(value: &str) -> Secret {
+        Secret(value.into())
+    }
+}
+
+impl From<String> for Secret {
+    fn from(value: String) -> Secret {
+        Secret(value.into())
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret(..)")
+    }
+}
+
+/// Replaces the rest of each line after a name such as `password=`. This is for text in which a secret is not marked as
+/// one: the output of other programs, and a setting that has run into the next one.
+pub(crate) fn redact(text: &str) -> Cow<'_, str> {
+    static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(?i-u:((?:password|passwd|secret|superdigest|jaas\.config)[ \t]*[=:][ \t]*))[^\n]+")
+            .expect("the pattern is valid")
+    });
+    ASSIGNMENT.replace_all(text, "$1***")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn debug_omits_the_value() {
+        assert_eq!(format!("{:?}", Some(Secret::from("hunter2"))), "Some(Secret(..))");
+    }
+
+    #[test]
+    fn redaction_covers_the_rest_of_the_line() {
+        let text = "ssl.key.password = two \"words\"\nsnapCount=7\ntickTime=1 superDigest:super:x=\npasswordPath=/p";
+        assert_eq!(redact(text), "ssl.key.password = ***\nsnapCount=7\ntickTime=1 superDigest:***\npasswordPath=/p");
+    }
+}
