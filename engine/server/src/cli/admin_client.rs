@@ -1,5 +1,6 @@
 //! Client of an admin server: sends one request a connection and reads the answer.
 
+use crate::secret::Secret;
 use crate::tls::ClientTls;
 use anyhow::Context as _;
 use ringkeeper_core::ids::Zxid;
@@ -10,6 +11,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Maximum time without data from a server, which may be replacing a large tree.
@@ -20,6 +22,12 @@ const CONNECTS_WITHIN: Duration = Duration::from_secs(30);
 const MAX_HEAD: usize = 16 << 10;
 const MAX_HEADERS: usize = 64;
 const PIECE: usize = 256 << 10;
+/// Commands that need credentials, or show more with them. No other request carries them.
+const AUTHENTICATED: [&str; 7] =
+    ["hot_paths", "log", "restore", "slow_requests", "snapshot", "takeover", "transactions"];
+/// A command that no server has. Ringkeeper and ZooKeeper reject it at once and in the same form, even while they are
+/// starting or overloaded.
+const PROBE: &str = "identify";
 
 pub(super) struct Answer {
     pub(super) status: u16,
@@ -70,10 +78,15 @@ pub(super) fn send_body(
     body: Option<Body>,
     progress: &mut dyn FnMut(u64),
 ) -> anyhow::Result<Answer> {
+    let is_needed = AUTHENTICATED.contains(&command.split('?').next().unwrap_or_default());
+    let authorization = to.authorization.as_ref().filter(|_| is_needed).map(Secret::expose);
+    if authorization.is_some_and(|text| text.starts_with("digest ")) {
+        identify(to)?;
+    }
     let name = &to.authority;
     let mut stream = connect(to).with_context(|| format!("connecting to the admin server {name}"))?;
     let mut head = format!("{method} {}/{command} HTTP/1.1\r\nHost: {name}\r\n", to.commands);
-    if let Some(authorization) = &to.authorization {
+    if let Some(authorization) = authorization {
         head.push_str(&format!("Authorization: {authorization}\r\n"));
     }
     if let Some(body) = &body {
@@ -89,6 +102,23 @@ pub(super) fn send_body(
         (Err(_), Err(error)) => Err(error).with_context(|| format!("sending to {name}")),
         (Err(error), Ok(())) => Err(error).with_context(|| format!("waiting for the response from {name}")),
     }
+}
+
+/// Checks that the address is that of an admin server, before a password is sent to it. This catches a wrong port; only
+/// TLS protects against an impostor.
+fn identify(to: &Address) -> anyhow::Result<()> {
+    if to.is_identified.load(Ordering::Relaxed) {
+        return Ok(());
+    }
+    let not_sent = || {
+        let Address { authority, commands, .. } = to;
+        format!("{authority}{commands} does not respond like an admin server, so the password was not sent")
+    };
+    let answer = ask(to, "GET", PROBE, None, &mut |_| {})?;
+    let fields = answer.or_refusal().and_then(Answer::json).with_context(not_sent)?;
+    anyhow::ensure!(fields["command"] == PROBE, not_sent());
+    to.is_identified.store(true, Ordering::Relaxed);
+    Ok(())
 }
 
 fn connect(to: &Address) -> anyhow::Result<Box<dyn Stream>> {
@@ -233,7 +263,9 @@ pub(super) struct Address {
     /// Path below which the commands are.
     pub(super) commands: String,
     /// Value of the header `Authorization`, if the caller has credentials.
-    pub(super) authorization: Option<String>,
+    pub(super) authorization: Option<Secret>,
+    /// The server has responded like an admin server. Clones share this.
+    pub(super) is_identified: Arc<AtomicBool>,
     /// TLS settings, and the name that the server's certificate must have; `None` for plain HTTP.
     pub(super) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
     /// Maximum time without data from the server.
@@ -245,12 +277,14 @@ impl Address {
     /// for `https://`.
     /// Errors: the address or the credentials are malformed, or the files of `tls` cannot be used.
     pub(super) fn parse(url: &str, auth: Option<&str>, tls: Option<&ClientTls>) -> anyhow::Result<Address> {
+        // The other errors repeat the URL.
+        anyhow::ensure!(!url.contains('@'), "the URL of an admin server cannot contain credentials: use --auth");
         let secure = url.strip_prefix("https://");
         let fits = secure.is_some() || tls.is_none();
         anyhow::ensure!(fits, "{url}: --tls-ca requires an https:// URL");
         let rest = secure.or_else(|| url.strip_prefix("http://")).unwrap_or(url).trim_end_matches('/');
         let (authority, path) = rest.split_once('/').map_or((rest, ""), |(authority, path)| (authority, path));
-        let is_usable = !authority.is_empty() && !authority.contains(['@', ' ', '?', '#']);
+        let is_usable = !authority.is_empty() && !authority.contains([' ', '?', '#']);
         anyhow::ensure!(is_usable, "{url}: expected an address such as http://host:8080");
         let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         let host = if has_port { authority.rsplit_once(':').map_or(authority, |(host, _)| host) } else { authority };
@@ -260,6 +294,7 @@ impl Address {
             authority: if has_port { authority.to_owned() } else { format!("{authority}:{PORT}") },
             commands: if path.is_empty() { COMMANDS.to_owned() } else { format!("/{path}") },
             authorization: auth.map(authorization).transpose()?,
+            is_identified: Arc::default(),
             patience: PATIENCE,
         })
     }
@@ -273,13 +308,13 @@ fn certain(url: &str, host: &str, tls: Option<&ClientTls>) -> anyhow::Result<(Ar
     Ok((tls.load()?, name))
 }
 
-fn authorization(auth: &str) -> anyhow::Result<String> {
+fn authorization(auth: &str) -> anyhow::Result<Secret> {
     if auth == "ip" || auth == "x509" {
-        return Ok(auth.to_owned());
+        return Ok(auth.into());
     }
     let credential = auth.strip_prefix("digest:").filter(|credential| !credential.contains(['\r', '\n']));
     let credential = credential.context("--auth: expected digest:user:password, ip or x509")?;
-    Ok(format!("digest {credential}"))
+    Ok(format!("digest {credential}").into())
 }
 
 #[cfg(test)]
@@ -310,7 +345,9 @@ mod tests {
 
     #[test]
     fn who_asks_is_a_header() {
-        let header = |auth| Address::parse("a", Some(auth), None).map(|address| address.authorization.unwrap()).ok();
+        let header = |auth| {
+            Address::parse("a", Some(auth), None).map(|address| address.authorization.unwrap().expose().to_owned()).ok()
+        };
         assert_eq!(header("digest:super:se:cret").as_deref(), Some("digest super:se:cret"));
         assert_eq!((header("ip").as_deref(), header("x509").as_deref()), (Some("ip"), Some("x509")));
         assert_eq!((header("super:secret"), header("digest:a\r\nb")), (None, None));

@@ -3,8 +3,10 @@
 use super::admin_client::{self, Address};
 use super::ensemble::{self, Targets};
 use super::{option, print, tls_given};
+use crate::config::{Inputs, Problems, Settings, keys, masked_file};
 use crate::date;
 use crate::exit::Status;
+use crate::secret::{Secret, redact};
 use crate::tls::ClientTls;
 use crate::version;
 use anyhow::Context as _;
@@ -42,7 +44,7 @@ passwords are masked.
 Exit status: 0 written (regardless of the ensemble's health), 1 failed, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
-    let auth = "Credentials for fetching the server logs: digest:user:password, ip, or x509 (with `--tls-cert`)";
+    let auth = "Credentials for logs and protected paths: digest:user:password, ip, or x509 (with `--tls-cert`)";
     Command::new("report")
         .about(
             "Collect the settings, logs, metrics and slow requests of all servers in one archive for troubleshooting",
@@ -55,7 +57,7 @@ pub(super) fn command() -> Command {
             option(
                 "admin-port",
                 "PORT",
-                "Port of the admin servers [default: the port that each server reports, or 8080]",
+                "Port of the admin servers [default: the port that each server reports, the one in zoo.cfg, or 8080]",
             )
             .value_parser(value_parser!(u16).range(1..)),
             ensemble::seconds_option("timeout", "Timeout for each response", "5"),
@@ -80,8 +82,13 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
 fn report(targets: &Targets, arguments: &ArgMatches) -> anyhow::Result<String> {
     let patience = ensemble::seconds(arguments, "timeout");
     let auth = arguments.get_one::<String>("auth").map(String::as_str);
-    let admin =
-        AdminPorts { auth, tls: tls_given(arguments), port: arguments.get_one("admin-port").copied(), patience };
+    let admin = AdminPorts {
+        auth: auth.map(Secret::from),
+        tls: tls_given(arguments),
+        port: arguments.get_one("admin-port").copied(),
+        file: targets.file.as_deref().map(settings_of).transpose()?.unwrap_or_default(),
+        patience,
+    };
     // Check the form of the credentials before asking any server.
     Address::parse("localhost", auth, None)?;
     let verdict = verdict::ask(&targets.servers, targets.discover, targets.tls.as_ref(), patience);
@@ -121,7 +128,14 @@ struct Collected {
 
 impl Collected {
     fn add(&mut self, path: &str, text: String) {
-        self.files.push((path.to_owned(), masked(&text)));
+        let text = match serde_json::from_str(&text) {
+            Ok(mut json) if path.ends_with(".json") => {
+                mask_json(&mut json);
+                format!("{json:#}\n")
+            }
+            _ => masked(&text),
+        };
+        self.files.push((path.to_owned(), text));
     }
 
     fn lacks(&mut self, what: String, reason: impl ToString) {
@@ -134,12 +148,32 @@ impl Collected {
     }
 }
 
-/// Masks passwords. Ringkeeper masks its own, but ZooKeeper shows them among its settings.
+/// Masks passwords, which ZooKeeper shows among its settings, and the values of ignored settings, which are in the logs
+/// of earlier releases.
 fn masked(text: &str) -> String {
-    static SECRET: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r#"(?i)((?:password|passwd|secret|superdigest)\s*[=:]\s*)[^\s"\\]+"#).expect("the pattern is right")
-    });
-    SECRET.replace_all(text, "$1***").into_owned()
+    static IGNORED: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"=.*( has no effect( yet)?: )").expect("the pattern is valid"));
+    redact(&IGNORED.replace_all(text, "=***$1")).into_owned()
+}
+
+fn mask_json(json: &mut Value) {
+    match json {
+        Value::String(text) => *text = masked(text),
+        Value::Array(items) => items.iter_mut().for_each(mask_json),
+        Value::Object(fields) => fields.iter_mut().for_each(|(name, value)| match value {
+            // ZooKeeper returns its configuration file as it is.
+            Value::String(file) if name == "initial_configuration" => *file = masked_file(file),
+            value => mask_json(value),
+        }),
+        _ => {}
+    }
+}
+
+/// Reads a configuration file. Its problems appear in the output of `ringkeeper config`, which is in the archive.
+fn settings_of(file: &Path) -> anyhow::Result<Settings> {
+    let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
+    let inputs = Inputs { file: Some((file.to_owned(), bytes)), ..Inputs::default() };
+    Ok(Settings::resolve(&inputs, &mut Problems::default()))
 }
 
 // Collects the files of one server.
@@ -147,22 +181,25 @@ fn masked(text: &str) -> String {
 const WORDS: [&str; 7] = ["srvr", "conf", "mntr", "envi", "wchs", "cons", "hotp"];
 const COMMANDS: [&str; 7] =
     ["slow_requests", "hot_paths", "zabstate", "voting_view", "last_snapshot", "initial_configuration", "log"];
-/// Default port of ZooKeeper's admin server.
-const ADMIN_PORT: u16 = 8080;
 
 /// Port and credentials for the admin servers.
-struct AdminPorts<'a> {
-    auth: Option<&'a str>,
+struct AdminPorts {
+    auth: Option<Secret>,
     tls: Option<ClientTls>,
     port: Option<u16>,
+    /// Settings of the configuration file; the defaults if none was given.
+    file: Settings,
     patience: Duration,
 }
 
-fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts<'_>, patience: Duration) -> Collected {
+fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts, patience: Duration) -> Collected {
     let (mut collected, mut conf, mut refused) = (Collected::default(), String::new(), Vec::new());
+    let mut is_reachable = false;
     let folder = name.replace(['[', ']'], "").replace(':', "_");
     for word in WORDS {
-        match sample::word(name, tls, word, patience) {
+        let answer = sample::word(name, tls, word, patience);
+        is_reachable |= answer.is_ok();
+        match answer {
             Ok(answer) if four_letter::is_refused(&answer) => refused.push(word),
             Ok(answer) => {
                 if word == "conf" {
@@ -180,18 +217,73 @@ fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts<'_>, patience: Du
         collected.lacks(name.to_owned(), format!("4lw.commands.whitelist does not allow {}", refused.join(", ")));
     }
     let told = conf.lines().find_map(|line| line.strip_prefix("admin.serverPort=")?.trim().parse().ok());
-    let port = admin.port.or(told).unwrap_or(ADMIN_PORT);
-    let host = name.rsplit_once(':').map_or(name, |(host, _)| host).trim_matches(['[', ']']);
-    of_admin_server(&address_name(host, port), &folder, admin, &mut collected);
+    let port = match admin.port.or(told) {
+        Some(port) => Port::Known(port),
+        None => match u16::try_from(admin.file.int(&keys::ADMIN_PORT)).expect("the table bounds ports") {
+            port if admin.file.given(&keys::ADMIN_PORT).is_some() => Port::Configured(port),
+            port if is_reachable => Port::Default(port),
+            _ => {
+                collected.lacks(format!("admin server of {name}"), "its port is not known: pass --admin-port");
+                return collected;
+            }
+        },
+    };
+    of_admin_server(name, port, &folder, admin, &mut collected);
     collected
 }
 
-fn of_admin_server(server: &str, folder: &str, admin: &AdminPorts<'_>, collected: &mut Collected) {
+/// Port of an admin server, by where the number comes from.
+#[derive(Clone, Copy)]
+enum Port {
+    /// From `--admin-port`, or from the server itself.
+    Known(u16),
+    /// From the configuration file, which may be that of another server.
+    Configured(u16),
+    Default(u16),
+}
+
+/// Returns whether an admin server belongs to the server with this client port; `None` if it does not say.
+fn has_client_port(server: &Address, port: &str) -> Option<bool> {
+    // The first command fails without a quorum. ZooKeeper has its ports only there.
+    let sources = [
+        ("configuration", &["client_port"][..]),
+        ("system_properties", &["zookeeper.clientPort", "zookeeper.secureClientPort"]),
+    ];
+    let mut is_same = None;
+    for (command, names) in sources {
+        let Some(fields) = ask(server, command).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok()) else {
+            continue;
+        };
+        for value in names.iter().filter_map(|name| fields.get(name)) {
+            if value.to_string().trim_matches('"') == port {
+                return Some(true);
+            }
+            is_same = Some(false);
+        }
+    }
+    is_same
+}
+
+fn of_admin_server(name: &str, port: Port, folder: &str, admin: &AdminPorts, collected: &mut Collected) {
+    let (host, client_port) = name.rsplit_once(':').unwrap_or((name, ""));
+    let (Port::Known(number) | Port::Configured(number) | Port::Default(number)) = port;
+    let server = &address_name(host.trim_matches(['[', ']']), number);
     let scheme = if admin.tls.is_some() { "https" } else { "http" };
-    let address = match Address::parse(&format!("{scheme}://{server}"), admin.auth, admin.tls.as_ref()) {
+    let url = format!("{scheme}://{server}{}", admin.file.text(&keys::ADMIN_COMMAND_URL).unwrap_or_default());
+    let mut address = match Address::parse(&url, admin.auth.as_ref().map(Secret::expose), admin.tls.as_ref()) {
         Ok(address) => Address { patience: admin.patience, ..address },
         Err(error) => return collected.lacks(format!("admin server {server}"), format!("{error:#}")),
     };
+    if !matches!(port, Port::Known(_)) {
+        match has_client_port(&address, client_port) {
+            Some(false) => {
+                let why = format!("{server} reports another client port: pass --admin-port");
+                return collected.lacks(format!("admin server of {name}"), why);
+            }
+            None if matches!(port, Port::Default(_)) => address.authorization = None,
+            _ => {}
+        }
+    }
     match ask(&Address { commands: String::new(), ..address.clone() }, "metrics") {
         Ok(metrics) => collected.add(&format!("{folder}/metrics.txt"), metrics),
         Err(error) => {
@@ -279,13 +371,20 @@ fn write(to: &Path, folder: &str, files: &[(String, String)], now: Duration) -> 
 
 #[cfg(test)]
 mod tests {
-    use super::{lines, masked};
+    use super::{Collected, lines};
 
     #[test]
     fn secrets_are_masked() {
-        let text = "ssl.keyStore.password=hunter2\nsnapCount=7\\nssl.trustStore.password = a\\nsuperDigest=super:x=\n";
-        let expected = "ssl.keyStore.password=***\nsnapCount=7\\nssl.trustStore.password = ***\\nsuperDigest=***\n";
-        assert_eq!(masked(text), expected);
+        let mut collected = Collected::default();
+        let file = "# old: hunter2\nsnapCount=7\nssl.key.pw=hunter2\nssl.trustStore.password = a hunter2\n";
+        let json = serde_json::json!({"initial_configuration": file, "paths": ["/secret=hunter2"]});
+        collected.add("settings.json", json.to_string());
+        collected
+            .add("log.txt", "zoo.cfg:3: ssl.pw=a hunter2 has no effect: why\nsuperDigest=a hunter2\nok".to_owned());
+        let json: serde_json::Value = serde_json::from_str(&collected.files[0].1).unwrap();
+        let file = "snapCount=7\nssl.key.pw=(set, not shown)\nssl.trustStore.password=(set, not shown)\n";
+        assert_eq!(json, serde_json::json!({"initial_configuration": file, "paths": ["/secret=***"]}));
+        assert_eq!(collected.files[1].1, "zoo.cfg:3: ssl.pw=*** has no effect: why\nsuperDigest=***\nok");
     }
 
     #[test]
