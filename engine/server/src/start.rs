@@ -3,7 +3,7 @@
 use crate::admin::{self, Access, AdminContext, Progress, Secure, Site};
 use crate::audit::AuditLog;
 use crate::config::key_type::{Key, parse_ensemble_id};
-use crate::config::{Address, ClientAuth, Config, Ensemble, PeerSasl, PeerTls, keys};
+use crate::config::{Address, Config, Ensemble, PeerSasl, PeerTls, keys};
 use crate::executor::{self, ClientPort, Clock, Executors, Plan, ServerStatus};
 use crate::exit::ServerFailed;
 use crate::four_letter::{Environment, Word};
@@ -194,6 +194,7 @@ fn status(
         takeover: Takeover::of(config, peer_tls, Arc::clone(&shared_ports)).map(Arc::new),
         shared_ports,
         progress: Arc::default(),
+        read_policy: crate::admin::ReadPolicy::of(config),
         reports: Arc::default(),
     }
 }
@@ -222,8 +223,6 @@ fn serve_http(
         super_digest: config.access.super_digest.clone(),
         digest: config.access.digest,
         certificate_names: certificate_names(config),
-        only_certificates: !config.clients.plain
-            && config.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Need),
     };
     let admin_tls = tls.admin.map(|endpoint| Secure { endpoint, or_plain: settings.or_plain });
     let metrics_tls = tls.metrics.map(|endpoint| Secure { endpoint, or_plain: false });

@@ -161,7 +161,7 @@ fn response(challenge: &str, user: &str, password: &str) -> String {
     )
 }
 
-fn log_in(client: &mut Client, user: &str, password: &str) -> Result<(), Fault> {
+pub fn log_in(client: &mut Client, user: &str, password: &str) -> Result<(), Fault> {
     let challenge = token(client, b"")?.expect("a challenge");
     let answer = token(client, response(&challenge, user, password).as_bytes())?;
     // The server proves that it knows the password, too. Without a token in the answer, the client has no new identity.

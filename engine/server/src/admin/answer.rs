@@ -7,11 +7,10 @@ use serde_json::Value;
 
 /// Data from which a command is answered.
 pub(super) struct Asked<'a> {
+    /// The status, restricted to what the caller may see.
     pub(super) server: &'a Snapshot,
     pub(super) status: &'a ServerStatus,
     pub(super) request: &'a Request,
-    /// The caller has proved the right to read all data.
-    pub(super) may_see_all: bool,
 }
 
 /// Fields of an answer as a JSON object, or the text of its field `error`.

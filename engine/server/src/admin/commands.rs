@@ -3,6 +3,7 @@
 use super::answer::{Asked, Fields, response};
 use super::context::{AdminContext, Caller, Refusal};
 use super::http::{Method, Pool, Request, Response, Upload, status};
+use super::visibility::Viewer;
 use super::{json, restore, snapshot, takeover};
 use crate::executor::{AdminCommand, Lane};
 use crate::four_letter::{Needs, Reset};
@@ -32,7 +33,7 @@ const NOTHING: Needs = Needs {
 const CONNECTIONS: Needs = Needs { connections: true, ..NOTHING };
 const WATCHES: Needs = Needs { watches: true, ..NOTHING };
 const METRICS: Needs = Needs { metrics: true, ..NOTHING };
-const PATHS: Needs = Needs { paths: true, root_acl: true, ..METRICS };
+const PATHS: Needs = Needs { paths: true, ..METRICS };
 const DIRECTORIES: Needs = Needs { directories: true, ..NOTHING };
 
 const fn command(names: &'static [&'static str], needs: Needs, fields: fn(&Asked<'_>) -> Fields) -> Command {
@@ -162,7 +163,12 @@ pub(super) fn answer(
 /// Runs a command of the table, which was requested by this name.
 fn run(command: &Command, name: &str, request: &Request, caller: &Caller, context: &AdminContext) -> Response {
     let shown = command.names[0];
-    let server = match context.ask(command.needs, command.before) {
+    let Needs { watches, sessions, metrics, paths, .. } = command.needs;
+    let viewer = match watches || sessions || metrics || paths {
+        true => Viewer::of_request(request, caller, context),
+        false => Ok(Viewer::Nothing),
+    };
+    let server = match viewer.and_then(|viewer| context.ask_for(&viewer, command.needs, command.before)) {
         Ok(server) => server,
         Err(why) => return response(shown, status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
     };
@@ -171,8 +177,7 @@ fn run(command: &Command, name: &str, request: &Request, caller: &Caller, contex
         let reason = Some(&server.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
         return response(name, status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));
     }
-    let may_see_all = command.needs.root_acl && context.may_see_all(request, caller, &server);
-    match (command.fields)(&Asked { server: &server, status: &context.status, request, may_see_all }) {
+    match (command.fields)(&Asked { server: &server, status: &context.status, request }) {
         Ok(fields) => response(shown, status::OK, None, fields),
         Err(error) => response(shown, status::OK, Some(error), Value::Null),
     }

@@ -3,6 +3,7 @@
 use super::answer;
 use super::console::Console;
 use super::http::{Request, Response, Status, status};
+use super::visibility::Viewer;
 use crate::config::{Admin, Data};
 use crate::executor::{AdminCommand, Executors, Lane, ServerStatus};
 use crate::four_letter::{Needs, Snapshot};
@@ -62,8 +63,6 @@ pub(crate) struct Access {
     pub(crate) digest: Option<DigestAlgorithm>,
     /// Finds the identities of a certificate's owner.
     pub(crate) certificate_names: CertificateNames,
-    /// Clients can connect only with a certificate.
-    pub(crate) only_certificates: bool,
 }
 
 pub(crate) struct AdminContext {
@@ -104,12 +103,22 @@ impl AdminContext {
         }
     }
 
-    /// Collects facts from all executors, after they have run the command.
+    /// Collects facts from all executors, after they have run the command. They contain only paths that anyone may see.
     pub(crate) fn ask(&self, needs: Needs, before: Option<AdminCommand>) -> Result<Snapshot, NoFacts> {
+        self.ask_for(&Viewer::anonymous(&self.status), needs, before)
+    }
+
+    /// As [`AdminContext::ask`], with the paths that this viewer may see.
+    pub(super) fn ask_for(
+        &self,
+        viewer: &Viewer,
+        needs: Needs,
+        before: Option<AdminCommand>,
+    ) -> Result<Snapshot, NoFacts> {
         if !self.progress.is_started() {
             return Err(NoFacts::Starting);
         }
-        let facts = self.status.collect(&self.executors, needs, before, PATIENCE).ok_or(NoFacts::Silent)?;
+        let facts = self.status.collect(viewer, &self.executors, needs, before, PATIENCE).ok_or(NoFacts::Silent)?;
         if facts.is_too_large { Err(NoFacts::TooLarge) } else { Ok(facts) }
     }
 
@@ -135,11 +144,6 @@ impl AdminContext {
     pub(super) fn check(&self, request: &Request, caller: &Caller, server: &Snapshot) -> Result<(), Denied> {
         let (super_digest, digest) = (self.access.super_digest.as_ref().map(Secret::expose), self.access.digest);
         check(request.authorization.as_deref(), caller, &server.root_acl, super_digest, digest)
-    }
-
-    /// Returns true if the caller may access all data. The facts must include the ACL of the root.
-    pub(super) fn may_see_all(&self, request: &Request, caller: &Caller, server: &Snapshot) -> bool {
-        self.check(request, caller, server).is_ok()
     }
 
     /// Refuses a request that comes too soon. `most` names the permitted number of operations.

@@ -1,14 +1,19 @@
 //! `/metrics`, and the health checks for systems that start, stop and replace servers.
 
-use super::context::{AdminContext, NoFacts};
-use super::http::{Response, status};
+use super::context::{AdminContext, Caller, NoFacts};
+use super::http::{Request, Response, status};
+use super::routes::Site;
+use super::visibility::Viewer;
 use crate::four_letter::{Needs, Snapshot};
 use crate::metrics::{self, prometheus};
 use ringkeeper_core::zab::RoleChange;
 use serde_json::json;
 
-pub(super) fn metrics(context: &AdminContext) -> Response {
-    match context.ask(Needs { metrics: true, ..Needs::default() }, None) {
+pub(super) fn metrics(site: Site, request: &Request, caller: &Caller, context: &AdminContext) -> Response {
+    // The metrics port has a trust store of its own, whose CAs must not be able to issue the identities of ACLs.
+    let certificate = if site == Site::Admin { &caller.identities[..] } else { &[] };
+    let viewer = Viewer::with_certificate(request, caller, certificate, context);
+    match viewer.and_then(|viewer| context.ask_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
         Ok(server) => {
             let text = prometheus::text(&metrics::families(&server));
             Response::new(status::OK, prometheus::CONTENT_TYPE, text.into_bytes())

@@ -282,16 +282,16 @@ pub(in crate::admin) fn slow_requests(asked: &Asked<'_>) -> Fields {
     Ok(json!({
         "threshold_ms": server.settings.int(&keys::SLOW_REQUEST),
         "total": server.measures.frontend.slow,
-        "requests": slow(server, asked.may_see_all).collect::<Vec<_>>(),
+        "requests": slow(server).collect::<Vec<_>>(),
     }))
 }
 
 /// Returns the fields of each slow request, those of the newest first.
-pub(crate) fn slow(server: &Snapshot, sees_all: bool) -> impl Iterator<Item = Value> {
-    server.slow.iter().rev().map(move |entry| slow_fields(server, sees_all, entry))
+pub(crate) fn slow(server: &Snapshot) -> impl Iterator<Item = Value> {
+    server.slow.iter().rev().map(slow_fields)
 }
 
-fn slow_fields(server: &Snapshot, sees_all: bool, entry: &SlowEntry) -> Value {
+fn slow_fields(entry: &SlowEntry) -> Value {
     let millis = |time: std::time::Duration| (time.as_secs_f64() * 1e6).round() / 1e3;
     let stages = entry
         .stages
@@ -301,7 +301,7 @@ fn slow_fields(server: &Snapshot, sees_all: bool, entry: &SlowEntry) -> Value {
         "answered": entry.at.0,
         "duration_ms": millis(entry.took),
         "operation": entry.op,
-        "path": entry.path.as_deref().map(|path| server.shown(path, sees_all)),
+        "path": entry.path,
         "session_id": entry.session.to_string(),
         "remote_socket_address": entry.peer.to_string(),
         "zxid": entry.zxid.map(|zxid| zxid.to_string()),
@@ -312,15 +312,14 @@ fn slow_fields(server: &Snapshot, sees_all: bool, entry: &SlowEntry) -> Value {
 /// Lists the busiest paths. Rates are estimates from the samples that certainly belong to the path; `samples_missed` is the
 /// maximum number of others.
 pub(in crate::admin) fn hot_paths(asked: &Asked<'_>) -> Fields {
-    let paths = hot(asked.server, asked.may_see_all);
+    let paths = hot(asked.server);
     let seconds = asked.server.hot.period.as_secs_f64();
     Ok(json!({"sampled_one_in": SAMPLE, "period_seconds": seconds, "paths": paths}))
 }
 
 /// Returns the fields of each of the busiest paths.
-pub(crate) fn hot(server: &Snapshot, sees_all: bool) -> Vec<Value> {
-    let hot = &server.hot.clone().renamed(|path| server.shown(path, sees_all).to_owned());
-    server::rates(hot)
+pub(crate) fn hot(server: &Snapshot) -> Vec<Value> {
+    server::rates(&server.hot)
         .into_iter()
         .map(|HotRate { path: hot, reads_per_second, writes_per_second }| {
             json!({

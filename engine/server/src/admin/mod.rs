@@ -15,7 +15,9 @@ mod restore;
 mod routes;
 mod snapshot;
 mod takeover;
+mod visibility;
 
 pub(crate) use context::{Access, AdminContext, Progress};
 pub(crate) use http::{Secure, listen, serve};
 pub(crate) use routes::Site;
+pub(crate) use visibility::{ReadPolicy, Viewer};

@@ -16,7 +16,7 @@ pub(crate) enum Site {
 
 #[derive(Debug, Clone)]
 pub(super) enum Route {
-    Metrics,
+    Metrics(Site),
     Live,
     Ready,
     KeeperReady,
@@ -39,7 +39,7 @@ impl Route {
         let in_console = path.strip_prefix(console::ROOT).filter(|_| settings.console);
         let in_console = in_console.filter(|below| below.is_empty() || below.starts_with('/'));
         match (path.trim_end_matches('/'), in_console) {
-            ("/metrics", _) => Route::Metrics,
+            ("/metrics", _) => Route::Metrics(site),
             _ if site == Site::Metrics => Route::NotFound(site),
             (_, Some(below)) => Route::Console(below.to_owned()),
             ("/health/live", _) => Route::Live,
@@ -56,7 +56,7 @@ impl Route {
 
     pub(super) fn pool(&self) -> Pool {
         match self {
-            Route::Metrics => Pool::Metrics,
+            Route::Metrics(_) => Pool::Metrics,
             Route::Live | Route::Ready | Route::KeeperReady => Pool::Probes,
             Route::Home | Route::CommandList | Route::NotFound(_) => Pool::Commands,
             Route::Command(name) => commands::pool(name),
@@ -67,7 +67,7 @@ impl Route {
     /// Returns false for routes that load balancers and scrapers request under any name.
     pub(super) fn checks_origin(&self) -> bool {
         match self {
-            Route::Metrics | Route::Live | Route::Ready | Route::KeeperReady | Route::NotFound(_) => false,
+            Route::Metrics(_) | Route::Live | Route::Ready | Route::KeeperReady | Route::NotFound(_) => false,
             Route::Command(name) => name != "ruok",
             Route::Home | Route::CommandList | Route::Console(_) => true,
         }
@@ -111,7 +111,7 @@ impl Route {
                 self.reject(status::NOT_FOUND, format!("not found: the admin commands are at {url}"))
             }
             _ if request.method == Method::Post => Response::method_not_allowed("GET, HEAD"),
-            Route::Metrics => health::metrics(context),
+            Route::Metrics(site) => health::metrics(*site, request, caller, context),
             Route::Live => health::live(context),
             Route::Ready => health::ready(context),
             Route::KeeperReady => health::ready_as_in_keeper(context),

@@ -3,6 +3,7 @@
 use super::context::{AdminContext, Caller, Refusal};
 use super::http::{Body, Method, Request, Response, Upload, status};
 use super::own_session::{Failed, OwnSession};
+use super::visibility::Viewer;
 use super::{answer, snapshot};
 use crate::four_letter::Needs;
 use crate::takeover::Takeover;
@@ -26,7 +27,7 @@ pub(super) fn answer(
             Ok(state) => return state,
             Err(refusal) => Err(refusal),
         },
-        Method::Get | Method::Head => facts(context),
+        Method::Get | Method::Head => visible_facts(request, caller, context),
         Method::Post if argument("back").is_some() => back(request, caller, context),
         Method::Post if argument("check").is_some() => admit(request, caller, context).and_then(|()| facts(context)),
         Method::Post if argument("probe").is_some() => probe(request, caller, context),
@@ -40,6 +41,20 @@ pub(super) fn answer(
         Ok(fields) => answer::response(name, status::OK, None, fields),
         Err(refusal) => refusal.response(name, caller),
     }
+}
+
+/// Returns the facts for any caller. An error in the copied data may name a znode.
+fn visible_facts(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
+    let mut facts = facts(context)?;
+    // A failure to store the record names only a file.
+    let fields: &[&str] =
+        if facts["cannot_store"] == true { &["contradiction"] } else { &["contradiction", "trouble"] };
+    for field in fields {
+        if let Some(Value::String(text)) = facts.get_mut(field) {
+            *text = Viewer::of_request(request, caller, context)?.message(text);
+        }
+    }
+    Ok(facts)
 }
 
 fn facts(context: &AdminContext) -> Result<Value, Refusal> {

@@ -181,7 +181,7 @@ pub struct Needs {
     pub directories: bool,
     /// `Snapshot::metrics`, `measures`, `leader_change`, `quotas` and the gauges that only mntr shows.
     pub metrics: bool,
-    /// `Snapshot::hot`, `slow` and `public_paths`.
+    /// `Snapshot::hot` and `slow`.
     pub paths: bool,
     /// `Snapshot::root_acl`.
     pub root_acl: bool,
@@ -243,18 +243,23 @@ impl Word {
 
 /// Words that the server answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Whitelist(u32);
+pub struct Whitelist {
+    admitted: u32,
+    /// Words that the list names, rather than admitting them by `*`.
+    named: u32,
+}
 
 impl Whitelist {
     /// Parses a comma-separated list. `*` admits all words but those that [act](Word::acts), unknown words are ignored, and srvr is
     /// always admitted.
     pub fn parse(list: &str) -> Whitelist {
-        let mut admitted = Whitelist(0).with(Word::Srvr);
+        let mut admitted = Whitelist { admitted: 0, named: 0 }.with(Word::Srvr);
         for name in list.split(',').map(str::trim) {
             match Word::named(name) {
                 Some(word) => admitted = admitted.with(word),
                 None if name == "*" => {
-                    admitted = Word::ALL.into_iter().filter(|word| !word.acts()).fold(admitted, Whitelist::with);
+                    let all = Word::ALL.into_iter().filter(|word| !word.acts()).fold(admitted, Whitelist::with);
+                    admitted = Whitelist { named: admitted.named, ..all };
                 }
                 None => {}
             }
@@ -264,11 +269,17 @@ impl Whitelist {
 
     /// Admits this word, too.
     pub const fn with(self, word: Word) -> Whitelist {
-        Whitelist(self.0 | 1 << word as u32)
+        Whitelist { admitted: self.admitted | 1 << word as u32, named: self.named | 1 << word as u32 }
     }
 
     pub const fn admits(self, word: Word) -> bool {
-        self.0 & (1 << word as u32) != 0
+        self.admitted & (1 << word as u32) != 0
+    }
+
+    /// Returns true if the word lists paths regardless of ACLs, as in ZooKeeper. A word carries no credentials, so the
+    /// operator decides this by naming it in the list.
+    pub const fn bypasses_acls(self, word: Word) -> bool {
+        matches!(word, Word::Dump | Word::Wchc | Word::Wchp) && self.named & (1 << word as u32) != 0
     }
 }
 

@@ -3,7 +3,6 @@
 
 use super::Members;
 use crate::config::Settings;
-use crate::executor::PublicPaths;
 use crate::metrics::{ChangeTimes, Measures, SlowEntry};
 use crate::reports::ClientLoad;
 use ringkeeper_core::acl::AclRef;
@@ -137,8 +136,6 @@ pub struct Snapshot {
     /// Measurements for monitoring.
     pub measures: Box<Measures>,
     pub hot: HotPaths,
-    /// Public parts of the paths in `hot` and `slow`, for clients that have not authenticated.
-    pub public_paths: PublicPaths,
     /// The last slow requests, oldest first.
     pub slow: Vec<SlowEntry>,
     pub connections: Vec<Connection>,
@@ -193,11 +190,6 @@ impl Snapshot {
     /// Returns true if this server's ensemble has the other one as a member. Others may follow, too, where members can change.
     pub(crate) fn is_member(&self, id: ServerId) -> bool {
         self.members.as_ref().is_none_or(|members| members.get(id.0).is_some())
-    }
-
-    /// Returns the path of a request, cut to its public part unless the caller may see all names.
-    pub(crate) fn shown<'p>(&'p self, path: &'p str, sees_all: bool) -> &'p str {
-        if sees_all { path } else { self.public_paths.of(path) }
     }
 
     /// Returns the number of nodes as ZooKeeper counts them: its table holds the root twice, as "" and as "/".

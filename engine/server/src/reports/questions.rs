@@ -1,7 +1,7 @@
 //! Questions that one server's console asks the others: about the connections that they have, and the watches.
 
 use super::ClientLoad;
-use crate::admin::json;
+use crate::admin::{Viewer, json};
 use crate::executor::{Executors, ServerStatus};
 use crate::four_letter::{Connection, Needs};
 use crate::reload::limit_lines;
@@ -33,7 +33,7 @@ pub(crate) enum Wanted {
     WatchesOf(String),
     /// Sessions that watch this path.
     WatchersOf(String),
-    /// Busy clients and paths, slow requests, refusals and the last changes; with all names if the visitor may know them.
+    /// Busy clients and paths, slow requests, refusals and the last changes; with all names if the asker filters them.
     Requests { sees_all: bool },
 }
 
@@ -131,7 +131,9 @@ pub(crate) fn answer(status: &ServerStatus, executors: &Executors, wanted: &Want
             Some(Answer { names, ..Answer::default() })
         }
         Wanted::Requests { sees_all } => {
-            let server = status.collect(executors, Needs { paths: true, ..Needs::default() }, None, PATIENCE)?;
+            let viewer = if *sees_all { Viewer::Everything } else { Viewer::anonymous(status) };
+            let server =
+                status.collect(&viewer, executors, Needs { paths: true, ..Needs::default() }, None, PATIENCE)?;
             let refused = Some(server.measures.sockets.refused).filter(|refused| *refused > 0);
             let refused = refused.map(|n| format!("{n} connections closed: maxClientCnxns or maxCnxns reached"));
             let others = limit_lines(&LimitCounts::default(), &server.measures.limits);
@@ -139,8 +141,8 @@ pub(crate) fn answer(status: &ServerStatus, executors: &Executors, wanted: &Want
             Some(Answer {
                 names: refused.into_iter().chain(others).collect(),
                 clients: server.busiest_clients.clone(),
-                hot: limited(json::hot(&server, *sees_all)),
-                slow: limited(json::slow(&server, *sees_all)),
+                hot: limited(json::hot(&server)),
+                slow: limited(json::slow(&server)),
                 changes: audit.map(|audit| limited(audit.last().into_iter().rev())),
                 ..Answer::default()
             })

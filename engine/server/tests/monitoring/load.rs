@@ -63,7 +63,8 @@ fn watch_listings_are_complete_and_sorted() {
 #[test]
 fn large_lists_of_znodes_are_complete() {
     for cores in ["0", "2"] {
-        let server = Server::start(Target::Ringkeeper, &[ADMIN, ("client.cores", cores)]);
+        let server =
+            Server::start(Target::Ringkeeper, &[ADMIN, ("client.cores", cores), ("4lw.commands.whitelist", "dump")]);
         let mut client = Client::connect(server.addr());
         client.create("/p", b"", 0).unwrap();
         client.create_acl("/closed", b"", &[Acl::new(31, "digest", "u:hash")], EPHEMERAL).unwrap();

@@ -11,3 +11,4 @@ mod provider;
 mod report;
 mod restore;
 mod snapshot;
+mod visibility;

@@ -171,6 +171,11 @@ impl Server {
         self.settings.extend(settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
     }
 
+    /// Removes settings for the next start.
+    pub fn unset(&mut self, keys: &[&str]) {
+        self.settings.retain(|key, _| !keys.contains(&key.as_str()));
+    }
+
     /// Adds settings, and makes the server read its configuration again.
     pub fn reconfigure(&mut self, settings: Settings<'_>) {
         self.configure(settings);

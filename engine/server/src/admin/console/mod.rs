@@ -20,7 +20,9 @@ mod visits;
 
 use super::context::{AdminContext, Caller, NoFacts};
 use super::http::{Method, Request, Response, Status, status};
+use super::visibility::{Viewer, lacks_certificate};
 use crate::executor::Reader;
+use crate::four_letter::Needs;
 use crate::reports::{self, Answer, Wanted};
 use ringkeeper_core::acl::{Id, host_address};
 use ringkeeper_core::error_code::ErrorCode;
@@ -63,6 +65,12 @@ impl Asked<'_> {
         [&address].into_iter().chain(&self.caller.identities).chain(proved).cloned().collect()
     }
 
+    /// Returns what the visitor may see of paths that it has not named itself.
+    fn viewer(&self) -> Result<Viewer, Refused> {
+        let server = self.context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
+        Ok(Viewer::new(&self.context.status, self.who(), &server.root_acl))
+    }
+
     /// Asks this server and all others. Returns their answers, and false if some are missing.
     fn everywhere(&self, wanted: Wanted) -> Result<(Vec<(u8, Answer)>, bool), Refused> {
         let (executors, reports) = (&self.context.executors, &self.context.status.reports);
@@ -95,18 +103,13 @@ impl Asked<'_> {
     /// Every client needs a certificate, and the visitor has proved no identity.
     fn reader(&self) -> Result<Vec<Id>, Refused> {
         let who = self.who();
-        if self.context.access.only_certificates && !is_proved(&who) {
+        if lacks_certificate(&self.context.status, &who) {
             let why =
                 "this server requires a client certificate: present one, or log in as a SASL user or the super user";
             return Err(Refused::new(status::FORBIDDEN, why));
         }
         Ok(who)
     }
-}
-
-/// Returns true if one of the identities was checked. An address is none, and anyone can make up a user of `digest`.
-fn is_proved(who: &[Id]) -> bool {
-    who.iter().any(|id| matches!(&*id.scheme, "x509" | "sasl" | "super"))
 }
 
 /// Refusal of a request, with its reason for the visitor.
@@ -218,16 +221,5 @@ fn write(name: &str, asked: &Asked<'_>, body: &Value) -> Told {
         "delete" => changes::delete(asked, body),
         "end-session" => sessions::end(asked, body),
         _ => Err(Refused::new(status::NOT_FOUND, "unknown console command")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_made_up_user_takes_the_place_of_no_certificate() {
-        let proved = |scheme| is_proved(&[Id::new("ip", "10.0.0.7"), Id::new(scheme, "anna")]);
-        assert_eq!(["digest", "x509", "sasl", "super"].map(proved), [false, true, true, true]);
     }
 }

@@ -1,9 +1,8 @@
 //! Requests of all servers: the busiest clients and paths, slow ones, refusals by limits, and the last changes.
 
-use super::sessions::may_do_all;
 use super::{Asked, Told};
+use crate::admin::context::NoFacts;
 use crate::config::keys;
-use crate::four_letter::Needs;
 use crate::reports::{ClientLoad, Wanted};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -12,9 +11,15 @@ use std::collections::BTreeMap;
 const MOST: usize = 100;
 
 pub(super) fn answer(asked: &Asked<'_>) -> Told {
-    let server = asked.context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
-    let sees_all = may_do_all(asked, &server);
-    let (answers, are_all) = asked.everywhere(Wanted::Requests { sees_all })?;
+    let viewer = asked.viewer()?;
+    // The other servers do not know the visitor, so they send whole paths and this server shortens them.
+    let (mut answers, are_all) = asked.everywhere(Wanted::Requests { sees_all: true })?;
+    let entries = answers.iter_mut().flat_map(|(_, answer)| answer.hot.iter_mut().chain(&mut answer.slow));
+    let named: Vec<&mut Value> = entries.filter_map(|entry| entry.get_mut("path")).collect();
+    let whole = named.iter().filter_map(|path| path.as_str()).map(str::to_owned).collect();
+    let known = viewer.known_parts(asked.state("console: requests"), whole).ok_or(NoFacts::Silent)?;
+    named.into_iter().for_each(|path| *path = path.as_str().map(|path| known[path].as_str()).into());
+
     let mut paths: BTreeMap<String, [f64; 2]> = BTreeMap::new();
     let (mut slow, mut refusals, mut changes) = (Vec::new(), Vec::new(), Vec::new());
     let mut clients = Vec::new();
@@ -42,12 +47,12 @@ pub(super) fn answer(asked: &Asked<'_>) -> Told {
         "isComplete": are_all,
         "clients": clients.collect::<Vec<_>>(),
         "hot": hot.collect::<Vec<_>>(),
-        "slowMs": server.settings.int(&keys::SLOW_REQUEST),
+        "slowMs": asked.context.status.live.current().settings.int(&keys::SLOW_REQUEST),
         "slow": newest(slow, "answered"),
         "refusals": refusals,
         "hasAudit": asked.context.status.audit.is_some(),
         // Names of nodes and users: nobody else may know them.
-        "changes": sees_all.then(|| newest(changes, "at")),
+        "changes": viewer.sees_everything().then(|| newest(changes, "at")),
     }))
 }
 

@@ -1,14 +1,12 @@
 //! Sessions of the ensemble with their connections, and what they hold and watch.
 
 use super::changes;
-use super::tree::visible;
 use super::{Asked, Refused, Told};
 use crate::admin::context::{NoFacts, is_granted};
 use crate::admin::http::status;
 use crate::admin::own_session::OwnSession;
 use crate::four_letter::{Needs, Snapshot};
 use crate::reports::{Connected, MOST, Wanted};
-use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::ids::SessionId;
 use ringkeeper_core::session::password;
 use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, ListedSession, Tree};
@@ -90,11 +88,9 @@ pub(super) fn one(asked: &Asked<'_>) -> Told {
     let id = SessionId::parse(&shown).ok_or_else(no_session)?;
     let (answers, _) = asked.everywhere(Wanted::WatchesOf(shown))?;
     let watched: Vec<String> = answers.into_iter().flat_map(|(_, answer)| answer.names).collect();
-    let server = asked.context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
-    let (sees_all, who, state) = (may_do_all(asked, &server), asked.reader()?, asked.state("console: session"));
-    let is_shown = move |frontend: &Frontend, tree: &Tree, path: &str, budget: &mut Budget| {
-        sees_all || visible(frontend, tree, path, &who, budget).is_ok()
-    };
+    asked.reader()?;
+    let (viewer, state) = (asked.viewer()?, asked.state("console: session"));
+    let is_shown = move |tree: &Tree, path: &str, budget: &mut Budget| viewer.sees_znode(tree, path, budget);
 
     // Only the oldest ones are kept between slices.
     let (mut oldest, mut next): (Vec<ListedEphemeral>, _) = (Vec::new(), Some(EphemeralCursor::of(id)));
@@ -102,8 +98,8 @@ pub(super) fn one(asked: &Asked<'_>) -> Told {
         let mut slice = state.read(move |_, tree, budget| tree.list_ephemerals(from, budget)).ok_or(NoFacts::Silent)?;
         slice.entries.retain(|ephemeral| oldest.get(MOST - 1).is_none_or(|last| ephemeral < last));
         let is_shown = is_shown.clone();
-        let shown = state.filter_map(slice.entries, move |frontend, tree, ephemeral, budget| {
-            is_shown(frontend, tree, &ephemeral.path, budget).then_some(ephemeral)
+        let shown = state.filter_map(slice.entries, move |_, tree, ephemeral, budget| {
+            is_shown(tree, &ephemeral.path, budget).then_some(ephemeral)
         });
         oldest.extend(shown.ok_or(NoFacts::Silent)?);
         oldest.sort_unstable();
@@ -112,9 +108,7 @@ pub(super) fn one(asked: &Asked<'_>) -> Told {
     }
     let ephemerals: Vec<String> = oldest.into_iter().map(|ephemeral| ephemeral.path).collect();
 
-    let watches = state.filter_map(watched, move |frontend, tree, path, budget| {
-        is_shown(frontend, tree, &path, budget).then_some(path)
-    });
+    let watches = state.filter_map(watched, move |_, tree, path, budget| is_shown(tree, &path, budget).then_some(path));
     let mut watches = watches.ok_or(NoFacts::Silent)?;
     watches.truncate(MOST);
     Ok(json!({ "id": id.to_string(), "ephemerals": ephemerals, "watches": watches }))

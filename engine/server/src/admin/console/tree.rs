@@ -33,14 +33,15 @@ pub(super) fn node(asked: &Asked<'_>) -> Told {
     if !asked.context.progress.is_started() {
         return Err(NoFacts::Starting.into());
     }
-    let watched = path.clone();
+    let (watched, viewer) = (path.clone(), asked.viewer()?);
     let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
         let node = visible(frontend, tree, &path, &who, budget)?;
         let data = node.data.map(<[u8]>::to_vec);
         budget.charge(work::bytes(data.as_ref().map_or(0, Vec::len)));
         let owned = |text: &Option<Cow<'_, str>>| text.as_deref().map(str::to_owned);
         let acl: Vec<_> = node.acl.iter().map(|entry| (owned(&entry.scheme), owned(&entry.id), entry.perms)).collect();
-        Ok::<_, ErrorCode>((fields(&path, &node, tree.quota_for(&path)), acl, data))
+        let quota = tree.quota_for(&path).filter(|quota| viewer.sees_quota(tree, quota.root, budget));
+        Ok::<_, ErrorCode>((fields(&path, &node, quota), acl, data))
     };
     let (mut node, acl, data) = asked.state("console: znode").read(read).ok_or(NoFacts::Silent)??;
     let entry = |(scheme, id, perms)| json!({ "scheme": scheme, "id": id, "perms": letters(perms) });

@@ -2,7 +2,7 @@
 
 use super::executors::{Reader, View};
 use super::{AdminCommand, Executors, ServerStatus};
-use crate::executor::PublicPaths;
+use crate::admin::Viewer;
 use crate::four_letter::{Connection, Deadlines, Needs, Reset, Snapshot, WatchCounts, Watches};
 use crate::reload::MemoryUse;
 use ringkeeper_core::frontend::{ConnInfo, Frontend};
@@ -56,10 +56,11 @@ impl Lane {
 }
 
 impl ServerStatus {
-    /// Runs the command, and collects all facts that are needed. Blocks, so no executor may call it. Returns `None` if an
-    /// executor does not answer within the timeout.
+    /// Runs the command, and collects the facts that are needed and that the viewer may see. Blocks, so no executor may
+    /// call it. Returns `None` if an executor does not answer within the timeout.
     pub(crate) fn collect(
         &self,
+        viewer: &Viewer,
         executors: &Executors,
         needs: Needs,
         command: Option<AdminCommand>,
@@ -75,13 +76,13 @@ impl ServerStatus {
             reader("connection listing").connections(Connection::listed, |some| facts.connections.extend(some))?;
         }
         if needs.watches {
-            facts.watches = reader("watch listing").watches(&mut allowance)?;
+            facts.watches = reader("watch listing").watches(viewer, &mut allowance)?;
         }
         if needs.watch_counts {
             facts.watch_counts = Some(reader("watch summary").watch_counts()?);
         }
         if needs.sessions {
-            reader("dump").dump(&mut facts, &mut allowance)?;
+            reader("dump").dump(viewer, &mut facts, &mut allowance)?;
         }
         if needs.metrics {
             reader("quota listing").list(
@@ -89,14 +90,10 @@ impl ServerStatus {
                 |_, tree, from, budget| tree.list_quotas(&from, budget),
                 |some| some.into_iter().for_each(|(name, quota)| facts.quotas.entry(name).or_default().add(&quota)),
             )?;
+            viewer.restrict_quotas(reader("ACL check of quotas"), &mut facts)?;
         }
         if needs.paths {
-            let paths = facts.hot.paths().chain(facts.slow.iter().filter_map(|slow| slow.path.as_deref()));
-            let public = reader("ACL check of paths")
-                .filter_map(paths.map(str::to_owned).collect(), |_, tree, path, budget| {
-                    Some(PublicPaths::entry(tree, path, budget))
-                })?;
-            facts.public_paths = public.into_iter().collect();
+            viewer.restrict_requests(reader("ACL check of paths"), &mut facts)?;
         }
         facts.is_too_large = allowance.is_exceeded();
         Some(self.completed(facts, needs))
@@ -193,7 +190,7 @@ impl Reader<'_> {
         self.executors.with_clients().try_for_each(list)
     }
 
-    fn watches(self, allowance: &mut Allowance) -> Option<Watches> {
+    fn watches(self, viewer: &Viewer, allowance: &mut Allowance) -> Option<Watches> {
         let mut all = Vec::new();
         self.watched_paths(usize::MAX, |some| {
             all.extend(some.into_iter().filter(|(path, sessions)| allowance.take(path, sessions.len())));
@@ -201,6 +198,8 @@ impl Reader<'_> {
         if allowance.is_exceeded() {
             return Some(Watches::default());
         }
+        let mut all =
+            viewer.filter(self, all, |viewer, tree, (path, _), budget| viewer.sees_watch(tree, path, budget))?;
         all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         Some(Watches::of(all.iter_mut().map(|(path, sessions)| (&**path, std::mem::take(sessions)))))
     }
@@ -230,7 +229,7 @@ impl Reader<'_> {
     }
 
     /// Adds the sessions with their deadlines, ephemeral znodes and connections.
-    fn dump(self, facts: &mut Snapshot, allowance: &mut Allowance) -> Option<()> {
+    fn dump(self, viewer: &Viewer, facts: &mut Snapshot, allowance: &mut Allowance) -> Option<()> {
         self.deadlines(facts)?;
         let timeouts = &mut facts.session_timeouts;
         self.sessions(|some| timeouts.extend(some.iter().map(|session| (session.id, session.timeout_ms))))?;
@@ -244,6 +243,8 @@ impl Reader<'_> {
         if allowance.is_exceeded() {
             return Some(());
         }
+        let mut ephemerals = viewer
+            .filter(self, ephemerals, |viewer, tree, znode, budget| viewer.sees_znode(tree, &znode.path, budget))?;
         ephemerals.sort_unstable();
         for ephemeral in ephemerals {
             match facts.ephemerals.last_mut() {

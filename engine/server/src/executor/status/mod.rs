@@ -9,7 +9,7 @@ pub(crate) use listings::Lane;
 use super::Readings;
 use super::own_ports::ClientPort;
 use super::peer_clocks::TOLERATED_MS;
-use crate::admin::Progress;
+use crate::admin::{Progress, ReadPolicy};
 use crate::audit::AuditLog;
 use crate::config::{Data, Ensemble};
 use crate::four_letter::{Deadlines, Descriptors, Directories, Environment, Latency, Members, Mode, Needs, Snapshot};
@@ -53,6 +53,7 @@ pub(crate) struct ServerStatus {
     pub(crate) takeover: Option<Arc<Takeover>>,
     pub(crate) shared_ports: Arc<SharedPorts>,
     pub(crate) progress: Arc<Progress>,
+    pub(crate) read_policy: ReadPolicy,
     /// Reports of this server and of the others.
     pub(crate) reports: Arc<Reports>,
 }

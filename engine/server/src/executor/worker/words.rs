@@ -2,7 +2,7 @@
 //! formatted and freed by a thread, and sent in chunks.
 
 use super::Worker;
-use crate::admin::leadership;
+use crate::admin::{Viewer, leadership};
 use crate::executor::status::{AdminCommand, Lane, ServerStatus};
 use crate::executor::{First, until_first};
 use crate::four_letter::{Opening, Snapshot, Whitelist, Word, answer};
@@ -84,7 +84,9 @@ impl Worker {
         let (sender, mut chunks) = mpsc::channel(1);
         let (status, executors) = (Arc::clone(&self.status), self.executors.clone());
         let build = move || {
-            let server = status.collect(&executors, request.word.needs(), request.command, EXECUTOR_TIMEOUT);
+            let bypasses_acls = request.admitted.bypasses_acls(request.word);
+            let viewer = if bypasses_acls { Viewer::Everything } else { Viewer::anonymous(&status) };
+            let server = status.collect(&viewer, &executors, request.word.needs(), request.command, EXECUTOR_TIMEOUT);
             let response = request.response(&status, server);
             // Sending fails once the executor has dropped the connection.
             let _ = response.chunks(CHUNK).try_for_each(|chunk| sender.blocking_send(chunk.to_vec()));

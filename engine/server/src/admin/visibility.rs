@@ -1,0 +1,335 @@
+//! The rule for what monitoring shows about znodes: no more than a client with the caller's identities could read.
+//!
+//! - A caller whom the client port would reject (`enforce.auth.*`, required certificates) sees nothing of any znode.
+//! - A znode's name needs permission to list each of its ancestors.
+//! - Its stat, and so its owner, needs permission to read the znode itself.
+//! - Callers who may download a snapshot see everything.
+//!
+//! [`ServerStatus::collect`] applies the rule to all paths in the status, before a command, a four-letter word or a
+//! metric formats them. Client addresses, session IDs and totals of the whole server are not subject to it.
+
+use super::context::{AdminContext, Caller, NoFacts, is_granted};
+use super::http::Request;
+use crate::config::{Config, keys};
+use crate::executor::{Reader, ServerStatus};
+use crate::four_letter::{Needs, Snapshot};
+use crate::secret::Secret;
+use ringkeeper_core::acl::{AclRef, Id, allows, host_address, perms};
+use ringkeeper_core::listing::{Slice, path_work};
+use ringkeeper_core::tree::{ChildCursor, Tree};
+use ringkeeper_core::work::{self, Budget, Work};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Levels and bytes of a path that are checked. The rest is hidden.
+const MAX_LEVELS: usize = 64;
+const MAX_BYTES: usize = 4 << 10;
+/// Parent of the znodes that hold the limits and the usage of quotas.
+const QUOTAS: &str = "/zookeeper/quota";
+
+/// The settings that decide which clients may read, as far as they are fixed at startup.
+#[derive(Debug)]
+pub(crate) struct ReadPolicy {
+    skip_acl: bool,
+    /// A client needs an identity of one of these schemes, if there are any.
+    required_schemes: Vec<String>,
+    tls_only: bool,
+}
+
+impl ReadPolicy {
+    pub(crate) fn of(config: &Config) -> ReadPolicy {
+        let access = &config.access;
+        ReadPolicy {
+            skip_acl: access.skip_acl,
+            required_schemes: access.required_schemes.clone().filter(|_| !access.only_report).unwrap_or_default(),
+            tls_only: !config.clients.plain,
+        }
+    }
+}
+
+/// Returns true if all clients need a certificate, and the caller has neither one nor another verified identity. An
+/// address is not verified, and anyone can make up a `digest` user.
+pub(super) fn lacks_certificate(status: &ServerStatus, who: &[Id]) -> bool {
+    let settings = &status.live.current().settings;
+    let is_needed = settings.text(&keys::SSL_CLIENT_AUTH).is_some_and(|mode| mode.eq_ignore_ascii_case("need"));
+    status.read_policy.tls_only && is_needed && !who.iter().any(|id| matches!(&*id.scheme, "x509" | "sasl" | "super"))
+}
+
+/// What one caller may see.
+#[derive(Debug, Clone)]
+pub(crate) enum Viewer {
+    Nothing,
+    /// What the ACLs allow these identities to read.
+    Client(Arc<[Id]>),
+    Everything,
+}
+
+/// How a check treats an ancestor that does not exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Missing {
+    /// It may have been a protected znode that was deleted after the request.
+    Closed,
+    /// Clients watch paths before they are created, and no ACL protects those.
+    Open,
+}
+
+impl Viewer {
+    /// Returns the viewer with these identities. `root` is the ACL of `/`.
+    pub(super) fn new(status: &ServerStatus, who: Vec<Id>, root: &AclRef) -> Viewer {
+        let ReadPolicy { skip_acl, required_schemes, .. } = &status.read_policy;
+        let has = |scheme: &String| who.iter().any(|id| *id.scheme == **scheme);
+        let is_admitted =
+            (required_schemes.is_empty() || required_schemes.iter().any(has)) && !lacks_certificate(status, &who);
+        // Every caller has an address, so it does not replace required authentication.
+        let is_admin = |id: &Id| (is_admitted || &*id.scheme != "ip") && is_granted(root, std::slice::from_ref(id));
+        if who.iter().any(is_admin) {
+            Viewer::Everything
+        } else if !is_admitted {
+            Viewer::Nothing
+        } else if *skip_acl {
+            // This passes every ACL, as all clients do, but does not open the audit records.
+            Viewer::Client([Id::new("super", "")].into())
+        } else {
+            Viewer::Client(who.into())
+        }
+    }
+
+    /// Returns the viewer without any identity.
+    pub(crate) fn anonymous(status: &ServerStatus) -> Viewer {
+        Viewer::new(status, Vec::new(), &None)
+    }
+
+    /// Returns the viewer of a request: its address, its certificate and the password in `Authorization: digest`.
+    pub(super) fn of_request(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Viewer, NoFacts> {
+        Viewer::with_certificate(request, caller, &caller.identities, context)
+    }
+
+    /// As [`Viewer::of_request`], with these identities instead of those of the caller's certificate.
+    pub(super) fn with_certificate(
+        request: &Request,
+        caller: &Caller,
+        certificate: &[Id],
+        context: &AdminContext,
+    ) -> Result<Viewer, NoFacts> {
+        let mut who = vec![Id::new("ip", &host_address(caller.addr))];
+        who.extend_from_slice(certificate);
+        if let Some((scheme, credential)) = request.authorization.as_deref().and_then(|text| text.split_once(' '))
+            && let Some(digest) = context.access.digest.filter(|_| scheme.eq_ignore_ascii_case("digest"))
+        {
+            let super_digest = context.access.super_digest.as_ref().map(Secret::expose);
+            who.extend(digest.identities(credential.trim().as_bytes(), super_digest));
+        }
+        let server = context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
+        Ok(Viewer::new(&context.status, who, &server.root_acl))
+    }
+
+    pub(super) fn sees_everything(&self) -> bool {
+        matches!(self, Viewer::Everything)
+    }
+
+    /// Returns whether the viewer may read a znode and list its children; `None` if it does not exist.
+    fn may_read(&self, tree: &Tree, path: &str, budget: &mut Budget) -> Option<bool> {
+        let Viewer::Client(who) = self else { return Some(self.sees_everything()) };
+        budget.charge(path_work(path));
+        let node = tree.get(path)?;
+        // Long ACLs have an index.
+        budget.charge(node.acl().as_ref().map_or(0, |acl| acl.len().min(64)) as Work * work::EVENT);
+        Some(allows(node.acl(), perms::READ, who))
+    }
+
+    /// Returns the path if the viewer may list all of its ancestors. Otherwise returns the first ancestor that it may
+    /// not list, with a slash at the end, which no znode's path has.
+    fn known_part<'p>(&self, tree: &Tree, path: &'p str, missing: Missing, budget: &mut Budget) -> &'p str {
+        if self.sees_everything() {
+            return path;
+        }
+        // The path of a request can be any text.
+        if !path.starts_with('/') {
+            return "/";
+        }
+        let mut known = "/";
+        let slashes = path.bytes().enumerate().take(MAX_BYTES).filter(|(_, byte)| *byte == b'/');
+        for (level, (at, _)) in slashes.enumerate() {
+            known = &path[..=at];
+            if level == MAX_LEVELS
+                || !self.may_read(tree, &path[..at.max(1)], budget).unwrap_or(missing == Missing::Open)
+            {
+                return known;
+            }
+        }
+        if path.len() > MAX_BYTES { known } else { path }
+    }
+
+    /// Returns true if the viewer may find a znode and read its stat.
+    pub(crate) fn sees_znode(&self, tree: &Tree, path: &str, budget: &mut Budget) -> bool {
+        self.known_part(tree, path, Missing::Closed, budget) == path && self.may_read(tree, path, budget) == Some(true)
+    }
+
+    /// Returns true if the viewer may know a watched path.
+    pub(crate) fn sees_watch(&self, tree: &Tree, path: &str, budget: &mut Budget) -> bool {
+        !matches!(self, Viewer::Nothing) && self.known_part(tree, path, Missing::Open, budget) == path
+    }
+
+    /// Returns true if the viewer may read the limits and the usage of the quota of a znode.
+    pub(super) fn sees_quota(&self, tree: &Tree, path: &str, budget: &mut Budget) -> bool {
+        let mut may_read = |name| self.may_read(tree, &format!("{QUOTAS}{path}/{name}"), budget) != Some(false);
+        may_read("zookeeper_limits") && may_read("zookeeper_stats")
+    }
+
+    /// Returns an error message without the paths in it, unless the viewer sees everything. A path can contain any
+    /// character, so the message ends at the first one.
+    pub(super) fn message(&self, text: &str) -> String {
+        match [" /", "\"/"].iter().filter_map(|start| text.find(start)).min() {
+            Some(at) if !self.sees_everything() => format!("{} (authenticate to see the rest)", text[..at].trim_end()),
+            _ => text.to_owned(),
+        }
+    }
+
+    // The methods below block on an executor, and return `None` if it does not respond.
+
+    /// Returns the part of each requested path that the viewer may know.
+    pub(super) fn known_parts(&self, reader: Reader<'_>, paths: Vec<String>) -> Option<BTreeMap<String, String>> {
+        let viewer = self.clone();
+        let parts = reader.filter_map(paths, move |_, tree, path, budget| {
+            let known = viewer.known_part(tree, &path, Missing::Closed, budget).to_owned();
+            Some((path, known))
+        })?;
+        Some(parts.into_iter().collect())
+    }
+
+    /// Keeps the items that pass a check of the viewer.
+    pub(crate) fn filter<T: Send + 'static>(
+        &self,
+        reader: Reader<'_>,
+        items: Vec<T>,
+        sees: fn(&Viewer, &Tree, &T, &mut Budget) -> bool,
+    ) -> Option<Vec<T>> {
+        match self.clone() {
+            Viewer::Nothing => Some(Vec::new()),
+            Viewer::Everything => Some(items),
+            viewer => reader
+                .filter_map(items, move |_, tree, item, budget| sees(&viewer, tree, &item, budget).then_some(item)),
+        }
+    }
+
+    /// Shortens the paths of hot and slow requests to what the viewer may know.
+    pub(crate) fn restrict_requests(&self, reader: Reader<'_>, facts: &mut Snapshot) -> Option<()> {
+        let paths = facts.hot.paths().chain(facts.slow.iter().filter_map(|slow| slow.path.as_deref()));
+        let known = self.known_parts(reader, paths.map(str::to_owned).collect())?;
+        facts.hot = std::mem::take(&mut facts.hot).renamed(|path| known[path].clone());
+        for path in facts.slow.iter_mut().filter_map(|slow| slow.path.as_mut()) {
+            *path = known[&**path].as_str().into();
+        }
+        Some(())
+    }
+
+    /// Removes the quota metrics of each top-level znode for which the viewer may not read all quota znodes.
+    pub(crate) fn restrict_quotas(&self, reader: Reader<'_>, facts: &mut Snapshot) -> Option<()> {
+        let exceeded = &mut facts.measures.frontend.quota_exceeded;
+        if self.sees_everything() || facts.quotas.is_empty() && exceeded.is_empty() {
+            return Some(());
+        }
+        let (viewer, mut closed) = (self.clone(), BTreeSet::new());
+        reader.list(
+            vec![(QUOTAS.to_owned(), ChildCursor::default())],
+            move |_, tree, left, budget| viewer.unreadable(tree, left, budget),
+            |paths| closed.extend(paths.iter().map(|path| path.split('/').nth(3).map(str::to_owned))),
+        )?;
+        let is_shown = |name: &str| !closed.contains(&None) && !closed.contains(&Some(name.to_owned()));
+        facts.quotas.retain(|name, _| is_shown(name));
+        // Once a quota is removed, no ACL says who may know its name.
+        exceeded.retain(|name, _| facts.quotas.contains_key(&**name));
+        Some(())
+    }
+
+    /// Walks subtrees within the budget, and lists the znodes that the viewer may not read.
+    fn unreadable(&self, tree: &Tree, mut left: Subtrees, budget: &mut Budget) -> Slice<String, Subtrees> {
+        let mut entries = Vec::new();
+        while !budget.is_exhausted()
+            && let Some((path, from)) = left.pop()
+        {
+            if self.may_read(tree, &path, budget) == Some(false) {
+                entries.push(path);
+            } else if let Some(node) = tree.get(&path) {
+                let children = node.list_children(&path, &from, budget);
+                left.extend(children.next.map(|next| (path.clone(), next)));
+                let paths = children.entries.into_iter().map(|child| format!("{path}/{}", child.name));
+                left.extend(paths.map(|path| (path, ChildCursor::default())));
+            }
+        }
+        Slice { entries, next: (!left.is_empty()).then_some(left) }
+    }
+}
+
+/// Znodes that a walk has yet to visit, each with the position among its children.
+type Subtrees = Vec<(String, ChildCursor)>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringkeeper_core::acl::Acl;
+    use ringkeeper_core::ids::Zxid;
+    use ringkeeper_core::tree::{Builder, NodeState};
+
+    fn tree() -> Tree {
+        let mut builder = Builder::default();
+        let [everybody, owner] =
+            [Acl::open(), Acl::new(perms::ALL, "digest", "u:hash")].map(|one| builder.list(&[one]));
+        let mut add =
+            |parent, name, acl| builder.node(parent, &NodeState { name, acl, ..NodeState::default() }).unwrap();
+        let root = add(0, "", everybody);
+        let closed = add(root, "closed", owner);
+        let customer = add(closed, "customer", everybody);
+        add(customer, "order", everybody);
+        let open = add(root, "open", everybody);
+        add(open, "node", everybody);
+        (0..100).fold(root, |parent, _| add(parent, "d", everybody));
+        builder.finish(Zxid(1)).unwrap()
+    }
+
+    fn viewers() -> [Viewer; 4] {
+        let owner = Viewer::Client([Id::new("digest", "u:hash")].into());
+        [Viewer::Nothing, Viewer::Client([].into()), owner, Viewer::Everything]
+    }
+
+    #[test]
+    fn a_path_ends_at_the_first_ancestor_that_the_viewer_may_not_list() {
+        let (tree, deep, long) = (tree(), "/d".repeat(100), format!("/open/{}", "n".repeat(MAX_BYTES)));
+        let levels = "/d".repeat(MAX_LEVELS) + "/";
+        for (path, anonymous, owner) in [
+            ("/", "/", "/"),
+            ("/closed", "/closed", "/closed"),
+            ("/closed/customer/order", "/closed/", "/closed/customer/order"),
+            ("/open/node", "/open/node", "/open/node"),
+            ("/open/gone/below", "/open/gone/", "/open/gone/"),
+            ("closed/customer", "/", "/"),
+            (&deep, &levels, &levels),
+            (&long, "/open/", "/open/"),
+        ] {
+            let known = viewers().map(|viewer| viewer.known_part(&tree, path, Missing::Closed, &mut Budget::default()));
+            assert_eq!(known, ["/", anonymous, owner, path]);
+        }
+    }
+
+    #[test]
+    fn a_stat_needs_the_permission_to_read_and_a_watch_does_not() {
+        let tree = tree();
+        let seen = |sees: fn(&Viewer, &Tree, &str, &mut Budget) -> bool, path| {
+            viewers().map(|viewer| u8::from(sees(&viewer, &tree, path, &mut Budget::default())))
+        };
+        assert_eq!(seen(Viewer::sees_znode, "/closed"), [0, 0, 1, 1]);
+        assert_eq!(seen(Viewer::sees_znode, "/closed/customer"), [0, 0, 1, 1]);
+        assert_eq!(seen(Viewer::sees_watch, "/closed"), [0, 1, 1, 1]);
+        assert_eq!(seen(Viewer::sees_watch, "/closed/gone"), [0, 0, 1, 1]);
+        assert_eq!(seen(Viewer::sees_watch, "/open/gone/below"), [0, 1, 1, 1]);
+    }
+
+    #[test]
+    fn a_message_ends_before_a_path() {
+        let [_, anonymous, _, admin] = viewers();
+        for text in ["following zk1: znode /closed/a b: bad", "following zk1: znode \"/closed/a\" is bad"] {
+            assert_eq!(anonymous.message(text), "following zk1: znode (authenticate to see the rest)");
+            assert_eq!(admin.message(text), text);
+        }
+    }
+}
