@@ -99,7 +99,10 @@ impl HostPolicy {
         let is_checked = !self.allowed.is_empty() || self.is_loopback && !is_tls && !request.is_relayed;
         let Some(host) = request.host.as_ref().filter(|_| is_checked) else { return true };
         let name = host.parse::<Authority>().map_or_else(|_| String::new(), |host| normalized(host.host()));
-        name.parse::<IpAddr>().is_ok()
+        // No public site has a name without a dot, but the upstreams of proxies and the services of containers do.
+        let is_local_name = !name.is_empty() && !host.contains('.') && self.allowed.is_empty();
+        is_local_name
+            || name.parse::<IpAddr>().is_ok()
             || name == "localhost"
             || name.ends_with(".localhost")
             || self.own.contains(&name)
@@ -153,12 +156,14 @@ mod tests {
         }
         let allowed: Vec<String> = allowed.iter().map(ToString::to_string).collect();
         let provenance = Provenance::of(&request.body(()).unwrap().into_parts().0).unwrap();
-        HostPolicy::new(&allowed, ["zk1".to_owned()], bound.parse().unwrap()).check(&provenance, false)
+        HostPolicy::new(&allowed, ["zk1.test".to_owned()], bound.parse().unwrap()).check(&provenance, false)
     }
 
     #[test]
     fn a_loopback_port_accepts_only_names_that_cannot_be_rebound() {
-        for host in ["localhost:8080", "LOCALHOST.", "a.localhost", "127.0.0.1:1", "[::1]:8080", "10.0.0.7", "zk1"] {
+        for host in
+            ["localhost:8080", "LOCALHOST.", "a.localhost", "127.0.0.1:1", "[::1]:8080", "10.0.0.7", "zk1.test", "x"]
+        {
             assert_eq!(check("127.0.0.1", &[], &format!("Host: {host}")), Ok(()), "{host}");
         }
         for host in ["other.test", "localhost.other.test", "127.0.0.1.other.test", "a b", "a.test|X-Real-IP: ::1"] {

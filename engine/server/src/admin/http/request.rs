@@ -76,7 +76,8 @@ mod tests {
     use super::*;
 
     fn request(target: &str, headers: &[(&str, &str)]) -> Request {
-        let builder = headers.iter().fold(hyper::Request::get(target), |all, (name, value)| all.header(*name, *value));
+        let builder =
+            headers.iter().fold(hyper::Request::get(target), |all, (name, value)| all.header(*name, value.as_bytes()));
         Request::new(&builder.body(()).unwrap().into_parts().0).unwrap()
     }
 
