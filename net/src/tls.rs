@@ -4,18 +4,30 @@
 //! All executors share the terms of new connections, which may be replaced at run time: new connections get the new
 //! certificate, existing ones keep what they have negotiated.
 
+mod crl;
+mod crl_store;
+mod der;
 mod ecdsa;
+mod name_constraints;
 mod names;
+mod normalize;
 mod ocsp;
+mod path;
+mod policies;
+mod rejection;
 mod revocation;
+mod signature;
 mod trust;
+mod x509;
 
+pub use crl::{BadRevocationList, RevocationList};
 pub use ecdsa::crypto_provider;
+pub use names::certificate_is_for;
 pub(crate) use names::is_for_one_of;
-pub use names::{authority_verifier, certificate_is_for};
 pub use ocsp::Inquiry;
-pub use revocation::{BadRevocationList, RevocationList, Revocations};
-pub use trust::Trust;
+pub(crate) use rejection::refused;
+pub use revocation::Revocations;
+pub use trust::{Trust, authority_verifier};
 
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConnection, Connection, ServerConnection};
@@ -177,7 +189,10 @@ fn explain(error: &rustls::Error) -> String {
         Error::InvalidMessage(InvalidMessage::InvalidContentType | InvalidMessage::MessageTooLarge) => {
             "the client does not use TLS; plaintext clients must connect to clientPort"
         }
-        Error::NoCertificatesPresented => "the client presented no certificate, and ssl.clientAuth=need requires one",
+        Error::NoCertificatesPresented => {
+            "the client presented no certificate, and ssl.clientAuth=need requires one; a key of type RSASSA-PSS works \
+             only with TLS 1.3"
+        }
         Error::InvalidCertificate(bad) => refused(bad).unwrap_or(
             "the client's certificate was rejected; check that it, or its CA, is in ssl.trustStore.location",
         ),
@@ -191,33 +206,6 @@ fn explain(error: &rustls::Error) -> String {
         _ => return error.to_string(),
     };
     format!("{error}: {hint}")
-}
-
-/// Returns advice for a certificate that is refused for its own properties, and not for its issuer.
-pub(crate) fn refused(bad: &rustls::CertificateError) -> Option<&'static str> {
-    use rustls::CertificateError as Bad;
-    match bad {
-        Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. } => {
-            Some("renew its certificate, or correct the clocks")
-        }
-        Bad::Revoked => Some("its certificate was revoked by the CA"),
-        Bad::UnknownRevocationStatus => {
-            Some("the revocation status of its certificate is not known yet (ssl.crl, ssl.ocsp): see this server's log")
-        }
-        Bad::ExpiredRevocationList | Bad::ExpiredRevocationListContext { .. } => {
-            Some("the certificate revocation list (CRL) has expired: install a current one")
-        }
-        Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. } => Some(
-            "its certificate must be valid for its role, client or server (extended key usage, and key usage \
-             digitalSignature)",
-        ),
-        Bad::UnsupportedSignatureAlgorithmContext { .. }
-        | Bad::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => Some(
-            "its key must be RSA (at least 2048 bits), ECDSA (P-256, P-384, P-521) or Ed25519, and signed with \
-                 SHA-2",
-        ),
-        _ => None,
-    }
 }
 
 /// TLS session of one connection.

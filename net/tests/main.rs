@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "failing here is what a test is for")]
 
+mod chains;
 mod echo;
 mod greetings;
 mod links;
@@ -10,6 +11,8 @@ mod links_login;
 mod links_tls;
 mod members;
 mod peers;
+mod pki;
+mod revocation;
 mod ring;
 mod sockets;
 mod tls;

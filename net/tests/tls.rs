@@ -180,7 +180,7 @@ fn authorities_stand_for_others_and_nobody_else_does() {
 }
 
 #[test]
-fn what_the_library_does_not_take_is_judged_by_the_same_rules() {
+fn unusual_leaves_are_checked_by_the_same_rules() {
     let root = self_signed(authority);
     let between = issued(&root, authority);
     let store = [&root.chain[0]];
@@ -202,9 +202,9 @@ fn what_the_library_does_not_take_is_judged_by_the_same_rules() {
     refused("expired", |params| params.not_after = date_time_ymd(2020, 1, 1));
     // An authority that may have none below it, and a certificate that is not of an authority.
     let childless: fn(&mut CertificateParams) = |params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    for change in [childless, |_| {}] {
+    for (change, why) in [(childless, "PathLength"), (|_| {}, "IssuerIsNoCa")] {
         let last = issued(&issued(&issued(&root, change), authority), authority);
-        assert!(is_trusted(&last, &store).unwrap_err().contains("UnknownIssuer"));
+        assert!(is_trusted(&last, &store).unwrap_err().contains(why));
     }
 }
 

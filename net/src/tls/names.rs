@@ -1,73 +1,15 @@
-//! Reads certificates, and checks their authority and their names.
+//! Matches the names in certificates with hosts.
 //!
-//! Between servers these are two checks. The handshake checks that a trusted authority has issued the certificate. The
+//! Between servers there are two checks. The handshake checks that a trusted CA has issued the certificate. The
 //! names are checked when the other side has said which server it is: the certificate must be for one of that server's
 //! hosts. So both sides are checked alike, and a server may have several hosts.
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use super::der;
+use super::x509::X509;
+use rustls::pki_types::{CertificateDer, ServerName};
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
-use x509_parser::asn1_rs::{Any, FromDer};
-use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtension};
-use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
-use x509_parser::x509::X509Version;
-
-/// Returns a verifier that checks only the authority of a server's certificate. Only for [`crate::links`], which check
-/// the names afterwards.
-pub fn authority_verifier(roots: Arc<RootCertStore>, provider: &CryptoProvider) -> Arc<dyn ServerCertVerifier> {
-    Arc::new(ByAuthority { roots, algorithms: provider.signature_verification_algorithms })
-}
-
-#[derive(Debug)]
-struct ByAuthority {
-    roots: Arc<RootCertStore>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for ByAuthority {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, between, now, self.algorithms.all)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
+use x509_parser::extensions::GeneralName;
 
 /// Checks that a certificate is for one of these hosts: names or addresses.
 ///
@@ -168,214 +110,30 @@ fn stands_for(name: &str, host: &str) -> bool {
     }
 }
 
-// Fields of certificates that the TLS library does not offer, or of certificates that it rejects.
+/// Returns the hosts that a certificate matches beyond its literal alternative names, as `GeneralName`s in DER. Name
+/// constraints must hold for them too, so this has to agree with [`Presented::includes`].
+///
+/// `may_be_host`: the certificate may be matched with host names. If not, a common name without a dot is taken for a
+/// user name, as by OpenSSL.
+pub(super) fn implied_names(x509: &X509<'_>, may_be_host: bool) -> Vec<u8> {
+    const DNS_NAME: u8 = 0x82;
+    const IP_ADDRESS: u8 = 0x87;
+    let Presented { hosts, addresses, common } = Presented::of(x509);
+    let common = common.filter(|_| hosts.is_empty()).unwrap_or_default();
+    let common_address = common.parse::<IpAddr>().ok();
 
-/// Purpose for which a certificate is checked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Usage {
-    /// To identify a server to those that connect to it.
-    Server,
-    /// To identify the side that connects.
-    Client,
-}
+    let mapped = addresses.iter().copied().filter(|address| address.to_canonical() != *address);
+    let implied = mapped.chain(common_address.filter(|_| addresses.is_empty()));
+    let encoded = implied.flat_map(|address| match address.to_canonical() {
+        IpAddr::V4(address) => der::encode(IP_ADDRESS, &[&address.octets()]),
+        IpAddr::V6(address) => der::encode(IP_ADDRESS, &[&address.octets()]),
+    });
+    let mut names: Vec<u8> = encoded.collect();
 
-/// A parsed certificate.
-pub(super) struct X509<'a> {
-    certificate: X509Certificate<'a>,
-    /// Algorithm of the signature: identifier and parameters, as in the DER.
-    algorithm: &'a [u8],
-}
-
-/// A public key, in its parts.
-pub(super) struct PublicKey<'a> {
-    algorithm: &'a [u8],
-    bits: &'a [u8],
-}
-
-impl<'a> X509<'a> {
-    /// Parses a certificate in DER; `None` if it is none.
-    pub(super) fn read(der: &'a [u8]) -> Option<X509<'a>> {
-        let (_, certificate) = X509Certificate::from_der(der).ok()?;
-        // The algorithm stands behind the signed part; the parser does not keep its bytes.
-        let (_, whole) = Any::from_der(der).ok()?;
-        let (rest, _) = Any::from_der(whole.data).ok()?;
-        let (_, algorithm) = Any::from_der(rest).ok()?;
-        Some(X509 { certificate, algorithm: algorithm.data })
+    let host = common.strip_suffix('.').unwrap_or(&common);
+    let is_host = !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte));
+    if is_host && common_address.is_none() && (may_be_host || host.contains('.')) {
+        names.extend(der::encode(DNS_NAME, &[host.as_bytes()]));
     }
-
-    pub(super) fn subject(&self) -> &[u8] {
-        self.certificate.subject().as_raw()
-    }
-
-    pub(super) fn issuer(&self) -> &[u8] {
-        self.certificate.issuer().as_raw()
-    }
-
-    pub(super) fn serial(&self) -> &[u8] {
-        self.certificate.raw_serial()
-    }
-
-    /// Returns the HTTP URL of the authority's responder (OCSP), if the certificate names one.
-    pub(super) fn responder(&self) -> Option<String> {
-        let access = self.certificate.extensions().iter().find_map(|extension| match extension.parsed_extension() {
-            ParsedExtension::AuthorityInfoAccess(access) => Some(access),
-            _ => None,
-        })?;
-        access.accessdescs.iter().find_map(|description| match &description.access_location {
-            GeneralName::URI(place)
-                if description.access_method == OID_PKIX_ACCESS_DESCRIPTOR_OCSP
-                    && place.to_ascii_lowercase().starts_with("http://") =>
-            {
-                Some((*place).to_owned())
-            }
-            _ => None,
-        })
-    }
-
-    /// Returns true if its authority lets it sign answers about other certificates (OCSP).
-    pub(super) fn may_answer(&self) -> bool {
-        self.certificate.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| usage.value.ocsp_signing))
-    }
-
-    /// Returns the HTTP URLs of the authority's revocation list.
-    pub(super) fn revocation_lists(&self) -> Vec<String> {
-        let names = self.certificate.extensions().iter().flat_map(|extension| match extension.parsed_extension() {
-            ParsedExtension::CRLDistributionPoints(points) => points.iter().collect(),
-            _ => Vec::new(),
-        });
-        let names = names.filter_map(|point| match &point.distribution_point {
-            Some(DistributionPointName::FullName(names)) => Some(names),
-            _ => None,
-        });
-        let places = names.flatten().filter_map(|name| match name {
-            GeneralName::URI(place) if place.to_ascii_lowercase().starts_with("http://") => Some((*place).to_owned()),
-            _ => None,
-        });
-        places.collect()
-    }
-
-    /// Returns the most specific common name.
-    pub(super) fn common_name(&self) -> Option<String> {
-        let name = self.certificate.subject().iter_common_name().last()?;
-        Some(String::from_utf8_lossy(name.attr_value().data).into_owned())
-    }
-
-    pub(super) fn alternative_names(&self) -> &[GeneralName<'a>] {
-        let names = self.certificate.subject_alternative_name().ok().flatten();
-        names.map_or(&[][..], |names| &names.value.general_names[..])
-    }
-
-    /// Returns true for versions before 3, which have no extensions that could state a purpose.
-    pub(super) fn is_old(&self) -> bool {
-        self.certificate.version().0 < X509Version::V3.0
-    }
-
-    pub(super) fn is_of_authority(&self) -> bool {
-        self.certificate.is_ca()
-    }
-
-    /// Returns true if its extended key usage allows every purpose.
-    pub(super) fn is_for_any_use(&self) -> bool {
-        self.certificate.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| usage.value.any))
-    }
-
-    /// Returns true if it may issue certificates, which are trusted if it is.
-    pub(super) fn may_issue(&self) -> bool {
-        let signs = || self.certificate.key_usage().map(|key| key.is_none_or(|key| key.value.key_cert_sign()));
-        self.is_old() || (self.is_of_authority() && signs().unwrap_or(false))
-    }
-
-    /// Returns true if it may be an intermediate authority, with `below` others between it and the last certificate.
-    pub(super) fn may_be_between(&self, below: usize) -> bool {
-        let constraints = self.certificate.basic_constraints().ok().flatten();
-        let length = constraints.and_then(|constraints| constraints.value.path_len_constraint);
-        let is_deep_enough = length.is_none_or(|length| below <= length as usize);
-        !self.is_old() && self.may_issue() && is_deep_enough && self.is_understood()
-    }
-
-    /// Returns true if its owner may use it for this purpose.
-    pub(super) fn may_serve(&self, usage: Usage) -> bool {
-        let Ok(extended) = self.certificate.extended_key_usage() else { return false };
-        let is_for = extended.is_none_or(|extended| {
-            let named = match usage {
-                Usage::Server => extended.value.server_auth,
-                Usage::Client => extended.value.client_auth,
-            };
-            named || extended.value.any
-        });
-        let signs = self.certificate.key_usage().map(|key| key.is_none_or(|key| key.value.digital_signature()));
-        is_for && signs.unwrap_or(false) && self.is_understood()
-    }
-
-    /// Returns true if every extension that a verifier must heed is heeded here.
-    fn is_understood(&self) -> bool {
-        self.certificate.extensions().iter().all(|extension| match extension.parsed_extension() {
-            ParsedExtension::BasicConstraints(_)
-            | ParsedExtension::KeyUsage(_)
-            | ParsedExtension::ExtendedKeyUsage(_)
-            | ParsedExtension::CRLDistributionPoints(_)
-            | ParsedExtension::SubjectAlternativeName(_) => true,
-            ParsedExtension::NameConstraints(_) => false,
-            _ => !extension.critical,
-        })
-    }
-
-    /// # Errors
-    /// It is not valid at that time.
-    pub(super) fn check_time(&self, now: UnixTime) -> Result<(), CertificateError> {
-        let unix = |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)));
-        let validity = self.certificate.validity();
-        let (begins, ends) = (unix(validity.not_before.timestamp()), unix(validity.not_after.timestamp()));
-        if now < begins {
-            return Err(CertificateError::NotValidYetContext { time: now, not_before: begins });
-        }
-        if now > ends {
-            return Err(CertificateError::ExpiredContext { time: now, not_after: ends });
-        }
-        Ok(())
-    }
-
-    /// Returns the `SubjectPublicKeyInfo` in DER: kind of the key, and the key.
-    pub(super) fn public_key_info(&self) -> &[u8] {
-        self.certificate.public_key().raw
-    }
-
-    pub(super) fn public_key(&self) -> Option<PublicKey<'_>> {
-        PublicKey::read(self.public_key_info())
-    }
-
-    /// Returns true if the certificate is signed with the private half of this key.
-    pub(super) fn is_signed_by(&self, key: &PublicKey<'_>, algorithms: &WebPkiSupportedAlgorithms) -> bool {
-        let (signed, signature) = (self.certificate.tbs_certificate.as_ref(), &self.certificate.signature_value.data);
-        let mut known = algorithms.all.iter().filter(|known| known.signature_alg_id().as_ref() == self.algorithm);
-        known.any(|known| key.has_signed(*known, signed, signature))
-    }
-}
-
-impl<'a> PublicKey<'a> {
-    /// Returns the key alone.
-    pub(super) fn bits(&self) -> &[u8] {
-        self.bits
-    }
-
-    /// Reads a `SubjectPublicKeyInfo` in DER.
-    pub(super) fn read(der: &'a [u8]) -> Option<PublicKey<'a>> {
-        let (_, whole) = Any::from_der(der).ok()?;
-        let (rest, algorithm) = Any::from_der(whole.data).ok()?;
-        let (_, bits) = Any::from_der(rest).ok()?;
-        // The first byte of a bit string counts the bits that do not belong to it.
-        let [0, bits @ ..] = bits.data else { return None };
-        Some(PublicKey { algorithm: algorithm.data, bits })
-    }
-
-    /// Returns true if the signature was made with this key's private half. The key must be one for that algorithm.
-    pub(super) fn has_signed(
-        &self,
-        algorithm: &dyn SignatureVerificationAlgorithm,
-        message: &[u8],
-        signature: &[u8],
-    ) -> bool {
-        algorithm.public_key_alg_id().as_ref() == self.algorithm
-            && algorithm.verify_signature(self.bits, message, signature).is_ok()
-    }
+    names
 }

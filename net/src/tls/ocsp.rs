@@ -3,10 +3,14 @@
 //! Source: RFC 6960. An answer must be signed by the authority itself, or by a responder that has a certificate of the
 //! authority for that.
 
-use super::names::{PublicKey, X509};
-use super::revocation::signed;
+use super::crl::MAX_CLOCK_SKEW;
+use super::der::{self, Element};
+use super::signature::{PublicKey, Signed};
+use super::x509::X509;
 use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::UnixTime;
 use sha1::{Digest, Sha1};
+use std::time::Duration;
 use x509_cert::der::asn1::{Null, ObjectIdentifier, OctetString};
 use x509_cert::der::{Decode, Encode};
 use x509_cert::serial_number::SerialNumber;
@@ -14,11 +18,13 @@ use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_ocsp::{
     BasicOcspResponse, CertId, CertStatus, OcspRequest, OcspResponse, OcspResponseStatus, Request, TbsRequest, Version,
 };
-use x509_parser::asn1_rs::{Any, FromDer};
+use x509_parser::extensions::KeyUsage;
 
 const SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
-/// Lifetime of an answer that does not say when the next one is due, in seconds.
+/// Lifetime of a response without `nextUpdate`, in seconds from its `thisUpdate`.
 const GOOD_FOR: u64 = 3600;
+/// Limit on the certificates that come with a response.
+const MAX_CERTIFICATES: usize = 16;
 
 /// A question about one certificate, to be put to its authority's responder.
 #[derive(Clone, Debug)]
@@ -38,6 +44,14 @@ pub(super) struct Status {
     pub(super) is_revoked: bool,
     /// Time until which the answer is valid, in seconds since 1970.
     pub(super) until: u64,
+    this_update: u64,
+}
+
+impl Status {
+    /// Returns true if `other` must not replace this status. Of two with the same date, a revocation wins.
+    pub(super) fn supersedes(&self, other: &Status) -> bool {
+        (self.this_update, self.is_revoked) > (other.this_update, other.is_revoked)
+    }
 }
 
 impl Inquiry {
@@ -93,60 +107,40 @@ impl Inquiry {
             (&one.cert_id.issuer_name_hash, &one.cert_id.issuer_key_hash, &one.cert_id.serial_number) == ours
         });
         let one = one.ok_or("the OCSP response is for another certificate")?;
-        let until = one.next_update.map_or(now + GOOD_FOR, |until| until.0.to_unix_duration().as_secs());
+        let extensions = told.tbs_response_data.response_extensions.iter().chain(&one.single_extensions);
+        if let Some(critical) = extensions.flatten().find(|extension| extension.critical) {
+            return Err(format!("the OCSP response has an unsupported critical extension: {}", critical.extn_id));
+        }
+        let this_update = one.this_update.0.to_unix_duration().as_secs();
+        if this_update > now + MAX_CLOCK_SKEW {
+            return Err("the OCSP response is dated in the future; check the clocks".to_owned());
+        }
+        let until = one.next_update.map_or(this_update + GOOD_FOR, |until| until.0.to_unix_duration().as_secs());
         if until <= now {
             return Err("the OCSP response is too old".to_owned());
         }
         match one.cert_status {
-            CertStatus::Good(_) => Ok(Status { is_revoked: false, until }),
-            CertStatus::Revoked(_) => Ok(Status { is_revoked: true, until }),
+            CertStatus::Good(_) => Ok(Status { is_revoked: false, until, this_update }),
+            CertStatus::Revoked(_) => Ok(Status { is_revoked: true, until, this_update }),
             CertStatus::Unknown(_) => Err("the OCSP responder does not know the certificate".to_owned()),
         }
     }
 
-    fn is_signed(&self, answer: &[u8], now: u64, algorithms: &WebPkiSupportedAlgorithms) -> bool {
-        let Some(Parts { message, algorithm, signature, certificates }) = Parts::of(answer) else { return false };
-        let is_by = |key: &PublicKey<'_>| {
-            let mut known = algorithms.all.iter().filter(|known| known.signature_alg_id().as_ref() == algorithm);
-            known.any(|known| key.has_signed(*known, message, signature))
+    /// Returns true if the CA has signed the response, or a responder that the CA has certified (RFC 6960, 4.2.2.2).
+    fn is_signed(&self, response: &[u8], now: u64, algorithms: &WebPkiSupportedAlgorithms) -> bool {
+        let Some(signed) = Signed::read(response) else { return false };
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
+        let is_delegate = |responder: &X509<'_>| {
+            responder.signs_ocsp_responses()
+                && responder.allows(|usage: &KeyUsage| usage.digital_signature() || usage.non_repudiation())
+                && responder.check_time(now).is_ok()
+                && Sha1::digest(responder.issuer())[..] == *self.id.issuer_name_hash.as_bytes()
+                && responder.signed.verify(&self.authority, algorithms).is_ok()
         };
-        let Some(authority) = PublicKey::read(&self.authority) else { return false };
-        let now = rustls::pki_types::UnixTime::since_unix_epoch(std::time::Duration::from_secs(now));
-        let named = certificates.iter().filter_map(|der| X509::read(der)).filter(|other| {
-            other.may_answer() && other.is_signed_by(&authority, algorithms) && other.check_time(now).is_ok()
-        });
-        is_by(&authority) || named.into_iter().any(|other| other.public_key().is_some_and(|key| is_by(&key)))
-    }
-}
-
-/// The parts of an answer, as they stand in its bytes.
-struct Parts<'a> {
-    message: &'a [u8],
-    /// Signature algorithm.
-    algorithm: &'a [u8],
-    signature: &'a [u8],
-    /// Certificates that came with the answer, for a signer that is not the authority itself.
-    certificates: Vec<&'a [u8]>,
-}
-
-impl Parts<'_> {
-    fn of(answer: &[u8]) -> Option<Parts<'_>> {
-        let (message, algorithm) = signed(answer)?;
-        let (_, whole) = Any::from_der(answer).ok()?;
-        let (rest, _) = Any::from_der(&whole.data[message.len()..]).ok()?;
-        let (rest, signature) = Any::from_der(rest).ok()?;
-        // The first byte of a bit string counts the bits that do not belong to it.
-        let [0, signature @ ..] = signature.data else { return None };
-        let mut certificates = Vec::new();
-        if let Ok((_, tagged)) = Any::from_der(rest)
-            && let Ok((_, list)) = Any::from_der(tagged.data)
-        {
-            let mut left = list.data;
-            while let Ok((rest, _)) = Any::from_der(left) {
-                certificates.push(&left[..left.len() - rest.len()]);
-                left = rest;
-            }
-        }
-        Some(Parts { message, algorithm, signature, certificates })
+        let attached = signed.attachment.and_then(|tagged| Element::first(tagged.content));
+        let attached = attached.and_then(|list| der::split(list.content, MAX_CERTIFICATES)).unwrap_or_default();
+        let mut delegates = attached.iter().filter_map(|certificate| X509::read(certificate.raw)).filter(is_delegate);
+        signed.verify(&self.authority, algorithms).is_ok()
+            || delegates.any(|responder| signed.verify(responder.public_key_info(), algorithms).is_ok())
     }
 }

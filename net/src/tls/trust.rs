@@ -6,42 +6,42 @@
 //! - Certificates that an authority in the store has issued are trusted, too. Those that were issued with any other
 //!   certificate in the store are not: its owner could otherwise take any name.
 //!
-//! The TLS library checks the certificates that authorities have issued. It rejects those of version 1, those of an
-//! authority that itself connects, and those for any use; these are checked here, by the same rules.
+//! `path.rs` validates every certificate that is not itself in the store.
 //!
 //! Source: `sun.security.validator` of OpenJDK 17, and its answers for certificates as in the tests.
 
 use super::names::is_for_one_of;
-use super::names::{Usage, X509};
+use super::path::{PathValidator, Role};
 use super::revocation::Revocations;
+use super::signature::{PSS_KEY_SCHEMES, PublicKey};
+use super::x509::X509;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-    verify_tls13_signature_with_raw_key,
-};
+use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, ProtocolVersion, RootCertStore,
+    SignatureScheme,
+};
 use std::fmt;
 use std::sync::Arc;
-
-/// Maximum number of authorities between a certificate and a trusted one.
-const MAX_BETWEEN: usize = 6;
+use x509_parser::extensions::KeyUsage;
 
 /// The certificates of a trust store.
 pub struct Trust {
     certificates: Vec<CertificateDer<'static>>,
-    /// Those among them that may issue others.
-    authorities: Arc<RootCertStore>,
-    /// The library's verifier of clients; `None` without authorities.
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    /// Validates paths to those among them that may issue others.
+    paths: PathValidator,
     /// Subjects of the trusted certificates. Clients are sent them, and may choose their certificate by them.
     subjects: Vec<DistinguishedName>,
-    algorithms: WebPkiSupportedAlgorithms,
-    /// Revoked certificates; `None`: revocation is not checked.
-    revocations: Option<Arc<Revocations>>,
+}
+
+/// Returns a verifier that checks only the CA of a server's certificate. Only for [`crate::links`], which check the
+/// names afterwards.
+pub fn authority_verifier(roots: Arc<RootCertStore>, provider: &CryptoProvider) -> Arc<dyn ServerCertVerifier> {
+    let mut paths = PathValidator::new(provider.signature_verification_algorithms, None);
+    roots.roots.iter().for_each(|anchor| paths.add_anchor(anchor, true));
+    Arc::new(Trust { certificates: Vec::new(), paths, subjects: roots.subjects() }).of_peers()
 }
 
 impl fmt::Debug for Trust {
@@ -68,27 +68,15 @@ impl Trust {
         provider: &CryptoProvider,
         revocations: Option<Arc<Revocations>>,
     ) -> Result<Arc<Trust>, Error> {
-        let (mut all, mut authorities) = (RootCertStore::empty(), RootCertStore::empty());
-        for certificate in &certificates {
-            all.add(certificate.clone())?;
-            if X509::read(certificate).is_some_and(|x509| x509.may_issue()) {
-                authorities.add(certificate.clone())?;
+        let mut all = RootCertStore::empty();
+        certificates.iter().try_for_each(|certificate| all.add(certificate.clone()))?;
+        let mut paths = PathValidator::new(provider.signature_verification_algorithms, revocations);
+        for (certificate, anchor) in certificates.iter().zip(&all.roots) {
+            if let Some(x509) = X509::read(certificate).filter(X509::may_be_anchor) {
+                paths.add_anchor(anchor, x509.allows(KeyUsage::crl_sign));
             }
         }
-        let authorities = Arc::new(authorities);
-        let by_library = || {
-            let roots = Arc::clone(&authorities);
-            WebPkiClientVerifier::builder_with_provider(roots, Arc::new(provider.clone())).build()
-        };
-        let clients = (!authorities.is_empty()).then(by_library).transpose();
-        Ok(Arc::new(Trust {
-            clients: clients.map_err(|why| Error::General(why.to_string()))?,
-            certificates,
-            authorities,
-            subjects: all.subjects(),
-            algorithms: provider.signature_verification_algorithms,
-            revocations,
-        }))
+        Ok(Arc::new(Trust { certificates, paths, subjects: all.subjects() }))
     }
 
     /// Returns the verifier for servers to which this process connects. Their certificate must be for the requested
@@ -105,146 +93,58 @@ impl Trust {
 
     /// Returns the verifier for accepted connections. `must`: they must show a certificate; otherwise they may.
     pub fn of_clients(self: &Arc<Trust>, must: bool) -> Arc<dyn ClientCertVerifier> {
-        Arc::new(Clients { trust: Arc::clone(self), must })
+        Arc::new(Clients { trust: Arc::clone(self), must, role: Role::Client })
     }
 
-    /// Checks that a certificate is trusted for this purpose.
-    fn judge(
+    /// As [`Trust::of_clients`], for a port on which certificates are never matched with host names. A CA's constraints
+    /// on DNS names then do not apply to a common name such as `alice`.
+    pub fn of_applications(self: &Arc<Trust>, must: bool) -> Arc<dyn ClientCertVerifier> {
+        Arc::new(Clients { trust: Arc::clone(self), must, role: Role::Application })
+    }
+
+    /// Checks that a certificate is trusted in this role.
+    fn verify(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-        usage: Usage,
-    ) -> Result<(), Error> {
+        role: Role,
+    ) -> Result<(), CertificateError> {
+        let is_in_store = |der: &[u8]| self.certificates.iter().any(|own| **own == *der);
         let x509 = X509::read(certificate).ok_or(CertificateError::BadEncoding)?;
-        if self.certificates.iter().any(|own| own == certificate) {
-            return Ok(x509.check_time(now)?);
+        if is_in_store(certificate) {
+            x509.check_extensions()?;
+            return x509.check_time(now);
         }
-        let judged = match (usage, &self.clients) {
-            (Usage::Client, Some(clients)) => clients.verify_client_cert(certificate, between, now).map(drop),
-            (Usage::Client, None) => Err(CertificateError::UnknownIssuer.into()),
-            (Usage::Server, _) => ParsedCertificate::try_from(certificate).and_then(|parsed| {
-                verify_server_cert_signed_by_trust_anchor(&parsed, &self.authorities, between, now, self.algorithms.all)
-            }),
-        };
-        let is_beyond_it = x509.is_old() || x509.is_of_authority() || x509.is_for_any_use();
-        match judged {
-            Err(_) if is_beyond_it => self.judge_issued(&x509, between, now, usage)?,
-            judged => judged?,
-        }
-        match &self.revocations {
-            Some(revocations) => Ok(self.check_revoked(revocations, &x509, between, now)?),
-            None => Ok(()),
-        }
+        // A path through a certificate of the store could as well end there.
+        self.paths.validate(x509, intermediates.iter().filter(|der| !is_in_store(der)), now, role)
     }
 
-    /// Checks the revocation of the certificate, and of those of the authorities between it and a trusted one.
-    fn check_revoked(
+    /// Checks the peer's proof that it has the key of its certificate. Only the key is given to rustls, which cannot
+    /// parse every trusted certificate.
+    fn verify_handshake(
         &self,
-        revocations: &Revocations,
-        x509: &X509<'_>,
-        between: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<(), CertificateError> {
-        let between: Vec<X509<'_>> = between.iter().take(MAX_BETWEEN).filter_map(|der| X509::read(der)).collect();
-        let mut last = x509;
-        for _ in 0..=between.len() {
-            let trusted =
-                self.certificates.iter().filter_map(|der| X509::read(der)).find(|own| self.is_issuer(own, last));
-            if let Some(trusted) = trusted {
-                return revocations.check(last, trusted.public_key_info(), now, &self.algorithms);
-            }
-            let issuer = between.iter().find(|other| self.is_issuer(other, last));
-            let issuer = issuer.ok_or(CertificateError::UnknownIssuer)?;
-            revocations.check(last, issuer.public_key_info(), now, &self.algorithms)?;
-            last = issuer;
-        }
-        Err(CertificateError::UnknownIssuer)
-    }
-
-    fn is_issuer(&self, issuer: &X509<'_>, of: &X509<'_>) -> bool {
-        issuer.may_issue()
-            && issuer.subject() == of.issuer()
-            && issuer.public_key().is_some_and(|key| of.is_signed_by(&key, &self.algorithms))
-    }
-
-    /// Checks a certificate of a kind that rustls rejects (version 1, for any use): from issuer to issuer, up to a trusted one.
-    fn judge_issued(
-        &self,
-        x509: &X509<'_>,
-        between: &[CertificateDer<'_>],
-        now: UnixTime,
-        usage: Usage,
-    ) -> Result<(), CertificateError> {
-        x509.check_time(now)?;
-        if !x509.may_serve(usage) {
-            return Err(CertificateError::InvalidPurpose);
-        }
-        let between: Vec<X509<'_>> = between.iter().take(MAX_BETWEEN).filter_map(|der| X509::read(der)).collect();
-        let mut last = x509;
-        for below in 0..=between.len() {
-            if self.has_issued(last) {
-                return Ok(());
-            }
-            let issued = |issuer: &&X509<'_>| {
-                issuer.subject() == last.issuer()
-                    && issuer.may_be_between(below)
-                    && issuer.public_key().is_some_and(|key| last.is_signed_by(&key, &self.algorithms))
-            };
-            last = between.iter().find(issued).ok_or(CertificateError::UnknownIssuer)?;
-            last.check_time(now)?;
-        }
-        Err(CertificateError::UnknownIssuer)
-    }
-
-    /// Returns true if one of the authorities in the store has issued this certificate.
-    fn has_issued(&self, x509: &X509<'_>) -> bool {
-        self.certificates.iter().filter_map(|der| X509::read(der)).any(|own| self.is_issuer(&own, x509))
-    }
-
-    fn verify_tls12(
-        &self,
+        version: ProtocolVersion,
         message: &[u8],
         certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
+        signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match X509::read(certificate) {
-            Some(x509) if x509.is_old() => verify_old(message, &x509, signature, &self.algorithms),
-            _ => verify_tls12_signature(message, certificate, signature, &self.algorithms),
-        }
-    }
-
-    fn verify_tls13(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        match X509::read(certificate) {
-            Some(x509) if x509.is_old() => {
+        let x509 = X509::read(certificate).ok_or(CertificateError::BadEncoding)?;
+        let key = PublicKey::read(x509.public_key_info()).ok_or(CertificateError::BadEncoding)?;
+        let is_valid = match PSS_KEY_SCHEMES.iter().find(|(scheme, _)| *scheme == signed.scheme) {
+            // In this version a scheme stands for several algorithms.
+            _ if version == ProtocolVersion::TLSv1_2 => {
+                let known = self.paths.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
+                let (_, algorithms) = known.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+                algorithms.iter().any(|algorithm| key.has_signed(*algorithm, message, signed.signature()))
+            }
+            Some((_, pss)) => key.is_pss_only() && key.has_signed_with_pss(*pss, message, signed.signature()),
+            None => {
                 let key = SubjectPublicKeyInfoDer::from(x509.public_key_info());
-                verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
+                return verify_tls13_signature_with_raw_key(message, &key, signed, &self.paths.algorithms);
             }
-            _ => verify_tls13_signature(message, certificate, signature, &self.algorithms),
-        }
-    }
-}
-
-/// Checks the proof of TLS 1.2 that the other side has the key of its certificate, for certificates that the library
-/// rejects.
-fn verify_old(
-    message: &[u8],
-    x509: &X509<'_>,
-    signature: &DigitallySignedStruct,
-    algorithms: &WebPkiSupportedAlgorithms,
-) -> Result<HandshakeSignatureValid, Error> {
-    let key = x509.public_key().ok_or(CertificateError::BadEncoding)?;
-    // In this version a scheme stands for several algorithms.
-    let known = algorithms.mapping.iter().find(|(scheme, _)| *scheme == signature.scheme);
-    let mut known = known.map_or(&[][..], |(_, known)| known).iter();
-    match known.any(|known| key.has_signed(*known, message, signature.signature())) {
-        true => Ok(HandshakeSignatureValid::assertion()),
-        false => Err(CertificateError::BadSignature.into()),
+        };
+        if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
     }
 }
 
@@ -263,7 +163,7 @@ impl ServerCertVerifier for Servers {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.judge(certificate, between, now, Usage::Server)?;
+        self.trust.verify(certificate, between, now, Role::Server)?;
         if self.by_name {
             is_for_one_of(certificate, std::slice::from_ref(name)).map_err(|is_for| {
                 CertificateError::NotValidForNameContext { expected: name.to_owned(), presented: vec![is_for] }
@@ -278,7 +178,7 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_tls12(message, certificate, signature)
+        self.trust.verify_handshake(ProtocolVersion::TLSv1_2, message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -287,11 +187,11 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_tls13(message, certificate, signature)
+        self.trust.verify_handshake(ProtocolVersion::TLSv1_3, message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.algorithms.supported_schemes()
+        self.trust.paths.algorithms.supported_schemes()
     }
 }
 
@@ -299,6 +199,7 @@ impl ServerCertVerifier for Servers {
 struct Clients {
     trust: Arc<Trust>,
     must: bool,
+    role: Role,
 }
 
 impl ClientCertVerifier for Clients {
@@ -316,7 +217,7 @@ impl ClientCertVerifier for Clients {
         between: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.judge(certificate, between, now, Usage::Client)?;
+        self.trust.verify(certificate, between, now, self.role)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -326,7 +227,7 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_tls12(message, certificate, signature)
+        self.trust.verify_handshake(ProtocolVersion::TLSv1_2, message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -335,10 +236,12 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.verify_tls13(message, certificate, signature)
+        self.trust.verify_handshake(ProtocolVersion::TLSv1_3, message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.algorithms.supported_schemes()
+        let mut schemes = self.trust.paths.algorithms.supported_schemes();
+        schemes.extend(PSS_KEY_SCHEMES.map(|(scheme, _)| scheme));
+        schemes
     }
 }

@@ -1,0 +1,188 @@
+//! Verifies the signatures of certificates, CRLs and OCSP responses.
+//!
+//! The TLS provider's algorithms do the work, except for RSA-PSS (RFC 4055). Of that `ring` supports only salts of the
+//! digest's length and keys of type RSA, while OpenSSL 3.0 signs with the longest salt.
+
+use super::der::{self, Element};
+use rsa::{BoxedUint, Pss};
+use rustls::SignatureScheme;
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::SignatureVerificationAlgorithm;
+use sha2::{Digest, Sha256, Sha384, Sha512};
+use std::ops::RangeInclusive;
+use x509_parser::asn1_rs::{Any, FromDer, Oid, oid};
+use x509_parser::oid_registry::{
+    OID_NIST_HASH_SHA256, OID_NIST_HASH_SHA384, OID_NIST_HASH_SHA512, OID_PKCS1_RSAENCRYPTION, OID_PKCS1_RSASSAPSS,
+};
+use x509_parser::signature_algorithm::RsaSsaPssParams;
+
+/// Supported sizes of RSA keys, the same as `ring`'s.
+const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
+const MGF1: Oid<'static> = oid!(1.2.840.113549.1.1.8);
+
+/// The TLS signature schemes `rsa_pss_pss_*`, for keys of type RSASSA-PSS. rustls has no names for them, and offers
+/// them only in TLS 1.3.
+pub(super) const PSS_KEY_SCHEMES: [(SignatureScheme, PssParameters); 3] = [
+    (SignatureScheme::Unknown(0x0809), PssParameters { hash: Hash::Sha256, salt: 32 }),
+    (SignatureScheme::Unknown(0x080a), PssParameters { hash: Hash::Sha384, salt: 48 }),
+    (SignatureScheme::Unknown(0x080b), PssParameters { hash: Hash::Sha512, salt: 64 }),
+];
+
+/// Reason why a signature is not accepted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum SignatureError {
+    /// The algorithm, or the type or size of the key, is not supported.
+    Unsupported,
+    Invalid,
+}
+
+/// A signed structure: a certificate, a CRL or an OCSP response.
+#[derive(Clone, Copy)]
+pub(super) struct Signed<'a> {
+    pub(super) message: Element<'a>,
+    /// Content of the `AlgorithmIdentifier`.
+    pub(super) algorithm: &'a [u8],
+    signature: &'a [u8],
+    /// The element after the signature. Only OCSP responses have one: their signer's certificates.
+    pub(super) attachment: Option<Element<'a>>,
+}
+
+impl<'a> Signed<'a> {
+    pub(super) fn read(der: &'a [u8]) -> Option<Signed<'a>> {
+        let parts = der::split(Element::first(der)?.content, 4)?;
+        let [message, algorithm, signature, rest @ ..] = &parts[..] else { return None };
+        let (signature, attachment) = (signature.bits()?, rest.first().copied());
+        Some(Signed { message: *message, algorithm: algorithm.content, signature, attachment })
+    }
+
+    /// Verifies the signature with a `SubjectPublicKeyInfo` in DER.
+    pub(super) fn verify(&self, key: &[u8], algorithms: &WebPkiSupportedAlgorithms) -> Result<(), SignatureError> {
+        let key = PublicKey::read(key).ok_or(SignatureError::Invalid)?;
+        if key.rsa_bits().is_some_and(|bits| !RSA_BITS.contains(&bits)) {
+            return Err(SignatureError::Unsupported);
+        }
+        let (message, signature) = (self.message.raw, self.signature);
+        let is_valid = match identifier(self.algorithm) {
+            Some((id, parameters)) if id == OID_PKCS1_RSASSAPSS => {
+                let parameters = PssParameters::read(parameters).ok_or(SignatureError::Unsupported)?;
+                key.has_signed_with_pss(parameters, message, signature)
+            }
+            _ => {
+                let mut all = algorithms.all.iter();
+                let algorithm = all.find(|one| one.signature_alg_id().as_ref() == self.algorithm && key.is_for(**one));
+                key.has_signed(*algorithm.ok_or(SignatureError::Unsupported)?, message, signature)
+            }
+        };
+        if is_valid { Ok(()) } else { Err(SignatureError::Invalid) }
+    }
+}
+
+/// Splits the content of an `AlgorithmIdentifier` into the identifier and the DER of its parameters.
+fn identifier(content: &[u8]) -> Option<(Oid<'_>, &[u8])> {
+    Oid::from_der(content).ok().map(|(parameters, id)| (id, parameters))
+}
+
+/// A public key, in its parts.
+pub(super) struct PublicKey<'a> {
+    algorithm: &'a [u8],
+    bits: &'a [u8],
+}
+
+impl<'a> PublicKey<'a> {
+    /// Reads a `SubjectPublicKeyInfo` in DER.
+    pub(super) fn read(der: &'a [u8]) -> Option<PublicKey<'a>> {
+        let [algorithm, bits] = der::split(Element::first(der)?.content, 2)?[..] else { return None };
+        Some(PublicKey { algorithm: algorithm.content, bits: bits.bits()? })
+    }
+
+    /// Returns the key without its algorithm.
+    pub(super) fn bits(&self) -> &[u8] {
+        self.bits
+    }
+
+    /// Returns true if the key's type is RSASSA-PSS, which allows no other padding.
+    pub(super) fn is_pss_only(&self) -> bool {
+        identifier(self.algorithm).is_some_and(|(id, _)| id == OID_PKCS1_RSASSAPSS)
+    }
+
+    fn is_for(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {
+        algorithm.public_key_alg_id().as_ref() == self.algorithm
+    }
+
+    /// Returns true if the key is one for this algorithm, and the signature was made with its private half.
+    pub(super) fn has_signed(
+        &self,
+        algorithm: &dyn SignatureVerificationAlgorithm,
+        message: &[u8],
+        signature: &[u8],
+    ) -> bool {
+        self.is_for(algorithm) && algorithm.verify_signature(self.bits, message, signature).is_ok()
+    }
+
+    /// As [`PublicKey::has_signed`], for RSA-PSS.
+    pub(super) fn has_signed_with_pss(&self, used: PssParameters, message: &[u8], signature: &[u8]) -> bool {
+        // A key of type RSASSA-PSS may prescribe the digest and a minimum length of the salt.
+        let is_allowed = match identifier(self.algorithm) {
+            Some((_, limits)) if self.is_pss_only() && !limits.is_empty() => {
+                PssParameters::read(limits).is_some_and(|limits| limits.hash == used.hash && limits.salt <= used.salt)
+            }
+            _ => true,
+        };
+        let Some(key) = self.rsa_key().filter(|_| is_allowed && used.salt < signature.len()) else { return false };
+        let verified = match used.hash {
+            Hash::Sha256 => key.verify(Pss::<Sha256>::new_with_salt(used.salt), &Sha256::digest(message), signature),
+            Hash::Sha384 => key.verify(Pss::<Sha384>::new_with_salt(used.salt), &Sha384::digest(message), signature),
+            Hash::Sha512 => key.verify(Pss::<Sha512>::new_with_salt(used.salt), &Sha512::digest(message), signature),
+        };
+        verified.is_ok()
+    }
+
+    /// Returns the modulus and the exponent, if this is an RSA key of either type.
+    fn rsa_numbers(&self) -> Option<[&'a [u8]; 2]> {
+        identifier(self.algorithm).filter(|(id, _)| *id == OID_PKCS1_RSAENCRYPTION || *id == OID_PKCS1_RSASSAPSS)?;
+        let [modulus, exponent] = der::split(Element::first(self.bits)?.content, 2)?[..] else { return None };
+        Some([modulus, exponent].map(|number| number.content.strip_prefix(&[0]).unwrap_or(number.content)))
+    }
+
+    /// Returns the size of an RSA key, rounded up to whole bytes as `ring` does.
+    fn rsa_bits(&self) -> Option<usize> {
+        self.rsa_numbers().map(|[modulus, _]| modulus.len() * 8)
+    }
+
+    fn rsa_key(&self) -> Option<rsa::PublicKey> {
+        let numbers = self.rsa_numbers().filter(|numbers| numbers.iter().all(|number| !number.is_empty()))?;
+        let [modulus, exponent] = numbers.map(BoxedUint::from_be_slice_vartime);
+        rsa::PublicKey::new_with_size_limits(modulus, exponent, RSA_BITS).ok()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hash {
+    Sha256,
+    Sha384,
+    Sha512,
+}
+
+/// Parameters of an RSA-PSS signature.
+#[derive(Clone, Copy)]
+pub(super) struct PssParameters {
+    hash: Hash,
+    /// Length of the salt in bytes.
+    salt: usize,
+}
+
+impl PssParameters {
+    /// Reads `RSASSA-PSS-params`; `None` unless the message and the mask use the same SHA-2 digest.
+    fn read(der: &[u8]) -> Option<PssParameters> {
+        let parameters = RsaSsaPssParams::try_from(Any::from_der(der).ok()?.1).ok()?;
+        let (id, mask) = (parameters.hash_algorithm_oid(), parameters.mask_gen_algorithm().ok()?);
+        let hashes = [
+            (OID_NIST_HASH_SHA256, Hash::Sha256),
+            (OID_NIST_HASH_SHA384, Hash::Sha384),
+            (OID_NIST_HASH_SHA512, Hash::Sha512),
+        ];
+        let (_, hash) = hashes.into_iter().find(|(known, _)| known == id)?;
+        let is_regular = mask.mgf == MGF1 && mask.hash == *id && parameters.trailer_field() == 1;
+        is_regular.then_some(PssParameters { hash, salt: parameters.salt_length() as usize })
+    }
+}
