@@ -293,6 +293,50 @@ fn responders_are_asked_whether_a_certificate_still_counts() {
     assert!(is_let_in("good.pem"), "an answer counts for a while");
 }
 
+/// Runs a shell script in the directory of the server's TLS files, and returns what it prints.
+fn script(secure: &Secure, text: &str) -> String {
+    let output = Command::new("sh").args(["-ec", text]).current_dir(secure.material.dir.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
+fn a_cross_certificate_in_the_key_store_is_sent_in_any_order() {
+    let secure = Secure::start(&[("ssl.clientAuth", "none")]);
+    let certificates = r#"
+        key="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+        for root in old new; do openssl req -x509 $key -subj /CN=$root -keyout $root.key -out $root.crt; done
+        openssl req -x509 -key new.key -subj /CN=new -CA old.crt -CAkey old.key -out cross.crt
+        for n in 1 2; do
+            openssl req -x509 $key -subj /CN=own$n -CA new.crt -CAkey new.key -keyout $n.key -out $n.crt
+        done
+        "#;
+    script(&secure, certificates);
+    for (n, order) in [(1, "new.crt cross.crt"), (2, "cross.crt new.crt")] {
+        script(&secure, &format!("cat {order} {n}.crt {n}.key > server.pem"));
+        secure.server.signal(libc::SIGHUP);
+        secure.server.wait_for(&format!("new connections get the certificate of CN=own{n}"));
+        for root in ["old", "new"] {
+            let connect = format!("openssl s_client -connect {} -verify_return_error", secure.addr);
+            script(&secure, &format!("{connect} -CAfile {root}.crt < /dev/null"));
+        }
+    }
+}
+
+#[test]
+fn a_client_may_have_a_key_of_type_rsassa_pss() {
+    let secure = Secure::start(&[("4lw.commands.whitelist", "ruok")]);
+    script(&secure, "openssl req -x509 -newkey rsa-pss -nodes -subj /CN=pss -keyout pss.key -out ca.pem");
+    secure.server.signal(libc::SIGHUP);
+    secure.server.wait_for("trusted CAs for clients: CN=pss");
+    let ruok = |version: &str| {
+        let connect = format!("openssl s_client -quiet -connect {} {version} -cert ca.pem -key pss.key", secure.addr);
+        script(&secure, &format!("printf ruok | {connect} || true"))
+    };
+    assert_eq!([ruok("-tls1_3"), ruok("-tls1_2")], ["imok", ""]);
+    secure.server.wait_for("a key of type RSASSA-PSS works only with TLS 1.3");
+}
+
 #[test]
 fn the_shell_speaks_tls() {
     let secure = Secure::start(&[]);

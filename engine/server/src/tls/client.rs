@@ -18,6 +18,8 @@ use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocol
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::ParsedExtension;
 use x509_parser::parse_x509_certificate;
 
 /// TLS settings of a tool.
@@ -114,12 +116,14 @@ pub(crate) fn load(tls: &Tls, now: WallMs) -> Result<Loaded, Unusable> {
     warnings.extend(validity(&facts, now, tls.whom).map(|said| format!("{} {said}", tls.key_store.setting)));
     let fingerprint = crc32c::crc32c(&certified.cert[0]);
     let revocations = tls.revocation.as_ref().map(revocation::read).transpose()?;
-    if let Some(revocations) = &revocations {
-        // The other servers mostly have certificates of the same authorities. So their revocation lists are fetched before the
-        // first connection.
-        certified.cert.iter().for_each(|certificate| revocations.want_for(certificate));
-    }
     let (trust, names) = trust(tls, &provider, revocations.clone())?;
+    if let (Some(revocations), Some(config)) = (&revocations, &tls.revocation) {
+        // The other servers mostly have certificates of the same CAs, so their CRLs are fetched before the first
+        // connection. Issuers come first, since their keys verify the lists.
+        certified.cert.iter().rev().for_each(|certificate| revocations.want_for(certificate));
+        let ignored = revocations.verify_configured(u64::try_from(now.0 / 1000).unwrap_or(0), &provider);
+        warnings.extend(ignored.iter().map(|warning| format!("{}: {warning}", config.setting)));
+    }
     let unusable = |wrong: String, remedy: &str| Unusable::file(&tls.key_store.setting, wrong, remedy);
     if let Some(trust) = trust.as_ref().filter(|_| tls.whom == Whom::Servers) {
         warnings.extend(objections(tls, trust, &certified.cert, now));
@@ -205,8 +209,8 @@ fn trust(
 fn verifier(tls: &Tls, trust: Option<&Arc<Trust>>) -> Arc<dyn ClientCertVerifier> {
     match (tls.client_auth, trust) {
         (ClientAuth::None, _) | (_, None) => Arc::new(NoClientAuth),
-        (ClientAuth::Want, Some(trust)) => trust.of_clients(false),
-        (ClientAuth::Need, Some(trust)) => trust.of_clients(true),
+        (auth, Some(trust)) if tls.whom == Whom::Servers => trust.of_clients(auth == ClientAuth::Need),
+        (auth, Some(trust)) => trust.of_applications(auth == ClientAuth::Need),
     }
 }
 
@@ -260,7 +264,8 @@ impl Store {
     }
 }
 
-/// Returns the certificate of this key, then that of its issuer, and so on, as far as the store has them.
+/// Returns the certificate of this key, and every certificate of the store that is an issuer of one before it. A CA may
+/// have several, such as a root and its cross-certificate. Roots come last: OpenSSL stops at the first one it meets.
 fn chain(certificates: &[CertificateDer<'static>], key: &Arc<dyn SigningKey>) -> Option<Vec<CertificateDer<'static>>> {
     let public = key.public_key()?;
     let mut rest: Vec<_> = certificates
@@ -268,16 +273,33 @@ fn chain(certificates: &[CertificateDer<'static>], key: &Arc<dyn SigningKey>) ->
         .filter_map(|der| parse_x509_certificate(der).ok().map(|(_, certificate)| (der, certificate)))
         .collect();
     let own = rest.iter().position(|(_, certificate)| certificate.public_key().raw == &*public)?;
-    let (der, mut last) = rest.remove(own);
-    let mut chain = vec![der.clone()];
-    while last.issuer().as_raw() != last.subject().as_raw()
-        && let Some(next) = rest.iter().position(|(_, issuer)| issuer.subject().as_raw() == last.issuer().as_raw())
-    {
-        let (der, certificate) = rest.remove(next);
-        chain.push(der.clone());
-        last = certificate;
+    let mut chain = vec![rest.remove(own)];
+    let mut next = 0;
+    while let Some((_, last)) = chain.get(next) {
+        let issuer = (!is_root(last)).then(|| last.issuer().as_raw().to_vec());
+        for found in rest.extract_if(.., |(_, other)| issuer.as_deref() == Some(other.subject().as_raw())) {
+            if chain.iter().all(|(known, _)| *known != found.0) {
+                chain.push(found);
+            }
+        }
+        next += 1;
     }
-    Some(chain)
+    chain[1..].sort_by_key(|(_, certificate)| is_root(certificate));
+    Some(chain.into_iter().map(|(der, _)| der.clone()).collect())
+}
+
+/// Returns true if the certificate names itself as its issuer, and no other key. One that links a CA's new key to its
+/// old key has the same name twice, but differs in the key identifiers.
+fn is_root(certificate: &X509Certificate<'_>) -> bool {
+    let (mut own, mut signer) = (None, None);
+    for extension in certificate.extensions() {
+        match extension.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(id) => own = Some(id),
+            ParsedExtension::AuthorityKeyIdentifier(id) => signer = id.key_identifier.as_ref(),
+            _ => {}
+        }
+    }
+    certificate.issuer().as_raw() == certificate.subject().as_raw() && signer.is_none_or(|signer| own == Some(signer))
 }
 
 #[cfg(test)]

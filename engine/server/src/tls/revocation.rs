@@ -8,7 +8,7 @@ use rustls::pki_types::pem::PemObject;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use ureq::Agent;
 
@@ -22,6 +22,12 @@ const REFRESH: Duration = Duration::from_secs(3600);
 const RENEW: Duration = Duration::from_secs(600);
 const MAX_ANSWER: u64 = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Limit on the lists in one download.
+const MAX_LISTS: usize = 16;
+/// Limit on the URLs that are remembered, and so on the downloads in one round.
+const MAX_URLS: usize = 256;
+/// Time for which a URL that has never given a list is retried after a certificate last needed it.
+const RETRY_FOR: Duration = Duration::from_secs(3600);
 
 /// Reads the file from the settings.
 pub(super) fn read(config: &Revocation) -> Result<Arc<Revocations>, Unusable> {
@@ -33,7 +39,8 @@ pub(super) fn read(config: &Revocation) -> Result<Arc<Revocations>, Unusable> {
         _ => Err(std::io::Error::other("the file is too large")),
     });
     let bytes = bytes.map_err(|error| unusable(format!("cannot be read: {error}"), "correct the path"))?;
-    let lists = parse(&bytes).map_err(|why| {
+    let lists = split(&bytes).and_then(|all| all.iter().map(|der| RevocationList::read(der)).collect());
+    let lists: Vec<RevocationList> = lists.map_err(|why| {
         unusable(
             format!("cannot be used: {why}"),
             "provide the CAs' complete certificate revocation lists (CRLs), in PEM or DER format",
@@ -43,25 +50,78 @@ pub(super) fn read(config: &Revocation) -> Result<Arc<Revocations>, Unusable> {
     Ok(revocations)
 }
 
-/// Parses one list in DER, or any number in PEM.
-fn parse(bytes: &[u8]) -> Result<Vec<RevocationList>, BadRevocationList> {
+/// Returns the DER of each list: one in DER, or any number in PEM.
+fn split(bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'_>>, BadRevocationList> {
     let text = properties::decode(bytes).map(|decoded| decoded.text).unwrap_or_default();
     if !text.contains("-----BEGIN ") {
-        return Ok(vec![RevocationList::read(bytes)?]);
+        return Ok(vec![bytes.into()]);
     }
-    let lists = CertificateRevocationListDer::pem_slice_iter(text.as_bytes());
-    let lists: Result<Vec<_>, _> =
-        lists.map(|der| RevocationList::read(&der.map_err(|_| BadRevocationList::Syntax)?)).collect();
-    lists.and_then(|lists| if lists.is_empty() { Err(BadRevocationList::Syntax) } else { Ok(lists) })
+    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(text.as_bytes()).collect();
+    lists.ok().filter(|lists| !lists.is_empty()).ok_or(BadRevocationList::Syntax)
+}
+
+/// Decides when each CRL is downloaded and each OCSP request is sent.
+#[derive(Default)]
+struct Schedule {
+    urls: BTreeMap<String, Source>,
+    /// Earliest time of the next attempt, for each OCSP request that was sent recently.
+    requests: BTreeMap<Vec<u8>, Instant>,
+}
+
+/// The URL of a CRL.
+struct Source {
+    /// Last time at which a certificate needed the list.
+    wanted: Instant,
+    /// Time of the last attempt, and whether it succeeded.
+    attempt: Option<(Instant, bool)>,
+    has_ever_worked: bool,
+}
+
+impl Schedule {
+    /// Adds the URLs that certificates need, and returns those to download now.
+    fn due_urls(&mut self, wanted: &BTreeSet<String>, now: Instant) -> Vec<String> {
+        for url in wanted {
+            let new = Source { wanted: now, attempt: None, has_ever_worked: false };
+            self.urls.entry(url.clone()).or_insert(new).wanted = now;
+        }
+        self.urls.retain(|_, source| source.has_ever_worked || now.duration_since(source.wanted) < RETRY_FOR);
+        while self.urls.len() > MAX_URLS {
+            // New URLs must get their attempt, and those that fail must not displace those that work.
+            let rank = |source: &Source| (source.attempt.is_none(), source.has_ever_worked, source.wanted);
+            let evicted = self.urls.iter().min_by_key(|(_, source)| rank(source)).map(|(url, _)| url.clone());
+            self.urls.remove(&evicted.expect("there are more than MAX_URLS"));
+        }
+        let is_due = |url: &String, source: &Source| {
+            source.attempt.is_none_or(|(at, succeeded)| {
+                now.duration_since(at) >= if succeeded && !wanted.contains(url) { REFRESH } else { PAUSE }
+            })
+        };
+        self.urls.iter().filter(|(url, source)| is_due(url, source)).map(|(url, _)| url.clone()).collect()
+    }
+
+    fn downloaded(&mut self, url: &str, succeeded: bool, now: Instant) {
+        if let Some(source) = self.urls.get_mut(url) {
+            source.attempt = Some((now, succeeded));
+            source.has_ever_worked |= succeeded;
+        }
+    }
+
+    /// Returns those of the requests that may be sent now.
+    fn due_requests(&mut self, mut inquiries: Vec<Inquiry>, now: Instant) -> Vec<Inquiry> {
+        self.requests.retain(|_, next| *next > now);
+        inquiries.retain(|inquiry| !self.requests.contains_key(&inquiry.request));
+        inquiries
+    }
+
+    fn requested(&mut self, inquiry: Inquiry, succeeded: bool, now: Instant) {
+        self.requests.insert(inquiry.request, now + if succeeded { RENEW / 4 } else { PAUSE });
+    }
 }
 
 /// Fetches lists, with one thread at a time.
 #[derive(Default)]
 pub(super) struct Fetching {
-    /// Time of the last attempt for each address, and whether it gave a list.
-    asked: Arc<Mutex<BTreeMap<String, (Instant, bool)>>>,
-    /// The same for inquiries about single certificates.
-    inquired: Arc<Mutex<BTreeMap<String, (Instant, bool)>>>,
+    schedule: Arc<Mutex<Schedule>>,
     busy: Arc<AtomicBool>,
 }
 
@@ -71,57 +131,27 @@ impl Fetching {
         if self.busy.load(Ordering::Relaxed) {
             return;
         }
-        let wanted = revocations.take_wanted();
-        let seconds = u64::try_from(super::now().0 / 1000).unwrap_or(0);
-        let inquiries: Vec<Inquiry> = {
-            let asked = self.inquired.lock().unwrap_or_else(PoisonError::into_inner);
-            let rests = |inquiry: &Inquiry| {
-                let last = asked.get(&name(inquiry));
-                last.is_some_and(|(at, found)| now.duration_since(*at) < if *found { RENEW / 4 } else { PAUSE })
-            };
-            revocations.inquiries(seconds, RENEW.as_secs()).into_iter().filter(|inquiry| !rests(inquiry)).collect()
-        };
-        let due: BTreeSet<String> = {
-            let asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-            let is_due =
-                |place: &String, pause| asked.get(place).is_none_or(|(at, _)| now.duration_since(*at) >= pause);
-            let old =
-                asked.iter().filter(|(place, (_, found))| *found && is_due(place, REFRESH)).map(|(place, _)| place);
-            let failed =
-                asked.iter().filter(|(place, (_, found))| !found && is_due(place, PAUSE)).map(|(place, _)| place);
-            wanted.iter().filter(|place| is_due(place, PAUSE)).chain(old).chain(failed).cloned().collect()
-        };
-        if due.is_empty() && inquiries.is_empty() {
+        let urls = lock(&self.schedule).due_urls(&revocations.take_wanted(), now);
+        let inquiries = lock(&self.schedule).due_requests(revocations.inquiries(seconds(), RENEW.as_secs()), now);
+        if urls.is_empty() && inquiries.is_empty() {
             return;
         }
         self.busy.store(true, Ordering::Relaxed);
-        let (asked, inquired) = (Arc::clone(&self.asked), Arc::clone(&self.inquired));
-        let (busy, revocations) = (Arc::clone(&self.busy), Arc::clone(revocations));
+        let (schedule, busy) = (Arc::clone(&self.schedule), Arc::clone(&self.busy));
+        let revocations = Arc::clone(revocations);
         let work = move || {
-            for inquiry in inquiries {
-                let answered = ask(&inquiry)
-                    .and_then(|answer| revocations.answered(&inquiry, &answer, seconds, &crypto_provider()));
-                if let Err(why) = &answered {
-                    let place = &inquiry.place;
-                    tracing::error!(place, "cannot check a certificate's revocation status (OCSP): {why}");
-                }
-                inquired.lock().unwrap_or_else(PoisonError::into_inner).insert(name(&inquiry), (now, answered.is_ok()));
-            }
-            for place in due {
-                let fetched = fetch(&place);
-                let found = fetched.is_ok();
-                match fetched {
-                    Ok(lists) => {
-                        tracing::info!(place, "loaded a certificate revocation list (CRL)");
-                        lists.into_iter().for_each(|list| revocations.add(list));
-                    }
+            send_requests(inquiries, &revocations, &schedule, now);
+            for place in urls {
+                let result = download(&place, &revocations);
+                match &result {
+                    Ok(()) => tracing::info!(place, "loaded a certificate revocation list (CRL)"),
                     Err(why) => tracing::error!(
                         place,
                         "cannot fetch a certificate revocation list (CRL): {why}; certificates that it covers are \
                          rejected"
                     ),
                 }
-                asked.lock().unwrap_or_else(PoisonError::into_inner).insert(place, (now, found));
+                lock(&schedule).downloaded(&place, result.is_ok(), now);
             }
             busy.store(false, Ordering::Relaxed);
         };
@@ -132,21 +162,82 @@ impl Fetching {
     }
 }
 
-/// Returns the key of an inquiry in `inquired`.
-fn name(inquiry: &Inquiry) -> String {
-    format!("{} {:08x}", inquiry.place, crc32c::crc32c(&inquiry.request))
+fn lock(schedule: &Mutex<Schedule>) -> MutexGuard<'_, Schedule> {
+    schedule.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn ask(inquiry: &Inquiry) -> Result<Vec<u8>, String> {
-    let agent: Agent = Agent::config_builder().timeout_global(Some(TIMEOUT)).build().into();
-    let asked = agent.post(&inquiry.place).content_type("application/ocsp-request").send(&inquiry.request[..]);
-    let mut response = asked.map_err(|error| error.to_string())?;
-    response.body_mut().with_config().limit(MAX_ANSWER).read_to_vec().map_err(|error| error.to_string())
+/// Returns the system time in seconds since 1970.
+fn seconds() -> u64 {
+    u64::try_from(super::now().0 / 1000).unwrap_or(0)
 }
 
-fn fetch(place: &str) -> Result<Vec<RevocationList>, String> {
-    let agent: Agent = Agent::config_builder().timeout_global(Some(TIMEOUT)).build().into();
-    let mut response = agent.get(place).call().map_err(|error| error.to_string())?;
+fn send_requests(inquiries: Vec<Inquiry>, revocations: &Revocations, schedule: &Mutex<Schedule>, now: Instant) {
+    // A responder that is down costs one timeout per round, not one per certificate.
+    let mut down = BTreeSet::new();
+    for inquiry in inquiries {
+        let place = &inquiry.place;
+        let mut succeeded = false;
+        if !down.contains(place) {
+            let response = post(&inquiry);
+            if matches!(response, Err(ureq::Error::Timeout(_) | ureq::Error::Io(_) | ureq::Error::HostNotFound)) {
+                down.insert(place.clone());
+            }
+            let response = response.map_err(|error| error.to_string());
+            match response.and_then(|bytes| revocations.answered(&inquiry, &bytes, seconds(), &crypto_provider())) {
+                Ok(()) => succeeded = true,
+                Err(why) => tracing::error!(place, "cannot check a certificate's revocation status (OCSP): {why}"),
+            }
+        }
+        lock(schedule).requested(inquiry, succeeded, now);
+    }
+}
+
+fn agent() -> Agent {
+    Agent::config_builder().timeout_global(Some(TIMEOUT)).build().into()
+}
+
+fn post(inquiry: &Inquiry) -> Result<Vec<u8>, ureq::Error> {
+    let mut response =
+        agent().post(&inquiry.place).content_type("application/ocsp-request").send(&inquiry.request[..])?;
+    response.body_mut().with_config().limit(MAX_ANSWER).read_to_vec()
+}
+
+/// Downloads the lists at this URL, and stores those that can be verified. Succeeds if one of them is current.
+fn download(url: &str, revocations: &Revocations) -> Result<(), String> {
+    let mut response = agent().get(url).call().map_err(|error| error.to_string())?;
     let bytes = response.body_mut().with_config().limit(MAX_BYTES).read_to_vec().map_err(|error| error.to_string())?;
-    parse(&bytes).map_err(|error| error.to_string())
+    let (lists, provider) = (split(&bytes).map_err(|error| error.to_string())?, crypto_provider());
+    let results = lists.iter().take(MAX_LISTS).map(|der| revocations.add_downloaded(der, seconds(), &provider));
+    results.reduce(Result::or).expect("there is at least one list")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failing_urls_are_bounded_and_do_not_displace_one_that_works() {
+        let (mut schedule, start) = (Schedule::default(), Instant::now());
+        assert_eq!(schedule.due_urls(&["good".to_owned()].into(), start), ["good"]);
+        schedule.downloaded("good", true, start);
+        for round in 0..20 {
+            let wanted: BTreeSet<String> = (0..64).map(|n| format!("bad {round} {n}")).collect();
+            let due = schedule.due_urls(&wanted, start);
+            assert_eq!(due, Vec::from_iter(wanted), "each new URL is tried once");
+            due.iter().for_each(|url| schedule.downloaded(url, false, start));
+        }
+        assert_eq!(schedule.due_urls(&BTreeSet::new(), start + PAUSE).len(), MAX_URLS - 1);
+        assert_eq!(schedule.due_urls(&BTreeSet::new(), start + REFRESH.max(RETRY_FOR)), ["good"]);
+    }
+
+    #[test]
+    fn a_list_that_is_still_missing_is_downloaded_again_after_a_pause() {
+        let (mut schedule, start) = (Schedule::default(), Instant::now());
+        let wanted = BTreeSet::from(["url".to_owned()]);
+        schedule.due_urls(&wanted, start);
+        schedule.downloaded("url", true, start);
+        assert!(schedule.due_urls(&wanted, start + PAUSE / 2).is_empty());
+        assert!(schedule.due_urls(&BTreeSet::new(), start + PAUSE).is_empty());
+        assert_eq!(schedule.due_urls(&wanted, start + PAUSE), ["url"]);
+    }
 }

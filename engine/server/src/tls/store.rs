@@ -188,8 +188,8 @@ impl Store {
 }
 
 /// Kinds of keys that the server can use.
-pub(super) const KINDS: &str =
-    "use an RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519 key in PKCS8, PKCS1 or SEC1 format";
+pub(super) const KINDS: &str = "use an RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521) or Ed25519 key in \
+     PKCS8, PKCS1 or SEC1 format; keys of type RSASSA-PSS are not supported";
 
 enum Contents {
     Pem(Pem),
