@@ -3,10 +3,12 @@
 use super::connection::Conn;
 use super::stats::Traffic;
 use super::{ConnInfo, Frontend, Slot};
+use crate::acl::Id;
 use crate::ids::{ConnId, Instant, SessionId};
 use crate::listing::Slice;
 use crate::watch::WatchCursor;
 use crate::work::Budget;
+use std::sync::Arc;
 
 impl Frontend {
     /// Lists the connections from the slot `from` on.
@@ -33,6 +35,11 @@ impl Frontend {
         budget: &mut Budget,
     ) -> Slice<(String, Vec<SessionId>), WatchCursor> {
         self.watches.list(from, most, budget, |slot| self.session_in(slot))
+    }
+
+    /// Returns the identities of a connection, including its address.
+    pub fn identities(&self, id: ConnId) -> Option<Arc<[Id]>> {
+        self.peek(id).map(|conn| Arc::clone(&conn.auth))
     }
 
     /// Returns the number of paths that a connection watches.
