@@ -5,11 +5,15 @@ mod clients;
 mod history;
 mod questions;
 mod report;
+mod sessions;
 
 pub use clients::ClientLoad;
 pub(crate) use history::Point;
-pub(crate) use questions::{Answer, Connected, MOST, Wanted, answer};
+pub(crate) use questions::{Answer, MOST, Wanted, answer};
+#[cfg(test)]
+pub(crate) use report::Lag;
 pub(crate) use report::{Load, Report};
+pub(crate) use sessions::{Connected, SessionOrder, SessionQuery, user_names};
 
 use crate::executor::{Executors, ServerStatus};
 use crate::four_letter::Needs;
@@ -23,7 +27,7 @@ use ringkeeper_core::work::{self, Work};
 use ringkeeper_node::REPLICA;
 use rustix::fs::statvfs;
 use serde::Serialize;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -78,7 +82,22 @@ struct Known {
     message: Arc<[u8]>,
     reports: BTreeMap<u8, (Instant, Report)>,
     links: BTreeMap<u8, LinkState>,
+    /// Servers that have missed a question, and have not been heard from since.
+    unresponsive: BTreeSet<u8>,
     history: History,
+}
+
+impl Known {
+    /// Returns the servers that can be expected to answer a question. Waiting for a frozen one would delay every page.
+    fn responsive(&self) -> Vec<u8> {
+        let linked =
+            self.links.iter().filter(|(_, link)| matches!(link, LinkState::Up(version) if *version >= SINCE_VERSION));
+        let is_silent = |server: &u8| self.reports.get(server).is_some_and(|(at, _)| at.elapsed() >= OLD);
+        linked
+            .map(|(server, _)| *server)
+            .filter(|server| !self.unresponsive.contains(server) && !is_silent(server))
+            .collect()
+    }
 }
 
 /// State of the link to another server.
@@ -148,6 +167,7 @@ impl Reports {
             }),
             _ => return false,
         };
+        self.known().unresponsive.remove(&from.0);
         if let Err(error) = taken {
             tracing::debug!(peer = from.0, %error, "cannot parse a peer's status report");
         }
@@ -157,15 +177,16 @@ impl Reports {
     /// Asks all other servers. Returns the answers that come in time, by server, and false if some are missing.
     pub(crate) fn ask(&self, wanted: Wanted, executors: &Executors) -> (Vec<(u8, Answer)>, bool) {
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
-        let links = self.known().links.clone();
-        let up = links.iter().filter(|(_, link)| matches!(link, LinkState::Up(version) if *version >= SINCE_VERSION));
-        let others: Vec<u8> = up.map(|(server, _)| *server).collect();
+        let (links, others) = {
+            let known = self.known();
+            (known.links.len(), known.responsive())
+        };
         if others.is_empty() {
-            return (Vec::new(), links.is_empty());
+            return (Vec::new(), links == 0);
         }
         let (tell, told) = channel();
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(number, tell);
-        let question = encode(QUESTION, &Question { number, wanted });
+        let question = encode(QUESTION, &Question::new(number, wanted));
         others.iter().for_each(|server| self.outgoing.push((ServerId(*server), question.clone())));
         executors.wake(REPLICA);
         let deadline = Instant::now() + ANSWER_TIME;
@@ -176,7 +197,9 @@ impl Reports {
             answers.push(answer);
         }
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&number);
-        let are_all = answers.len() == links.len();
+        let missing = others.into_iter().filter(|server| answers.iter().all(|(from, _)| from != server));
+        self.known().unresponsive.extend(missing);
+        let are_all = answers.len() == links;
         (answers, are_all)
     }
 
@@ -235,7 +258,7 @@ pub(crate) fn start(status: Arc<ServerStatus>, executors: Executors) -> io::Resu
         loop {
             thread::park_timeout(next.saturating_duration_since(Instant::now()));
             while let Some((from, question)) = reports.incoming.pop() {
-                if let Some(answer) = questions::answer(&status, &executors, &question.wanted) {
+                if let Some(answer) = questions::answer(&status, &executors, &question.wanted()) {
                     let answer = Answer { number: question.number, ..answer };
                     reports.outgoing.push((from, encode(ANSWER, &answer)));
                     executors.wake(REPLICA);
@@ -316,10 +339,20 @@ mod tests {
         };
         assert!(to == ServerId(2) && other.hear(ServerId(1), &question));
         let (from, question) = other.incoming.pop().unwrap();
-        assert_eq!((from, &question.wanted), (ServerId(1), &Wanted::WatchersOf("/a".to_owned())));
+        assert_eq!((from, question.wanted()), (ServerId(1), Wanted::WatchersOf("/a".to_owned())));
         let answer = Answer { number: question.number, names: vec!["0x1".to_owned()], ..Answer::default() };
         assert!(one.hear(ServerId(2), &encode(ANSWER, &answer)));
         assert_eq!(asking.join().unwrap(), (vec![(2, answer)], false), "the third server cannot be asked");
+    }
+
+    #[test]
+    fn a_server_that_missed_a_question_is_not_asked_until_it_reports_again() {
+        let (one, executors) = (Reports::default(), Executors::new(0));
+        one.set_links(BTreeMap::from([(2, LinkState::Up(3))]));
+        let ask = || (one.ask(Wanted::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
+        assert_eq!([ask(), ask()], [(false, true), (false, false)]);
+        one.hear(ServerId(2), &encode(REPORT, &report(2)));
+        assert_eq!(one.known().responsive(), [2]);
     }
 
     #[test]

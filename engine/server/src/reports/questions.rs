@@ -1,34 +1,54 @@
 //! Questions that one server's console asks the others: about the connections that they have, and the watches.
 
 use super::ClientLoad;
+use super::sessions::{self, Connected, SessionOrder, SessionQuery};
 use crate::admin::{Viewer, json};
 use crate::executor::{Executors, ServerStatus};
-use crate::four_letter::{Connection, Needs};
+use crate::four_letter::Needs;
 use crate::reload::limit_lines;
 use ringkeeper_core::frontend::LimitCounts;
 use ringkeeper_core::ids::SessionId;
-use ringkeeper_core::work::Work;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::cmp::Reverse;
 use std::time::Duration;
 
 /// Number of sessions or names in an answer at most, and the bytes of the names.
 pub(crate) const MOST: usize = 200;
 const NAME_BYTES: usize = 32 << 10;
 /// Timeout for the answers of the executors.
-const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
 pub(crate) struct Question {
     pub(super) number: u64,
-    pub(super) wanted: Wanted,
+    wanted: Wanted,
+    /// Refines [`Wanted::Connected`]. Earlier releases ignore an unknown field, but would not answer an unknown variant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sessions: Option<SessionQuery>,
+}
+
+impl Question {
+    pub(super) fn new(number: u64, wanted: Wanted) -> Question {
+        match wanted {
+            Wanted::Sessions(query) => {
+                Question { number, wanted: Wanted::Connected(query.text.clone()), sessions: Some(query) }
+            }
+            wanted => Question { number, wanted, sessions: None },
+        }
+    }
+
+    pub(super) fn wanted(&self) -> Wanted {
+        self.sessions.clone().map_or_else(|| self.wanted.clone(), Wanted::Sessions)
+    }
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
 pub(crate) enum Wanted {
     /// Connected sessions whose number or address contains this text.
     Connected(String),
+    /// The first connected sessions in an order. [`Question::new`] gives it a form that all releases understand.
+    #[serde(skip)]
+    Sessions(SessionQuery),
     /// Paths that this session watches.
     WatchesOf(String),
     /// Sessions that watch this path.
@@ -44,7 +64,9 @@ pub(crate) struct Answer {
     pub(super) number: u64,
     /// Number of all connected sessions.
     pub(crate) connected: usize,
-    /// Those with the lowest numbers.
+    /// Number of those that match the query; `None` from servers that cannot sort.
+    pub(crate) found: Option<usize>,
+    /// The first ones in the order of the query or, without one, those with the lowest IDs.
     pub(crate) sessions: Vec<Connected>,
     /// Those that have used most server time. Empty from servers that do not count it, like `clients`.
     pub(crate) busiest: Vec<Connected>,
@@ -59,66 +81,16 @@ pub(crate) struct Answer {
     pub(crate) changes: Option<Vec<Value>>,
 }
 
-/// A session with its connection.
-#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Default)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct Connected {
-    pub(crate) id: String,
-    pub(crate) address: String,
-    pub(crate) secure: bool,
-    pub(crate) timeout_ms: u32,
-    pub(crate) silent_ms: u64,
-    pub(crate) received: u64,
-    /// Requests without an answer yet.
-    pub(crate) waiting: u64,
-    /// Estimated server time of the connection since it was opened; `None` from servers that do not count it.
-    pub(crate) server_time_us: Option<u64>,
-}
-
-impl Connected {
-    fn of((connection, work): &(Connection, Work)) -> Option<Connected> {
-        let session = connection.session.as_ref()?;
-        Some(Connected {
-            id: session.id.to_string(),
-            address: connection.peer.to_string(),
-            secure: connection.secure,
-            timeout_ms: session.timeout_ms,
-            silent_ms: connection.silent_ms,
-            received: connection.received,
-            waiting: connection.queued,
-            server_time_us: Some(work / 1_000),
-        })
-    }
-}
-
-/// Returns the connected sessions whose id or address contains the text: the first ones by id and by server time.
-fn connected(executors: &Executors, text: &str) -> Option<Answer> {
-    let mut connected = 0;
-    let (mut lowest, mut busiest): (Vec<(SessionId, Connected)>, Vec<Connected>) = (Vec::new(), Vec::new());
-    executors.reader("console: sessions", PATIENCE).connections(
-        |view, info| Some((info.session, (Connection::listed(view, info)?, info.work))),
-        |some| {
-            for (id, session) in some.iter().filter_map(|(id, listed)| Some((*id, Connected::of(listed)?))) {
-                connected += 1;
-                if session.id.contains(text) || session.address.contains(text) {
-                    busiest.push(session.clone());
-                    lowest.push((id, session));
-                }
-            }
-            lowest.sort_unstable_by_key(|(id, _)| *id);
-            lowest.truncate(MOST);
-            busiest.sort_by_key(|session| Reverse(session.server_time_us));
-            busiest.truncate(MOST);
-        },
-    )?;
-    let sessions = lowest.into_iter().map(|(_, session)| session).collect();
-    Some(Answer { connected, sessions, busiest, ..Answer::default() })
-}
-
 /// Answers a question for this server; `None` if an executor does not answer.
 pub(crate) fn answer(status: &ServerStatus, executors: &Executors, wanted: &Wanted) -> Option<Answer> {
     match wanted {
-        Wanted::Connected(text) => connected(executors, text),
+        Wanted::Sessions(query) => sessions::connected(executors, query),
+        Wanted::Connected(text) => {
+            let by_id = SessionQuery { text: text.clone(), ..SessionQuery::default() };
+            let by_time = SessionQuery { order: SessionOrder::Time, descending: true, ..by_id.clone() };
+            let busiest = sessions::connected(executors, &by_time)?.sessions;
+            Some(Answer { busiest, ..sessions::connected(executors, &by_id)? })
+        }
         Wanted::WatchesOf(session) => {
             let paths = executors.reader("console: session", PATIENCE).watches_of(SessionId::parse(session)?, MOST)?;
             Some(Answer { names: shortened(paths.into_iter()), ..Answer::default() })
@@ -194,10 +166,33 @@ mod tests {
             received: most,
             waiting: most,
             server_time_us: Some(most),
+            watches: Some(usize::MAX),
+            user: None,
         };
+        let named = Connected { user: Some("\0".repeat(sessions::USER_BYTES)), ..session.clone() };
+        let answer = Answer { sessions: vec![named; MOST], ..Answer::default() };
+        assert!(serde_json::to_vec(&answer).unwrap().len() < crate::reports::MAX_BYTES);
         let answer =
             Answer { sessions: vec![session.clone(); MOST], busiest: vec![session; MOST], ..Answer::default() };
         assert!(serde_json::to_vec(&answer).unwrap().len() < crate::reports::MAX_BYTES);
+    }
+
+    #[test]
+    fn a_sorted_query_is_understood_by_earlier_releases() {
+        #[derive(Deserialize, Debug, PartialEq)]
+        enum EarlierWanted {
+            Connected(String),
+        }
+        #[derive(Deserialize)]
+        struct Earlier {
+            wanted: EarlierWanted,
+        }
+        let query = SessionQuery { text: "10.0".to_owned(), order: SessionOrder::Watches, ..SessionQuery::default() };
+        let sent = serde_json::to_string(&Question::new(1, Wanted::Sessions(query.clone()))).unwrap();
+        assert_eq!(serde_json::from_str::<Earlier>(&sent).unwrap().wanted, EarlierWanted::Connected("10.0".to_owned()));
+        assert_eq!(serde_json::from_str::<Question>(&sent).unwrap().wanted(), Wanted::Sessions(query));
+        let received: Question = serde_json::from_str(r#"{"number":1,"wanted":{"Connected":"a"}}"#).unwrap();
+        assert_eq!(received.wanted(), Wanted::Connected("a".to_owned()));
     }
 
     #[test]

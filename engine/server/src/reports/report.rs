@@ -1,5 +1,6 @@
 //! A server's report of itself: its state now, and its load in the last ten seconds.
 
+use crate::config::keys;
 use crate::executor::ServerStatus;
 use crate::four_letter::Snapshot;
 use crate::version;
@@ -24,6 +25,12 @@ pub(crate) struct Report {
     pub(crate) why: String,
     /// Epoch and number of the last transaction in the tree.
     pub(crate) zxid: (u32, u32),
+    /// Established epoch, which the zxid has only after its first transaction. `None` from earlier releases.
+    pub(crate) epoch: Option<u32>,
+    /// Address that the server listens on for clients; `None` for all of them.
+    pub(crate) client_host: Option<String>,
+    pub(crate) client_port: Option<u16>,
+    pub(crate) secure_client_port: Option<u16>,
     pub(crate) uptime_seconds: u64,
     /// Number of times that the server had to wait for a leader.
     pub(crate) leader_changes: u64,
@@ -96,12 +103,18 @@ impl Reporter {
         let (memory, measures) = (status.live.memory(), &server.measures);
         let certificate =
             status.live.certificate_ends().map(|ends| (ends.0 - crate::tls::now().0).div_euclid(86_400_000));
+        let host_key =
+            if server.client_port.is_some() { &keys::CLIENT_PORT_ADDRESS } else { &keys::SECURE_CLIENT_PORT_ADDRESS };
         Report {
             server: server.server_id,
             version: version::NUMBER.to_owned(),
             role: if server.answers { server.mode.name().to_owned() } else { String::new() },
             why: if server.serving { String::new() } else { server.why_not_serving().unwrap_or_default() },
             zxid: (server.zxid.epoch().0, server.zxid.counter()),
+            epoch: Some(server.epoch.0),
+            client_host: server.settings.given(host_key).and(server.settings.text(host_key)).map(str::to_owned),
+            client_port: server.client_port,
+            secure_client_port: server.secure_client_port,
             uptime_seconds: server.uptime_ms / 1_000,
             leader_changes: measures.io.role.without_leader.count(),
             connections: server.alive_connections,

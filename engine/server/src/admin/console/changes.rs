@@ -1,16 +1,20 @@
-//! Changes of the tree, which the server makes in a session of its own for the visitor, with the visitor's rights.
+//! Changes of the tree, which the server makes in a session of its own for the user, with the user's rights.
 
-use super::tree::LETTERS;
-use super::{Asked, Refused, Told};
+use super::acl::{self, Entry, Rights};
+use super::{Asked, Refused, Told, tree};
+use crate::admin::context::NoFacts;
 use crate::admin::http::status;
 use crate::admin::own_session::{Failed, OwnSession};
+use crate::config::keys;
+use crate::four_letter::Snapshot;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ringkeeper_core::acl::Acl;
+use ringkeeper_core::acl::{Acl, Schemes, fixup};
 use ringkeeper_core::error_code::ErrorCode;
-use ringkeeper_core::jute::{AclItem, Create, List, OpCode, Request, SetData};
-use serde_json::{Value, json};
-use std::borrow::Cow;
+use ringkeeper_core::jute::{Create, List, OpCode, PREFIX_LEN, Request, Response, SetData, append_request};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
 use std::time::Duration;
 
 /// Time limit for a change. After that its outcome is unknown.
@@ -30,73 +34,160 @@ impl From<Failed> for Refused {
     }
 }
 
-/// Sends the request for the visitor, and waits for its reply.
-fn send(asked: &Asked<'_>, request: &Request<'_>) -> Told {
-    let who = asked.reader()?;
-    let mut session = OwnSession::open_for(&asked.context.progress, PATIENCE, asked.caller.addr, &who)?;
+/// Parses a request body. Unknown fields are skipped without taking memory.
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
+    serde_json::from_slice(body).map_err(|error| {
+        // The error may quote a string of the body.
+        let error: String = error.to_string().chars().take(200).collect();
+        Refused::new(status::BAD_REQUEST, format!("invalid request body: {error}"))
+    })
+}
+
+/// Opens a session with the user's identities.
+pub(super) fn session(asked: &Asked<'_>) -> Result<OwnSession, Refused> {
+    Ok(OwnSession::open_for(&asked.context.progress, PATIENCE, asked.caller.addr, &asked.reader()?)?)
+}
+
+/// Refuses a request that is longer than a client's may be: the server would close the session without a reply.
+fn check_length(request: &Request<'_>, server: &Snapshot) -> Result<(), Refused> {
+    let mut bytes = Vec::new();
+    append_request(&mut bytes, 0, request);
+    let (length, limit) = (bytes.len() - PREFIX_LEN, server.settings.int(&keys::MAX_BUFFER));
+    if i64::try_from(length).is_ok_and(|length| length <= limit) {
+        return Ok(());
+    }
+    let why = format!("the request is too large: {length} bytes, but jute.maxbuffer allows {limit}");
+    Err(Refused::new(status::CONTENT_TOO_LARGE, why))
+}
+
+/// What the user saw of a znode in addition to its version. A version alone also fits a znode that was created again,
+/// or whose ACL has changed.
+#[derive(Debug, Default)]
+struct Seen<'a> {
+    path: &'a str,
+    czxid: Option<&'a str>,
+    aversion: Option<i32>,
+}
+
+impl Seen<'_> {
+    /// The client protocol has no such condition for a write, so it is checked right before the write.
+    fn check(&self, session: &mut OwnSession) -> Result<(), Refused> {
+        if self.czxid.is_none() && self.aversion.is_none() {
+            return Ok(());
+        }
+        session.ask(&Request::Sync { path: Some(self.path.into()) })?;
+        session.ask(&Request::Exists { path: self.path.into(), watch: false })?;
+        session.reply(String::new)?;
+        let reply = session.reply(String::new)?;
+        match Response::decode(OpCode::Exists, &reply.body) {
+            Ok(Response::Stat(stat))
+                if self.czxid.is_none_or(|czxid| czxid == tree::zxid(stat.czxid))
+                    && self.aversion.is_none_or(|aversion| aversion == stat.aversion) =>
+            {
+                Ok(())
+            }
+            _ => Err(ErrorCode::BadVersion.into()),
+        }
+    }
+}
+
+/// Sends the request for the user, and waits for its reply.
+fn send(asked: &Asked<'_>, request: &Request<'_>, seen: &Seen<'_>) -> Told {
+    check_length(request, &tree::server(asked)?)?;
+    let mut session = session(asked)?;
+    seen.check(&mut session)?;
     session.ask(request)?;
     session.reply(String::new)?;
     Ok(json!({}))
 }
 
-fn path(body: &Value) -> Result<&str, Refused> {
-    body["path"].as_str().ok_or_else(|| ErrorCode::BadArguments.into())
+fn decode(data: Option<String>) -> Result<Option<Vec<u8>>, Refused> {
+    let decoded = data.map(|text| BASE64.decode(text)).transpose();
+    decoded.map_err(|_| Refused::new(status::BAD_REQUEST, "the data is not valid base64"))
 }
 
-fn data(body: &Value) -> Result<Option<Vec<u8>>, Refused> {
-    let Some(text) = body["data"].as_str() else { return Ok(None) };
-    BASE64.decode(text).map(Some).map_err(|_| Refused::new(status::BAD_REQUEST, "the data is not valid base64"))
-}
-
-/// Returns the version that the node must have. Without one nobody would notice that a newer value is overwritten.
-fn version(body: &Value) -> Result<i32, Refused> {
-    let version = body["version"].as_i64().and_then(|version| i32::try_from(version).ok());
+/// Returns the version that the znode must have. Without one nobody would notice that a newer value is overwritten.
+fn required(version: Option<i32>) -> Result<i32, Refused> {
     version.filter(|version| *version >= 0).ok_or_else(|| Refused::new(status::BAD_REQUEST, "the version is missing"))
 }
 
-pub(super) fn set(asked: &Asked<'_>, body: &Value) -> Told {
-    let (path, data, version) = (path(body)?, data(body)?, version(body)?);
-    send(asked, &Request::SetData(SetData { path: path.into(), data: data.as_deref(), version }))
+/// Body of `set` and `delete`.
+#[derive(Deserialize)]
+struct Change {
+    path: String,
+    data: Option<String>,
+    version: Option<i32>,
+    czxid: Option<String>,
+    aversion: Option<i32>,
 }
 
-pub(super) fn delete(asked: &Asked<'_>, body: &Value) -> Told {
-    let (path, version) = (path(body)?, version(body)?);
-    send(asked, &Request::Delete { path: path.into(), version })
+pub(super) fn set(asked: &Asked<'_>, body: &[u8]) -> Told {
+    let Change { path, data, version, czxid, aversion } = parse(body)?;
+    let (data, version) = (decode(data)?, required(version)?);
+    let request = Request::SetData(SetData { path: (&path).into(), data: data.as_deref(), version });
+    send(asked, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion })
 }
 
-/// Creates a persistent node. Its ACL is given, or that of its parent.
-pub(super) fn create(asked: &Asked<'_>, body: &Value) -> Told {
-    let (path, data) = (path(body)?, data(body)?);
-    let acl = match &body["acl"] {
-        Value::Null => acl_of_parent(asked, path)?,
-        Value::Array(entries) => entries.iter().map(entry).collect::<Option<_>>().ok_or(ErrorCode::InvalidAcl)?,
-        _ => return Err(ErrorCode::InvalidAcl.into()),
+pub(super) fn delete(asked: &Asked<'_>, body: &[u8]) -> Told {
+    let Change { path, version, czxid, aversion, .. } = parse(body)?;
+    let request = Request::Delete { path: (&path).into(), version: required(version)? };
+    send(asked, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion })
+}
+
+#[derive(Deserialize)]
+struct NewZnode {
+    path: String,
+    data: Option<String>,
+    acl: Option<Vec<Entry>>,
+}
+
+/// Creates a persistent znode. Its ACL is given, or that of its parent.
+pub(super) fn create(asked: &Asked<'_>, body: &[u8]) -> Told {
+    let NewZnode { path, data, acl } = parse(body)?;
+    let data = decode(data)?;
+    let acl = match acl {
+        Some(entries) => acl::parse(&entries)?,
+        None => acl_of_parent(asked, &path)?,
     };
-    let items: Vec<AclItem<'_>> = acl.iter().map(item).collect();
+    let items = acl::items(&acl);
     let (data, acl) = (data.as_deref(), Some(List::new(&items)));
-    send(
-        asked,
-        &Request::Create(Create { op: OpCode::Create, path: Some(path.into()), data, acl, flags: 0, ttl: None }),
-    )
+    let create = Create { op: OpCode::Create, path: Some((&path).into()), data, acl, flags: 0, ttl: None };
+    send(asked, &Request::Create(create), &Seen::default())
 }
 
 fn acl_of_parent(asked: &Asked<'_>, path: &str) -> Result<Vec<Acl>, Refused> {
-    let parent = path.rsplit_once('/').map_or("/", |(parent, _)| parent).to_owned();
-    let parent = if parent.is_empty() { "/".to_owned() } else { parent };
+    let parent = ringkeeper_core::tree::path::parent(path).to_owned();
     let acl = asked.state("console: ACL").read(move |_, tree, _| tree.get(&parent).map(|node| node.acl().clone()));
-    let acl = acl.flatten().ok_or(ErrorCode::NoNode)?;
+    let acl = acl.ok_or(NoFacts::Silent)?.ok_or(ErrorCode::NoNode)?;
     Ok(acl.map_or_else(|| vec![Acl::open()], |acl| acl.to_vec()))
 }
 
-fn item(entry: &Acl) -> AclItem<'_> {
-    AclItem { perms: entry.perms, scheme: Some(Cow::Borrowed(&entry.scheme)), id: Some(Cow::Borrowed(&entry.id)) }
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct NewAcl {
+    path: String,
+    acl: Vec<Entry>,
+    aversion: Option<i32>,
+    czxid: Option<String>,
+    /// Changes nothing, and only returns the permissions that the user would have.
+    #[serde(default)]
+    dry_run: bool,
 }
 
-/// Reads an entry of an ACL in the form in which the console shows it.
-fn entry(entry: &Value) -> Option<Acl> {
-    let letter = |letter| LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, bit)| *bit);
-    let perms = entry["perms"].as_str()?.chars().map(letter).sum::<Option<i32>>()?;
-    Some(Acl::new(perms, entry["scheme"].as_str()?, entry["id"].as_str()?))
+/// Replaces a znode's ACL, and returns the permissions that the new one gives the user.
+pub(super) fn set_acl(asked: &Asked<'_>, body: &[u8]) -> Told {
+    let NewAcl { path, acl, aversion, czxid, dry_run } = parse(body)?;
+    let (acl, version) = (acl::parse(&acl)?, required(aversion)?);
+    let rights = Rights::of(asked, &tree::server(asked)?)?;
+    // The leader rejects schemes that it does not have.
+    let schemes = Schemes { without_digest: false, x509: true, x509_names: true, sasl: true };
+    let permissions = rights.granted(&fixup(&acl, &rights.who, schemes)?);
+    if !dry_run {
+        let items = acl::items(&acl);
+        let request = Request::SetAcl { path: (&path).into(), acl: Some(List::new(&items)), version };
+        send(asked, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion: None })?;
+    }
+    Ok(json!({ "permissions": permissions }))
 }
 
 #[cfg(test)]
@@ -104,17 +195,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn access_lists_are_read_as_they_are_shown() {
-        let read = |perms: &str| entry(&json!({ "scheme": "world", "id": "anyone", "perms": perms }));
-        assert_eq!(read("cdrwa"), Some(Acl::open()));
-        assert_eq!(read("r"), Some(Acl::new(1, "world", "anyone")));
-        assert_eq!((read("x"), entry(&json!({ "scheme": "world" }))), (None, None));
-    }
-
-    #[test]
     fn no_change_goes_without_a_version() {
-        let read = |body: Value| version(&body).ok();
-        assert_eq!(read(json!({ "version": 7 })), Some(7));
-        assert_eq!([json!({}), json!({ "version": -1 }), json!({ "version": "7" })].map(read), [None, None, None]);
+        let read = |fields: &str| {
+            let change: Change = parse(format!(r#"{{"path":"/a"{fields}}}"#).as_bytes()).ok()?;
+            required(change.version).ok()
+        };
+        assert_eq!(read(r#","version":7"#), Some(7));
+        assert_eq!(["", r#","version":-1"#, r#","version":"7""#].map(read), [None, None, None]);
     }
 }

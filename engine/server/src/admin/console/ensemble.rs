@@ -1,20 +1,29 @@
 //! The ensemble: its servers by their reports, what is wrong, and the load of the last hour.
 
 use super::problems::{self, Server};
-use super::{Asked, Told};
+use super::{Asked, Told, quorum};
+use crate::config::Member;
+use crate::four_letter::{Members, Mode, Needs};
 use crate::reports::{LinkState, Load, OLD, Report, SINCE_VERSION};
+use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::membership::{Membership, address};
+use ringkeeper_core::voters::VoterList;
 use serde_json::{Value, json};
+use std::net::IpAddr;
 use std::time::Duration;
 
 pub(super) fn now(asked: &Asked<'_>) -> Told {
     let reports = &asked.context.status.reports;
     let mut last = reports.last();
-    let facts = asked.context.ask(crate::four_letter::Needs::default(), None);
+    let facts = asked.context.ask(Needs::default(), None);
     let own = asked.own_number();
+    let configured = asked.context.status.ensemble.as_deref();
     let members = match &facts {
-        Ok(facts) => facts.members.as_ref().map(|members| members.all.clone()).unwrap_or_default(),
-        Err(_) => asked.context.status.ensemble.as_ref().map(|own| own.members.clone()).unwrap_or_default(),
+        Ok(facts) => facts.members.clone(),
+        Err(_) => configured.map(|ensemble| Members::of(ensemble, None)),
     };
+    let voters = members.as_ref().map_or_else(|| [ServerId(own)].into_iter().collect(), voters);
+    let members = members.map(|members| members.all).unwrap_or_default();
     let mut server = |id: u8, name: String, votes: bool| {
         let (age, report) = last.remove(&id).unzip();
         let is_new = age.is_some_and(|age| age < OLD);
@@ -31,7 +40,7 @@ pub(super) fn now(asked: &Asked<'_>) -> Told {
     };
     let servers: Vec<_> = match members.is_empty() {
         true => vec![server(own, "this server".to_owned(), true)],
-        false => members.into_iter().map(|member| server(member.id, member.peer_text(), member.votes)).collect(),
+        false => members.iter().map(|member| server(member.id, member.peer_text(), member.votes)).collect(),
     };
     let why = match &facts {
         Ok(facts) if facts.serving => None,
@@ -39,17 +48,76 @@ pub(super) fn now(asked: &Asked<'_>) -> Told {
         Err(why) => Some(why.to_string()),
     };
     let problems = problems::of(own, why.as_deref(), servers.iter().map(|(server, _)| server));
+    let mode = facts.as_ref().ok().filter(|facts| facts.serving).map(|facts| facts.mode);
+    let up = voters_up(own, mode, &servers.iter().map(|(server, _)| server).collect::<Vec<_>>());
+    let has_oracle = configured.is_some_and(|ensemble| ensemble.oracle.is_some()) && voters.len() == 2;
+    let headroom = quorum::headroom(&voters, |id| up.contains(&id.0));
+    let quorum = json!({
+        "voters": voters.len(),
+        "up": voters.iter().filter(|id| up.contains(&id.0)).count(),
+        // A server that serves is in touch with a quorum, even before the others' reports have arrived.
+        "hasQuorum": headroom.is_some() || mode.is_some(),
+        "tolerates": headroom.or((has_oracle && mode.is_some()).then_some(0)),
+        "weighted": voters.is_weighed(),
+        "oracle": has_oracle,
+    });
     let servers = servers.iter().map(|(server, votes)| {
+        let member = members.iter().find(|member| member.id == server.id);
+        let share = voters.shares().find(|(id, ..)| id.0 == server.id && voters.is_weighed());
         json!({
             "id": server.id,
             "name": server.name,
             "votes": votes,
+            "weight": share.map(|(_, _, weight)| weight),
+            "clientAddress": member.and_then(|member| client_address(member, server.report.as_ref())),
             "state": server.state.name(),
             "ageSeconds": server.age.as_ref().map(Duration::as_secs),
             "report": server.report.as_ref().map(fields),
         })
     });
-    Ok(json!({ "own": own, "problems": problems, "servers": servers.collect::<Vec<_>>() }))
+    Ok(json!({
+        "own": own,
+        "name": configured.map(|ensemble| &ensemble.name),
+        "serving": mode.is_some(),
+        "quorum": quorum,
+        "problems": problems,
+        "servers": servers.collect::<Vec<_>>(),
+    }))
+}
+
+/// Returns the voters with their groups and weights.
+fn voters(members: &Members) -> VoterList {
+    let weighted = Membership::read(&members.text()).and_then(|(membership, _)| membership.voter_list());
+    weighted.unwrap_or_else(|| members.voters().map(|member| ServerId(member.id)).collect())
+}
+
+/// Returns the servers that lead or follow. `mode` is the role of this server while it serves.
+fn voters_up(own: u8, mode: Option<Mode>, servers: &[&Server]) -> Vec<u8> {
+    let reports = || servers.iter().filter_map(|server| server.report.as_ref());
+    let leader = reports().filter(|report| report.role == "leader").max_by_key(|report| report.zxid);
+    let is_up = |server: &&&Server| match (&server.report, server.state, leader) {
+        _ if server.id == own => mode.is_some_and(|mode| mode != Mode::ReadOnly),
+        (Some(report), ..) => matches!(&*report.role, "leader" | "follower"),
+        // The leader may reach a server that this one does not.
+        (None, State::Away | State::Older, Some(leader)) => {
+            leader.followers.contains_key(&server.id) && (leader.server != own || server.state == State::Older)
+        }
+        (None, State::Older, None) => mode.is_some(),
+        _ => false,
+    };
+    servers.iter().filter(is_up).map(|server| server.id).collect()
+}
+
+/// Returns the address for clients. For a server that listens on all addresses, that is the host which its peers use.
+fn client_address(member: &Member, report: Option<&Report>) -> Option<String> {
+    let configured = member.client.as_ref();
+    let reported = report.and_then(|report| report.client_port.or(report.secure_client_port));
+    let port = reported.or(configured.map(|client| client.port))?;
+    let hosts =
+        [report.and_then(|report| report.client_host.as_deref()), configured.and_then(|client| client.host.as_deref())];
+    let mut hosts =
+        hosts.into_iter().flatten().filter(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
+    Some(address(hosts.next().or(member.peer.first().map(|(host, _)| &**host))?, port))
 }
 
 fn fields(report: &Report) -> Value {
@@ -96,4 +164,52 @@ fn numbers(load: &Load) -> Value {
     let numbers = [reads_per_second, writes_per_second, read_p99, write_p50, write_p99].into_iter().chain(stages);
     // Through text, so that a number has the digits of its own precision.
     numbers.map(|number| number.to_string().parse::<f64>().unwrap_or(0.0)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Config, Inputs};
+    use crate::reports::Lag;
+
+    fn members(lines: &str) -> Members {
+        let voters = "server.1=a:1:2;2181\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
+        let file = format!("dataDir=/nowhere\nserver.id=1\n{voters}{lines}");
+        let inputs = Inputs { file: Some(("zoo.cfg".into(), file.into())), ..Inputs::default() };
+        Members::of(&Config::load(&inputs, 2).unwrap().0.ensemble.unwrap(), None)
+    }
+
+    #[test]
+    fn observers_give_no_headroom_and_a_heavy_voter_takes_it() {
+        let headroom = |lines, down| quorum::headroom(&voters(&members(lines)), |id| id.0 != down);
+        assert_eq!([4, 3].map(|down| headroom("", down)), [Some(1), Some(0)]);
+        let weighted = "reconfigEnabled=true\ngroup.1=1:2:3\nweight.1=3\n";
+        assert_eq!([4, 3, 1].map(|down| headroom(weighted, down)), [Some(0), Some(0), None]);
+    }
+
+    #[test]
+    fn a_voter_is_up_if_it_serves_or_if_the_leader_reaches_it() {
+        let followers = [1, 3, 4].map(|id| (id, Lag::default())).into();
+        let leader = Report { server: 2, role: "leader".to_owned(), followers, ..Report::default() };
+        let read_only = Report { role: "read-only".to_owned(), ..Report::default() };
+        let servers = [
+            (1, State::Here, None),
+            (2, State::Here, Some(leader)),
+            (3, State::Away, None),
+            (4, State::Silent, None),
+            (5, State::Away, None),
+            (6, State::Here, Some(read_only)),
+        ]
+        .map(|(id, state, report)| Server { id, name: String::new(), state, age: None, report });
+        assert_eq!(voters_up(1, Some(Mode::Follower), &servers.each_ref()), [1, 2, 3]);
+        assert_eq!(voters_up(1, None, &servers.each_ref()), [2, 3]);
+    }
+
+    #[test]
+    fn a_wildcard_client_address_has_the_host_of_the_quorum_address() {
+        let all = members("").all;
+        let report = Report { client_port: Some(7), client_host: Some("::1".to_owned()), ..Report::default() };
+        let shown = [(0, None), (1, None), (1, Some(&report))].map(|(at, report)| client_address(&all[at], report));
+        assert_eq!(shown, [Some("a:2181".to_owned()), None, Some("[::1]:7".to_owned())]);
+    }
 }

@@ -7,14 +7,17 @@
 //!
 //! A visitor has the rights of a client with the same identities.
 
+mod acl;
 mod admission;
 mod assets;
 mod changes;
 mod ensemble;
 mod problems;
+mod quorum;
 mod requests;
 mod search;
 mod sessions;
+mod subtree;
 mod tree;
 mod visits;
 
@@ -194,6 +197,10 @@ fn read(name: &str, asked: &Asked<'_>) -> Told {
         "history" => Ok(ensemble::history(asked)),
         "node" => tree::node(asked),
         "children" => tree::children(asked),
+        "watchers" => tree::watchers(asked),
+        "acl" => acl::answer(asked),
+        "subtree" => subtree::count(asked),
+        "export" => subtree::export(asked),
         "search" => search::answer(asked),
         "sessions" => sessions::list(asked),
         "session" => sessions::one(asked),
@@ -203,22 +210,23 @@ fn read(name: &str, asked: &Asked<'_>) -> Told {
 }
 
 /// Answers a POST request that [`body_limit`] has admitted.
-fn change(name: &str, asked: &Asked<'_>, bytes: &[u8]) -> Response {
-    let body: Value = serde_json::from_slice(bytes).unwrap_or_default();
+fn change(name: &str, asked: &Asked<'_>, body: &[u8]) -> Response {
     match (name, &asked.visit) {
         ("visit", _) => visits::begin(asked),
         (_, None) => respond(Err(Refused::new(status::FORBIDDEN, admission::EXPIRED))),
-        ("login", Some(visit)) => visits::log_in(asked, visit, bytes),
+        ("login", Some(visit)) => visits::log_in(asked, visit, body),
         ("logout", Some(visit)) => visits::log_out(asked, visit),
-        _ => respond(write(name, asked, &body)),
+        _ => respond(write(name, asked, body)),
     }
 }
 
-fn write(name: &str, asked: &Asked<'_>, body: &Value) -> Told {
+fn write(name: &str, asked: &Asked<'_>, body: &[u8]) -> Told {
     match name {
         "create" => changes::create(asked, body),
         "set" => changes::set(asked, body),
         "delete" => changes::delete(asked, body),
+        "delete-subtree" => subtree::delete(asked, body),
+        "set-acl" => changes::set_acl(asked, body),
         "end-session" => sessions::end(asked, body),
         _ => Err(Refused::new(status::NOT_FOUND, "unknown console command")),
     }

@@ -6,14 +6,16 @@ use crate::admin::context::{NoFacts, is_granted};
 use crate::admin::http::status;
 use crate::admin::own_session::OwnSession;
 use crate::four_letter::{Needs, Snapshot};
-use crate::reports::{Connected, MOST, Wanted};
-use ringkeeper_core::ids::SessionId;
+use crate::reports::{Connected, MOST, SessionOrder, SessionQuery, Wanted, user_names};
+use ringkeeper_core::frontend::{AuditOutcome, AuditRecord, Frontend};
+use ringkeeper_core::ids::{SessionId, WallMs};
 use ringkeeper_core::session::password;
 use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, ListedSession, Tree};
 use ringkeeper_core::work::Budget;
-use serde_json::{Value, json};
-use std::cmp::Reverse;
+use serde::Deserialize;
+use serde_json::json;
 use std::collections::BTreeMap;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns true if the visitor may see and change everything: the super user, and whoever the ACL of the root names
 /// with all permissions.
@@ -23,51 +25,66 @@ pub(super) fn may_do_all(asked: &Asked<'_>, server: &Snapshot) -> bool {
 
 /// A row of the session list.
 struct Row {
-    timeout_ms: i32,
-    ephemerals: usize,
+    session: ListedSession,
     /// The server that has the session's connection, and the connection.
     connection: Option<(u8, Connected)>,
 }
 
-/// Returns the sessions whose id or address contains a text: those with the lowest ids or, for `order=time`, those that
-/// have used most server time.
+/// Reads the arguments `find`, `order` and `direction`.
+fn query(asked: &Asked<'_>, with_users: bool) -> SessionQuery {
+    let order = SessionOrder::parse(asked.argument("order")).unwrap_or_default();
+    let descending = match asked.argument("direction") {
+        "" => order == SessionOrder::Time,
+        direction => direction == "desc",
+    };
+    SessionQuery { text: asked.argument("find").trim().to_lowercase(), order, descending, with_users }
+}
+
+/// Returns the first sessions in the requested order, of those whose ID, address or user contains a text.
 pub(super) fn list(asked: &Asked<'_>) -> Told {
-    let text = asked.argument("find").trim().to_lowercase();
-    let by_time = asked.argument("order") == "time";
-    let (answers, are_all) = asked.everywhere(Wanted::Connected(text.clone()))?;
     let server = asked.context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
+    // The client protocol tells a client only its own identities.
+    let sees_all = may_do_all(asked, &server);
+    let query = query(asked, sees_all);
+    let (answers, are_all) = asked.everywhere(Wanted::Sessions(query.clone()))?;
     let connected: usize = answers.iter().map(|(_, answer)| answer.connected).sum();
-    // Each server has sent its first sessions in both orders, so nothing is missing among the first of all.
-    let mut rows: BTreeMap<SessionId, Row> = BTreeMap::new();
+    let matching: usize = answers.iter().map(|(_, answer)| answer.found.unwrap_or(answer.sessions.len())).sum();
+    // A server of an earlier release sends its lowest IDs, whatever the order.
+    let is_sorted = query.order == SessionOrder::Id && !query.descending
+        || answers.iter().all(|(_, answer)| answer.found.is_some() || answer.sessions.len() < MOST);
+    // Each server has sent its first sessions in this order, so nothing is missing among the first of all.
+    let mut reported: BTreeMap<SessionId, Row> = BTreeMap::new();
     for (number, answer) in answers {
-        for session in answer.sessions.into_iter().chain(answer.busiest) {
-            let Some(id) = SessionId::parse(&session.id) else { continue };
-            let timeout_ms = i32::try_from(session.timeout_ms).unwrap_or(i32::MAX);
-            rows.insert(id, Row { timeout_ms, ephemerals: 0, connection: Some((number, session)) });
+        for connection in answer.sessions.into_iter().chain(answer.busiest) {
+            let Some(id) = SessionId::parse(&connection.id) else { continue };
+            let timeout_ms = i32::try_from(connection.timeout_ms).unwrap_or(i32::MAX);
+            let session = ListedSession { id, timeout_ms, ephemerals: 0 };
+            reported.insert(id, Row { session, connection: Some((number, connection)) });
         }
     }
-    let (mut found, mut unconnected) = (rows.len(), 0);
-    let mut add = |ListedSession { id, timeout_ms, ephemerals }| {
-        if let Some(row) = rows.get_mut(&id) {
-            row.ephemerals = ephemerals;
-        } else if id.to_string().contains(&text) {
-            (found, unconnected) = (found + 1, unconnected + 1);
-            // They come in the order of ids, so later ones cannot be among the first.
-            if unconnected <= MOST {
-                rows.insert(id, Row { timeout_ms, ephemerals, connection: None });
+    let keep_first = |rows: &mut Vec<Row>| {
+        query.keep_first(rows, |row| (row.session, row.connection.as_ref().map(|(server, of)| (*server, of))));
+    };
+    let (mut found, mut rows) = (reported.len(), Vec::new());
+    let add = |sessions: Vec<ListedSession>| {
+        for session in sessions {
+            if let Some(row) = reported.get_mut(&session.id) {
+                row.session.ephemerals = session.ephemerals;
+            } else if session.id.to_string().contains(&query.text) {
+                found += 1;
+                rows.push(Row { session, connection: None });
             }
         }
+        keep_first(&mut rows);
     };
-    asked.state("console: sessions").sessions(|some| some.into_iter().for_each(&mut add)).ok_or(NoFacts::Silent)?;
-    let mut rows: Vec<(SessionId, Row)> = rows.into_iter().collect();
-    if by_time {
-        rows.sort_by_key(|(_, row)| Reverse(row.connection.as_ref().map(|(_, connection)| connection.server_time_us)));
-    }
-    let sessions = rows.iter().take(MOST).map(|(id, Row { timeout_ms, ephemerals, connection })| {
+    asked.state("console: sessions").sessions(add).ok_or(NoFacts::Silent)?;
+    rows.extend(reported.into_values());
+    keep_first(&mut rows);
+    let sessions = rows.iter().map(|Row { session, connection }| {
         json!({
-            "id": id.to_string(),
-            "timeoutMs": timeout_ms,
-            "ephemerals": ephemerals,
+            "id": session.id.to_string(),
+            "timeoutMs": session.timeout_ms,
+            "ephemerals": session.ephemerals,
             "server": connection.as_ref().map(|(number, _)| number),
             "connection": connection.as_ref().map(|(_, connection)| connection),
         })
@@ -75,10 +92,12 @@ pub(super) fn list(asked: &Asked<'_>) -> Told {
     Ok(json!({
         "total": server.global_sessions + server.local_sessions,
         "connected": connected,
-        "found": found,
-        "isComplete": are_all,
+        "found": found.max(matching),
+        "isComplete": are_all && is_sorted,
         "sessions": sessions.collect::<Vec<_>>(),
-        "mayEnd": asked.context.settings.console_writes && may_do_all(asked, &server),
+        "showsUsers": sees_all,
+        "mayEnd": asked.context.settings.console_writes && sees_all,
+        "stale": !server.serving,
     }))
 }
 
@@ -118,18 +137,45 @@ fn no_session() -> Refused {
     Refused::new(status::BAD_REQUEST, "invalid session ID")
 }
 
+#[derive(Deserialize)]
+struct Ending {
+    id: String,
+}
+
 /// Ends a session as its client would: the server takes it over, and closes it.
-pub(super) fn end(asked: &Asked<'_>, body: &Value) -> Told {
-    let id = SessionId::parse(body["id"].as_str().unwrap_or_default()).ok_or_else(no_session)?;
+pub(super) fn end(asked: &Asked<'_>, body: &[u8]) -> Told {
+    let id = SessionId::parse(&changes::parse::<Ending>(body)?.id).ok_or_else(no_session)?;
     let server = asked.context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
     if !may_do_all(asked, &server) {
         let why = "permission denied: to close a session, you must be the super user, or the ACL of / must explicitly \
             grant you all permissions";
         return Err(Refused::new(status::FORBIDDEN, why));
     }
+    let (peer, user) = (asked.caller.addr, user_names(&asked.who()));
+    tracing::info!(%peer, user, session = %id, "closing a session at the request of a console user");
+    let closed = close(asked, id);
+    audit(asked, id, &closed);
+    closed
+}
+
+/// Records who has closed a session. The session's own records name only its client.
+fn audit(asked: &Asked<'_>, session: SessionId, closed: &Told) {
+    let Some(log) = &asked.context.status.audit else { return };
+    let outcome = match closed {
+        Ok(_) => AuditOutcome::Success,
+        Err(refused) if refused.status == status::SERVICE_UNAVAILABLE => AuditOutcome::Invoked,
+        Err(_) => AuditOutcome::Failure,
+    };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let client = Some((asked.who().into(), asked.caller.addr));
+    let record =
+        AuditRecord { session, client, operation: "closeSession", path: None, node_type: None, acl: None, outcome };
+    log.write(WallMs(i64::try_from(now).unwrap_or(i64::MAX)), vec![record]);
+}
+
+fn close(asked: &Asked<'_>, id: SessionId) -> Told {
     let known = asked.state("console: session").read(move |_, tree, _| tree.session(id).map(|entry| entry.passwd));
     let secret = known.ok_or(NoFacts::Silent)?.unwrap_or_else(|| password(id));
-    tracing::info!(peer = %asked.caller.addr, session = %id, "closing a session at the request of a console user");
     let session = OwnSession::take_over(&asked.context.progress, changes::PATIENCE, id, &secret)?;
     let Some(session) = session else {
         return Err(Refused::new(status::NOT_FOUND, "the session is already closed or expired"));

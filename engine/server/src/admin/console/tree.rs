@@ -1,20 +1,22 @@
 //! Nodes and lists of children, read from this server's tree.
 
+use super::acl::{Entry, Rights};
 use super::{Asked, Refused, Told};
 use crate::admin::context::NoFacts;
 use crate::executor::Lane;
+use crate::four_letter::{Needs, Snapshot};
 use crate::reports::Wanted;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ringkeeper_core::acl::{Id, perms};
+use ringkeeper_core::acl::Id;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{Frontend, VisibleNode};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_core::ids::{Stat, Zxid};
 use ringkeeper_core::listing::{Slice, path_work};
 use ringkeeper_core::tree::{ChildCursor, Kind, QuotaUse, Tree};
 use ringkeeper_core::work::{self, Budget, Work};
 use serde_json::{Value, json};
-use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -27,29 +29,63 @@ const LARGE_LIST: i32 = 10_000;
 /// Price of checking and copying one entry of an ACL.
 const ACL_ENTRY: Work = 200;
 
-/// Returns a node's data, its stat and all else that is known of it.
+/// Returns this server's state. While it is not serving, its tree may be stale, and responses say so.
+pub(super) fn server(asked: &Asked<'_>) -> Result<Snapshot, NoFacts> {
+    asked.context.ask(Needs::default(), None)
+}
+
+pub(super) fn child(parent: &str, name: &str) -> String {
+    format!("{}/{name}", parent.trim_end_matches('/'))
+}
+
+/// Returns a znode's data, stat, ACL and quota and, unless `watchers=false`, the sessions that watch it.
 pub(super) fn node(asked: &Asked<'_>) -> Told {
+    let server = server(asked)?;
+    let (path, rights) = (asked.argument("path").to_owned(), Rights::of(asked, &server)?);
+    let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
+        let node = visible(frontend, tree, &path, &rights.who, budget)?;
+        let data = node.data.map(<[u8]>::to_vec);
+        budget.charge(work::bytes(data.as_ref().map_or(0, Vec::len)));
+        // A client learns of a quota from these two znodes, which have ACLs of their own.
+        let quota = tree.quota_for(&path).filter(|quota| {
+            let paths = ["limits", "stats"].map(|leaf| format!("/zookeeper/quota{}/zookeeper_{leaf}", quota.root));
+            paths.iter().all(|path| visible(frontend, tree, path, &rights.who, budget).is_ok())
+        });
+        let mut fields = fields(&path, &node, quota);
+        fields["permissions"] = rights.granted(node.node.acl()).into();
+        Ok::<_, ErrorCode>((fields, Entry::all_of(&node), data))
+    };
+    let (mut node, acl, data) = asked.state("console: znode").read(read).ok_or(NoFacts::Silent)??;
+    node["acl"] = json!(acl);
+    node["data"] = data.map(|data| BASE64.encode(data)).into();
+    node["stale"] = (!server.serving).into();
+    if asked.argument("watchers") != "false" {
+        node["watchers"] = watching_sessions(asked)?.0.into();
+    }
+    Ok(node)
+}
+
+/// Returns the sessions that watch a znode. This asks the other servers, so the page does not wait for it.
+pub(super) fn watchers(asked: &Asked<'_>) -> Told {
     let (path, who) = (asked.argument("path").to_owned(), asked.reader()?);
+    readable_stat(asked, path, who)?;
+    let (watchers, is_complete) = watching_sessions(asked)?;
+    Ok(json!({ "watchers": watchers, "isComplete": is_complete }))
+}
+
+fn watching_sessions(asked: &Asked<'_>) -> Result<(Vec<String>, bool), Refused> {
+    let (answers, is_complete) = asked.everywhere(Wanted::WatchersOf(asked.argument("path").to_owned()))?;
+    Ok((answers.into_iter().flat_map(|(_, answer)| answer.names).collect(), is_complete))
+}
+
+fn readable_stat(asked: &Asked<'_>, path: String, who: Vec<Id>) -> Result<Stat, Refused> {
     if !asked.context.progress.is_started() {
         return Err(NoFacts::Starting.into());
     }
-    let (watched, viewer) = (path.clone(), asked.viewer()?);
-    let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
-        let node = visible(frontend, tree, &path, &who, budget)?;
-        let data = node.data.map(<[u8]>::to_vec);
-        budget.charge(work::bytes(data.as_ref().map_or(0, Vec::len)));
-        let owned = |text: &Option<Cow<'_, str>>| text.as_deref().map(str::to_owned);
-        let acl: Vec<_> = node.acl.iter().map(|entry| (owned(&entry.scheme), owned(&entry.id), entry.perms)).collect();
-        let quota = tree.quota_for(&path).filter(|quota| viewer.sees_quota(tree, quota.root, budget));
-        Ok::<_, ErrorCode>((fields(&path, &node, quota), acl, data))
-    };
-    let (mut node, acl, data) = asked.state("console: znode").read(read).ok_or(NoFacts::Silent)??;
-    let entry = |(scheme, id, perms)| json!({ "scheme": scheme, "id": id, "perms": letters(perms) });
-    node["acl"] = acl.into_iter().map(entry).collect();
-    node["data"] = data.map(|data| BASE64.encode(data)).into();
-    let (answers, _) = asked.everywhere(Wanted::WatchersOf(watched))?;
-    node["watchers"] = answers.into_iter().flat_map(|(_, answer)| answer.names).map(Value::from).collect();
-    Ok(node)
+    let state = asked.state("console: znode");
+    let stat =
+        state.read(move |frontend, tree, budget| visible(frontend, tree, &path, &who, budget).map(|node| node.stat));
+    Ok(stat.ok_or(NoFacts::Silent)??)
 }
 
 /// As [`Frontend::visible`], and charges the lookup and the ACL check.
@@ -67,20 +103,13 @@ pub(super) fn visible<'t>(
 
 /// Returns all but the data and the ACL, whose encoding would keep the executor busy.
 fn fields(path: &str, node: &VisibleNode<'_>, quota: Option<QuotaUse<'_>>) -> Value {
-    let zxid = |zxid: i64| Zxid(zxid.cast_unsigned()).to_string();
-    let stat = &node.stat;
     let kind = node.node.kind();
     json!({
         "path": path,
         "kind": kind_name(kind),
         "ttlMs": if let Kind::Ttl(ms) = kind { Some(ms) } else { None },
         "owner": if let Kind::Ephemeral(session) = kind { Some(session.to_string()) } else { None },
-        "stat": {
-            "czxid": zxid(stat.czxid), "mzxid": zxid(stat.mzxid), "pzxid": zxid(stat.pzxid),
-            "ctime": stat.ctime, "mtime": stat.mtime,
-            "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
-            "dataLength": stat.data_length, "numChildren": stat.num_children,
-        },
+        "stat": stat_fields(&node.stat),
         "quota": quota.map(|quota| json!({
             "path": quota.root,
             "nodes": quota.count, "mostNodes": Some(quota.count_hard).filter(|most| *most >= 0),
@@ -89,21 +118,26 @@ fn fields(path: &str, node: &VisibleNode<'_>, quota: Option<QuotaUse<'_>>) -> Va
     })
 }
 
-const fn kind_name(kind: Kind) -> &'static str {
+pub(super) fn zxid(zxid: i64) -> String {
+    Zxid(zxid.cast_unsigned()).to_string()
+}
+
+pub(super) fn stat_fields(stat: &Stat) -> Value {
+    json!({
+        "czxid": zxid(stat.czxid), "mzxid": zxid(stat.mzxid), "pzxid": zxid(stat.pzxid),
+        "ctime": stat.ctime, "mtime": stat.mtime,
+        "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
+        "dataLength": stat.data_length, "numChildren": stat.num_children,
+    })
+}
+
+pub(super) const fn kind_name(kind: Kind) -> &'static str {
     match kind {
         Kind::Persistent => "persistent",
         Kind::Ephemeral(_) => "ephemeral",
         Kind::Container => "container",
         Kind::Ttl(_) => "ttl",
     }
-}
-
-/// The letters of permissions, as zkCli.sh shows them.
-pub(super) const LETTERS: [(char, i32); 5] =
-    [('c', perms::CREATE), ('d', perms::DELETE), ('r', perms::READ), ('w', perms::WRITE), ('a', perms::ADMIN)];
-
-fn letters(perms: i32) -> String {
-    LETTERS.iter().filter(|(_, bit)| perms & bit != 0).map(|(letter, _)| letter).collect()
 }
 
 // Lists of children. To sort them takes time, so that the threads of the admin server do it, and keep the last lists.
@@ -140,37 +174,53 @@ impl Lists {
     }
 }
 
-/// Returns a page of a node's children, all or those whose names contain a text.
+/// Returns the sequence number that ends the name of a sequential znode.
+fn sequence_number(name: &str) -> Option<u64> {
+    let digits = name.get(name.len().checked_sub(10)?..)?;
+    digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
+}
+
+/// Returns a page of a znode's children, all or those whose names contain a text. They are sorted by name; with
+/// `order=newest`, sequential ones follow the others, by descending sequence number.
 pub(super) fn children(asked: &Asked<'_>) -> Told {
     let (path, who) = (asked.argument("path").to_owned(), asked.reader()?);
+    let stale = !server(asked)?.serving;
     let names = names(asked, &path, &who)?;
     let wanted = asked.argument("find").to_lowercase();
-    let found: Vec<&str> =
-        names.iter().map(|name| &**name).filter(|name| name.to_lowercase().contains(&wanted)).collect();
+    let is_wanted = |name: &&str| wanted.is_empty() || name.to_lowercase().contains(&wanted);
+    let mut found: Vec<&str> = names.iter().map(|name| &**name).filter(is_wanted).collect();
+    if asked.argument("order") == "newest" {
+        found.sort_by_cached_key(|name| sequence_number(name).map(Reverse));
+    }
     let from = asked.argument("from").parse().unwrap_or(0).min(found.len());
     let page: Vec<String> = found[from..].iter().take(PAGE).map(|name| (*name).to_owned()).collect();
-    let child = move |_: &Frontend, tree: &Tree, name: String, budget: &mut Budget| {
-        let path = format!("{}/{name}", path.trim_end_matches('/'));
-        budget.charge(path_work(&path));
-        let node = tree.get(&path)?;
-        Some((name, kind_name(node.kind()), node.data().map_or(0, <[u8]>::len), node.child_count()))
+    let look_up = move |frontend: &Frontend, tree: &Tree, name: String, budget: &mut Budget| {
+        match visible(frontend, tree, &child(&path, &name), &who, budget) {
+            Ok(shown) => Some((name, Some((kind_name(shown.node.kind()), shown.stat)))),
+            Err(ErrorCode::NoNode) => None,
+            // A client gets the name from getChildren, but no stat from exists.
+            Err(_) => Some((name, None)),
+        }
     };
-    let children = asked.state("console: children").filter_map(page, child).ok_or(NoFacts::Silent)?;
-    let fields =
-        |(name, kind, bytes, children)| json!({ "name": name, "kind": kind, "bytes": bytes, "children": children });
+    let children = asked.state("console: children").filter_map(page, look_up).ok_or(NoFacts::Silent)?;
+    let fields = |(name, shown): (String, Option<(&str, Stat)>)| {
+        json!({
+            "name": name,
+            "readable": shown.is_some(),
+            "kind": shown.map(|(kind, _)| kind),
+            "bytes": shown.map(|(_, stat)| stat.data_length),
+            "children": shown.map(|(_, stat)| stat.num_children),
+        })
+    };
     let children: Vec<Value> = children.into_iter().map(fields).collect();
-    Ok(json!({ "total": names.len(), "found": found.len(), "from": from, "page": PAGE, "children": children }))
+    Ok(json!({
+        "total": names.len(), "found": found.len(), "from": from, "page": PAGE, "children": children, "stale": stale,
+    }))
 }
 
 fn names(asked: &Asked<'_>, path: &str, who: &[Id]) -> Result<Names, Refused> {
-    if !asked.context.progress.is_started() {
-        return Err(NoFacts::Starting.into());
-    }
     let (lists, state) = (&asked.context.console.lists, asked.state("console: children"));
-    let (wanted, who) = (path.to_owned(), who.to_vec());
-    let stat =
-        state.read(move |frontend, tree, budget| visible(frontend, tree, &wanted, &who, budget).map(|node| node.stat));
-    let stat = stat.ok_or(NoFacts::Silent)??;
+    let stat = readable_stat(asked, path.to_owned(), who.to_vec())?;
     let at = (stat.czxid, stat.pzxid);
     if let Some((_, names)) = lists.find(path).filter(|(known, _)| *known == at) {
         return Ok(names);
@@ -192,7 +242,10 @@ fn names(asked: &Asked<'_>, path: &str, who: &[Id]) -> Result<Names, Refused> {
     names.dedup();
     let names: Names = names.into();
     // If the children have changed meanwhile, so has the pzxid, and this list is not used again.
-    lists.keep(List { path: path.to_owned(), at, names: Arc::clone(&names) });
+    // Short lists are cheap to build, and an expanded tree has enough of them to displace the long ones.
+    if names.len() > PAGE {
+        lists.keep(List { path: path.to_owned(), at, names: Arc::clone(&names) });
+    }
     Ok(names)
 }
 
@@ -212,7 +265,8 @@ mod tests {
     }
 
     #[test]
-    fn permissions_are_shown_as_letters() {
-        assert_eq!((letters(31).as_str(), letters(1).as_str()), ("cdrwa", "r"));
+    fn sequence_numbers_have_ten_digits() {
+        let names = ["lock-0000000012", "0000000003", "a-123", "a-+000000012", "üüüüü1"];
+        assert_eq!(names.map(sequence_number), [Some(12), Some(3), None, None, None]);
     }
 }

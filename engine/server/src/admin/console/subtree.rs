@@ -1,0 +1,292 @@
+//! Whole subtrees: their size, their export and their deletion.
+
+use super::acl::{Entry, Rights};
+use super::tree::{self, kind_name, visible};
+use super::{Asked, Refused, Told, changes};
+use crate::admin::context::NoFacts;
+use crate::admin::http::status;
+use crate::admin::own_session::{Failed, OwnSession};
+use crate::executor::Lane;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use ringkeeper_core::acl::perms;
+use ringkeeper_core::error_code::ErrorCode;
+use ringkeeper_core::frontend::Frontend;
+use ringkeeper_core::ids::Stat;
+use ringkeeper_core::jute::Request;
+use ringkeeper_core::tree::{ChildCursor, Tree, path};
+use ringkeeper_core::work::{self, Budget};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// Largest subtree, in znodes and in bytes of paths and, for an export, of data and ACLs.
+const MAX_ZNODES: usize = 10_000;
+const MAX_BYTES: usize = 8 << 20;
+/// Deletes that are sent before their replies are read.
+const BATCH: usize = 200;
+/// No further batch is sent after this time.
+const DELETE_TIME: Duration = Duration::from_secs(10);
+/// Number of znodes whose failure is reported with its reason.
+const LISTED_ERRORS: usize = 20;
+
+/// A znode that the user may read.
+struct Znode {
+    stat: Stat,
+    kind: &'static str,
+    /// The ACL of its parent allows the user to delete it. True if the user cannot read that ACL.
+    is_deletable: bool,
+    /// Data and ACL, for an export.
+    content: Option<(Option<Vec<u8>>, Vec<Entry>)>,
+}
+
+/// A walk through a subtree, which an executor continues slice by slice.
+struct Walk {
+    rights: Rights,
+    with_content: bool,
+    /// Znodes to read, each with the user's permission to delete it.
+    unread: Vec<(String, bool)>,
+    /// Znodes whose children are to be listed.
+    unlisted: Vec<(String, ChildCursor)>,
+    /// Sorted by path, so each znode comes before its descendants.
+    znodes: BTreeMap<String, Znode>,
+    /// Znodes that the user may not read. Nothing below them is visited.
+    unreadable: BTreeSet<String>,
+    bytes: usize,
+}
+
+impl Walk {
+    fn is_too_large(&self) -> bool {
+        self.count() > MAX_ZNODES || self.bytes > MAX_BYTES
+    }
+
+    fn is_finished(&self) -> bool {
+        self.is_too_large() || self.unread.is_empty() && self.unlisted.is_empty()
+    }
+
+    fn advance(&mut self, frontend: &Frontend, tree: &Tree, budget: &mut Budget) {
+        while !budget.is_exhausted() && !self.is_finished() {
+            budget.charge(work::REQUEST);
+            if let Some(unread) = self.unread.pop() {
+                self.read(frontend, tree, unread, budget);
+            } else if let Some(unlisted) = self.unlisted.pop() {
+                self.list(frontend, tree, unlisted, budget);
+            }
+        }
+    }
+
+    fn list(&mut self, frontend: &Frontend, tree: &Tree, (parent, from): (String, ChildCursor), budget: &mut Budget) {
+        let shown = match visible(frontend, tree, &parent, &self.rights.who, budget) {
+            Ok(shown) => shown,
+            Err(ErrorCode::NoNode) => return,
+            // Its ACL has changed since it was read.
+            Err(_) => {
+                self.znodes.remove(&parent);
+                self.unreadable.insert(parent);
+                return;
+            }
+        };
+        let is_deletable = self.rights.allow(shown.node.acl(), perms::DELETE);
+        let listed = shown.node.list_children(&parent, &from, budget);
+        for child in listed.entries {
+            let path = tree::child(&parent, &child.name);
+            budget.charge(work::bytes(path.len()));
+            self.bytes += path.len();
+            self.unread.push((path, is_deletable));
+            if self.is_too_large() {
+                return;
+            }
+        }
+        self.unlisted.extend(listed.next.map(|next| (parent, next)));
+    }
+
+    fn read(&mut self, frontend: &Frontend, tree: &Tree, (path, is_deletable): (String, bool), budget: &mut Budget) {
+        let shown = match visible(frontend, tree, &path, &self.rights.who, budget) {
+            Ok(shown) => shown,
+            Err(ErrorCode::NoNode) => return,
+            Err(_) => {
+                self.unreadable.insert(path);
+                return;
+            }
+        };
+        let content = self.with_content.then(|| (shown.data.map(<[u8]>::to_vec), Entry::all_of(&shown)));
+        if let Some((data, acl)) = &content {
+            let bytes = data.as_ref().map_or(0, Vec::len) + acl.iter().map(Entry::bytes).sum::<usize>();
+            budget.charge(work::bytes(bytes));
+            self.bytes += bytes;
+        }
+        if shown.stat.num_children > 0 {
+            self.unlisted.push((path.clone(), ChildCursor::default()));
+        }
+        self.znodes.insert(path, Znode { stat: shown.stat, kind: kind_name(shown.node.kind()), is_deletable, content });
+    }
+
+    fn count(&self) -> usize {
+        self.znodes.len() + self.unreadable.len()
+    }
+
+    fn within_limits(self) -> Result<Walk, Refused> {
+        let why = format!(
+            "the subtree is too large for the console (limit: {MAX_ZNODES} znodes, {} MiB): use ringkeeper cli",
+            MAX_BYTES >> 20
+        );
+        if self.is_too_large() { Err(Refused::new(status::CONFLICT, why)) } else { Ok(self) }
+    }
+}
+
+fn check_root(root: &str) -> Result<(), Refused> {
+    path::validate(root).map_err(|()| ErrorCode::BadArguments)?;
+    if root == "/" || root.split('/').nth(1) == Some("zookeeper") {
+        return Err(Refused::new(status::BAD_REQUEST, "/ and /zookeeper cannot be exported or deleted recursively"));
+    }
+    Ok(())
+}
+
+/// Reads a subtree, up to its limits. Also returns true if the server's tree may be stale.
+fn walk(asked: &Asked<'_>, root: &str, with_content: bool) -> Result<(Walk, bool), Refused> {
+    check_root(root)?;
+    let server = tree::server(asked)?;
+    let (rights, state) = (Rights::of(asked, &server)?, asked.state("console: subtree"));
+    let (path, user) = (root.to_owned(), rights.clone());
+    let is_deletable = state.read(move |frontend, tree, budget| {
+        visible(frontend, tree, &path, &user.who, budget)?;
+        let parent = visible(frontend, tree, path::parent(&path), &user.who, budget).ok();
+        Ok::<_, ErrorCode>(parent.is_none_or(|parent| user.allow(parent.node.acl(), perms::DELETE)))
+    });
+    let mut walk = Walk {
+        rights,
+        with_content,
+        unread: vec![(root.to_owned(), is_deletable.ok_or(NoFacts::Silent)??)],
+        unlisted: Vec::new(),
+        znodes: BTreeMap::new(),
+        unreadable: BTreeSet::new(),
+        bytes: root.len(),
+    };
+    let _permit = asked.context.enter(Lane::Children)?;
+    while !walk.is_finished() {
+        let advanced = state.read(move |frontend, tree, budget| {
+            walk.advance(frontend, tree, budget);
+            walk
+        });
+        walk = advanced.ok_or(NoFacts::Silent)?;
+    }
+    Ok((walk, !server.serving))
+}
+
+/// Returns the counts that the user confirms before an export or a deletion.
+pub(super) fn count(asked: &Asked<'_>) -> Told {
+    let (walk, stale) = walk(asked, asked.argument("path"), false)?;
+    let znodes = || walk.znodes.values();
+    Ok(json!({
+        "znodes": walk.count(),
+        "bytes": znodes().map(|znode| i64::from(znode.stat.data_length)).sum::<i64>(),
+        "ephemerals": znodes().filter(|znode| znode.kind == "ephemeral").count(),
+        "unreadable": walk.unreadable.len(),
+        "undeletable": znodes().filter(|znode| !znode.is_deletable).count(),
+        "tooLarge": walk.is_too_large(),
+        "maxZnodes": MAX_ZNODES,
+        "maxBytes": MAX_BYTES,
+        "stale": stale,
+    }))
+}
+
+/// Returns the znodes that the user may read, parents first, and the paths of the others.
+pub(super) fn export(asked: &Asked<'_>) -> Told {
+    let root = asked.argument("path");
+    let (walk, stale) = walk(asked, root, true)?;
+    let Walk { znodes, unreadable, .. } = walk.within_limits()?;
+    let znode = |(path, Znode { stat, kind, content, .. }): (String, Znode)| {
+        let (data, acl) = content.unwrap_or_default();
+        let data = data.map(|data| BASE64.encode(data));
+        json!({ "path": path, "kind": kind, "data": data, "acl": acl, "stat": tree::stat_fields(&stat) })
+    };
+    let mut answer =
+        json!({ "path": root, "complete": unreadable.is_empty(), "unreadable": unreadable, "stale": stale });
+    answer["znodes"] = znodes.into_iter().map(znode).collect();
+    Ok(answer)
+}
+
+#[derive(Deserialize)]
+struct Deletion {
+    path: String,
+    /// Number of znodes that the user has confirmed.
+    count: usize,
+}
+
+/// Result of a recursive deletion. Znodes that it does not count were not attempted.
+#[derive(Default)]
+struct Outcome {
+    deleted: usize,
+    /// Znodes that someone else has deleted meanwhile.
+    missing: usize,
+    /// Deletes without a reply.
+    unknown: usize,
+    /// Znodes that are still there, deepest first, with the reason.
+    kept: Vec<(String, String)>,
+    /// Znodes that are still there only because they have children.
+    not_empty: Vec<String>,
+}
+
+impl Outcome {
+    /// Sends one batch and counts its replies. Fails if the session is lost.
+    fn delete(&mut self, session: &mut OwnSession, batch: &[(&String, &Znode)]) -> Result<(), Failed> {
+        self.unknown = batch.len();
+        for (path, znode) in batch {
+            session.ask(&Request::Delete { path: path.as_str().into(), version: znode.stat.version })?;
+        }
+        for (path, _) in batch {
+            match session.reply(String::new) {
+                Ok(_) => self.deleted += 1,
+                Err(Failed::Refused { code: Some(ErrorCode::NoNode), .. }) => self.missing += 1,
+                Err(Failed::Refused { code: Some(ErrorCode::NotEmpty), .. }) => self.not_empty.push((*path).clone()),
+                Err(refused @ Failed::Refused { .. }) => self.kept.push(((*path).clone(), Refused::from(refused).why)),
+                Err(lost) => return Err(lost),
+            }
+            self.unknown -= 1;
+        }
+        Ok(())
+    }
+}
+
+/// Deletes a subtree from its leaves up, as a client would: znode by znode, each with its own ACL check.
+pub(super) fn delete(asked: &Asked<'_>, body: &[u8]) -> Told {
+    let Deletion { path, count } = changes::parse(body)?;
+    check_root(&path)?;
+    let mut session = changes::session(asked)?;
+    // The walk reads this server's tree, which must not lag behind the leader's.
+    session.ask(&Request::Sync { path: Some((&path).into()) })?;
+    session.reply(String::new)?;
+    let walk = walk(asked, &path, false)?.0.within_limits()?;
+    let total = walk.count();
+    if total > count {
+        let why = format!("nothing was deleted: the subtree now has {total} znodes, but you confirmed {count}");
+        return Err(Refused::new(status::CONFLICT, why));
+    }
+    let denied = |path: &String| (path.clone(), "permission denied: you may not read the znode".to_owned());
+    let mut outcome = Outcome { kept: walk.unreadable.iter().map(denied).collect(), ..Outcome::default() };
+    let (began, znodes) = (Instant::now(), walk.znodes.iter().rev().collect::<Vec<_>>());
+    let mut stopped = None;
+    for batch in znodes.chunks(BATCH) {
+        if began.elapsed() > DELETE_TIME {
+            stopped = Some(format!("stopped after {} s", DELETE_TIME.as_secs()));
+        } else if outcome.delete(&mut session, batch).is_err() {
+            stopped = Some("no response, possibly because there is no leader".to_owned());
+        }
+        if stopped.is_some() {
+            break;
+        }
+    }
+    let Outcome { deleted, missing, unknown, kept, not_empty } = outcome;
+    let errors = kept.into_iter().chain(not_empty.into_iter().map(|path| (path, "it still has children".to_owned())));
+    let errors: Vec<Value> =
+        errors.take(LISTED_ERRORS).map(|(path, why)| json!({ "path": path, "error": why })).collect();
+    Ok(json!({
+        "complete": deleted + missing == total,
+        "deleted": deleted,
+        "remaining": total - deleted - missing - unknown,
+        "unknown": unknown,
+        "stopped": stopped,
+        "errors": errors,
+    }))
+}
