@@ -15,6 +15,8 @@ REPOSITORY = pathlib.Path(__file__).resolve().parents[4]
 BINARY = os.environ.get("RINGKEEPER_BIN", REPOSITORY / "target/debug/ringkeeper")
 # The digest of super:admin.
 SUPER = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
+# Serves the page's files from this directory, so that a change needs no build.
+PAGE_DIR = os.environ.get("RINGKEEPER_PAGE_DIR")
 PATIENCE_MS = 60_000
 expect.set_options(timeout=PATIENCE_MS)
 
@@ -23,13 +25,17 @@ def die_with_parent():
     ctypes.CDLL(None).prctl(1, signal.SIGTERM)
 
 
+def serve_from_disk(route):
+    route.fulfill(path=pathlib.Path(PAGE_DIR, route.request.url.rsplit("/", 1)[1] or "index.html"))
+
+
 class Ensemble:
     """Servers of `ringkeeper dev`, which starts those again that are killed."""
 
-    def __init__(self, *settings):
+    def __init__(self, *settings, options=()):
         lines = [argument for setting in settings for argument in ("--set", setting)]
         self.process = subprocess.Popen(
-            [BINARY, "dev", "--", *lines],
+            [BINARY, "dev", *options, "--", *lines],
             stdout=subprocess.PIPE,
             text=True,
             preexec_fn=die_with_parent,  # noqa: PLW1509
@@ -47,6 +53,10 @@ class Ensemble:
         number, pid = re.search(r"server (\d): pid (\d+), leader", self.text).groups()
         return int(number), int(pid)
 
+    def pids(self):
+        """The process that each server was started with."""
+        return {int(number): int(pid) for number, pid in re.findall(r"server (\d): pid (\d+)", self.text)}
+
     def stop(self):
         self.process.send_signal(signal.SIGINT)
         self.process.wait(60)
@@ -60,19 +70,38 @@ def ensemble():
 
 
 @pytest.fixture
-def reading_ensemble():
-    servers = Ensemble()
-    yield servers
-    servers.stop()
+def start_ensemble():
+    """Starts ensembles that only this test uses."""
+    started = []
+
+    def start(*settings, options=()):
+        started.append(Ensemble(*settings, options=options))
+        return started[-1]
+
+    yield start
+    for servers in started:
+        servers.stop()
 
 
 @pytest.fixture
-def zk(ensemble):
-    client = KazooClient(ensemble.hosts, timeout=30)
-    client.start(60)
-    yield client
-    client.stop()
-    client.close()
+def connect(ensemble):
+    """Connects clients; one with a user authenticates with the password `secret`."""
+    clients = []
+
+    def connected(user=None, to=ensemble):
+        clients.append(KazooClient(to.hosts, timeout=30, auth_data=[("digest", f"{user}:secret")] if user else None))
+        clients[-1].start(60)
+        return clients[-1]
+
+    yield connected
+    for client in clients:
+        client.stop()
+        client.close()
+
+
+@pytest.fixture
+def zk(connect):
+    return connect()
 
 
 @pytest.fixture(scope="session")
@@ -88,8 +117,10 @@ def visit(browser):
     """Opens pages, each with cookies of its own. No page may fail or show a dialog that nobody expects."""
     contexts, faults = [], []
 
-    def opened(address):
-        contexts.append(browser.new_context(locale="en-GB"))
+    def opened(address, **options):
+        contexts.append(browser.new_context(locale="en-GB", **options))
+        if PAGE_DIR:
+            contexts[-1].route(re.compile(r"/console/[\w.]*$"), serve_from_disk)
         page = contexts[-1].new_page()
         page.set_default_timeout(PATIENCE_MS)
         page.on("pageerror", lambda error: faults.append(str(error)))

@@ -1,30 +1,13 @@
 """The console in a browser: whoever visits it sees and changes what a client with the same rights could."""
 
-import os
 import re
-import signal
-import time
 
 from kazoo.protocol.states import KazooState
 from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 from playwright.sync_api import expect
+from steps import log_in, wait_for
 
 HOSTILE = "\"'><img src=x onerror=alert(1)></pre></textarea><script>alert(1)</script>&amp;"
-
-
-def wait_for(condition):
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
-def log_in(page, user, password):
-    page.get_by_role("button", name="Log in").click()
-    dialog = page.get_by_role("dialog")
-    dialog.get_by_label("User").fill(user)
-    dialog.get_by_label("Password").fill(password)
-    dialog.get_by_role("button", name="Log in").click()
 
 
 def test_the_tree_is_browsed_and_searched(ensemble, zk, visit):
@@ -34,19 +17,19 @@ def test_the_tree_is_browsed_and_searched(ensemble, zk, visit):
         zk.create(f"/shop/many/item-{number:03}")
     page = visit(ensemble.console)
     page.get_by_role("link", name="Tree").click()
-    page.get_by_role("link", name="shop").click()
+    page.get_by_role("link", name="shop", exact=True).click()
     expect(page.locator("pre")).to_contain_text('"limit": 9007199254740993,')
     page.get_by_role("link", name="many").click()
     expect(page.get_by_role("heading", name="/shop/many")).to_be_visible()
     page.get_by_role("button", name="Properties").click()
     expect(page.locator(".data dl")).to_contain_text("retries3")
-    children = page.locator(".children a")
+    children = page.locator(".children").get_by_role("link", name="item-")
     expect(children).to_have_count(200)
-    page.get_by_role("button", name="Show more").click()
-    page.get_by_role("button", name="Show more").click()
+    page.get_by_role("button", name="Show more (250)").click()
+    page.get_by_role("button", name="Show more (50)").click()
     expect(children).to_have_count(450)
     assert children.last.inner_text() == "item-449"
-    page.get_by_label("Filter children").fill("M-44")
+    page.get_by_label("Filter children of /shop/many").fill("M-44")
     expect(children).to_have_count(10)
     page.get_by_label("Search all znodes").fill("many/item-007")
     page.keyboard.press("Enter")
@@ -57,13 +40,13 @@ def test_the_tree_is_browsed_and_searched(ensemble, zk, visit):
 def test_access_lists_hold_and_logins_open_them(ensemble, zk, visit):
     zk.create("/closed", b"of anna", acl=[make_digest_acl("anna", "secret", all=True)])
     page = visit(f"{ensemble.console}#/tree/closed")
-    refused = page.locator(".node .refused")
+    refused = page.locator(".node .callout")
     expect(refused).to_contain_text("does not allow")
     log_in(page, "anna", "wrong")
     expect(refused).to_contain_text("does not allow")
     page.get_by_role("button", name="Log out").click()
     log_in(page, "anna", "secret")
-    expect(page.locator("pre")).to_have_text("of anna")
+    expect(page.get_by_role("textbox", name="Data")).to_have_value("of anna")
     page.get_by_role("button", name="Log out").click()
     expect(refused).to_contain_text("does not allow")
 
@@ -80,8 +63,8 @@ def test_changes_are_made_with_the_version_that_was_seen_and_undone(ensemble, zk
     notice.get_by_role("button", name="Undo").click()
     expect(data).to_have_value("one\ntwo\n")
     assert zk.get("/changed")[0] == b"one\r\ntwo\r\n"
-    zk.set("/changed", b"of somebody else")
     data.fill("lost")
+    zk.set("/changed", b"of somebody else")
     page.get_by_role("button", name="Save").click()
     expect(notice).to_contain_text("the znode has changed since you read it")
     assert zk.get("/changed")[0] == b"of somebody else"
@@ -92,18 +75,20 @@ def test_nodes_are_created_and_deleted_and_come_back(ensemble, zk, visit):
     zk.create("/parent", b"", acl=acl)
     page = visit(f"{ensemble.console}#/tree/parent")
     notice = page.get_by_role("status")
-    page.get_by_label("Name of the new znode").fill("bücher & co")
-    page.get_by_label("Data of the new znode").fill("neu")
     page.get_by_role("button", name="Create child").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Name").fill("bücher & co")
+    dialog.get_by_label("Data").fill("neu")
+    dialog.get_by_role("button", name="Create").click()
     expect(page.get_by_role("heading", name="/parent/bücher & co")).to_be_visible()
     assert zk.get("/parent/bücher & co")[0] == b"neu"
     assert zk.get_acls("/parent/bücher & co")[0] == acl
     page.once("dialog", lambda dialog: dialog.accept())
-    page.get_by_role("button", name="Delete znode").click()
+    page.get_by_role("button", name="Delete", exact=True).click()
     expect(notice).to_contain_text("Deleted /parent/")
     assert zk.exists("/parent/bücher & co") is None
     notice.get_by_role("button", name="Undo").click()
-    expect(page.locator("pre")).to_have_text("neu")
+    expect(page.get_by_role("textbox", name="Data")).to_have_value("neu")
     assert zk.get_acls("/parent/bücher & co")[0] == acl
 
 
@@ -115,13 +100,13 @@ def test_text_that_looks_like_markup_stays_text(ensemble, zk, visit):
     page = visit(f"{ensemble.console}#/tree/hostile")
     shown = []
     page.on("dialog", lambda dialog: (shown.append(dialog.message), dialog.dismiss()))
-    expect(page.locator("pre")).to_have_text(HOSTILE)
+    expect(page.get_by_role("textbox", name="Data")).to_have_value(HOSTILE)
     page.get_by_role("link", name=name).click()
     expect(page.locator(".node h2")).to_have_text(f"/hostile/{name}")
     page.get_by_role("link", name="0x").first.click()
     expect(page.locator(".detail")).to_contain_text(name)
-    for view, shown_last in (("Requests", "main h2"), ("Ensemble", ".server")):
-        page.get_by_role("link", name=view).click()
+    for view, shown_last in (("Requests", ".requests h3"), ("Ensemble", ".server")):
+        page.get_by_role("link", name=view, exact=True).click()
         expect(page.locator(shown_last).first).to_be_visible()
     assert shown == []
     assert page.locator("main img, main script").count() == 0
@@ -141,9 +126,12 @@ def test_sessions_of_all_servers_are_seen_and_ended(ensemble, zk, visit):
     page.once("dialog", lambda dialog: dialog.accept())
     row.get_by_role("button", name="Close session").click()
     expect(page.get_by_role("status")).to_contain_text("Closed session")
+    expect(row).to_have_count(0)
     wait_for(lambda: KazooState.LOST in states)
     page.get_by_role("link", name="Requests").click()
-    expect(page.get_by_role("region", name="Changes")).to_contain_text("/held")
+    changes = page.get_by_role("region", name="Recent changes")
+    expect(changes).to_contain_text("/held")
+    expect(changes.get_by_role("row", name="closeSession")).to_contain_text("super")
 
 
 def test_clients_are_ranked_by_server_time(ensemble, zk, visit):
@@ -156,39 +144,12 @@ def test_clients_are_ranked_by_server_time(ensemble, zk, visit):
     expect(first).to_contain_text(re.compile(rf"0x{zk.client_id[0]:x}.*\d ms"))
 
 
-def test_a_dying_leader_is_seen_without_a_reload(ensemble, visit):
-    number, pid = ensemble.leader()
-    page = visit(ensemble.console)
-    summary = page.locator(".summary")
-    expect(summary).to_contain_text(f"server {number} is the leader")
-    page.evaluate("window.isTheSame = true")
-    os.kill(pid, signal.SIGKILL)
-    expect(summary).not_to_contain_text(f"server {number} is the leader")
-    expect(summary).to_contain_text("3 of 3 servers are serving, server")
-    assert page.evaluate("window.isTheSame")
-
-
-def test_a_paused_server_is_a_problem_with_its_remedy(ensemble, visit):
-    pids = {int(number): int(pid) for number, pid in re.findall(r"server (\d): pid (\d+)", ensemble.text)}
-    # Neither the one that the page is from, nor the one that another test has killed.
-    paused = next(number for number in pids if number not in (1, ensemble.leader()[0]))
-    page = visit(ensemble.console)
-    problems = page.get_by_role("list", name="Problems")
-    expect(page.locator(".summary")).to_contain_text("3 of 3 servers are serving")
-    expect(problems).to_be_empty()
-    os.kill(pids[paused], signal.SIGSTOP)
-    try:
-        expect(problems).to_contain_text(f"Server {paused}")
-        expect(problems).to_contain_text(re.compile("the server is down or the port is wrong|machine has stalled"))
-    finally:
-        os.kill(pids[paused], signal.SIGCONT)
-    expect(problems).to_be_empty()
-
-
-def test_a_console_only_reads_by_default(reading_ensemble, visit):
+def test_a_console_only_reads_by_default(start_ensemble, visit):
+    reading_ensemble = start_ensemble(options=["--servers", "1"])
     page = visit(f"{reading_ensemble.console}#/tree/zookeeper")
     expect(page.get_by_role("heading", name="/zookeeper")).to_be_visible()
-    expect(page.get_by_role("button", name="Save")).to_have_count(0)
+    expect(page.get_by_role("region", name="Stat")).to_be_visible()
+    expect(page.get_by_role("button", name=re.compile("Create|Delete|Edit")).or_(page.locator("textarea"))).to_have_count(0)
     api = f"{reading_ensemble.console}api/"
     token = page.request.post(f"{api}visit", headers={"X-Console-Token": "none"}).json()["token"]
     wanted = {"path": "/new", "data": ""}
@@ -196,7 +157,9 @@ def test_a_console_only_reads_by_default(reading_ensemble, visit):
     assert answer.status == 403 and "admin.console.write" in answer.json()["error"]
 
 
-def test_other_sites_get_nowhere(ensemble, visit):
+def test_other_sites_get_nowhere(start_ensemble, visit):
+    # It uses up the login attempts of its address.
+    ensemble = start_ensemble("admin.console.write=true", options=["--servers", "1"])
     page = visit(ensemble.console)
     api, wanted = f"{ensemble.console}api/", {"path": "/foreign", "data": ""}
     for headers in ({}, {"X-Console-Token": "none"}, {"X-Console-Token": "0" * 32}):

@@ -1,196 +1,144 @@
-// The console: chooses the view by the address, keeps it up to date, and lets visitors log in.
+// The console's frame: chooses the view by the address, and keeps it up to date.
 
-import { element, put } from "./elements.js";
+import { clearNotice, describeDialog, describeNotice } from "./dialogs.js";
+import { draw, h, mount } from "./dom.js";
 import { ensembleView } from "./ensemble.js";
+import { describeUser } from "./login.js";
 import { requestsView } from "./requests.js";
-import { logIn, logOut, Refused, visit, visitor } from "./server.js";
+import { messageOf } from "./server.js";
 import { sessionsView } from "./sessions.js";
+import { describeBanner, ensemble, health, refreshStatus } from "./status.js";
 import { treeView } from "./tree.js";
+import { icon } from "./widgets.js";
+import { drafts } from "./znode.js";
 
 /**
  * @typedef {object} View
- * @property {string} title
- * @property {Element[]} content
- * @property {() => Promise<void>} refresh
- * @property {number} everyMs Time between two refreshes; 0 for a view that stays as it is.
+ * @property {(rest: string[]) => string} open Takes the rest of the address, and returns the title.
+ * @property {() => Promise<unknown>} refresh
+ * @property {() => number} intervalMs
+ * @property {() => import("./dom.js").Child} describe
+ * @property {() => boolean} [isStale]
  */
 
-/** Time until the next attempt while the server does not answer. */
-const AGAIN_MS = 2_000;
+/** @type {{name: import("./widgets.js").Icon, text: string, create: () => View}[]} */
+const VIEWS = [
+  { name: "ensemble", text: "Ensemble", create: ensembleView },
+  { name: "tree", text: "Tree", create: treeView },
+  { name: "sessions", text: "Sessions", create: sessionsView },
+  { name: "requests", text: "Requests", create: requestsView },
+];
+const STATUS_MS = 2_000;
+/** A slow refresh is repeated less often, so that an open console does not add to an overload. */
+const SLOWDOWN = 3;
+const MAX_INTERVAL_MS = 30_000;
 
-/** @param {string} id */
-function place(id) {
-  return /** @type {HTMLElement} */ (document.getElementById(id));
-}
+/** Views keep their state while others are shown. @type {Map<string, View>} */
+const views = new Map();
+let current = { name: "", view: ensembleView(), failure: "" };
 
 /**
- * Tells the visitor something, which can perhaps be undone.
- * @param {string} text
- * @param {() => Promise<void>} [undo]
+ * Repeats a task while the page is visible. Returns a function that runs it at once.
+ * @param {() => Promise<void>} task
+ * @param {() => number} intervalMs
  */
-function tell(text, undo) {
-  const back = () => {
-    put(place("notice"));
-    undo?.().catch((error) => tell(error.message));
-  };
-  put(
-    place("notice"),
-    element("span", {}, text),
-    undo && element("button", { type: "button", onclick: back }, "Undo"),
-    element("button", { type: "button", "aria-label": "Close", onclick: () => put(place("notice")) }, "×"),
-  );
-}
-
-/** @returns {View} */
-function chosen() {
-  const [, name = "", ...rest] = location.hash.split("/");
-  switch (name) {
-    case "tree":
-      return treeView(`/${rest.map(decodeURIComponent).join("/")}`, tell);
-    case "sessions":
-      return sessionsView(rest[0] ?? "", tell);
-    case "requests":
-      return requestsView();
-    default:
-      return ensembleView();
-  }
-}
-
-// One view is shown at a time. It is not refreshed while nobody can see it.
-
-/** @type {View} */
-let view;
-/** @type {number | undefined} */
-let timer;
-let isLost = false;
-
-async function refresh() {
-  clearTimeout(timer);
-  const refreshed = view;
-  let next = refreshed.everyMs;
-  try {
-    if (isLost) {
-      await visit(); // The server may have been started again, and then knows no visits.
-      showVisitor();
-    }
-    await refreshed.refresh();
-    if (isLost) {
-      isLost = false;
-      put(place("notice"));
-    }
-  } catch (error) {
-    if (error instanceof Refused && error.status !== 503) {
-      tell(error.message);
-    } else {
-      isLost = true;
-      next = AGAIN_MS;
-      tell(error instanceof Refused ? error.message : "The server is not responding. Retrying …");
-    }
-  }
-  if (refreshed === view && next > 0 && !document.hidden) {
+function repeat(task, intervalMs) {
+  let [timer, runs] = [0, 0];
+  const run = async () => {
     clearTimeout(timer);
-    timer = setTimeout(refresh, next);
-  }
-}
-
-function show() {
-  view = chosen();
-  document.title = `${view.title} · Ringkeeper`;
-  const [, name = ""] = location.hash.split("/");
-  for (const link of document.querySelectorAll("header nav a")) {
-    const isCurrent = link.getAttribute("href")?.startsWith(`#/${name || "ensemble"}`);
-    link.toggleAttribute("data-current", isCurrent);
-    link.setAttribute("aria-current", isCurrent ? "page" : "false");
-  }
-  put(place("view"), ...view.content);
-  void refresh();
-}
-
-// Who the visitor is.
-
-function showVisitor() {
-  const names = visitor.identities.map(({ scheme, name }) => `${name} (${scheme})`);
-  const leave = async () => {
-    await logOut();
-    showVisitor();
-    show();
-  };
-  const shown = [visitor.super && "super user", ...names].filter(Boolean).join(", ");
-  put(
-    place("visitor"),
-    shown && element("span", {}, shown),
-    visitor.identities.some(({ scheme }) => scheme !== "x509") || visitor.super
-      ? element("button", { type: "button", onclick: () => void leave() }, "Log out")
-      : element("button", { type: "button", onclick: () => loginDialog().showModal() }, "Log in"),
-  );
-}
-
-function loginDialog() {
-  const option = (/** @type {string} */ value, /** @type {string} */ text) => element("option", { value }, text);
-  const scheme = element(
-    "select",
-    { name: "scheme" },
-    visitor.hasDigest && option("digest", "digest (addauth)"),
-    visitor.hasSasl && option("sasl", "SASL"),
-  );
-  const user = element("input", { name: "user", autocomplete: "username", required: true, autofocus: true });
-  const password = element("input", { name: "password", type: "password", autocomplete: "current-password" });
-  const refusal = element("p", { class: "refused", role: "alert" });
-  const enter = async (/** @type {Event} */ event) => {
-    event.preventDefault();
-    try {
-      await logIn(scheme.value, user.value, password.value);
-    } catch (error) {
-      return put(refusal, /** @type {Error} */ (error).message);
+    runs += 1;
+    const [own, began] = [runs, performance.now()];
+    await task();
+    draw();
+    if (own === runs && !document.hidden) {
+      const backoff = Math.min(SLOWDOWN * (performance.now() - began), MAX_INTERVAL_MS);
+      timer = setTimeout(run, Math.max(intervalMs(), backoff));
     }
-    dialog.close();
-    showVisitor();
-    show();
   };
-  const label = (/** @type {string} */ text, /** @type {Element} */ field) => element("label", {}, text, field);
-  const dialog = element(
-    "dialog",
-    { "aria-label": "Log in", onclose: () => dialog.remove() },
-    element(
-      "form",
-      { onsubmit: enter },
-      element("h2", {}, "Log in"),
-      element("p", {}, "ACLs determine what you can see, as for any client."),
-      !window.isSecureContext && element("p", { class: "refused" }, "Unencrypted connection: the password is exposed."),
-      label("Scheme", scheme),
-      label("User", user),
-      label("Password", password),
-      refusal,
-      element(
-        "div",
-        { class: "bar" },
-        element("button", {}, "Log in"),
-        element("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
-      ),
-    ),
-  );
-  document.body.append(dialog);
-  return dialog;
+  document.addEventListener("visibilitychange", () => document.hidden || run());
+  return run;
 }
 
-document.addEventListener("visibilitychange", () => {
-  if (!document.hidden) {
-    void refresh();
+const refreshView = repeat(
+  async () => {
+    const own = current;
+    own.failure = await own.view.refresh().then(() => "", messageOf);
+  },
+  () => current.view.intervalMs(),
+);
+
+/**
+ * A part of an address that someone has typed may have a bare percent sign.
+ * @param {string} part
+ */
+function decode(part) {
+  try {
+    return decodeURIComponent(part);
+  } catch {
+    return part;
   }
+}
+
+function route() {
+  const [, wanted, ...rest] = location.hash.split("/");
+  const { name, create } = VIEWS.find(({ name }) => name === wanted) ?? { name: "ensemble", create: ensembleView };
+  const view = views.get(name) ?? create();
+  views.set(name, view);
+  current = { name, view, failure: "" };
+  document.title = `${view.open(rest.filter(Boolean).map(decode))} · Ringkeeper`;
+  draw();
+  void refreshView();
+}
+
+/** Forgets what was read with the former identities. */
+function reset() {
+  views.clear();
+  route();
+  clearNotice();
+}
+
+function onLogout() {
+  drafts.clear();
+  reset();
+}
+
+function describeSidebar() {
+  const { text, tone } = health();
+  const logo = h("svg", { viewBox: "0 0 32 32", "aria-hidden": "true" }, h("circle", { cx: 16, cy: 16, r: 11 }));
+  const links = VIEWS.map(({ name, text }) =>
+    h("a", { href: `#/${name}`, "aria-current": name === current.name && "page" }, icon(name), text),
+  );
+  const server = ensemble?.name ? `${ensemble.name} · server ${ensemble.own}` : "Standalone";
+  return h(
+    "header",
+    {},
+    h("a", { class: "brand", href: "#/ensemble" }, logo, h("span", {}, "Ringkeeper")),
+    h("div", { class: "cluster" }, h("span", { class: `health ${tone}` }, text), ensemble && h("small", {}, server)),
+    h("nav", { "aria-label": "Views" }, links),
+    describeUser(reset, onLogout),
+  );
+}
+
+mount(() => {
+  const { name, view, failure } = current;
+  const isStale = view.isStale !== undefined && (view.isStale() || ensemble?.serving === false);
+  const banner = h("div", { class: "banner" }, describeBanner(isStale, failure));
+  const main = h("main", {}, banner, h("div", { key: name, class: `view ${name}` }, view.describe()));
+  return [describeSidebar(), main, describeNotice(), describeDialog()];
 });
+
 document.addEventListener("keydown", (event) => {
   const isTyping = event.target instanceof HTMLElement && event.target.matches("input, textarea, select");
   if (event.key === "/" && !isTyping) {
     event.preventDefault();
-    document.querySelector("main")?.querySelector("input")?.focus();
+    /** @type {HTMLElement | null} */ (document.querySelector("main input[type=search]"))?.focus();
   }
 });
-window.addEventListener("hashchange", show);
+window.addEventListener("beforeunload", (event) => drafts.size > 0 && event.preventDefault());
+window.addEventListener("hashchange", () => {
+  route();
+  window.scrollTo(0, 0);
+});
 
-try {
-  await visit();
-} catch {
-  isLost = true;
-}
-showVisitor();
-show();
+route();
+void repeat(refreshStatus, () => STATUS_MS)();

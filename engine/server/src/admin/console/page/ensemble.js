@@ -1,231 +1,288 @@
-// View of the ensemble: what is wrong, its servers, and their load in the last hour.
+// View of the ensemble: its health and quorum headroom, its problems, its servers, and their load in the last hour.
 
-import { chart } from "./charts.js";
-import { count, duration, element, facts, millis, put, rate, size } from "./elements.js";
+import { describeChart } from "./charts.js";
+import { h } from "./dom.js";
+import { count, duration, millis, plural, rate, size } from "./format.js";
 import { read } from "./server.js";
+import { ensemble, health } from "./status.js";
+import { badge, facts, icon, note, pageHead } from "./widgets.js";
 
-/**
- * @typedef {object} Load
- * @property {number} readsPerSecond
- * @property {number} writesPerSecond
- * @property {number} writeP99
- */
-/**
- * @typedef {object} Report
- * @property {string} version
- * @property {string} role
- * @property {string} why
- * @property {[number, number]} zxid
- * @property {number} uptimeSeconds
- * @property {number} leaderChanges
- * @property {number} connections
- * @property {number} sessions
- * @property {number} nodes
- * @property {number} dataBytes
- * @property {number} watches
- * @property {number} clockMs
- * @property {{used: number, limit: number}} memory
- * @property {{used: number, limit: number}} disk
- * @property {Record<number, {transactions: number, ms: number}>} followers
- * @property {Load} load
- */
-/** @typedef {{id: number, name: string, votes: boolean, state: string, ageSeconds: number | null, report: Report | null}} Server */
-/** @typedef {{own: number, problems: {what: string, help: string}[], servers: Server[]}} Ensemble */
+/** @typedef {import("./status.js").Ensemble} Ensemble */
+/** @typedef {import("./status.js").Server} Server */
+/** @typedef {import("./status.js").Report} Report */
 /** @typedef {{at: number, leader: number | null, loads: Record<string, number[]>}} Point */
 
-/** Places of the numbers in a point's loads. */
-const PLACES = { reads: 0, writes: 1, p50: 3, p99: 4, stages: 5 };
-const STAGES = ["queue", "prepare", "log", "quorum", "apply", "reply"];
-/** Lag that is more than the way to a disk and back. */
+/** Indexes of the numbers in a point's loads. */
+const LOAD = {
+  reads: 0,
+  writes: 1,
+  p50: 3,
+  p99: 4,
+  queue: 5,
+  prepare: 6,
+  log: 7,
+  quorum: 8,
+  apply: 9,
+  reply: 10,
+};
+/** Lag that is more than a disk write and a round trip. */
 const NOTICEABLE_MS = 500;
 /** Number of points of an hour. */
 const KEPT = 360;
 
-const STATES = /** @type {Record<string, string>} */ ({
-  away: "unreachable",
-  older: "no metrics: runs an older release",
-  silent: "not reporting",
-});
+/** @type {Record<string, string>} */
+const STATES = { away: "unreachable", older: "older release", silent: "not reporting", here: "starting" };
 
 /**
  * Returns the serving leader, or the standalone server. A deposed one may not know it yet.
  * @param {Server[]} servers
  */
-export function leaderOf(servers) {
-  const leads = servers.filter(({ report }) => report?.role === "leader" || report?.role === "standalone");
-  const epoch = (/** @type {Server} */ server) => server.report?.zxid[0] ?? 0;
-  return leads.sort((one, other) => epoch(other) - epoch(one))[0];
+function leaderOf(servers) {
+  const leaders = servers.filter(({ report }) => report?.role === "leader" || report?.role === "standalone");
+  return leaders.sort((one, other) => epochOf(other.report) - epochOf(one.report))[0];
+}
+
+/** @param {Report | null} report */
+function epochOf(report) {
+  return Math.max(report?.epoch ?? 0, report?.zxid[0] ?? 0);
+}
+
+/** @param {Report} report */
+function zxidOf({ zxid: [epoch, counter] }) {
+  return `0x${((BigInt(epoch) << 32n) | BigInt(counter)).toString(16)}`;
 }
 
 /**
- * Returns how far a server is behind the one that it follows, as that one knows it.
+ * Returns how far a server lags behind the one that it follows, as that one knows it.
  * @param {Server} server
  * @param {Server[]} servers
  */
-function behind({ id }, servers) {
+function lagOf({ id }, servers) {
   const lag = servers.map(({ report }) => report?.followers[id]).find(Boolean);
   if (!lag) {
     return "–";
   }
-  return lag.ms < NOTICEABLE_MS ? "up to date" : `${count(lag.transactions)} transactions, ${duration(lag.ms / 1_000)}`;
+  return lag.ms < NOTICEABLE_MS ? "In sync" : `${count(lag.transactions)} txns, ${duration(lag.ms / 1_000)}`;
 }
 
 /**
- * @param {{used: number, limit: number}} room
  * @param {string} name
+ * @param {{used: number, limit: number}} usage
  */
-function meter(room, name) {
-  if (room.limit === 0) {
-    return null;
-  }
-  const part = Math.min(1, room.used / room.limit);
-  const bar = element("meter", { min: 0, max: 1, high: 0.85, optimum: 0, value: part.toFixed(3), "aria-label": name });
-  return element("span", { class: "room" }, bar, `${size(room.used)} of ${size(room.limit)}`);
+function meter(name, { used, limit }) {
+  const part = Math.min(1, used / limit);
+  return (
+    limit > 0 &&
+    h(
+      "div",
+      { class: `meter ${part > 0.85 ? "bad" : ""}` },
+      h("span", {}, name),
+      h("span", {}, `${size(used)} / ${size(limit)}`),
+      h(
+        "svg",
+        { "aria-hidden": "true" },
+        h("rect", { width: `${Math.max(part * 100, 1).toFixed(1)}%`, height: "100%" }),
+      ),
+    )
+  );
+}
+
+/**
+ * A standalone server that listens on all addresses has the host of this page.
+ * @param {Server} server
+ */
+function clientAddressOf({ clientAddress, report }) {
+  const port = report?.clientPort ?? report?.secureClientPort;
+  const host = report?.clientHost?.includes(":") ? `[${report.clientHost}]` : (report?.clientHost ?? location.hostname);
+  const address = clientAddress ?? (port ? `${host}:${port}` : null);
+  return address && report?.secureClientPort && !report.clientPort ? `${address} (TLS)` : address;
 }
 
 /**
  * @param {Server} server
  * @param {Ensemble} ensemble
  */
-function card(server, { own, servers }) {
-  const { report } = server;
-  const role = report ? report.role || "not serving" : (STATES[server.state] ?? "");
-  const health = report?.role ? "well" : server.state === "older" ? "unknown" : "ill";
-  const load = report?.load;
-  const fields =
-    report && load
-      ? facts([
-          ["Lag", own > 0 && behind(server, servers)],
-          ["Reads", `${rate(load.readsPerSecond)}/s`],
-          ["Writes", `${rate(load.writesPerSecond)}/s`],
-          ["Write p99", load.writeP99 > 0 ? millis(load.writeP99) : "–"],
-          ["Connections", count(report.connections)],
-          ["Watches", count(report.watches)],
-          ["Clock skew", own > 0 && `${report.clockMs > 0 ? "+" : ""}${report.clockMs} ms`],
-          ["Elections", own > 0 && count(report.leaderChanges)],
-          ["Uptime", duration(report.uptimeSeconds)],
-          ["Version", report.version],
-          ["Disk", meter(report.disk, "disk")],
-          ["Memory", meter(report.memory, "memory")],
-        ])
-      : null;
-  return element(
+function describeServer(server, { own, name, servers }) {
+  const { id, report, state, votes, weight } = server;
+  const role = report ? report.role || "not serving" : (STATES[state] ?? state);
+  const isServing = Boolean(report?.role) && role !== "read-only";
+  const tone = isServing ? "good" : state === "older" || role === "starting" ? "" : "bad";
+  const isMember = name !== null;
+  const client = clientAddressOf(server);
+  return h(
     "article",
-    { class: `server ${health}`, "data-server": server.id },
-    element(
-      "h2",
-      {},
-      server.id > 0 ? `Server ${server.id}` : "This server",
-      " ",
-      element("span", { class: `role ${report?.role ?? ""}` }, role),
+    { key: id, class: `card server ${tone}`, "data-server": id },
+    h(
+      "div",
+      { class: "card-head" },
+      h("h2", { class: `health ${tone}` }, isMember ? `Server ${id}` : "This server"),
+      isMember && id === own && h("small", {}, "this server"),
+      h(
+        "div",
+        { class: "tools" },
+        weight !== null && badge(`weight ${weight}`),
+        !votes && role !== "observer" && badge("observer"),
+        badge(role, role === "leader" || role === "standalone" ? "accent" : isServing ? "" : tone),
+      ),
     ),
-    server.id > 0 && element("p", { class: "address" }, server.name, server.id === own && " · serves this page"),
-    report?.why ? element("p", {}, report.why) : null,
-    fields,
+    facts(
+      [
+        ["Client address", client],
+        ["Quorum address", isMember && server.name],
+        ["Zxid", report && zxidOf(report)],
+        ["Version", report?.version],
+      ],
+      "rows addresses",
+    ),
+    report?.why && note(report.why),
+    report && [
+      facts([
+        ["Reads", `${rate(report.load.readsPerSecond)}/s`],
+        ["Writes", `${rate(report.load.writesPerSecond)}/s`],
+        ["Write p99", report.load.writeP99 > 0 ? millis(report.load.writeP99) : "–"],
+        ["Lag", isMember && lagOf(server, servers)],
+        ["Connections", count(report.connections)],
+        ["Watches", count(report.watches)],
+        ["Clock skew", isMember && `${report.clockMs > 0 ? "+" : ""}${report.clockMs} ms`],
+        ["Elections", isMember && count(report.leaderChanges)],
+        ["Uptime", duration(report.uptimeSeconds)],
+      ]),
+      h("div", { class: "meters" }, meter("Disk", report.disk), meter("Memory", report.memory)),
+    ],
   );
+}
+
+/**
+ * @param {string} name
+ * @param {string} value
+ * @param {import("./dom.js").Child} detail
+ * @param {string} [tone]
+ */
+function tile(name, value, detail, tone = "") {
+  const parts = [h("span", {}, name), h("strong", {}, value), h("small", {}, detail)];
+  return h("div", { class: `card tile ${tone}`, role: "group", "aria-label": name }, parts);
 }
 
 /** @param {Ensemble} ensemble */
-function summary({ servers }) {
-  const serving = servers.filter(({ report }) => report?.role);
+function describeHeadroom({ name, quorum: { voters, up, hasQuorum, tolerates, weighted, oracle } }) {
+  const rule = weighted ? ", weighted" : oracle ? ", with an oracle" : "";
+  const detail = name === null ? "Standalone, no replicas" : `${up} of ${plural(voters, "voter")} serving${rule}`;
+  if (tolerates === null) {
+    const [text, tone] = hasQuorum ? ["Unknown", ""] : [name === null ? "Not serving" : "No quorum", "bad"];
+    return tile("Quorum headroom", text, hasQuorum ? "Waiting for reports" : detail, tone);
+  }
+  const text = `Tolerates ${plural(tolerates, up < voters ? "more failure" : "failure")}`;
+  return tile("Quorum headroom", text, detail, tolerates === 0 && name !== null ? "warn" : "");
+}
+
+/** @param {Ensemble} ensemble */
+function describeSummary(ensemble) {
+  const { servers, name, quorum, problems } = ensemble;
   const leader = leaderOf(servers);
-  const known = leader?.report ?? serving[0]?.report;
-  const leads = leader ? (leader.id > 0 ? `server ${leader.id} is the leader` : "standalone") : "no leader";
-  const total = known && `${count(known.nodes)} znodes, ${size(known.dataBytes)}, ${count(known.sessions)} sessions`;
-  return element(
-    "p",
+  const reports = servers.flatMap(({ report }) => report ?? []);
+  const known = leader?.report ?? reports[0];
+  const total = (/** @type {(report: Report) => number} */ of) => reports.reduce((sum, one) => sum + of(one), 0);
+  const { text, tone } = health();
+  const leaderName = leader
+    ? name === null
+      ? "Standalone"
+      : `Server ${leader.id}`
+    : quorum.hasQuorum
+      ? "Unknown"
+      : "None";
+  return h(
+    "div",
     { class: "summary" },
-    element(
-      "strong",
-      {},
-      `${serving.length} of ${servers.length} ${servers.length === 1 ? "server is serving" : "servers are serving"}`,
+    tile("Health", text, known && (problems.length > 0 ? plural(problems.length, "problem") : "No problems"), tone),
+    describeHeadroom(ensemble),
+    tile("Leader", leaderName, known && `Epoch ${epochOf(known)}`, quorum.hasQuorum ? "" : "bad"),
+    tile("Znodes", known ? count(known.nodes) : "–", known && size(known.dataBytes)),
+    tile(
+      "Sessions",
+      known ? count(known.sessions) : "–",
+      plural(
+        total(({ watches }) => watches),
+        "watch",
+        "watches",
+      ),
     ),
-    `, ${leads}`,
-    total && ` · ${total}`,
   );
 }
 
-/** @param {Point[]} points */
-function charts(points) {
-  const times = points.map(({ at }) => at);
-  const sum = (/** @type {number} */ place) =>
-    points.map(({ loads }) => {
-      const all = Object.values(loads);
-      return all.length === 0 ? null : all.reduce((total, load) => total + (load[place] ?? 0), 0);
-    });
-  const worst = (/** @type {number} */ place) =>
-    points.map(({ loads }) => {
-      const all = Object.values(loads).map((load) => load[place] ?? 0);
-      return all.length === 0 ? null : Math.max(...all);
-    });
-  const ofLeader = (/** @type {number} */ place) =>
-    points.map(({ leader, loads }) => (leader === null ? null : (loads[leader]?.[place] ?? null)));
-  const marks = points.flatMap(({ leader }, at) => {
-    const before = points[at - 1];
-    return before && before.leader !== leader
-      ? [{ at, text: leader === null ? "no leader" : `server ${leader} became leader` }]
-      : [];
-  });
-  return [
-    chart({
-      title: "Requests per second",
-      times,
-      marks,
-      format: rate,
-      series: [
-        { name: "reads", values: sum(PLACES.reads) },
-        { name: "writes", values: sum(PLACES.writes) },
-      ],
-    }),
-    chart({
-      title: "Write latency",
-      times,
-      marks,
-      format: millis,
-      series: [
-        { name: "median", values: worst(PLACES.p50) },
-        { name: "p99", values: worst(PLACES.p99) },
-      ],
-    }),
-    chart({
-      title: "Write latency by stage on the leader",
-      times,
-      marks,
-      format: millis,
-      stacked: true,
-      series: STAGES.map((name, at) => ({ name, values: ofLeader(PLACES.stages + at) })),
-    }),
-  ];
+/**
+ * Returns the stages of a write on the leader. The leader writes its log while it waits for the quorum, so `log` is a
+ * line of its own and no part of the sum.
+ * @param {Point[]} points
+ */
+export function stageSeries(points) {
+  const stages = /** @type {const} */ (["queue", "prepare", "quorum", "apply", "reply", "log"]);
+  return stages.map((stage) => ({
+    name: stage === "log" ? "log (parallel to quorum)" : stage,
+    stacked: stage !== "log",
+    values: points.map(({ leader, loads }) => (leader === null ? null : (loads[leader]?.[LOAD[stage]] ?? null))),
+  }));
 }
 
-/** Returns the view. */
+/** @param {Point[]} points */
+function describeCharts(points) {
+  /** @type {(name: string, index: number, combine: (...values: number[]) => number | null) => import("./charts.js").Series} */
+  const line = (name, index, combine) => ({
+    name,
+    values: points.map(({ loads }) => {
+      const all = Object.values(loads).map((load) => load[index] ?? 0);
+      return all.length === 0 ? null : combine(...all);
+    }),
+  });
+  const sum = (/** @type {number[]} */ ...values) => values.reduce((total, value) => total + value, 0);
+  const marks = points.flatMap(({ leader }, at) => {
+    const text = leader === null ? "No leader" : `Server ${leader} became leader`;
+    return at > 0 && points[at - 1]?.leader !== leader ? [{ at, text }] : [];
+  });
+  const shared = { times: points.map(({ at }) => at), marks, format: millis, unit: "ms, slowest server" };
+  const throughput = [line("reads", LOAD.reads, sum), line("writes", LOAD.writes, sum)];
+  // Without writes there is no latency, rather than one of 0.
+  const worst = (/** @type {number[]} */ ...values) => Math.max(...values) || null;
+  const latency = [line("p50", LOAD.p50, worst), line("p99", LOAD.p99, worst)];
+  return [
+    { ...shared, title: "Throughput", unit: "requests/s", format: rate, series: throughput },
+    { ...shared, title: "Write latency", series: latency },
+    { ...shared, title: "Write latency by stage", unit: "ms, leader", series: stageSeries(points) },
+  ].map(describeChart);
+}
+
+/** @returns {import("./console.js").View} */
 export function ensembleView() {
-  const [problems, head, cards, history] = [
-    element("ul", { class: "problems", "aria-label": "Problems" }),
-    element("div"),
-    element("div", { class: "servers" }),
-    element("div", { class: "charts" }),
-  ];
   /** @type {Point[]} */
   let points = [];
   let next = 0;
   const refresh = async () => {
-    const [ensemble, news] = await Promise.all([read("ensemble"), read("history", { after: next })]);
-    put(
-      problems,
-      ...ensemble.problems.map((/** @type {{what: string, help: string}} */ { what, help }) =>
-        element("li", {}, element("strong", {}, what), help && element("span", {}, help)),
-      ),
-    );
-    put(head, summary(ensemble));
-    put(cards, ...ensemble.servers.map((/** @type {Server} */ server) => card(server, ensemble)));
-    // A server that was started again counts from zero.
-    const isAnother = news.first < next;
-    if (isAnother || news.points.length > 0 || next === 0) {
-      points = [...(isAnother ? [] : points), ...news.points].slice(-KEPT);
-      next = news.first + news.points.length;
-      put(history, ...(points.length > 1 ? charts(points) : [element("p", {}, "Charts appear in about 30 s.")]));
+    const after = next;
+    const history = await read("history", { after });
+    if (after !== next) {
+      return;
     }
+    // A server that has restarted counts from zero.
+    const hasRestarted = history.first < after;
+    points = hasRestarted ? [] : [...points, ...history.points].slice(-KEPT);
+    next = hasRestarted ? 0 : history.first + history.points.length;
   };
-  return { title: "Ensemble", content: [head, problems, cards, history], refresh, everyMs: 2_000 };
+  const describe = () => {
+    const shown = ensemble;
+    const problem = (/** @type {{what: string, help: string}} */ { what, help }) =>
+      h("li", { class: "callout bad" }, icon("warning"), h("div", {}, h("strong", {}, what), help && h("p", {}, help)));
+    return [
+      pageHead("Ensemble", shown?.name && badge(shown.name)),
+      shown && [
+        describeSummary(shown),
+        h("ul", { class: "problems", "aria-label": "Problems" }, shown.problems.map(problem)),
+        h(
+          "div",
+          { class: "servers" },
+          shown.servers.map((server) => describeServer(server, shown)),
+        ),
+        h("div", { class: "charts" }, describeCharts(points)),
+      ],
+    ];
+  };
+  return { open: () => "Ensemble", refresh, describe, intervalMs: () => 5_000 };
 }

@@ -1,7 +1,10 @@
-// View of the requests: the busiest clients and paths, slow requests, refusals and the last changes.
+// View of the requests: the busiest clients and paths, slow and throttled requests, and recent changes.
 
-import { count, element, linkToNode, millis, put, rate, table, time } from "./elements.js";
+import { h } from "./dom.js";
+import { count, millis, rate, time } from "./format.js";
 import { read } from "./server.js";
+import { ensemble } from "./status.js";
+import { badge, callout, card, linkToNode, note, pageHead, table } from "./widgets.js";
 
 /** @typedef {{address: string, server: number, connections: number, load: number}} ClientLoad */
 /** @typedef {{path: string, reads: number, writes: number}} HotPath */
@@ -18,15 +21,7 @@ import { read } from "./server.js";
 /** @typedef {{at: number, user: string | null, address: string | null, operation: string, path: string | null, result: string}} Change */
 
 /**
- * @param {string} title
- * @param {import("./elements.js").Child[]} content
- */
-function part(title, ...content) {
-  return element("section", {}, element("h2", {}, title), ...content);
-}
-
-/**
- * Links to a path, unless its end is hidden from this visitor: then it ends with a slash.
+ * Links to a path, unless its end is hidden from this user: then it ends with a slash.
  * @param {string | null} path
  */
 function known(path) {
@@ -42,92 +37,100 @@ function slowest({ stages_ms: stages }) {
     .join(", ");
 }
 
-/** Returns the view. */
+/** @param {ClientLoad[]} clients */
+function describeClients(clients) {
+  const percent = (/** @type {number} */ load) => (load < 0.001 ? "< 0.1%" : `${(load * 100).toFixed(1)}%`);
+  /** @type {(import("./widgets.js").Column<ClientLoad> | false)[]} */
+  const columns = [
+    { name: "Address", class: "wide", cell: ({ address }) => address },
+    ensemble?.name !== null && { name: "Server", class: "number", cell: ({ server }) => server },
+    { name: "Connections", class: "number", cell: ({ connections }) => count(connections) },
+    { name: "Server time", class: "number", cell: ({ load }) => percent(load) },
+  ];
+  return card(
+    "Busiest clients",
+    h("small", {}, "Last 10 s"),
+    clients.length === 0
+      ? note("None.")
+      : [
+          table(clients, columns, { key: ({ server, address }) => `${server} ${address}` }),
+          note("100% is one core. Estimated from counted work, not measured."),
+        ],
+  );
+}
+
+/** @param {HotPath[]} paths */
+function describePaths(paths) {
+  /** @type {import("./widgets.js").Column<HotPath>[]} */
+  const columns = [
+    { name: "Path", class: "wide", cell: ({ path }) => known(path) },
+    { name: "Reads/s", class: "number", cell: ({ reads }) => rate(reads) },
+    { name: "Writes/s", class: "number", cell: ({ writes }) => rate(writes) },
+  ];
+  const content = paths.length === 0 ? note("None yet.") : table(paths, columns, { key: ({ path }) => path });
+  return card("Hot paths", h("small", {}, "One request in 32 is sampled"), content);
+}
+
+/**
+ * @param {SlowRequest[]} requests
+ * @param {number} thresholdMs
+ */
+function describeSlow(requests, thresholdMs) {
+  /** @type {import("./widgets.js").Column<SlowRequest>[]} */
+  const columns = [
+    { name: "Time", class: "first", cell: ({ answered }) => time(answered) },
+    { name: "Client", class: "first", cell: (request) => request.remote_socket_address },
+    { name: "Path", class: "wide", cell: ({ path }) => known(path) },
+    { name: "Operation", cell: ({ operation }) => operation },
+    { name: "Duration", class: "number", cell: (request) => millis(request.duration_ms) },
+    { name: "Slowest stages", class: "wide", cell: slowest },
+  ];
+  const none = note(`No request took ${count(thresholdMs)} ms or longer (slow.request.threshold.ms).`);
+  return card("Slow requests", null, requests.length === 0 ? none : table(requests, columns));
+}
+
+/** @param {Refusal[]} refusals */
+function describeThrottled(refusals) {
+  const items = refusals.map(({ server, line }) => h("li", {}, server > 0 && `Server ${server}: `, line));
+  const content = items.length === 0 ? note("None since startup.") : h("ul", { class: "paths" }, items);
+  return card("Throttled requests", null, content);
+}
+
+/**
+ * @param {Change[] | null} changes
+ * @param {boolean} hasAudit
+ */
+function describeChanges(changes, hasAudit) {
+  /** @type {import("./widgets.js").Column<Change>[]} */
+  const columns = [
+    { name: "Time", class: "first", cell: ({ at }) => time(at) },
+    { name: "Client", class: "first", cell: ({ address }) => address },
+    { name: "Path", class: "wide", cell: ({ path }) => known(path) },
+    { name: "User", class: "name", cell: ({ user }) => user },
+    { name: "Operation", cell: ({ operation }) => operation },
+    { name: "Result", cell: ({ result }) => badge(result, result === "failure" ? "bad" : "") },
+  ];
+  const content = !hasAudit
+    ? note("The audit log is disabled. Set audit.enable=true to record who changes what.")
+    : changes === null
+      ? note("To see changes, log in as the super user, or as a user with all permissions in the ACL of /.")
+      : table(changes, columns);
+  return card("Recent changes", null, content);
+}
+
+/** @returns {import("./console.js").View} */
 export function requestsView() {
-  const shown = element("div", { class: "parts" });
+  /** @type {import("./dom.js").Child} */
+  let content = null;
   const refresh = async () => {
     const { isComplete, clients, hot, slowMs, slow, refusals, hasAudit, changes } = await read("requests");
-    const none = (/** @type {string} */ text) => element("p", {}, text);
-    const changesShown = () => {
-      if (!hasAudit) {
-        return none("The audit log is disabled. Set audit.enable=true to record who changes what.");
-      }
-      if (changes === null) {
-        return none("To see changes, log in as the super user, or as a user with all permissions in the ACL of /.");
-      }
-      return table(
-        "Changes",
-        ["Time", "User", "Client", "Operation", "Path", "Result"],
-        changes.map((/** @type {Change} */ { at, user, address, operation, path, result }) => [
-          time(at),
-          user,
-          address,
-          operation,
-          known(path),
-          result,
-        ]),
-      );
-    };
-    put(
-      shown,
-      !isComplete && none("Some servers did not report, so their clients' requests are missing."),
-      part(
-        "Busiest clients",
-        clients.length === 0
-          ? none("None in the last 10 seconds.")
-          : table(
-              "Busiest clients",
-              ["Address", "Server time", "Connections", "Server"],
-              clients.map((/** @type {ClientLoad} */ { address, server, connections, load }) => [
-                address,
-                load < 0.001 ? "< 0.1%" : `${(load * 100).toFixed(1)}%`,
-                count(connections),
-                server > 0 && server,
-              ]),
-            ),
-        clients.length > 0 && none("Last 10 seconds; 100% is one core. Estimated from counted work, not measured."),
-      ),
-      part(
-        "Busiest paths",
-        hot.length === 0
-          ? none("None yet. One request in 32 is sampled.")
-          : table(
-              "Busiest paths",
-              ["Path", "Reads/s", "Writes/s"],
-              hot.map((/** @type {HotPath} */ path) => [known(path.path), rate(path.reads), rate(path.writes)]),
-            ),
-      ),
-      part(
-        "Slow requests",
-        slow.length === 0
-          ? none(`No request took ${slowMs} ms or longer (slow.request.threshold.ms).`)
-          : table(
-              "Slow requests",
-              ["Time", "Duration", "Slowest stages", "Operation", "Path", "Client"],
-              slow.map((/** @type {SlowRequest} */ request) => [
-                time(request.answered),
-                millis(request.duration_ms),
-                slowest(request),
-                request.operation,
-                known(request.path),
-                request.remote_socket_address,
-              ]),
-            ),
-      ),
-      part(
-        "Rejected by limits",
-        refusals.length === 0
-          ? none("None since startup.")
-          : element(
-              "ul",
-              {},
-              ...refusals.map((/** @type {Refusal} */ { server, line }) =>
-                element("li", {}, server > 0 && `Server ${server}: `, line),
-              ),
-            ),
-      ),
-      part("Recent changes", changesShown()),
-    );
+    const side = h("div", { class: "stack" }, describeClients(clients), describeThrottled(refusals));
+    content = [
+      !isComplete && callout("warn", "Some servers did not report, so their clients' requests are missing."),
+      h("div", { class: "columns" }, describePaths(hot), side),
+      describeSlow(slow, slowMs),
+      describeChanges(changes, hasAudit),
+    ];
   };
-  return { title: "Requests", content: [shown], refresh, everyMs: 5_000 };
+  return { open: () => "Requests", refresh, describe: () => [pageHead("Requests"), content], intervalMs: () => 5_000 };
 }

@@ -1,90 +1,193 @@
-// View of the sessions: who is connected from where, and what the sessions hold and watch.
+// View of the sessions: who is connected from where, and what the sessions own and watch.
 
-import { count, duration, element, linkToNode, millis, put, table } from "./elements.js";
-import { change, read } from "./server.js";
+import { notify, reported } from "./dialogs.js";
+import { draw, h } from "./dom.js";
+import { count, duration, millis, plural } from "./format.js";
+import { change, isTransient, messageOf, read } from "./server.js";
+import { ensemble } from "./status.js";
+import { badge, button, callout, card, icon, linkToSession, note, pageHead, pathList, table } from "./widgets.js";
 
-/** @typedef {{address: string, secure: boolean, silentMs: number, received: number, waiting: number, serverTimeUs: number | null}} Connection */
+/**
+ * @typedef {object} Connection
+ * @property {string} address
+ * @property {boolean} secure
+ * @property {number} silentMs
+ * @property {number} received
+ * @property {number} waiting
+ * @property {number | null} serverTimeUs
+ * @property {number | null} watches
+ * @property {string | null} user
+ */
 /** @typedef {{id: string, timeoutMs: number, ephemerals: number, server: number | null, connection: Connection | null}} Session */
+/**
+ * @typedef {object} Listing
+ * @property {Session[]} sessions
+ * @property {number} total
+ * @property {number} connected
+ * @property {number} found
+ * @property {boolean} isComplete
+ * @property {boolean} showsUsers
+ * @property {boolean} mayEnd
+ * @property {boolean} stale
+ */
 
-/** @param {string} id */
-async function details(id) {
-  const { ephemerals, watches } = await read("session", { id });
-  const list = (/** @type {string} */ title, /** @type {string[]} */ paths) =>
-    element(
-      "section",
-      {},
-      element("h3", {}, title),
-      paths.length === 0
-        ? element("p", {}, "None that you have permission to see.")
-        : element("ul", { class: "paths" }, ...paths.map((path) => element("li", {}, linkToNode(path)))),
-    );
-  return [element("h2", {}, `Session ${id}`), list("Ephemeral znodes", ephemerals), list("Watches", watches)];
+/** Orders that begin with the lowest value; the others begin with the highest. */
+const ASCENDING = ["id", "address", "user", "server"];
+/** Most paths of each kind that the server returns for a session. */
+const MAX_PATHS = 200;
+
+/**
+ * @param {string} name
+ * @param {string} order
+ * @param {(session: Session) => number | null | undefined} value
+ * @param {(value: number) => string} [format]
+ */
+function numeric(name, order, value, format = count) {
+  const cell = (/** @type {Session} */ session) => {
+    const known = value(session);
+    return typeof known === "number" ? format(known) : "–";
+  };
+  return { name, order, class: "number", cell };
 }
 
 /**
- * Returns the view.
- * @param {string} chosen Session that is shown with its nodes; empty for none.
- * @param {(text: string, undo?: () => Promise<void>) => void} tell
+ * @param {Listing} listing
+ * @param {(session: Session) => Promise<void>} close
+ * @returns {(import("./widgets.js").Column<Session> | false)[]}
  */
-export function sessionsView(chosen, tell) {
-  const [about, list, detail] = [element("p"), element("div"), element("div", { class: "detail" })];
-  const find = element("input", {
-    type: "search",
-    placeholder: "Session ID or address",
-    "aria-label": "Find sessions",
-    value: chosen,
-    oninput: () => void refresh(),
-  });
-  const order = element(
-    "select",
-    { "aria-label": "Sort sessions", onchange: () => void refresh() },
-    element("option", { value: "time" }, "By server time"),
-    element("option", { value: "id" }, "By session ID"),
-  );
-  const end = async (/** @type {Session} */ { id, connection }) => {
-    if (
-      window.confirm(
-        `Close session ${id}${connection ? ` from ${connection.address}` : ""}? Its ephemeral znodes will be deleted.`,
-      )
-    ) {
-      await change("end-session", { id });
-      tell(`Closed session ${id}.`);
-      await refresh();
-    }
-  };
-  const refresh = async () => {
-    const told = await read("sessions", { find: find.value.trim(), order: order.value });
-    put(
-      about,
-      `${count(told.total)} sessions in the ensemble, ${count(told.connected)} of them connected`,
-      told.found > told.sessions.length && `; the first ${told.sessions.length} of ${count(told.found)} are shown`,
+function columns({ isComplete, showsUsers, mayEnd }, close) {
+  const seconds = (/** @type {number} */ ms) => duration(ms / 1_000);
+  const address = (/** @type {Session} */ { connection }) =>
+    connection
+      ? [connection.address, connection.secure && [" ", badge("TLS")]]
+      : badge(isComplete ? "disconnected" : "unknown", "warn");
+  const closeButton = (/** @type {Session} */ session) =>
+    button(
+      "Close",
+      reported(() => close(session)),
+      { class: "small danger", "aria-label": `Close session ${session.id}` },
     );
-    const nowhere = told.isComplete ? "not connected" : "unknown: some servers did not report";
-    const row = (/** @type {Session} */ session) => {
-      const { id, timeoutMs, ephemerals, server, connection } = session;
-      const ask = () => end(session).catch((error) => tell(error.message));
-      return [
-        element("a", { href: `#/sessions/${id}` }, id),
-        connection ? `${connection.address}${connection.secure ? " (TLS)" : ""}` : nowhere,
-        server,
-        typeof connection?.serverTimeUs === "number" && millis(connection.serverTimeUs / 1_000),
-        connection && duration(connection.silentMs / 1_000),
-        duration(timeoutMs / 1_000),
-        count(ephemerals),
-        connection && count(connection.received),
-        connection && count(connection.waiting),
-        told.mayEnd && element("button", { type: "button", onclick: ask }, "Close session"),
-      ];
-    };
-    const heads = ["Session", "Client address", "Server", "Server time (estimated)", "Idle for", "Timeout"];
-    // A focused button must not vanish under the visitor's finger.
-    if (!list.contains(document.activeElement)) {
-      put(list, table("Sessions", [...heads, "Ephemeral znodes", "Requests", "Pending", ""], told.sessions.map(row)));
-    }
-    if (chosen) {
-      put(detail, ...(await details(chosen)));
+  return [
+    { name: "Session ID", order: "id", class: "first", cell: ({ id }) => linkToSession(id) },
+    { name: "Client", order: "address", class: "first", cell: address },
+    showsUsers && { name: "User", order: "user", class: "name", cell: ({ connection }) => connection?.user ?? "–" },
+    ensemble?.name !== null && numeric("Server", "server", ({ server }) => server),
+    numeric("Ephemerals", "ephemerals", ({ ephemerals }) => ephemerals),
+    numeric("Watches", "watches", ({ connection }) => connection?.watches),
+    numeric("Requests", "requests", ({ connection }) => connection?.received),
+    numeric("Outstanding", "outstanding", ({ connection }) => connection?.waiting),
+    numeric(
+      "Server time",
+      "time",
+      ({ connection }) => connection?.serverTimeUs,
+      (us) => millis(us / 1_000),
+    ),
+    numeric("Idle", "idle", ({ connection }) => connection?.silentMs, seconds),
+    numeric("Timeout", "timeout", ({ timeoutMs }) => timeoutMs, seconds),
+    mayEnd && { name: "", class: "number", cell: closeButton },
+  ];
+}
+
+/**
+ * @param {string} id
+ * @param {{ephemerals: string[], watches: string[]} | {error: string} | null} paths
+ */
+function describeDetail(id, paths) {
+  const list = (/** @type {string} */ title, /** @type {string[]} */ all) =>
+    h(
+      "div",
+      {},
+      h("h4", {}, all.length < MAX_PATHS ? title : `${title} (${MAX_PATHS} shown)`),
+      all.length === 0 ? note("None that you may see.") : pathList(all),
+    );
+  const close = h("a", { href: "#/sessions", "aria-label": "Close the details" }, icon("close"));
+  const content =
+    paths &&
+    ("error" in paths
+      ? callout("bad", paths.error)
+      : h(
+          "div",
+          { class: "columns detail" },
+          list("Ephemeral znodes", paths.ephemerals),
+          list("Watches", paths.watches),
+        ));
+  return card(`Session ${id}`, close, content ?? note("Loading…"));
+}
+
+/** @returns {import("./console.js").View} */
+export function sessionsView() {
+  let [selected, filter, order, descending, loads] = ["", "", "time", true, 0];
+  /** @type {Listing | null} */
+  let listing = null;
+  /** @type {Parameters<typeof describeDetail>[1]} */
+  let paths = null;
+
+  const loadList = async () => {
+    loads += 1;
+    const own = loads;
+    const answer = await read("sessions", { find: filter.trim(), order, direction: descending ? "desc" : "asc" });
+    listing = own === loads ? answer : listing;
+    draw();
+  };
+  const loadDetail = async () => {
+    const id = selected;
+    const answer = await read("session", { id }).catch((error) =>
+      isTransient(error) ? Promise.reject(error) : { error: messageOf(error) },
+    );
+    paths = id === selected ? answer : paths;
+  };
+  const refresh = () => Promise.all([loadList(), selected && loadDetail()]);
+  const close = async (/** @type {Session} */ { id, connection }) => {
+    const from = connection ? ` from ${connection.address}` : "";
+    if (window.confirm(`Close session ${id}${from}? Its ephemeral znodes will be deleted.`)) {
+      await change("end-session", { id });
+      notify(`Closed session ${id}.`);
+      await refresh().then(draw, () => {});
     }
   };
-  const content = [element("div", { class: "bar" }, find, order, about), detail, list];
-  return { title: "Sessions", content, refresh, everyMs: 10_000 };
+  const onsort = (/** @type {string} */ wanted) => {
+    descending = wanted === order ? !descending : !ASCENDING.includes(wanted);
+    order = wanted;
+    reported(loadList)();
+  };
+  const oninput = (/** @type {{target: HTMLInputElement}} */ { target: { value } }) => {
+    filter = value;
+    setTimeout(() => filter === value && reported(loadList)(), 150);
+  };
+  const describeList = (/** @type {Listing} */ shown) => {
+    const { sessions, total, connected, found, isComplete } = shown;
+    const cut = found > sessions.length && `; the first ${sessions.length} of ${count(found)} are shown`;
+    return card(
+      "Sessions",
+      h("small", {}, `${plural(total, "session")}, ${count(connected)} connected`, cut),
+      !isComplete && callout("warn", "Some servers did not report all of their connections."),
+      sessions.length === 0
+        ? note(filter ? "No session matches the filter." : "There are no sessions.")
+        : table(sessions, columns(shown, close), { key: ({ id }) => id, order, descending, onsort }),
+      !shown.showsUsers &&
+        note("Users are shown to the super user, and to users with all permissions in the ACL of /."),
+    );
+  };
+  const describe = () => {
+    const placeholder = listing?.showsUsers
+      ? "Filter by session ID, address or user"
+      : "Filter by session ID or address";
+    const field = h("input", { type: "search", placeholder, "aria-label": "Filter sessions", value: filter, oninput });
+    return [
+      pageHead("Sessions", h("div", { class: "tools" }, field)),
+      selected && describeDetail(selected, paths),
+      listing && describeList(listing),
+    ];
+  };
+  const open = (/** @type {string[]} */ [id = ""]) => {
+    // A link from another view may name a session that the list does not have among its first.
+    if (id !== "" && !listing?.sessions.some((session) => session.id === id)) {
+      filter = id;
+    } else if (id === "" && filter === selected) {
+      filter = "";
+    }
+    [selected, paths] = [id, null];
+    return id ? `Session ${id}` : "Sessions";
+  };
+  return { open, refresh, describe, intervalMs: () => 5_000, isStale: () => listing?.stale ?? false };
 }

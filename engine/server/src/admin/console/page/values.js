@@ -88,6 +88,18 @@ export function indented(text) {
 }
 
 /**
+ * Splits valid JSON into pieces, each with its kind for highlighting; the kind is empty for punctuation and spaces.
+ * @param {string} json
+ */
+export function tokensOf(json) {
+  const pattern = /("(?:[^"\\]|\\.)*")(?=(:)?)|(-?\d[\d.eE+-]*)|(true|false|null)|[^"\dtfn-]+/g;
+  return [...json.matchAll(pattern)].map(([text, string, colon, number, literal]) => ({
+    text,
+    kind: colon ? "key" : string ? "string" : number ? "number" : literal ? "literal" : "",
+  }));
+}
+
+/**
  * Returns the names and values of a properties file, or null if the text is none.
  * @param {string} text
  * @returns {[string, string][] | null}

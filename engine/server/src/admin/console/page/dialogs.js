@@ -1,0 +1,129 @@
+// The modal dialog, and the notice that reports the result of an action.
+
+import { draw, h } from "./dom.js";
+import { messageOf } from "./server.js";
+import { button, callout } from "./widgets.js";
+
+/** @typedef {import("./dom.js").Child} Child */
+/**
+ * @typedef {object} Dialog
+ * @property {string} title
+ * @property {Child} content
+ * @property {string} [action] Text of the submit button; without one the dialog only informs.
+ * @property {boolean} [isDangerous]
+ * @property {(fields: Record<string, string>) => Promise<unknown>} [submit] If it fails, the dialog shows the error.
+ */
+
+/** @type {(Dialog & {number: number, error?: string, isBusy?: boolean}) | null} */
+let dialog = null;
+let opened = 0;
+/** @type {{text: string, isError: boolean, undo?: () => Promise<unknown>} | null} */
+let notice = null;
+
+/** Time after which a notice goes away, unless it reports an error or offers Undo. */
+const NOTICE_MS = 8_000;
+
+/** @param {Dialog} wanted */
+export function openDialog(wanted) {
+  opened += 1;
+  dialog = { ...wanted, number: opened };
+  draw();
+  document.querySelector("dialog")?.showModal();
+}
+
+export function describeDialog() {
+  const own = dialog;
+  if (!own) {
+    return null;
+  }
+  const close = () => {
+    if (dialog === own) {
+      dialog = null;
+      // Closing it before it is removed returns the focus to where it was.
+      document.querySelector("dialog")?.close();
+      draw();
+    }
+  };
+  const onsubmit = async (/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    const fields = [...new FormData(/** @type {HTMLFormElement} */ (event.target))];
+    own.isBusy = true;
+    draw();
+    try {
+      await own.submit?.(Object.fromEntries(fields.map(([name, value]) => [name, String(value)])));
+      close();
+    } catch (error) {
+      Object.assign(own, { error: messageOf(error), isBusy: false });
+      if (dialog === own) {
+        draw();
+      } else {
+        showError(error);
+      }
+    }
+  };
+  const style = own.isDangerous ? "primary danger" : "primary";
+  return h(
+    "dialog",
+    { key: own.number, "aria-label": own.title, onclose: close },
+    h(
+      "form",
+      { onsubmit },
+      h("h2", {}, own.title),
+      own.content,
+      own.error && callout("bad", own.error),
+      h(
+        "div",
+        { class: "tools end" },
+        button(own.action ? "Cancel" : "Close", close, { disabled: own.isBusy }),
+        own.action && h("button", { class: style, disabled: own.isBusy }, own.action),
+      ),
+    ),
+  );
+}
+
+/**
+ * @param {string} text
+ * @param {() => Promise<unknown>} [undo]
+ */
+export function notify(text, undo) {
+  const own = { text, isError: false, undo };
+  notice = own;
+  draw();
+  setTimeout(() => notice === own && !undo && clearNotice(), NOTICE_MS);
+}
+
+/** @param {unknown} error */
+function showError(error) {
+  notice = { text: messageOf(error), isError: true };
+  draw();
+}
+
+export function clearNotice() {
+  notice = null;
+  draw();
+}
+
+/**
+ * Returns a handler that runs an action and reports its failure.
+ * @param {() => Promise<unknown>} action
+ */
+export function reported(action) {
+  return () => void action().catch(showError);
+}
+
+export function describeNotice() {
+  const undo = notice?.undo;
+  const revert = async () => {
+    clearNotice();
+    await undo?.();
+  };
+  return h(
+    "div",
+    { id: "notice", role: "status", class: notice?.isError && "bad" },
+    notice && [
+      h("span", {}, notice.text),
+      undo && button("Undo", reported(revert)),
+      button("", clearNotice, { icon: "close", class: "plain", "aria-label": "Dismiss" }),
+    ],
+  );
+}

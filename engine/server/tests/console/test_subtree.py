@@ -1,0 +1,74 @@
+"""Recursive delete and export: counted first, bounded, checked znode by znode, and truthful about the result."""
+
+import base64
+import json
+
+from kazoo.security import make_acl, make_digest_acl
+from playwright.sync_api import expect
+from steps import Api, create_all
+
+
+def test_a_subtree_is_deleted_after_its_count_is_confirmed(ensemble, zk, visit):
+    create_all(zk, ["/old", "/old-sibling", "/old/a", "/old/a-b", *(f"/old/a/{number}" for number in range(450))])
+    page = visit(f"{ensemble.console}#/tree/old")
+    dialog = page.get_by_role("dialog")
+    expect(page.locator(".row", has_text="450 children")).to_be_visible()
+    page.get_by_role("button", name="Delete recursively").click()
+    confirm = dialog.get_by_role("button", name="Delete 453 znodes")
+    expect(confirm).to_be_visible()
+    zk.create("/old/new")
+    confirm.click()
+    expect(dialog).to_contain_text("Nothing was deleted: the subtree now has 454 znodes")
+    zk.delete("/old/new")
+    confirm.click()
+    expect(page.get_by_role("status")).to_contain_text("Deleted /old: 453 znodes")
+    zk.sync("/")
+    assert zk.exists("/old") is None and zk.exists("/old-sibling")
+
+
+def test_protected_znodes_remain_and_are_reported(ensemble, connect, visit):
+    anna = connect("anna")
+    own = make_digest_acl("anna", "secret", all=True)
+    anna.create("/mixed", b"\x00top")
+    anna.create("/mixed/closed", b"hidden", acl=[own])
+    anna.create("/mixed/fixed", acl=[own, make_acl("world", "anyone", read=True)])
+    create_all(anna, ["/mixed/closed/customer", "/mixed/fixed/entry", "/mixed/free"])
+    page = visit(f"{ensemble.console}#/tree/mixed")
+    dialog = page.get_by_role("dialog")
+    expect(page.get_by_role("link", name="free")).to_be_visible()
+    page.get_by_role("button", name="Export").click()
+    with page.expect_download() as download:
+        dialog.get_by_role("button", name="Export 4 znodes").click()
+    text = download.value.path().read_text()
+    exported = json.loads(text)
+    assert [znode["path"] for znode in exported["znodes"]] == ["/mixed", "/mixed/fixed", "/mixed/fixed/entry", "/mixed/free"]
+    assert base64.b64decode(exported["znodes"][0]["data"]) == b"\x00top"
+    assert (exported["complete"], exported["unreadable"]) == (False, ["/mixed/closed"])
+    assert "customer" not in text and own.id.id not in text
+
+    page.get_by_role("button", name="Delete recursively").click()
+    expect(dialog).to_contain_text("ACLs protect 2 of them")
+    dialog.get_by_role("button", name="Delete 5 znodes").click()
+    expect(dialog).to_contain_text("Deleted: 1 znode. Remaining: 4.")
+    expect(dialog.get_by_role("listitem").filter(has_text="/mixed/fixed/entry")).to_contain_text("permission denied")
+    anna.sync("/")
+    assert sorted(anna.get_children("/mixed")) == ["closed", "fixed"] and anna.exists("/mixed/fixed/entry")
+
+
+def test_system_znodes_and_large_subtrees_are_refused(start_ensemble, connect, visit):
+    servers = start_ensemble("admin.console.write=true", options=["--servers", "1"])
+    zk, api = connect(to=servers), Api(visit(servers.console))
+    for path in ("/", "/zookeeper", "/zookeeper/quota", "/zookeeper/", "//zookeeper", "/a/../zookeeper", ""):
+        assert api.post("delete-subtree", path=path, count=9).status == api.get("export", path=path).status == 400, path
+    create_all(zk, ["/wide", "/heavy"])
+    for batch in range(10):
+        transaction = zk.transaction()
+        for number in range(1000):
+            transaction.create(f"/wide/{batch}-{number}")
+        transaction.commit()
+    create_all(zk, [f"/heavy/{number}" for number in range(9)], value=bytes(1_000_000))
+    assert api.get("subtree", path="/wide").json()["tooLarge"]
+    refused = [api.post("delete-subtree", path="/wide", count=20_000), api.get("export", path="/wide"), api.get("export", path="/heavy")]
+    assert all("too large" in answer.json()["error"] for answer in refused)
+    assert zk.exists("/wide").numChildren == 10_000
+    assert api.post("delete-subtree", path="/heavy", count=10).json()["complete"]
