@@ -2,11 +2,14 @@
 //! survive a restart (timeout, password) is part of the tree; this is the volatile rest.
 
 mod listing;
+mod passwords;
 
 use crate::histogram::nanos;
 use crate::ids::{Instant, ServerId, SessionId, Tag, WallMs};
 use core::time::Duration;
 use hashbrown::HashMap;
+pub(crate) use passwords::Password;
+pub use passwords::PasswordKey;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Volatile state of a live session.
@@ -17,6 +20,8 @@ struct Live {
     owner: Tag,
     /// Bucket of the session's deadline. `None`: its end has been proposed, and no more requests of it are accepted.
     expires: Option<u64>,
+    /// Set for a session that was not in the tree when it was tracked: a local one, or one that was only proposed.
+    password: Option<Password>,
 }
 
 /// Reason for not accepting a request of a session.
@@ -77,9 +82,25 @@ impl SessionTable {
 
     /// Tracks a session with a full fresh timeout: one just created, or one found in the tree by a new leader.
     pub fn track(&mut self, now: Instant, id: SessionId, timeout: Duration, owner: Tag) {
+        self.track_with(now, id, timeout, owner, None);
+    }
+
+    /// Does [`SessionTable::track`], and remembers the session's password.
+    pub(crate) fn track_with(
+        &mut self,
+        now: Instant,
+        id: SessionId,
+        timeout: Duration,
+        owner: Tag,
+        password: Option<Password>,
+    ) {
         self.forget(id);
         let expires = self.enter(now, id, timeout);
-        self.live.insert(id, Live { timeout, owner, expires: Some(expires) });
+        self.live.insert(id, Live { timeout, owner, expires: Some(expires), password });
+    }
+
+    pub(crate) fn password(&self, id: SessionId) -> Option<Password> {
+        self.live.get(&id)?.password
     }
 
     pub fn forget(&mut self, id: SessionId) {
@@ -182,8 +203,7 @@ fn bucket_of(now: Instant, absent: Duration, timeout: Duration, tick_ns: u64) ->
     ((now.plus(timeout).0 - nanos(absent)) / tick_ns + 1).saturating_mul(tick_ns)
 }
 
-// Session ids and passwords, made as ZooKeeper makes them, so that a client can take its session from one server to
-// any other.
+// Session ids and passwords as ZooKeeper makes them.
 
 /// Hands out session ids.
 ///
@@ -216,10 +236,10 @@ impl SessionIds {
     }
 }
 
-/// Returns the session's password: 16 bytes of `java.util.Random` seeded with the id, as every ZooKeeper server computes it.
+/// Returns the password that every ZooKeeper server computes for a session: 16 bytes of `java.util.Random` seeded with the id.
 ///
-/// It keeps an accidental mix-up of sessions out, not an attacker who knows the id: that is ZooKeeper's contract, and
-/// sharing it lets sessions outlive a change of servers.
+/// Anyone who knows the id can compute it, so it is only for sessions that come from ZooKeeper or release 0.1, or may go there.
+/// Others get theirs from a [`PasswordKey`].
 pub fn password(id: SessionId) -> [u8; 16] {
     const MASK: u64 = (1 << 48) - 1;
     const MULTIPLIER: u64 = 0x5_DEEC_E66D;

@@ -15,6 +15,7 @@ mod local_sessions;
 mod memory;
 mod one_server;
 mod read_only;
+mod session_passwords;
 mod spread;
 mod support;
 mod takeover;

@@ -249,8 +249,8 @@ impl Replica {
         }
         let upgrade = self.submitted.get(tag).and_then(|entry| entry.upgraded());
         let Some(outcome) = self.submitted.take_outcome(tag) else { return false };
-        if let Some((session, timeout_ms)) = upgrade {
-            self.upgrade_refused(turn, session, timeout_ms);
+        if let Some((session, timeout_ms, password)) = upgrade {
+            self.upgrade_refused(turn, session, timeout_ms, password);
         }
         self.measures.refused += u64::from(!matches!(outcome, Outcome::Synced | Outcome::Fulfilled));
         // The operator's own connection is not among those that leave: its answer is not sent yet.

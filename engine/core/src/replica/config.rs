@@ -3,6 +3,7 @@
 use super::ReconfigConfig;
 use crate::ids::ServerId;
 use crate::prepare::{PrepareConfig, TXN_ZNODES};
+use crate::session::PasswordKey;
 use crate::settings;
 use crate::work::{self, Work};
 use crate::zab::{Defects, Quorum, Timing};
@@ -19,12 +20,16 @@ settings! {
         pub history_bytes: u64 = 64 << 20,
         /// Random: tags, and the identity of an ensemble that this server founds, are made from it.
         pub seed: u64 = 1,
+        /// Makes session passwords unpredictable; without it they are ZooKeeper's. `seed` is no secret.
+        pub password_key: Option<PasswordKey> = None,
         /// The ensemble is founded with this server's data, if the server has been standalone until now or is the last one with data.
         pub bootstrap: bool = false,
         /// ID of an ensemble. If the data belongs to it, this server leaves it, and bootstraps a new one (`ensemble.leave`).
         pub leave: Option<u64> = None,
         /// A server without an ensemble copies that of a ZooKeeper ensemble, until it takes over (`takeover.from`).
         pub copies: bool = false,
+        /// The data directory records a takeover. The IDs of ensembles that earlier builds took over do not show that.
+        pub took_over: bool = false,
         /// The server accepts clients while it leads (`leaderServes`).
         pub leader_serves: bool = true,
         /// Time for which the clients of a server without a leader keep their connections.

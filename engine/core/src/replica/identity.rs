@@ -98,7 +98,9 @@ impl Replica {
     /// Finalizes a new ensemble, which has no release to return to, as soon as all its members are known to run this one.
     pub(super) fn finalize_new_ensemble(&mut self, turn: &Turn<'_>) {
         let is_due = self.leader.as_ref().is_some_and(|leader| !leader.has_ended) && !self.zab.is_finalized();
-        if is_due && self.zab.has_bootstrapped() && self.can_propose() && self.all_can_finalize() {
+        // A standalone server that has taken over may seed an ensemble. Only the operator ends its way back to ZooKeeper.
+        let is_new = is_due && self.zab.has_bootstrapped() && !self.derives_passwords(&turn.tree);
+        if is_new && self.can_propose() && self.all_can_finalize() {
             self.propose_finalization(turn);
         }
     }

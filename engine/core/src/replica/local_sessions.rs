@@ -5,11 +5,12 @@
 //! Source of the rules: ZooKeeper's `UpgradeableSessionTracker`.
 
 use super::leader::SessionRequest;
+use super::passwords::WantedPassword;
 use super::submitted::RequestKind;
 use super::{Replica, Turn, millis};
 use crate::exchange::{Answer, Outcome};
 use crate::ids::{ConnId, Instant, SessionId, Tag};
-use crate::session::{SessionTable, password};
+use crate::session::{Password, SessionTable};
 use crate::work::{self, Budget};
 use crate::zab::RoleChange;
 use core::time::Duration;
@@ -36,8 +37,9 @@ impl LocalSessions {
         session: SessionId,
         conn: ConnId,
         timeout: Duration,
+        password: Password,
     ) -> Option<ConnId> {
-        self.sessions.track(now, session, timeout, Tag::NONE);
+        self.sessions.track_with(now, session, timeout, Tag::NONE, Some(password));
         self.attached.insert(session, conn).filter(|old| *old != conn)
     }
 
@@ -148,36 +150,48 @@ impl Replica {
             local.waiting.insert(conn, Waiting { conn, session, passwd: passwd.into(), timeout_ms, read_only });
             return true;
         }
-        if !is_new && password(session)[..] != *passwd {
+        let current = local.known.sessions.password(session);
+        if !is_new && !current.is_some_and(|current| current.matches(passwd)) {
             turn.answer(Answer::Decided { conn, cxid: 0, outcome: Outcome::ConnectRefused });
             return true;
         }
         let session = if is_new { self.new_session_id(turn) } else { session };
-        let former = self.local.as_mut().and_then(|l| l.known.attach(turn.now, session, conn, millis(timeout_ms)));
+        let (password, timeout) = (self.local_password(&turn.tree, session, current), millis(timeout_ms));
+        let former =
+            self.local.as_mut().and_then(|local| local.known.attach(turn.now, session, conn, timeout, password));
         if let Some(conn) = former {
             turn.answer(Answer::Close { conn });
         }
-        let (passwd, attached) = (password(session), Tag::NONE);
+        let (passwd, attached) = (password.0, Tag::NONE);
         turn.answer(Answer::Connected { conn, session, timeout_ms, passwd, attached, read_only: false });
         true
     }
 
     /// Asks the leader for a session of the ensemble with the id of a local one. From now on the ensemble decides about this
     /// session: if the request is lost with the leader, the session is over.
-    pub(super) fn upgrade(&mut self, conn: ConnId, session: SessionId) {
+    pub(super) fn upgrade(&mut self, turn: &mut Turn<'_>, conn: ConnId, session: SessionId) {
+        let may_have_old_leader = self.may_have_old_leader(&turn.tree);
         let Some(local) = self.local.as_mut().filter(|local| local.known.speaks_for(conn, session)) else { return };
+        let password = local.known.sessions.password(session).expect("a local session has a password");
+        if may_have_old_leader && !password.matches(&Password::derived(session).0) {
+            // That leader would store another password than the client has. The client gets that one when it resumes.
+            local.known.gone(conn, session);
+            turn.answer(Answer::Close { conn });
+            return;
+        }
         let timeout = local.known.sessions.timeout(session).unwrap_or_default();
         local.known.end(session);
         let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-        let tag = self.submitted.push(conn, session, RequestKind::Open { timeout_ms, upgrade: true });
+        let password = WantedPassword::Given(password);
+        let tag = self.submitted.push(conn, session, RequestKind::Open { timeout_ms, password });
         local.upgrades.insert(conn, tag);
     }
 
     /// Takes a session back that the leader could not create, as all disks are full. Its connection is closed, since the create
     /// behind the upgrade is refused for the wrong reason; the client may come back.
-    pub(super) fn upgrade_refused(&mut self, turn: &Turn<'_>, session: SessionId, timeout_ms: i32) {
+    pub(super) fn upgrade_refused(&mut self, turn: &Turn<'_>, session: SessionId, timeout_ms: i32, password: Password) {
         if let Some(local) = self.local.as_mut().filter(|_| turn.tree.session(session).is_none()) {
-            local.known.sessions.track(turn.now, session, millis(timeout_ms), Tag::NONE);
+            local.known.sessions.track_with(turn.now, session, millis(timeout_ms), Tag::NONE, Some(password));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Messages between replicas, in addition to those of ZAB: requests for the leader, its decisions, and the sessions that were
 //! heard from.
 
+use super::passwords::WantedPassword;
 use super::submitted::{Decision, Entry, RequestKind, Submitted, SubmittedRequest};
 use crate::acl::Id;
 use crate::error_code::ErrorCode;
@@ -8,6 +9,7 @@ use crate::exchange::{Outcome, Request, hash_of_path};
 use crate::frame::FrameBuf;
 use crate::ids::{SessionId, Tag, Zxid};
 use crate::jute::Refusal;
+use crate::session::Password;
 use crate::shared_bytes::{Payload, SharedBytes};
 use rkyv::api::high::to_bytes_in;
 use rkyv::rancor::{Error as RkyvError, Fallible};
@@ -45,9 +47,43 @@ pub(super) struct ForwardedRequest {
 /// Kind of a forwarded request. Password and body are lengths within the message's `bodies`.
 #[derive(Archive, Serialize, Deserialize, Debug)]
 pub(super) enum ForwardedKind {
-    Open { timeout_ms: i32 },
+    Open { timeout_ms: i32, password: ForwardedPassword },
     Resume { passwd: u32, timeout_ms: i32 },
     Request { attached: u64, cxid: i32, op: i32, identity: u32, body: u32 },
+}
+
+/// A [`WantedPassword`]. It occupies bytes that are padding in release 0.1, which ignores them and sends zeros: the first variant.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy)]
+pub(super) enum ForwardedPassword {
+    Derived,
+    Any,
+    Given([u8; 16]),
+}
+
+impl From<WantedPassword> for ForwardedPassword {
+    fn from(wanted: WantedPassword) -> ForwardedPassword {
+        match wanted {
+            WantedPassword::Derived => ForwardedPassword::Derived,
+            WantedPassword::Any => ForwardedPassword::Any,
+            WantedPassword::Given(password) => ForwardedPassword::Given(password.0),
+        }
+    }
+}
+
+impl From<ForwardedPassword> for WantedPassword {
+    fn from(forwarded: ForwardedPassword) -> WantedPassword {
+        match forwarded {
+            ForwardedPassword::Derived => WantedPassword::Derived,
+            ForwardedPassword::Any => WantedPassword::Any,
+            ForwardedPassword::Given(bytes) => WantedPassword::Given(Password(bytes)),
+        }
+    }
+}
+
+impl core::fmt::Debug for ForwardedPassword {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        WantedPassword::from(*self).fmt(f)
+    }
 }
 
 /// A decision on one of the receiver's requests.
@@ -83,7 +119,9 @@ impl ReplicaMessage {
             let len = kind.bytes().inspect(|body| self.bodies.push(body)).map_or(0, |body| body.len() as u32);
             bytes += len as usize;
             let kind = match *kind {
-                RequestKind::Open { timeout_ms, .. } => ForwardedKind::Open { timeout_ms },
+                RequestKind::Open { timeout_ms, password } => {
+                    ForwardedKind::Open { timeout_ms, password: password.into() }
+                }
                 RequestKind::Resume { timeout_ms, .. } => ForwardedKind::Resume { passwd: len, timeout_ms },
                 RequestKind::Request(Request { attached, cxid, op, ref auth, .. }) => {
                     if !last_auth.as_ref().is_some_and(|last| Arc::ptr_eq(last, auth)) {
@@ -205,7 +243,7 @@ impl ForwardedRequest {
         path_hash: Option<u64>,
     ) -> Option<SubmittedRequest<&'a [u8]>> {
         let kind = match self.kind {
-            ForwardedKind::Open { timeout_ms } => RequestKind::Open { timeout_ms, upgrade: false },
+            ForwardedKind::Open { timeout_ms, password } => RequestKind::Open { timeout_ms, password: password.into() },
             ForwardedKind::Resume { timeout_ms, .. } => RequestKind::Resume { passwd: bytes, timeout_ms },
             ForwardedKind::Request { attached, cxid, op, identity, .. } => {
                 let auth = Arc::clone(auth.get(identity as usize)?);
@@ -299,6 +337,23 @@ mod tests {
         }
         let fulfilled = Decision { outcome: Outcome::Fulfilled, released_by: Zxid(8), round: 5 };
         assert_eq!(ForwardedDecision::new(7, &fulfilled).decision(), Some(fulfilled));
+    }
+
+    #[test]
+    fn the_password_of_a_new_session_is_in_the_padding_of_release_0_1() {
+        #[derive(Archive, Serialize, Deserialize, PartialEq, Debug)]
+        enum OldKind {
+            Open { timeout_ms: i32 },
+            Resume { passwd: u32, timeout_ms: i32 },
+            Request { attached: u64, cxid: i32, op: i32, identity: u32, body: u32 },
+        }
+        let old = rkyv::to_bytes::<RkyvError>(&OldKind::Open { timeout_ms: 7 }).unwrap();
+        let read = rkyv::from_bytes::<ForwardedKind, RkyvError>(&old).unwrap();
+        assert!(matches!(read, ForwardedKind::Open { timeout_ms: 7, password: ForwardedPassword::Derived }));
+        let new = ForwardedKind::Open { timeout_ms: 7, password: ForwardedPassword::Given([0xff; 16]) };
+        let new = rkyv::to_bytes::<RkyvError>(&new).unwrap();
+        assert_eq!(new.len(), old.len());
+        assert_eq!(rkyv::from_bytes::<OldKind, RkyvError>(&new).unwrap(), OldKind::Open { timeout_ms: 7 });
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod local_sessions;
 mod lookahead;
 mod messages;
 mod parked;
+mod passwords;
 mod read_only;
 mod reconfiguration;
 mod requests;

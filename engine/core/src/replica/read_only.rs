@@ -9,7 +9,6 @@ use super::local_sessions::LocalSessions;
 use super::{Replica, Turn};
 use crate::exchange::Answer;
 use crate::ids::{SessionId, Tag};
-use crate::session::password;
 use crate::tree::Tree;
 
 /// Decision on a client that asks a read-only server for a session.
@@ -31,7 +30,9 @@ fn admit(read_only: &LocalSessions, kept: bool, tree: &Tree, who: &SessionReques
         _ if !who.read_only => Admission::Close,
         SessionId::NONE => Admission::Open,
         session if kept || tree.session(session).is_some() => Admission::Close,
-        session if read_only.sessions.knows(session) && password(session)[..] == *who.passwd => Admission::Resume,
+        session if read_only.sessions.password(session).is_some_and(|stored| stored.matches(who.passwd)) => {
+            Admission::Resume
+        }
         _ => Admission::Refuse,
     }
 }
@@ -63,13 +64,15 @@ impl Replica {
         let admission = admit(read_only, kept, &turn.tree, who);
         let conn = who.conn;
         let session = if admission == Admission::Open { self.new_session_id(turn) } else { who.session };
+        // These sessions never leave this server, so nothing has to derive their passwords.
+        let password = self.random_password(session);
         match (admission, &mut self.read_only) {
             (Admission::Open | Admission::Resume, Some(read_only)) => {
                 let timeout_ms = who.timeout_ms;
-                if let Some(conn) = read_only.attach(turn.now, session, conn, super::millis(timeout_ms)) {
+                if let Some(conn) = read_only.attach(turn.now, session, conn, super::millis(timeout_ms), password) {
                     turn.answer(Answer::Close { conn });
                 }
-                let (passwd, attached) = (password(session), Tag::NONE);
+                let (passwd, attached) = (password.0, Tag::NONE);
                 turn.answer(Answer::Connected { conn, session, timeout_ms, passwd, attached, read_only: true });
             }
             (Admission::Refuse, _) if !copies => turn.answer(Answer::ConnectRefusedReadOnly { conn }),

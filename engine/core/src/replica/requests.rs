@@ -5,6 +5,7 @@ use super::deletions::{Closing, Removing};
 use super::leader::{LeaderState, SessionRequest};
 use super::messages::ReplicaMessage;
 use super::parked::address_of;
+use super::passwords::WantedPassword;
 use super::submitted::{Decision, RequestKind, SubmittedRequest};
 use super::tree_replacement::{TreeReplacement, Wanted};
 use super::{Attached, Replica, Turn};
@@ -15,7 +16,7 @@ use crate::frame::FrameHeader;
 use crate::ids::{ConnId, Instant, ServerId, SessionId, Tag, WallMs, Zxid};
 use crate::jute::{self, OpCode};
 use crate::prepare::{Prepare, Removal};
-use crate::session::{Rejection, password};
+use crate::session::{Password, Rejection};
 use crate::shared_bytes::{Payload, SharedBytes};
 use crate::txn::{self, TxnType, v1};
 use crate::zab::RoleChange;
@@ -54,7 +55,7 @@ impl Replica {
                 let local = self.local.as_mut().map(|local| &mut local.known);
                 self.read_only.iter_mut().chain(local).for_each(|known| known.ended_by(conn, session));
             }
-            FrontendRequest::Upgrade { conn, session } => self.upgrade(conn, session),
+            FrontendRequest::Upgrade { conn, session } => self.upgrade(turn, conn, session),
             FrontendRequest::Gone { conn, session } => {
                 self.withdrawn.remove(&conn);
                 if let Some(read_only) = &mut self.read_only {
@@ -93,14 +94,22 @@ impl Replica {
         let SubmittedRequest { tag, session, kind } = request;
         let prepared = match kind {
             _ if self.leader().has_ended => Err(Outcome::Moved),
-            RequestKind::Open { timeout_ms, .. } => self.open_session(turn, tag, session, timeout_ms),
+            RequestKind::Open { timeout_ms, password } => self.open_session(turn, tag, session, timeout_ms, password),
             RequestKind::Resume { passwd, timeout_ms } => self.resume(turn, tag, session, passwd, timeout_ms),
             RequestKind::Request(request) => self.request(turn, tag, session, request),
         };
         prepared.err().map(|outcome| self.decision(outcome))
     }
 
-    fn open_session(&mut self, turn: &Turn<'_>, tag: Tag, id: SessionId, timeout_ms: i32) -> Result<(), Outcome> {
+    fn open_session(
+        &mut self,
+        turn: &Turn<'_>,
+        tag: Tag,
+        id: SessionId,
+        timeout_ms: i32,
+        wanted: WantedPassword,
+    ) -> Result<(), Outcome> {
+        let password = self.global_password(&turn.tree, id, wanted);
         let header = self.header(turn.wall, id, 0, tag);
         let leader = self.leader();
         if !turn.can_write || turn.tree.session(id).is_some() || leader.sessions.knows(id) {
@@ -108,8 +117,8 @@ impl Replica {
         }
         // The session is tracked before it is committed. Another server that has logged it may know that it is committed, and
         // tell its client, before this one does; and the client may come back to it elsewhere at once.
-        leader.sessions.track(turn.now, id, super::millis(timeout_ms), tag);
-        let txn = v1::CreateSession { timeout_ms, passwd: &password(id) };
+        leader.sessions.track_with(turn.now, id, super::millis(timeout_ms), tag, Some(password));
+        let txn = v1::CreateSession { timeout_ms, passwd: &password.0 };
         let header = FrameHeader { txn_type: TxnType::CreateSession as i32, ..header };
         crate::frame::encode(&mut leader.batch, &header, |buf| txn::write_create_session(buf, &txn));
         self.zab.proposed_next(header.zxid);
@@ -126,11 +135,11 @@ impl Replica {
         passwd: &[u8],
         timeout_ms: i32,
     ) -> Result<(), Outcome> {
-        // A session that is only proposed is not in the tree yet.
-        let stored = turn.tree.session(id).map_or_else(|| password(id), |entry| entry.passwd);
         let header = self.header(turn.wall, id, 0, tag);
         let leader = self.leader();
-        if stored[..] != *passwd {
+        // A session that is only proposed is not in the tree yet.
+        let stored = turn.tree.session(id).map(|entry| Password(entry.passwd)).or_else(|| leader.sessions.password(id));
+        if !stored.is_some_and(|stored| stored.matches(passwd)) {
             return Err(Outcome::ConnectRefused);
         }
         if !turn.can_write {

@@ -4,9 +4,11 @@
 //! with the old one. The transaction carries the request's tag, so a request that was executed after all is found in the history,
 //! and not submitted twice.
 
+use super::passwords::WantedPassword;
 use crate::exchange::{Outcome, Request};
 use crate::frame::FrameBuf;
 use crate::ids::{ConnId, SessionId, Tag, Zxid};
+use crate::session::Password;
 use crate::shared_bytes::SharedBytes;
 use hashbrown::HashMap;
 use std::collections::{BTreeMap, VecDeque};
@@ -38,8 +40,8 @@ pub(super) struct SubmittedRequest<B> {
 
 #[derive(Clone, Debug)]
 pub(super) enum RequestKind<B> {
-    /// Asks for a new session, whose id is chosen. `upgrade`: the client has that session already, but only this server knows it.
-    Open { timeout_ms: i32, upgrade: bool },
+    /// Asks for a new session, whose id is chosen. With a given password, the client has it already as a local session.
+    Open { timeout_ms: i32, password: WantedPassword },
     /// Asks for the client's own session back.
     Resume { passwd: B, timeout_ms: i32 },
     /// Any request of an open session.
@@ -50,7 +52,7 @@ impl<B> RequestKind<B> {
     /// Converts the password or body.
     pub(super) fn map<C>(self, bytes: impl FnOnce(B) -> C) -> RequestKind<C> {
         match self {
-            RequestKind::Open { timeout_ms, upgrade } => RequestKind::Open { timeout_ms, upgrade },
+            RequestKind::Open { timeout_ms, password } => RequestKind::Open { timeout_ms, password },
             RequestKind::Resume { passwd, timeout_ms } => RequestKind::Resume { passwd: bytes(passwd), timeout_ms },
             RequestKind::Request(request) => RequestKind::Request(request.map(bytes)),
         }
@@ -59,7 +61,7 @@ impl<B> RequestKind<B> {
     /// Returns a copy with `bytes` as its password or body.
     pub(super) fn with<C>(&self, bytes: C) -> RequestKind<C> {
         match *self {
-            RequestKind::Open { timeout_ms, upgrade } => RequestKind::Open { timeout_ms, upgrade },
+            RequestKind::Open { timeout_ms, password } => RequestKind::Open { timeout_ms, password },
             RequestKind::Resume { timeout_ms, .. } => RequestKind::Resume { passwd: bytes, timeout_ms },
             RequestKind::Request(Request { attached, cxid, op, ref auth, path_hash, .. }) => {
                 RequestKind::Request(Request { attached, cxid, op, auth: auth.clone(), path_hash, body: bytes })
@@ -114,10 +116,10 @@ impl Entry {
         if let RequestKind::Request(request) = &self.kind { request.cxid } else { 0 }
     }
 
-    /// Returns session and timeout if this asks for a session that the client has already, and expects no answer to.
-    pub(super) fn upgraded(&self) -> Option<(SessionId, i32)> {
-        if let RequestKind::Open { timeout_ms, upgrade: true } = self.kind {
-            Some((self.session, timeout_ms))
+    /// Returns session, timeout and password if this asks for a session that the client has already, and expects no answer to.
+    pub(super) fn upgraded(&self) -> Option<(SessionId, i32, Password)> {
+        if let RequestKind::Open { timeout_ms, password: WantedPassword::Given(password) } = self.kind {
+            Some((self.session, timeout_ms, password))
         } else {
             None
         }
@@ -503,7 +505,8 @@ mod tests {
     fn refused(released_by: Zxid) -> (Submitted, Tag) {
         let mut submitted = Submitted::new(Tag(7));
         let conn = ConnId { frontend: 0, slot: 0, generation: 0 };
-        let tag = submitted.push(conn, SessionId(1), RequestKind::Open { timeout_ms: 1, upgrade: false });
+        let tag =
+            submitted.push(conn, SessionId(1), RequestKind::Open { timeout_ms: 1, password: WantedPassword::Any });
         let outcome = Outcome::Refused(ErrorCode::NoNode);
         submitted.decide(tag, Decision { outcome, released_by, round: 2 });
         (submitted, tag)

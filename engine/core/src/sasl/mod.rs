@@ -55,7 +55,7 @@ pub trait Initiator: Debug + Send {
 }
 
 /// Returns true if both are the same, in a time that does not reveal where they differ.
-fn is_same(expected: &[u8], given: &[u8]) -> bool {
+pub(crate) fn is_same(expected: &[u8], given: &[u8]) -> bool {
     expected.len() == given.len() && expected.iter().zip(given).fold(0, |all, (a, b)| all | (a ^ b)) == 0
 }
 

@@ -508,7 +508,7 @@ fn name_of(record: &NodeRecord) -> &str {
 }
 
 /// State of a session that all servers share.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct SessionEntry {
     /// Negotiated timeout in milliseconds.
     pub timeout_ms: i32,
@@ -516,6 +516,14 @@ pub struct SessionEntry {
     pub passwd: [u8; 16],
     /// Request by which a connection became the session's owner.
     pub owner: Tag,
+}
+
+/// Omits the password.
+impl core::fmt::Debug for SessionEntry {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        let SessionEntry { timeout_ms, passwd: _, owner } = self;
+        f.debug_struct("SessionEntry").field("timeout_ms", timeout_ms).field("owner", owner).finish_non_exhaustive()
+    }
 }
 
 #[cfg(test)]

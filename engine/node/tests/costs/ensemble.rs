@@ -7,6 +7,7 @@ use ringkeeper_core::ids::{ConnId, Instant, ServerId, WallMs};
 use ringkeeper_core::jute::{ConnectRequest, append_connect_request};
 use ringkeeper_core::peer::{self, Tail};
 use ringkeeper_core::replica::{Input, Replica, ReplicaConfig};
+use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::zab::{Message, Quorum, RoleChange};
 use ringkeeper_node::{
     ClientLoop, Clock, EventLoop, LinkLoop, LinkQueues, OnDamage, PeerLinks, QueuedLinks, Queues, REPLICA, ReplicaLoop,
@@ -100,8 +101,13 @@ impl Server {
         let (recovery, recovered) =
             recover_or_give_up(&dirs, &log, &SnapshotConfig::default(), OnDamage::GiveUp).expect("an empty disk");
         let (log, device) = Log::simulated(recovery, 1, now).expect("a working disk");
-        let config =
-            ReplicaConfig { id, quorum: Quorum::majority(SERVERS), seed: id.0.into(), ..ReplicaConfig::default() };
+        let config = ReplicaConfig {
+            id,
+            quorum: Quorum::majority(SERVERS),
+            seed: id.0.into(),
+            password_key: Some(PasswordKey::new(&[id.0])),
+            ..ReplicaConfig::default()
+        };
         let replica = Replica::new(config, recovered.epochs, &recovered.tree, recovered.tail, 0);
         let (due, links) = (Arc::new(AtomicU64::new(1)), Links::default());
         let woken = Arc::clone(&due);

@@ -11,6 +11,7 @@ use ringkeeper_core::ids::{ConnId, Epoch, Epochs, Instant, ServerId, WallMs, Zxi
 use ringkeeper_core::membership::Membership;
 use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{ReconfigConfig, Replica, ReplicaConfig};
+use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::voters::VoterList;
 use ringkeeper_core::zab::{Quorum, RoleChange};
 use ringkeeper_node::{
@@ -274,6 +275,7 @@ impl Server {
             timing: limits.timing(),
             history_bytes: limits.history_bytes,
             seed,
+            password_key: Some(PasswordKey::new(&seed.to_le_bytes())),
             hold_clients: Duration::from_nanos(limits.hold),
             read_only_after: limits.read_only_after.map(Duration::from_nanos),
             local_sessions: plan.local_sessions,
