@@ -23,6 +23,7 @@ use ringkeeper_core::membership::Membership;
 use ringkeeper_core::memory::MemoryBound;
 use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{ReconfigConfig, ReplicaConfig};
+use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::zab::{Quorum, Timing};
 use ringkeeper_net::links::{LinkLimits, LinkLogin, LinkSasl, LinkTls, LinksConfig, PeerAddress};
 use ringkeeper_net::{
@@ -118,10 +119,12 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
         reports::start(Arc::clone(&status), executors.clone()).map_err(start("the status reporting thread"))?;
     }
     let sockets = sockets(&config, door, endpoint);
+    let mut secret = [0; 32];
+    getrandom::fill(&mut secret).map_err(std::io::Error::other).map_err(start("the key for session passwords"))?;
     let ended = executor::run(Plan {
         runtime,
         placement: executor::Placement::of(&config),
-        replica: replica(&config, seed),
+        replica: ReplicaConfig { password_key: Some(PasswordKey::new(&secret)), ..replica(&config, seed) },
         frontend: FrontendConfig { max_reply: sockets.max_unsent_together(), sasl, ..frontend(&config) },
         sockets,
         storage: StorageSettings::of(&config),
@@ -430,6 +433,7 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
         reap_never_used_ms: tree.container_max_never_used.map_or(0, |age| i64::from(millis(age))),
         leave: config.settings.text(&keys::LEAVE).and_then(parse_ensemble_id),
         copies: !config.takeover.is_empty(),
+        took_over: Record::read(&config.data.dir).is_some_and(|record| record.votes.decided.is_some()),
         defects: defects(),
         ..within
     }

@@ -50,6 +50,8 @@ pub struct Sample {
     pub warnings: Vec<String>,
     /// True if the ensemble can still be downgraded; only Ringkeeper's servers report it.
     pub is_upgrade_pending: bool,
+    /// True if session passwords are ZooKeeper's, so that the rollback of a takeover keeps the sessions.
+    pub is_takeover_pending: bool,
 }
 
 /// Latency in milliseconds.
@@ -111,6 +113,7 @@ impl Sample {
         let warnings = srvr.lines().filter_map(|line| line.strip_prefix("Warning: "));
         Ok(Sample {
             is_upgrade_pending: server.get("Upgrade") == Some(&"not finalized"),
+            is_takeover_pending: server.get("Takeover") == Some(&"not finalized"),
             warnings: warnings.map(str::to_owned).collect(),
             version: version.map(|text| text.split([',', ' ']).next().unwrap_or(text).to_owned()),
             role: role.map(str::to_owned),

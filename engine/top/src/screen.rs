@@ -347,6 +347,7 @@ pub(crate) mod tests {
     pub(crate) fn ensemble() -> Model {
         let sample = |role: &str, zxid: u64, received: u64| Sample {
             is_upgrade_pending: false,
+            is_takeover_pending: false,
             version: Some("3.9.5-ringkeeper-0.1.0".into()),
             role: Some(role.into()),
             zxid: Some(zxid),

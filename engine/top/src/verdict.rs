@@ -112,6 +112,10 @@ impl Verdict {
         self.servers.iter().any(|(_, answer)| matches!(answer, Answer::Told(sample) if sample.is_upgrade_pending))
     }
 
+    fn is_takeover_pending(&self) -> bool {
+        self.servers.iter().any(|(_, answer)| matches!(answer, Answer::Told(sample) if sample.is_takeover_pending))
+    }
+
     /// Returns the verdict as text for people.
     pub fn text(&self) -> String {
         let word = match self.health {
@@ -124,7 +128,10 @@ impl Verdict {
         for (name, answer) in &self.servers {
             let _ = writeln!(text, "  {name:width$}  {}", state(answer));
         }
-        if self.is_upgrade_pending() {
+        if self.is_takeover_pending() {
+            text += "takeover: not finalized, so a rollback keeps every session; `ringkeeper members finalize` ends that, and \
+                     makes session passwords random\n";
+        } else if self.is_upgrade_pending() {
             text += "upgrade: not finalized, so a downgrade is possible; `ringkeeper members finalize` enables the new formats\n";
         }
         for step in &self.next {
@@ -154,6 +161,7 @@ impl Verdict {
             "servers": self.servers.iter().map(server).collect::<Vec<_>>(),
             "next": self.next,
             "upgradePending": self.is_upgrade_pending(),
+            "takeoverPending": self.is_takeover_pending(),
         })
     }
 }

@@ -73,6 +73,7 @@ fn facts(context: &AdminContext) -> Result<Value, Refusal> {
     facts["ensemble_id"] = server.ensemble_id.into();
     facts["serving"] = server.serving.into();
     facts["has_ended"] = server.has_ended.into();
+    facts["session_passwords"] = if server.is_takeover_pending { "derived" } else { "random" }.into();
     facts["nodes"] = server.node_count.into();
     facts["sessions"] = server.global_sessions.into();
     Ok(facts)

@@ -61,6 +61,9 @@ fn body(server: &Snapshot, out: &mut String) {
     if server.is_upgrade_pending {
         line!(out, "Upgrade: not finalized");
     }
+    if server.is_takeover_pending && server.serving {
+        line!(out, "Takeover: not finalized");
+    }
 }
 
 // conf and dirs.

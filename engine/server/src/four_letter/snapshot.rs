@@ -171,6 +171,8 @@ pub struct Snapshot {
     pub members: Option<Members>,
     /// True if the ensemble writes only formats that the previous release reads.
     pub is_upgrade_pending: bool,
+    /// True if session passwords are ZooKeeper's, so that the rollback of a takeover keeps the sessions.
+    pub is_takeover_pending: bool,
     /// The effective configuration.
     pub settings: Arc<Settings>,
 }

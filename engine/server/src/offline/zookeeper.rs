@@ -3,6 +3,7 @@
 use super::source::{create, names};
 use anyhow::Context as _;
 use ringkeeper_core::ids::Epoch;
+use ringkeeper_core::session::password;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_zookeeper_files::{Files, log_zxid, snapshot_zxid, write_snapshot};
 use std::fs::File;
@@ -153,6 +154,12 @@ pub(crate) fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64
         File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| format!("syncing {}", dir.display()))?;
     }
     Ok(bytes)
+}
+
+/// Returns the number of sessions that no client can resume at ZooKeeper, which expects passwords that it derives from the IDs.
+/// They are written all the same: their ephemeral znodes must stay until their clients have had time to notice.
+pub(crate) fn unresumable_sessions(tree: &Tree) -> usize {
+    tree.sessions().filter(|(id, entry)| entry.passwd != password(*id)).count()
 }
 
 /// Writes a file that gets its name only when all of it is on the disk.

@@ -1,7 +1,7 @@
 //! What a new server stores about a takeover, and what it tells the commands about its part in the decision.
 
 use crate::offline::zookeeper::whole_file;
-use ringkeeper_core::takeover::{Acceptor, Ballot, FenceId, Fences, Reply};
+use ringkeeper_core::takeover::{Acceptor, Ballot, FenceId, Fences, Reply, successor_id};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,6 +101,15 @@ pub(crate) enum Vote {
 
 /// Returns the ID of the ensemble that continues after these fences.
 pub(crate) fn ensemble_id(fences: &Fences) -> u64 {
+    successor_id(hash_of(fences))
+}
+
+/// Returns true if the ensemble with this ID has continued after these fences. Earlier builds used the whole hash as the ID.
+pub(crate) fn is_successor(ensemble: u64, fences: &Fences) -> bool {
+    [ensemble_id(fences), hash_of(fences)].contains(&ensemble)
+}
+
+fn hash_of(fences: &Fences) -> u64 {
     let mut hash = Sha256::new();
     fences.iter().for_each(|fence| hash.update(fence.to_be_bytes()));
     u64::from_be_bytes(*hash.finalize().first_chunk().expect("a hash has 32 bytes")) | 1
@@ -114,6 +123,15 @@ pub(crate) fn random() -> u64 {
 mod tests {
     use super::*;
     use ringkeeper_core::takeover::Proposal;
+
+    #[test]
+    fn a_successor_is_recognized_by_its_id_and_by_that_of_earlier_builds() {
+        let (fences, others) = ([7].into(), [8].into());
+        assert!(ringkeeper_core::takeover::is_successor_id(ensemble_id(&fences)));
+        for id in [ensemble_id(&fences), 0xa3eb_8db8_9fc5_123d] {
+            assert!(is_successor(id, &fences) && !is_successor(id, &others));
+        }
+    }
 
     #[test]
     fn votes_survive_the_file_and_the_admin_command() {

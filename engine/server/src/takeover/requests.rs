@@ -3,7 +3,7 @@
 use super::log_end::is_epoch_start;
 use super::members::{OldMembers, is_same};
 use super::receipt::{Incomplete, Receipt};
-use super::record::{Progress, Record, Standing, Vote, ensemble_id};
+use super::record::{Progress, Record, Standing, Vote, is_successor};
 use super::{RECEIPT, Shared, Takeover};
 use crate::config::Origin;
 use crate::offline::zookeeper::whole_file;
@@ -64,7 +64,7 @@ impl Takeover {
     fn stage(&self, shared: &Shared, ensemble: u64) -> Stage {
         match (self.over.load(Ordering::Relaxed), shared.votes().decided) {
             (false, None) => Stage::Copying,
-            (true, Some(fences)) if ensemble == ensemble_id(&fences) => Stage::Over,
+            (true, Some(fences)) if is_successor(ensemble, &fences) => Stage::Over,
             // It is joining the leader of the others.
             (true, Some(_)) if ensemble == 0 => Stage::Completing,
             (true, _) => Stage::OwnData,

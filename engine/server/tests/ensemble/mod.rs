@@ -15,6 +15,7 @@ mod peer_tls;
 mod procedures;
 mod read_only;
 mod reconfig;
+mod session_passwords;
 mod upgrade;
 
 use crate::support::client::{Client, Fault};

@@ -22,7 +22,7 @@ struct Fleet {
 }
 
 /// Returns the program of the last release, if there is one.
-fn old_program() -> Option<PathBuf> {
+pub(super) fn old_program() -> Option<PathBuf> {
     let program = std::env::var_os("RINGKEEPER_OLD_BIN").map(PathBuf::from);
     if program.is_none() {
         eprintln!("SKIPPED an upgrade: set RINGKEEPER_OLD_BIN to the program of the last release");

@@ -199,6 +199,11 @@ impl Client {
         ConnectRequest { session: self.session, passwd: Some(self.passwd.clone()), ..ConnectRequest::default() }
     }
 
+    /// Returns true if anyone who knows the session's ID can compute its password.
+    pub fn has_derived_password(&self) -> bool {
+        self.passwd == ringkeeper_core::session::password(ringkeeper_core::ids::SessionId(self.session))
+    }
+
     /// Attaches the session to a new connection, perhaps at another server; `None` if the server refuses.
     pub fn reattach(&self, addr: SocketAddr) -> Option<Client> {
         Client::connect_with(addr, &self.again())

@@ -2,6 +2,7 @@
 //!
 //! `RINGKEEPER_TAKEOVERS=20` repeats the takeovers in which random servers are killed.
 
+mod passwords;
 mod slips;
 
 use crate::support::client::{Client, Fault};

@@ -38,7 +38,7 @@ const SLIPS: [Slip; 8] = [
 
 impl Takeover {
     /// Returns `ringkeeper takeover` with these words, for the machine of a ZooKeeper server.
-    fn command(&self, at: usize, name: &str, more: &[&str]) -> Command {
+    pub(super) fn command(&self, at: usize, name: &str, more: &[&str]) -> Command {
         let mut command = command(&[&"takeover", &name, &config(&self.old[at]), &"--to", &self.to()]);
         command.args(more).env("RINGKEEPER_AUTH", "digest:super:admin");
         command
@@ -61,7 +61,7 @@ impl Takeover {
         run(&mut command(&[&"takeover", &"status", &"--to", &to])).status == Some(0)
     }
 
-    fn status(&self) -> String {
+    pub(super) fn status(&self) -> String {
         run(&mut command(&[&"takeover", &"status", &"--to", &self.to()])).out
     }
 

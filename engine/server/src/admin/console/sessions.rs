@@ -7,9 +7,8 @@ use crate::admin::http::status;
 use crate::admin::own_session::OwnSession;
 use crate::four_letter::{Needs, Snapshot};
 use crate::reports::{Connected, MOST, SessionOrder, SessionQuery, Wanted, user_names};
-use ringkeeper_core::frontend::{AuditOutcome, AuditRecord, Frontend};
+use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, WallMs};
-use ringkeeper_core::session::password;
 use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, ListedSession, Tree};
 use ringkeeper_core::work::Budget;
 use serde::Deserialize;
@@ -174,8 +173,8 @@ fn audit(asked: &Asked<'_>, session: SessionId, closed: &Told) {
 }
 
 fn close(asked: &Asked<'_>, id: SessionId) -> Told {
-    let known = asked.state("console: session").read(move |_, tree, _| tree.session(id).map(|entry| entry.passwd));
-    let secret = known.ok_or(NoFacts::Silent)?.unwrap_or_else(|| password(id));
+    // Without a password, the attempt fails as for any session that has ended.
+    let secret = asked.state("console: session").session_password(id).ok_or(NoFacts::Silent)?.unwrap_or_default();
     let session = OwnSession::take_over(&asked.context.progress, changes::PATIENCE, id, &secret)?;
     let Some(session) = session else {
         return Err(Refused::new(status::NOT_FOUND, "the session is already closed or expired"));

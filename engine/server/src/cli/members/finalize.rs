@@ -1,20 +1,31 @@
-//! `ringkeeper members finalize`: ends the time in which an upgrade can be rolled back.
+//! `ringkeeper members finalize`: ends the time in which an upgrade can be rolled back, or a takeover with all its sessions.
 
 use super::access::Access;
 use super::survey::Survey;
 use super::{Report, current, refusal};
 use ringkeeper_client::{Client, Error, code};
+use ringkeeper_top::model::Answer;
 
 pub(super) fn finalize(access: &Access) -> Result<Report, String> {
     let client: Client = access.session().map_err(|error| refusal::words(&error))?;
-    let now = current(&client)?;
+    let now = match current(&client) {
+        // A standalone server has no members, but it may have taken over.
+        Err(_) if is_takeover_pending(access) => None,
+        now => Some(now?),
+    };
+    let survey = || now.as_ref().map_or_else(Survey::default, |now| Survey::of(access, now));
     match client.finalize_upgrade() {
-        Ok(()) => Ok(Report { survey: Survey::of(access, &now), undo: Vec::new(), others: None, connections: None }),
+        Ok(()) => Ok(Report { survey: survey(), undo: Vec::new(), others: None, connections: None }),
         Err(Error::Refused { code: code::NO_NODE, .. }) => Err(format!(
             "every member must run this release and be connected to the leader: upgrade, start or remove those that \
              do not\n{}",
-            Survey::of(access, &now).text().trim_end()
+            survey().text().trim_end()
         )),
         Err(error) => Err(refusal::words_for_operator(&error)),
     }
+}
+
+fn is_takeover_pending(access: &Access) -> bool {
+    let names = access.servers.names();
+    names.iter().any(|name| matches!(access.ask(name), Answer::Told(sample) if sample.is_takeover_pending))
 }

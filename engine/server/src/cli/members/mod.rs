@@ -87,9 +87,10 @@ pub(super) fn command() -> Command {
             Command::new("lead").about("Transfer the leadership to a voter, without client errors").arg(ids()),
             Command::new("balance")
                 .about("Gradually move idle clients from servers with too many connections to other servers"),
-            Command::new("finalize")
-                .alias("finalise")
-                .about("Finalize an upgrade: enable new formats, after which a downgrade is not possible"),
+            Command::new("finalize").alias("finalise").about(
+                "Finalize an upgrade or a takeover: afterwards a downgrade is not possible, and sessions expire in a \
+                     rollback to ZooKeeper",
+            ),
         ])
         .after_help(EXAMPLES)
 }

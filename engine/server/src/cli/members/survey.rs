@@ -14,6 +14,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::thread;
 
 /// State of an ensemble's servers.
+#[derive(Default)]
 pub(super) struct Survey {
     version: Zxid,
     /// Lines of the groups and weights of voters.
@@ -144,6 +145,9 @@ impl Survey {
 
     /// Returns a table for people.
     pub(super) fn text(&self) -> String {
+        if self.servers.is_empty() {
+            return "standalone server: no members\n".to_owned();
+        }
         let mut rows: Vec<[String; 5]> = vec![["ID", "ROLE", "RELEASE", "ENTRY", "STATE"].map(str::to_owned)];
         rows.extend(self.servers.iter().map(Server::row));
         let widths: [usize; 4] =

@@ -23,8 +23,9 @@ For an ensemble, stop all servers and export from the last leader. Copy the new 
 (or only to the first, leaving the others empty), and give each its own `myid`.
 
 The output is one snapshot with ZooKeeper's checksum and digest, which ZooKeeper 3.4 to 3.10 can read. Sessions keep
-their IDs, timeouts and passwords. Without extendedTypesEnabled=true, ZooKeeper treats TTL znodes as ephemeral znodes
-of expired sessions and deletes them. See docs/migration.md for the full procedure.
+their IDs and timeouts, but those with random passwords expire: ZooKeeper derives passwords from IDs. Without
+extendedTypesEnabled=true, ZooKeeper treats TTL znodes as ephemeral znodes of expired sessions and deletes them. See
+docs/migration.md for the full procedure.
 Exit status: 0 exported, 1 failed, 2 invalid command line.";
 
 pub(super) fn command() -> Command {
@@ -70,6 +71,17 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     if kinds(&stored.tree).contains_key("ttl") {
         eprintln!("warning: the data contains TTL znodes: start ZooKeeper with -Dzookeeper.extendedTypesEnabled=true");
     }
+    let lost = zookeeper::unresumable_sessions(&stored.tree);
+    if lost > 0 {
+        eprintln!(
+            "warning: {lost} of {} sessions have random passwords, which ZooKeeper does not accept: their clients need \
+             new sessions, and their ephemeral znodes are deleted after the session timeout",
+            stored.tree.session_count()
+        );
+    }
     let facts = json!({"exported": from.data.display().to_string(), "into": to.display().to_string()});
-    tell([facts, tree_facts(&stored.tree), json!({"bytes_written": bytes})], arguments.get_flag("json"))
+    tell(
+        [facts, tree_facts(&stored.tree), json!({"sessions_that_expire": lost, "bytes_written": bytes})],
+        arguments.get_flag("json"),
+    )
 }

@@ -6,13 +6,15 @@ use super::survey::{NewServer, Survey};
 use super::{pause, urls};
 use crate::cli::admin_client::{self, Address};
 use crate::offline::source::read_snapshot;
+use crate::offline::zookeeper::unresumable_sessions;
 use crate::scratch::Scratch;
 use crate::takeover::fence::{Fence, OldServer};
-use crate::takeover::record::ensemble_id;
+use crate::takeover::record::is_successor;
 use anyhow::Context as _;
 use clap::ArgMatches;
 use ringkeeper_core::frame::{Frame, FrameBuf, FrameHeader, encode};
 use ringkeeper_core::ids::{SessionId, Tag, WallMs, Zxid};
+use ringkeeper_core::takeover::Fences;
 use ringkeeper_core::tree::{Applied, ENDED_PATH, Tree};
 use ringkeeper_core::txn::{self, TxnType, v1};
 use ringkeeper_txnlog::snapshot::snapshot_name;
@@ -34,19 +36,25 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(_) => Survey::take(arguments, urls(arguments))?,
         None => Survey::take(arguments, fence.told.iter())?,
     };
-    let ensemble = successor(&fence, &survey, force)?;
+    let decided = decision(&fence, &survey, force)?;
     survey.check_release()?;
     let has_ended = |server: &NewServer| server.facts["has_ended"] == true;
-    let source = wait_for(&mut survey, ensemble, |server| server.is_serving() || has_ended(server))?;
+    let source = wait_for(&mut survey, decided.as_ref(), |server| server.is_serving() || has_ended(server))?;
     let is_final =
         survey.servers.iter().any(|server| server.address.authority == source.authority && has_ended(server));
     let tree = state(&source, !is_final)?;
     check_state(&server, &tree, force)?;
+    // Once Ringkeeper has stopped, a refusal would save no session.
+    if !is_final && !arguments.get_flag("expire-sessions") {
+        let is_own = |server: &&NewServer| decided.as_ref().is_none_or(|fences| server.is_successor(fences));
+        check_sessions(&tree, survey.servers.iter().filter(is_own))?;
+    }
     if !is_final || arguments.get_flag("dry-run") {
         server.rehearse(&tree)?;
     }
     if arguments.get_flag("dry-run") {
         println!("checked    server {id} can take {} znodes at {}", tree.node_count(), tree.last_zxid());
+        report_sessions(&tree);
         println!("ready      nothing was changed");
         return Ok(ExitCode::SUCCESS);
     }
@@ -63,12 +71,13 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
             }
             has_ended(server)
         };
-        let source = wait_for(&mut survey, ensemble, end).map_err(|error| rejection.take().unwrap_or(error))?;
+        let source = wait_for(&mut survey, decided.as_ref(), end).map_err(|error| rejection.take().unwrap_or(error))?;
         state(&source, false).context("Ringkeeper has stopped: run this command again")?
     };
     println!("stopped    Ringkeeper accepts no more writes");
     let kept = server.replace(&tree).context("Ringkeeper has stopped: fix this, and run the command again")?;
     println!("back       server {id} has {} znodes at {}: start ZooKeeper", tree.node_count(), tree.last_zxid());
+    report_sessions(&tree);
     for dir in kept {
         println!(
             "kept       {}: the server's previous data; remove it after you have verified the rollback",
@@ -78,12 +87,13 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the ID of the ensemble that has taken over with this fence; `None` if any ensemble is accepted.
-fn successor(fence: &Fence, survey: &Survey, force: bool) -> anyhow::Result<Option<u64>> {
+/// Returns the fences of the takeover that this fence belongs to; `None` if any ensemble is accepted.
+fn decision(fence: &Fence, survey: &Survey, force: bool) -> anyhow::Result<Option<Fences>> {
     let decided = survey.standings().filter_map(|standing| standing.record.votes.decided.as_ref());
-    let mut ids = decided.filter(|fences| fences.contains(&fence.id()) || fence.after == Some(ensemble_id(fences)));
-    match ids.next() {
-        Some(fences) => Ok(Some(ensemble_id(fences))),
+    let mut own =
+        decided.filter(|fences| fences.contains(&fence.id()) || fence.after.is_some_and(|id| is_successor(id, fences)));
+    match own.next() {
+        Some(fences) => Ok(Some(fences.clone())),
         None if force => Ok(None),
         // Release 0.1 has recorded no decision.
         None if fence.disks.is_none() && survey.standings().next().is_none() => Ok(None),
@@ -98,13 +108,12 @@ fn successor(fence: &Fence, survey: &Survey, force: bool) -> anyhow::Result<Opti
 /// Returns a server of the ensemble as soon as `is_found` holds for one.
 fn wait_for(
     survey: &mut Survey,
-    ensemble: Option<u64>,
+    decided: Option<&Fences>,
     is_found: impl Fn(&NewServer) -> bool,
 ) -> anyhow::Result<Address> {
     let begun = Instant::now();
     loop {
-        for server in survey.servers.iter().filter(|server| ensemble.is_none_or(|id| server.facts["ensemble_id"] == id))
-        {
+        for server in survey.servers.iter().filter(|server| decided.is_none_or(|fences| server.is_successor(fences))) {
             if is_found(server) {
                 return Ok(server.address.clone());
             }
@@ -140,6 +149,26 @@ fn check_state(server: &OldServer, tree: &Tree, force: bool) -> anyhow::Result<(
          -Djute.maxbuffer, and add --force"
     );
     Ok(())
+}
+
+/// Checks that ZooKeeper will accept the passwords of all sessions, including those that are opened until the service ends.
+fn check_sessions<'a>(tree: &Tree, mut servers: impl Iterator<Item = &'a NewServer>) -> anyhow::Result<()> {
+    let lost = unresumable_sessions(tree);
+    anyhow::ensure!(
+        lost == 0 && servers.all(NewServer::derives_passwords),
+        "{lost} of {} sessions, and possibly new ones, have random passwords, as after `ringkeeper members finalize`. \
+         ZooKeeper would reject their clients, and delete their ephemeral znodes after the session timeout. Nothing was \
+         changed: add --expire-sessions to roll back anyway",
+        tree.session_count()
+    );
+    Ok(())
+}
+
+fn report_sessions(tree: &Tree) {
+    let (lost, all) = (unresumable_sessions(tree), tree.session_count());
+    if lost > 0 {
+        println!("sessions   {lost} of {all} will expire, because ZooKeeper does not accept their random passwords");
+    }
 }
 
 /// Receives the present state for a rehearsal, or else the one with which the service has ended, without the znode that says so.

@@ -37,6 +37,8 @@ Examples:
     ringkeeper takeover fence /etc/zookeeper/conf/zoo.cfg --undo
   Roll back after the takeover: run this on each old machine, then start ZooKeeper again:
     ringkeeper takeover back /etc/zookeeper/conf/zoo.cfg
+  Make session passwords random, once a rollback no longer has to keep the sessions:
+    ringkeeper members -s rk1:2181 finalize
 
 See docs/takeover.md for the full procedure.
 Exit status: 0 success, 1 rejected or failed, 2 invalid command line.";
@@ -105,7 +107,8 @@ pub(super) fn command() -> Command {
                     "force",
                     "Roll back although no server has the record of this takeover, or ZooKeeper may be unable to load a \
                      large znode",
-                )),
+                ))
+                .arg(switch("expire-sessions", "Roll back although sessions with random passwords will expire, as after `members finalize`")),
         ])
         .after_help(EXAMPLES)
 }

@@ -15,6 +15,9 @@ const MOST_BEHIND: i64 = 1000;
 const SETTLED_SECONDS: u64 = 30;
 const FENCE: &str = "run `ringkeeper takeover fence ZOO_CFG --to ...`";
 const UNDO: &str = "run `ringkeeper takeover fence ZOO_CFG --undo` on each fenced machine, and start ZooKeeper";
+const DERIVED: &str = "Session passwords can be computed from session IDs, so that a rollback keeps every session; \
+                       `ringkeeper members finalize` makes them random";
+const RANDOM: &str = "Session passwords are random, so sessions would expire in a rollback";
 
 pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let addresses = urls(arguments).map(|url| address(arguments, url)).collect::<anyhow::Result<Vec<_>>>()?;
@@ -77,7 +80,9 @@ fn next(survey: &Survey) -> String {
             .into();
     }
     if survey.successors().any(NewServer::is_serving) || any(&|server| server.is("over") && server.is_serving()) {
-        return "nothing: Ringkeeper has taken over. If takeover.from is still set, remove it".into();
+        let passwords =
+            if any(&|server| server.is_serving() && !server.derives_passwords()) { RANDOM } else { DERIVED };
+        return format!("nothing: Ringkeeper has taken over. If takeover.from is still set, remove it. {passwords}");
     }
     let has_majority = survey.is_majority(|_| true);
     let start = "start a majority of the new servers, and list them in --to";

@@ -3,7 +3,7 @@
 use super::{address, zxid};
 use crate::cli::admin_client::{self, Address, Body};
 use crate::takeover::fence::Fence;
-use crate::takeover::record::{Standing, Vote, ensemble_id};
+use crate::takeover::record::{Standing, Vote, is_successor};
 use clap::ArgMatches;
 use ringkeeper_core::takeover::{Ballot, Blocked, Fences, Goal, Proposal, Reply, Round};
 use serde_json::Value;
@@ -43,6 +43,16 @@ impl NewServer {
 
     pub(super) fn is_serving(&self) -> bool {
         self.facts["serving"] == true
+    }
+
+    /// Returns true if its data comes from the takeover with these fences.
+    pub(super) fn is_successor(&self, fences: &Fences) -> bool {
+        self.facts["ensemble_id"].as_u64().is_some_and(|ensemble| is_successor(ensemble, fences))
+    }
+
+    /// Returns true if it gives new sessions the passwords that ZooKeeper expects.
+    pub(super) fn derives_passwords(&self) -> bool {
+        self.facts["session_passwords"] != "random"
     }
 
     pub(super) fn last(&self) -> i64 {
@@ -169,8 +179,8 @@ impl Survey {
 
     /// Returns the servers whose data comes from the takeover. Not all of them know the decision.
     pub(super) fn successors(&self) -> impl Iterator<Item = &NewServer> {
-        let id = self.decided().map(ensemble_id);
-        self.servers.iter().filter(move |server| id.is_some() && server.facts["ensemble_id"].as_u64() == id)
+        let decided = self.decided();
+        self.servers.iter().filter(move |server| decided.is_some_and(|fences| server.is_successor(fences)))
     }
 
     /// Adds the servers that the fence has not seen yet to its record. That must be durable before they hear of the fence.

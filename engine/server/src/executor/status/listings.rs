@@ -157,6 +157,14 @@ impl Reader<'_> {
         self.list(SessionId(i64::MIN), |_, tree, from, budget| tree.list_sessions(from, budget), take)
     }
 
+    /// Returns the password of a global session, or of one of this server's own; `Some(None)` if there is no such session.
+    pub(crate) fn session_password(self, session: SessionId) -> Option<Option<[u8; 16]>> {
+        self.read_at(REPLICA, move |view, _| {
+            let replica = view.event_loop.replica().expect("it is on this executor");
+            replica.io.replica.session_password(&replica.tree(), session)
+        })
+    }
+
     /// Returns paths that a session watches, sorted. They are a sample if there are more than `most`, or if they are too
     /// long for one read.
     pub(crate) fn watches_of(self, session: SessionId, most: usize) -> Option<Vec<String>> {

@@ -109,6 +109,7 @@ impl ServerStatus {
             secure_client_port: self.secure_client_port,
             server_id: self.ensemble.as_ref().map_or(0, |ensemble| ensemble.id),
             is_upgrade_pending: members.is_some() && status.serving && !tree.admissions().is_finalized(),
+            is_takeover_pending: io.replica.derives_passwords(tree),
             members,
             settings: Arc::clone(&self.live.current().settings),
             runtime: Runtime::current().map_or("", Runtime::name),
