@@ -2,6 +2,7 @@
 //! servers, for operators.
 
 use crate::links::Links;
+use crate::links::config::Entry;
 use crate::links::greeting::{Ensemble, GREETING_BYTES, Greeting, NoGreeting, VERSIONS};
 use crate::links::link::Link;
 use ringkeeper_core::ids::ServerId;
@@ -143,15 +144,30 @@ pub(crate) enum Mismatch {
     KeptOut,
     #[error("SASL authentication timed out")]
     LoginSlow,
+    #[error("the peer is not accepted as a server: {0}")]
+    NotAServer(String),
+    #[error("the peer is not a member, and its host names could not be resolved in time: check DNS")]
+    Unresolved,
+    #[error("the peer sent a message before the handshake was complete")]
+    EarlyMessage,
 }
 
 impl Mismatch {
+    /// Returns the mismatch of a certificate that is for other hosts than those in the server's entry.
+    pub(crate) fn certificate(server: ServerId, entry: &Entry, is_for: String, origin: Origin) -> Mismatch {
+        let setting = match origin {
+            Origin::Dialled(_) => "ssl.quorum.hostnameVerification",
+            Origin::Accepted => "ssl.quorum.clientHostnameVerification",
+        };
+        Mismatch::Certificate { server: server.0, address: entry.address.to_string(), is_for, setting }
+    }
+
     /// Returns the code of the refusal that the other side is sent; 0 if it is sent none, for example because it is no
     /// server.
     pub(crate) fn code(&self) -> u8 {
         match self {
             Mismatch::Magic(_) | Mismatch::Mute | Mismatch::Checksum | Mismatch::Silent => 0,
-            Mismatch::Refused(_) | Mismatch::StaysAway => 0,
+            Mismatch::Refused(_) | Mismatch::StaysAway | Mismatch::EarlyMessage => 0,
             Mismatch::UnexpectedTls | Mismatch::Tls(_) | Mismatch::HandshakeCut | Mismatch::HandshakeSlow => 0,
             Mismatch::NoLoginThere | Mismatch::Login(_) | Mismatch::KeptOut | Mismatch::LoginSlow => 0,
             Mismatch::Versions { .. } => 1,
@@ -165,6 +181,8 @@ impl Mismatch {
             Mismatch::WithoutLogin => 9,
             Mismatch::UnexpectedLogin => 10,
             Mismatch::Superseded(_) => 11,
+            Mismatch::NotAServer(_) => 12,
+            Mismatch::Unresolved => 13,
         }
     }
 
@@ -231,6 +249,8 @@ fn refusal(code: u8) -> &'static str {
         11 => {
             "another disk has replaced this one under its server ID: stop this server, or give it another ID and an empty data directory"
         }
+        12 => "it does not accept this server's credentials as those of a server",
+        13 => "it could not resolve this server's host names in time",
         _ => "of a reason unknown to this version",
     }
 }

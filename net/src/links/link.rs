@@ -1,7 +1,8 @@
 //! One connection between two servers, from the first packet to the end: its stage, its buffers, the reason for its end.
 
+use crate::links::credentials::Credentials;
 use crate::links::greeting::{GREETING_BYTES, LinkDown};
-use crate::links::identity::{Mismatch, Origin};
+use crate::links::identity::{Greeted, Mismatch, Origin};
 use crate::links::inbound::Inbound;
 use crate::links::login::Login;
 use crate::links::outbound::{Sender, send_output};
@@ -29,6 +30,8 @@ pub(crate) enum Stage {
     Greeting,
     /// Both sides have greeted, and the server that connected logs in.
     LoggingIn,
+    /// The host names of an unlisted server are being resolved. It waits for this server's response.
+    Resolving,
     /// Messages pass.
     Up,
     /// The connection has ended; its end may not be reported yet.
@@ -76,6 +79,9 @@ pub(crate) struct Link {
     pub(crate) greeting: RefCell<GreetingIn>,
     /// State of the login, if the connection needs one and has reached it.
     pub(crate) login: RefCell<Option<Login>>,
+    pub(crate) credentials: RefCell<Credentials>,
+    /// The peer's greeting, once the connection has reached [`Stage::Resolving`].
+    pub(crate) unresolved: Cell<Option<Greeted>>,
     pub(crate) inbound: RefCell<Inbound>,
     /// Dropped before `stream` closes the socket.
     pub(crate) ring: Option<RingSocket>,
@@ -127,6 +133,8 @@ impl Link {
             deadline: Cell::new(deadline),
             greeting: RefCell::new(GreetingIn { bytes: [0; GREETING_BYTES], len: 0 }),
             login: RefCell::default(),
+            credentials: RefCell::default(),
+            unresolved: Cell::default(),
             inbound: RefCell::default(),
             ring: None,
             stream: Arc::new(Stream::new(socket.into())),

@@ -20,7 +20,7 @@ use crate::links::link::{End, Link, Stage};
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
 use ringkeeper_core::ids::ServerId;
-use ringkeeper_core::sasl::{Exchange, Initiator};
+use ringkeeper_core::sasl::{Answer, Exchange, Initiator};
 use std::fmt::Debug;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -39,12 +39,17 @@ pub trait LinkLogin: Debug + Send + Sync {
     /// Begins to check a server that has connected and logs in.
     fn judge(&self) -> Box<dyn Exchange>;
 
-    /// Checks that a server that has logged in as `principal` may be the one with these hosts. There are none for a
-    /// guest, which is not in the list of servers.
+    /// Checks that a server that has logged in as `principal` may be the one with these hosts. For a guest, which is
+    /// not in the list of servers, they are the result of [`LinkLogin::host_of`].
     ///
     /// # Errors
     /// The reason for the refusal, worded to follow "it is `principal`".
     fn admits(&self, principal: &str, hosts: &[String]) -> Result<(), String>;
+
+    /// Returns the host in a principal; `None` if servers have no principals of their own.
+    fn host_of(&self, _principal: &str) -> Option<String> {
+        None
+    }
 
     /// Begins a login at the server that has these hosts.
     ///
@@ -69,6 +74,8 @@ pub(crate) struct Login {
     side: Side,
     /// Received part of an incomplete frame.
     received: Vec<u8>,
+    /// Final token for a peer that has authenticated. It is sent when the peer is admitted.
+    last_token: Vec<u8>,
 }
 
 enum Side {
@@ -146,7 +153,7 @@ impl Links {
             },
         };
         let begins = matches!(side, Side::Initiator(_));
-        *link.login.borrow_mut() = Some(Login { greeted, side, received: Vec::new() });
+        *link.login.borrow_mut() = Some(Login { greeted, side, received: Vec::new(), last_token: Vec::new() });
         if begins {
             self.find_answer(link, Vec::new());
         } else if let Err(error) = link.send_queued(GREETING_BYTES) {
@@ -202,30 +209,43 @@ impl Links {
         }
     }
 
-    fn tell_verdict(&self, link: &Rc<Link>, greeted: Greeted, judged: Result<ringkeeper_core::sasl::Answer, String>) {
-        let hosts = self.hosts(greeted.peer);
-        let verdict = judged.and_then(|answer| {
-            let token = answer.token.unwrap_or_default();
-            let Some(principal) = answer.principal else { return Ok((GOES_ON, token)) };
-            let admitted = self.sasl.as_ref().map_or(Ok(()), |sasl| sasl.login.admits(&principal, &hosts));
-            admitted.map(|()| (LET_IN, token)).map_err(|why| format!("the peer authenticated as {principal}, {why}"))
-        });
-        let (status, token) = verdict.as_ref().map_or((KEPT_OUT, &[][..]), |(status, token)| (*status, token));
-        let said = frame(status, token);
-        link.stream.lock().outbound.push_raw(&said);
-        match verdict {
-            Err(why) => {
-                // The verdict is a courtesy, as for other refused servers: a failure to send it does not matter.
-                let _ = link.send_queued(said.len());
-                self.end(link, End::Refused(Mismatch::Login(why)));
+    fn tell_verdict(&self, link: &Rc<Link>, greeted: Greeted, judged: Result<Answer, String>) {
+        let (token, principal) = match judged {
+            Ok(Answer { token, principal }) => (token.unwrap_or_default(), principal),
+            Err(why) => return self.reject_login(link, Mismatch::Login(why)),
+        };
+        let Some(principal) = principal else {
+            let said = frame(GOES_ON, &token);
+            link.stream.lock().outbound.push_raw(&said);
+            if let Err(error) = link.send_queued(said.len()) {
+                self.end(link, End::Down(error.into()));
             }
-            Ok((LET_IN, _)) => self.come_up(link, greeted),
-            Ok(_) => {
-                if let Err(error) = link.send_queued(said.len()) {
-                    self.end(link, End::Down(error.into()));
-                }
-            }
+            return;
+        };
+        if let Some(login) = &mut *link.login.borrow_mut() {
+            login.last_token = token;
         }
+        {
+            let mut credentials = link.credentials.borrow_mut();
+            credentials.principal_host = self.sasl.as_ref().and_then(|sasl| sasl.login.host_of(&principal));
+            credentials.principal = Some(principal);
+        }
+        self.admit(link, greeted);
+    }
+
+    /// Queues the last frame for a peer that has authenticated and is admitted.
+    pub(crate) fn accept_login(&self, link: &Link) {
+        if let Some(login) = &*link.login.borrow() {
+            link.stream.lock().outbound.push_raw(&frame(LET_IN, &login.last_token));
+        }
+    }
+
+    /// Ends the connection of a peer that has begun a login.
+    pub(crate) fn reject_login(&self, link: &Rc<Link>, mismatch: Mismatch) {
+        link.stream.lock().outbound.push_raw(&frame(KEPT_OUT, &[]));
+        // The verdict is a courtesy, as for other refused servers: a failure to send it does not matter.
+        let _ = link.send_queued(FRAME_BYTES);
+        self.end(link, End::Refused(mismatch));
     }
 
     /// Has a thread make the answer to a token.

@@ -26,7 +26,8 @@ impl Links {
     /// Replaces the list of peers; an entry for this server is ignored. New peers are dialled, or awaited, at once.
     ///
     /// A peer with the same addresses keeps its link. So does one with other addresses, if at least one address is in
-    /// both lists. A peer that is no longer listed keeps its link as a guest, and is forgotten when that ends.
+    /// both lists. A peer that is no longer listed keeps its link as a guest, and is forgotten when that ends. A guest
+    /// that becomes listed keeps its link if its credentials fit the entry.
     pub fn set_peers(&self, peers: Vec<(ServerId, PeerAddress)>) {
         let mut listed: BTreeMap<ServerId, PeerAddress> = BTreeMap::new();
         for (id, address) in peers {
@@ -71,6 +72,8 @@ impl Links {
         peer.set_entry(entry);
         if has_moved {
             self.disconnect(peer.id);
+        } else if peer.entry().is_some() {
+            self.check_again(peer.id);
         }
     }
 

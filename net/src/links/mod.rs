@@ -9,6 +9,7 @@
 //! 2. Both sides send a greeting (`greeting.rs`). A server that is not the expected peer is refused, with a line in the
 //!    log that says what is wrong; an operator can also ask for these contradictions (`identity.rs`).
 //! 3. Login by SASL, if servers log in to each other (`login.rs`).
+//! 4. The peer's certificate and principal must be those of a server (`admission.rs`).
 //!
 //! Then messages pass both ways: an envelope (`greeting.rs`), a short head, and a tail for bulk data, which is sent
 //! without a copy (`outbound.rs`) and received into memory of its own (`inbound.rs`).
@@ -16,13 +17,16 @@
 //! A link that breaks is reported down, and a new one up. Messages in flight are lost; the owner of the links must know
 //! which ones to send again.
 
+mod admission;
 mod config;
+mod credentials;
 mod dialler;
 mod greeting;
 mod identity;
 mod inbound;
 mod link;
 mod login;
+mod lookups;
 mod members;
 mod outbound;
 mod receiving;
@@ -30,7 +34,9 @@ mod rivals;
 mod stream;
 mod timer;
 
+pub use admission::Admission;
 pub use config::{BadPeerAddress, LinkLimits, LinkService, LinkStats, LinkTraffic, LinksConfig, PeerAddress, UpLink};
+pub use credentials::AdmissionRules;
 pub use greeting::{LinkDown, LinkFault, MAX_HEAD, MAX_TAIL};
 pub use login::{LinkLogin, LinkSasl};
 pub use outbound::Tail;
@@ -46,6 +52,7 @@ use crate::links::identity::{Contradictions, Identity, Mismatch, Origin};
 use crate::links::inbound::Port;
 use crate::links::link::{End, Link, Stage};
 use crate::links::login::Answers;
+use crate::links::lookups::Lookups;
 use crate::links::outbound::Outbound;
 use crate::links::timer::Timer;
 use crate::readiness::{Event, Readiness};
@@ -88,6 +95,10 @@ pub struct Links {
     /// `None`: servers do not log in to each other.
     pub(crate) sasl: Option<LinkSasl>,
     pub(crate) answers: Arc<Answers>,
+    pub(crate) admission: RefCell<Option<Admission>>,
+    pub(crate) lookups: RefCell<Lookups>,
+    /// Limits the warnings about admitted peers.
+    pub(crate) admitted: RefCell<BTreeMap<ServerId, Warnings>>,
     /// Received bytes that are still encrypted. Empty without TLS.
     pub(crate) wire: RefCell<Vec<u8>>,
     pub(crate) handshakes: HandshakeSteps,
@@ -154,6 +165,9 @@ impl Links {
             tls,
             sasl,
             answers: Answers::new(Arc::clone(&waker)),
+            admission: RefCell::default(),
+            lookups: RefCell::new(Lookups::new(Arc::clone(&waker))),
+            admitted: RefCell::default(),
             wire: RefCell::default(),
             handshakes: HandshakeSteps::default(),
             resolver: Resolver::new(Arc::clone(&waker)),
@@ -397,6 +411,7 @@ impl Links {
             }
             self.take_resolved();
             self.take_answers();
+            self.take_lookups();
             self.reap();
         }
     }
@@ -478,6 +493,7 @@ impl Links {
                 Stage::Connecting => End::ConnectTimeout,
                 Stage::Securing if link.speaks_tls() => End::Refused(Mismatch::HandshakeSlow),
                 Stage::LoggingIn => End::Refused(Mismatch::LoginSlow),
+                Stage::Resolving => End::Refused(Mismatch::Unresolved),
                 _ => End::Refused(Mismatch::Silent),
             };
             self.end(&link, end);

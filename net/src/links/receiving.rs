@@ -2,6 +2,7 @@
 
 use crate::links::Links;
 use crate::links::config::{Peer, UpLink};
+use crate::links::credentials::PeerCertificate;
 use crate::links::greeting::{GREETING_BYTES, LinkDown, begins_well};
 use crate::links::identity::{Greeted, Mismatch, Origin, stranger};
 use crate::links::link::{End, Link, Stage};
@@ -94,6 +95,9 @@ impl Links {
         if link.stage() == Stage::LoggingIn {
             self.take_login(link, &mut chunk);
         }
+        if link.stage() == Stage::Resolving && !chunk.is_empty() {
+            self.end(link, End::Refused(Mismatch::EarlyMessage));
+        }
         if link.stage() == Stage::Up {
             self.hand_over(link, chunk, chunk.len());
         }
@@ -176,7 +180,7 @@ impl Links {
         });
         match judged.map_err(|(mismatch, sender)| (self.located(link, mismatch), sender)) {
             Ok((greeted, true)) => self.begin_login(link, greeted),
-            Ok((greeted, false)) => self.come_up(link, greeted),
+            Ok((greeted, false)) => self.admit(link, greeted),
             Err((mismatch, Some(sender))) if link.origin == Origin::Accepted && mismatch.code() != 0 => {
                 self.refuse(link, sender, mismatch);
             }
@@ -221,7 +225,8 @@ impl Links {
         };
         if link.origin == Origin::Accepted {
             link.peer.set(Some(peer.id));
-            if link.stage() == Stage::Greeting {
+            // A login begins with this server's greeting.
+            if link.login.borrow().is_none() {
                 link.stream.lock().outbound.push_raw(&self.identity.greeting(peer.id, 0, false));
             }
             self.flush_link(link);
@@ -312,7 +317,7 @@ impl Links {
         let known_as = self.peer(peer).and_then(|peer| peer.entry()?.names.first().cloned());
         let name = known_as.unwrap_or_else(|| ServerName::from(link.remote.ip()));
         link.advance(Stage::Securing);
-        self.shake_hands(link, tls.endpoint.connect(name));
+        self.shake_hands(link, self.session_endpoint(&tls.endpoint).connect(name));
         if let Err(error) = link.send_tls() {
             self.end(link, End::Down(error.into()));
         }
@@ -332,21 +337,15 @@ impl Links {
     }
 
     /// Checks that the other side may claim to be server `id`: its certificate must name that server. A connection
-    /// without TLS is accepted, unless this server insists on TLS. The host of a guest is not known, so any certificate
-    /// of a trusted authority will do.
+    /// without TLS is accepted, unless this server insists on TLS. The host of a guest is checked at the end of the
+    /// handshake.
     pub(crate) fn authenticate(&self, link: &Link, id: ServerId) -> Result<(), Mismatch> {
+        self.check_certificate(link, id)?;
         match &link.stream.lock().transport {
             Transport::Tls(session) => {
                 let Some(entry) = self.peer(id).and_then(|peer| peer.entry()) else { return Ok(()) };
-                session.verify_names(&entry.known_as()).map_err(|is_for| Mismatch::Certificate {
-                    server: id.0,
-                    address: entry.address.to_string(),
-                    is_for,
-                    setting: match link.origin {
-                        Origin::Dialled(_) => "ssl.quorum.hostnameVerification",
-                        Origin::Accepted => "ssl.quorum.clientHostnameVerification",
-                    },
-                })
+                let verified = session.verify_names(&entry.known_as());
+                verified.map_err(|is_for| Mismatch::certificate(id, &entry, is_for, link.origin))
             }
             _ if link.origin == Origin::Accepted && self.accepts() == Speaks::Tls => Err(Mismatch::WithoutTls),
             _ => Ok(()),
@@ -371,7 +370,7 @@ impl Links {
             return self.take(link, wire);
         }
         if is_undecided && let Some(tls) = &self.tls {
-            self.shake_hands(link, tls.endpoint.accept());
+            self.shake_hands(link, self.session_endpoint(&tls.endpoint).accept());
         }
         if link.stage() < Stage::Ended {
             self.open(link, wire);
@@ -383,7 +382,7 @@ impl Links {
         let mut scratch = self.scratch.borrow_mut();
         let mut state = link.stream.lock();
         let (opened, completed) = match &mut state.transport {
-            Transport::Tls(session) => (session.open(wire, &mut scratch), session.has_completed()),
+            Transport::Tls(session) => (session.open(wire, &mut scratch), session.completed(link.remote.ip())),
             _ => unreachable!("only what speaks TLS is opened"),
         };
         state.failed |= opened.is_err();
@@ -400,7 +399,9 @@ impl Links {
         if let Err(error) = sent {
             return self.end(link, End::Down(error.into()));
         }
-        if completed {
+        if let Some(certificate) = completed {
+            // The session compares the names with the source address, and fails, only if there are no admission rules.
+            link.credentials.borrow_mut().certificate = certificate.ok().flatten().map(PeerCertificate::parse);
             self.secured(link);
         }
         if link.stage() < Stage::Ended {

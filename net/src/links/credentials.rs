@@ -1,0 +1,213 @@
+//! Decides whether a peer's certificate and principal are those of a server. Pure: host names that must be resolved are
+//! returned to the caller.
+//!
+//! One CA or Kerberos realm often serves applications too, so a credential that it has issued proves little by itself.
+
+use crate::tls::certificate_is_for;
+use regex::Regex;
+use rustls::pki_types::{CertificateDer, DnsName};
+use std::net::IpAddr;
+use x509_parser::extensions::GeneralName;
+use x509_parser::parse_x509_certificate;
+
+/// Maximum number of host names of one certificate that are resolved.
+const MAX_LOOKUPS: usize = 32;
+/// Characters of a subject or of a list of names that are logged.
+const LOGGED_CHARS: usize = 256;
+
+/// Settings that say which peers are servers.
+#[derive(Clone, Debug)]
+pub struct AdmissionRules {
+    /// The certificate of a peer that connects must be for its host.
+    pub verify_accepted: bool,
+    /// The certificate of a peer that this server connects to must be for its host.
+    pub verify_connected: bool,
+    /// Pattern that the names of all servers match. An unlisted server with such a name may connect from any address.
+    pub server_names: Option<Regex>,
+    /// Hosts in this server's own entry.
+    pub own_hosts: Vec<String>,
+}
+
+/// A peer's certificate, whose chain the TLS handshake has validated.
+#[derive(Debug)]
+pub(crate) struct PeerCertificate {
+    der: CertificateDer<'static>,
+    /// Subject for the log: escaped, and of limited length.
+    pub(crate) subject: String,
+    /// DNS names and IP addresses; the common name if there are none.
+    hosts: Vec<String>,
+    uris: Vec<String>,
+    /// It has no extended key usage, or one that allows a TLS server.
+    pub(crate) has_server_auth: bool,
+}
+
+impl PeerCertificate {
+    /// Parses a certificate. One that cannot be parsed has no names and no usage.
+    pub(crate) fn parse(der: Vec<u8>) -> PeerCertificate {
+        let (mut subject, mut hosts, mut uris, mut has_server_auth) = (String::new(), Vec::new(), Vec::new(), false);
+        if let Ok((_, certificate)) = parse_x509_certificate(&der) {
+            let alternatives = certificate.subject_alternative_name().ok().flatten();
+            for name in alternatives.iter().flat_map(|names| &names.value.general_names) {
+                match *name {
+                    GeneralName::DNSName(host) => hosts.push(host.to_owned()),
+                    GeneralName::IPAddress(bytes) => hosts.extend(ip_address(bytes).map(|ip| ip.to_string())),
+                    GeneralName::URI(uri) => uris.push(uri.to_owned()),
+                    _ => {}
+                }
+            }
+            let common_name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+            if hosts.is_empty() {
+                hosts.extend(common_name.map(str::to_owned));
+            }
+            subject = for_log(&certificate.subject().to_string());
+            let usage = certificate.extended_key_usage();
+            has_server_auth =
+                usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth || usage.value.any));
+        }
+        PeerCertificate { der: der.into(), subject, hosts, uris, has_server_auth }
+    }
+
+    /// Checks that the certificate is for one of these hosts. The error lists its names.
+    pub(crate) fn is_for(&self, hosts: &[String]) -> Result<(), String> {
+        certificate_is_for(&self.der, hosts).map_err(|names| names.chars().take(LOGGED_CHARS).collect())
+    }
+}
+
+fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
+    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+}
+
+fn for_log(text: &str) -> String {
+    text.escape_debug().take(LOGGED_CHARS).collect()
+}
+
+/// What a peer has proved on one connection.
+#[derive(Debug, Default)]
+pub(crate) struct Credentials {
+    pub(crate) certificate: Option<PeerCertificate>,
+    /// SASL user or principal.
+    pub(crate) principal: Option<String>,
+    /// Host in the principal, if each server has its own.
+    pub(crate) principal_host: Option<String>,
+}
+
+/// Condition that only DNS can decide: one of these names resolves to the peer's source address.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct AddressCheck {
+    pub(crate) names: Vec<String>,
+    /// Reason for the rejection if none does.
+    pub(crate) failure: String,
+}
+
+impl Credentials {
+    /// Checks the names that the peer has presented so far against the pattern.
+    pub(crate) fn check_pattern(&self, rules: &AdmissionRules) -> Result<(), String> {
+        let Some(pattern) = &rules.server_names else { return Ok(()) };
+        let has_match = |certificate: &&PeerCertificate| {
+            certificate.hosts.iter().chain(&certificate.uris).any(|name| pattern.is_match(name))
+        };
+        if let Some(certificate) = self.certificate.as_ref().filter(|certificate| !has_match(certificate)) {
+            let subject = &certificate.subject;
+            return Err(format!("no name in its certificate ({subject}) matches quorum.auth.serverNameRegex"));
+        }
+        match self.principal_host.as_ref().filter(|host| !pattern.is_match(host)) {
+            Some(host) => {
+                Err(format!("the host in its principal ({}) does not match quorum.auth.serverNameRegex", for_log(host)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the certificate's extended key usage. `verified_entry`: the hosts of the peer's entry, if it connects from
+    /// the address in that entry.
+    pub(crate) fn check_usage(&self, rules: &AdmissionRules, verified_entry: Option<&[String]>) -> Result<(), String> {
+        let Some(certificate) = self.certificate.as_ref().filter(|certificate| !certificate.has_server_auth) else {
+            return Ok(());
+        };
+        // The server with the highest ID only opens connections, so ensembles exist in which it lacks serverAuth.
+        let is_member = verified_entry.is_some_and(|hosts| certificate.is_for(hosts).is_ok());
+        if is_member && rules.server_names.is_none() {
+            return Ok(());
+        }
+        Err(format!("its certificate ({}) lacks the extended key usage serverAuth", certificate.subject))
+    }
+
+    /// Returns the conditions that remain for a peer without an entry, whose names must belong to its source address.
+    /// `members`: the hosts of all listed servers.
+    pub(crate) fn address_checks(
+        &self,
+        rules: &AdmissionRules,
+        source: IpAddr,
+        members: &[String],
+    ) -> Vec<AddressCheck> {
+        if rules.server_names.is_some() {
+            return Vec::new();
+        }
+        // A wildcard cannot be resolved. If it covers a member, its holder could connect as that member anyway.
+        let is_shared = |certificate: &PeerCertificate| {
+            certificate.hosts.iter().any(|host| host.contains('*')) && certificate.is_for(members).is_ok()
+        };
+        let certificate = self.certificate.as_ref().filter(|found| rules.verify_accepted && !is_shared(found));
+        let certificate = certificate.map(|found| (&found.hosts[..], format!("certificate ({})", found.subject)));
+        let principal = self.principal_host.as_ref().map(|host| (std::slice::from_ref(host), "principal".to_owned()));
+        let is_source = |host: &String| host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical() == source);
+        let check = |(hosts, credential): (&[String], String)| AddressCheck {
+            names: hosts.iter().filter(|host| is_dns_name(host)).take(MAX_LOOKUPS).cloned().collect(),
+            failure: format!(
+                "it is not a member, and its {credential} is for {}, which does not resolve to its source address \
+                 {source}: correct the name or DNS, or set quorum.auth.serverNameRegex",
+                for_log(&hosts.join(", "))
+            ),
+        };
+        certificate.into_iter().chain(principal).filter(|(hosts, _)| !hosts.iter().any(is_source)).map(check).collect()
+    }
+}
+
+fn is_dns_name(host: &str) -> bool {
+    DnsName::try_from(host).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rcgen::ExtendedKeyUsagePurpose::{Any, ClientAuth, ServerAuth};
+    use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
+
+    fn credentials(hosts: &[&str], usages: &[ExtendedKeyUsagePurpose]) -> Credentials {
+        let mut params = CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
+        params.extended_key_usages = usages.to_vec();
+        let der = params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().to_vec();
+        Credentials { certificate: Some(PeerCertificate::parse(der)), ..Credentials::default() }
+    }
+
+    fn rules(pattern: Option<&str>) -> AdmissionRules {
+        let server_names = pattern.map(|pattern| Regex::new(pattern).unwrap());
+        AdmissionRules { verify_accepted: true, verify_connected: true, server_names, own_hosts: Vec::new() }
+    }
+
+    #[test]
+    fn only_a_member_at_its_own_address_may_lack_server_auth() {
+        for usages in [&[][..], &[Any], &[ServerAuth, ClientAuth]] {
+            assert_eq!(credentials(&["zk1"], usages).check_usage(&rules(None), None), Ok(()));
+        }
+        let (client, zk1, zk2) = (credentials(&["zk1"], &[ClientAuth]), ["zk1".to_owned()], ["zk2".to_owned()]);
+        assert_eq!(client.check_usage(&rules(None), Some(&zk1)), Ok(()));
+        assert!(client.check_usage(&rules(None), Some(&zk2)).is_err());
+        assert!(client.check_usage(&rules(None), None).is_err());
+        assert!(client.check_usage(&rules(Some("zk1")), Some(&zk1)).is_err());
+    }
+
+    #[test]
+    fn names_of_an_unlisted_server_are_resolved_unless_they_decide_by_themselves() {
+        let lookups = |hosts: &[&str]| -> Vec<Vec<String>> {
+            let (source, members) = ([10, 0, 0, 4].into(), ["zk1.zk.example".to_owned()]);
+            let checks = credentials(hosts, &[]).address_checks(&rules(None), source, &members);
+            checks.into_iter().map(|check| check.names).collect()
+        };
+        assert!(lookups(&["zk4.example", "10.0.0.4"]).is_empty());
+        assert!(lookups(&["*.zk.example"]).is_empty());
+        assert_eq!(lookups(&["zk4.example", "10.0.0.5", "*.apps.example"]), [["zk4.example"]]);
+        assert_eq!(lookups(&["zk1.zk.example"]), [["zk1.zk.example"]]);
+        assert_eq!(lookups(&["zk4.example"; 100])[0].len(), MAX_LOOKUPS);
+    }
+}

@@ -1,0 +1,105 @@
+//! Checks on threads whether host names resolve to an address: the system's resolver may block for many seconds.
+
+use crate::wake::ThreadWaker;
+use crossbeam::queue::SegQueue;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Maximum number of threads.
+const MAX_RUNNING: usize = 8;
+/// Maximum number of results that are kept.
+const MAX_RESULTS: usize = 64;
+/// Time for which a result is kept. A peer that has timed out meanwhile finds it when it connects again.
+const RESULT_LIFETIME: Duration = Duration::from_secs(4);
+
+/// Host names, and the address to which one of them must resolve.
+type Query = (Vec<String>, IpAddr);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lookup {
+    Running,
+    Match,
+    NoMatch,
+    /// No thread is available.
+    Busy,
+}
+
+pub(crate) struct Lookups {
+    running: Vec<Query>,
+    results: BTreeMap<Query, (Lookup, Instant)>,
+    done: Arc<SegQueue<(Query, Lookup)>>,
+    waker: Arc<ThreadWaker>,
+}
+
+impl Lookups {
+    /// `waker` is used when there is a result.
+    pub(crate) fn new(waker: Arc<ThreadWaker>) -> Lookups {
+        Lookups { running: Vec::new(), results: BTreeMap::new(), done: Arc::default(), waker }
+    }
+
+    /// Returns the state of the lookup, and starts it if necessary.
+    pub(crate) fn get(&mut self, names: &[String], address: IpAddr, now: Instant) -> Lookup {
+        self.results.retain(|_, (_, expiry)| now < *expiry);
+        let query = (names.to_vec(), address);
+        match self.results.get(&query) {
+            Some((result, _)) => *result,
+            None if names.is_empty() => Lookup::NoMatch,
+            None if self.running.contains(&query) => Lookup::Running,
+            None if self.running.len() >= MAX_RUNNING => Lookup::Busy,
+            None => self.start(query),
+        }
+    }
+
+    /// Takes the results of the threads. Returns true if there were any.
+    pub(crate) fn collect(&mut self) -> bool {
+        let before = self.running.len();
+        while let Some((query, result)) = self.done.pop() {
+            self.running.retain(|running| *running != query);
+            if self.results.len() >= MAX_RESULTS {
+                let oldest = self.results.values().map(|(_, expiry)| *expiry).min();
+                self.results.retain(|_, (_, expiry)| Some(*expiry) != oldest);
+            }
+            self.results.insert(query, (result, Instant::now() + RESULT_LIFETIME));
+        }
+        self.running.len() < before
+    }
+
+    fn start(&mut self, query: Query) -> Lookup {
+        let (done, waker, (names, address)) = (Arc::clone(&self.done), Arc::clone(&self.waker), query.clone());
+        let work = move || {
+            let mut found = names.iter().flat_map(|name| (&**name, 0).to_socket_addrs().into_iter().flatten());
+            let is_match = found.any(|found| found.ip().to_canonical() == address);
+            done.push(((names.clone(), address), if is_match { Lookup::Match } else { Lookup::NoMatch }));
+            waker.wake();
+        };
+        if ringkeeper_runtime::spawn_thread("resolver", work).is_err() {
+            return Lookup::Busy;
+        }
+        self.running.push(query);
+        Lookup::Running
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lookups_are_shared_limited_and_expire() {
+        let mut lookups = Lookups::new(Arc::new(ThreadWaker::new().unwrap()));
+        let (names, start) = (["localhost".to_owned()], Instant::now());
+        let address = |last: usize| IpAddr::from([127, 0, 0, last as u8]);
+        for last in (1..=MAX_RUNNING).flat_map(|last| [last; 2]) {
+            assert_eq!(lookups.get(&names, address(last), start), Lookup::Running);
+        }
+        assert_eq!(lookups.get(&names, address(100), start), Lookup::Busy);
+        while !lookups.running.is_empty() {
+            lookups.collect();
+            std::thread::yield_now();
+        }
+        assert_eq!([1, 2].map(|last| lookups.get(&names, address(last), start)), [Lookup::Match, Lookup::NoMatch]);
+        assert_eq!(lookups.get(&names, address(1), Instant::now() + RESULT_LIFETIME), Lookup::Running);
+    }
+}
