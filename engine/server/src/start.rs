@@ -25,7 +25,7 @@ use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::zab::{Quorum, Timing};
-use ringkeeper_net::links::{LinkLimits, LinkLogin, LinkSasl, LinkTls, LinksConfig, PeerAddress};
+use ringkeeper_net::links::{Admission, LinkLimits, LinkLogin, LinkSasl, LinkTls, LinksConfig, PeerAddress};
 use ringkeeper_net::{
     DEFAULT_BACKLOG, Door, Listening, Rules, SocketOptions, SocketsConfig, Speaks, TlsEndpoint, first_that_listens,
     raise_fd_limit,
@@ -80,6 +80,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
     };
     let peer_sasl = peer_sasl.zip(peer_login.as_ref()).map(link_sasl);
     let users = Users::new(&config, sasl.clone(), peer_login);
+    let admission = crate::admission::rules(&config).map(Admission::new);
     let (endpoint, peer_endpoint) = (tls.for_clients(), tls.for_peers());
     let http = HttpTls { admin: tls.for_admin(), metrics: tls.for_metrics() };
     let shared_ports = Arc::new(SharedPorts::default());
@@ -102,6 +103,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
         logging,
         tls,
         users,
+        admission: admission.clone(),
         oracle,
     };
     operator.start().map_err(start("the configuration reload thread"))?;
@@ -130,6 +132,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
         storage: StorageSettings::of(&config),
         links: config.ensemble.as_ref().map(|own| links(&config, own, peer_endpoint, seed)).transpose()?,
         peer_sasl,
+        admission,
         status,
         executors,
         admin: progress,

@@ -134,7 +134,7 @@ keys! {
     QUORUM_VERIFY_NAME = Key::bool("ssl.quorum.hostnameVerification", Group::PeerTls, "true").live()
         .means("Verifies host names on outgoing connections: the other server's certificate must match the host in its server.N entry.");
     QUORUM_VERIFY_CLIENT_NAME = Key::bool("ssl.quorum.clientHostnameVerification", Group::PeerTls, "true").or_derived("ssl.quorum.hostnameVerification").live()
-        .means("Verifies host names on incoming connections: the certificate must match the host of the server that the peer claims to be.");
+        .means("Verifies host names on incoming connections: the certificate must match the host of the server that the peer claims to be. For a server that is not a member, a name in the certificate must be, or resolve to, its source address.");
     QUORUM_CERT_RELOAD = Key::bool("sslQuorumReloadCertFiles", Group::PeerTls, "false").live()
         .means("Reloads the ssl.quorum key store and trust store automatically when their files change. SIGHUP always reloads them. Established connections stay open.");
     QUORUM_HANDSHAKE_TIMEOUT = Key::int("ssl.quorum.handshakeDetectionTimeoutMillis", Group::PeerTls, 10, 3_600_000, "5000").unit("ms").live()
@@ -152,6 +152,8 @@ keys! {
         .means("JAAS section with the credentials that this server uses to authenticate to other servers.");
     QUORUM_SERVICE = Key::text("quorum.auth.kerberos.servicePrincipal", Group::PeerTls).or("zkquorum/localhost")
         .means("Kerberos service principal of the other servers. In a value such as `zkquorum/_HOST`, `_HOST` is replaced by the host in each server's server.N entry.");
+    QUORUM_SERVER_NAMES = Key::shaped("quorum.auth.serverNameRegex", Group::PeerTls, "regular expression", "zk[0-9]+[.]example[.]com", |text| super::server_names(text).map(drop)).live()
+        .means("Pattern for the names of all servers, members or not. It must match a whole name, in any letter case: a DNS name, IP address or URI in the peer's certificate (or the common name, if there is no DNS name or IP address), and the host in its Kerberos principal. Peers that present no such name are rejected. If it is set, a server that is not a member may connect from any address.");
 
     MAX_CLIENT_CNXNS = Key::int("maxClientCnxns", Group::Limits, 0, I32_MAX, "60").unit("connections").live()
         .means("Maximum number of concurrent connections from one IP address. Further connections are closed immediately. 0 means no limit.");

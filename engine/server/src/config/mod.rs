@@ -45,7 +45,7 @@ pub use limits::Limits;
 pub(crate) use masking::masked_file;
 pub(crate) use membership::address;
 pub use membership::{Address, Member};
-pub use peer_sasl::{OwnLogin, PeerSasl, login};
+pub use peer_sasl::{OwnLogin, PeerSasl, login, server_names};
 pub use problem::Problems;
 pub(crate) use reconfig::beside;
 pub use ringkeeper_txnlog::config::{DriverKind, Durability};

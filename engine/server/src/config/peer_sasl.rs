@@ -6,7 +6,8 @@ use super::sasl::{
     DIGEST_MODULE, KERBEROS_MODULE, Logins, Users, place, section, section_of_file, ticket_reader, users,
 };
 use super::settings::Settings;
-use super::{Key, keys};
+use super::{Key, key_type, keys};
+use regex::{Regex, RegexBuilder};
 use std::fmt::{Debug, Formatter};
 use std::path::{Path, PathBuf};
 
@@ -58,9 +59,29 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Peer
     needs(&keys::QUORUM_LEARNER_REQUIRE_SASL, &keys::QUORUM_SASL, problems);
     // A server that requires logins must log in itself: the other servers have the same settings.
     needs(&keys::QUORUM_SERVER_REQUIRE_SASL, &keys::QUORUM_LEARNER_REQUIRE_SASL, problems);
-    if !settings.is_on(&keys::QUORUM_SASL) {
-        return None;
+    let sasl = settings.is_on(&keys::QUORUM_SASL).then(|| logins(settings, dial, required, problems)).flatten();
+    let has_host = |own: &OwnLogin| matches!(own, OwnLogin::Kerberos { principal, .. } if principal.contains('/'));
+    let has_names = settings.is_on(&keys::SSL_QUORUM) || dial && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.own));
+    if settings.text(&keys::QUORUM_SERVER_NAMES).is_some() && !has_names {
+        let wrong = "requires certificates or per-host Kerberos principals between servers";
+        let remedy = "set sslQuorum=true, or quorum.auth.learnerRequireSasl=true with Kerberos";
+        problems.refuse(settings.problem(&keys::QUORUM_SERVER_NAMES, wrong, remedy));
     }
+    sasl
+}
+
+/// Compiles the pattern for the names of servers, so that it matches only whole names.
+///
+/// # Errors
+/// Describes the syntax error.
+pub fn server_names(pattern: &str) -> Result<Regex, String> {
+    // Checked alone first: `a)|(b` would be valid inside the group, and escape the anchors.
+    key_type::pattern(pattern)?;
+    let whole = RegexBuilder::new(&format!("^(?:{pattern})$")).case_insensitive(true).build();
+    whole.map_err(|_| "is too large, or ends in a comment".to_owned())
+}
+
+fn logins(settings: &Settings, dial: bool, required: bool, problems: &mut Problems) -> Option<PeerSasl> {
     let refuse = |problems: &mut Problems, wrong: String, remedy: &str| {
         problems.refuse(settings.problem(&keys::QUORUM_SASL, wrong, remedy));
     };
@@ -96,6 +117,7 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Peer
     });
     let (wrong, remedy) = match made {
         Ok((servers, own)) if matches!(servers, Logins::Passwords(_)) == matches!(own, OwnLogin::Password { .. }) => {
+            let servers = without_clients(servers, &own, settings, problems);
             return Some(PeerSasl { servers, own, dial, required });
         }
         Ok(_) => {
@@ -107,6 +129,26 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Peer
     };
     refuse(problems, wrong, remedy);
     None
+}
+
+/// Removes the users whose passwords clients have too, except for the one as which this server authenticates.
+fn without_clients(mut servers: Logins, own: &OwnLogin, settings: &Settings, problems: &mut Problems) -> Logins {
+    // Problems with the clients' section are reported where it is read for clients.
+    let clients = super::sasl::build(settings, &mut Problems::default()).map(|sasl| sasl.logins);
+    if let (Logins::Passwords(servers), Some(Logins::Passwords(clients)), OwnLogin::Password { user: own, .. }) =
+        (&mut servers, clients, own)
+    {
+        servers.0.retain(|user, password| {
+            if clients.0.get(user) != Some(password) {
+                return true;
+            }
+            let effect = if user == own { "clients with it can join as servers" } else { "it is rejected as a server" };
+            let wrong = format!("has the user {user:?} with the same password for clients and servers, so {effect}");
+            problems.warn(settings.problem(&keys::QUORUM_SASL, wrong, "give servers a user or password of their own"));
+            user == own
+        });
+    }
+    servers
 }
 
 fn servers(module: Module) -> Result<Logins, String> {
@@ -191,6 +233,14 @@ mod tests {
             let own = OwnLogin::Kerberos { principal: "learner/a@R".to_owned(), key_table: "/k".into(), service };
             assert_eq!(sasl.own, own);
         });
+    }
+
+    #[test]
+    fn the_pattern_matches_whole_names_and_needs_credentials_with_names() {
+        let pattern = server_names("zk1|zk2").unwrap();
+        assert_eq!(["ZK1", "zk2", "zk1.evil", "azk2"].map(|name| pattern.is_match(name)), [true, true, false, false]);
+        assert!(server_names("a)|(b").is_err());
+        with("", "quorum.auth.serverNameRegex=zk.", |text| assert!(refused(text)[0].contains("requires certificates")));
     }
 
     #[test]

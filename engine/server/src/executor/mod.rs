@@ -35,7 +35,7 @@ use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::Epochs;
 use ringkeeper_core::replica::{Replica, ReplicaConfig};
 use ringkeeper_core::voters::ServerSet;
-use ringkeeper_net::links::{Heartbeats, LinkSasl, LinksConfig};
+use ringkeeper_net::links::{Admission, Heartbeats, LinkSasl, LinksConfig};
 use ringkeeper_net::{Handover, Listening, SocketsConfig};
 use ringkeeper_node::{ClientLoop, Clock as _, EventLoop, Halted, Queues, REPLICA, ReplicaLoop};
 use ringkeeper_runtime::{Executor, Runtime, spawn_local};
@@ -66,6 +66,8 @@ pub(crate) struct Plan {
     pub(crate) links: Option<LinksConfig>,
     /// SASL login on these links; `None` if they have none.
     pub(crate) peer_sasl: Option<LinkSasl>,
+    /// Rules that say which peers are servers.
+    pub(crate) admission: Option<Admission>,
     /// Handles to all executors, whose number follows from `client.cores`.
     pub(crate) executors: Executors,
     /// Reports the start to the admin server and Prometheus.
@@ -123,7 +125,8 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let sockets = sockets.map_err(failed("an epoll set"))?;
     let links = plan.links.map(|config| {
         let (status, awaited) = (Arc::clone(&plan.status), awaited.unwrap_or_default());
-        let peers = PeerPlan { config, sasl: plan.peer_sasl, status, follows_followers, awaited, addresses };
+        let (sasl, admission) = (plan.peer_sasl, plan.admission);
+        let peers = PeerPlan { config, sasl, admission, status, follows_followers, awaited, addresses };
         let own_executor = plan.placement.has_link_executor.then(|| LinkPlacement {
             runtime: plan.runtime,
             placement: plan.placement.clone(),

@@ -15,7 +15,9 @@ use ringkeeper_core::replica::Input;
 use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::{LinkTraits, Message};
 use ringkeeper_net::Signal;
-use ringkeeper_net::links::{Heartbeats, LinkDown, LinkSasl, LinkService, Links, LinksConfig, PeerAddress, Tail};
+use ringkeeper_net::links::{
+    Admission, Heartbeats, LinkDown, LinkSasl, LinkService, Links, LinksConfig, PeerAddress, Tail,
+};
 use ringkeeper_node::{LinkQueues, PeerLinks};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -57,6 +59,7 @@ pub(crate) struct Arrivals {
 pub(super) struct PeerPlan {
     pub(super) config: LinksConfig,
     pub(super) sasl: Option<LinkSasl>,
+    pub(super) admission: Option<Admission>,
     pub(super) status: Arc<ServerStatus>,
     pub(super) follows_followers: bool,
     /// Peers that are not dialled until [`PeerLinks::is_at_home`].
@@ -89,7 +92,7 @@ pub(crate) struct Peers {
 impl Peers {
     /// Creates the links of this configuration. `due` is raised when they have brought events.
     pub(super) fn new(plan: PeerPlan, due: Rc<Signal>, queues: Option<Arc<LinkQueues>>) -> io::Result<Peers> {
-        let PeerPlan { config, sasl, status, follows_followers, awaited, addresses } = plan;
+        let PeerPlan { config, sasl, admission, status, follows_followers, awaited, addresses } = plan;
         let arrivals = Rc::new(Arrivals { due, queues, reports: Arc::clone(&status.reports), ..Arrivals::default() });
         let (own, configured) = (config.own, Rc::new(config.peers.clone()));
         let others = Rc::new(RefCell::new(config.peers.iter().map(|(id, _)| *id).collect()));
@@ -98,6 +101,9 @@ impl Peers {
         let (ports, live) = (Rc::new(OwnPorts::new(Arc::clone(&status))), Arc::clone(&status.live));
         let reported = Rc::default();
         links.await_peers(awaited);
+        if let Some(admission) = admission {
+            links.set_admission(admission);
+        }
         Ok(Peers {
             links,
             arrivals,

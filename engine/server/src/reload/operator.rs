@@ -42,6 +42,7 @@ pub(crate) struct Operator {
     pub(crate) logging: logging::Handle,
     pub(crate) tls: Renewals,
     pub(crate) users: Users,
+    pub(crate) admission: Option<ringkeeper_net::links::Admission>,
     /// File that permits this server to go on without the other one of two voters.
     pub(crate) oracle: Option<PathBuf>,
 }
@@ -115,6 +116,11 @@ impl Operator {
         self.door.set_limits(connection_limits(&config.limits, self.descriptors));
         if let Err(error) = self.logging.set_filter(&config.logging.filter) {
             tracing::error!("cannot apply logging.level, keeping the previous value: {error}");
+        }
+        if !waiting.contains(&Group::PeerTls)
+            && let Some((admission, rules)) = self.admission.as_ref().zip(crate::admission::rules(&config))
+        {
+            admission.replace(rules);
         }
         let settings = Arc::new(running.settings.with_live_ones_of(&config.settings, waiting));
         self.live.change(Current { settings, limits: config.limits, words: config.words, ..running.clone() });

@@ -93,6 +93,7 @@ functions! {
     gss_release_name: fn(*mut u32, *mut Handle);
     gss_display_name: fn(*mut u32, Handle, *mut Buffer, *mut *const Oid);
     gss_acquire_cred_from: fn(*mut u32, Handle, u32, *const c_void, c_int, *const KeyValues, *mut Handle, *mut *const c_void, *mut u32);
+    gss_inquire_cred: fn(*mut u32, Handle, *mut Handle, *mut u32, *mut c_int, *mut *const c_void);
     gss_release_cred: fn(*mut u32, *mut Handle);
     gss_accept_sec_context: fn(*mut u32, *mut Handle, Handle, *const Buffer, *const c_void, *mut Handle, *mut *const Oid, *mut Buffer, *mut u32, *mut u32, *mut Handle);
     gss_init_sec_context: fn(*mut u32, Handle, *mut Handle, Handle, *const Oid, u32, u32, *const c_void, *const Buffer, *mut *const Oid, *mut Buffer, *mut u32, *mut u32);
@@ -171,6 +172,21 @@ impl Kerberos {
         let credential = Credential::acquire(principal, ACCEPT, &[(c"keytab", &table)]);
         let explain = |error| format!("no key for {principal} in keytab {}: {error}", key_table.display());
         Ok(Kerberos(Arc::new(credential?.map_err(explain)?)))
+    }
+
+    /// Returns the realm of this server's principal: the default realm, if the configuration names none.
+    pub(crate) fn realm(&self) -> Result<String, String> {
+        let (gss, mut name, mut text) = (&self.0.gss, null_mut(), Buffer::EMPTY);
+        // SAFETY: all places are valid for the call, and null omits a result.
+        gss.check(|minor| unsafe {
+            (gss.gss_inquire_cred)(minor, self.0.handle, &mut name, null_mut(), null_mut(), null_mut())
+        })?;
+        // SAFETY: all places are valid for the call, and the library has made the name.
+        let shown = gss.check(|minor| unsafe { (gss.gss_display_name)(minor, name, &mut text, null_mut()) });
+        gss.release(name);
+        let principal = String::from_utf8_lossy(&gss.take(text)).into_owned();
+        shown?;
+        principal.rsplit_once('@').map(|(_, realm)| realm.to_owned()).ok_or_else(|| format!("{principal} has no realm"))
     }
 }
 

@@ -23,11 +23,21 @@ struct Inner {
 
 impl Inner {
     fn new(config: &PeerSasl) -> Result<Arc<Inner>, String> {
+        let mut own = config.own.clone();
         let mechanism: Box<dyn Mechanism> = match &config.servers {
             Logins::Passwords(users) => Box::new(Scram::new(users.expose(), random())),
-            Logins::Kerberos { principal, key_table } => Box::new(Kerberos::open(principal, key_table)?),
+            Logins::Kerberos { principal, key_table } => {
+                let kerberos = Kerberos::open(principal, key_table)?;
+                // Peers are compared with this principal, and a trusted realm may have one of the same name.
+                if let OwnLogin::Kerberos { principal, .. } = &mut own
+                    && !principal.contains('@')
+                {
+                    *principal = format!("{principal}@{}", kerberos.realm()?);
+                }
+                Box::new(kerberos)
+            }
         };
-        Ok(Arc::new(Inner { mechanism, own: config.own.clone() }))
+        Ok(Arc::new(Inner { mechanism, own }))
     }
 }
 
@@ -62,6 +72,11 @@ impl LinkLogin for PeerLogin {
         }
     }
 
+    fn host_of(&self, principal: &str) -> Option<String> {
+        let is_kerberos = matches!(self.current().own, OwnLogin::Kerberos { .. });
+        Principal::parse(principal)?.host.filter(|_| is_kerberos).map(str::to_owned)
+    }
+
     fn initiate(&self, hosts: &[String]) -> Result<Box<dyn Initiator>, String> {
         Ok(match &self.current().own {
             OwnLogin::Password { user, password } => Box::new(ScramLogin::new(user, password.expose(), nonce())),
@@ -74,13 +89,13 @@ impl LinkLogin for PeerLogin {
 }
 
 /// Checks that a principal belongs to a server: any user of a realm can get a ticket for a server. The principal must have this
-/// server's name, its realm if it has one, and a host from the server list. If this server's principal has no host, all servers
+/// server's name and realm, and one of the peer's hosts. If this server's principal has no host, all servers
 /// share one principal, and only that is accepted. (ZooKeeper checks the host alone, and accepts every principal without one.)
 fn may_be_server(principal: &str, own: &str, hosts: &[String]) -> Result<(), String> {
     let (Some(theirs), Some(ours)) = (Principal::parse(principal), Principal::parse(own)) else {
         return Err("which is not a valid Kerberos principal".to_owned());
     };
-    let is_of_us = theirs.first == ours.first && (ours.realm.is_none() || theirs.realm == ours.realm);
+    let is_of_us = theirs.first == ours.first && theirs.realm == ours.realm;
     let is_there = match (theirs.host, ours.host) {
         (None, None) => true,
         (Some(host), Some(_)) => hosts.iter().any(|known| known.eq_ignore_ascii_case(host)),
@@ -89,6 +104,9 @@ fn may_be_server(principal: &str, own: &str, hosts: &[String]) -> Result<(), Str
     match (is_of_us, is_there) {
         (true, true) => Ok(()),
         (false, _) => Err(format!("but a peer must have the same service name and realm as this server ({own})")),
+        (true, false) if theirs.host.is_some() != ours.host.is_some() => {
+            Err(format!("but a peer's principal must have a host if and only if this server's has one ({own})"))
+        }
         (true, false) => Err(format!("but the host in its server.N entry is {}", hosts.join(" or "))),
     }
 }

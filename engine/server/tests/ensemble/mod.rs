@@ -10,6 +10,7 @@ mod local_sessions;
 mod members;
 mod observers;
 mod oracle;
+mod peer_admission;
 mod peer_sasl;
 mod peer_tls;
 mod procedures;

@@ -72,6 +72,13 @@ impl Authority {
         self.sign(name, CertificateParams::new(hosts).unwrap())
     }
 
+    /// Issues a certificate for these hosts whose only extended key usage is clientAuth.
+    pub fn issue_client_only(&self, name: &str, hosts: &[&str]) -> Identity {
+        let mut params = CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
+        params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(name, params)
+    }
+
     fn sign(&self, name: &str, mut params: CertificateParams) -> Identity {
         params.distinguished_name = named(name);
         let key = KeyPair::generate().unwrap();

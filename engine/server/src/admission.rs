@@ -1,0 +1,17 @@
+//! Builds the rules that say which peers are servers from the configuration.
+
+use crate::config::{Config, keys, server_names};
+use ringkeeper_net::links::AdmissionRules;
+
+/// Returns the rules; `None` for a standalone server.
+pub(crate) fn rules(config: &Config) -> Option<AdmissionRules> {
+    let ensemble = config.ensemble.as_ref()?;
+    let tls = ensemble.tls.as_ref().map(|peers| &peers.tls);
+    let pattern = config.settings.text(&keys::QUORUM_SERVER_NAMES);
+    Some(AdmissionRules {
+        verify_accepted: tls.is_none_or(|tls| tls.verify_accepted),
+        verify_connected: tls.is_none_or(|tls| tls.verify_connected),
+        server_names: pattern.map(|text| server_names(text).expect("the configuration has checked the pattern")),
+        own_hosts: ensemble.me().peer.iter().map(|(host, _)| host.clone()).collect(),
+    })
+}
