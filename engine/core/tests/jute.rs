@@ -1,8 +1,7 @@
 //! The fuzz target of the client protocol over its corpus and over seeded mutations of it.
 //!
-//! The corpus is generated, except for inputs that a fuzzer has found: those are in `fuzz/found.txt`, a line of
-//! hexadecimal digits for each. `cargo test -p ringkeeper-core --test all jute:: -- --ignored` writes all of it where
-//! `cargo fuzz run jute` looks.
+//! The corpus is generated, except for inputs that a fuzzer has found: those are in `jute-corpus.txt`, a line of
+//! hexadecimal digits for each.
 
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frame::{FrameBuf, FrameHeader, encode};
@@ -14,13 +13,11 @@ use ringkeeper_core::txn::{self, TxnType, v1};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::fs;
 use std::panic::catch_unwind;
-use std::path::PathBuf;
 
 const MUTATIONS_PER_FILE: u64 = 300;
 
-const FOUND: &str = include_str!("../fuzz/found.txt");
+const FOUND: &str = include_str!("jute-corpus.txt");
 
 fn corpus() -> Vec<(String, Vec<u8>)> {
     let byte = |two: &[u8]| {
@@ -104,16 +101,6 @@ fn mutate(bytes: &[u8], rng: &mut Rng) -> Vec<u8> {
         }
     }
     out
-}
-
-#[test]
-#[ignore = "writes into the source tree"]
-fn write_corpus() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus/jute");
-    fs::create_dir_all(&folder).expect("a writable source tree");
-    for (name, bytes) in corpus() {
-        fs::write(folder.join(name), bytes).expect("a writable source tree");
-    }
 }
 
 fn encoded(first: u8, write: impl FnOnce(&mut Writer<'_>)) -> Vec<u8> {
