@@ -65,8 +65,12 @@ fn joins_with(server: &mut Server, material: &Material, identity: &Identity) -> 
 
 fn set_pattern(ensemble: &mut Ensemble, pattern: &str) {
     for member in &mut ensemble[..UNLISTED] {
-        member.reconfigure(&[(PATTERN, pattern)]);
-        member.wait_for(PATTERN);
+        // A server that has just started rewrites its configuration file, and may overwrite the change.
+        while !member.has_said(&[PATTERN, "changed from"]) {
+            let before = member.output().len();
+            member.reconfigure(&[(PATTERN, pattern)]);
+            wait_until("the configuration is reloaded", || member.output()[before..].contains(" changed"));
+        }
     }
 }
 
