@@ -93,13 +93,14 @@ fn silent_connections_do_not_keep_a_peer_out() {
 async fn dial_to(answer: Vec<u8>, error: &str) -> Vec<u8> {
     let ((listen1, addr1), (listen2, _)) = (port(), port());
     let two = start(config(2, listen2, &[(1, addr1)]));
-    let heard = blocking(move || {
+    // The port stays open: a retry that is refused would replace the error.
+    let (heard, _listening) = blocking(move || {
         let (mut stream, _) = listen1.accept().unwrap();
         let mut heard = vec![0; 64];
         stream.read_exact(&mut heard).unwrap();
         stream.write_all(&answer).unwrap();
         assert_eq!(read_rest(&mut stream), b"");
-        heard
+        (heard, listen1)
     })
     .await;
     two.refused(1, error).await;

@@ -170,12 +170,6 @@ impl Viewer {
         !matches!(self, Viewer::Nothing) && self.known_part(tree, path, Missing::Open, budget) == path
     }
 
-    /// Returns true if the viewer may read the limits and the usage of the quota of a znode.
-    pub(super) fn sees_quota(&self, tree: &Tree, path: &str, budget: &mut Budget) -> bool {
-        let mut may_read = |name| self.may_read(tree, &format!("{QUOTAS}{path}/{name}"), budget) != Some(false);
-        may_read("zookeeper_limits") && may_read("zookeeper_stats")
-    }
-
     /// Returns an error message without the paths in it, unless the viewer sees everything. A path can contain any
     /// character, so the message ends at the first one.
     pub(super) fn message(&self, text: &str) -> String {

@@ -2,6 +2,7 @@
 
 use super::pace::Pace;
 use hyper::body::{Body as _, Bytes, Incoming};
+use std::error::Error as _;
 use std::future::poll_fn;
 use std::io::{self, Write};
 use std::pin::Pin;
@@ -25,7 +26,7 @@ impl PendingBody {
         let since = Instant::now();
         let frame = poll_fn(|context| Pin::new(&mut self.incoming).poll_frame(context));
         let frame = tokio::time::timeout(pace.remaining(), frame).await.map_err(|_| pace.exceeded())?;
-        let frame = frame.transpose().map_err(|error| io::Error::other(format!("{:#}", anyhow::Error::new(error))))?;
+        let frame = frame.transpose().map_err(|error| describe(&error))?;
         let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
         pace.record(since.elapsed(), chunk.as_ref().map_or(0, Bytes::len));
         Ok(chunk)
@@ -51,6 +52,13 @@ impl PendingBody {
             on_growth(bytes.len());
         }
         Ok(bytes)
+    }
+}
+
+fn describe(error: &hyper::Error) -> io::Error {
+    match error.source().and_then(|cause| cause.downcast_ref::<io::Error>()) {
+        Some(cause) if cause.kind() != io::ErrorKind::UnexpectedEof => io::Error::other(cause.to_string()),
+        _ => io::Error::other("the connection was closed before the request body was complete"),
     }
 }
 
