@@ -67,6 +67,17 @@ impl PeerCertificate {
         PeerCertificate { der: der.into(), subject, hosts, uris, has_server_auth }
     }
 
+    /// Returns true if one of its names matches the pattern. Names that escape a CA's constraints on DNS names must not
+    /// pass as hosts: a URI, or a common name with other characters than those of a host.
+    fn matches(&self, pattern: &Regex) -> bool {
+        let is_host = |name: &&String| {
+            name.parse::<IpAddr>().is_ok()
+                || name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte))
+        };
+        let is_uri = |name: &&String| name.is_ascii() && name.contains("://") && pattern.as_str().contains("://");
+        self.hosts.iter().filter(is_host).chain(self.uris.iter().filter(is_uri)).any(|name| pattern.is_match(name))
+    }
+
     /// Checks that the certificate is for one of these hosts. The error lists its names.
     pub(crate) fn is_for(&self, hosts: &[String]) -> Result<(), String> {
         certificate_is_for(&self.der, hosts).map_err(|names| names.chars().take(LOGGED_CHARS).collect())
@@ -103,10 +114,7 @@ impl Credentials {
     /// Checks the names that the peer has presented so far against the pattern.
     pub(crate) fn check_pattern(&self, rules: &AdmissionRules) -> Result<(), String> {
         let Some(pattern) = &rules.server_names else { return Ok(()) };
-        let has_match = |certificate: &&PeerCertificate| {
-            certificate.hosts.iter().chain(&certificate.uris).any(|name| pattern.is_match(name))
-        };
-        if let Some(certificate) = self.certificate.as_ref().filter(|certificate| !has_match(certificate)) {
+        if let Some(certificate) = self.certificate.as_ref().filter(|certificate| !certificate.matches(pattern)) {
             let subject = &certificate.subject;
             return Err(format!("no name in its certificate ({subject}) matches quorum.auth.serverNameRegex"));
         }
@@ -195,6 +203,22 @@ mod tests {
         assert!(client.check_usage(&rules(None), Some(&zk2)).is_err());
         assert!(client.check_usage(&rules(None), None).is_err());
         assert!(client.check_usage(&rules(Some("zk1")), Some(&zk1)).is_err());
+    }
+
+    #[test]
+    fn only_host_names_match_a_pattern_for_hosts() {
+        let is_match = |pattern: &str, host: &str, uri: &str| {
+            let mut certificate = credentials(&["unused"], &[]).certificate.unwrap();
+            (certificate.hosts, certificate.uris) = (vec![host.to_owned()], vec![uri.to_owned()]);
+            certificate.matches(&Regex::new(&format!("(?i)^(?:{pattern})$")).unwrap())
+        };
+        assert!(is_match("zk[0-9]", "ZK4", ""));
+        assert!(is_match("::1", "::1", ""));
+        assert!(is_match("spiffe://example/zk", "app", "spiffe://example/zk"));
+        assert!(!is_match("zk[0-9]|spiffe://example/zk", "app", "zk4"));
+        assert!(!is_match(".*[.]zk", "app", "spiffe://example/a.zk"));
+        assert!(!is_match(".*[.]zk", "an app.zk", ""));
+        assert!(!is_match("zk[0-9]", "z\u{212a}4", ""), "the Kelvin sign is a capital k to the pattern");
     }
 
     #[test]

@@ -153,7 +153,7 @@ keys! {
     QUORUM_SERVICE = Key::text("quorum.auth.kerberos.servicePrincipal", Group::PeerTls).or("zkquorum/localhost")
         .means("Kerberos service principal of the other servers. In a value such as `zkquorum/_HOST`, `_HOST` is replaced by the host in each server's server.N entry.");
     QUORUM_SERVER_NAMES = Key::shaped("quorum.auth.serverNameRegex", Group::PeerTls, "regular expression", "zk[0-9]+[.]example[.]com", |text| super::server_names(text).map(drop)).live()
-        .means("Pattern for the names of all servers, members or not. It must match a whole name, in any letter case: a DNS name, IP address or URI in the peer's certificate (or the common name, if there is no DNS name or IP address), and the host in its Kerberos principal. Peers that present no such name are rejected. If it is set, a server that is not a member may connect from any address.");
+        .means("Pattern for the names of all servers, members or not. It must match a whole name, in any letter case: a DNS name or IP address in the peer's certificate (or a host name in the common name, if there is neither), and the host in its Kerberos principal. URIs in the certificate count too if the pattern contains `://`. Peers that present no such name are rejected. If it is set, a server that is not a member may connect from any address.");
 
     MAX_CLIENT_CNXNS = Key::int("maxClientCnxns", Group::Limits, 0, I32_MAX, "60").unit("connections").live()
         .means("Maximum number of concurrent connections from one IP address. Further connections are closed immediately. 0 means no limit.");
