@@ -84,6 +84,11 @@ impl PeerCertificate {
     }
 }
 
+/// Returns true if a certificate in DER has a name that matches the pattern for the names of servers.
+pub fn certificate_matches(certificate: &[u8], pattern: &Regex) -> bool {
+    PeerCertificate::parse(certificate.to_vec()).matches(pattern)
+}
+
 fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
     <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }

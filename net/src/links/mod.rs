@@ -36,7 +36,7 @@ mod timer;
 
 pub use admission::Admission;
 pub use config::{BadPeerAddress, LinkLimits, LinkService, LinkStats, LinkTraffic, LinksConfig, PeerAddress, UpLink};
-pub use credentials::AdmissionRules;
+pub use credentials::{AdmissionRules, certificate_matches};
 pub use greeting::{LinkDown, LinkFault, MAX_HEAD, MAX_TAIL};
 pub use login::{LinkLogin, LinkSasl};
 pub use outbound::Tail;

@@ -40,6 +40,8 @@ pub struct Tls {
     pub max_handshakes: u32,
     /// Hosts in this server's own line, which the other servers expect in its certificate. Empty except for TLS between servers.
     pub own_hosts: Vec<String>,
+    /// Pattern that the other servers expect a name in its certificate to match. Only for TLS between servers.
+    pub server_names: Option<String>,
 }
 
 /// Kind of peer on a TLS connection.
@@ -236,6 +238,7 @@ pub(super) fn build(settings: &Settings, whom: Whom, problems: &mut Problems) ->
             Whom::Servers | Whom::Admin | Whom::Metrics => 0,
         },
         own_hosts: if whom == Whom::Servers { own_hosts(settings) } else { Vec::new() },
+        server_names: settings.text(&keys::QUORUM_SERVER_NAMES).filter(|_| whom == Whom::Servers).map(str::to_owned),
     })
 }
 

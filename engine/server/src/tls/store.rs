@@ -2,11 +2,12 @@
 //! or the configuration: `keytool` has written PKCS12 under the name `.jks` since Java 9.
 
 use super::certificate::{self, BadJks, Jks, Key, Pem};
-use crate::config::{CONVERT, Password, Store, Tls};
+use crate::config::{CONVERT, Password, Store, Tls, server_names};
 use crate::exit::Unusable;
 use p12_keystore::Pkcs12Archive;
 use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
 use ringkeeper_core::ids::WallMs;
+use ringkeeper_net::links::certificate_matches;
 use ringkeeper_net::{Trust, certificate_is_for};
 use rustls::Error;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -222,7 +223,15 @@ pub(super) fn objections(tls: &Tls, trust: &Arc<Trust>, chain: &[CertificateDer<
              and clientAuth"
         )
     });
-    refused.into_iter().chain(elsewhere(tls, &chain[0])).collect()
+    let pattern = tls.server_names.as_deref().and_then(|text| server_names(text).ok());
+    let unmatched = pattern.filter(|pattern| !certificate_matches(&chain[0], pattern)).map(|_| {
+        format!(
+            "{setting} has a certificate with no name that matches quorum.auth.serverNameRegex, so servers with the \
+             same pattern will reject its next connection: correct the pattern (the wildcard *.example.com matches \
+             [*][.]example[.]com)"
+        )
+    });
+    refused.into_iter().chain(elsewhere(tls, &chain[0])).chain(unmatched).collect()
 }
 
 /// Verifies the certificate as other servers will, for connections in both directions.

@@ -63,6 +63,7 @@ impl Bench {
             handshake_timeout: std::time::Duration::from_secs(10),
             max_handshakes: 0,
             own_hosts: Vec::new(),
+            server_names: None,
         }
     }
 
@@ -136,6 +137,9 @@ fn what_the_other_servers_will_refuse_is_said_before_they_do() {
         "{elsewhere}"
     );
     assert_eq!(said("zk1", &|tls| tls.verify_connected = false), "");
+    assert_eq!(said("localhost", &|tls| tls.server_names = Some("local.*".to_owned())), "");
+    let unmatched = said("localhost", &|tls| tls.server_names = Some("zk[0-9]".to_owned()));
+    assert!(unmatched.contains("no name that matches quorum.auth.serverNameRegex"), "{unmatched}");
     let stranger = Bench::new();
     let foreign = stranger.tls(key_store.clone()).trust_store;
     let refused = said("localhost", &|tls| tls.trust_store.clone_from(&foreign));
