@@ -58,7 +58,11 @@ impl<'a> Normalized<'a> {
     /// Normalizes a possible intermediate CA, which will have this index in the chain.
     pub(super) fn intermediate(original: X509<'a>, index: u8) -> Option<Normalized<'a>> {
         let (constraints, for_builder) = match original.extension(&OID_X509_EXT_NAME_CONSTRAINTS) {
-            Some(all) => NameConstraints::split(Element::first(all.value)?.content)?,
+            Some(all) => {
+                // Any other value would be read as an empty or a shorter list.
+                let [list @ Element { tag: SEQUENCE, .. }] = der::split(all.value, 1)?[..] else { return None };
+                NameConstraints::split(list.content)?
+            }
             None => Default::default(),
         };
         let for_builder = extension(&OID_X509_EXT_NAME_CONSTRAINTS, &encode(SEQUENCE, &[&for_builder]));

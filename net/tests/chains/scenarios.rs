@@ -167,6 +167,7 @@ pub(super) fn name_constraints() -> Scenarios {
         ("DNS not permitted by the intermediate", through(ca().permitting(&outside)).rejected(OUTSIDE)),
         ("DNS not permitted by the root", under(root().permitting(&outside)).rejected(OUTSIDE)),
         ("DNS not permitted two levels up", Scenario::chain([root().permitting(&outside), ca()]).rejected(OUTSIDE)),
+        ("malformed constraints", through(ca().with("2.5.29.30", true, &[5, 0])).rejected("UnknownIssuer")),
         ("DNS excluded", through(ca().excluding(&dns(HOST))).rejected(OUTSIDE)),
         ("DNS, other name excluded", through(ca().excluding(&outside))),
         ("one of two DNS names outside", adding(&inside, dns("example.org")).rejected(OUTSIDE)),
