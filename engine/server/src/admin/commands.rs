@@ -129,7 +129,7 @@ pub(super) fn answer(
     context: &AdminContext,
 ) -> Response {
     if SNAPSHOT.contains(&name) {
-        return snapshot::answer(SNAPSHOT[0], request, caller, context);
+        return snapshot::answer(SNAPSHOT[0], request, upload, caller, context);
     }
     if RESTORE.contains(&name) {
         return restore::answer(RESTORE[0], request, upload, caller, context);
@@ -138,7 +138,7 @@ pub(super) fn answer(
         return takeover::answer(TAKEOVER, request, upload, caller, context);
     }
     if name == TRANSACTIONS && request.method != Method::Post {
-        return snapshot::transactions(TRANSACTIONS, request, caller, context);
+        return snapshot::transactions(TRANSACTIONS, request, upload, caller, context);
     }
     if request.method == Method::Post {
         return Response::method_not_allowed("GET, HEAD");

@@ -2,7 +2,7 @@
 
 use super::answer;
 use super::context::{AdminContext, Caller, Refusal, alone};
-use super::http::{Body, Request, Response, status};
+use super::http::{Body, Request, Response, Upload, status};
 use crate::executor::AdminCommand;
 use crate::four_letter::{Needs, Snapshot};
 use crate::offline::Directories;
@@ -20,9 +20,15 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum time to wait for a snapshot.
 const PATIENCE: Duration = Duration::from_secs(3600);
 
-pub(super) fn answer(name: &'static str, request: &Request, caller: &Caller, context: &AdminContext) -> Response {
+pub(super) fn answer(
+    name: &'static str,
+    request: &Request,
+    upload: &Upload<'_>,
+    caller: &Caller,
+    context: &AdminContext,
+) -> Response {
     let streams = request.argument("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
-    match take(request, caller, context) {
+    match take(request, upload, caller, context) {
         Ok((zxid, file, size)) => {
             tracing::info!(peer = %caller.addr, %zxid, size, streams, "snapshot taken for the admin server");
             let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", size.to_string())];
@@ -36,13 +42,19 @@ pub(super) fn answer(name: &'static str, request: &Request, caller: &Caller, con
     }
 }
 
-fn take(request: &Request, caller: &Caller, context: &AdminContext) -> Result<(Zxid, File, u64), Refusal> {
+fn take(
+    request: &Request,
+    upload: &Upload<'_>,
+    caller: &Caller,
+    context: &AdminContext,
+) -> Result<(Zxid, File, u64), Refusal> {
     if !context.settings.snapshots {
         let why = "snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
     }
     let idle = "the server has no leader, so it does not know yet which state is committed";
     context.admit(request, caller, idle)?;
+    upload.protect_connection();
     if !context.snapshots.take(Instant::now()) {
         context.status.live.count_admin(|measures| measures.snapshots_too_soon += 1);
         return Err(context.too_often("one snapshot"));
@@ -117,8 +129,14 @@ impl Drop for Folder {
 /// Folder in the data directory; it exists only while a piece is made.
 const FOLDER: &str = "transactions.tmp";
 
-pub(super) fn transactions(name: &'static str, request: &Request, caller: &Caller, context: &AdminContext) -> Response {
-    match send(request, caller, context) {
+pub(super) fn transactions(
+    name: &'static str,
+    request: &Request,
+    upload: &Upload<'_>,
+    caller: &Caller,
+    context: &AdminContext,
+) -> Response {
+    match send(request, upload, caller, context) {
         Ok((piece, file)) => {
             tracing::info!(peer = %caller.addr, after = %piece.prev, through = %piece.last, "transactions sent by the admin server");
             let (content_type, ensemble) = ("application/octet-stream", format!("{:016x}", piece.ensemble));
@@ -131,12 +149,18 @@ pub(super) fn transactions(name: &'static str, request: &Request, caller: &Calle
 }
 
 /// Returns the piece, with its file unless there are no transactions.
-fn send(request: &Request, caller: &Caller, context: &AdminContext) -> Result<(Piece, Option<(File, u64)>), Refusal> {
+fn send(
+    request: &Request,
+    upload: &Upload<'_>,
+    caller: &Caller,
+    context: &AdminContext,
+) -> Result<(Piece, Option<(File, u64)>), Refusal> {
     if !context.settings.snapshots {
         let why = "transaction downloads and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
     }
     context.admit(request, caller, "the server has no leader, so it does not know which transactions are committed")?;
+    upload.protect_connection();
     let after = request.argument("after").and_then(zxid).ok_or_else(|| {
         Refusal::new(
             status::BAD_REQUEST,

@@ -23,7 +23,8 @@ pub(super) fn answer(
 ) -> Response {
     let argument = |name| request.argument(name);
     let done = match request.method {
-        Method::Get | Method::Head if argument("state").is_some() => match last_state(request, caller, context) {
+        Method::Get | Method::Head if argument("state").is_some() => match last_state(request, upload, caller, context)
+        {
             Ok(state) => return state,
             Err(refusal) => Err(refusal),
         },
@@ -167,8 +168,14 @@ fn back(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Va
 }
 
 /// Sends the state with which the service has ended or, for a rehearsal, the present one.
-fn last_state(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Response, Refusal> {
+fn last_state(
+    request: &Request,
+    upload: &Upload<'_>,
+    caller: &Caller,
+    context: &AdminContext,
+) -> Result<Response, Refusal> {
     admit(request, caller, context)?;
+    upload.protect_connection();
     if request.argument("rehearsal").is_none() && !context.ask(Needs::default(), None)?.has_ended {
         return Err(Refusal::new(
             status::CONFLICT,

@@ -1,9 +1,9 @@
 //! Tests the HTTP layer: framing, limits, probes under a flood, and the checks of `Host` and `Origin`.
 
-use crate::support::PATIENCE;
 use crate::support::client::Client;
 use crate::support::http::{AUTHORIZATION, Answer, ask, get, read_answer};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
+use crate::support::{PATIENCE, wait_until};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
@@ -137,6 +137,25 @@ fn probes_are_answered_while_other_connections_stall() {
     server.wait_for("HTTP port overloaded");
     let grown = server.peak_memory() - before;
     assert!(grown < 130 << 20, "unread responses took {grown} bytes");
+}
+
+#[test]
+fn a_backup_is_not_evicted_while_its_snapshot_is_written() {
+    let server = start(&[]);
+    let mut client = Client::connect(server.addr());
+    for number in 0..20 {
+        client.create(&format!("/{number}"), &vec![0xff; 1_000_000], 0).unwrap();
+    }
+    let snapshots = || {
+        let files = std::fs::read_dir(server.data_dir()).unwrap().flatten();
+        files.filter(|file| file.file_name().to_string_lossy().starts_with("snap.")).count()
+    };
+    let before = snapshots();
+    let backup = send(&server, format!("GET /commands/snapshot HTTP/1.1\r\n{AUTHORIZATION}\r\n"));
+    wait_until("the snapshot is begun", || snapshots() > before);
+    let _idle: Vec<TcpStream> = (0..150).map(|_| send(&server, "")).collect();
+    server.wait_for("HTTP port overloaded");
+    assert_eq!(read_answer(backup).unwrap().status, 200);
 }
 
 #[test]

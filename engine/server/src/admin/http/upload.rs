@@ -77,13 +77,18 @@ impl<'a> Upload<'a> {
         Upload { length: body.length, body, timeout, protect }
     }
 
+    /// Makes the connection the last to be evicted. The handler has checked that the caller may access all data.
+    pub fn protect_connection(&self) {
+        (self.protect)();
+    }
+
     /// Writes the whole body to `to`. The handler has checked [`Upload::length`] against its limit.
     /// Errors: the length is unknown, the connection fails or is too slow, or `to` fails.
     pub fn save(&mut self, to: &mut impl Write) -> io::Result<()> {
         if self.length.is_none() {
             return Err(io::Error::other("the Content-Length header is required"));
         }
-        (self.protect)();
+        self.protect_connection();
         let (runtime, mut pace) = (Handle::current(), Pace::new(self.timeout));
         while let Some(chunk) = runtime.block_on(self.body.next(&mut pace))? {
             to.write_all(&chunk)?;
