@@ -2,6 +2,7 @@
 
 use super::settings::{Setting, Source};
 use crate::exit::Status;
+use crate::secret::redact;
 use std::fmt;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +22,10 @@ pub struct Problem {
 impl Problem {
     /// Describes a problem with a given value. Secrets are not repeated.
     pub fn new(given: &Setting, wrong: impl Into<String>, remedy: impl Into<String>) -> Problem {
-        Problem::at(given.source.clone(), &given.printable(), wrong, remedy)
+        // The texts may quote a part of the value, and a stray backslash makes the next line a part of it.
+        let has_secret = redact(&given.value) != given.value.as_str();
+        let safe = |text: String| if has_secret { redact(&text).into_owned() } else { text };
+        Problem::at(given.source.clone(), &given.printable(), safe(wrong.into()), safe(remedy.into()))
     }
 
     /// Describes a problem with anything else.
