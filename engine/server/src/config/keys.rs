@@ -309,7 +309,7 @@ keys! {
     ADMIN_ADDRESS = Key::text("admin.serverAddress", Group::Operations).or("0.0.0.0")
         .means("IP address or host name on which the admin server listens. Use 127.0.0.1 to allow only local connections.");
     ADMIN_ALLOWED_HOSTS = Key::shaped("admin.allowedHosts", Group::Operations, "host names, separated by commas", "zk.example.com,*.svc.cluster.local", admin::host_names)
-        .means("Host names that requests to the admin server may use, as a protection against DNS rebinding; `*.example.com` matches a whole domain, and `*` any name. IP addresses, `localhost` and the machine's host name are always allowed. If this is not set, names are checked only if admin.serverAddress is a loopback address, and names without a dot pass. Health checks and /metrics accept any name.");
+        .means("Host names that requests to the admin server may use, as a protection against DNS rebinding; `*.example.com` matches a whole domain, and `*` any name. IP addresses, names without a dot and the machine's host name are always allowed. If this is not set, names are checked only if admin.serverAddress is a loopback address. Health checks and /metrics accept any name.");
     ADMIN_COMMAND_URL = Key::shaped("admin.commandURL", Group::Operations, "a URL path", "/commands", admin::command_url).or("/commands")
         .means("URL path prefix of the admin commands.");
     ADMIN_IDLE = Key::int("admin.idleTimeout", Group::Operations, 1, I32_MAX, "30000").unit("ms")

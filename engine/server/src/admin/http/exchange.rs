@@ -49,7 +49,8 @@ async fn handle(
     let route = Route::of(port.site, &request.path, &port.context.settings);
     if route.checks_origin() {
         port.hosts.check(&request.provenance, caller.secure).map_err(|foreign| {
-            tracing::warn!(peer = %caller.addr, error = %foreign, "admin request rejected");
+            let (host, origin) = request.provenance.names();
+            tracing::warn!(peer = %caller.addr, host, origin, error = %foreign, "admin request rejected");
             route.reject(status::FORBIDDEN, foreign)
         })?;
     }

@@ -61,6 +61,11 @@ impl Provenance {
         })
     }
 
+    /// Returns the host and the origin that the request names, for the log.
+    pub(super) fn names(&self) -> (Option<&str>, Option<&str>) {
+        (self.host.as_deref(), self.origin.as_deref())
+    }
+
     /// Returns true if the browser says that a page of another origin caused the request.
     pub fn is_cross_site(&self) -> bool {
         matches!(self.site.as_deref(), Some("cross-site" | "same-site"))
@@ -100,7 +105,7 @@ impl HostPolicy {
         let Some(host) = request.host.as_ref().filter(|_| is_checked) else { return true };
         let name = host.parse::<Authority>().map_or_else(|_| String::new(), |host| normalized(host.host()));
         // No public site has a name without a dot, but the upstreams of proxies and the services of containers do.
-        let is_local_name = !name.is_empty() && !host.contains('.') && self.allowed.is_empty();
+        let is_local_name = !name.is_empty() && !host.contains('.');
         is_local_name
             || name.parse::<IpAddr>().is_ok()
             || name == "localhost"
@@ -179,6 +184,7 @@ mod tests {
     fn a_list_of_hosts_applies_to_every_address_and_to_proxies() {
         let check = |headers| check("0.0.0.0", &["ZK.example.com", "*.svc.local"], headers);
         assert_eq!(["Host: zk.example.com:80", "Host: a.b.svc.local", "Host: 10.0.0.7"].map(check), [Ok(()); 3]);
+        assert_eq!(check("Host: upstream|HTTP/1.0"), Ok(()));
         assert_eq!(["Host: example.com", "Host: xsvc.local", "Host: other.test|HTTP/1.0"].map(check), [Err(Host); 3]);
     }
 
