@@ -106,7 +106,10 @@ impl HostPolicy {
         let name = host.parse::<Authority>().map_or_else(|_| String::new(), |host| normalized(host.host()));
         // No public site has a name without a dot, but the upstreams of proxies and the services of containers do.
         let is_local_name = !name.is_empty() && !host.contains('.');
+        // Public DNS does not delegate these domains: `localhost.localdomain`, `host.docker.internal`.
+        let is_private = [".localdomain", ".internal"].iter().any(|domain| name.ends_with(domain));
         is_local_name
+            || is_private && self.allowed.is_empty()
             || name.parse::<IpAddr>().is_ok()
             || name == "localhost"
             || name.ends_with(".localhost")
@@ -173,6 +176,9 @@ mod tests {
         }
         for host in ["other.test", "localhost.other.test", "127.0.0.1.other.test", "a b", "a.test|X-Real-IP: ::1"] {
             assert_eq!(check("::1", &[], &format!("Host: {host}")), Err(Host), "{host}");
+        }
+        for headers in ["Host: localhost.localdomain:8080", "Host: host.docker.internal"] {
+            assert_eq!(check("127.0.0.1", &[], headers), Ok(()), "{headers}");
         }
         for headers in ["", "Host: zk.example.com|HTTP/1.0", "Host: zk.example.com|Via: 1.1 proxy"] {
             assert_eq!(check("127.0.0.1", &[], headers), Ok(()), "{headers}");
