@@ -243,7 +243,10 @@ fn refusal(status: u16, scheme: Option<&str>, text: &str) -> String {
              the caller must be {WHO}",
             scheme.unwrap_or("credentials")
         ),
-        403 => format!("permission denied (403): check --auth; the caller must be {WHO}"),
+        // A rejected host name is not a matter of credentials.
+        403 if !text.contains("admin.allowedHosts") => {
+            format!("permission denied (403): check --auth; the caller must be {WHO}")
+        }
         _ => format!("the server rejected the request ({status}): {text}"),
     }
 }
@@ -328,6 +331,7 @@ mod tests {
         assert!(!unknown.contains("Authorization") && unknown.contains("superDigest"), "{unknown}");
         let not_granted = refusal(403, None, "…");
         assert!(not_granted.contains("--auth") && not_granted.contains("cdrwa"), "{not_granted}");
+        assert!(refusal(403, None, "add the name to admin.allowedHosts").ends_with("admin.allowedHosts"));
         assert_eq!(refusal(409, None, "busy"), "the server rejected the request (409): busy");
     }
 
