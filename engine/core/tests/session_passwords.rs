@@ -185,6 +185,27 @@ fn a_local_session_gets_the_derived_password_before_an_old_leader_can_store_that
 }
 
 #[test]
+fn an_upgrade_that_waits_for_an_election_is_not_sent_to_an_old_leader() {
+    let mut pair = Pair::start(true, 7);
+    let (conn, session, random) = pair.connect(pair.follower, 0, &[0; 16]);
+    for (server, other) in pair.servers.iter_mut().zip([2, 1]) {
+        server.input(Input::LinkDown(ServerId(other)));
+        server.outbox.clear();
+    }
+    pair.servers[pair.follower].send(conn, 1, &create("/lock", b"", EPHEMERAL));
+    pair.servers[pair.follower].turn();
+    assert!(!pair.servers[pair.follower].closed.contains(&conn));
+    // The new links do not say that the peers are upgraded.
+    unite(&mut pair.servers);
+    pair.settle();
+    assert!(pair.servers[pair.follower].closed.contains(&conn));
+    assert!(pair.servers.iter().all(|server| server.tree.session_count() == 0));
+    let (conn, again, passwd) = pair.connect(pair.follower, session, &random);
+    assert_eq!((again, &passwd), (session, &derived(session)));
+    assert!(pair.lock(conn));
+}
+
+#[test]
 fn an_ensemble_that_grows_from_a_standalone_takeover_does_not_finalize_itself() {
     for (ensemble, finalizes) in [(7, true), (successor_id(7), false)] {
         let seed = Epochs { accepted: Epoch(1), current: Epoch(1), ensemble, member: true, ..Epochs::default() };

@@ -187,8 +187,8 @@ impl Replica {
         local.upgrades.insert(conn, tag);
     }
 
-    /// Takes a session back that the leader could not create, as all disks are full. Its connection is closed, since the create
-    /// behind the upgrade is refused for the wrong reason; the client may come back.
+    /// Takes a session back that the leader could not create, as all disks are full, or must not be asked to create. Its
+    /// connection is closed, since the create behind the upgrade is refused for the wrong reason; the client may come back.
     pub(super) fn upgrade_refused(&mut self, turn: &Turn<'_>, session: SessionId, timeout_ms: i32, password: Password) {
         if let Some(local) = self.local.as_mut().filter(|_| turn.tree.session(session).is_none()) {
             local.known.sessions.track_with(turn.now, session, millis(timeout_ms), Tag::NONE, Some(password));

@@ -45,6 +45,12 @@ impl Replica {
         self.tell_leader_its_address(role);
         self.end_read_only(turn);
         self.release(turn, None);
+        if self.may_have_old_leader(&turn.tree) {
+            // That leader would store other passwords than the clients have. They resume their local sessions, and try again.
+            for (session, timeout_ms, password) in self.submitted.cancel_random_upgrades() {
+                self.upgrade_refused(turn, session, timeout_ms, password);
+            }
+        }
         for (conn, session) in self.submitted.start_over() {
             let is_attached = self.attached.get(&session).is_some_and(|attached| attached.conn == conn);
             if is_attached || self.local.as_ref().is_some_and(|local| local.owner(conn, session).is_some()) {
