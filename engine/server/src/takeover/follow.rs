@@ -67,8 +67,9 @@ impl Takeover {
                 tracing::info!("this server copies no more: takeover.from has no effect, and can be removed");
             } else {
                 tracing::warn!(
-                    "this server already has its own data: takeover.from has no effect. Remove it if that data is \
-                     in use; for a new takeover, restart with an empty data directory"
+                    "this server already has its own data, and copies nothing. Until `ringkeeper members finalize`, \
+                     takeover.from keeps session passwords computable from session IDs: remove it, unless a rollback \
+                     to ZooKeeper must keep every session. For a new takeover, restart with an empty data directory"
                 );
             }
             return Ok(());

@@ -51,7 +51,7 @@ fn line(facts: &Value, is_successor: bool) -> String {
         _ if is_over && facts["serving"] == true => Some("has taken over, and is serving"),
         _ if is_over => Some("has taken over, and is waiting for a leader"),
         Some("none") => Some("no takeover is configured (takeover.from)"),
-        Some("own_data") => Some("has data of its own, so takeover.from has no effect"),
+        Some("own_data") => Some("has data of its own, and copies nothing"),
         Some("completing") => Some("is taking over"),
         _ => None,
     };
@@ -89,6 +89,12 @@ fn next(survey: &Survey) -> String {
     if committed(&survey.replies()).is_some() {
         let first = if has_majority { String::new() } else { format!("{start}; then ") };
         return format!("{first}{FENCE} again on each ZooKeeper machine: the takeover cannot be undone any more");
+    }
+    if any(&|server| server.is("own_data") && server.facts["session_passwords"] == "derived") {
+        return "these servers copy nothing, but takeover.from keeps their session passwords computable from session \
+                IDs. After a takeover by release 0.1, keep it for as long as a rollback must keep every session; \
+                otherwise remove it. Only if their data can be discarded, restart them with empty data directories"
+            .into();
     }
     if any(&|server| server.is("own_data")) {
         return "these servers copy nothing. If their data is in use, as after a takeover by release 0.1, remove \
@@ -197,6 +203,15 @@ mod tests {
         ] {
             assert!(advice(3, |facts| facts[name] = value.clone()).starts_with(expected), "{name}");
         }
+    }
+
+    #[test]
+    fn the_advice_keeps_takeover_from_while_a_rollback_depends_on_it() {
+        let with = |passwords: &str| {
+            advice(3, |facts| (facts["state"], facts["session_passwords"]) = (json!("own_data"), json!(passwords)))
+        };
+        assert!(with("derived").contains("keep it for as long as a rollback must keep every session"));
+        assert!(with("random").contains("remove takeover.from"));
     }
 
     #[test]
