@@ -176,7 +176,13 @@ fn last_state(
 ) -> Result<Response, Refusal> {
     admit(request, caller, context)?;
     upload.protect_connection();
-    if request.argument("rehearsal").is_none() && !context.ask(Needs::default(), None)?.has_ended {
+    let server = context.ask(Needs::default(), None)?;
+    // Only a rollback needs this. Otherwise it is a snapshot like any other, with all data and session passwords.
+    if !(context.settings.snapshots || server.is_takeover_pending || server.has_ended) {
+        let why = "no takeover is pending, and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
+        return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
+    }
+    if request.argument("rehearsal").is_none() && !server.has_ended {
         return Err(Refusal::new(
             status::CONFLICT,
             "this server has not yet learned that the ensemble has stopped serving: try again",

@@ -70,6 +70,8 @@ fn only_who_may_gets_one() {
     let server = start(&[("admin.snapshot.enabled", "false")]);
     assert_eq!(ask_for(server.admin(), AUTHORIZATION, "").status, 503);
     refused(&[&"backup", &"--server", &url(&server), &"--into", &"/nowhere"], "are disabled");
+    let rehearsal = format!("GET /commands/takeover?state&rehearsal HTTP/1.1\r\nHost: x\r\n{AUTHORIZATION}\r\n");
+    assert_eq!(ask(server.admin(), rehearsal).status, 503);
 }
 
 #[test]
