@@ -124,6 +124,13 @@ fn the_console_closes_local_and_global_sessions_without_showing_their_passwords(
 }
 
 #[test]
+fn finalize_succeeds_on_a_standalone_server_with_nothing_to_finalize() {
+    let server = Server::start(Target::Ringkeeper, &[]);
+    let said = ringkeeper(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
+    assert!(said.status == Some(0) && said.out.contains("standalone server"), "{said:?}");
+}
+
+#[test]
 fn an_export_counts_the_sessions_that_expire_and_no_tool_prints_a_password() {
     let mut server = Server::start(Target::Ringkeeper, &[]);
     let client = owner(&server);

@@ -5,12 +5,17 @@ use super::survey::Survey;
 use super::{Report, current, refusal};
 use ringkeeper_client::{Client, Error, code};
 use ringkeeper_top::model::Answer;
+use ringkeeper_top::sample::Sample;
 
 pub(super) fn finalize(access: &Access) -> Result<Report, String> {
     let client: Client = access.session().map_err(|error| refusal::words(&error))?;
     let now = match current(&client) {
         // A standalone server has no members, but it may have taken over.
-        Err(_) if is_takeover_pending(access) => None,
+        Err(_) if any_server(access, |sample| sample.is_takeover_pending) => None,
+        // There is nothing to finalize, or an earlier run has done it. The transaction would only prevent a downgrade.
+        Err(_) if any_server(access, |sample| sample.role.as_deref() == Some("standalone")) => {
+            return Ok(Report { survey: Survey::default(), undo: Vec::new(), others: None, connections: None });
+        }
         now => Some(now?),
     };
     let survey = || now.as_ref().map_or_else(Survey::default, |now| Survey::of(access, now));
@@ -25,7 +30,7 @@ pub(super) fn finalize(access: &Access) -> Result<Report, String> {
     }
 }
 
-fn is_takeover_pending(access: &Access) -> bool {
+fn any_server(access: &Access, holds: impl Fn(&Sample) -> bool) -> bool {
     let names = access.servers.names();
-    names.iter().any(|name| matches!(access.ask(name), Answer::Told(sample) if sample.is_takeover_pending))
+    names.iter().any(|name| matches!(access.ask(name), Answer::Told(sample) if holds(&sample)))
 }
