@@ -38,10 +38,22 @@ impl fmt::Debug for Secret {
 /// one: the output of other programs, and a setting that has run into the next one.
 pub(crate) fn redact(text: &str) -> Cow<'_, str> {
     static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"(?i-u:((?:password|passwd|secret|superdigest|jaas\.config)[ \t]*[=:][ \t]*))[^\n]+")
+        Regex::new(r"(?i-u:((?:(?:password|passwd|superdigest|jaas\.config)[ \t]*[=:]|secret[ \t]*=)[ \t]*))[^\n]+")
             .expect("the pattern is valid")
     });
     ASSIGNMENT.replace_all(text, "$1***")
+}
+
+/// As [`redact`], for the value of a setting. It also replaces the value of any other setting that has run into this
+/// one, because that may be an unknown one.
+pub(crate) fn redact_value(value: &str) -> Cow<'_, str> {
+    static SETTING: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(?-u:((?:^|[\s,`\x22\d])[A-Za-z]\w*(?:\.\w+)+=))[^\n]+").expect("the pattern is valid")
+    });
+    match SETTING.replace_all(value, "$1***") {
+        Cow::Borrowed(value) => redact(value),
+        Cow::Owned(value) => redact(&value).into_owned().into(),
+    }
 }
 
 #[cfg(test)]
@@ -51,6 +63,13 @@ mod tests {
     #[test]
     fn debug_omits_the_value() {
         assert_eq!(format!("{:?}", Some(Secret::from("hunter2"))), "Some(Secret(..))");
+    }
+
+    #[test]
+    fn ordinary_values_are_not_redacted() {
+        for value in ["zk-secret:2888:3888", "CN=a.b, O=c", "info,ringkeeper::admin=debug", "/etc/a.b=c"] {
+            assert_eq!(redact_value(value), value);
+        }
     }
 
     #[test]

@@ -380,6 +380,27 @@ pub(super) fn differences() -> Scenarios {
                 .v3_leaf(|leaf| leaf.with("2.16.840.1.113730.1.1", false, &[3, 2, 4, 0x10]))
                 .unlike_openssl("the extension is obsolete, and ignored"),
         ),
+        (
+            "critical Netscape certificate type",
+            through(ca())
+                .v3_leaf(|leaf| leaf.with("2.16.840.1.113730.1.1", true, &[3, 2, 6, 0xc0]))
+                .rejected("2.16.840.1.113730.1.1")
+                .unlike_openssl("the extension is not processed"),
+        ),
+        (
+            "path length above 255",
+            through(ca().with(BASIC_CONSTRAINTS, true, &seq(&[&[1, 1, 0xff], &[2, 2, 1, 0]])))
+                .v3_leaf(|leaf| leaf)
+                .rejected("InvalidCertificate")
+                .unlike_openssl("the builder's limit"),
+        ),
+        (
+            "CA:TRUE that is not in DER",
+            through(ca().with(BASIC_CONSTRAINTS, true, &seq(&[&[1, 1, 1]])))
+                .v3_leaf(|leaf| leaf)
+                .rejected("InvalidCertificate")
+                .unlike_openssl("the builder requires DER"),
+        ),
         ("valid intermediate behind a revoked one", behind(&revoked)),
         ("valid intermediate behind a cross-certificate", behind(&cross)),
         (

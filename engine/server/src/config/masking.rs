@@ -6,7 +6,7 @@
 use super::key_type::{Effect, Key};
 use super::settings::{Inputs, Setting, Settings};
 use super::{keys, reading};
-use crate::secret::redact;
+use crate::secret::redact_value;
 use std::borrow::Cow;
 use std::fmt;
 
@@ -23,7 +23,7 @@ impl Setting {
             Effect::Refused(_) if !key.family => true,
             _ => reading::is_default(self, key),
         };
-        is_printable.then(|| redact(&self.value))
+        is_printable.then(|| redact_value(&self.value))
     }
 
     /// Returns the name for messages; `None` if it may be a part of a secret. A password on a line of its own, or one
@@ -140,6 +140,8 @@ mod tests {
             "ssl.keyStore.password-hunter2",
             "ssl.keyStore.password=\n  hunter2",
             "tickTime=2000 ssl.keyStore.password=hunter2",
+            "tickTime=2000 ssl.key.pw=hunter2",
+            "4lw.commands.whitelist=srvr,\\\nssl.key.pw=hunter2",
             "snapCount=7\\\nssl.keyStore.password=hunter2",
             "4lw.commands.whitelist=srvr,\\\nssl.keyStore.password=hunter2",
             "admin.allowedHosts=a,\\\nssl.keyStore.password=hunter2",

@@ -2,7 +2,7 @@
 
 use super::settings::{Setting, Source};
 use crate::exit::Status;
-use crate::secret::redact;
+use crate::secret::redact_value;
 use std::fmt;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,8 +23,8 @@ impl Problem {
     /// Describes a problem with a given value. Secrets are not repeated.
     pub fn new(given: &Setting, wrong: impl Into<String>, remedy: impl Into<String>) -> Problem {
         // The texts may quote a part of the value, and a stray backslash makes the next line a part of it.
-        let has_secret = redact(&given.value) != given.value.as_str();
-        let safe = |text: String| if has_secret { redact(&text).into_owned() } else { text };
+        let has_secret = redact_value(&given.value) != given.value.as_str();
+        let safe = |text: String| if has_secret { redact_value(&text).into_owned() } else { text };
         Problem::at(given.source.clone(), &given.printable(), safe(wrong.into()), safe(remedy.into()))
     }
 

@@ -6,7 +6,7 @@ use super::membership::{Address, bare_host};
 use super::problem::{Problem, Problems};
 use super::zookeeper::{self, Place};
 use super::{keys, problem, reading};
-use crate::secret::{Secret, redact};
+use crate::secret::{Secret, redact_value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
@@ -253,7 +253,7 @@ impl Settings {
     pub(super) fn shown(&self, key: &Key) -> String {
         match self.value(key) {
             Some(_) if key.secret => MASK.to_owned(),
-            Some(value) => redact(value).into_owned(),
+            Some(value) => redact_value(value).into_owned(),
             None => "(none)".to_owned(),
         }
     }

@@ -72,6 +72,7 @@ fn shell_scripts_keep_working() {
     let stream = send(&server, "GET /health/ready HTTP/1.1\n\n");
     stream.shutdown(Shutdown::Write).unwrap();
     assert_eq!(read_answer(stream).unwrap().text(), "ready: standalone\n");
+    assert!(get(server.admin(), "/health/live").head.starts_with("HTTP/1.1 200 OK\r\n"), "for HTTP/1.0, too");
     let head = ask(server.admin(), "HEAD /health/live HTTP/1.1\r\n\r\n");
     assert_eq!((head.header("content-length"), head.text()), (Some("5"), ""));
     let snapshot = ask(server.admin(), format!("GET /commands/snapshot HTTP/1.1\r\n{AUTHORIZATION}\r\n")).head;

@@ -1,10 +1,11 @@
 //! Accepts the connections of a port, performs their TLS handshakes, and hands them to hyper.
 
 use super::connections::{Connections, Slot};
+use super::exchange;
 use super::origin::HostPolicy;
 use super::pace::PacedSocket;
+use super::spelling::{self, AlwaysHttp11};
 use super::workers::Workers;
-use super::{exchange, header_case};
 use crate::admin::context::{AdminContext, Caller};
 use crate::admin::routes::Site;
 use crate::config::Address;
@@ -91,7 +92,7 @@ pub(crate) fn serve(
     let runtime = tokio::runtime::Builder::new_current_thread().thread_name("admin-worker").enable_all().build()?;
     listener.set_nonblocking(true)?;
     let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
-    let header_spellings = runtime.block_on(header_case::spellings());
+    let header_spellings = runtime.block_on(spelling::header_names());
     let port = Arc::new(Port { site, context, hosts, workers: Workers::new(), header_spellings, secure });
     std::thread::Builder::new().name("admin".into()).spawn(move || runtime.block_on(accept(listener, port)))?;
     Ok(())
@@ -177,7 +178,7 @@ async fn request(
         .timer(TokioTimer::new())
         .header_read_timeout(port.request_timeout())
         .title_case_headers(true)
-        .serve_connection(TokioIo::new(&mut stream), service);
+        .serve_connection(TokioIo::new(AlwaysHttp11::new(&mut stream)), service);
     let served = served.await;
     slot.set_buffered(0);
     match served {

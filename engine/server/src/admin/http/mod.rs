@@ -5,12 +5,12 @@
 
 mod connections;
 mod exchange;
-mod header_case;
 mod listener;
 mod origin;
 mod pace;
 mod request;
 mod response;
+mod spelling;
 mod upload;
 mod workers;
 
