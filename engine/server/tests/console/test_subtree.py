@@ -2,6 +2,8 @@
 
 import base64
 import json
+import pathlib
+import re
 
 from kazoo.security import make_acl, make_digest_acl
 from playwright.sync_api import expect
@@ -72,3 +74,18 @@ def test_system_znodes_and_large_subtrees_are_refused(start_ensemble, connect, v
     assert all("too large" in answer.json()["error"] for answer in refused)
     assert zk.exists("/wide").numChildren == 10_000
     assert api.post("delete-subtree", path="/heavy", count=10).json()["complete"]
+
+
+def test_an_export_takes_little_more_memory_than_its_response(start_ensemble, connect, visit):
+    servers = start_ensemble(options=["--servers", "1"])
+    zk, api = connect(to=servers), Api(visit(servers.console))
+    acl = [make_acl("world", "anyone", all=True), *(make_acl("ip", f"10.0.0.{host}", read=True) for host in range(99))]
+    create_all(zk, ["/listed", *(f"/listed/{number}" for number in range(900))], acl=acl)
+    status = pathlib.Path(f"/proc/{servers.pids()[1]}/status")
+
+    def peak_mib():
+        return int(re.search(r"VmHWM:\s+(\d+)", status.read_text())[1]) >> 10
+
+    before = peak_mib()
+    assert [len(znode["acl"]) for znode in api.get("export", path="/listed").json()["znodes"]] == [100] * 901
+    assert peak_mib() - before < 40

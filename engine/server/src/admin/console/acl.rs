@@ -1,6 +1,6 @@
 //! ACLs as the console shows and receives them, and the permissions that they give a user.
 
-use super::{Asked, Refused, Told};
+use super::{Asked, Refused};
 use crate::admin::context::NoFacts;
 use crate::admin::http::status;
 use crate::config::keys;
@@ -10,7 +10,7 @@ use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::VisibleNode;
 use ringkeeper_core::jute::AclItem;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::borrow::Cow;
 
 /// The letters of permissions, as zkCli.sh shows them.
@@ -23,6 +23,14 @@ pub(super) struct Entry {
     scheme: String,
     id: String,
     perms: String,
+}
+
+/// A JSON object and its field `acl`. As part of a [`Value`], each entry would take about 1 KiB.
+#[derive(Serialize)]
+pub(super) struct WithAcl<A = Vec<Entry>> {
+    #[serde(flatten)]
+    pub(super) fields: Value,
+    pub(super) acl: A,
 }
 
 impl Entry {
@@ -86,7 +94,7 @@ impl Rights {
 }
 
 /// Returns a znode's ACL like getACL. Unlike the znode itself, it is also shown to a user who may only administer it.
-pub(super) fn answer(asked: &Asked<'_>) -> Told {
+pub(super) fn answer(asked: &Asked<'_>) -> Result<WithAcl, Refused> {
     let server = super::tree::server(asked)?;
     let (path, rights) = (asked.argument("path").to_owned(), Rights::of(asked, &server)?);
     let read = asked.state("console: ACL").read(move |frontend, tree, budget| {
@@ -106,7 +114,7 @@ pub(super) fn answer(asked: &Asked<'_>) -> Told {
         Ok((entries, node.stat().aversion, rights.granted(node.acl())))
     });
     let (acl, aversion, permissions) = read.ok_or(NoFacts::Silent)??;
-    Ok(json!({ "acl": acl, "aversion": aversion, "permissions": permissions, "stale": !server.serving }))
+    Ok(WithAcl { fields: json!({ "aversion": aversion, "permissions": permissions, "stale": !server.serving }), acl })
 }
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ use crate::four_letter::Needs;
 use crate::reports::{self, Answer, Wanted};
 use ringkeeper_core::acl::{Id, host_address};
 use ringkeeper_core::error_code::ErrorCode;
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::sync::Mutex;
 use std::time::Duration;
@@ -166,7 +167,7 @@ pub(super) fn answer(path: &str, request: &Request, body: &[u8], caller: &Caller
             let asked = Asked { request, caller, context, visit: visits::of(request, context) };
             match request.method {
                 Method::Post => change(name, &asked, body),
-                Method::Get | Method::Head => respond(read(name, &asked)),
+                Method::Get | Method::Head => read(name, &asked),
             }
         }
         None if request.method == Method::Post => Response::method_not_allowed("GET, HEAD"),
@@ -184,28 +185,32 @@ pub(super) fn reject(status: Status, why: impl ToString) -> Response {
 }
 
 fn respond(told: Told) -> Response {
-    let (status, value) = match told {
-        Ok(value) => (status::OK, value),
-        Err(Refused { status, why }) => (status, json!({ "error": why })),
-    };
-    Response::new(status, "application/json; charset=utf-8", value.to_string().into_bytes())
+    serialize(told)
 }
 
-fn read(name: &str, asked: &Asked<'_>) -> Told {
+fn serialize<T: Serialize>(result: Result<T, Refused>) -> Response {
+    let (status, body) = match result {
+        Ok(value) => (status::OK, serde_json::to_vec(&value)),
+        Err(Refused { status, why }) => (status, serde_json::to_vec(&json!({ "error": why }))),
+    };
+    Response::new(status, "application/json; charset=utf-8", body.expect("all keys are strings"))
+}
+
+fn read(name: &str, asked: &Asked<'_>) -> Response {
     match name {
-        "ensemble" => ensemble::now(asked),
-        "history" => Ok(ensemble::history(asked)),
-        "node" => tree::node(asked),
-        "children" => tree::children(asked),
-        "watchers" => tree::watchers(asked),
-        "acl" => acl::answer(asked),
-        "subtree" => subtree::count(asked),
-        "export" => subtree::export(asked),
-        "search" => search::answer(asked),
-        "sessions" => sessions::list(asked),
-        "session" => sessions::one(asked),
-        "requests" => requests::answer(asked),
-        _ => Err(Refused::new(status::NOT_FOUND, "unknown console API endpoint")),
+        "ensemble" => serialize(ensemble::now(asked)),
+        "history" => respond(Ok(ensemble::history(asked))),
+        "node" => serialize(tree::node(asked)),
+        "children" => serialize(tree::children(asked)),
+        "watchers" => serialize(tree::watchers(asked)),
+        "acl" => serialize(acl::answer(asked)),
+        "subtree" => serialize(subtree::count(asked)),
+        "export" => serialize(subtree::export(asked)),
+        "search" => serialize(search::answer(asked)),
+        "sessions" => serialize(sessions::list(asked)),
+        "session" => serialize(sessions::one(asked)),
+        "requests" => serialize(requests::answer(asked)),
+        _ => respond(Err(Refused::new(status::NOT_FOUND, "unknown console API endpoint"))),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Whole subtrees: their size, their export and their deletion.
 
-use super::acl::{Entry, Rights};
+use super::acl::{Entry, Rights, WithAcl};
 use super::tree::{self, kind_name, visible};
 use super::{Asked, Refused, Told, changes};
 use crate::admin::context::NoFacts;
@@ -16,10 +16,11 @@ use ringkeeper_core::ids::Stat;
 use ringkeeper_core::jute::Request;
 use ringkeeper_core::tree::{ChildCursor, Tree, path};
 use ringkeeper_core::work::{self, Budget};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Largest subtree, in znodes and in bytes of paths and, for an export, of data and ACLs.
 const MAX_ZNODES: usize = 10_000;
@@ -143,8 +144,9 @@ fn check_root(root: &str) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Reads a subtree, up to its limits. Also returns true if the server's tree may be stale.
-fn walk(asked: &Asked<'_>, root: &str, with_content: bool) -> Result<(Walk, bool), Refused> {
+/// Reads a subtree, up to its limits. Also returns true if the server's tree may be stale, and the permit that
+/// the next walk waits for.
+fn walk(asked: &Asked<'_>, root: &str, with_content: bool) -> Result<(Walk, bool, OwnedSemaphorePermit), Refused> {
     check_root(root)?;
     let server = tree::server(asked)?;
     let (rights, state) = (Rights::of(asked, &server)?, asked.state("console: subtree"));
@@ -163,7 +165,7 @@ fn walk(asked: &Asked<'_>, root: &str, with_content: bool) -> Result<(Walk, bool
         unreadable: BTreeSet::new(),
         bytes: root.len(),
     };
-    let _permit = asked.context.enter(Lane::Children)?;
+    let permit = asked.context.enter(Lane::Children)?;
     while !walk.is_finished() {
         let advanced = state.read(move |frontend, tree, budget| {
             walk.advance(frontend, tree, budget);
@@ -171,12 +173,12 @@ fn walk(asked: &Asked<'_>, root: &str, with_content: bool) -> Result<(Walk, bool
         });
         walk = advanced.ok_or(NoFacts::Silent)?;
     }
-    Ok((walk, !server.serving))
+    Ok((walk, !server.serving, permit))
 }
 
 /// Returns the counts that the user confirms before an export or a deletion.
 pub(super) fn count(asked: &Asked<'_>) -> Told {
-    let (walk, stale) = walk(asked, asked.argument("path"), false)?;
+    let (walk, stale, _permit) = walk(asked, asked.argument("path"), false)?;
     let znodes = || walk.znodes.values();
     Ok(json!({
         "znodes": walk.count(),
@@ -191,20 +193,35 @@ pub(super) fn count(asked: &Asked<'_>) -> Told {
     }))
 }
 
+#[derive(Serialize)]
+pub(super) struct Export {
+    path: String,
+    complete: bool,
+    unreadable: BTreeSet<String>,
+    stale: bool,
+    #[serde(serialize_with = "serialize_znodes")]
+    znodes: BTreeMap<String, Znode>,
+    /// Only one export is in memory at a time.
+    #[serde(skip)]
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Converts one znode at a time: as a single [`Value`], they would take more than ten times the size of the response.
+fn serialize_znodes<S: Serializer>(znodes: &BTreeMap<String, Znode>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(znodes.iter().map(|(path, znode)| {
+        let content = znode.content.as_ref();
+        let data = content.and_then(|(data, _)| data.as_ref()).map(|data| BASE64.encode(data));
+        let fields = json!({ "path": path, "kind": znode.kind, "data": data, "stat": tree::stat_fields(&znode.stat) });
+        WithAcl { fields, acl: content.map(|(_, acl)| acl) }
+    }))
+}
+
 /// Returns the znodes that the user may read, parents first, and the paths of the others.
-pub(super) fn export(asked: &Asked<'_>) -> Told {
+pub(super) fn export(asked: &Asked<'_>) -> Result<Export, Refused> {
     let root = asked.argument("path");
-    let (walk, stale) = walk(asked, root, true)?;
+    let (walk, stale, permit) = walk(asked, root, true)?;
     let Walk { znodes, unreadable, .. } = walk.within_limits()?;
-    let znode = |(path, Znode { stat, kind, content, .. }): (String, Znode)| {
-        let (data, acl) = content.unwrap_or_default();
-        let data = data.map(|data| BASE64.encode(data));
-        json!({ "path": path, "kind": kind, "data": data, "acl": acl, "stat": tree::stat_fields(&stat) })
-    };
-    let mut answer =
-        json!({ "path": root, "complete": unreadable.is_empty(), "unreadable": unreadable, "stale": stale });
-    answer["znodes"] = znodes.into_iter().map(znode).collect();
-    Ok(answer)
+    Ok(Export { path: root.to_owned(), complete: unreadable.is_empty(), unreadable, stale, znodes, _permit: permit })
 }
 
 #[derive(Deserialize)]

@@ -1,6 +1,6 @@
 //! Nodes and lists of children, read from this server's tree.
 
-use super::acl::{Entry, Rights};
+use super::acl::{Entry, Rights, WithAcl};
 use super::{Asked, Refused, Told};
 use crate::admin::context::NoFacts;
 use crate::executor::Lane;
@@ -39,7 +39,7 @@ pub(super) fn child(parent: &str, name: &str) -> String {
 }
 
 /// Returns a znode's data, stat, ACL and quota and, unless `watchers=false`, the sessions that watch it.
-pub(super) fn node(asked: &Asked<'_>) -> Told {
+pub(super) fn node(asked: &Asked<'_>) -> Result<WithAcl, Refused> {
     let server = server(asked)?;
     let (path, rights) = (asked.argument("path").to_owned(), Rights::of(asked, &server)?);
     let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
@@ -56,13 +56,12 @@ pub(super) fn node(asked: &Asked<'_>) -> Told {
         Ok::<_, ErrorCode>((fields, Entry::all_of(&node), data))
     };
     let (mut node, acl, data) = asked.state("console: znode").read(read).ok_or(NoFacts::Silent)??;
-    node["acl"] = json!(acl);
     node["data"] = data.map(|data| BASE64.encode(data)).into();
     node["stale"] = (!server.serving).into();
     if asked.argument("watchers") != "false" {
         node["watchers"] = watching_sessions(asked)?.0.into();
     }
-    Ok(node)
+    Ok(WithAcl { fields: node, acl })
 }
 
 /// Returns the sessions that watch a znode. This asks the other servers, so the page does not wait for it.
