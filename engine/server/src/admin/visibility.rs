@@ -55,6 +55,12 @@ pub(super) fn lacks_certificate(status: &ServerStatus, who: &[Id]) -> bool {
     status.read_policy.tls_only && is_needed && !who.iter().any(|id| matches!(&*id.scheme, "x509" | "sasl" | "super"))
 }
 
+/// Returns true if clients must authenticate, and the caller has no identity of a required scheme.
+pub(super) fn lacks_authentication(status: &ServerStatus, who: &[Id]) -> bool {
+    let required = &status.read_policy.required_schemes;
+    !required.is_empty() && !required.iter().any(|scheme| who.iter().any(|id| *id.scheme == **scheme))
+}
+
 /// What one caller may see.
 #[derive(Debug, Clone)]
 pub(crate) enum Viewer {
@@ -76,10 +82,8 @@ enum Missing {
 impl Viewer {
     /// Returns the viewer with these identities. `root` is the ACL of `/`.
     pub(super) fn new(status: &ServerStatus, who: Vec<Id>, root: &AclRef) -> Viewer {
-        let ReadPolicy { skip_acl, required_schemes, .. } = &status.read_policy;
-        let has = |scheme: &String| who.iter().any(|id| *id.scheme == **scheme);
-        let is_admitted =
-            (required_schemes.is_empty() || required_schemes.iter().any(has)) && !lacks_certificate(status, &who);
+        let ReadPolicy { skip_acl, .. } = &status.read_policy;
+        let is_admitted = !lacks_authentication(status, &who) && !lacks_certificate(status, &who);
         // Every caller has an address, so it does not replace required authentication.
         let is_admin = |id: &Id| (is_admitted || &*id.scheme != "ip") && is_granted(root, std::slice::from_ref(id));
         if who.iter().any(is_admin) {

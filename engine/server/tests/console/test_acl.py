@@ -78,3 +78,13 @@ def test_a_znode_is_not_deleted_if_undo_would_restore_an_outdated_acl(ensemble, 
     page.get_by_role("button", name="Delete", exact=True).click()
     expect(page.get_by_role("status")).to_contain_text("Version conflict")
     assert zk.exists("/narrowed")
+
+
+def test_a_write_without_required_authentication_reveals_nothing(start_ensemble, connect, visit):
+    required = ["enforce.auth.enabled=true", "enforce.auth.schemes=digest"]
+    servers = start_ensemble("admin.console.write=true", *required, options=["--servers", "1"])
+    connect("anna", to=servers).create("/customer")
+    api = Api(visit(servers.console))
+    sessions = api.get("sessions").json()["total"]
+    assert [api.post("create", path=path).status for path in ("/customer/x", "/absent/x")] == [403, 403]
+    assert api.get("sessions").json()["total"] <= sessions

@@ -5,11 +5,12 @@ use super::{Asked, Refused, Told, tree};
 use crate::admin::context::NoFacts;
 use crate::admin::http::status;
 use crate::admin::own_session::{Failed, OwnSession};
+use crate::admin::visibility::lacks_authentication;
 use crate::config::keys;
 use crate::four_letter::Snapshot;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ringkeeper_core::acl::{Acl, Schemes, fixup};
+use ringkeeper_core::acl::{Acl, Id, Schemes, fixup};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::jute::{Create, List, OpCode, PREFIX_LEN, Request, Response, SetData, append_request};
 use serde::Deserialize;
@@ -43,9 +44,18 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
     })
 }
 
+/// Returns the identities of a user whom the client port would admit.
+fn admitted(asked: &Asked<'_>) -> Result<Vec<Id>, Refused> {
+    let who = asked.reader()?;
+    if lacks_authentication(&asked.context.status, &who) {
+        return Err(ErrorCode::SessionClosedRequireSaslAuth.into());
+    }
+    Ok(who)
+}
+
 /// Opens a session with the user's identities.
 pub(super) fn session(asked: &Asked<'_>) -> Result<OwnSession, Refused> {
-    Ok(OwnSession::open_for(&asked.context.progress, PATIENCE, asked.caller.addr, &asked.reader()?)?)
+    Ok(OwnSession::open_for(&asked.context.progress, PATIENCE, asked.caller.addr, &admitted(asked)?)?)
 }
 
 /// Refuses a request that is longer than a client's may be: the server would close the session without a reply.
@@ -156,6 +166,8 @@ pub(super) fn create(asked: &Asked<'_>, body: &[u8]) -> Told {
 }
 
 fn acl_of_parent(asked: &Asked<'_>, path: &str) -> Result<Vec<Acl>, Refused> {
+    // The result tells whether the parent exists.
+    admitted(asked)?;
     let parent = ringkeeper_core::tree::path::parent(path).to_owned();
     let acl = asked.state("console: ACL").read(move |_, tree, _| tree.get(&parent).map(|node| node.acl().clone()));
     let acl = acl.ok_or(NoFacts::Silent)?.ok_or(ErrorCode::NoNode)?;
