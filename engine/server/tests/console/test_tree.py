@@ -136,3 +136,18 @@ def test_a_phone_shows_the_znode_first_and_hides_no_column(ensemble, zk, visit):
         page.get_by_role("link", name=view, exact=True).click()
         expect(page.locator(shown).first).to_be_visible()
         assert page.evaluate(overflowing) == 0, view
+
+
+def test_undo_of_a_create_spares_a_later_znode_with_that_path(ensemble, zk, visit):
+    zk.create("/reused")
+    page = visit(f"{ensemble.console}#/tree/reused")
+    dialog, notice = page.get_by_role("dialog"), page.get_by_role("status")
+    page.get_by_role("button", name="Create child").click()
+    dialog.get_by_label("Name").fill("lock")
+    dialog.get_by_role("button", name="Create").click()
+    expect(notice).to_contain_text("Created /reused/lock")
+    zk.delete("/reused/lock")
+    zk.create("/reused/lock", ephemeral=True)
+    notice.get_by_role("button", name="Undo").click()
+    expect(notice).to_contain_text("Version conflict")
+    assert zk.exists("/reused/lock")

@@ -134,11 +134,15 @@ export class ZnodePanel {
     const submit = async (/** @type {Record<string, string>} */ { name = "", data = "" }) => {
       const path = childOf(this.path, name);
       await change("create", { path, data: toBase64(new TextEncoder().encode(data)) });
+      /** @type {Znode | null} */
+      const created = await read("node", { path, watchers: "false" }).catch(() => null);
       await this.#goTo(path);
-      notify(`Created ${path}.`, async () => {
-        await change("delete", { path, version: 0 });
+      const undo = async () => {
+        // Without czxid, this would also delete a later znode with the same path.
+        await change("delete", { path, version: 0, czxid: created?.stat.czxid });
         await this.#goTo(this.path);
-      });
+      };
+      notify(`Created ${path}.`, created?.kind === "persistent" ? undo : undefined);
     };
     openDialog({
       title: "Create child",
