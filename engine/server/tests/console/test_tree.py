@@ -151,3 +151,10 @@ def test_undo_of_a_create_spares_a_later_znode_with_that_path(ensemble, zk, visi
     notice.get_by_role("button", name="Undo").click()
     expect(notice).to_contain_text("Version conflict")
     assert zk.exists("/reused/lock")
+
+
+def test_deeply_nested_json_is_shown_as_text(ensemble, zk, visit):
+    nested = "[" * 20_000 + "]" * 20_000
+    zk.create("/nested", nested.encode())
+    page = visit(f"{ensemble.console}#/tree/nested")
+    expect(page.get_by_role("textbox", name="Data")).to_have_value(nested)

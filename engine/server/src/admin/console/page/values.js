@@ -43,9 +43,12 @@ export function editable(text) {
   return { shown: text.replaceAll(end, "\n"), stored: (edited) => edited.replaceAll("\n", end) };
 }
 
+/** Most spaces of indentation in all lines. Their number grows with the square of the nesting depth. */
+const MAX_INDENTATION = 4_000_000;
+
 /**
- * Returns JSON with a line for each member, or null if the text is none. Numbers and strings keep their letters: to read and write
- * them again would change long numbers.
+ * Returns JSON with a line for each member, or null if the text is none or is nested too deeply. Numbers and strings keep
+ * their letters: to read and write them again would change long numbers.
  * @param {string} text
  */
 export function indented(text) {
@@ -56,10 +59,13 @@ export function indented(text) {
   } catch {
     return null;
   }
-  let depth = 0;
-  const line = () => `\n${"  ".repeat(depth)}`;
+  let [depth, spaces] = [0, 0];
+  const line = () => {
+    spaces += 2 * depth;
+    return spaces > MAX_INDENTATION ? "" : `\n${"  ".repeat(depth)}`;
+  };
   const tokens = text.match(/"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g) ?? [];
-  return tokens
+  const lines = tokens
     .map((token, at) => {
       switch (token) {
         case "{":
@@ -85,6 +91,7 @@ export function indented(text) {
       }
     })
     .join("");
+  return spaces > MAX_INDENTATION ? null : lines;
 }
 
 /**
@@ -106,7 +113,7 @@ export function tokensOf(json) {
  */
 export function propertiesOf(text) {
   const lines = text.split(/\r\n|\r|\n/).filter((line) => line.trim() !== "" && !/^\s*[#!]/.test(line));
-  const pairs = lines.map((line) => line.match(/^\s*([^\s=:{}"]+)\s*[=:]\s*(.*)$/));
+  const pairs = lines.map((line) => line.match(/^\s*([^\s=:{}"]+)\s*[=:]\s*(.*)$/s));
   if (pairs.length === 0 || pairs.includes(null)) {
     return null;
   }
