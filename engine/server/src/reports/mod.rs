@@ -256,7 +256,10 @@ pub(crate) fn start(status: Arc<ServerStatus>, executors: Executors) -> io::Resu
         let (mut reporter, mut made, mut next) = (Reporter::default(), 0u32, Instant::now() + INTERVAL);
         let mut ranking = Ranking::new(Instant::now());
         loop {
-            thread::park_timeout(next.saturating_duration_since(Instant::now()));
+            // Waiting for an executor also parks this thread, and may have consumed the wake-up of a question.
+            if reports.incoming.is_empty() {
+                thread::park_timeout(next.saturating_duration_since(Instant::now()));
+            }
             while let Some((from, question)) = reports.incoming.pop() {
                 if let Some(answer) = questions::answer(&status, &executors, &question.wanted()) {
                     let answer = Answer { number: question.number, ..answer };
