@@ -88,3 +88,13 @@ def test_a_write_without_required_authentication_reveals_nothing(start_ensemble,
     sessions = api.get("sessions").json()["total"]
     assert [api.post("create", path=path).status for path in ("/customer/x", "/absent/x")] == [403, 403]
     assert api.get("sessions").json()["total"] <= sessions
+
+
+def test_an_address_does_not_replace_required_authentication(start_ensemble, connect, visit):
+    required = ["enforce.auth.enabled=true", "enforce.auth.schemes=digest"]
+    servers = start_ensemble("admin.console.write=true", *required, options=["--servers", "1"])
+    client = connect("anna", to=servers)
+    client.set_acls("/", [make_acl("ip", "127.0.0.1", all=True)])
+    api = Api(visit(servers.console))
+    assert api.get("sessions").json()["showsUsers"] is False
+    assert api.post("end-session", id=hex(client.client_id[0])).status == 403

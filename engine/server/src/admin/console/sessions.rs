@@ -2,9 +2,10 @@
 
 use super::changes;
 use super::{Asked, Refused, Told};
-use crate::admin::context::{NoFacts, is_granted};
+use crate::admin::context::NoFacts;
 use crate::admin::http::status;
 use crate::admin::own_session::OwnSession;
+use crate::admin::visibility::Viewer;
 use crate::four_letter::{Needs, Snapshot};
 use crate::reports::{Connected, MOST, SessionOrder, SessionQuery, Wanted, user_names};
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
@@ -17,9 +18,9 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns true if the visitor may see and change everything: the super user, and whoever the ACL of the root names
-/// with all permissions.
+/// with all permissions. An address does not replace required authentication.
 pub(super) fn may_do_all(asked: &Asked<'_>, server: &Snapshot) -> bool {
-    asked.who().into_iter().any(|id| is_granted(&server.root_acl, &[id]))
+    Viewer::new(&asked.context.status, asked.who(), &server.root_acl).sees_everything()
 }
 
 /// A row of the session list.
