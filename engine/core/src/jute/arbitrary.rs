@@ -344,7 +344,7 @@ impl Parts {
     }
 }
 
-// [`fuzz_one`] checks the properties that must hold for any bytes. The fuzzer in `engine/core/fuzz` calls it with bytes
+// [`fuzz_one`] checks the properties that must hold for any bytes. The package `fuzz` calls it with bytes
 // that it generates, the tests call it with a committed corpus.
 //
 // The first byte names the kind of the others:
