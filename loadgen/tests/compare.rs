@@ -176,13 +176,13 @@ fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
     let command = "kind = 'command'\nstart = 'false {settings}'\naddresses = ['127.0.0.1:1']";
     for (definition, says) in [
         (variant("settings = { log.durabilty = 'os' }"), "did you mean log.durability?"),
-        (variant("matrix = { flushDelay = [0, 10] }"), "flushDelay=10 has no effect"),
+        (variant("matrix = { flushDelay = [0, 10] }"), "\"flushDelay=10\": flushDelay has no effect"),
         (
             variant("matrix = { log.durability = ['always', 'never'] }"),
             "log.durability=never is not a valid durability mode",
         ),
         (variant("settings = { forceSync = false }"), "forceSync=false is treated as yes"),
-        (format!("[settings]\nmaxBatchSize = 1\n{}", variant("")), "[settings]: maxBatchSize=1 has no effect"),
+        (format!("[settings]\nmaxBatchSize = 1\n{}", variant("")), "[settings]: maxBatchSize has no effect"),
         (format!("servers = 1\n{}", variant("settings = { ensemble.silence.min.ms = 99 }")), "has no effect"),
         (variant("settings = { admin.serverPort = 18080 }"), "cannot share a port"),
         (variant(&format!("{zookeeper}\nsettings = {{ log.durability = 'os' }}")), "not a setting of ZooKeeper"),
