@@ -202,6 +202,6 @@ fn sigquit_has_the_state_of_all_threads_logged() {
     let mut client = Client::connect(server.addr());
     server.signal(libc::SIGQUIT);
     server.wait_for("SIGQUIT: server state");
-    assert!(server.has_said(&["SIGQUIT: thread", "replica"]));
+    server.assert_logged(&["SIGQUIT: thread", "replica"]);
     client.create("/goes-on", b"", 0).unwrap();
 }

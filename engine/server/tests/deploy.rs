@@ -51,7 +51,7 @@ fn whoever_started_the_server_is_told_when_it_serves_and_when_it_stops() {
     let mut server = Server::prepare(Target::Ringkeeper, &[]);
     server.environment = vec![("NOTIFY_SOCKET", server.data_dir().with_extension("nobody"))];
     server.restart();
-    assert!(server.has_said(&["cannot send a systemd notification"]));
+    server.assert_logged(&["cannot send a systemd notification"]);
 }
 
 #[test]

@@ -236,7 +236,7 @@ fn certificates_that_were_taken_back_let_nobody_in() {
     assert!(!admits(&secure, &bad));
     // There is no list of the other authority, and no address to get one from.
     assert!(!admits(&secure, &secure.material.authority.issue("app")));
-    assert!(secure.server.has_said(&["the revocation status of its certificate is not known yet"]));
+    secure.server.assert_logged(&["the revocation status of its certificate is not known yet"]);
 
     // A newer list, in a file.
     let lists = [authority.revoked(&[2, 3]).1, secure.material.authority.revoked(&[]).1].concat();

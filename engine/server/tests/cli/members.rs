@@ -71,8 +71,8 @@ fn members_are_listed_added_replaced_and_removed() {
         ensemble[1..].iter().all(|server| server.told("conf").contains(&version))
     });
     assert_eq!(ensemble[4].metric("quorum_size"), 3);
-    assert!(ensemble[1].has_said(&["user=127.0.0.1,super", "operation=reconfig", "result=success"]));
-    assert!(ensemble[1].has_said(&["user=127.0.0.1\t", "operation=reconfig", "result=failure"]));
+    ensemble[1].assert_logged(&["user=127.0.0.1,super", "operation=reconfig", "result=success"]);
+    ensemble[1].assert_logged(&["user=127.0.0.1\t", "operation=reconfig", "result=failure"]);
 }
 
 #[test]
@@ -116,8 +116,8 @@ fn a_server_that_cannot_lead_is_refused_with_the_reason() {
         assert_eq!(done["undo"], undo, "{done}");
         assert_eq!(ensemble.leader(), next);
     }
-    assert!(ensemble[next].has_said(&["user=127.0.0.1,super", "operation=moveLeadership", "result=success"]));
-    assert!(ensemble[next].has_said(&["user=127.0.0.1\t", "operation=moveLeadership", "result=failure"]));
+    ensemble[next].assert_logged(&["user=127.0.0.1,super", "operation=moveLeadership", "result=success"]);
+    ensemble[next].assert_logged(&["user=127.0.0.1\t", "operation=moveLeadership", "result=failure"]);
 }
 
 #[test]

@@ -98,7 +98,7 @@ fn an_unlisted_server_needs_a_server_certificate_for_its_address() {
         assert!(joins_with(&mut ensemble[UNLISTED], &material, &ca.issue_for("zk4", &[host])), "{host}");
     }
     let leader = &ensemble[ensemble.leader()];
-    assert!(leader.has_said(&["WARN", "a server that is not a member has connected", "CN=zk4"]));
+    leader.assert_logged(&["WARN", "a server that is not a member has connected", "CN=zk4"]);
 }
 
 #[test]

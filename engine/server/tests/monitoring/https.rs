@@ -54,13 +54,13 @@ fn it_speaks_tls_alone_or_both_as_it_is_asked_to() {
     });
     let plain = get(addr, "/health/live");
     assert_eq!((plain.status, plain.text()), (400, "this port requires TLS: use https://\n"));
-    assert!(secure.server.has_said(&["speaks=\"HTTPS\""]));
+    secure.server.assert_logged(&["speaks=\"HTTPS\""]);
     // The server drops a client that does not continue the handshake, and logs it. The client gets only the alert that ends TLS.
     let mut silent = TcpStream::connect(addr).unwrap();
     silent.set_read_timeout(Some(PATIENCE)).unwrap();
     silent.write_all(&[0x16]).unwrap();
     assert!(silent.read_to_end(&mut Vec::new()).unwrap() < 10);
-    assert!(secure.server.has_said(&["the TLS handshake timed out"]));
+    secure.server.assert_logged(&["the TLS handshake timed out"]);
 
     for (settings, speaks_tls) in [(&[("admin.portUnification", "true")][..], true), (&[], false)] {
         let secure = Secure::start(settings);

@@ -129,6 +129,7 @@ fn a_pause_is_logged_as_a_long_iteration_and_not_as_a_slow_disk() {
     wait_until("the pause to be counted", || {
         metric(&server, "ringkeeper_executor_long_iteration_seconds_total{executor=\"replica\"}") >= Some(2.0)
     });
-    assert!(server.has_said(&line) && server.metric("long_iterations") >= 1, "{}", server.output());
+    server.assert_logged(&line);
+    assert!(server.metric("long_iterations") >= 1, "{}", server.output());
     assert_eq!(metric(&server, "ringkeeper_log_slow_writes_total"), Some(0.0));
 }

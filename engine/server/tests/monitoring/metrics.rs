@@ -205,7 +205,7 @@ fn a_slow_write_is_told_with_its_stages(ensemble: &Ensemble, leader: usize) {
     let slow = slow.unwrap_or_else(|| panic!("{told:#}"));
     let stages = ["quorum", "log"].map(|name| slow["stages_ms"][name].as_f64().unwrap());
     assert!(slow["duration_ms"].as_f64() >= Some(200.0) && stages[0] >= 200.0 && stages[1] < stages[0], "{told:#}");
-    assert!(leader.has_said(&["slow request"]), "it is logged, too");
+    leader.assert_logged(&["slow request"]);
 }
 
 fn a_reset_counts_anew(server: &Server) {

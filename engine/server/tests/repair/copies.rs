@@ -99,7 +99,7 @@ fn a_member_whose_newest_log_files_were_removed_gets_them_from_the_others() {
     ensemble[follower].restart();
     writers.progress(300);
     check(&ensemble, [writers]);
-    assert!(ensemble[follower].has_said(&["missing, segment.", "cannot vote until it has caught up with a leader"]));
+    ensemble[follower].assert_logged(&["missing, segment.", "cannot vote until it has caught up with a leader"]);
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn a_server_that_stands_alone_starts_from_such_copies_too() {
     put_back(&server, tmp.path());
     server.restart();
     must_have_nodes(&server, "/before");
-    assert!(server.has_said(&["the log is older than the data directory", "continuing with the remaining data"]));
+    server.assert_logged(&["the log is older than the data directory", "continuing with the remaining data"]);
     create_nodes(&server, "/after");
     server.kill();
     server.restart();
@@ -135,7 +135,7 @@ fn what_is_left_of_a_log_can_be_saved() {
     log_files(&server).iter().rev().take(2).for_each(|path| fs::remove_file(path).unwrap());
     server.launch();
     assert_eq!(server.wait_for_end(), Some(Status::Damaged.number().into()));
-    assert!(server.has_said(&["log file", "missing, segment.", "ringkeeper restore DATA_DIR NEW_DIR"]));
+    server.assert_logged(&["log file", "missing, segment.", "ringkeeper restore DATA_DIR NEW_DIR"]);
 
     let saved = tmp.path().join("saved");
     let told = fact(&[&"restore", &server.data_dir(), &saved]);

@@ -56,7 +56,7 @@ fn a_log_that_is_damaged_in_the_middle_is_completed_by_the_others() {
         &["ERROR", "cannot vote until it has caught up with a leader"],
         &["discarding everything after the last valid transaction"],
     ] {
-        assert!(ensemble[follower].has_said(said), "{said:?}");
+        ensemble[follower].assert_logged(said);
     }
 }
 
@@ -123,7 +123,8 @@ fn a_server_whose_epoch_record_is_damaged_keeps_its_data() {
     writers.progress(300);
     check(&ensemble, [writers]);
     let said = ["the epoch record fails its checksum", "cannot vote until it has caught up with a leader"];
-    assert!(ensemble[follower].has_said(&said) && files(&ensemble[follower], "", true).is_empty());
+    ensemble[follower].assert_logged(&said);
+    assert!(files(&ensemble[follower], "", true).is_empty());
 }
 
 #[test]
@@ -134,7 +135,7 @@ fn a_server_that_is_to_be_repaired_by_hand_does_not_start() {
     flip(&ensemble[follower].data_dir().join("epochs"), 0.5);
     ensemble[follower].launch();
     assert_eq!(ensemble[follower].wait_for_end(), Some(Status::Damaged.number().into()));
-    assert!(ensemble[follower].has_said(&["the epoch record fails its checksum", "ensemble.repair=auto"]));
+    ensemble[follower].assert_logged(&["the epoch record fails its checksum", "ensemble.repair=auto"]);
     assert!(files(&ensemble[follower], "", true).is_empty());
 }
 

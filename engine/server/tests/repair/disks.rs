@@ -130,7 +130,7 @@ fn exchanged(ensemble: &mut Ensemble, name: &str) {
         let before = (names(&data), names(&log));
         server.launch();
         assert_eq!(server.wait_for_end(), Some(i32::from(Status::Mismatch.number())), "it serves");
-        assert!(server.has_said(&["is swapped with dataLogDir"]));
+        server.assert_logged(&["is swapped with dataLogDir"]);
         assert_eq!(before, (names(&data), names(&log)));
         configure(server, &log, &data);
     }
@@ -153,7 +153,7 @@ fn a_disk_that_is_lost_for_good_is_given_up_when_the_operator_says_so() {
         let initialize = server.data_dir().join("initialize");
         fs::write(&initialize, "").unwrap();
         server.wait_until_serving();
-        assert!(server.has_said(&["cannot vote until it has caught up with a leader"]));
+        server.assert_logged(&["cannot vote until it has caught up with a leader"]);
         assert!(!initialize.exists(), "it would be taken for the next time, too");
         // From now on the server is a member like the others.
         server.stop();

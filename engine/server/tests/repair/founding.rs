@@ -54,7 +54,7 @@ fn the_data_of_a_server_that_stood_alone_becomes_that_of_its_ensemble() {
     // The server has become a member like the others, so the setting has no effect any more.
     ensemble[0].stop();
     ensemble[0].restart();
-    assert!(ensemble[0].has_said(&["ensemble.bootstrap has no effect"]));
+    ensemble[0].assert_logged(&["ensemble.bootstrap has no effect"]);
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn a_follower_that_missed_more_than_memory_keeps_is_fed_from_the_log_while_write
     writers.progress(200);
     check(&ensemble, [writers]);
     let learner = format!("learner={}", follower + 1);
-    assert!(ensemble[leader].has_said(&["learner synchronised", &learner, "DIFF", "source=\"log\""]));
+    ensemble[leader].assert_logged(&["learner synchronised", &learner, "DIFF", "source=\"log\""]);
     no_state_was_sent(&ensemble, leader);
 }
 

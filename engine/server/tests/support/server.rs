@@ -394,6 +394,11 @@ impl Server {
         self.output().lines().any(|line| parts.iter().all(|part| line.contains(part)))
     }
 
+    /// Waits for a line of the output that has all of these parts. A client can see an event before it is logged.
+    pub fn assert_logged(&self, parts: &[&str]) {
+        wait_for(&format!("a log line with {parts:?}"), || self.has_said(parts).then_some(()));
+    }
+
     /// Waits for the next line of the output that has this text, after the one that the last call found. Returns the line.
     pub fn wait_for(&self, text: &str) -> String {
         wait_for(text, || {

@@ -153,7 +153,7 @@ fn sessions_data_and_numbers_go_on() {
     for at in 0..3 {
         ensembles.old[at].launch();
         ensembles.old[at].wait_for_end();
-        assert!(ensembles.old[at].has_said(&["taken over by Ringkeeper"]));
+        ensembles.old[at].assert_logged(&["taken over by Ringkeeper"]);
     }
     let late = ensembles.undo(0);
     assert!(late.status != Some(0) && late.err.contains("Ringkeeper has taken over"), "{late:?}");
