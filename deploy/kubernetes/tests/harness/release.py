@@ -130,9 +130,14 @@ class Release:
 
     def make_leader(self, server: int, flags: str = "") -> None:
         """Transfers the leadership. Needs the super user, and `flags` for TLS or SASL if the client port requires them."""
-        if self.leader() != server:
-            self.exec(server, f"ringkeeper members --auth digest:{SUPER_USER} {flags} lead {server}")
-        wait_until(f"server {server} to lead", lambda: self.leader() == server, timeout=60)
+
+        def leads() -> bool:
+            if self.leader() != server:
+                self.exec(server, f"ringkeeper members --auth digest:{SUPER_USER} --timeout 20 {flags} lead {server}")
+            return self.leader() == server
+
+        # A transfer can time out on an overloaded machine.
+        wait_until(f"server {server} to lead", leads, timeout=90, interval=2)
 
     def voters(self) -> list[int]:
         """The voters, according to the leader."""

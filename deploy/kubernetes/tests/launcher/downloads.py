@@ -8,6 +8,9 @@ from pathlib import Path
 
 from .system import CACHE, SYSTEM_PATH, Failure, locked, run
 
+# A download that outlived a killed launcher would write to the cache without its lock.
+DIE_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
+
 
 def cached(name: str, fill: Callable[[Path], object]) -> Path:
     """Returns a directory of the cache. If it is missing or incomplete, `fill` creates it."""
@@ -22,7 +25,7 @@ def cached(name: str, fill: Callable[[Path], object]) -> Path:
 
 
 def conda(name: str, *packages: str) -> Path:
-    create = ["micromamba", "create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]
+    create = [*DIE_WITH_PARENT, "micromamba", "create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]
     return cached(name, lambda directory: run(*create, "--prefix", directory, *packages))
 
 
@@ -31,7 +34,8 @@ def container_runtime() -> Path:
 
     def unpack(directory: Path) -> None:
         directory.mkdir()
-        run("apt-get", "download", "containerd", "runc", "containernetworking-plugins", "busybox-static", cwd=directory)
+        packages = ["containerd", "runc", "containernetworking-plugins", "busybox-static"]
+        run(*DIE_WITH_PARENT, "apt-get", "download", *packages, cwd=directory)
         for package in list(directory.glob("*.deb")):
             run("dpkg-deb", "--extract", package, directory)
             package.unlink()
@@ -61,7 +65,7 @@ def base_image(release: str, packages: list[str]) -> Path:
         root = directory / "root"
         root.mkdir(parents=True)
         # The namespaces remove debootstrap's mounts and processes if it is interrupted.
-        isolated = ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+        isolated = [*DIE_WITH_PARENT, "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
         run(*isolated, "debootstrap", "--variant=minbase", f"--include={','.join(packages)}", release, root, sources[0])
         for unused in ("var/cache/apt", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale", "dev"):
             shutil.rmtree(root / unused)
