@@ -148,6 +148,7 @@ class Release:
         """Waits until the cluster DNS has just cached a server's address, so that it stays stale for as long as possible."""
         name = f"{self.name}-{server}.{self.name}-headless.{self.namespace}.svc.cluster.local"
         wait_until(f"a new cache entry for {name}", lambda: dns.time_to_live(name) >= DNS_CACHE_SECONDS - 2, timeout=120)
+        log(f"the cluster DNS has cached {name}")
 
     def evict(self, server: int, timeout: float = 180) -> None:
         """Evicts a pod as soon as the PodDisruptionBudget allows it, as a drain does. Returns when the pod is gone."""
