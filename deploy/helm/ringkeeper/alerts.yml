@@ -135,3 +135,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has rejected {{ $value }} connections"
           description: "A connection limit was reached: maxClientCnxns (per client address) or maxCnxns (total)."
+
+      # For the Helm chart's backups. It needs kube-state-metrics, and the labels `namespace` and `pod` on the servers.
+      - alert: RingkeeperBackupFails
+        expr: |
+          (
+            kube_cronjob_status_last_schedule_time unless kube_cronjob_status_last_successful_time >= kube_cronjob_status_last_schedule_time
+              or kube_cronjob_next_schedule_time < time() or kube_cronjob_spec_suspend == 1
+          ) and on (namespace, cronjob) label_replace(up{job="ringkeeper"}, "cronjob", "$1-backup", "pod", "(.+)-[0-9]+")
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "No backup of {{ $labels.namespace }}/{{ $labels.cronjob }} has succeeded for an hour after it was due"
+          description: "Its jobs fail, hang or cannot start, or the CronJob is suspended. Read the log of its newest job."

@@ -16,7 +16,7 @@ PROVIDER = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 # What is in an expression beside metrics: functions, words of the language, labels.
 LANGUAGE = set(
     """abs sum max min count by on and or for rate increase floor le without label_values histogram_quantile instance job stage op kind
-    reason role server executor ensemble read update limit leader standalone ringkeeper s m h""".split()
+    reason role server executor ensemble read update limit leader standalone ringkeeper s m h unless time label_replace namespace cronjob""".split()
 )
 
 pytestmark = pytest.mark.skipif(TARGET != "ringkeeper", reason="these are Ringkeeper's metrics")
@@ -81,7 +81,8 @@ def test_dashboard_and_rules_ask_for_what_is_there(leader):
     # Only where there is TLS, see engine/server/tests/tls.
     there.add("ringkeeper_tls_certificate_expiry_seconds")
     for expression in expressions():
-        wanted = metrics_of(expression)
+        # kube-state-metrics exports those of the backup's CronJob.
+        wanted = {name for name in metrics_of(expression) if not name.startswith("kube_cronjob_")}
         assert wanted <= there, (expression, wanted - there)
 
 
@@ -89,6 +90,8 @@ def test_dashboard_and_rules_ask_for_what_is_there(leader):
 def test_promtool_is_content(leader):
     rules = subprocess.run(["promtool", "check", "rules", DEPLOY / "alerts.yml"], check=False, capture_output=True, text=True)
     assert rules.returncode == 0, rules.stdout + rules.stderr
+    tested = subprocess.run(["promtool", "test", "rules", DEPLOY / "alerts_test.yml"], check=False, capture_output=True, text=True)
+    assert tested.returncode == 0, tested.stdout + tested.stderr
     metrics = subprocess.run(["promtool", "check", "metrics"], check=False, input=leader, capture_output=True, text=True)
     # ZooKeeper's names are what they are; it has to be able to read them.
     ours = [line for line in metrics.stderr.splitlines() if line.startswith("ringkeeper_")]
