@@ -5,6 +5,9 @@
 #   kubectl -n coordination apply -f deploy/kubernetes/ringkeeper.yaml
 #   kubectl -n coordination rollout status statefulset/ringkeeper
 #
+# The pods and settings are those of the Helm chart's defaults, but the names of the volumes and of the headless Service
+# differ, so the chart cannot take over these volumes: see "Without Helm" in docs/kubernetes.md.
+#
 # First push the image to a registry that your cluster can pull from. The servers' host names below include the
 # namespace: change them if you do not use `coordination`.
 #
@@ -64,9 +67,12 @@ metadata:
   name: ringkeeper
   labels: {app.kubernetes.io/name: ringkeeper}
 spec:
-  maxUnavailable: 1
   selector:
     matchLabels: {app.kubernetes.io/name: ringkeeper}
+    # Count members, not replicas: `kubectl scale` does not change the membership.
+    matchExpressions:
+      - {key: apps.kubernetes.io/pod-index, operator: In, values: ["1", "2", "3"]}
+  minAvailable: 2
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -81,6 +87,7 @@ spec:
     start: 1
   # All servers must be running to bootstrap the ensemble, so start them in parallel. A rolling update still replaces
   # one pod at a time, from the highest ordinal to the lowest, and waits until each has caught up and is ready.
+  # It does not wait for a lower pod that is down, so change the pod template only while all pods are ready.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
@@ -147,6 +154,11 @@ spec:
               memory: 1Gi
             limits:
               memory: 1Gi
+          # Keep serving until the Service no longer routes here. A client that connects to a deleted pod gets no
+          # response, and waits for its timeout.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 2}
           # Liveness checks only that the executors respond, so it also passes while the server loads its data or has no
           # quorum. A restart would not fix quorum loss.
           startupProbe:

@@ -40,7 +40,7 @@ superUser:
 # SASL authentication with user name and password, as in Bitnami's chart. Passwords are read from Secrets.
 auth:
   # Require clients to authenticate. The Secret's key `server-password` holds one password per user, separated by
-  # commas.
+  # commas. A password cannot contain a comma, a semicolon or a space.
   client:
     enabled: false
     serverUsers: ""
@@ -130,6 +130,7 @@ extraVolumeMounts: []
 # Additional Kubernetes objects to install and uninstall with the release.
 extraDeploy: []
 
+# By default, all members but one must stay available.
 pdb:
   create: true
   minAvailable: ""
@@ -176,6 +177,8 @@ tls:
     passwordsSecretKeystoreKey: ""
     passwordsSecretTruststoreKey: ""
     auth: need
+  # Of the sidecar that joins certificate and key. If empty, requests 10m CPU and 64 MiB, and limits memory to 64 MiB.
+  resources: {}
 
 # Each pod serves metrics on its admin port, 8080. `enabled` adds a dedicated metrics port and Service.
 metrics:
@@ -208,4 +211,11 @@ backup:
   existingClaim: ""
   storageClass: ""
   size: 20Gi
+  # If empty, requests 10m CPU and 64 MiB, and has the servers' memory limit, because a restore loads all data.
+  resources: {}
+
+# The short jobs that change the membership, check a rollback or a reinstall, and bind the backup volume.
+hooks:
+  # If empty, requests 10m CPU and 64 MiB, and limits memory to 128 MiB. If the servers have a CPU limit, the defaults
+  # of all jobs and of the TLS sidecar include one of 500m.
   resources: {}

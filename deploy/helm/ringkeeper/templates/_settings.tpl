@@ -1,4 +1,4 @@
-{{- /* The zoo.cfg settings as a map; later ones override earlier ones. The membership settings are in statefulset.yaml. */}}
+{{- /* The zoo.cfg settings as a map; later ones override earlier ones. The membership settings are in _server.tpl. */}}
 {{- define "ringkeeper.settings" -}}
 {{- $all := dict
   "dataDir" "/var/lib/ringkeeper"
@@ -58,6 +58,13 @@
 {{- /* Non-empty if dynamic reconfiguration is enabled. */}}
 {{- define "ringkeeper.reconfig" -}}
 {{- if eq (index .Values.config "reconfigEnabled" | toString | lower) "true" }}yes{{ end -}}
+{{- end -}}
+
+{{- /* Non-empty if Kubernetes restarts the pods when their template changes. Older charts have a string in updateStrategy. */}}
+{{- define "ringkeeper.rolling" -}}
+{{- $strategy := .Values.updateStrategy -}}
+{{- if not (kindIs "string" $strategy) }}{{ $strategy = $strategy.type }}{{ end -}}
+{{- if ne (toString $strategy) "OnDelete" }}yes{{ end -}}
 {{- end -}}
 
 {{- /* The value of a server.N entry. Arguments: a list of the root context, the server ID and the client port, if any. */}}

@@ -44,16 +44,6 @@ server ignores when it has a configuration file. */}}
 {{- if kindIs "map" $port }}{{ $port.port }}{{ else }}{{ $port }}{{ end -}}
 {{- end -}}
 
-{{- /* The PodDisruptionBudget, from `podDisruptionBudget` or `pdb`. */}}
-{{- define "ringkeeper.budget" -}}
-{{- $budget := merge (dict) (.Values.podDisruptionBudget | default dict) .Values.pdb -}}
-{{- if $budget.minAvailable -}}
-minAvailable: {{ $budget.minAvailable }}
-{{- else -}}
-maxUnavailable: {{ $budget.maxUnavailable | default 1 }}
-{{- end -}}
-{{- end -}}
-
 {{- /* Fails if the values are inconsistent or request an unsupported feature. */}}
 {{- define "ringkeeper.refuse" -}}
 {{- $values := .Values -}}

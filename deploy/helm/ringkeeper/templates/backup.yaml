@@ -12,6 +12,23 @@ metadata:
 spec:
   {{- include "ringkeeper.claim" (list . $backup) | nindent 2 }}
 ---
+{{- if and (include "ringkeeper.connected" .) (ne (dig "status" "phase" "" (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "%s-backup" $name))) "Bound") }}
+# Mounts the claim once. Many storage classes bind a claim at its first use, and `helm --wait` waits for that.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "ringkeeper.metadata" (list . (printf "-bind-%d" .Release.Revision) nil nil) | nindent 2 }}
+spec:
+  template:
+    {{- include "ringkeeper.hookPod" (list . "bind") | nindent 4 }}
+          args: ["true"]
+          volumeMounts:
+            - {name: backup, mountPath: /backup}
+      volumes:
+        - name: backup
+          persistentVolumeClaim: {claimName: {{ $name }}-backup}
+---
+{{- end }}
 {{- end }}
 apiVersion: batch/v1
 kind: CronJob
@@ -37,14 +54,7 @@ spec:
               command: [bash, -c]
               args:
                 - |
-                  # Try each server until a backup succeeds: a server may be down or lagging.
-                  for server in $SERVERS; do
-                      if ringkeeper backup --server "$server" --into "/backup/$(date -u +%G-W%V)"{{ if $tls.enabled }} --tls-ca "$AUTHORITIES"{{ end }}; then
-                          cd /backup && printf '%s\n' 2???-W?? | head -n "-$KEEP_WEEKS" | xargs -r rm -r
-                          exit
-                      fi
-                  done
-                  exit 1
+                  {{- .Files.Get "scripts/backup.sh" | nindent 18 }}
               env:
                 - name: RINGKEEPER_AUTH
                   valueFrom:
@@ -62,10 +72,10 @@ spec:
                 - name: AUTHORITIES
                   value: {{ index $settings "ssl.quorum.trustStore.location" }}
                 {{- end }}
-              {{- with $backup.resources }}
-              resources:
-                {{- toYaml . | nindent 16 }}
-              {{- end }}
+              {{- /* A restore loads the tree, so it may need as much memory as a server. */}}
+              {{- $server := .Values.resources }}
+              {{- $memory := or $server.requests $server.limits | empty | ternary "1Gi" ($server.limits | default dict).memory }}
+              {{- include "ringkeeper.resources" (list . $backup.resources $memory) | nindent 14 }}
               volumeMounts:
                 - name: backup
                   mountPath: /backup

@@ -18,17 +18,17 @@ which is the plaintext port if there is one. */}}
 {{- end }}
 {{- end }}
 {{- if $auth.enabled }}{{ $flags = printf "%s --login <(login)" $flags }}{{ end }}
-{{- /* Skip the pre-upgrade hook if no pods are removed: it has nothing to do, and the servers may not have the new ports and
-credentials yet. */}}
+{{- /* Skip the pre-upgrade hook if no members are removed: it has nothing to do. */}}
 {{- $before := "pre-upgrade,pre-rollback" }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $first := dig "spec" "ordinals" "start" 0 . | int }}
-{{- $last := add $first .spec.replicas -1 | int }}
-{{- if and (ge $first (first $numbers | int)) (le $last (last $numbers | int)) }}
-{{- $before = "pre-rollback" }}
+{{- with include "ringkeeper.running" . | fromJson }}
+{{- $leaving := concat .pods .members }}
+{{- with include "ringkeeper.recorded" $ }}{{ $leaving = concat $leaving (include "ringkeeper.range" . | fromJsonArray) }}{{ end }}
+{{- range $numbers }}{{ $leaving = without $leaving . }}{{ end }}
+{{- if not $leaving }}{{ $before = "pre-rollback" }}{{ end }}
 {{- end }}
-{{- end }}
-{{- range $hook, $timeout := dict $before 60 "post-upgrade,post-rollback" 3600 }}
+{{- $after := "post-upgrade,post-rollback" }}
+{{- if include "ringkeeper.otherVolumes" . }}{{ $after = printf "post-install,%s" $after }}{{ end }}
+{{- range $hook, $timeout := dict $before 60 $after 3600 }}
 {{- $joins := hasPrefix "post" $hook }}
 ---
 # {{ $joins | ternary "Adds new servers to the ensemble once they follow the leader." "Removes servers from the ensemble before their pods are deleted." }}
@@ -41,19 +41,7 @@ metadata:
 spec:
   backoffLimit: 0
   template:
-    metadata:
-      labels:
-        {{- include "ringkeeper.selector" $ | nindent 8 }}
-        app.kubernetes.io/component: members
-        {{ $name }}-client: "true"
-    spec:
-      {{- include "ringkeeper.pod" $ | nindent 6 }}
-      restartPolicy: Never
-      terminationGracePeriodSeconds: 1
-      containers:
-        - name: members
-          {{- include "ringkeeper.container" $ | nindent 10 }}
-          command: [bash, -c]
+    {{- include "ringkeeper.hookPod" (list $ "members") | nindent 4 }}
           args:
             - |
               members() {
@@ -68,43 +56,18 @@ spec:
                       "${USERS%%,*}" "${password//\"/\\\"}"
               }
               {{- end }}
-              change() {
-                  local table present=' ' id line leave=() join=()
-                  # Listing needs no authentication, and servers that do not know a new super user yet would reject its
-                  # credentials.
-                  table=$(unset RINGKEEPER_AUTH; members) || return
-                  while read -r id _ _ line _; do
-                      if [[ $line != *:* ]]; then continue; fi
-                      present+="$id "
-                      # Keep members that are not pods of this release.
-                      if [[ $line == $PODS && " $WANTED" != *" $id="* ]]; then leave+=("$id"); fi
-                  done < <(echo "$table")
-                  if [ ${#leave[@]} -gt 0 ]; then members remove "${leave[@]}" || return; fi
-                  {{- if $joins }}
-                  for line in $WANTED; do
-                      if [[ $present != *" ${line%%=*} "* ]]; then join+=("$line"); fi
-                  done
-                  if [ ${#join[@]} -gt 0 ]; then members add "${join[@]}" || return; fi
-                  {{- end }}
-              }
-              until said=$(change 2>&1); do
-                  if [ "$said" != "$before" ]; then echo "$said"; fi
-                  before=$said
-                  if [ $SECONDS -gt {{ $timeout }} ]; then
-                      {{- if not $joins }}
-                      # Some tools also run this hook before the first installation.
-                      if ! getent hosts "${SERVER%:*}" >/dev/null; then exit 0; fi
-                      {{- end }}
-                      exit 1
-                  fi
-                  sleep 2
-              done
-              echo "${said:-There is nothing to {{ $joins | ternary "change" "remove" }}.}"
+              {{- $.Files.Get "scripts/voters.sh" | nindent 14 }}
+              {{- $.Files.Get "scripts/members.sh" | nindent 14 }}
           env:
+            {{- include "ringkeeper.votersEnv" $ | nindent 12 }}
+            - {name: JOIN, value: {{ $joins | ternary "yes" "" | quote }}}
+            - {name: TIMEOUT, value: {{ $timeout | quote }}}
+            - name: NEIGHBORS
+              value: >-
+                {{ include "ringkeeper.host" (list $ (sub (first $numbers) 1)) }}
+                {{ include "ringkeeper.host" (list $ (add1 (last $numbers))) }}
             - name: SERVER
               value: {{ $name }}.{{ $.Release.Namespace }}.svc:{{ if $speaksTls }}{{ $.Values.service.ports.tls | default 3181 }}{{ else }}{{ include "ringkeeper.servicePort" $ }}{{ end }}
-            - name: PODS
-              value: {{ include "ringkeeper.host" (list $ "*") }}:*
             - name: WANTED
               value: >-
                 {{- range $numbers }}

@@ -1,40 +1,23 @@
 {{- include "ringkeeper.refuse" . }}
 {{- $name := include "ringkeeper.fullname" . }}
-{{- $settings := include "ringkeeper.settings" . | fromYaml }}
-{{- $numbers := splitList " " (include "ringkeeper.numbers" . | trim) }}
-{{- $servers := printf "%s-%s" (first $numbers) (last $numbers) }}
-{{- $joined := include "ringkeeper.joined" . }}
-{{- /* ZooKeeper's charts name this claim `data`. A different name leaves their volumes untouched if the release name is
-reused. */}}
-{{- $claims := dict "ringkeeper-data" .Values.persistence }}
-{{- if .Values.dataLogDir }}
-{{- $log := merge (dict) .Values.persistence.dataLogDir (pick .Values.persistence "storageClass") }}
-{{- $claims = set $claims "ringkeeper-log" $log }}
-{{- end }}
-{{- $reconfig := include "ringkeeper.reconfig" . }}
-{{- $label := ternary "" $servers (eq $reconfig "yes") }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $labels := .spec.selector.matchLabels }}
-{{- $before := $labels.servers }}
-{{- $file := dig "data" "zoo.cfg" "" (lookup "v1" "ConfigMap" $.Release.Namespace $name) }}
-{{- if not (or $before (eq (get $labels "app.kubernetes.io/component") "server")) }}
-{{- fail (printf "\n\nStatefulSet %s already exists and was not created by this chart. Uninstall its release, or install under another name. To import ZooKeeper's data, see \"Bootstrapping from existing data\" in docs/kubernetes.md.\n" $name) }}
-{{- else if and $reconfig (or (not $before) (regexMatch "(?mi)^reconfigEnabled=true$" $file)) }}
-{{- /* Selectors are immutable, so keep the server IDs from before reconfigEnabled was set. */}}
-{{- $label = $before }}
-{{- else if not $before }}
-{{- fail "\n\nconfig.reconfigEnabled: cannot be disabled once enabled, because the configuration files no longer define the membership.\n" }}
-{{- else if ne $before $servers }}
-{{- $remedy := eq $reconfig "yes" | ternary "First set config.reconfigEnabled=true with the current servers, then resize in a second upgrade." "Changing the membership requires config.reconfigEnabled=true; see \"Resizing the ensemble\" in docs/kubernetes.md." }}
-{{- fail (printf "\n\nreplicaCount, minServerId: this ensemble has servers %s, but the values specify %s. %s\n" $before $servers $remedy) }}
-{{- else }}
-{{- $label = $before }}
+{{- $label := include "ringkeeper.guardMembers" . }}
+{{- $pod := include "ringkeeper.server" . }}
+{{- $claims := dict }}
+{{- if and .Values.persistence.enabled (not .Values.persistence.existingClaim) }}
+{{- range $volume, $claim := include "ringkeeper.claims" . | fromYaml }}
+{{- if not $claim.existingClaim }}{{ $_ := set $claims $volume $claim }}{{ end }}
 {{- end }}
 {{- end }}
+{{- /* The checksum covers the content, so that a comment in the template does not count as a restart. */}}
+{{- $checksum := fromYaml $pod | toJson | sha256sum }}
+{{- include "ringkeeper.guardReinstall" . }}
+{{- include "ringkeeper.guardVolumes" (list . (keys $claims)) }}
+{{- include "ringkeeper.guardPasswords" . }}
+{{- include "ringkeeper.guardRestarts" (list . $checksum) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "ringkeeper.metadata" (list . "" nil nil) | nindent 2 }}
+  {{- include "ringkeeper.metadata" (list . "" (dict "checksum/pods" $checksum) nil) | nindent 2 }}
 spec:
   serviceName: {{ $name }}-headless
   replicas: {{ .Values.replicaCount }}
@@ -43,6 +26,7 @@ spec:
     start: {{ .Values.minServerId }}
   # All servers must be running to bootstrap the ensemble, so start them in parallel. A rolling update still replaces
   # one pod at a time, from the highest ordinal to the lowest, and waits until each has caught up and is ready.
+  # It does not wait for a lower pod that is down, so the chart checks that before an upgrade.
   podManagementPolicy: Parallel
   updateStrategy:
     {{- /* Older charts use a string here. */}}
@@ -66,255 +50,10 @@ spec:
       servers: {{ . | quote }}
       {{- end }}
   template:
-    metadata:
-      labels:
-        {{- include "ringkeeper.servers" . | nindent 8 }}
-        {{- with $label }}
-        servers: {{ . | quote }}
-        {{- end }}
-        {{- with merge (dict) (.Values.podLabels | default dict) (.Values.commonLabels | default dict) }}
-        {{- include "ringkeeper.given" (list $ .) | nindent 8 }}
-        {{- end }}
-      annotations:
-        # Changing a setting triggers a rolling restart.
-        checksum/settings: {{ toJson $settings | sha256sum }}
-        {{- with .Values.podAnnotations }}
-        {{- include "ringkeeper.given" (list $ .) | nindent 8 }}
-        {{- end }}
-    spec:
-      {{- include "ringkeeper.pod" . | nindent 6 }}
-      {{- if .Values.affinity }}
-      affinity:
-        {{- include "ringkeeper.given" (list . .Values.affinity) | nindent 8 }}
-      {{- else if .Values.podAntiAffinityPreset }}
-      affinity:
-        podAntiAffinity:
-          {{- if eq .Values.podAntiAffinityPreset "hard" }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  {{- include "ringkeeper.servers" . | nindent 18 }}
-          {{- else }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels:
-                    {{- include "ringkeeper.servers" . | nindent 20 }}
-          {{- end }}
-      {{- end }}
-      topologySpreadConstraints:
-        {{- if .Values.topologySpreadConstraints }}
-        {{- include "ringkeeper.given" (list . .Values.topologySpreadConstraints) | nindent 8 }}
-        {{- else }}
-        - maxSkew: 1
-          topologyKey: topology.kubernetes.io/zone
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              {{- include "ringkeeper.servers" . | nindent 14 }}
-        {{- end }}
-      # After SIGTERM, clients have 5 s to read their pending responses.
-      terminationGracePeriodSeconds: 30
-      {{- if or $joined .Values.initContainers }}
-      initContainers:
-        {{- if $joined }}
-        # The server needs the certificate and key in one file. This sidecar concatenates them again whenever the Secret
-        # changes, and the server reloads the file.
-        - name: certificates
-          restartPolicy: Always
-          {{- include "ringkeeper.container" . | nindent 10 }}
-          command: [bash, -c]
-          args:
-            - |
-              trap 'kill $!; exit 0' TERM
-              umask 077
-              while true; do
-                  for side in{{ $joined }}; do
-                      from=/etc/ringkeeper-tls/$side to=/run/ringkeeper/$side.pem
-                      { cat "$from/tls.crt"; echo; cat "$from/tls.key"; } >"$to.new" || exit 1
-                      if cmp -s "$to.new" "$to"; then rm "$to.new"; else mv "$to.new" "$to"; fi
-                  done
-                  sleep 60 &
-                  wait $!
-              done
-          startupProbe:
-            exec:
-              command: [test, -e, /run/ringkeeper/{{ splitList " " $joined | last }}.pem]
-            periodSeconds: 1
-            failureThreshold: 60
-          volumeMounts:
-            {{- include "ringkeeper.tlsMounts" . | nindent 12 }}
-        {{- end }}
-        {{- with .Values.initContainers }}
-        {{- include "ringkeeper.given" (list $ .) | nindent 8 }}
-        {{- end }}
-      {{- end }}
-      containers:
-        - name: ringkeeper
-          {{- include "ringkeeper.container" . | nindent 10 }}
-          {{- if $reconfig }}
-          args:
-            - serve
-            - /etc/ringkeeper/zoo.cfg
-            # zoo.cfg has no server.N entry for a pod added by `kubectl scale`.
-            - --set
-            - server.$(RINGKEEPER_SERVER_ID)={{ include "ringkeeper.line" (list . "$(RINGKEEPER_SERVER_ID)" $settings.clientPort) }}
-          {{- else }}
-          args: [serve, /etc/ringkeeper/zoo.cfg]
-          {{- end }}
-          env:
-            - name: RINGKEEPER_SERVER_ID
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            {{- if or $reconfig (gt (len $numbers) 1) }}
-            {{- if not $reconfig }}
-            # Set here and not in zoo.cfg: a restarting pod rereads the ConfigMap, even if Kubernetes rejected the
-            # membership change.
-            {{- range $numbers }}
-            - name: RINGKEEPER_SERVER_{{ . }}
-              value: {{ include "ringkeeper.host" (list $ .) }}:2888:3888
-            {{- end }}
-            {{- end }}
-            - name: RINGKEEPER_ENSEMBLE_NAME
-              value: {{ include "ringkeeper.ensemble" . }}
-            # A pod's own DNS name may not resolve yet when it starts.
-            - name: RINGKEEPER_QUORUM_LISTEN_ON_ALL_IPS
-              value: "true"
-            {{- end }}
-            {{- if .Values.superUser.existingSecret }}
-            - name: RINGKEEPER_DIGEST_AUTHENTICATION_PROVIDER_SUPER_DIGEST
-              valueFrom:
-                secretKeyRef:
-                  name: {{ .Values.superUser.existingSecret }}
-                  key: superDigest
-            {{- end }}
-            {{- with .Values.auth.client }}
-            {{- if .enabled }}
-            - name: ZOO_SERVER_USERS
-              value: {{ .serverUsers | quote }}
-            - name: ZOO_SERVER_PASSWORDS
-              valueFrom:
-                secretKeyRef: {name: {{ tpl .existingSecret $ }}, key: server-password}
-            {{- end }}
-            {{- end }}
-            {{- with .Values.auth.quorum }}
-            {{- if .enabled }}
-            - name: ZOO_QUORUM_SERVER_USERS
-              value: {{ .serverUsers | quote }}
-            - name: ZOO_QUORUM_SERVER_PASSWORDS
-              valueFrom:
-                secretKeyRef: {name: {{ tpl .existingSecret $ }}, key: quorum-server-password}
-            - name: ZOO_QUORUM_LEARNER_USER
-              value: {{ .learnerUser | default .serverUsers | quote }}
-            - name: ZOO_QUORUM_LEARNER_PASSWORD
-              valueFrom:
-                secretKeyRef: {name: {{ tpl .existingSecret $ }}, key: quorum-learner-password}
-            {{- end }}
-            {{- end }}
-            {{- with .Values.jvmFlags }}
-            # ZooKeeper settings in JVM flags apply, for example -Dzookeeper.snapCount=50000 or
-            # -Djute.maxbuffer=4194304.
-            - name: JVMFLAGS
-              value: {{ . | quote }}
-            {{- end }}
-            {{- range $variable, $value := .Values.env }}
-            - name: {{ $variable }}
-              value: {{ $value | toString | quote }}
-            {{- end }}
-            {{- with .Values.extraEnvVars }}
-            {{- include "ringkeeper.given" (list $ .) | nindent 12 }}
-            {{- end }}
-          {{- if or .Values.extraEnvVarsCM .Values.extraEnvVarsSecret }}
-          envFrom:
-            {{- with .Values.extraEnvVarsCM }}
-            - configMapRef: {name: {{ tpl . $ }}}
-            {{- end }}
-            {{- with .Values.extraEnvVarsSecret }}
-            - secretRef: {name: {{ tpl . $ }}}
-            {{- end }}
-          {{- end }}
-          ports:
-            {{- with $settings.clientPort }}
-            - name: clients
-              containerPort: {{ . }}
-            {{- end }}
-            {{- with $settings.secureClientPort }}
-            - name: clients-tls
-              containerPort: {{ . }}
-            {{- end }}
-            - name: peers
-              containerPort: 2888
-            # Probes, metrics and admin commands. No Service exposes this port, but other pods can reach it unless a
-            # NetworkPolicy blocks them.
-            - name: admin
-              containerPort: {{ index $settings "admin.serverPort" }}
-            {{- with index $settings "metricsProvider.httpPort" }}
-            - name: metrics
-              containerPort: {{ . }}
-            {{- end }}
-          # CPU has a request but no limit: CPU throttling stalls the server for up to 100 ms. The memory request equals
-          # the limit, so that the memory is reserved. 1 GiB holds three million znodes of 100 bytes.
-          resources:
-            {{- if or .Values.resources.requests .Values.resources.limits }}
-            {{- toYaml .Values.resources | nindent 12 }}
-            {{- else }}
-            requests:
-              cpu: "1"
-              memory: 1Gi
-            limits:
-              memory: 1Gi
-            {{- end }}
-          # Liveness checks only that the executors respond, so it also passes while the server loads its data or has no
-          # quorum. A restart would not fix quorum loss.
-          {{- $live := dict "httpGet" (dict "path" "/health/live" "port" "admin") }}
-          {{- include "ringkeeper.probe" (list . "startupProbe" (merge (dict "periodSeconds" 2 "failureThreshold" 30) $live)) | nindent 10 }}
-          {{- include "ringkeeper.probe" (list . "livenessProbe" (merge (dict "periodSeconds" 10 "timeoutSeconds" 5 "failureThreshold" 6) $live)) | nindent 10 }}
-          # Ready means that the server is the leader, or follows a leader and has caught up.
-          {{- $ready := dict "httpGet" (dict "path" "/health/ready" "port" "admin") }}
-          {{- include "ringkeeper.probe" (list . "readinessProbe" (merge (dict "periodSeconds" 5 "timeoutSeconds" 5 "failureThreshold" 2) $ready)) | nindent 10 }}
-          volumeMounts:
-            - name: ringkeeper-data
-              mountPath: {{ $settings.dataDir }}
-            {{- if .Values.dataLogDir }}
-            - name: ringkeeper-log
-              mountPath: {{ .Values.dataLogDir }}
-            {{- end }}
-            - name: configuration
-              mountPath: /etc/ringkeeper
-              readOnly: true
-            {{- include "ringkeeper.tlsMounts" . | nindent 12 }}
-            {{- with .Values.extraVolumeMounts }}
-            {{- include "ringkeeper.given" (list $ .) | nindent 12 }}
-            {{- end }}
-        {{- with .Values.sidecars }}
-        {{- include "ringkeeper.given" (list $ .) | nindent 8 }}
-        {{- end }}
-      volumes:
-        - name: configuration
-          configMap:
-            name: {{ $name }}
-        {{- include "ringkeeper.tlsVolumes" . | nindent 8 }}
-        {{- range $volume, $claim := $claims }}
-        {{- if $claim.existingClaim }}
-        - name: {{ $volume }}
-          persistentVolumeClaim:
-            claimName: {{ tpl $claim.existingClaim $ }}
-        {{- else if not $.Values.persistence.enabled }}
-        - name: {{ $volume }}
-          emptyDir: {}
-        {{- end }}
-        {{- end }}
-        {{- with .Values.extraVolumes }}
-        {{- include "ringkeeper.given" (list $ .) | nindent 8 }}
-        {{- end }}
-  {{- if and .Values.persistence.enabled (not .Values.persistence.existingClaim) }}
+    {{- $pod | nindent 4 }}
+  {{- with $claims }}
   volumeClaimTemplates:
-    {{- range $volume, $claim := $claims }}
-    {{- if not $claim.existingClaim }}
+    {{- range $volume, $claim := . }}
     - metadata:
         name: {{ $volume }}
         {{- range $field := list "annotations" "labels" }}
@@ -325,6 +64,5 @@ spec:
         {{- end }}
       spec:
         {{- include "ringkeeper.claim" (list $ $claim) | nindent 8 }}
-    {{- end }}
     {{- end }}
   {{- end }}

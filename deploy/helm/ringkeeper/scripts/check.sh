@@ -1,0 +1,66 @@
+#!/usr/bin/env bash
+# Checks the running ensemble against a revision of the release, after voters.sh. Changes nothing.
+#
+# IDS lists the servers of the revision. RECONFIG is set if the revision can change the membership, and ROLLING if it
+# restarts pods by itself. The checks are repeated for TIMEOUT seconds.
+
+# Without reconfigEnabled, no job adapts the membership to the pods.
+check_members() {
+    if [ -n "$RECONFIG" ] || [ -z "$1" ] || [ "$1" = "$IDS" ]; then return; fi
+    echo "The voters are $1, but this revision has the servers $IDS, and not config.reconfigEnabled=true."
+    return 1
+}
+
+# Kubernetes restarts pods from the highest ordinal down, and waits only for those above the one that it restarts.
+check_restarts() {
+    local addresses id index=0 count=0 pending=() down=()
+    read -ra addresses <<<"$ADMINS"
+    for id in $IDS; do
+        if [[ " $1 " == *" $id "* ]]; then
+            count=$((count + 1))
+            if get "${addresses[index]}" /health/ready >/dev/null; then
+                down+=("${pending[@]}")
+                pending=()
+            else
+                pending+=("$id")
+            fi
+        fi
+        index=$((index + 1))
+    done
+    if [ ${#down[@]} = 0 ] || [ ${#down[@]} -lt $(((count - 1) / 2)) ]; then return; fi
+    echo "Server ${down[*]} is not ready, so restarting another server would lose the quorum."
+    return 1
+}
+
+before_rollback() {
+    local voters
+    # Without a leader there is no quorum to protect, and the rollback may be the repair.
+    voters=$(pod_voters) || return 0
+    if ! check_members "$voters"; then
+        echo 'See "Roll back" in docs/kubernetes.md, also if Helm now rejects upgrades.'
+        return 1
+    fi
+    if [ -n "$ROLLING" ] && ! check_restarts "$voters"; then
+        echo 'See "While a server is down" in docs/kubernetes.md, and "Roll back" if Helm now rejects upgrades.'
+        return 1
+    fi
+}
+
+after_install() {
+    local voters
+    if ! voters=$(pod_voters); then
+        echo "The servers have no leader. Their volumes may belong to an ensemble of another size."
+    elif check_members "$voters"; then
+        return
+    fi
+    echo 'See "Reinstall" in docs/kubernetes.md.'
+    return 1
+}
+
+until output=$("$CHECK"); do
+    if [ $SECONDS -ge "$TIMEOUT" ]; then
+        echo "$output"
+        exit 1
+    fi
+    sleep 2
+done
