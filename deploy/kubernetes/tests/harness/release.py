@@ -113,6 +113,14 @@ class Release:
     def exec(self, server: int, command: str, *, check: bool = True) -> Output:
         return self.sh(f"kubectl exec {self.name}-{server} -- {command}", check=check)
 
+    def cli(self, command: str, server: int = 1) -> str:
+        """Runs a command of `ringkeeper cli` in a pod."""
+        return self.exec(server, f"ringkeeper cli {command}").stdout
+
+    def uninstall(self) -> None:
+        self.sh(f"helm uninstall {self.name} --cascade=foreground --wait")
+        wait_until("the deletion of the pods", lambda: not self.pods())
+
     def leader(self) -> int:
         """Waits until exactly one server is the leader, and returns its ID."""
 
@@ -150,12 +158,16 @@ class Release:
         wait_until(f"a new cache entry for {name}", lambda: dns.time_to_live(name) >= DNS_CACHE_SECONDS - 2, timeout=120)
         log(f"the cluster DNS has cached {name}")
 
+    def request_eviction(self, server: int, *, check: bool = True) -> Output:
+        pod = f"{self.name}-{server}"
+        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+        request = f"kubectl create --raw /api/v1/namespaces/{self.namespace}/pods/{pod}/eviction --filename=-"
+        return self.sh(request, stdin=eviction, check=check, quiet=True)
+
     def evict(self, server: int, timeout: float = 180) -> None:
         """Evicts a pod as soon as the PodDisruptionBudget allows it, as a drain does. Returns when the pod is gone."""
         pod, uid = f"{self.name}-{server}", self.pod_uids()[server]
-        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
-        request = f"kubectl create --raw /api/v1/namespaces/{self.namespace}/pods/{pod}/eviction --filename=-"
-        wait_until(f"the eviction of {pod}", lambda: self.sh(request, stdin=eviction, quiet=True).status == 0, timeout)
+        wait_until(f"the eviction of {pod}", lambda: self.request_eviction(server).status == 0, timeout)
         log(f"evicted {pod}")
         wait_until(f"the deletion of {pod}", lambda: self.pod_uids().get(server) != uid, timeout)
 

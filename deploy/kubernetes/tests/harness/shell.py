@@ -25,6 +25,10 @@ class Output(str):
         return output
 
 
+def assert_failed(output: Output, reason: str) -> None:
+    assert output.status != 0 and reason in output, f"expected a failure with {reason!r}, got status {output.status}:\n{output}"
+
+
 def log(text: str) -> None:
     """Adds a line to the output that pytest shows if the test fails. The time is in UTC, as in the servers' logs."""
     print(time.strftime("%H:%M:%S", time.gmtime()), text, flush=True)

@@ -1,0 +1,70 @@
+"""Installations of release 0.1.0 keep their data, volumes and values."""
+
+import json
+
+import pytest
+from harness.images import CURRENT_TAG, REGISTRY
+from harness.load import LoadFactory
+from harness.manual import Manual
+from harness.release import CHART, Release
+from launcher.system import ROOT
+
+COMMIT = "dc3f096"
+
+
+@pytest.fixture
+def released(release: Release) -> str:
+    """A directory with the files of that release."""
+    if release.sh(f"git -C {ROOT} cat-file -e {COMMIT}", check=False, quiet=True).status != 0:
+        pytest.skip(f"this checkout lacks commit {COMMIT}")
+    release.sh(f"mkdir released; git -C {ROOT} archive {COMMIT} deploy | tar -x -C released")
+    return "released"
+
+
+@pytest.mark.parametrize("reconfig", [False, True], ids=["static", "reconfig"])
+@pytest.mark.usefixtures("released_tag")
+def test_chart(manual: Manual, release: Release, load: LoadFactory, released: str, reconfig: bool) -> None:
+    release.add_super_user()
+    release.add_values(
+        {
+            "image": {"registry": REGISTRY},
+            "dataLogDir": "/var/lib/ringkeeper-log",
+            "config": {"tickTime": 1500, "reconfigEnabled": reconfig},
+            "backup": {"enabled": True, "schedule": "0 0 1 1 *"},
+        }
+    )
+    release.helm(f"install zookeeper {released}/{CHART} --values my-values.yaml", check=True, wait=True)
+    release.cli("create /kept")
+    release.make_leader(1)
+    release.sh("kubectl create job old --from=cronjob/zookeeper-backup; kubectl wait job/old --for=condition=Complete --timeout=3m")
+    claims = release.sh("kubectl get pvc --output=jsonpath='{..uid}'")
+    with load():
+        tag = f"image.tag={CURRENT_TAG}"
+        manual.run("Upgrade", replace={tag: f"{tag} --set readinessProbe.initialDelaySeconds=35"})
+        release.wait_for_rollout()
+    assert CURRENT_TAG in release.exec(1, "ringkeeper --version") and "kept" in release.cli("ls /")
+    assert release.sh("kubectl get pvc --output=jsonpath='{..uid}'") == claims
+    values = json.loads(release.sh("helm get values zookeeper --output=json").stdout)
+    del values["image"]["tag"], values["readinessProbe"]
+    assert values == release.values
+    release.sh("kubectl create job new --from=cronjob/zookeeper-backup; kubectl wait job/new --for=condition=Complete --timeout=3m")
+    if reconfig:
+        release.upgrade("--set replicaCount=5")
+        assert release.voters() == [1, 2, 3, 4, 5]
+
+
+@pytest.mark.usefixtures("released_tag")
+def test_plain_manifest(release: Release, released: str) -> None:
+    def apply(directory: str) -> None:
+        # Three servers must fit on one small node.
+        smaller = 's/topologyKey: kubernetes.io.hostname/topologyKey: none/; s/cpu: "1"/cpu: 10m/; s/coordinatio[n]/coordination/g'
+        release.sh(f"sed '{smaller}' {directory}/deploy/kubernetes/ringkeeper.yaml | kubectl apply --filename=-")
+        release.sh("kubectl rollout status statefulset/ringkeeper")
+
+    apply(released)
+    release.sh("kubectl exec ringkeeper-1 -- ringkeeper cli create /kept")
+    claims = release.sh("kubectl get pvc --output=jsonpath='{..uid}'")
+    apply(".")
+    assert CURRENT_TAG in release.sh("kubectl exec ringkeeper-1 -- ringkeeper --version")
+    assert "kept" in release.sh("kubectl exec ringkeeper-1 -- ringkeeper cli ls /")
+    assert release.sh("kubectl get pvc --output=jsonpath='{..uid}'") == claims
