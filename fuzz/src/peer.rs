@@ -193,7 +193,7 @@ fn discard_input(mut stream: &TcpStream) -> bool {
 fn greeting(options: u8, changes: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0; 60];
     bytes[..6].copy_from_slice(b"RKPEER");
-    bytes[7..14].copy_from_slice(&[options & SASL, 1, 0, 5, 0, if options & OUTGOING == 0 { 3 } else { 1 }, OWN]);
+    bytes[7..14].copy_from_slice(&[options & SASL, 1, 0, 6, 0, if options & OUTGOING == 0 { 3 } else { 1 }, OWN]);
     bytes[24..24 + ENSEMBLE.len()].copy_from_slice(ENSEMBLE.as_bytes());
     bytes[56..].copy_from_slice(&crc32c::crc32c(ENSEMBLE.as_bytes()).to_le_bytes());
     bytes[6..].iter_mut().zip(changes).for_each(|(byte, change)| *byte ^= change);
@@ -210,7 +210,7 @@ fn message(data: &[u8]) -> Vec<u8> {
     let (head, tail) = rest.split_at(rest.len().min(head_len.into()));
     let tail = [tail, &vec![0; usize::from(padding) << 10]].concat();
     let envelope = [head.len() as u32, tail.len() as u32, flags.into()].map(u32::to_le_bytes).concat();
-    let summed_tail = if flags == 0 { crc32c::crc32c(&tail) } else { 0 };
+    let summed_tail = if flags == 1 { 0 } else { crc32c::crc32c(&tail) };
     let checksum = crc32c::crc32c_append(summed_tail, &[&envelope, head].concat());
     [&envelope, &checksum.to_le_bytes()[..], head, &tail].concat()
 }
@@ -266,7 +266,7 @@ impl LinkService for Checker {
 }
 
 /// Returns the initial corpus: a complete handshake and messages for all options, a second process with the same
-/// server ID, and other protocols.
+/// server ID, address hints, and other protocols.
 pub fn seeds() -> Vec<Vec<u8>> {
     let encoded = |message: Message, padding| {
         let head = peer::encode(&message).0;
@@ -298,6 +298,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let (other_process, unlisted): (&[u8], &[u8]) = (&[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9], &[0, 0, 0, 0, 0, 0, 8]);
     seeds.push(script::build(0, &[(GREETING, &[]), (CONNECT, &[]), (GREETING, other_process), (DISCONNECT, &[])]));
     seeds.push(script::build(UNLISTED_ALLOWED, &[(GREETING, unlisted), (MESSAGE, &messages[0])]));
+    // The entries have no host names, so the server never connects to an address from the input.
+    let hint = |server: u8| [&[server][..], &Ipv4Addr::LOCALHOST.to_ipv6_mapped().octets(), &[1; 14]].concat();
+    let hints = [vec![2, 62, 0], hint(3), hint(1)].concat();
+    seeds.push(script::build(0, &[(GREETING, &[]), (MESSAGE, &hints), (MESSAGE, &messages[0])]));
     let others: [&[u8]; 4] = [b"GET / ", b"\x16\x03\x01", b"\0\0\0\x2c", b"\xff\xff\xff\xff\xff\xff\0\0"];
     seeds.extend(others.map(|bytes| script::build(0, &[(RAW, bytes)])));
     seeds

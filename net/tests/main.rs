@@ -5,6 +5,7 @@
 mod chains;
 mod echo;
 mod greetings;
+mod hints;
 mod links;
 mod links_busy;
 mod links_login;

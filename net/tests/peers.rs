@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::cell::{OnceCell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -41,6 +41,7 @@ struct Recorder {
     links: OnceCell<Weak<Links>>,
     hook: OnceCell<Hook>,
     partial_messages: std::cell::Cell<usize>,
+    at_listed_address: RefCell<BTreeMap<u8, bool>>,
 }
 
 impl LinkService for Recorder {
@@ -57,6 +58,10 @@ impl LinkService for Recorder {
         if let Some(hook) = self.hook.get() {
             hook(&self.links.get().unwrap().upgrade().unwrap(), peer.0, head);
         }
+    }
+
+    fn handshake(&self, peer: ServerId, _version: u16, is_at_listed_address: bool) {
+        self.at_listed_address.borrow_mut().insert(peer.0, is_at_listed_address);
     }
 
     fn partial_message(&self, _: ServerId) {
@@ -165,6 +170,11 @@ fn start_all(config: LinksConfig, sasl: Option<LinkSasl>, hook: Option<Hook>) ->
 }
 
 impl Server {
+    /// Returns what was reported about the last link to `peer`.
+    pub fn is_at_listed_address(&self, peer: u8) -> Option<bool> {
+        self.recorder.at_listed_address.borrow().get(&peer).copied()
+    }
+
     pub fn partial_messages(&self) -> usize {
         self.recorder.partial_messages.get()
     }
@@ -269,7 +279,7 @@ pub fn batch(prev: u64, count: u64, body: &[u8]) -> Arc<FrameBatch> {
     Arc::new(FrameBatch::new(bytes))
 }
 
-/// Returns a valid greeting; `change` may spoil it before its checksum is computed.
+/// Returns a valid greeting of version 5, whose links carry no address hints; `change` may spoil it before its checksum is computed.
 pub fn greeting(sender: u8, receiver: u8, change: impl FnOnce(&mut [u8; 64])) -> [u8; 64] {
     let mut bytes = [0; 64];
     bytes[..6].copy_from_slice(b"RKPEER");
@@ -309,7 +319,13 @@ pub fn greet(addr: SocketAddr, sender: u8, receiver: u8, incarnation: u64) -> Tc
 /// Checks a server's greeting, whatever port it listens on.
 pub fn assert_greets(found: &[u8], sender: u8, receiver: u8) {
     assert_ne!(found[14..16], [0, 0], "it names its port");
-    assert_eq!(found, greeting(sender, receiver, |bytes| bytes[14..16].copy_from_slice(&found[14..16])));
+    assert_eq!(
+        found,
+        greeting(sender, receiver, |bytes| {
+            bytes[10] = 6;
+            bytes[14..16].copy_from_slice(&found[14..16]);
+        })
+    );
 }
 
 /// Returns all bytes until the other side closes; a reset counts as a close.

@@ -4,6 +4,7 @@ use crate::accept::Warnings;
 use crate::links::Links;
 use crate::links::dialler::Dialler;
 use crate::links::greeting::LinkDown;
+use crate::links::hints::HintSchedule;
 use crate::links::link::{End, Link};
 use crate::links::receiving::LinkTls;
 use ringkeeper_core::frame::FrameBuf;
@@ -105,6 +106,12 @@ impl PeerAddress {
     /// Returns true if at least one `host:port` is in both.
     pub(crate) fn overlaps(&self, other: &PeerAddress) -> bool {
         self.hosts.iter().any(|host| other.hosts.contains(host))
+    }
+
+    /// Returns the ports of the addresses that have a host name.
+    pub(crate) fn named_ports(&self) -> impl Iterator<Item = u16> {
+        let named = self.hosts.iter().filter(|host| host.parse::<SocketAddr>().is_err());
+        named.filter_map(|host| host.rsplit_once(':')?.1.parse().ok())
     }
 
     /// Returns the addresses that need no name resolution, and true if those are all.
@@ -226,6 +233,8 @@ pub(crate) struct Entry {
     /// Schedules connections to it: at once if this server has the higher id, otherwise after a pause in which the peer
     /// should have connected.
     pub(crate) dialler: RefCell<Dialler>,
+    /// Schedules connections to the addresses that other servers report for it.
+    pub(crate) hints: RefCell<HintSchedule>,
 }
 
 impl Entry {
@@ -236,7 +245,8 @@ impl Entry {
             true => Dialler::patient(&address, &links.limits, seed, now),
             false => Dialler::new(&address, &links.limits, seed, now),
         };
-        Entry { names: address.names(), address, dialler: RefCell::new(dialler) }
+        let hints = RefCell::new(HintSchedule::new(&links.limits, id > links.identity.own, now));
+        Entry { names: address.names(), address, dialler: RefCell::new(dialler), hints }
     }
 
     /// Returns the names that the peer's certificate may have: its hosts, and their addresses as far as these are known.

@@ -269,7 +269,7 @@ impl Links {
 
     pub(crate) fn greet_first(&self, link: &Rc<Link>, peer: ServerId) {
         let logs_in = self.sasl.as_ref().is_some_and(|sasl| sasl.dial);
-        link.stream.lock().outbound.push_raw(&self.identity.greeting(peer, 0, logs_in));
+        link.stream.lock().outbound.push_raw(&self.identity.greeting_to(link.hinted.get(), peer, 0, logs_in));
         if let Err(error) = link.send_queued(GREETING_BYTES) {
             self.end(link, End::Down(error.into()));
         }
@@ -299,7 +299,7 @@ impl Links {
         }
     }
 
-    fn begin_to_connect(&self, address: SocketAddr) -> io::Result<Socket> {
+    pub(crate) fn begin_to_connect(&self, address: SocketAddr) -> io::Result<Socket> {
         let kind = Type::STREAM.nonblocking().cloexec();
         let socket = Socket::new(Domain::for_address(address), kind, Some(Protocol::TCP))?;
         self.set_options(&socket)?;

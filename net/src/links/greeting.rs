@@ -4,7 +4,8 @@
 //!  off size field
 //!    0   6  "RKPEER"
 //!    6   1  refusal       0: accepted; else the reason for closing the connection behind this greeting
-//!    7   1  flags         1: the sender takes part in a login by SASL (`login.rs`); other bits are 0
+//!    7   1  flags         1: the sender takes part in a login by SASL (`login.rs`);
+//!                        2: the sender follows an address hint (`discovery.rs`); other bits are 0
 //!    8   2  version_min   versions of the link protocol that the sender speaks;
 //!   10   2  version_max   the highest that both speak is used
 //!   12   1  sender        id of the server that sends this
@@ -12,7 +13,7 @@
 //!   14   2  port          on which the sender listens for servers; 0 before version 4
 //!   16   8  incarnation   a random number of this run of the sender's process
 //!   24  32  ensemble      the first bytes of the ensemble's name, then zeros
-//!   56   4  ensemble_crc  CRC-32C of the whole name
+//!   56   4  ensemble_crc  CRC-32C of the whole name; with flag 2, continued over the incarnation that the hint names
 //!   60   4  crc           CRC-32C of bytes 0..60
 //! ```
 //!
@@ -30,13 +31,16 @@ pub(crate) const GREETING_BYTES: usize = 64;
 /// First bytes of every greeting.
 pub(crate) const MAGIC: [u8; 6] = *b"RKPEER";
 /// Versions of the link protocol that this program speaks.
-pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=5;
+pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=6;
 /// Version from which a tail of frames is sent without a checksum of its own.
 pub(crate) const UNSUMMED_SINCE_VERSION: u16 = 5;
+/// Version from which servers exchange address hints.
+pub(crate) const HINTS_SINCE_VERSION: u16 = 6;
 
 const NAME_BYTES: usize = 32;
 const SUMMED_BYTES: usize = 60;
 const LOGS_IN: u8 = 1;
+const HINTED: u8 = 2;
 
 /// Name of an ensemble, as far as it fits into a greeting, and the checksum of the whole name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,6 +57,11 @@ impl Ensemble {
         Ensemble { start, crc: crc32c(name.as_bytes()) }
     }
 
+    /// Returns the name in a form that only the process with this incarnation accepts, whatever the receiver's version.
+    pub(crate) fn for_process(self, incarnation: u64) -> Ensemble {
+        Ensemble { crc: crc32c_append(self.crc, &incarnation.to_le_bytes()), ..self }
+    }
+
     /// Returns the name for a log line, escaped: it may come from an unknown peer.
     pub(crate) fn shown(&self) -> String {
         let len = self.start.iter().position(|byte| *byte == 0).unwrap_or(NAME_BYTES);
@@ -65,6 +74,7 @@ impl Ensemble {
 pub(crate) struct Greeting {
     pub(crate) refusal: u8,
     pub(crate) logs_in: bool,
+    pub(crate) hinted: bool,
     pub(crate) version_min: u16,
     pub(crate) version_max: u16,
     pub(crate) sender: ServerId,
@@ -86,7 +96,7 @@ impl Greeting {
         let mut bytes = [0; GREETING_BYTES];
         bytes[0..6].copy_from_slice(&MAGIC);
         bytes[6] = self.refusal;
-        bytes[7] = u8::from(self.logs_in) * LOGS_IN;
+        bytes[7] = (u8::from(self.logs_in) * LOGS_IN) | (u8::from(self.hinted) * HINTED);
         bytes[8..10].copy_from_slice(&self.version_min.to_le_bytes());
         bytes[10..12].copy_from_slice(&self.version_max.to_le_bytes());
         bytes[12] = self.sender.0;
@@ -110,6 +120,7 @@ impl Greeting {
         Ok(Greeting {
             refusal: bytes[6],
             logs_in: bytes[7] & LOGS_IN != 0,
+            hinted: bytes[7] & HINTED != 0,
             version_min: u16::from_le_bytes(part(bytes, 8)),
             version_max: u16::from_le_bytes(part(bytes, 10)),
             sender: ServerId(bytes[12]),
@@ -140,7 +151,7 @@ fn part<const N: usize>(bytes: &[u8; GREETING_BYTES], at: usize) -> [u8; N] {
 // off size field
 // 0   4  head_len   at most MAX_HEAD
 // 4   4  tail_len   at most MAX_TAIL
-// 8   4  flags      0
+// 8   4  flags      0, TAIL_UNSUMMED or ADDRESS_HINTS
 // 12   4  crc        CRC-32C of the tail, then bytes 0..12, then the head
 // 16  ..  head
 // ..  tail
@@ -160,6 +171,8 @@ pub(crate) const ENVELOPE_BYTES: usize = 16;
 const ENVELOPE_SUMMED: usize = 12;
 /// Flag: the checksum leaves the tail out. It consists of frames, and the receiver verifies the checksum of each.
 const TAIL_UNSUMMED: u32 = 1;
+/// Flag: the head is a list of address hints (`hints.rs`).
+pub(crate) const ADDRESS_HINTS: u32 = 2;
 
 /// A parsed envelope, with lengths within their limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -168,6 +181,7 @@ pub(crate) struct Envelope {
     pub(crate) tail_len: usize,
     /// True if the checksum covers the tail.
     pub(crate) sums_tail: bool,
+    pub(crate) has_hints: bool,
     bytes: [u8; ENVELOPE_BYTES],
 }
 
@@ -177,12 +191,21 @@ impl Envelope {
     /// # Panics
     /// If head or tail are over their limits.
     pub(crate) fn seal(head: &[u8], tail_len: usize, tail_crc: Option<u32>) -> [u8; ENVELOPE_BYTES] {
+        Envelope::seal_with(tail_crc.map_or(TAIL_UNSUMMED, |_| 0), head, tail_len, tail_crc.unwrap_or(0))
+    }
+
+    /// Returns the envelope of a list of address hints.
+    pub(crate) fn seal_hints(head: &[u8]) -> [u8; ENVELOPE_BYTES] {
+        Envelope::seal_with(ADDRESS_HINTS, head, 0, 0)
+    }
+
+    fn seal_with(flags: u32, head: &[u8], tail_len: usize, tail_crc: u32) -> [u8; ENVELOPE_BYTES] {
         assert!(head.len() <= MAX_HEAD && tail_len <= MAX_TAIL, "message of {} and {tail_len} bytes", head.len());
         let mut bytes = [0; ENVELOPE_BYTES];
         bytes[0..4].copy_from_slice(&(head.len() as u32).to_le_bytes());
         bytes[4..8].copy_from_slice(&(tail_len as u32).to_le_bytes());
-        bytes[8..12].copy_from_slice(&tail_crc.map_or(TAIL_UNSUMMED, |_| 0).to_le_bytes());
-        let crc = sum(&bytes, tail_crc.unwrap_or(0), head);
+        bytes[8..12].copy_from_slice(&flags.to_le_bytes());
+        let crc = sum(&bytes, tail_crc, head);
         bytes[12..16].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
@@ -190,7 +213,7 @@ impl Envelope {
     /// Reads an envelope; its lengths are within their limits.
     pub(crate) fn parse(bytes: &[u8; ENVELOPE_BYTES]) -> Result<Envelope, LinkFault> {
         let (head_len, tail_len, flags) = (word(bytes, 0), word(bytes, 4), word(bytes, 8));
-        if flags & !TAIL_UNSUMMED != 0 {
+        if !matches!(flags, 0 | TAIL_UNSUMMED | ADDRESS_HINTS) {
             return Err(LinkFault::Flags(flags));
         }
         if head_len as usize > MAX_HEAD {
@@ -199,7 +222,13 @@ impl Envelope {
         if tail_len as usize > MAX_TAIL {
             return Err(LinkFault::TailTooLong(tail_len));
         }
-        Ok(Envelope { head_len: head_len as usize, tail_len: tail_len as usize, sums_tail: flags == 0, bytes: *bytes })
+        Ok(Envelope {
+            head_len: head_len as usize,
+            tail_len: tail_len as usize,
+            sums_tail: flags != TAIL_UNSUMMED,
+            has_hints: flags == ADDRESS_HINTS,
+            bytes: *bytes,
+        })
     }
 
     /// Checks the message's checksum. `tail_crc` must be 0 unless [`Envelope::sums_tail`].
@@ -299,6 +328,7 @@ mod tests {
         Greeting {
             refusal: 3,
             logs_in: true,
+            hinted: true,
             version_min: 1,
             version_max: 0x0203,
             sender: ServerId(7),

@@ -150,6 +150,8 @@ pub(crate) enum Mismatch {
     Unresolved,
     #[error("the peer sent a message before the handshake was complete")]
     EarlyMessage,
+    #[error("the peer follows an address hint for another process")]
+    WrongHint,
 }
 
 impl Mismatch {
@@ -167,7 +169,7 @@ impl Mismatch {
     pub(crate) fn code(&self) -> u8 {
         match self {
             Mismatch::Magic(_) | Mismatch::Mute | Mismatch::Checksum | Mismatch::Silent => 0,
-            Mismatch::Refused(_) | Mismatch::StaysAway | Mismatch::EarlyMessage => 0,
+            Mismatch::Refused(_) | Mismatch::StaysAway | Mismatch::EarlyMessage | Mismatch::WrongHint => 0,
             Mismatch::UnexpectedTls | Mismatch::Tls(_) | Mismatch::HandshakeCut | Mismatch::HandshakeSlow => 0,
             Mismatch::NoLoginThere | Mismatch::Login(_) | Mismatch::KeptOut | Mismatch::LoginSlow => 0,
             Mismatch::Versions { .. } => 1,
@@ -258,9 +260,22 @@ fn refusal(code: u8) -> &'static str {
 impl Identity {
     /// Returns this server's greeting for `receiver`. `logs_in`: there is a login by SASL before the link is up.
     pub(crate) fn greeting(&self, receiver: ServerId, refusal: u8, logs_in: bool) -> [u8; GREETING_BYTES] {
+        self.greeting_to(None, receiver, refusal, logs_in)
+    }
+
+    /// As [`Identity::greeting`]. If an address hint has named a `process`, no other one accepts the greeting.
+    pub(crate) fn greeting_to(
+        &self,
+        process: Option<u64>,
+        receiver: ServerId,
+        refusal: u8,
+        logs_in: bool,
+    ) -> [u8; GREETING_BYTES] {
         let Identity { own: sender, port, incarnation, ensemble } = *self;
+        let (hinted, ensemble) = (process.is_some(), process.map_or(ensemble, |process| ensemble.for_process(process)));
         let (version_min, version_max) = (*VERSIONS.start(), *VERSIONS.end());
-        Greeting { refusal, logs_in, version_min, version_max, sender, receiver, port, incarnation, ensemble }.encode()
+        Greeting { refusal, logs_in, hinted, version_min, version_max, sender, receiver, port, incarnation, ensemble }
+            .encode()
     }
 
     /// Checks the other side's greeting. A mismatch comes with the id of the sender, if it has one: that server can be
@@ -289,11 +304,14 @@ impl Identity {
         may_connect: impl Fn(ServerId, u64) -> Result<(), Mismatch>,
     ) -> Result<u16, Mismatch> {
         let (sender, own) = (greeting.sender, self.own);
+        if greeting.hinted && greeting.ensemble != self.ensemble.for_process(self.incarnation) {
+            return Err(Mismatch::WrongHint);
+        }
         let version = greeting.version_max.min(*VERSIONS.end());
         if version < greeting.version_min.max(*VERSIONS.start()) {
             return Err(Mismatch::Versions { min: greeting.version_min, max: greeting.version_max });
         }
-        if greeting.ensemble != self.ensemble {
+        if !greeting.hinted && greeting.ensemble != self.ensemble {
             return Err(Mismatch::Ensemble { theirs: greeting.ensemble.shown(), ours: self.ensemble.shown() });
         }
         if sender == own && greeting.incarnation == self.incarnation {
@@ -419,9 +437,9 @@ mod tests {
 
     #[test]
     fn a_peer_is_welcome() {
-        let three = Greeted { peer: ServerId(3), port: 2888, incarnation: 33, version: 5, logs_in: false };
+        let three = Greeted { peer: ServerId(3), port: 2888, incarnation: 33, version: 6, logs_in: false };
         assert_eq!(judge(&from(3, "a", 2, 0), Origin::Accepted), Ok(three));
-        let one = Greeted { peer: ServerId(1), port: 2888, incarnation: 11, version: 5, logs_in: false };
+        let one = Greeted { peer: ServerId(1), port: 2888, incarnation: 11, version: 6, logs_in: false };
         assert_eq!(judge(&from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
     }
 
@@ -474,9 +492,9 @@ mod tests {
         };
         assert_eq!(with(1, 1), Ok(1));
         assert_eq!(with(1, 2), Ok(2));
-        assert_eq!(with(0, 9), Ok(5));
+        assert_eq!(with(0, 9), Ok(6));
         assert_eq!(with(1, 3), Ok(3));
-        assert_eq!(with(6, 9), Err(Mismatch::Versions { min: 6, max: 9 }));
+        assert_eq!(with(7, 9), Err(Mismatch::Versions { min: 7, max: 9 }));
         assert_eq!(with(0, 0), Err(Mismatch::Versions { min: 0, max: 0 }));
         assert_eq!(with(2, 1), Err(Mismatch::Versions { min: 2, max: 1 }));
     }

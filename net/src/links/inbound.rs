@@ -38,6 +38,8 @@ const KEPT_BYTES: usize = 16 << 10;
 pub(crate) struct Message<'a> {
     pub(crate) head: &'a [u8],
     pub(crate) tail: Option<FrameBuf>,
+    /// The head is a list of address hints, which is not for the service.
+    pub(crate) has_hints: bool,
 }
 
 /// Parser of one link's byte stream.
@@ -143,7 +145,7 @@ impl Inbound {
         let (tail, crc) = (std::mem::take(&mut self.tail), std::mem::take(&mut self.crc));
         let head = &self.front[ENVELOPE_BYTES..];
         envelope.check(crc, head)?;
-        Ok(Some(Message { head, tail: (!tail.is_empty()).then_some(tail) }))
+        Ok(Some(Message { head, tail: (!tail.is_empty()).then_some(tail), has_hints: envelope.has_hints }))
     }
 
     /// Moves bytes from the chunk until the front has `len` of them, or the chunk is used up.
@@ -172,7 +174,7 @@ fn in_place<'a>(envelope: &Envelope, chunk: &mut &'a [u8]) -> Result<Message<'a>
         own.extend_from_slice(tail);
         own
     };
-    Ok(Message { head, tail: (!tail.is_empty()).then(|| own(tail)) })
+    Ok(Message { head, tail: (!tail.is_empty()).then(|| own(tail)), has_hints: envelope.has_hints })
 }
 
 /// Takes up to `len` bytes from the front.
@@ -273,10 +275,10 @@ impl Links {
     }
 
     /// Returns true if the mismatch is part of normal operation: the server with the lower id probes the other one,
-    /// which may just have started, and will have connected before the next probe.
+    /// which may just have started, and will have connected before the next probe. Or an address hint is outdated.
     fn is_usual(&self, link: &Link, mismatch: &Mismatch) -> bool {
         match mismatch {
-            Mismatch::Asks(_) => true,
+            Mismatch::Asks(_) | Mismatch::WrongHint => true,
             Mismatch::StaysAway => self.peer_of(link).is_some_and(|peer| !peer.stays_away.replace(true)),
             _ => false,
         }

@@ -2,6 +2,7 @@
 
 use crate::links::credentials::Credentials;
 use crate::links::greeting::{GREETING_BYTES, LinkDown};
+use crate::links::hints::Hint;
 use crate::links::identity::{Greeted, Mismatch, Origin};
 use crate::links::inbound::Inbound;
 use crate::links::login::Login;
@@ -74,6 +75,11 @@ pub(crate) struct Link {
     pub(crate) origin: Origin,
     /// The peer; that of an accepted connection is known once it is a link.
     pub(crate) peer: Cell<Option<ServerId>>,
+    /// Incarnation of the expected process, if this server has connected to a hinted address.
+    pub(crate) hinted: Cell<Option<u64>>,
+    /// The last list of address hints in each direction.
+    pub(crate) hints_received: RefCell<Vec<Hint>>,
+    pub(crate) hints_sent: RefCell<Vec<Hint>>,
     /// Deadline of the current stage, if it is not `Up`.
     pub(crate) deadline: Cell<Instant>,
     pub(crate) greeting: RefCell<GreetingIn>,
@@ -130,6 +136,9 @@ impl Link {
             remote,
             origin,
             peer: Cell::new(None),
+            hinted: Cell::new(None),
+            hints_received: RefCell::default(),
+            hints_sent: RefCell::default(),
             deadline: Cell::new(deadline),
             greeting: RefCell::new(GreetingIn { bytes: [0; GREETING_BYTES], len: 0 }),
             login: RefCell::default(),

@@ -49,6 +49,7 @@ impl Links {
             self.peers.borrow_mut().insert(id, peer);
         }
         self.forget_absent();
+        self.invalidate_hints();
         // The task makes the connections that are due.
         self.waker.wake();
     }
@@ -56,6 +57,7 @@ impl Links {
     /// Stops dialling these peers; they can still connect to this server. An empty set ends that.
     pub fn await_peers(&self, peers: ServerSet) {
         self.awaited.set(peers);
+        self.invalidate_hints();
         self.waker.wake();
     }
 

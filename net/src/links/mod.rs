@@ -3,7 +3,8 @@
 //!
 //! The server with the higher id connects to the one with the lower id, and retries for as long as it runs
 //! (`dialler.rs`). If it does not connect, the other server does. The list of servers may change while the links
-//! run, and servers outside it may be let in as guests (`members.rs`). A connection becomes a link in these steps:
+//! run, and servers outside it may be let in as guests (`members.rs`). Servers also tell each other where
+//! their peers are, in case DNS is outdated (`discovery.rs`). A connection becomes a link in these steps:
 //!
 //! 1. TLS handshake, if links speak TLS (`receiving.rs`).
 //! 2. Both sides send a greeting (`greeting.rs`). A server that is not the expected peer is refused, with a line in the
@@ -21,7 +22,9 @@ mod admission;
 mod config;
 mod credentials;
 mod dialler;
+mod discovery;
 mod greeting;
+mod hints;
 mod identity;
 mod inbound;
 mod link;
@@ -113,6 +116,8 @@ pub struct Links {
     pub(crate) guests: bool,
     /// Peers that this server does not dial.
     pub(crate) awaited: Cell<ServerSet>,
+    /// The address hints must be computed again.
+    pub(crate) hints_outdated: Cell<bool>,
     /// Seed of the jitter between attempts to connect.
     pub(crate) seed: u64,
     /// All connections by token.
@@ -177,6 +182,7 @@ impl Links {
             peers: RefCell::default(),
             guests,
             awaited: Cell::default(),
+            hints_outdated: Cell::default(),
             seed,
             table: RefCell::default(),
             next_token: Cell::default(),
@@ -453,10 +459,12 @@ impl Links {
         self.expire(now);
         let look = self.end_silent(now);
         self.reap();
+        self.update_hints(now);
         self.dial_due(now);
+        self.dial_hints(now);
         self.accept_again(now);
         let (peers, ports) = (self.peers.borrow(), self.ports.borrow());
-        let diallers = peers.values().filter_map(|peer| self.due(peer));
+        let diallers = peers.values().flat_map(|peer| [self.due(peer), self.hint_due(peer)]).flatten();
         let paused = ports.iter().filter_map(Port::due);
         let table = self.table.borrow();
         let deadlines = table.values().filter(|link| link.stage() < Stage::Up).map(|link| link.deadline.get());
@@ -523,12 +531,19 @@ impl Links {
             if !link.was_up.get() && peer.link.borrow().is_some() {
                 return tracing::debug!(server = peer.id.0, reason = %end, "a redundant peer connection was closed");
             }
+            if !link.was_up.get() && link.hinted.get().is_some() {
+                return peer.hint_failed(link.remote, end, Instant::now());
+            }
             peer.lost(end, Instant::now());
         }
         match (&peer, end) {
             (Some(peer), End::Down(down)) if link.was_up.get() => {
                 tracing::info!(server = peer.id.0, remote = %link.remote, reason = %down, "link is down");
                 peer.up.set(None);
+                if let Some(entry) = peer.entry() {
+                    entry.hints.borrow_mut().postpone(Instant::now());
+                }
+                self.invalidate_hints();
                 self.called.set(true);
                 self.service.down(peer.id, down);
             }

@@ -131,6 +131,12 @@ impl Links {
         let mut inbound = link.inbound.borrow_mut();
         let fault = loop {
             match inbound.next(&mut chunk) {
+                Ok(Some(message)) if message.has_hints => {
+                    messages += 1;
+                    if let Err(fault) = self.receive_hints(&peer, link, &message) {
+                        break Some(fault);
+                    }
+                }
                 Ok(Some(message)) => {
                     messages += 1;
                     self.called.set(true);
@@ -190,7 +196,8 @@ impl Links {
 
     /// Refuses a server, and sends it the reason: a courtesy, so that the operator finds it in that server's log too.
     pub(crate) fn refuse(&self, link: &Rc<Link>, server: ServerId, mismatch: Mismatch) {
-        link.stream.lock().outbound.push_raw(&self.identity.greeting(server, mismatch.code(), false));
+        let greeting = self.identity.greeting_to(link.hinted.get(), server, mismatch.code(), false);
+        link.stream.lock().outbound.push_raw(&greeting);
         let _ = link.send_queued(GREETING_BYTES);
         self.end(link, End::Refused(mismatch));
     }
@@ -248,6 +255,7 @@ impl Links {
         self.heartbeats.add(link.token, &link.stream);
         *peer.link.borrow_mut() = Some(Rc::clone(link));
         self.abandon_attempts(peer.id);
+        self.invalidate_hints();
         tracing::info!(server = peer.id.0, remote = %link.remote, tls = !link.is_plain(), "link is up");
         self.called.set(true);
         self.service.up(peer.id, incarnation);

@@ -50,13 +50,13 @@ impl Links {
 }
 
 impl Peer {
-    /// Returns true if this server has dialled the connection, or it comes from a listed host whose process listens on the listed
-    /// port. Behind network address translation, it may be false for the right server.
+    /// Returns true if this server has dialled a listed address, or the connection is with a listed host whose process
+    /// listens on the listed port. Behind network address translation, it may be false for the right server.
     pub(crate) fn is_at_listed_address(&self, link: &Link, port: u16) -> bool {
         let is_it = |listed: &SocketAddr| {
             listed.ip().to_canonical() == link.remote.ip().to_canonical() && [0, listed.port()].contains(&port)
         };
-        link.origin != Origin::Accepted
+        link.origin != Origin::Accepted && link.hinted.get().is_none()
             || self.entry().is_some_and(|entry| entry.dialler.borrow().known().iter().any(is_it))
     }
 }

@@ -17,6 +17,7 @@ mod procedures;
 mod read_only;
 mod reconfig;
 mod session_passwords;
+mod stale_dns;
 mod upgrade;
 
 use crate::support::client::{Client, Fault};
