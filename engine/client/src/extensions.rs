@@ -24,7 +24,8 @@ pub struct Child {
 impl Client {
     /// Returns the extensions that the server of this connection knows; ZooKeeper knows none.
     fn features(&self) -> Result<Features, Error> {
-        match self.call(&Request::GetData { path: FEATURE_FLAGS.into(), watch: false }, Some(FEATURE_FLAGS), None) {
+        // Without the watch flag the server would take this client for ClickHouse, and send it Keeper's error codes.
+        match self.call(&Request::GetData { path: FEATURE_FLAGS.into(), watch: true }, Some(FEATURE_FLAGS), None) {
             Ok(reply) => Ok(Features::read(&operations::data(&reply)?.0.unwrap_or_default())),
             Err(Error::Refused { .. }) => Ok(Features::default()),
             Err(error) => Err(error),

@@ -31,3 +31,9 @@ numbered! {
         ThrottledOp = -127,
     }
 }
+
+impl From<ErrorCode> for i32 {
+    fn from(error: ErrorCode) -> i32 {
+        error.wire()
+    }
+}

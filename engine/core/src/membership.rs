@@ -1,6 +1,8 @@
 //! Members of an ensemble, as ZooKeeper's dynamic configuration lists them: server lines, groups and weights. Checks the text of
 //! `reconfig` requests, and reads and writes the text of `/zookeeper/config`.
 
+mod keeper;
+
 use crate::error_code::ErrorCode;
 use crate::ids::{ServerId, Zxid};
 use crate::voters::{ServerSet, VoterList};

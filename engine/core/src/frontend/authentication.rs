@@ -72,7 +72,7 @@ impl Frontend {
             }
             Err(error) => {
                 self.stats.auth_failed += 1;
-                self.ready(id, true, |out| ReplyFrame::bare(out, xid, 0, error));
+                self.reject_and_close(id, xid, 0, error);
             }
         }
     }
@@ -92,7 +92,7 @@ impl Frontend {
             let why =
                 format!("a connection may have at most {IDENTITIES} identities, of {IDENTITY_BYTES} bytes in total");
             self.note_failure(AuthFailure { client, scheme, why });
-            self.ready(id, true, |out| ReplyFrame::bare(out, xid, 0, ErrorCode::AuthFailed));
+            self.reject_and_close(id, xid, 0, ErrorCode::AuthFailed);
             return false;
         }
         if is_exhausted && bytes > IDENTITY_BYTES_EXHAUSTED {
@@ -171,12 +171,13 @@ impl Frontend {
         let Ok(jute::Request::Sasl { token: Some(token) }) = jute::Request::decode(OpCode::Sasl.wire(), body) else {
             return self.close(id);
         };
+        let dialect = self.dialect(id);
         let answered = |token: Option<&[u8]>, error: ErrorCode| {
             let token = token.map(<[u8]>::to_vec);
             move |out: &mut Vec<u8>| {
                 let mut reply = ReplyFrame::begin(out, xid);
                 reply.body(&Response::Token(token.as_deref()));
-                reply.finish(0, error);
+                reply.finish(0, dialect.code(error));
             }
         };
         let Some(sasl) = self.config.sasl.clone() else {

@@ -1,6 +1,7 @@
 //! One client connection.
 
 use super::backlog::Backlog;
+use super::dialect::Dialect;
 use super::keeper::Expected;
 use super::long_reads::LongRead;
 use super::stats::Traffic;
@@ -74,7 +75,7 @@ pub(super) enum Outgoing {
 pub enum Operation {
     /// A write; the number is its opcode.
     Write(i32),
-    /// A write with operations of ClickHouse Keeper's dialect: its opcode, and what the result of each operation needs.
+    /// A write whose reply has ClickHouse Keeper's form: its opcode, and what the result of each operation needs.
     Keepers(i32, Box<[Expected]>),
     /// A sync; its path is echoed.
     Sync(Option<Box<str>>),
@@ -116,8 +117,8 @@ pub(super) struct Conn {
     /// Version of the client's handshake, which the answer repeats.
     pub(super) version: i32,
     pub(super) wide_xids: Option<WideXids>,
-    /// The client has asked for the extensions of ClickHouse Keeper, and expects its form of a multiRead.
-    pub(super) keeper: bool,
+    /// Decides the form of errors and of a multiRead.
+    pub(super) dialect: Dialect,
     /// The server has made the connection to itself, on behalf of an operator.
     pub(super) own: bool,
     /// Requests that were started and are not answered.
@@ -176,7 +177,7 @@ impl Conn {
             in_reserve: false,
             version: 0,
             wide_xids: None,
-            keeper: false,
+            dialect: Dialect::ZooKeeper,
             own: false,
             pending: VecDeque::new(),
             deferred: 0,

@@ -1,21 +1,34 @@
-//! ClickHouse Keeper's dialect: the nodes by which its clients learn what the server can do, and the requests that ZooKeeper does
-//! not have.
-//!
-//! Other clients see no difference: the nodes appear in no list of children.
+//! ClickHouse Keeper's dialect: the features and limits that the server announces, and the requests that ZooKeeper does not have.
 
+use super::dialect::Dialect;
 use super::reads::Reader;
 use super::{Frontend, Operation};
 use crate::error_code::ErrorCode;
+use crate::frame::MAX_LEN;
 use crate::ids::Stat;
-use crate::jute::keeper::{
-    API_VERSION, AVAILABILITY_ZONE, CheckStat, FEATURE_FLAGS, Feature, Features, MAX_REQUEST_SIZE, MEMBERS,
-};
-use crate::jute::{MultiOp, MultiResult, OpCode, ReplyFrame, Request};
-use crate::tree::{Applied, CONFIG_PATH, OpResult, View};
+use crate::jute::keeper::{CheckStat, Feature, Features};
+use crate::jute::{self, MultiOp, MultiResult, OpCode, PREFIX_LEN, ReplyFrame, Request, RequestHeader};
+use crate::tree::{Applied, OpResult};
 use std::borrow::Cow;
 
-/// Version of the dialect that ClickHouse Keeper states.
-const VERSION: &str = "2";
+/// Largest request size that is announced. The transaction of a multi is up to 3.6 times as long as its request: a check takes
+/// 18 bytes there, and 64 in the transaction.
+const ANNOUNCED_MAX: usize = MAX_LEN / 4;
+
+/// The condition that every stat fulfils.
+const ANY_STAT: Stat = Stat {
+    czxid: -1,
+    mzxid: -1,
+    ctime: -1,
+    mtime: -1,
+    version: -1,
+    cversion: -1,
+    aversion: -1,
+    ephemeral_owner: -1,
+    data_length: -1,
+    num_children: -1,
+    pzxid: -1,
+};
 
 /// The server's limits and features, as clients of the dialect read them.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -43,31 +56,36 @@ impl Frontend {
         Feature::ALL.into_iter().filter(may_use).collect()
     }
 
-    /// Returns the data of a node that is not in the tree, but made up for clients of the dialect.
-    pub(super) fn served(&self, path: &str, view: &View<'_>) -> Option<Cow<'_, [u8]>> {
-        if !path.starts_with("/keeper/") {
-            return None;
-        }
-        let config = self.config.keeper.as_ref()?;
-        Some(match path {
-            FEATURE_FLAGS => Cow::Owned(self.keeper_features().bytes().to_vec()),
-            API_VERSION => Cow::Borrowed(VERSION.as_bytes()),
-            MAX_REQUEST_SIZE => Cow::Owned(config.max_request.to_string().into_bytes()),
-            AVAILABILITY_ZONE => Cow::Borrowed(config.availability_zone.as_ref()?.as_bytes()),
-            MEMBERS => {
-                let node = view.get(CONFIG_PATH)?;
-                let text = String::from_utf8_lossy(self.shown_data(CONFIG_PATH, &node)?).into_owned();
-                let members: Vec<&str> = text.lines().filter(|line| line.starts_with("server.")).collect();
-                Cow::Owned(members.join("\n").into_bytes())
-            }
-            _ => return None,
-        })
+    /// Sets the longest request that memory allows while the server is not nearly full. No longer one is announced.
+    pub fn set_usual_input(&mut self, bytes: usize) {
+        self.usual_input = Some(bytes);
     }
 
-    /// Notes that a client has read one of the nodes: it expects the dialect's form of a multiRead.
-    pub(super) fn note_served(&mut self, reader: &Reader<'_>, path: &str) {
-        if let Some(conn) = self.conn(reader.conn).filter(|_| [FEATURE_FLAGS, API_VERSION].contains(&path)) {
-            conn.keeper = true;
+    /// Returns the request size to announce: no limit of the server rejects a request for being that long.
+    pub(super) fn announced_request_size(&self, config: &KeeperConfig) -> usize {
+        let limits = &self.config.limits;
+        let memory = self.usual_input.map_or(usize::MAX, |bytes| bytes.saturating_sub(PREFIX_LEN));
+        (config.max_request as usize).min(ANNOUNCED_MAX).min(memory).min(limits.large_request.max(limits.large_bytes))
+    }
+
+    /// Returns the kind of a write, with what its answer needs.
+    pub(super) fn operation(&self, dialect: Dialect, op: i32, body: &[u8]) -> Operation {
+        let is_keeper = dialect == Dialect::Keeper;
+        let needs = op == OpCode::Multi.wire()
+            || op == OpCode::CreateIfNotExists.wire()
+            || op == OpCode::Reconfig.wire() && self.config.keeper_compatibility;
+        match needs.then(|| Request::decode(op, body)) {
+            Some(Ok(Request::Create(create))) => {
+                Operation::Keepers(op, [Expected::of(&MultiOp::Create(create))].into())
+            }
+            // In the dialect even the rejection of a whole multi lists its steps.
+            Some(Ok(Request::Multi(ops))) if is_keeper || ops.iter().any(|op| op.op().is_keepers()) => {
+                Operation::Keepers(op, ops.iter().map(|op| Expected::of(&op)).collect())
+            }
+            Some(Ok(Request::Reconfig(change))) if is_keeper || change.has_keeper_form() => {
+                Operation::Keepers(op, Box::default())
+            }
+            _ => Operation::Write(op),
         }
     }
 
@@ -122,16 +140,17 @@ impl Expected {
     }
 }
 
-/// Returns the kind of a write, with what its answer needs.
-pub(super) fn operation(op: i32, body: &[u8]) -> Operation {
-    let needs = op == OpCode::Multi.wire() || op == OpCode::CreateIfNotExists.wire();
-    match needs.then(|| Request::decode(op, body)) {
-        Some(Ok(Request::Create(create))) => Operation::Keepers(op, [Expected::of(&MultiOp::Create(create))].into()),
-        Some(Ok(Request::Multi(ops))) if ops.iter().any(|op| op.op().is_keepers()) => {
-            Operation::Keepers(op, ops.iter().map(|op| Expected::of(&op)).collect())
-        }
-        _ => Operation::Write(op),
-    }
+/// Rewrites a check outside a multi, which only Keeper accepts, as the checkStat with the same meaning. Returns `None` for
+/// other frames.
+pub(super) fn check_as_check_stat(frame: &[u8]) -> Option<Vec<u8>> {
+    let (header, body) = RequestHeader::decode(frame).ok().filter(|(header, _)| header.op == OpCode::Check.wire())?;
+    let mut fields = jute::Reader::new(body);
+    let (path, version) = (fields.required_string().ok()?, fields.i32().ok()?);
+    let mut rewritten = Vec::new();
+    let mut writer = jute::Writer::new(&mut rewritten);
+    RequestHeader { xid: header.xid, op: OpCode::CheckStat.wire() }.encode(&mut writer);
+    Request::CheckStat(CheckStat { path, version, stat: ANY_STAT }).encode(&mut writer);
+    Some(rewritten)
 }
 
 /// Writes the body of the answer to a write of the dialect that has succeeded.

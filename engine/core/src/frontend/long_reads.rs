@@ -9,7 +9,7 @@ use super::connection::Outgoing;
 use super::reads::{Progress, Read, Step};
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, Instant, Zxid};
-use crate::jute::{OpCode, ReplyFrame};
+use crate::jute::OpCode;
 use crate::tree::{Applied, History, Pin, Tree, View};
 use crate::work::{self, Work};
 use core::cmp::Reverse;
@@ -214,7 +214,7 @@ impl Frontend {
     fn fail_long_read(&mut self, id: ConnId, read: &mut LongRead) -> Step {
         self.limit_counts.replies_refused += 1;
         self.abandon_attempt(id, read);
-        ReplyFrame::bare(&mut read.reply, read.xid, 0, ErrorCode::SystemError);
+        self.dialect(id).reject(&mut read.reply, read.xid, 0, ErrorCode::SystemError);
         self.long_reads.bytes += read.reply.len();
         Step::Done
     }

@@ -10,9 +10,11 @@ mod backlog;
 mod congestion;
 mod connection;
 mod counters;
+mod dialect;
 mod events;
 mod held_reads;
 mod keeper;
+mod keeper_nodes;
 mod limits;
 mod listing;
 mod listing_cache;
@@ -108,6 +110,8 @@ settings! {
         pub audit: bool = false,
         /// ClickHouse Keeper's dialect; `None`: its requests are unknown, as in ZooKeeper.
         pub keeper: Option<KeeperConfig> = Some(KeeperConfig::default()),
+        /// `/keeper/config` and the replies to Keeper's `reconfig` have Keeper's form (`keeper.compatibility`).
+        pub keeper_compatibility: bool = false,
         pub defects: Defects = Defects::default(),
     }
 }
@@ -198,6 +202,8 @@ pub struct Frontend {
     reply_floor: usize,
     /// Bytes of pending requests that memory allows; `None`: no limit.
     pending_limit: Option<usize>,
+    /// Longest request that memory usually allows; `None`: no limit.
+    usual_input: Option<usize>,
 }
 
 #[derive(Debug, Default)]

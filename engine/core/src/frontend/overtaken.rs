@@ -6,6 +6,7 @@
 
 use super::Frontend;
 use super::connection::{Pending, Phase};
+use super::keeper_nodes::is_keeper_path;
 use super::reads::{Progress, Read, Step};
 use super::stats::path_of;
 use crate::exchange::FrontendRequest;
@@ -21,7 +22,7 @@ pub(super) fn path_to_capture(op: OpCode, body: &[u8]) -> Option<&str> {
     match op {
         OpCode::Ping | OpCode::WhoAmI => Some("/"),
         // ClickHouse Keeper's znodes are made from others.
-        _ => path_of(op, body).filter(|path| body.len() <= BODY_MAX && !path.starts_with("/keeper/")),
+        _ => path_of(op, body).filter(|path| body.len() <= BODY_MAX && !is_keeper_path(path)),
     }
 }
 

@@ -3,7 +3,7 @@
 //! Source of the order of checks: `FinalRequestProcessor.processRequest`.
 
 use super::Frontend;
-use super::replies::refuse;
+use super::dialect::Dialect;
 use super::stats::path_of;
 use super::walks::{Walk, count_descendants};
 use crate::acl::{ANY_SASL_USER, Acl, AclRef, Id, SCANNED_MAX, allows, perms, user_name};
@@ -62,6 +62,7 @@ pub(super) struct Progress {
 pub(super) struct Reader<'a> {
     pub(super) conn: ConnId,
     pub(super) session: SessionId,
+    pub(super) dialect: Dialect,
     auth: &'a [Id],
     pub(super) view: View<'a>,
     /// Work of this slice, without the bytes of the reply.
@@ -75,7 +76,8 @@ impl<'a> Reader<'a> {
     /// Returns a reader that has no connection, and so can set no watch.
     pub(super) const fn without_connection(auth: &'a [Id], view: View<'a>) -> Reader<'a> {
         let conn = ConnId { frontend: u8::MAX, slot: u32::MAX, generation: 0 };
-        Reader { conn, session: SessionId::NONE, auth, view, work: Cell::new(0), quantum: Work::MAX, reply_before: 0 }
+        let (session, dialect) = (SessionId::NONE, Dialect::ZooKeeper);
+        Reader { conn, session, dialect, auth, view, work: Cell::new(0), quantum: Work::MAX, reply_before: 0 }
     }
 
     /// Counts work, and returns true if the slice is used up.
@@ -128,11 +130,12 @@ impl Frontend {
         out: &mut Vec<u8>,
     ) -> Step {
         let Some(conn) = self.peek(id) else { return Step::Done };
-        let (session, auth, keeper) = (conn.session, Arc::clone(&conn.auth), conn.keeper);
+        let (session, auth, dialect) = (conn.session, Arc::clone(&conn.auth), conn.dialect);
         let (before, quantum) = (out.len(), self.quantum());
         let reply_before = if progress.has_begun { before } else { 0 };
-        let reader = Reader { conn: id, session, auth: &auth, view, work: Cell::new(0), quantum, reply_before };
-        let step = self.decode_and_answer(&reader, read, (keeper, zxid.wire()), progress, out);
+        let reader =
+            Reader { conn: id, session, dialect, auth: &auth, view, work: Cell::new(0), quantum, reply_before };
+        let step = self.decode_and_answer(&reader, read, zxid.wire(), progress, out);
         let work = reader.work.get() + work::reply(out.len().saturating_sub(before));
         self.charge(id, read.op.variant_name(), work);
         step
@@ -142,16 +145,17 @@ impl Frontend {
         &mut self,
         reader: &Reader<'_>,
         read: &Read<'_>,
-        (keeper, zxid): (bool, i64),
+        zxid: i64,
         progress: &mut Progress,
         out: &mut Vec<u8>,
     ) -> Step {
         let (Read { op, body, .. }, xid) = (*read, reply_xid(read));
+        let dialect = reader.dialect;
         let has_begun = core::mem::replace(&mut progress.has_begun, true);
         // Requests of many parts are validated once, and then read part by part.
         let decoded = match op {
             OpCode::MultiRead | OpCode::SetWatches | OpCode::SetWatches2 if has_begun => Ok(None),
-            OpCode::MultiRead if keeper => {
+            OpCode::MultiRead if dialect == Dialect::Keeper => {
                 read_parts(body).map(|parts| Some(Request::MultiReadOfParts(parts))).map_err(DecodeError::Malformed)
             }
             _ => Request::decode(op.wire(), body).map(Some),
@@ -159,13 +163,11 @@ impl Frontend {
         let request = match decoded {
             Ok(request) => request,
             Err(error) => {
-                let mut refusal = error.refusal(op.wire());
-                // ClickHouse gives up a session in which anything follows an error.
-                refusal.multi_end &= !keeper;
+                let refusal = error.refusal(op.wire());
                 if refusal.close {
                     self.close(reader.conn);
                 }
-                refuse(out, xid, zxid, refusal);
+                dialect.reject_malformed(out, xid, zxid, refusal);
                 return Step::Done;
             }
         };
@@ -173,12 +175,12 @@ impl Frontend {
             if let Some(Request::SetWatches(watches) | Request::SetWatches2(watches)) = &request
                 && let Err(error) = self.admits_restored_watches(reader.conn, watches)
             {
-                ReplyFrame::bare(out, xid, zxid, error);
+                dialect.reject(out, xid, zxid, error);
                 return Step::Done;
             }
             // Admission reserves nothing, and many connections may be restoring their watches.
             if has_begun && let Err(error) = self.admits_more_restored_watches(reader.conn) {
-                ReplyFrame::bare(out, xid, zxid, error);
+                dialect.reject(out, xid, zxid, error);
                 return Step::Done;
             }
             let step = self.set_watches(reader, (body, if op == OpCode::SetWatches { 3 } else { 5 }), progress, out);
@@ -195,14 +197,14 @@ impl Frontend {
         }
         let answered = match request.filter(|_| op != OpCode::MultiRead) {
             Some(request) => self.answer_read(reader, &request, progress, &mut reply),
-            None => self.multi_read(reader, (body, keeper), progress, &mut reply),
+            None => self.multi_read(reader, body, progress, &mut reply),
         };
         match answered {
             Ok(Step::Paused) => reply.suspend(),
             Ok(Step::Done) => reply.finish(zxid, ErrorCode::Ok),
             Err(error) => {
                 drop(reply);
-                ReplyFrame::bare(out, xid, zxid, error);
+                dialect.reject(out, xid, zxid, error);
                 // A single `exists` fails and watches.
                 if op != OpCode::Exists {
                     self.withdraw_watches(reader.conn, (op, body), progress);
@@ -220,10 +222,11 @@ impl Frontend {
     fn multi_read(
         &mut self,
         reader: &Reader<'_>,
-        (body, keeper): (&[u8], bool),
+        body: &[u8],
         progress: &mut Progress,
         reply: &mut ReplyFrame<'_>,
     ) -> Result<Step, ErrorCode> {
+        let keeper = reader.dialect == Dialect::Keeper;
         while progress.parts_left > 0 {
             let mut rest = jute::Reader::new(&body[progress.offset..]);
             let request = match keeper {
@@ -246,11 +249,11 @@ impl Frontend {
                     progress.part = Some(part);
                     return answered;
                 }
-                Err(error) if keeper => reply.fail_part(part, error),
+                Err(error) if keeper => reply.fail_part(part, reader.dialect.code(error)),
                 Err(ErrorCode::SystemError) => return answered,
                 Err(error) => {
                     reply.remove_part(part);
-                    reply.multi_result(&MultiResult::Error(error.wire()));
+                    reply.multi_result(&MultiResult::Error(reader.dialect.code(error)));
                 }
             }
             self.admits_reply(reply)?;
@@ -273,24 +276,15 @@ impl Frontend {
         progress: &mut Progress,
         reply: &mut ReplyFrame<'_>,
     ) -> Result<Step, ErrorCode> {
+        if progress.walk.is_none() && self.answer_keeper_node(reader, request, reply) {
+            return Ok(Step::Done);
+        }
         let watch = watch_of(request).filter(|_| progress.walk.is_none());
         if watch.is_some_and(|(path, kind)| !self.admits_watch(reader.conn, path, kind)) {
             return Err(ErrorCode::ThrottledOp);
         }
         match request {
             Request::Ping => {}
-            Request::GetData { path, .. } | Request::Exists { path, .. }
-                if self.served(path, &reader.view).is_some() =>
-            {
-                let data = self.served(path, &reader.view).unwrap_or_default();
-                let stat = Stat { data_length: data.len() as i32, ..Stat::default() };
-                if let Request::GetData { .. } = request {
-                    reply.data(Some(&data), &stat);
-                    self.note_served(reader, path);
-                } else {
-                    reply.stat(&stat);
-                }
-            }
             Request::GetData { path, watch } => {
                 self.get_data(reader, path, reply)?;
                 if *watch {

@@ -2,12 +2,13 @@
 //! the same transaction.
 
 use super::connection::{Operation, Pending, Phase};
-use super::{Frontend, keeper};
+use super::dialect::{Dialect, FailedStep};
+use super::{Frontend, keeper, keeper_nodes};
 use crate::defect::Defect;
 use crate::error_code::ErrorCode;
 use crate::exchange::{Answer, ClientSink, Committed, Origin, Outcome};
 use crate::ids::{ConnId, Instant, SessionId, Stat, Tag, Zxid};
-use crate::jute::{ConnectResponse, MultiResult, OpCode, Refusal, ReplyFrame, append_connect_response};
+use crate::jute::{ConnectResponse, MultiResult, OpCode, ReplyFrame, append_connect_response};
 use crate::tree::{Applied, OpResult, Tree};
 use crate::work::{self, Cause, Work};
 use std::borrow::Cow;
@@ -17,6 +18,7 @@ struct Decided {
     xid: i32,
     operation: Operation,
     since: Instant,
+    dialect: Dialect,
 }
 
 impl ClientSink for Frontend {
@@ -61,7 +63,12 @@ impl ClientSink for Frontend {
                 self.note_fulfilled(conn, cxid);
                 self.reply(tree, conn, cxid, zxid, None, |out, decided| {
                     let mut reply = ReplyFrame::begin(out, decided.xid);
-                    reply.data(Some(text.as_bytes()), &stat);
+                    if matches!(decided.operation, Operation::Keepers(..)) {
+                        let text = keeper_nodes::keeper_members(&text);
+                        reply.data(Some(text.as_bytes()), &Stat { data_length: text.len() as i32, ..stat });
+                    } else {
+                        reply.data(Some(text.as_bytes()), &stat);
+                    }
                     reply.finish(zxid, ErrorCode::Ok);
                 });
             }
@@ -86,18 +93,19 @@ impl Frontend {
             Outcome::Refused(error) => {
                 self.count_refusal(conn, error, 0);
                 self.reply(tree, conn, cxid, zxid, None, |out, decided| {
-                    ReplyFrame::bare(out, decided.xid, zxid, error);
+                    decided.dialect.reject_write(out, decided.xid, zxid, error, &decided.operation);
                 });
             }
             Outcome::Malformed(refusal) => {
-                self.reply(tree, conn, cxid, zxid, None, |out, decided| refuse(out, decided.xid, zxid, refusal));
+                self.reply(tree, conn, cxid, zxid, None, |out, decided| {
+                    decided.dialect.reject_malformed(out, decided.xid, zxid, refusal);
+                });
             }
             Outcome::MultiRefused { steps, failed, error } => {
                 self.count_refusal(conn, error, failed as usize);
                 self.reply(tree, conn, cxid, zxid, None, |out, decided| {
-                    let mut reply = ReplyFrame::begin(out, decided.xid);
-                    reply.multi_failed(steps as usize, failed as usize, error);
-                    reply.finish(zxid, ErrorCode::Ok);
+                    let step = FailedStep { index: failed as usize, of: steps as usize };
+                    decided.dialect.reject_step(out, decided.xid, zxid, error, step);
                 });
             }
             Outcome::Synced => self.reply(tree, conn, cxid, zxid, None, |out, decided| {
@@ -149,9 +157,10 @@ impl Frontend {
             self.confused.push(client);
             return self.close(id);
         };
+        let dialect = conn.dialect;
         self.popped_pending(bytes);
         self.writes.answered(bytes, self.now.since(sent));
-        let decided = Decided { xid, operation, since };
+        let decided = Decided { xid, operation, since, dialect };
         let bytes = self.write_reply(id, |out| write(out, &decided));
         let op = match decided.operation {
             Operation::Write(op) | Operation::Keepers(op, _) => op,
@@ -235,17 +244,6 @@ impl Frontend {
 fn first_path<'a>(committed: &Committed<'a>) -> Option<&'a str> {
     let applied = committed.applied;
     applied.changes.first().map(|change| applied.path(&change.path))
-}
-
-/// Writes the reply to a request that could not be decoded, if it gets one.
-pub(super) fn refuse(out: &mut Vec<u8>, xid: i32, zxid: i64, refusal: Refusal) {
-    let Some(error) = refusal.error else { return };
-    let mut reply = ReplyFrame::begin(out, xid);
-    if refusal.multi_end {
-        // ZooKeeper has begun the body before it notices the error.
-        reply.multi_end();
-    }
-    reply.finish(zxid, error);
 }
 
 fn write_success(out: &mut Vec<u8>, decided: &Decided, zxid: i64, applied: &Applied) {

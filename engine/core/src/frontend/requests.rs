@@ -3,6 +3,7 @@
 use super::Frontend;
 use super::authentication::has_many_identities;
 use super::connection::{Conn, Operation, Pending, Phase};
+use super::dialect::Dialect;
 use super::keeper;
 use super::overtaken::path_to_capture;
 use super::reads::Read;
@@ -100,7 +101,10 @@ impl Frontend {
 
     /// Starts a request of an open session. Returns false if it must wait.
     pub(super) fn request(&mut self, id: ConnId, frame: &[u8], since: Instant, tree: &Tree) -> bool {
-        let starts = self.peek(id).is_some_and(|conn| !self.must_wait(conn, frame, tree));
+        let Some(conn) = self.peek(id) else { return false };
+        let rewritten = if conn.dialect == Dialect::Keeper { keeper::check_as_check_stat(frame) } else { None };
+        let frame = rewritten.as_deref().unwrap_or(frame);
+        let starts = !self.must_wait(conn, frame, tree);
         let starts = starts && (is_read(frame) || self.admits_write(id, frame.len()));
         if starts {
             self.dispatch(id, frame, since, tree);
@@ -119,7 +123,7 @@ impl Frontend {
         let decoding = if is_copied { work::bytes(body.len()) } else { body.len() as Work };
         self.charge(id, op.map_or("request", OpCode::variant_name), work::REQUEST + decoding);
         let Some(conn) = self.conn(id) else { return };
-        let (own, read_only) = (conn.own, conn.read_only);
+        let (own, read_only, dialect) = (conn.own, conn.read_only, conn.dialect);
         if own && header.op == ACT_FOR {
             return self.act_for(id, header.xid, body);
         }
@@ -139,9 +143,13 @@ impl Frontend {
             OpCode::Auth => self.auth(id, header.xid, body),
             OpCode::Sasl => self.sasl(id, header.xid, body),
             _ if !self.is_authorised(id) && !self.is_only_reported(id) => {
-                self.ready(id, true, |out| {
-                    ReplyFrame::bare(out, header.xid, 0, ErrorCode::SessionClosedRequireSaslAuth);
-                });
+                // ClickHouse's first request is the one that reveals its dialect.
+                if op == OpCode::GetData
+                    && let Ok(request) = jute::Request::decode(header.op, body)
+                {
+                    self.detect_dialect(id, &request);
+                }
+                self.reject_and_close(id, header.xid, 0, ErrorCode::SessionClosedRequireSaslAuth);
             }
             _ if op.is_keepers() && self.config.keeper.is_none() => self.refuse_unknown(id, header.xid),
             OpCode::Notification | OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error => {
@@ -158,10 +166,10 @@ impl Frontend {
             },
             _ if op.is_write() && self.memory_short && self.grows(id, header.op, body, tree) => {
                 self.limit_counts.writes_refused_for_memory += 1;
-                self.ready(id, false, |out| ReplyFrame::bare(out, header.xid, 0, ErrorCode::ThrottledOp));
+                self.ready(id, false, |out| dialect.reject(out, header.xid, 0, ErrorCode::ThrottledOp));
             }
             OpCode::CloseSession => self.submit(id, header, frame, Operation::CloseSession, since, tree),
-            _ if op.is_write() => self.submit(id, header, frame, keeper::operation(header.op, body), since, tree),
+            _ if op.is_write() => self.submit(id, header, frame, self.operation(dialect, header.op, body), since, tree),
             _ => self.read_or_defer(id, header, op, frame, since, tree),
         }
     }
@@ -201,7 +209,8 @@ impl Frontend {
         let body = &frame[8..];
         if body.len() > WRITE_MAX {
             self.limit_counts.writes_too_long += 1;
-            return self.ready(id, false, |out| ReplyFrame::bare(out, header.xid, 0, ErrorCode::MarshallingError));
+            let (dialect, error) = (self.dialect(id), ErrorCode::MarshallingError);
+            return self.ready(id, false, |out| dialect.reject_write(out, header.xid, 0, error, &operation));
         }
         let upgrade_sessions = self.config.upgrade_sessions;
         self.overtake_reads(id);
@@ -231,7 +240,8 @@ impl Frontend {
     ///
     /// Source: `ReadOnlyRequestProcessor`.
     fn refuse_to_change(&mut self, id: ConnId, xid: i32, tree: &Tree) {
-        self.ready(id, false, |out| ReplyFrame::bare(out, xid, tree.last_zxid().wire(), ErrorCode::NotReadOnly));
+        let dialect = self.dialect(id);
+        self.ready(id, false, |out| dialect.reject(out, xid, tree.last_zxid().wire(), ErrorCode::NotReadOnly));
     }
 
     /// Ends a session that only this server knows. All its earlier requests are answered.
@@ -242,7 +252,13 @@ impl Frontend {
 
     /// Refuses a request that no client may send: ZooKeeper answers -6 with zxid -1, then closes the connection.
     fn refuse_unknown(&mut self, id: ConnId, xid: i32) {
-        self.ready(id, true, |out| ReplyFrame::bare(out, xid, -1, ErrorCode::Unimplemented));
+        self.reject_and_close(id, xid, -1, ErrorCode::Unimplemented);
+    }
+
+    /// Sends an error after the replies to earlier requests, then closes the connection.
+    pub(super) fn reject_and_close(&mut self, id: ConnId, xid: i32, zxid: i64, error: ErrorCode) {
+        let dialect = self.dialect(id);
+        self.ready(id, true, |out| dialect.reject(out, xid, zxid, error));
     }
 
     /// Answers without the replica: the reply is sent now, or after the replies to earlier requests. If it closes the

@@ -20,6 +20,8 @@ pub struct Handshake {
     pub compressed: bool,
 }
 
+/// Version of a handshake that asks for compression alone.
+const WITH_COMPRESSION: i32 = 10;
 /// Version of a handshake that a byte follows: compression.
 const WITH_WIDE_XIDS: i32 = 11;
 /// Version of a handshake that two bytes follow: numbers of 64 bits, compression.
@@ -43,12 +45,16 @@ impl Handshake {
     /// Reads the bytes behind the version.
     pub fn read(version: i32, r: &mut Reader<'_>) -> Result<Handshake, ReadError> {
         Ok(match version {
+            WITH_COMPRESSION => Handshake { compressed: true, ..Handshake::default() },
             WITH_WIDE_XIDS => Handshake { wide_xids: true, traces: false, compressed: r.bool()? },
             WITH_TRACES => Handshake { wide_xids: r.bool()?, traces: true, compressed: r.bool()? },
             _ => Handshake::default(),
         })
     }
 }
+
+/// Parent of the nodes in [`SERVED`].
+pub const ROOT: &str = "/keeper";
 
 /// Node whose data are the flags. Bit `7 - n % 8` of byte `n / 8` is that of feature `n`.
 pub const FEATURE_FLAGS: &str = "/keeper/feature_flags";

@@ -152,9 +152,9 @@ impl<'o> ReplyFrame<'o> {
     }
 
     /// Replaces the body of the last part by an error.
-    pub fn fail_part(&mut self, part: Part, error: ErrorCode) {
+    pub fn fail_part(&mut self, part: Part, error: impl Into<i32>) {
         self.truncate(part.body);
-        self.writer.patch_i32(self.start + part.body - 4, error.wire());
+        self.writer.patch_i32(self.start + part.body - 4, error.into());
     }
 
     /// Removes the last part, with its header.
@@ -167,25 +167,26 @@ impl<'o> ReplyFrame<'o> {
     }
 
     /// Appends the results of a multi that failed at operation `failed` of `count`.
-    pub fn multi_failed(&mut self, count: usize, failed: usize, code: ErrorCode) {
+    pub fn multi_failed(&mut self, count: usize, failed: usize, code: impl Into<i32>) {
+        let code = code.into();
         for i in 0..count {
             let code = match i.cmp(&failed) {
-                core::cmp::Ordering::Less => ErrorCode::Ok,
+                core::cmp::Ordering::Less => ErrorCode::Ok.wire(),
                 core::cmp::Ordering::Equal => code,
-                core::cmp::Ordering::Greater => ErrorCode::RuntimeInconsistency,
+                core::cmp::Ordering::Greater => ErrorCode::RuntimeInconsistency.wire(),
             };
-            self.multi_result(&MultiResult::Error(code.wire()));
+            self.multi_result(&MultiResult::Error(code));
         }
         self.multi_end();
     }
 
     /// Completes length and header. A reply above 2 GiB, the most that a length can state, turns into the bare error
     /// `SystemError`.
-    pub fn finish(mut self, zxid: i64, err: ErrorCode) {
+    pub fn finish(mut self, zxid: i64, err: impl Into<i32>) {
         self.finished = true;
         let ReplyFrame { writer, start, .. } = &mut self;
         let start = *start;
-        let mut err = err.wire();
+        let mut err = err.into();
         let mut len = writer.position() - start - PREFIX_LEN;
         if i32::try_from(len).is_err() {
             len = ReplyHeader::LEN;
@@ -198,8 +199,8 @@ impl<'o> ReplyFrame<'o> {
     }
 
     /// Appends a whole reply that is only a header: an error, or success without a body.
-    pub fn bare(out: &mut Vec<u8>, xid: i32, zxid: i64, err: ErrorCode) {
-        append_payload(out, |w| ReplyHeader { xid, zxid, err: err.wire() }.encode(w));
+    pub fn bare(out: &mut Vec<u8>, xid: i32, zxid: i64, err: impl Into<i32>) {
+        append_payload(out, |w| ReplyHeader { xid, zxid, err: err.into() }.encode(w));
     }
 }
 

@@ -43,6 +43,8 @@ settings! {
         pub defects: Defects = Defects::default(),
         /// Clients may change the members of the ensemble (`reconfigEnabled`).
         pub reconfig_enabled: bool = false,
+        /// `reconfig` also accepts ClickHouse Keeper's form of a request (`keeper.compatibility`).
+        pub keeper_compatibility: bool = false,
         /// `None` for a standalone server.
         pub reconfig: Option<ReconfigConfig> = None,
         /// Granularity of session expiry.

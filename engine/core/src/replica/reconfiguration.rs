@@ -92,6 +92,9 @@ impl Replica {
             return Err(beyond_own_limit);
         }
         let next = match request.new_members.as_deref() {
+            _ if self.config.keeper_compatibility && request.has_keeper_form() => {
+                members.changed_in_keeper_form(request.joining.as_deref(), request.leaving.as_deref())?
+            }
             Some(lines) => Membership::replacement(lines, standalone)?,
             None => members.changed(request.joining.as_deref(), request.leaving.as_deref())?,
         };
