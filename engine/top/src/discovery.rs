@@ -32,14 +32,19 @@ impl Discovery {
             names.into_iter().zip(confs.iter().map(|conf| id_in(conf))).collect();
         let members = listed.find(|members| !members.is_empty()).unwrap_or_else(|| {
             // The configuration znode takes a session, whose ID begins with that of its server.
-            let mut options = Options::new(known.clone());
-            (options.timeout, options.patience) = (Duration::from_secs(5), TIMEOUT);
-            let client = Client::open(options, |_| ());
+            let client = open(known.clone());
             let Some(config) = client.config(false).ok().and_then(|(data, _)| data) else { return BTreeMap::new() };
             if let [(_, id @ None)] = &mut named[..] {
-                *id = Some(client.session_id().to_be_bytes()[0].into());
+                *id = Some(server_of(&client));
             }
             clients_by_id(&String::from_utf8_lossy(&config), ports().next().unwrap_or(0))
+        });
+        // Without conf, only a session shows which member has an address that the configuration does not list.
+        let is_alias = |name: &str| !members.is_empty() && !members.values().any(|address| is_same(name, address));
+        thread::scope(|scope| {
+            for (name, id) in named.iter_mut().filter(|(name, id)| id.is_none() && is_alias(name)) {
+                scope.spawn(move || *id = id_by_session(name));
+            }
         });
         Discovery { named, members }
     }
@@ -52,6 +57,8 @@ impl Discovery {
     pub(crate) fn servers(&self) -> Vec<(String, Option<u64>)> {
         let (mut seen, mut servers) = (BTreeSet::new(), Vec::new());
         for (name, id) in &self.named {
+            let listed = self.members.iter().find(|(_, address)| is_same(name, address)).map(|(id, _)| *id);
+            let id = id.or(listed);
             // Standalone servers all have the same ID.
             if id.is_none_or(|id| !self.members.contains_key(&id) || seen.insert(id)) {
                 servers.push((name.clone(), None));
@@ -75,6 +82,22 @@ pub fn id_in_conf(server: &str, tls: Option<&Tls>, timeout: Duration) -> Option<
     id_in(&sample::word(server, tls, "conf", timeout).ok()?)
 }
 
+fn open(servers: HostList) -> Client {
+    let mut options = Options::new(servers);
+    (options.timeout, options.patience) = (Duration::from_secs(5), TIMEOUT);
+    Client::open(options, |_| ())
+}
+
+fn server_of(client: &Client) -> u64 {
+    client.session_id().to_be_bytes()[0].into()
+}
+
+fn id_by_session(server: &str) -> Option<u64> {
+    let client = open(HostList::parse(server).ok()?);
+    client.wait_connected(TIMEOUT).ok()?;
+    Some(server_of(&client))
+}
+
 fn id_in(conf: &str) -> Option<u64> {
     conf.lines().find_map(|line| line.strip_prefix("serverId=")?.trim().parse().ok())
 }
@@ -94,6 +117,7 @@ mod tests {
         for (named, members, listed) in [
             (&[("localhost:1", Some(1))][..], "a:1 b:1 c:1", "localhost:1 b:1 c:1"),
             (&[("a:1", Some(1)), ("alias:1", Some(1))], "a:1 b:1", "a:1 b:1"),
+            (&[("a:1", None), ("alias:1", Some(1))], "a:1 b:1", "a:1 b:1"),
             (&[("a:1", Some(1))], "0.0.0.0:1 b:1", "a:1 b:1"),
             (&[("localhost:1", None)], "127.0.0.1:1 127.0.0.1:2", "localhost:1 127.0.0.1:2"),
             (&[("a:1", Some(0)), ("b:1", Some(0))], "", "a:1 b:1"),
