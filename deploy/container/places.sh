@@ -53,10 +53,16 @@ in_file() {
     sed -n "s/^[[:space:]]*$2[[:space:]]*[=:[:space:]][[:space:]]*//p" "$1" 2>/dev/null | tail -n 1 | sed 's/[[:space:]]*$//'
 }
 
+# Succeeds if file $1 gives setting $2 the value $3, and no variable (value $4) overrides it. The server's messages name
+# the source of a setting, which should be the file that the operator wrote.
+is_in_file() {
+    [ -n "$1" ] && [ -z "$4" ] && [ "$(in_file "$1" "$2")" = "$3" ]
+}
+
 # Sets RINGKEEPER_DATA_DIR, and RINGKEEPER_DATA_LOG_DIR if the transaction log has its own directory. The optional
 # argument is the configuration file. The first candidate that is on a volume wins, even over the configuration, because
 # files outside volumes are deleted with the container. If $OWN already holds data, it is never abandoned for an empty
-# directory.
+# directory. A variable stays unset if the file already has its value.
 places() {
     local dir log=${ZOO_DATA_LOG_DIR:-} named=${ZOO_DATA_DIR:-}
     # Respect a RINGKEEPER_DATA_DIR that differs from the image's default.
@@ -81,7 +87,9 @@ places() {
     if [ -n "$log" ] && [ -z "${RINGKEEPER_DATA_LOG_DIR:-}" ]; then
         if ! on_volume "$log" && ! holds_files "$log"; then log=$RINGKEEPER_DATA_DIR; fi
         export RINGKEEPER_DATA_LOG_DIR=$log
+        if is_in_file "${1:-}" dataLogDir "$log" "${ZOO_DATA_LOG_DIR:-}"; then unset RINGKEEPER_DATA_LOG_DIR; fi
     fi
+    if is_in_file "${1:-}" dataDir "$RINGKEEPER_DATA_DIR" "${ZOO_DATA_DIR:-}"; then unset RINGKEEPER_DATA_DIR; fi
 }
 
 # Translate Confluent's ZOOKEEPER_* variables only if one of these ports is set, as Confluent's image requires. Client
