@@ -341,6 +341,11 @@ impl ReplicaIo {
         self.log.as_ref().and_then(ringkeeper_txnlog::Log::newest_snapshot)
     }
 
+    /// Returns the transaction after which the log on disk begins.
+    pub fn log_base(&self) -> Zxid {
+        self.log.as_ref().and_then(ringkeeper_txnlog::Log::reaches_back_to).unwrap_or_default()
+    }
+
     pub(crate) fn begin_wanted_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &impl Clock) {
         if self.newest_snapshot() == Some(tree.last_zxid()) {
             self.snapshot_wanted = false;

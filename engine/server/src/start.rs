@@ -412,6 +412,7 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
     });
     ReplicaConfig {
         reconfig_enabled: config.settings.is_on(&keys::RECONFIG),
+        keeper_compatibility: config.settings.is_on(&keys::KEEPER_COMPATIBILITY),
         tick: sessions.tick.min(EXPIRY_GRANULARITY),
         min_session_timeout_ms: millis(sessions.min_timeout),
         max_session_timeout_ms: millis(sessions.max_timeout),
@@ -480,6 +481,7 @@ fn frontend(config: &Config) -> FrontendConfig {
         slow_threshold: config.slow_request,
         audit: config.audit.is_some(),
         keeper: config.clients.keeper.clone(),
+        keeper_compatibility: config.settings.is_on(&keys::KEEPER_COMPATIBILITY),
         upgrade_sessions: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.upgrade_sessions),
         ..FrontendConfig::default()
     }

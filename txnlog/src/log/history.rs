@@ -40,6 +40,11 @@ impl Log {
         self.writer.committed(zxid);
     }
 
+    /// Returns the transaction after which the log begins; `None` if it has no segment.
+    pub fn reaches_back_to(&self) -> Option<Zxid> {
+        self.writer.segments.reaches_back_to()
+    }
+
     pub fn newest_snapshot(&self) -> Option<Zxid> {
         self.snapshots.last().copied()
     }

@@ -4,8 +4,10 @@ use super::context::{AdminContext, Caller, NoFacts};
 use super::http::{Request, Response, status};
 use super::routes::Site;
 use super::visibility::Viewer;
+use crate::config::keys;
 use crate::four_letter::{Needs, Snapshot};
 use crate::metrics::{self, prometheus};
+use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::zab::RoleChange;
 use serde_json::json;
 
@@ -43,8 +45,14 @@ pub(super) fn ready(context: &AdminContext) -> Response {
 /// Reports the same in the form of ClickHouse Keeper, for whoever comes from there.
 pub(super) fn ready_as_in_keeper(context: &AdminContext) -> Response {
     let server = context.ask(Needs::default(), None).unwrap_or_default();
-    let (code, word) = if server.serving { (status::OK, "ok") } else { (status::SERVICE_UNAVAILABLE, "not ready") };
-    let details = json!({ "role": server.mode.name(), "hasLeader": server.serving });
+    // A server that is still starting has no facts.
+    let has_keeper_form = context.status.live.current().settings.is_on(&keys::KEEPER_COMPATIBILITY);
+    // A server that is not a member yet serves clients, but Keeper's scripts add it only while it is not ready.
+    let is_ready = server.serving && (!has_keeper_form || server.is_member(ServerId(server.server_id)));
+    let (role, failure) =
+        if has_keeper_form { (server.keeper_role(), "fail") } else { (server.mode.name(), "not ready") };
+    let (code, word) = if is_ready { (status::OK, "ok") } else { (status::SERVICE_UNAVAILABLE, failure) };
+    let details = json!({ "role": role, "hasLeader": server.serving });
     let body = json!({ "status": word, "details": details }).to_string();
     Response::new(code, "application/json", body.into_bytes())
 }

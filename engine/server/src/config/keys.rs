@@ -37,6 +37,8 @@ keys! {
         .means("Enables TCP keepalive on client connections. Session timeouts detect dead clients without it, but it helps where firewalls drop idle connections.");
     KEEPER = Key::bool("keeper.extensions", Group::Clients, "true")
         .means("Enables the protocol extensions of ClickHouse Keeper. ClickHouse discovers them through hidden znodes under /keeper; other clients are not affected. With false, ClickHouse uses only standard ZooKeeper requests.");
+    KEEPER_COMPATIBILITY = Key::bool("keeper.compatibility", Group::Clients, "false")
+        .means("Answers ClickHouse Keeper's operators and scripts in Keeper's form: `mntr`, `dirs`, `lgif`, `/keeper/config`, `reconfig` and `/ready`. `ringkeeper config --from-keeper` sets it. Use the same value on all servers. See clickhouse.md.");
     KEEPER_ZONE = Key::text("keeper.availabilityZone", Group::Clients)
         .means("Availability zone of this server, published in `/keeper/availability_zone` for ClickHouse clients that prefer servers in their own zone.");
 

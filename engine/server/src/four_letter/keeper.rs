@@ -1,7 +1,8 @@
 //! Words of ClickHouse Keeper, for its operators and for ClickHouse's table `system.zookeeper_info`.
 
 use super::{Mode, Snapshot, Word};
-use ringkeeper_core::ids::ServerId;
+use crate::config::keys;
+use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::jute::keeper::Feature;
 use ringkeeper_node::Learner;
 
@@ -22,13 +23,59 @@ pub(super) fn csnp(server: &Snapshot, out: &mut String) {
 
 /// lgif: positions in the log. Keeper counts entries; here the numbers are zxids, and their epochs.
 pub(super) fn lgif(server: &Snapshot, out: &mut String) {
+    if server.has_keeper_form() {
+        // Zxids have gaps between epochs, so this is a lower bound.
+        let first = Zxid(server.log_base.0 + 1).min(server.logged);
+        line!(out, "first_log_idx\t{}", first.0);
+        line!(out, "first_log_term\t{}", first.epoch().0);
+    }
     line!(out, "last_log_idx\t{}", server.logged.0);
     line!(out, "last_log_term\t{}", server.logged.epoch().0);
     line!(out, "last_committed_log_idx\t{}", server.zxid.0);
+    if server.has_keeper_form() {
+        // A server answers only after it has caught up, and applies each commit as soon as it learns of it.
+        line!(out, "leader_committed_log_idx\t{}", server.zxid.0);
+        line!(out, "target_committed_log_idx\t{}", server.zxid.0);
+    }
     line!(out, "last_snapshot_idx\t{}", server.newest_snapshot.map_or(0, |zxid| zxid.0));
 }
 
+pub(super) fn dirs(server: &Snapshot, out: &mut String) {
+    line!(out, "snapshot_dir_size: {}", server.directories.data_bytes);
+    line!(out, "log_dir_size: {}", server.directories.log_bytes);
+}
+
+/// Brings the values of mntr into Keeper's form. ClickHouse fails on a fraction, and its operator discards the response of a
+/// leader without `followers`.
+pub(super) fn adapt_mntr(server: &Snapshot, values: &mut Vec<(String, String)>) {
+    for (name, value) in values.iter_mut() {
+        if name == "server_state" {
+            server.keeper_role().clone_into(value);
+        } else if let Some(point) = value.find('.').filter(|_| value.parse::<f64>().is_ok()) {
+            value.truncate(point);
+        }
+    }
+    if matches!(server.mode, Mode::Leader | Mode::Standalone) {
+        let followers = server.learners.iter().filter(|learner| learner.status.votes).count();
+        values.push(("followers".to_owned(), followers.to_string()));
+    }
+    if server.mode == Mode::Standalone {
+        values.push(("synced_followers".to_owned(), "0".to_owned()));
+    }
+}
+
 impl Snapshot {
+    /// Returns true if operators get Keeper's form of the responses that both Keeper and ZooKeeper have.
+    pub(crate) fn has_keeper_form(&self) -> bool {
+        self.settings.is_on(&keys::KEEPER_COMPATIBILITY)
+    }
+
+    /// Returns Keeper's name of the role, for which the only member of an ensemble is standalone.
+    pub(crate) fn keeper_role(&self) -> &'static str {
+        let is_only_member = self.members.as_ref().is_some_and(|members| members.all.len() == 1);
+        if self.mode == Mode::Leader && is_only_member { Mode::Standalone.name() } else { self.mode.name() }
+    }
+
     /// Returns the servers that may take the leadership because of this word, the best one first. rqld: this one. ydld: those that
     /// follow it, if it leads.
     pub(crate) fn successors(&self, word: Word) -> Vec<ServerId> {

@@ -69,6 +69,7 @@ fn of_a_serving_server(word: Word, server: &Snapshot, out: &mut String) {
         Word::Cons => server::cons(server, out),
         Word::Crst => out.push_str("Connection stats reset.\n"),
         Word::Csnp => keeper::csnp(server, out),
+        Word::Dirs if server.has_keeper_form() => keeper::dirs(server, out),
         Word::Dirs => server::dirs(server, out),
         Word::Dump => server::dump(server, out),
         Word::Ftfl => keeper::ftfl(server, out),

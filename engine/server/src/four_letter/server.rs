@@ -318,7 +318,11 @@ pub(super) fn hotc(server: &Snapshot, out: &mut String) {
 // mntr: one `zk_<name>` and value a line, separated by a tab.
 
 pub(super) fn mntr(server: &Snapshot, out: &mut String) {
-    for (name, value) in values(server) {
+    let mut values = values(server);
+    if server.has_keeper_form() {
+        super::keeper::adapt_mntr(server, &mut values);
+    }
+    for (name, value) in values {
         // Monitoring agents expect numbers, except for versions and states.
         let value = if name == "runtime" {
             u8::from([Runtime::Uring.name(), Runtime::Ring.name()].contains(&value.as_str())).to_string()

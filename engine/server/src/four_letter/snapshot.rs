@@ -98,6 +98,8 @@ pub struct Snapshot {
     pub newest_snapshot: Option<Zxid>,
     /// Zxid through which the log is durable.
     pub logged: Zxid,
+    /// Zxid after which the log on disk begins.
+    pub log_base: Zxid,
     /// Extensions of the protocol that clients may use.
     pub features: Features,
     /// Zxid of the last transaction in the tree.

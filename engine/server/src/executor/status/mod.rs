@@ -104,6 +104,7 @@ impl ServerStatus {
             learners: io.learners(now, status.proposed),
             newest_snapshot: io.newest_snapshot(),
             logged: io.durable(),
+            log_base: io.log_base(),
             snapshot_failures: io.snapshot_failures(),
             client_port: self.client_port.open(),
             secure_client_port: self.secure_client_port,

@@ -75,6 +75,9 @@ impl Worker {
             budgets.with_reply_floor(&memory.bound, frontends);
         frontend.set_limits(self.status.live.current().limits.clients.share(frontends));
         frontend.set_memory_budgets(&budgets);
+        // A client reads the announced request size only once, so it must not follow the memory in use.
+        let half_full = memory.bound.headroom(memory.bound.limit / 2);
+        frontend.set_usual_input(Budgets::of(half_full, frontends, largest_data, 0).input);
         sockets.set_memory_limits(MemoryLimits { unsent, input, input_per_tick });
     }
 }
