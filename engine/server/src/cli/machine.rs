@@ -6,6 +6,7 @@ use crate::{directory, tls};
 use std::fs;
 use std::net::ToSocketAddrs;
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
@@ -46,8 +47,19 @@ pub(super) fn check(config: &Config) -> Findings {
 
 /// Names files with passwords or keys that every user of the machine can read.
 fn open_secrets(config: &Config) -> Vec<String> {
-    let has_secrets = |name: &str| name == keys::JAAS_FILE.name || name.ends_with("keyStore.location");
-    let given = config.settings.effective().into_iter().filter(|setting| has_secrets(&setting.name));
+    let settings = config.settings.effective();
+    // A key store whose key is in a separate file has only certificates.
+    let has_key_file = |store: &str| {
+        settings
+            .iter()
+            .any(|setting| setting.name == format!("{store}keyStore.keyPath") && Path::new(&setting.value).is_file())
+    };
+    let has_secrets = |name: &str| {
+        name == keys::JAAS_FILE.name
+            || name.ends_with("keyStore.keyPath")
+            || name.strip_suffix("keyStore.location").is_some_and(|store| !has_key_file(store))
+    };
+    let given = settings.iter().filter(|setting| has_secrets(&setting.name));
     let is_open = |path: &str| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & 0o004 != 0);
     let open = given.filter(|setting| is_open(&setting.value));
     open.map(|Setting { name, value, .. }| {

@@ -50,6 +50,8 @@ keys! {
         .means("Accepts both TLS and plaintext connections on clientPort, detected by the first byte. Intended for use while clients migrate to TLS.");
     SSL_KEY_STORE = Key::path("ssl.keyStore.location", Group::Tls).live()
         .means("Key store for client connections: a PEM, PKCS12 or JKS file with the server's private key, its certificate and any intermediate certificates. The format is detected from the content, and the certificates may be in any order.");
+    SSL_KEY_STORE_KEY_PATH = Key::path("ssl.keyStore.keyPath", Group::Tls).live()
+        .means("PEM file with the private key, if it is not in the key store itself. Applies only to a PEM key store.");
     SSL_KEY_STORE_PASSWORD = Key::text("ssl.keyStore.password", Group::Tls).secret().live()
         .means("Password of the key store, or of the encrypted private key in it.");
     SSL_KEY_STORE_PASSWORD_PATH = Key::path("ssl.keyStore.passwordPath", Group::Tls).live()
@@ -105,6 +107,8 @@ keys! {
         .means("Accepts both TLS and plaintext connections from other servers on the quorum port, detected by the first byte. Intended for use while an ensemble migrates to TLS.");
     QUORUM_KEY_STORE = Key::path("ssl.quorum.keyStore.location", Group::PeerTls).live()
         .means("Key store for connections between servers, in the same formats as ssl.keyStore.location. The certificate must match the host in this server's server.N entry (by subjectAltName, or by common name if it has none), and be valid for both server and client authentication.");
+    QUORUM_KEY_STORE_KEY_PATH = Key::path("ssl.quorum.keyStore.keyPath", Group::PeerTls).live()
+        .means("PEM file with the private key, if it is not in the key store itself. Applies only to a PEM key store.");
     QUORUM_KEY_STORE_PASSWORD = Key::text("ssl.quorum.keyStore.password", Group::PeerTls).secret().live()
         .means("Password of the key store, or of the encrypted private key in it.");
     QUORUM_KEY_STORE_PASSWORD_PATH = Key::path("ssl.quorum.keyStore.passwordPath", Group::PeerTls).live()

@@ -112,6 +112,8 @@ pub struct Revocation {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Store {
     pub path: PathBuf,
+    /// Separate file with the private key of a PEM key store.
+    pub key_path: Option<PathBuf>,
     /// Password of the file, or the path of a file with the password.
     pub password: Password,
     /// The setting with its place, for messages.
@@ -293,7 +295,9 @@ fn store(settings: &Settings, name: &str, problems: &mut Problems) -> Option<Sto
         (None, Some(password)) => Password::Is(password),
         (None, None) => Password::None,
     };
-    Some(Store { path, password, setting: settings.named(row("location")) })
+    // Only some stores have this setting.
+    let key_path = Some(row("keyPath")).filter(|key| !key.family).and_then(|key| settings.text(key)).map(PathBuf::from);
+    Some(Store { path, key_path, password, setting: settings.named(row("location")) })
 }
 
 /// Returns two flags: TLS 1.2 and TLS 1.3 are enabled.

@@ -36,7 +36,7 @@ impl ClientTls {
     pub(crate) fn of_files(authorities: PathBuf, identity: Option<PathBuf>) -> ClientTls {
         let store = |flag: &str, path: PathBuf| {
             let setting = format!("{flag} {}", path.display());
-            Store { setting, path, password: Password::None }
+            Store { setting, path, key_path: None, password: Password::None }
         };
         let key_store = identity.map(|path| store("--tls-cert", path));
         ClientTls { trust_store: store("--tls-ca", authorities), key_store }
@@ -96,7 +96,7 @@ fn of_entries(entries: &BTreeMap<String, String>, path: &Path) -> Result<Option<
             (None, None) => Password::None,
         };
         let setting = format!("{}: zookeeper.ssl.{which}.location={location}", path.display());
-        Some(Store { path: location.into(), password, setting })
+        Some(Store { path: location.into(), key_path: None, password, setting })
     };
     let trust_store = store("trustStore")
         .ok_or("needs zookeeper.ssl.trustStore.location, with the CA certificates that verify the servers")?;

@@ -246,7 +246,7 @@ fn stamps(config: &Tls) -> Vec<Stamp> {
     let stores = [Some(&config.key_store), config.trust_store.as_ref()].into_iter().flatten();
     let files = stores.flat_map(|store| {
         let password = if let Password::In(path) = &store.password { Some(path) } else { None };
-        [Some(&store.path), password].into_iter().flatten()
+        [Some(&store.path), store.key_path.as_ref(), password].into_iter().flatten()
     });
     let lists = config.revocation.as_ref().and_then(|revocation| revocation.file.as_ref());
     files.chain(lists).map(|path| fs::metadata(path).and_then(|file| Ok((file.len(), file.modified()?))).ok()).collect()

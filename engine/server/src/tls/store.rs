@@ -150,6 +150,8 @@ impl Store {
 
     fn pem_identity(&self, pem: &Pem) -> Result<Identity, Unusable> {
         let certificates = self.pem_certificates(pem)?;
+        let separate = self.key_path.as_deref().map(|path| self.key_file(path)).transpose()?;
+        let pem = separate.as_ref().unwrap_or(pem);
         let key = pem.key().map_err(|why| self.unusable(format!("contains no readable private key: {why}"), KINDS))?;
         let key = match key {
             Some(Key::Plain(key)) => key,
@@ -165,6 +167,18 @@ impl Store {
             None => return Err(self.unusable("contains no private key", "add it: cat cert.pem key.pem > FILE")),
         };
         Ok(Identity { certificates, key })
+    }
+
+    /// Reads the separate file with the private key.
+    fn key_file(&self, path: &Path) -> Result<Pem, Unusable> {
+        let unusable = |wrong: &str, remedy| {
+            self.unusable(format!("has its private key in {}, which {wrong}", path.display()), remedy)
+        };
+        let bytes = read_bounded(path).map_err(|error| {
+            unusable(&format!("cannot be read: {error}"), "correct keyPath, or make the file readable by the server")
+        })?;
+        let pem = Pem::read(&bytes).filter(|pem| !matches!(pem.key(), Ok(None)));
+        pem.ok_or_else(|| unusable("contains no private key in PEM format", "correct keyPath"))
     }
 
     fn decrypted(&self, block: &str) -> Result<PrivateKeyDer<'static>, Unusable> {
@@ -300,7 +314,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("store.jks");
             fs::write(&path, bytes).unwrap();
-            Bench { store: Store { path, password, setting: "store".to_owned() }, dir }
+            Bench { store: Store { path, key_path: None, password, setting: "store".to_owned() }, dir }
         }
 
         /// Returns the subject of the certificate that belongs to the key.

@@ -47,7 +47,8 @@ impl Bench {
     }
 
     fn tls(&self, key_store: PathBuf) -> Tls {
-        let store = |path| Store { path, password: Password::None, setting: "zoo.cfg:1: store".to_owned() };
+        let store =
+            |path| Store { path, key_path: None, password: Password::None, setting: "zoo.cfg:1: store".to_owned() };
         Tls {
             whom: Whom::Clients,
             key_store: store(key_store),
