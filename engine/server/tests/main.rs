@@ -18,6 +18,7 @@ mod identities;
 mod interrupted;
 mod keeper;
 mod keeper_clients;
+mod keeper_configuration;
 mod keeper_operators;
 mod kill9;
 mod limits;

@@ -2,9 +2,11 @@
 //! them.
 
 use super::{file, load, machine, print, refused, switch};
-use crate::config::{Config, Setting, keeper, page};
+use crate::config::keeper::{self, Loss, NotKeeper};
+use crate::config::{Config, Setting, page};
 use crate::exit::{self, Status};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::builder::{PossibleValue, PossibleValuesParser};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,27 +22,42 @@ Examples:
   Preview the effect of a flag:
     ringkeeper config zoo.cfg --profile dedicated
   Convert a ClickHouse Keeper configuration:
-    ringkeeper config --from-keeper /etc/clickhouse-keeper/keeper_config.xml >zoo.cfg";
+    ringkeeper config --from-keeper /etc/clickhouse-keeper/keeper_config.xml >zoo.cfg
+  Convert one that has a client password, which Ringkeeper does not check:
+    ringkeeper config --from-keeper keeper_config.xml --accept-loss client_password >zoo.cfg";
 
 /// The command's own arguments, and the flags of all settings.
 pub(super) fn command() -> Command {
     let check = "Only validate the configuration, its directories and its host names on this machine, and print any \
         problems";
+    let settings: Vec<Arg> = super::all().into_iter().collect();
+    let others =
+        || settings.iter().map(|flag| flag.get_id().clone()).chain(["file", "check", "strict", "docs"].map(Into::into));
     let keeper = Arg::new("from-keeper")
         .long("from-keeper")
-        .value_name("XML")
+        .value_name("FILE")
         .value_parser(value_parser!(PathBuf))
         .num_args(1..)
-        .exclusive(true)
+        .conflicts_with_all(others())
         .help(
-            "Convert a ClickHouse Keeper configuration to zoo.cfg, and list the settings that have no equivalent; \
-             later files override earlier ones",
+            "Convert a ClickHouse Keeper configuration (XML or YAML, with its .d directories and includes) to zoo.cfg, \
+             and list the settings that have no equivalent; later files override earlier ones",
         );
+    let losses = Loss::ALL.map(|loss| PossibleValue::new(loss.name()).help(loss.effect()));
+    let accept = Arg::new("accept-loss")
+        .long("accept-loss")
+        .value_name("NAME")
+        .value_parser(PossibleValuesParser::new(losses))
+        .value_delimiter(',')
+        .action(ArgAction::Append)
+        .requires("from-keeper")
+        .conflicts_with_all(others())
+        .help("With --from-keeper, convert even though this protection is lost; can be repeated");
     let strict = switch("strict", "Treat warnings as errors").requires("check");
     Command::new("config")
         .about("Print each effective setting and its source")
-        .args([file(), switch("check", check), strict, keeper, switch("docs", "").hide(true)])
-        .args(super::all())
+        .args([file(), switch("check", check), strict, keeper, accept, switch("docs", "").hide(true)])
+        .args(settings)
         .after_help(super::MORE_HELP)
         .after_long_help(format!("{EXAMPLES}\n\n{}", exit::help()))
 }
@@ -50,7 +67,9 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
         return print(&page::text());
     }
     if let Some(files) = arguments.get_many::<PathBuf>("from-keeper") {
-        return from_keeper(files);
+        let names: Vec<&String> = arguments.get_many("accept-loss").into_iter().flatten().collect();
+        let accepted = Loss::ALL.into_iter().filter(|loss| names.iter().any(|name| *name == loss.name()));
+        return from_keeper(files, &accepted.collect::<Vec<_>>());
     }
     let (config, problems) = match load(arguments) {
         Ok(loaded) => loaded,
@@ -73,21 +92,19 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
     print("the configuration is valid\n")
 }
 
-fn from_keeper<'a>(files: impl Iterator<Item = &'a PathBuf>) -> ExitCode {
+fn from_keeper<'a>(files: impl Iterator<Item = &'a PathBuf>, accepted: &[Loss]) -> ExitCode {
     let read = |path: &'a PathBuf| match fs::read(path) {
         Ok(bytes) => Ok((path.display().to_string(), bytes)),
-        Err(error) => Err(format!("{}: cannot be read: {error}", path.display())),
+        Err(error) => Err(NotKeeper::Unreadable { file: path.display().to_string(), why: error.to_string() }),
     };
-    let files: Result<Vec<_>, String> = files.map(read).collect();
-    match files.and_then(|files| keeper::translate(&files).map_err(|error| error.to_string())) {
+    let files: Result<Vec<_>, NotKeeper> = files.map(read).collect();
+    match files.and_then(|files| keeper::translate(&files, accepted)) {
         Ok(translated) => {
-            for (path, instead) in &translated.left_out {
-                eprintln!("warning: {path} is not converted: {instead}");
-            }
+            translated.warnings().for_each(|warning| eprintln!("warning: {warning}"));
             print(&translated.text)
         }
         Err(error) => {
-            eprintln!("error: {error}");
+            error.to_string().lines().for_each(|line| eprintln!("error: {line}"));
             Status::Configuration.into()
         }
     }

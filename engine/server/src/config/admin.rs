@@ -9,7 +9,7 @@ use super::problem::{Problem, Problems};
 use super::settings::Settings;
 use super::tls::{self, Tls, Whom};
 
-const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+pub(super) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 /// ZooKeeper's providers that serve no metrics over HTTP: the default one and the null provider.
 const OTHERS: [&str; 2] = [
     "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider",

@@ -129,13 +129,7 @@ pub fn text() -> String {
     for ((what, why), names) in rows {
         let _ = writeln!(page, "| {} | {what} | {} |", names.join(", "), cell(why));
     }
-    page.push_str(
-        "\n## Settings of ClickHouse Keeper\n\n`ringkeeper config --from-keeper` translates these settings.\n\n",
-    );
-    page.push_str("| In `keeper_config.xml` | Ringkeeper setting |\n|---|---|\n");
-    for (theirs, ours) in keeper::names() {
-        let _ = writeln!(page, "| `{theirs}` | `{ours}` |");
-    }
+    page.push_str(&keeper::section());
     page.push_str("\n## Exit statuses\n\n");
     page.push_str(&exit::table());
     page

@@ -1,0 +1,136 @@
+//! The tree that both XML and YAML files are parsed into, and ClickHouse's rules for merging two of them.
+//!
+//! Source of the rules: `ConfigProcessor.cpp` in ClickHouse.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+
+/// Attributes that fetch the content of an element from elsewhere.
+pub(super) const SUBSTITUTIONS: [&str; 3] = ["incl", "from_env", "from_zk"];
+
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(super) struct Element {
+    pub name: String,
+    pub attributes: BTreeMap<String, String>,
+    /// All text directly in the element, not trimmed.
+    pub text: String,
+    pub children: Vec<Element>,
+    pub unresolved: Option<Unresolved>,
+}
+
+/// A substitution whose content is not available.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Unresolved {
+    /// The rest of a sentence that begins with the element's path.
+    pub why: &'static str,
+    /// The configuration itself says what applies without the content: a default value, or nothing at all.
+    pub has_fallback: bool,
+}
+
+impl Element {
+    pub fn named(name: &str) -> Element {
+        Element { name: name.to_owned(), ..Element::default() }
+    }
+
+    pub fn has(&self, attribute: &str) -> bool {
+        self.attributes.contains_key(attribute)
+    }
+
+    pub fn has_content(&self) -> bool {
+        !self.text.trim().is_empty() || !self.children.is_empty()
+    }
+
+    pub fn clear(&mut self) {
+        self.text.clear();
+        self.children.clear();
+    }
+
+    /// Merges the content of `with` into this element. The n-th child with a given name and attributes is paired with
+    /// the n-th such child here; a child without a partner is appended.
+    pub fn merge(&mut self, with: Element) -> Result<(), String> {
+        self.text = with.text;
+        let mut partners: HashMap<_, VecDeque<usize>> = HashMap::new();
+        for (index, child) in self.children.iter().enumerate() {
+            partners.entry(child.identity()).or_default().push_back(index);
+        }
+        let mut removed = vec![false; self.children.len()];
+        for mut child in with.children {
+            let (remove, replace) = (child.has("remove"), child.has("replace"));
+            if remove && replace {
+                return Err(format!("<{}> has both a remove and a replace attribute", printable(&child.name)));
+            }
+            match partners.get_mut(&child.identity()).and_then(VecDeque::pop_front) {
+                Some(index) if remove => removed[index] = true,
+                Some(index) if replace => self.children[index] = child,
+                Some(index) => {
+                    let partner = &mut self.children[index];
+                    if child.has_content() {
+                        partner.attributes.retain(|name, _| !SUBSTITUTIONS.contains(&name.as_str()));
+                    }
+                    partner.attributes.append(&mut child.attributes);
+                    partner.unresolved = child.unresolved.or(partner.unresolved);
+                    partner.merge(child)?;
+                }
+                None if remove => {}
+                None => {
+                    child.drop_removed();
+                    self.children.push(child);
+                }
+            }
+        }
+        let mut removed = removed.into_iter();
+        self.children.retain(|_| removed.next() != Some(true));
+        Ok(())
+    }
+
+    fn identity(&self) -> (String, BTreeMap<String, String>) {
+        let mut attributes = self.attributes.clone();
+        attributes.retain(|name, _| !SUBSTITUTIONS.contains(&name.as_str()) && name != "remove" && name != "replace");
+        (self.name.clone(), attributes)
+    }
+
+    fn drop_removed(&mut self) {
+        self.children.retain(|child| !child.has("remove"));
+        self.children.iter_mut().for_each(Element::drop_removed);
+    }
+}
+
+/// Returns the name of an element or attribute for messages. It is cut at the first unusual character: in YAML,
+/// `password:secret` without a space is a name.
+pub(super) fn printable(name: &str) -> String {
+    let is_usual = |c: &char| c.is_ascii_alphanumeric() || "_-.<".contains(*c);
+    let shown: String = name.chars().take_while(is_usual).take(64).collect();
+    if shown.len() == name.len() { shown } else { shown + "..." }
+}
+
+/// Limit on the size and depth of all documents together. Aliases and includes can expand a small file without bound.
+pub(super) struct Budget {
+    bytes: usize,
+}
+
+impl Budget {
+    /// Bounds the recursion of all functions that walk a tree.
+    const MAX_DEPTH: usize = 32;
+    /// Charge for an element in addition to its text, which limits the documents to 65,536 elements.
+    const ELEMENT_BYTES: usize = 256;
+
+    pub fn new() -> Budget {
+        Budget { bytes: 16 << 20 }
+    }
+
+    /// Charges one element or attribute with this much text, at this depth.
+    pub fn spend(&mut self, depth: usize, text_bytes: usize) -> Result<(), String> {
+        if depth > Budget::MAX_DEPTH {
+            return Err(format!("it is nested more than {} levels deep, or includes itself", Budget::MAX_DEPTH));
+        }
+        let left = self.bytes.checked_sub(Budget::ELEMENT_BYTES + text_bytes);
+        self.bytes = left.ok_or("it expands to more than 16 MiB")?;
+        Ok(())
+    }
+
+    /// Charges a copy of a whole tree.
+    pub fn spend_on(&mut self, depth: usize, element: &Element) -> Result<(), String> {
+        self.spend(depth, element.name.len() + element.text.len())?;
+        element.attributes.iter().try_for_each(|(name, value)| self.spend(depth, name.len() + value.len()))?;
+        element.children.iter().try_for_each(|child| self.spend_on(depth + 1, child))
+    }
+}

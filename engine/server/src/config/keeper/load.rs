@@ -1,0 +1,121 @@
+//! Finds the files of a Keeper configuration and merges them into one document, in ClickHouse's order.
+
+use super::element::{Budget, Element, Unresolved, printable};
+use super::machine::Machine;
+use super::substitute::Substituter;
+use super::{NotKeeper, xml, yaml};
+use crate::config::properties;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// File with the targets of `incl`, unless `include_from` names another.
+const DEFAULT_INCLUDES: &str = "/etc/metrika.xml";
+/// Elements that may be the root of a file of their own. ClickHouse does not allow that, but earlier releases did.
+const FRAGMENTS: [&str; 4] = ["keeper_server", "listen_host", "max_connections", "prometheus"];
+
+/// Returns the document that Keeper would read. Each given file is followed by those in its override directories.
+pub(super) fn merged(machine: &dyn Machine, files: &[(String, Vec<u8>)]) -> Result<Element, NotKeeper> {
+    let Some((main, _)) = files.first() else { return Ok(Element::default()) };
+    let mut budget = Budget::new();
+    let mut document = None;
+    // A file that is also given explicitly is merged once, at its place among the given files.
+    let mut seen: BTreeSet<PathBuf> = files.iter().map(|(file, _)| machine.canonical(Path::new(file))).collect();
+    for (file, bytes) in files {
+        add(&mut document, Path::new(file), bytes, &mut budget)?;
+        for path in overrides(machine, Path::new(file))? {
+            if seen.insert(machine.canonical(&path)) {
+                let bytes = machine.read(&path).map_err(|error| unreadable(&path, &error))?;
+                add(&mut document, &path, &bytes, &mut budget)?;
+            }
+        }
+    }
+    let mut document = document.unwrap_or_default();
+    let includes = includes(machine, Path::new(main), &mut document, &mut budget)?;
+    let mut substituter = Substituter { machine, includes: includes.as_ref(), budget: &mut budget };
+    substituter.resolve(&mut document, 0).map_err(|why| unmergeable(Path::new(main), why))?;
+    Ok(document)
+}
+
+/// Returns the files in `NAME.d` and `conf.d` next to `NAME.xml`, sorted by their whole path.
+fn overrides(machine: &dyn Machine, file: &Path) -> Result<Vec<PathBuf>, NotKeeper> {
+    let mut paths = Vec::new();
+    for directory in [file.with_extension("d"), file.with_file_name("conf.d")] {
+        paths.extend(machine.files_in(&directory).map_err(|error| unreadable(&directory, &error))?);
+    }
+    paths.retain(|path| {
+        let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        !is_hidden && ["xml", "conf", "yaml", "yml"].contains(&extension(path).as_str())
+    });
+    paths.sort_by(|one, other| one.as_os_str().cmp(other.as_os_str()));
+    Ok(paths)
+}
+
+fn add(document: &mut Option<Element>, path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<(), NotKeeper> {
+    let mut root = parse(path, bytes, budget)?;
+    if FRAGMENTS.contains(&root.name.as_str()) {
+        root = Element { children: vec![root], ..Element::named("clickhouse") };
+    } else if root.name == "yandex" {
+        root.name = "clickhouse".to_owned();
+    }
+    let Some(document) = document else {
+        *document = Some(root);
+        return Ok(());
+    };
+    if root.name != document.name {
+        let (found, expected) = (printable(&root.name), printable(&document.name));
+        return Err(unmergeable(path, format!("its root element is <{found}> instead of <{expected}>")));
+    }
+    document.merge(root).map_err(|why| unmergeable(path, why))
+}
+
+fn parse(path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<Element, NotKeeper> {
+    let file = path.display().to_string();
+    let text = match properties::decode(bytes) {
+        Ok(decoded) => decoded.text,
+        Err(error) => return Err(NotKeeper::Text { file, why: error.to_string() }),
+    };
+    // No YAML configuration begins with `<`, and earlier releases read XML from files of any name.
+    if extension(path) == "xml" || text.trim_start().starts_with('<') {
+        xml::parse(&text, budget).map_err(|why| NotKeeper::Xml { file, why })
+    } else {
+        yaml::parse(&text, budget).map_err(|why| NotKeeper::Yaml { file, why })
+    }
+}
+
+/// Reads the file that `incl` attributes refer to. A missing file matters only if Keeper's settings refer to it.
+fn includes(
+    machine: &dyn Machine,
+    main: &Path,
+    document: &mut Element,
+    budget: &mut Budget,
+) -> Result<Option<Element>, NotKeeper> {
+    let mut path = PathBuf::from(DEFAULT_INCLUDES);
+    if let Some(element) = document.children.iter_mut().find(|child| child.name == "include_from") {
+        Substituter { machine, includes: None, budget }.resolve(element, 1).map_err(|why| unmergeable(main, why))?;
+        path = element.text.trim().into();
+        // Keeper's working directory is unknown, so a relative path is also tried next to the main file.
+        if !machine.is_file(&path) {
+            path = main.with_file_name("").join(path);
+        }
+        if element.has_content() && !machine.is_file(&path) {
+            element.unresolved = Some(Unresolved { why: "names a file that does not exist", has_fallback: true });
+        }
+    }
+    if !machine.is_file(&path) {
+        return Ok(None);
+    }
+    let bytes = machine.read(&path).map_err(|error| unreadable(&path, &error))?;
+    parse(&path, &bytes, budget).map(Some)
+}
+
+fn extension(path: &Path) -> String {
+    path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase()
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> NotKeeper {
+    NotKeeper::Unreadable { file: path.display().to_string(), why: error.to_string() }
+}
+
+fn unmergeable(path: &Path, why: String) -> NotKeeper {
+    NotKeeper::Merge { file: path.display().to_string(), why }
+}

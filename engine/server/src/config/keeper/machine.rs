@@ -1,0 +1,56 @@
+//! The files and environment variables that a Keeper configuration can refer to. All I/O of the translation is here.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+pub(super) trait Machine {
+    fn read(&self, file: &Path) -> io::Result<Vec<u8>>;
+    /// Returns the files in a directory, in any order; none if there is no such directory.
+    fn files_in(&self, directory: &Path) -> io::Result<Vec<PathBuf>>;
+    fn is_file(&self, path: &Path) -> bool;
+    fn is_directory(&self, path: &Path) -> bool;
+    /// Returns a path that is the same for all names of a file.
+    fn canonical(&self, path: &Path) -> PathBuf;
+    fn variable(&self, name: &str) -> Option<String>;
+}
+
+pub(super) struct ThisMachine;
+
+impl Machine for ThisMachine {
+    fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
+        // A device or a pipe might never end.
+        if !fs::metadata(file)?.is_file() {
+            return Err(io::Error::other("not a regular file"));
+        }
+        fs::read(file)
+    }
+
+    fn files_in(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
+        let is_absent =
+            |error: &io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
+        let entries = match fs::read_dir(directory) {
+            Err(error) if is_absent(&error) => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+        // A broken link stays in the list, so that it is reported: its target may exist where Keeper runs.
+        paths.retain(|path| !path.is_dir());
+        Ok(paths)
+    }
+
+    fn is_file(&self, path: &Path) -> bool {
+        path.is_file()
+    }
+
+    fn is_directory(&self, path: &Path) -> bool {
+        path.is_dir()
+    }
+
+    fn canonical(&self, path: &Path) -> PathBuf {
+        fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        env::var(name).ok()
+    }
+}

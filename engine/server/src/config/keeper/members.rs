@@ -1,0 +1,147 @@
+//! Translates `raft_configuration` into `server.N` entries, with the settings that only an ensemble has.
+//!
+//! Sources: `KeeperStateManager.cpp` and `KeeperServer.cpp` in ClickHouse.
+
+use super::output::{self, Output};
+use super::tracked::Node;
+use super::translation::Source;
+use super::{Loss, listeners};
+use crate::config::{address, keys};
+use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
+
+/// Port for other servers unless a member has one.
+const DEFAULT_PORT: u16 = 9234;
+const MAX_KEEPER_ID: u64 = i32::MAX as u64;
+
+struct Member<'a> {
+    id: u64,
+    host: &'a str,
+    port: u16,
+    votes: bool,
+}
+
+/// Returns true if the connections between servers use TLS.
+pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
+    let keeper = source.keeper;
+    let raft = keeper.find("raft_configuration");
+    let servers = raft.map(|raft| raft.all(|name| name.starts_with("server"))).unwrap_or_default();
+    let own_id = output.integer(keeper, "server_id", 0..=MAX_KEEPER_ID);
+    let reconfigures = output.boolean(keeper, "enable_reconfiguration") == Some(true);
+    // A single server that can be reconfigured is an ensemble, so that it can grow.
+    if servers.len() < if reconfigures { 1 } else { 2 } {
+        standalone(&servers, own_id, output);
+        if reconfigures {
+            output.leave_out("keeper_server.enable_reconfiguration", "raft_configuration lists no server");
+        }
+        return false;
+    }
+    let members: Vec<Member<'_>> = servers.iter().filter_map(|server| member(server, output)).collect();
+    let own = members.iter().find(|member| Some(member.id) == own_id);
+    if own_id.is_none() {
+        output.differs("keeper_server.server_id", "has no value: start the server with --id N");
+    } else if own.is_none() && members.len() == servers.len() {
+        output.reject("keeper_server.server_id", "is not the id of a server in raft_configuration");
+    }
+    entries(&members, own, output);
+    if reconfigures {
+        output.set(&keys::RECONFIG, true);
+        output.set(&keys::STANDALONE, false);
+        let how = "lets any client change the members in Keeper, but only the super user in Ringkeeper: set \
+                   superdigest, and authenticate before reconfig";
+        output.differs("keeper_server.enable_reconfiguration", how);
+    }
+    peer_listener(source, own, output);
+    output.boolean(keeper, "raft_configuration.secure") == Some(true)
+}
+
+fn standalone(servers: &[&Node<'_>], own_id: Option<u64>, output: &mut Output) {
+    match own_id.map(u8::try_from) {
+        Some(Ok(id)) => output.set(&keys::SERVER_ID, id),
+        Some(Err(_)) => {
+            output.leave_out("keeper_server.server_id", "it is above 255, and a standalone server needs none")
+        }
+        None => {}
+    }
+    let Some(server) = servers.first() else {
+        return output.differs("keeper_server.raft_configuration", "lists no server, so this one runs standalone");
+    };
+    // The address of the only member has no effect: a standalone server has no port for other servers.
+    for field in ["hostname", "port"] {
+        server.take_at(field);
+    }
+    if output.integer(server, "id", 0..=MAX_KEEPER_ID).zip(own_id).is_some_and(|(id, own_id)| id != own_id) {
+        output.reject("keeper_server.server_id", "is not the id of a server in raft_configuration");
+    }
+}
+
+fn member<'a>(server: &Node<'a>, output: &mut Output) -> Option<Member<'a>> {
+    let id = output.integer(server, "id", 0..=MAX_KEEPER_ID);
+    let host = server.take_at("hostname").map(listeners::without_brackets);
+    let port = output.port(server, "port").unwrap_or(DEFAULT_PORT);
+    let votes = output.boolean(server, "can_become_leader").unwrap_or(true);
+    // Only values other than Keeper's defaults need a warning.
+    server.take_if("priority", |priority| priority == "1");
+    server.take_if("start_as_follower", |text| output::boolean(text) == Some(false));
+    let (Some(id), Some(host)) = (id, host) else {
+        output.reject(&server.path, "needs an id and a hostname");
+        return None;
+    };
+    // Other characters would be read as a further port, a role or another address.
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let (bare, zone) = host.split_once('%').unwrap_or((host, ""));
+    if !(is_name(host) || bare.parse::<Ipv6Addr>().is_ok() && is_name(zone)) {
+        output.reject(&server.path, "has a hostname that is neither a host name nor an IP address");
+        return None;
+    }
+    Some(Member { id, host, port, votes })
+}
+
+/// Writes `server.id` and the `server.N` entries. The entries depend only on the members, so all servers get the same.
+fn entries(members: &[Member<'_>], own: Option<&Member<'_>>, output: &mut Output) {
+    let ids: BTreeSet<u64> = members.iter().map(|member| member.id).collect();
+    if ids.len() < members.len() {
+        output.reject("keeper_server.raft_configuration", "has two servers with the same id");
+    }
+    // An ensemble cannot have both 0 and 255.
+    let fits = ids.last().is_none_or(|last| *last < 255 || *last == 255 && !ids.contains(&0));
+    if !fits {
+        let how = "has server IDs that do not fit into 0 to 254, so the servers are renumbered from 1 in ID order";
+        output.differs("keeper_server.raft_configuration", how);
+    }
+    let number = |member: &Member<'_>| if fits { member.id } else { ids.range(..=member.id).count() as u64 };
+    if let Some(own) = own {
+        output.set(&keys::SERVER_ID, number(own));
+    }
+    let mut taken: BTreeSet<(&str, u16)> = members.iter().map(|member| (member.host, member.port)).collect();
+    for member in members {
+        // No server listens on the election port, but the syntax needs one that no other entry has.
+        let mut candidates = (member.port..=u16::MAX).chain(1024..member.port);
+        let election_port = candidates.find(|port| taken.insert((member.host, *port))).unwrap_or(member.port);
+        let role = if member.votes { "" } else { ":observer" };
+        let entry = format!("{}:{election_port}{role}", address(member.host, member.port));
+        output.set_named(&format!("{}{}", keys::SERVER.name, number(member)), entry);
+    }
+}
+
+/// Keeper listens for other servers on all addresses unless `interserver_listen_host` is set. Ringkeeper can listen on
+/// all addresses, or on the host of its own entry.
+fn peer_listener(source: &Source<'_>, own: Option<&Member<'_>>, output: &mut Output) {
+    let nodes = source.root.all(|name| name == "interserver_listen_host");
+    let hosts: Vec<&str> = nodes.iter().filter_map(|node| node.take()).map(listeners::without_brackets).collect();
+    let is_own = |host: &&str| own.is_some_and(|own| own.host.eq_ignore_ascii_case(host));
+    if nodes.is_empty() || hosts.iter().any(|host| listeners::is_wildcard(host)) {
+        output.set(&keys::QUORUM_LISTEN_ON_ALL, true);
+        source.keeper.take_if("enable_ipv6", |text| output::boolean(text) == Some(true));
+        if !hosts.is_empty() && hosts.iter().all(|host| *host == "0.0.0.0") {
+            output.differs("interserver_listen_host", "is 0.0.0.0, and quorumListenOnAllIPs also includes IPv6");
+        }
+    } else if !hosts.iter().any(is_own) {
+        let how = "is not this server's hostname in raft_configuration, and Ringkeeper listens for other servers on \
+                   that hostname: use the same address in both";
+        output.lose(Loss::PeerAddress, "interserver_listen_host", how);
+    } else if !hosts.iter().all(is_own) {
+        let how = "has several addresses, and only this server's hostname in raft_configuration is used";
+        output.differs("interserver_listen_host", how);
+    }
+}

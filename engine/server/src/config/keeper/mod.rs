@@ -1,0 +1,108 @@
+//! Translates the configuration of ClickHouse Keeper into `zoo.cfg`.
+//!
+//! The files are merged into one document as ClickHouse does it (`load`). The translation reads that document through
+//! `tracked`, which records every access, and `report` names whatever was not read. An element therefore cannot be
+//! dropped silently, even if this release has never heard of it.
+
+mod element;
+mod listeners;
+mod load;
+mod loss;
+mod machine;
+mod members;
+mod output;
+mod page;
+mod report;
+mod storage;
+mod substitute;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod tracked;
+mod translation;
+mod xml;
+mod yaml;
+
+pub use loss::Loss;
+pub(super) use page::section;
+
+use super::{Config, Inputs};
+use crate::exit::Status;
+use machine::{Machine, ThisMachine};
+use output::Output;
+use thiserror::Error;
+use tracked::Node;
+
+/// Reason why no configuration was produced. It never contains the value of a secret.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub enum NotKeeper {
+    #[error("{file}: cannot be read: {why}")]
+    Unreadable { file: String, why: String },
+    #[error("{file}: not a text file: {why}")]
+    Text { file: String, why: String },
+    #[error("{file}: not valid XML: {why}")]
+    Xml { file: String, why: String },
+    #[error("{file}: not valid YAML: {why}")]
+    Yaml { file: String, why: String },
+    #[error("{file}: cannot be merged: {why}")]
+    Merge { file: String, why: String },
+    #[error("{0}: no <keeper_server> element found")]
+    NoKeeper(String),
+    /// Invalid values, and lost protections that were not accepted. Each is one line.
+    #[error("{}", .0.join("\n"))]
+    Rejected(Vec<String>),
+}
+
+/// A configuration for Ringkeeper, and how it differs from Keeper's. The explanations are static texts, so they cannot
+/// contain a secret.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Translated {
+    pub text: String,
+    /// Path of each setting that was not converted, and what to do instead.
+    pub left_out: Vec<(String, &'static str)>,
+    /// Path of each setting that behaves differently after the conversion, and the rest of a sentence that says how.
+    pub differences: Vec<(String, &'static str)>,
+}
+
+impl Translated {
+    /// Returns one line for each difference and for each setting that was not converted.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let differences = self.differences.iter().map(|(path, how)| format!("{path} {how}"));
+        differences.chain(self.left_out.iter().map(|(path, instead)| format!("{path} is not converted: {instead}")))
+    }
+}
+
+/// Translates Keeper's files, given by path and content, together with their override directories and includes. A
+/// later file overrides the earlier ones. Fails if a protection would be lost, unless that loss is accepted.
+pub fn translate(files: &[(String, Vec<u8>)], accepted: &[Loss]) -> Result<Translated, NotKeeper> {
+    translate_on(&ThisMachine, files, accepted)
+}
+
+fn translate_on(
+    machine: &dyn Machine,
+    files: &[(String, Vec<u8>)],
+    accepted: &[Loss],
+) -> Result<Translated, NotKeeper> {
+    let document = load::merged(machine, files)?;
+    let root = Node::root(&document);
+    let Some(keeper) = root.find("keeper_server") else {
+        return Err(NotKeeper::NoKeeper(files.iter().map(|(file, _)| file.as_str()).collect::<Vec<_>>().join(", ")));
+    };
+    let source = translation::Source::new(&root, keeper, machine);
+    let mut output = Output::default();
+    translation::translate(&source, &mut output);
+    report::remainder(&source, &mut output);
+    let translated = output.finish(accepted)?;
+    validate(&translated.text)?;
+    Ok(translated)
+}
+
+/// Checks the result with the server's own parser, which also finds conflicts between settings.
+fn validate(text: &str) -> Result<(), NotKeeper> {
+    let inputs = Inputs { file: Some(("converted zoo.cfg".into(), text.into())), ..Inputs::default() };
+    let errors = Config::load(&inputs, 1).err().map(|problems| problems.errors).unwrap_or_default();
+    // The ID may still come from `--id`, and a myid file on this machine may belong to another server.
+    let errors = errors.iter().filter(|problem| problem.status != Status::Identity);
+    let errors: Vec<String> = errors.map(ToString::to_string).collect();
+    if errors.is_empty() { Ok(()) } else { Err(NotKeeper::Rejected(errors)) }
+}

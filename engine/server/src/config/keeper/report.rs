@@ -1,0 +1,149 @@
+//! Names everything in the merged document that the translation has not used.
+
+use super::Loss;
+use super::element::printable;
+use super::output::{Output, distinct};
+use super::tracked::Node;
+use super::translation::Source;
+use std::collections::HashSet;
+
+/// Settings that need no warning: they only control how Keeper loads its files or starts, or tune OpenSSL.
+pub(super) const WITHOUT_EFFECT: [&str; 8] = [
+    "include_from",
+    "listen_try",
+    "keeper_server.hostname_checks_enabled",
+    "openSSL.server.cacheSessions",
+    "openSSL.server.dhParamsFile",
+    "openSSL.server.preferServerCiphers",
+    "openSSL.client.cacheSessions",
+    "openSSL.client.preferServerCiphers",
+];
+/// Attributes that only control how the files are merged and saved.
+pub(super) const MERGE_ATTRIBUTES: [&str; 4] = ["replace", "optional", "merge", "hide_in_preprocessed"];
+/// Beginnings of the paths whose content decides on the members or on a protection.
+const CRITICAL: [&str; 7] = [
+    "keeper_server.raft_configuration",
+    "keeper_server.tcp_port_secure",
+    "keeper_server.four_letter_word",
+    "keeper_server.http_control.secure_port",
+    "interserver_listen_host",
+    "openSSL",
+    "storage_configuration",
+];
+
+pub(super) fn remainder(source: &Source<'_>, output: &mut Output) {
+    unresolved(source.root, source.root, output);
+    let mut others = Vec::new();
+    let mut names = HashSet::new();
+    for node in &source.root.children {
+        let is_first = names.insert(node.name());
+        let is_keepers = node.name() == "keeper_server" || WITHOUT_EFFECT.contains(&node.name());
+        if is_keepers || node.is_used() {
+            unused(node, is_first, output);
+        } else if source.is_embedded {
+            others.push(node.path.as_str());
+        } else {
+            output.leave_out(&node.path, if is_first { instead(&node.path) } else { REPEATED });
+        }
+    }
+    own_content(source.root, output);
+    // A server's file has dozens of these, which would hide the other warnings.
+    if !others.is_empty() {
+        let rest = format!("the rest of the file ({})", distinct(others).join(", "));
+        output.leave_out(&rest, "it configures clickhouse-server");
+    }
+}
+
+const REPEATED: &str = "it is repeated, and Keeper reads only the first";
+
+/// Reports the substitutions without content wherever the translation has looked.
+fn unresolved(node: &Node<'_>, parent: &Node<'_>, output: &mut Output) {
+    let is_placeholder = node.name() == "include";
+    // A placeholder can stand for any child of its parent.
+    let place = if is_placeholder { parent } else { node };
+    if let Some(missing) = node.peek().unresolved {
+        let is_critical = ["", "keeper_server"].contains(&place.path.as_str())
+            || place.path.contains("_storage_disk")
+            || CRITICAL.iter().any(|path| place.path.starts_with(path));
+        if is_critical && place.is_visited() && !missing.has_fallback {
+            output.lose(Loss::Unresolved, shown(node), missing.why);
+        } else if place.is_visited() || parent.path.starts_with("keeper_server") || node.path == "include_from" {
+            output.differs(shown(node), missing.why);
+        }
+    }
+    node.children.iter().for_each(|child| unresolved(child, node, output));
+}
+
+/// Reports the unused leaves and attributes of an element.
+fn unused(node: &Node<'_>, is_first: bool, output: &mut Output) {
+    if !node.is_used() && !is_first && !node.is_visited() {
+        return output.leave_out(&node.path, REPEATED);
+    }
+    if WITHOUT_EFFECT.contains(&node.path.as_str()) {
+        node.take();
+    }
+    if node.children.is_empty() && !node.is_taken() {
+        // An empty section that the translation has searched contains nothing to report.
+        if node.peek().has_content() || !node.is_visited() {
+            output.leave_out(&node.path, instead(&node.path));
+        }
+        node.take();
+    }
+    own_content(node, output);
+    let mut names = HashSet::new();
+    node.children.iter().for_each(|child| unused(child, names.insert(child.name()), output));
+}
+
+/// Reports the attributes of an element, and any text between its children.
+fn own_content(node: &Node<'_>, output: &mut Output) {
+    for name in node.peek().attributes.keys().filter(|name| !MERGE_ATTRIBUTES.contains(&name.as_str())) {
+        let why = match name.as_str() {
+            "remove" => "it applies only in a file that overrides another, so Keeper uses the element",
+            _ => "the attribute is unknown",
+        };
+        output.leave_out(&format!("{}[@{}]", shown(node), printable(name)), why);
+    }
+    if !node.is_taken() && !node.peek().text.trim().is_empty() {
+        output.leave_out(&format!("the text in {}", shown(node)), "only elements are expected there");
+    }
+}
+
+fn shown<'a>(node: &'a Node<'_>) -> &'a str {
+    if node.path.is_empty() { "the root element" } else { &node.path }
+}
+
+/// Returns what to do about a setting that was not translated.
+fn instead(path: &str) -> &'static str {
+    let name = path.rsplit('.').next().unwrap_or(path);
+    let is_below = |prefix: &str| path.starts_with(prefix);
+    match name {
+        "superdigest" => "it is not of the form super:BASE64(SHA1(super:password))",
+        "quorum_reads" => {
+            "a read may miss the latest writes of other clients; call `sync` before it, as with ZooKeeper"
+        }
+        "logger" | "raft_logs_level" => "the server logs to standard error, and logging.level sets the level",
+        "path" | "storage_path" if !is_below("storage_configuration") => {
+            "other settings determine the data directories"
+        }
+        "four_letter_word_white_list" => "four_letter_word_allow_list takes precedence",
+        "priority" | "start_as_follower" => "any voter can become the leader; use rqld or ydld to move the leadership",
+        "secure" | "interserver_listen_host" => "a standalone server has no connections to other servers",
+        "enable_ipv6" => "quorumListenOnAllIPs includes IPv6; without it, the host in server.N determines the address",
+        "openSSL" => "no port uses TLS",
+        "caConfig" => "it is a directory, or certificates are not verified; a trust store must be one file",
+        "loadDefaultCAFile" => "only the CAs in the trust store are trusted",
+        "heart_beat_interval_ms" | "election_timeout_lower_bound_ms" | "election_timeout_upper_bound_ms" => {
+            "failure detection adapts to the network; see ensemble.heartbeat.ms and ensemble.silence.min.ms"
+        }
+        _ if is_below("openSSL.client") => "connections to other servers use the ssl.quorum.* settings",
+        _ if is_below("prometheus") => "all metrics are served at /metrics, on prometheus.port and on the admin server",
+        _ if is_below("keeper_server.http_control") => "the admin server reports readiness at /ready",
+        _ if is_below("keeper_server.feature_flags") => "keeper.extensions enables or disables all extensions together",
+        _ if is_below("placement") || is_below("keeper_server.availability_zone") => "set keeper.availabilityZone",
+        _ if is_below("keeper_server.s3_snapshot") => "use `ringkeeper backup` to copy the data to another location",
+        _ if is_below("storage_configuration") || name.contains("_storage_disk") => {
+            "data is stored only in dataDir and dataLogDir, on local disks"
+        }
+        _ => "there is no equivalent setting",
+    }
+}

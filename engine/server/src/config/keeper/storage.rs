@@ -1,0 +1,81 @@
+//! Chooses the data directories. They are below Keeper's, so that they are on the same volumes.
+
+use super::Loss;
+use super::output::Output;
+use super::tracked::Node;
+use super::translation::Source;
+use crate::config::keys;
+use std::path::Path;
+
+/// Number of disks that are followed from one that wraps another. It ends a cycle.
+const MAX_WRAPPERS: usize = 8;
+
+pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
+    // The last column is the default of earlier releases.
+    let directories = [
+        (&keys::DATA_DIR, "snapshot", "/var/lib/clickhouse/coordination/snapshots/ringkeeper"),
+        (&keys::DATA_LOG_DIR, "log", "/var/lib/clickhouse/coordination/log/ringkeeper"),
+    ];
+    for (key, kind, former) in directories {
+        let setting = format!("{kind}_storage_path");
+        if let Some(directory) = source.keeper.take_at(&setting) {
+            output.set(key, below(directory, "ringkeeper"));
+        } else if source.machine.is_directory(Path::new(former)) {
+            // A script that converts before each start must not move a server away from its data.
+            output.set(key, former);
+            let how = "is not set, and the directory that an earlier release chose for it exists, so that one is kept";
+            output.differs(&format!("keeper_server.{setting}"), how);
+        } else {
+            output.set(key, below(&implied_directory(source, kind), "ringkeeper"));
+        }
+    }
+    for setting in source.keeper.all(|name| name.contains("_storage_disk")) {
+        if is_encrypted(source, setting.peek().text.trim()) {
+            setting.take();
+            let how = "is an encrypted disk, but Ringkeeper does not encrypt its files: use an encrypted volume";
+            output.lose(Loss::EncryptedDisk, &setting.path, how);
+        }
+    }
+}
+
+/// Returns Keeper's directory for logs or snapshots if no setting names it directly.
+fn implied_directory(source: &Source<'_>, kind: &str) -> String {
+    let disks = [format!("{kind}_storage_disk"), format!("latest_{kind}_storage_disk")];
+    if let Some(directory) = disks.iter().find_map(|setting| local_disk(source, setting)) {
+        return directory.to_owned();
+    }
+    let base = match source.keeper.take_at("storage_path") {
+        Some(base) => base.to_owned(),
+        None if source.is_embedded => {
+            below(source.root.take_at("path").unwrap_or("/var/lib/clickhouse"), "coordination")
+        }
+        None => source.root.take_at("path").unwrap_or("/var/lib/clickhouse-keeper").to_owned(),
+    };
+    below(&base, &format!("{kind}s"))
+}
+
+/// Returns the directory of the disk that a setting names, if it is a local disk.
+fn local_disk<'a>(source: &Source<'a>, setting: &str) -> Option<&'a str> {
+    let setting = source.keeper.find(setting)?;
+    let disk = disk(source, setting.peek().text.trim())?;
+    if disk.child("type").is_some() {
+        disk.take_if("type", |kind| kind == "local")?;
+    }
+    let directory = disk.take_at("path")?;
+    setting.take();
+    Some(directory)
+}
+
+fn is_encrypted(source: &Source<'_>, name: &str) -> bool {
+    let text = |disk: &Node<'_>, name| disk.child(name).map(|node| node.peek().text.trim().to_owned());
+    let chain = std::iter::successors(disk(source, name), |outer| disk(source, &text(outer, "disk")?));
+    chain.take(MAX_WRAPPERS).any(|disk| text(disk, "type").as_deref() == Some("encrypted"))
+}
+
+fn disk<'a>(source: &Source<'a>, name: &str) -> Option<&'a Node<'a>> {
+    source.root.find("storage_configuration.disks")?.child(name)
+}
+
+fn below(directory: &str, name: &str) -> String {
+    format!("{}/{name}", directory.trim_end_matches('/'))
+}

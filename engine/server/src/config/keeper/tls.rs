@@ -1,0 +1,227 @@
+//! Translates `openSSL` into the `ssl.*` settings for clients and the `ssl.quorum.*` settings for servers and HTTPS.
+//!
+//! Keeper's defaults depend on the port. For clients and HTTPS, `verificationMode` is `relaxed` and the system's CAs
+//! are trusted. Between servers it is `none` and they are not (`KeeperServer.cpp` in ClickHouse).
+
+use super::Loss;
+use super::output::Output;
+use super::tracked::Node;
+use super::translation::Source;
+use crate::config::{ClientAuth, Whom, keys};
+use std::path::Path;
+
+/// Usual locations of the system's CA certificates.
+const SYSTEM_CAS: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+const TLS13_SUITES: [&str; 3] = ["TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256", "TLS_CHACHA20_POLY1305_SHA256"];
+/// The supported TLS 1.2 cipher suites, by their names in OpenSSL and in Java.
+const TLS12_SUITES: [(&str, &str); 6] = [
+    ("ECDHE-ECDSA-AES256-GCM-SHA384", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),
+    ("ECDHE-ECDSA-AES128-GCM-SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"),
+    ("ECDHE-ECDSA-CHACHA20-POLY1305", "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"),
+    ("ECDHE-RSA-AES256-GCM-SHA384", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"),
+    ("ECDHE-RSA-AES128-GCM-SHA256", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
+    ("ECDHE-RSA-CHACHA20-POLY1305", "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"),
+];
+/// OpenSSL's keywords for sets that contain all supported suites.
+const ALL_SUITES: [&str; 3] = ["ALL", "DEFAULT", "HIGH"];
+/// OpenSSL's keywords for sets that contain no supported suite.
+const WEAK_SUITES: [&str; 17] = [
+    "ADH", "aNULL", "eNULL", "NULL", "LOW", "MEDIUM", "EXP", "EXPORT", "MD5", "DES", "3DES", "RC4", "SHA1", "PSK",
+    "SRP", "DSS", "kRSA",
+];
+
+const NO_KEY: &str = "needs TLS, but openSSL.server has no certificateFile and privateKeyFile: add them";
+const NO_CA: &str = "is strict, but caConfig does not name a file: put the CA certificates into one PEM file";
+
+/// Writes the settings for the secure client port. Returns false if that port cannot be opened.
+pub(super) fn for_clients(source: &Source<'_>, output: &mut Output) -> bool {
+    let Some(server) = common(source, Whom::Clients, &["keeper_server.tcp_port_secure"], output) else { return false };
+    output.set(&keys::CLIENT_CERT_RELOAD, true);
+    let mode = verification(server, output).unwrap_or(ClientAuth::Want);
+    let authorities = match mode {
+        ClientAuth::None => None,
+        ClientAuth::Want => ca_file(source, server),
+        ClientAuth::Need => ca_file(source, server).or_else(|| system_cas(source, server, true, output)),
+    };
+    authorities.into_iter().for_each(|file| output.set(&keys::SSL_TRUST_STORE, file));
+    let mode = enforceable(mode, authorities.is_some(), output);
+    output.set(&keys::SSL_CLIENT_AUTH, name(mode));
+    true
+}
+
+/// Writes the settings for TLS between servers and for HTTPS, which share them. Returns false if TLS is off for both.
+pub(super) fn for_servers(source: &Source<'_>, peers: bool, https: bool, output: &mut Output) -> bool {
+    let users = [(peers, "keeper_server.raft_configuration.secure"), (https, "keeper_server.http_control.secure_port")];
+    let users: Vec<&str> = users.into_iter().filter_map(|(is_on, path)| is_on.then_some(path)).collect();
+    if users.is_empty() {
+        return false;
+    }
+    let Some(server) = common(source, Whom::Servers, &users, output) else { return false };
+    output.set(&keys::QUORUM_CERT_RELOAD, true);
+    let mode = verification(server, output).unwrap_or(ClientAuth::None);
+    let client = source.root.find("openSSL.client").filter(|_| peers);
+    let incoming = ca_file(source, server).or_else(|| match mode {
+        ClientAuth::Need => system_cas(source, server, !peers, output),
+        ClientAuth::Want | ClientAuth::None => None,
+    });
+    // Ringkeeper presents its server certificate in both directions, so the CA of the server certificates comes first.
+    let authorities = client.and_then(|client| ca_file(source, client)).or(incoming);
+    let authorities = authorities.or_else(|| system_cas(source, client?, false, output));
+    if incoming.is_some() && incoming != authorities {
+        let how = "differs from the CAs of openSSL.client, which Ringkeeper trusts in both directions: use one file";
+        match mode {
+            ClientAuth::Need => output.lose(Loss::Verification, "openSSL.server.caConfig", how),
+            ClientAuth::Want | ClientAuth::None => output.differs("openSSL.server.caConfig", how),
+        }
+    }
+    let mode = enforceable(mode, incoming.is_some(), output);
+    if https && mode == ClientAuth::Need {
+        output.set(&keys::ADMIN_NEED_CLIENT_AUTH, true);
+    }
+    authorities.into_iter().for_each(|file| output.set(&keys::QUORUM_TRUST_STORE, file));
+    if peers {
+        output.set(&keys::SSL_QUORUM, true);
+        output.set(&keys::QUORUM_CLIENT_AUTH, name(mode));
+        // Keeper's certificates often do not name the hosts, since it does not require that.
+        output.set(&keys::QUORUM_VERIFY_NAME, false);
+        if let Some(certificate) = certificate(server).filter(|_| authorities.is_none()) {
+            output.set(&keys::QUORUM_TRUST_STORE, certificate);
+            let how = "has no caConfig file, but Ringkeeper always verifies the servers that it connects to: \
+                unless all \
+                       have the same certificate, set ssl.quorum.trustStore.location to a file with their CAs";
+            output.differs("keeper_server.raft_configuration.secure", how);
+        }
+        for file in ["certificateFile", "privateKeyFile"] {
+            let same = server.find(file).map(|node| node.peek().text.trim());
+            client.and_then(|client| client.take_if(file, |text| Some(text) == same));
+        }
+    }
+    true
+}
+
+/// Writes the key, protocol versions and cipher suites. Returns `openSSL.server`, or `None` if TLS is not possible,
+/// which is then a loss for each of the settings that need it.
+fn common<'a>(source: &Source<'a>, whom: Whom, users: &[&str], output: &mut Output) -> Option<&'a Node<'a>> {
+    let prefix = whom.prefix();
+    let server = source.root.find("openSSL.server");
+    let Some((server, certificate)) = server.zip(server.and_then(certificate)) else {
+        users.iter().for_each(|path| output.lose(Loss::Tls, path, NO_KEY));
+        return None;
+    };
+    let versions = versions(server, output);
+    if versions.is_empty() {
+        let how = "needs TLS, but openSSL.server disables TLS 1.2 and 1.3, the only versions that Ringkeeper has";
+        users.iter().for_each(|path| output.lose(Loss::Tls, path, how));
+        return None;
+    }
+    output.set_named(&format!("{prefix}keyStore.location"), certificate);
+    if let Some(key) = server.take_at("privateKeyFile").filter(|key| *key != certificate) {
+        output.set_named(&format!("{prefix}keyStore.keyPath"), key);
+    }
+    if let Some(password) = server.take_at("privateKeyPassphraseHandler.options.password") {
+        output.set_named(&format!("{prefix}keyStore.password"), password);
+        server.take_if("privateKeyPassphraseHandler.name", |name| name == "KeyFileHandler");
+    }
+    if let [only] = versions[..] {
+        output.set_named(&format!("{prefix}enabledProtocols"), only);
+    }
+    if let Some(suites) = cipher_suites(server, output) {
+        output.set_named(&format!("{prefix}ciphersuites"), suites.join(","));
+    }
+    if output.boolean(server, "fips") == Some(true) {
+        output.lose(Loss::Ciphers, "openSSL.server.fips", "has no equivalent: Ringkeeper has no FIPS mode");
+    }
+    if output.boolean(server, "extendedVerification") == Some(true) {
+        let how = "has no exact equivalent: ssl.clientHostnameVerification checks the IP address of a client";
+        output.lose(Loss::Verification, "openSSL.server.extendedVerification", how);
+    }
+    Some(server)
+}
+
+/// Returns the file with the certificate, which may be the one with the key.
+fn certificate<'a>(server: &Node<'a>) -> Option<&'a str> {
+    server.take_at("certificateFile").or_else(|| server.take_at("privateKeyFile"))
+}
+
+fn versions(server: &Node<'_>, output: &mut Output) -> Vec<&'static str> {
+    let disabled = server.take_at("disableProtocols").unwrap_or_default();
+    let is_enabled = |name: &str| !disabled.split([',', ';']).any(|entry| entry.trim() == name);
+    let needs_13 = output.boolean(server, "requireTLSv1_3") == Some(true);
+    let versions = [("TLSv1.2", is_enabled("tlsv1_2") && !needs_13), ("TLSv1.3", is_enabled("tlsv1_3"))];
+    versions.into_iter().filter_map(|(version, is_on)| is_on.then_some(version)).collect()
+}
+
+/// Returns the allowed cipher suites; `None` if all are allowed.
+fn cipher_suites(server: &Node<'_>, output: &mut Output) -> Option<Vec<&'static str>> {
+    let entries =
+        |path| Some(server.take_at(path)?.split([':', ',', ' ']).filter(|e| !e.is_empty()).collect::<Vec<_>>());
+    let mut suites = TLS13_SUITES.to_vec();
+    if let Some(listed) = entries("cipherSuites") {
+        suites.retain(|suite| listed.contains(suite));
+    }
+    let list = entries("cipherList").unwrap_or_else(|| vec!["ALL"]);
+    // A list of names can be translated. Of OpenSSL's expressions, only those that exclude nothing supported can.
+    let is_understood = |entry: &&str| match entry.strip_prefix(['!', '-']) {
+        Some(excluded) => WEAK_SUITES.contains(&excluded),
+        None => ALL_SUITES.contains(entry) || *entry == "@STRENGTH" || entry.contains('-') && !entry.contains('+'),
+    };
+    let allows_all = list.iter().any(|entry| ALL_SUITES.contains(entry));
+    suites.extend(TLS12_SUITES.iter().filter(|(name, _)| allows_all || list.contains(name)).map(|(_, java)| *java));
+    if suites.is_empty() || !list.iter().all(is_understood) {
+        let how = "cannot be translated: list ECDHE suites with AES-GCM or ChaCha20 by name, or set ssl.ciphersuites";
+        output.lose(Loss::Ciphers, "openSSL.server.cipherList", how);
+        return None;
+    }
+    (suites.len() < TLS13_SUITES.len() + TLS12_SUITES.len()).then_some(suites)
+}
+
+fn verification(section: &Node<'_>, output: &mut Output) -> Option<ClientAuth> {
+    let node = section.find("verificationMode")?;
+    match node.take()?.to_ascii_lowercase().as_str() {
+        "none" => Some(ClientAuth::None),
+        "relaxed" | "once" => Some(ClientAuth::Want),
+        "strict" => Some(ClientAuth::Need),
+        _ => {
+            output.reject(&node.path, "is not one of none, relaxed, strict and once");
+            None
+        }
+    }
+}
+
+/// Returns the check of incoming certificates that is possible with or without a trust store.
+fn enforceable(mode: ClientAuth, has_authorities: bool, output: &mut Output) -> ClientAuth {
+    const PATH: &str = "openSSL.server.verificationMode";
+    match mode {
+        _ if has_authorities => return mode,
+        ClientAuth::Need => output.lose(Loss::Verification, PATH, NO_CA),
+        // Keeper admits peers without a certificate in this mode, so no protection is lost.
+        ClientAuth::Want => output.differs(PATH, "is relaxed without a caConfig file, so no certificate is requested"),
+        ClientAuth::None => {}
+    }
+    ClientAuth::None
+}
+
+/// Returns `caConfig`, unless it is a directory, which Ringkeeper cannot use as a trust store.
+fn ca_file<'a>(source: &Source<'_>, section: &Node<'a>) -> Option<&'a str> {
+    section.take_if("caConfig", |path| !path.ends_with('/') && !source.machine.is_directory(Path::new(path)))
+}
+
+/// Returns the file with the system's CAs if they are the only ones that Keeper trusts.
+fn system_cas(source: &Source<'_>, section: &Node<'_>, by_default: bool, output: &mut Output) -> Option<&'static str> {
+    if section.find("caConfig").is_some() {
+        return None;
+    }
+    let file = SYSTEM_CAS.into_iter().find(|file| source.machine.is_file(Path::new(file)))?;
+    // With `verificationMode` none they are loaded, but do not have to match the certificates in use.
+    let is_verifying = section.find("verificationMode").is_none_or(|mode| mode.peek().text.trim() != "none");
+    (is_verifying && output.boolean(section, "loadDefaultCAFile").unwrap_or(by_default)).then_some(file)
+}
+
+const fn name(mode: ClientAuth) -> &'static str {
+    match mode {
+        ClientAuth::Need => "need",
+        ClientAuth::Want => "want",
+        ClientAuth::None => "none",
+    }
+}

@@ -1,0 +1,188 @@
+//! Translates Keeper's settings, and writes out Keeper's defaults where Ringkeeper's are different.
+//!
+//! Sources: `Keeper.cpp`, `CoordinationSettings.cpp` and `KeeperContext.cpp` in ClickHouse.
+
+use super::machine::Machine;
+use super::output::{self, Output};
+use super::tracked::Node;
+use super::{Loss, listeners, members, storage};
+use crate::config::{key_type, keys};
+use crate::four_letter::Word;
+use ringkeeper_core::frame;
+
+/// Top-level elements that only the configuration of `clickhouse-server` has.
+const SERVER_ONLY: [&str; 9] = [
+    "tcp_port",
+    "tcp_port_secure",
+    "http_port",
+    "https_port",
+    "interserver_http_port",
+    "interserver_https_port",
+    "users_config",
+    "user_directories",
+    "remote_servers",
+];
+/// The words of Keeper's default list that Ringkeeper has.
+const DEFAULT_WORDS: &str = "conf,cons,crst,envi,ruok,srst,srvr,stat,wchs,dirs,mntr,isro,apiv,csnp,lgif,rqld,ydld,ftfl";
+const DEFAULT_MIN_SESSION_MS: u64 = 10_000;
+const DEFAULT_MAX_SESSION_MS: u64 = 100_000;
+const LONGEST_WRITE: u64 = frame::MAX_LEN as u64 / 2;
+/// Lower bound of `jute.maxbuffer`.
+const SMALLEST_REQUEST_LIMIT: u64 = 4096;
+const I32_MAX: u64 = i32::MAX as u64;
+
+/// The input of a translation.
+pub(super) struct Source<'a> {
+    pub root: &'a Node<'a>,
+    /// The `keeper_server` element.
+    pub keeper: &'a Node<'a>,
+    pub machine: &'a dyn Machine,
+    /// Keeper runs inside `clickhouse-server`, which owns most of the file and has other default directories.
+    pub is_embedded: bool,
+}
+
+impl<'a> Source<'a> {
+    pub fn new(root: &'a Node<'a>, keeper: &'a Node<'a>, machine: &'a dyn Machine) -> Source<'a> {
+        let is_embedded = root.children.iter().any(|child| SERVER_ONLY.contains(&child.name()));
+        Source { root, keeper, machine, is_embedded }
+    }
+}
+
+pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
+    output.set(&keys::KEEPER_COMPATIBILITY, true);
+    storage::translate(source, output);
+    let secure_peers = members::translate(source, output);
+    listeners::translate(source, secure_peers, output);
+    sessions(source.keeper, output);
+    request_size(source.keeper, output);
+    limits(source, output);
+    persistence(source.keeper, output);
+    words(source.keeper, output);
+    availability_zone(source, output);
+    super_user(source.keeper, output);
+    client_passwords(source.root, output);
+}
+
+fn sessions(keeper: &Node<'_>, output: &mut Output) {
+    let min = output.integer(keeper, "coordination_settings.min_session_timeout_ms", 0..=I32_MAX);
+    let max = output.integer(keeper, "coordination_settings.session_timeout_ms", 1..=I32_MAX);
+    let max = max.unwrap_or(DEFAULT_MAX_SESSION_MS);
+    if min.is_some_and(|min| min > max) {
+        let how = "is above session_timeout_ms, and is lowered to it";
+        output.differs("keeper_server.coordination_settings.min_session_timeout_ms", how);
+    }
+    output.set(&keys::MIN_SESSION_TIMEOUT, min.unwrap_or(DEFAULT_MIN_SESSION_MS).clamp(1, max));
+    output.set(&keys::MAX_SESSION_TIMEOUT, max);
+}
+
+fn request_size(keeper: &Node<'_>, output: &mut Output) {
+    const PATH: &str = "keeper_server.coordination_settings.max_request_size";
+    let given = output.integer(keeper, "coordination_settings.max_request_size", 0..=u64::MAX);
+    let limit = given.filter(|bytes| *bytes != 0).unwrap_or(u64::MAX);
+    if limit > LONGEST_WRITE {
+        output.differs(PATH, "is unlimited or above 32 MiB, which is the largest write that Ringkeeper accepts");
+    } else if limit < SMALLEST_REQUEST_LIMIT {
+        output.differs(PATH, "is raised to 4096 bytes, the lowest value of jute.maxbuffer");
+    }
+    output.set(&keys::MAX_BUFFER, limit.clamp(SMALLEST_REQUEST_LIMIT, LONGEST_WRITE));
+}
+
+fn limits(source: &Source<'_>, output: &mut Output) {
+    // Keeper has no limit per client address.
+    output.set(&keys::MAX_CLIENT_CNXNS, 0);
+    if !source.is_embedded
+        && let Some(connections) = output.integer(source.root, "max_connections", 0..=I32_MAX)
+    {
+        output.set(&keys::MAX_CNXNS, connections);
+    }
+    let bytes = output.integer(source.keeper, "max_memory_usage_soft_limit", 0..=i64::MAX as u64);
+    if let Some(bytes) = bytes.filter(|bytes| *bytes != 0) {
+        output.set(&keys::MEMORY_LIMIT, bytes);
+        let how = "becomes memory.limit.bytes; writes are rejected from 90% of it (memory.refuse.percent)";
+        output.differs("keeper_server.max_memory_usage_soft_limit", how);
+    } else if let Some(node) = source.keeper.find("max_memory_usage_soft_limit_ratio")
+        && let Some(ratio) = node.take()
+    {
+        match ratio.parse::<f64>() {
+            // As in Keeper, 0 disables the limit.
+            Ok(0.0) => output.set(&keys::MEMORY_REFUSE, 0),
+            Ok(ratio) if ratio > 0.0 => output.set(&keys::MEMORY_REFUSE, (ratio * 100.0).round().clamp(1.0, 100.0)),
+            _ => output.reject(&node.path, "is not a number from 0 to 1"),
+        }
+    }
+}
+
+fn persistence(keeper: &Node<'_>, output: &mut Output) {
+    if let Some(is_synced) = output.boolean(keeper, "coordination_settings.force_sync") {
+        output.set(&keys::FORCE_SYNC, if is_synced { "yes" } else { "no" });
+    }
+    match output.integer(keeper, "coordination_settings.snapshot_distance", 0..=u64::MAX) {
+        None => {}
+        Some(0) => output.leave_out("keeper_server.coordination_settings.snapshot_distance", "snapshots are always on"),
+        Some(distance) => output.set(&keys::SNAP_COUNT, distance.clamp(2, I32_MAX)),
+    }
+    if let Some(count) = output.integer(keeper, "coordination_settings.snapshots_to_keep", 0..=1_000_000) {
+        output.set(&keys::SNAP_RETAIN_COUNT, count);
+    }
+    // Reads are local by default in both servers.
+    keeper.take_if("coordination_settings.quorum_reads", |text| output::boolean(text) == Some(false));
+}
+
+fn words(keeper: &Node<'_>, output: &mut Output) {
+    let names = ["four_letter_word_allow_list", "four_letter_word_white_list"];
+    let Some(node) = names.into_iter().find_map(|name| keeper.find(name)) else {
+        return output.set(&keys::WORDS_WHITELIST, DEFAULT_WORDS);
+    };
+    let mut allowed = Vec::new();
+    for word in key_type::list(node.take().unwrap_or_default()) {
+        match Word::named(word) {
+            Some(word) => allowed.push(word.name()),
+            None if word == "*" => {
+                // Keeper's `*` includes the words with side effects.
+                allowed.push("*");
+                allowed.extend(Word::ALL.into_iter().filter(|word| word.acts()).map(Word::name));
+            }
+            None => {
+                let is_word = word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_alphabetic());
+                let entry = format!("{} entry {}", node.path, if is_word { word } else { "of another length" });
+                output.leave_out(&entry, "there is no such four-letter word");
+            }
+        }
+    }
+    if !allowed.contains(&"*") && !allowed.contains(&"srvr") {
+        output.differs(&node.path, "does not include srvr, which Ringkeeper always allows");
+        allowed.push("srvr");
+    }
+    output.set(&keys::WORDS_WHITELIST, output::distinct(allowed).join(","));
+}
+
+fn availability_zone(source: &Source<'_>, output: &mut Output) {
+    let paths =
+        ["placement.availability_zone", "keeper_server.availability_zone.value", "keeper_server.availability_zone"];
+    if let Some(zone) = paths.into_iter().find_map(|path| source.root.take_at(path)) {
+        output.set(&keys::KEEPER_ZONE, zone);
+    }
+}
+
+fn super_user(keeper: &Node<'_>, output: &mut Output) {
+    // Both servers hash `user:password` with SHA-1.
+    if let Some(digest) = keeper.take_if("superdigest", |digest| keys::SUPER_DIGEST.check(digest).is_ok()) {
+        output.set(&keys::SUPER_DIGEST, digest);
+    }
+}
+
+/// Finds `client_password` and its hashed variants. Keeper reads them below the root and below `keeper_server`, but one
+/// in another place also shows that a password was intended.
+fn client_passwords(parent: &Node<'_>, output: &mut Output) {
+    for node in &parent.children {
+        let is_empty = !node.peek().has_content() && node.peek().unresolved.is_none();
+        // In YAML, a missing space after the colon makes the password a part of the name.
+        if node.name().starts_with("client_password") && (!is_empty || node.name().contains(':')) {
+            node.take();
+            let how = "has no equivalent, so clients could connect without a password: restrict them with TLS client \
+                       certificates (ssl.clientAuth=need), ACLs or a firewall";
+            output.lose(Loss::ClientPassword, &node.path, how);
+        }
+        client_passwords(node, output);
+    }
+}
