@@ -80,7 +80,7 @@ fn an_ensemble_with_tls_starts_from_converted_files() {
         dies_with_us(&mut serve);
         Running(serve.spawn().unwrap())
     });
-    wait_until("all servers serve", || {
+    wait_until("the ensemble has a leader", || {
         assert!(servers.iter_mut().all(|server| server.0.try_wait().unwrap().is_none()), "a server has exited");
         plain.iter().all(|port| mode(local(*port)).is_some_and(|mode| mode == "leader" || mode == "follower"))
     });
