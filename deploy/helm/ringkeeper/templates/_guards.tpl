@@ -11,6 +11,12 @@ label `servers`. */}}
 {{- if not (or $label (eq (get .labels "app.kubernetes.io/component") "server")) -}}
 {{- fail (printf "\n\nStatefulSet %s already exists and was not created by this chart. Uninstall its release, or install under another name. To import ZooKeeper's data, see \"Bootstrapping from existing data\" in docs/kubernetes.md.\n" (include "ringkeeper.fullname" $)) -}}
 {{- else if and $reconfig (or (not $label) .reconfig) -}}
+{{- $kept := false -}}
+{{- $old := .members -}}
+{{- range include "ringkeeper.range" $servers | fromJsonArray }}{{ $kept = or $kept (has . $old) }}{{ end -}}
+{{- if and $old (not $kept) -}}
+{{- fail (printf "\n\nminServerId: this ensemble has servers %s, but the values specify %s, which would start without its data. Keep at least one server in each upgrade.\n" $members $servers) -}}
+{{- end -}}
 {{- else if or (not $label) (and .reconfig (ne $members $label)) -}}
 {{- fail "\n\nconfig.reconfigEnabled: cannot be disabled once enabled, because the configuration files no longer define the membership.\n" -}}
 {{- else if ne $label $servers -}}
