@@ -33,3 +33,17 @@ def test_fewer_servers_are_rejected_or_become_the_members(release: Release) -> N
 
     release.install(reconfig)
     assert release.voters() == [1, 2, 3] and "kept" in release.cli("ls /")
+
+
+def test_the_volumes_do_not_show_the_members(release: Release) -> None:
+    reconfig = "--set config.reconfigEnabled=true"
+    release.add_super_user()
+    release.install(f"{reconfig} --set replicaCount=5")
+    release.upgrade("--set replicaCount=3")
+    release.uninstall()
+    release.install(f"{reconfig} --set replicaCount=5")
+    assert release.voters() == [1, 2, 3, 4, 5]
+    release.uninstall()
+    release.sh("kubectl delete pvc ringkeeper-data-zookeeper-{4,5}")
+    release.install(reconfig)
+    assert release.voters() == [1, 2, 3]

@@ -70,12 +70,14 @@ which starts a new ensemble on purpose. */}}
 {{- toJson $ids -}}
 {{- end -}}
 
-{{- /* Non-empty if a new installation finds the volumes of other servers than its own. The volumes hold the membership, so
-only the running ensemble can show whether it matches the pods. */}}
+{{- /* Non-empty if a new installation finds volumes whose members may be other servers than its own. The volumes hold the
+membership, so only the running ensemble can show whether it matches the pods. Their names do not: removed servers keep
+their volumes, and those of members can be lost. */}}
 {{- define "ringkeeper.otherVolumes" -}}
 {{- $wanted := include "ringkeeper.range" (include "ringkeeper.wanted" .) | fromJsonArray -}}
 {{- with include "ringkeeper.oldVolumes" . | fromJsonArray -}}
-{{- if ne (sortAlpha . | toJson) (sortAlpha $wanted | toJson) }}yes{{ end -}}
+{{- $unconfirmed := ne (include "ringkeeper.recorded" $) (include "ringkeeper.wanted" $) -}}
+{{- if or $unconfirmed (ne (sortAlpha . | toJson) (sortAlpha $wanted | toJson)) }}yes{{ end -}}
 {{- end -}}
 {{- end -}}
 
