@@ -29,6 +29,8 @@ def test_fewer_servers_are_rejected_or_become_the_members(release: Release) -> N
     release.sh("kubectl delete configmap zookeeper-members")
     assert_failed(release.install(check=False), "zookeeper-check")
     assert "The voters are 1 2 3 4 5" in release.sh("kubectl logs job/zookeeper-check")
+    # As when a pipeline repeats `helm upgrade --install`.
+    assert_failed(release.upgrade(check=False), "zookeeper-check")
     release.uninstall()
 
     release.install(reconfig)

@@ -46,6 +46,14 @@ before_rollback() {
     fi
 }
 
+before_upgrade() {
+    local voters
+    voters=$(pod_voters) || return 0
+    if check_members "$voters"; then return; fi
+    echo 'See "Reinstall" in docs/kubernetes.md.'
+    return 1
+}
+
 after_install() {
     local voters
     if ! voters=$(pod_voters); then
