@@ -86,3 +86,12 @@ def test_a_rollback_works_without_a_quorum(manual: Manual, release: Release) -> 
     manual.run("Roll back")
     release.wait_for_rollout()
     assert "kept" in release.cli("ls /")
+
+
+def test_a_canary_is_not_continued_while_a_server_is_down(release: Release) -> None:
+    partition = "updateStrategy.rollingUpdate.partition"
+    release.install()
+    release.upgrade(f"--set image.tag={NEXT_TAG},{partition}=2", wait=False)
+    with unmountable_volume(release, 1):
+        release.sh("kubectl wait pod/zookeeper-2 --for=condition=Ready --timeout=2m")
+        assert_failed(release.upgrade(f"--set {partition}=0", check=False), "not ready: zookeeper-1")

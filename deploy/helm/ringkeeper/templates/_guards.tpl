@@ -73,7 +73,10 @@ ready one is above it. Arguments: a list of the root context and the checksum of
 {{- if and $running (include "ringkeeper.rolling" $root) (include "ringkeeper.connected" $root) -}}
 {{- $set := lookup "apps/v1" "StatefulSet" $root.Release.Namespace $name -}}
 {{- $changed := ne (dig "metadata" "annotations" "checksum/pods" "" $set) (index . 1) -}}
-{{- $resumed := and (eq (dig "spec" "updateStrategy" "type" "" $set) "OnDelete") (lt (dig "status" "updatedReplicas" 0 $set | int) (len $running.pods)) -}}
+{{- $strategy := dig "spec" "updateStrategy" dict $set -}}
+{{- $partition := dig "rollingUpdate" "partition" 0 $strategy | int -}}
+{{- $released := or (eq (get $strategy "type") "OnDelete") (gt $partition (include "ringkeeper.partition" $root | int)) -}}
+{{- $resumed := and $released (lt (dig "status" "updatedReplicas" 0 $set | int) (len $running.pods)) -}}
 {{- if or $changed $resumed -}}
 {{- $voters := $running.members -}}
 {{- with include "ringkeeper.recorded" $root -}}

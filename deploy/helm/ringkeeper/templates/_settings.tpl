@@ -67,6 +67,11 @@
 {{- if ne (toString $strategy) "OnDelete" }}yes{{ end -}}
 {{- end -}}
 
+{{- /* The number of pods that a rolling restart leaves out, as for a canary. */}}
+{{- define "ringkeeper.partition" -}}
+{{- if kindIs "map" .Values.updateStrategy }}{{ (.Values.updateStrategy.rollingUpdate | default dict).partition | int }}{{ else }}0{{ end -}}
+{{- end -}}
+
 {{- /* The value of a server.N entry. Arguments: a list of the root context, the server ID and the client port, if any. */}}
 {{- define "ringkeeper.line" -}}
 {{- include "ringkeeper.host" . }}:2888:3888{{ with index . 2 }};{{ . }}{{ end -}}
