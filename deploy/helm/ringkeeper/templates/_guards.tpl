@@ -7,9 +7,13 @@ label `servers`. */}}
 {{- $servers := include "ringkeeper.wanted" . -}}
 {{- with include "ringkeeper.running" . | fromJson -}}
 {{- $label := .labels.servers | default "" -}}
+{{- $name := get .labels "app.kubernetes.io/name" -}}
 {{- $members := printf "%s-%s" (first .members) (last .members) -}}
 {{- if not (or $label (eq (get .labels "app.kubernetes.io/component") "server")) -}}
 {{- fail (printf "\n\nStatefulSet %s already exists and was not created by this chart. Uninstall its release, or install under another name. To import ZooKeeper's data, see \"Bootstrapping from existing data\" in docs/kubernetes.md.\n" (include "ringkeeper.fullname" $)) -}}
+{{- else if and $name (ne $name (get (include "ringkeeper.selector" $ | fromYaml) "app.kubernetes.io/name" | toString)) -}}
+{{- /* Kubernetes would reject the StatefulSet, but only after Helm has changed the Services. */}}
+{{- fail (printf "\n\nnameOverride: cannot be changed, because the Services select the running pods by the name %s. See \"Reinstall\" in docs/kubernetes.md.\n" $name) -}}
 {{- else if and $reconfig (or (not $label) .reconfig) -}}
 {{- $kept := false -}}
 {{- $old := .members -}}
