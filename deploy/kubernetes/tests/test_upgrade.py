@@ -54,6 +54,7 @@ def test_restarts_are_rejected_while_a_server_is_down(manual: Manual, release: R
             assert_failed(release.request_eviction(3, check=False), "disruption budget")
             # An upgrade that restarts nothing is safe.
             release.upgrade("--set config.tickTime=1500,networkPolicy.enabled=true", wait=False)
+            release.sh("helm rollback zookeeper")
             assert all(release.pod_uids()[server] == running[server] for server in (2, 3))
         manual.run("While a server is down", replace={"=OnDelete": f"=OnDelete --set image.tag={NEXT_TAG}"})
         release.wait_for_rollout()

@@ -2,7 +2,8 @@
 # Checks the running ensemble against a revision of the release, after voters.sh. Changes nothing.
 #
 # IDS lists the servers of the revision. RECONFIG is set if the revision can change the membership, and ROLLING if it
-# restarts pods by itself. The checks are repeated for TIMEOUT seconds.
+# restarts pods by itself, which it need not if its ROLLOUT equals RUNNING_ROLLOUT.
+# The checks are repeated for TIMEOUT seconds.
 
 # Without reconfigEnabled, no job adapts the membership to the pods.
 check_members() {
@@ -40,7 +41,7 @@ before_rollback() {
         echo 'See "Roll back" in docs/kubernetes.md, also if Helm now rejects upgrades.'
         return 1
     fi
-    if [ -n "$ROLLING" ] && ! check_restarts "$voters"; then
+    if [ -n "$ROLLING" ] && [ "$ROLLOUT" != "$RUNNING_ROLLOUT" ] && ! check_restarts "$voters"; then
         echo 'See "While a server is down" in docs/kubernetes.md, and "Roll back" if Helm now rejects upgrades.'
         return 1
     fi

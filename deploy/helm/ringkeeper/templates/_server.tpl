@@ -9,6 +9,16 @@ their volumes untouched if the release name is reused. */}}
 {{- toYaml $claims }}
 {{- end -}}
 
+{{- /* The checksum of the servers' pod template. It covers the content, so that a comment does not count as a restart. */}}
+{{- define "ringkeeper.checksum" -}}
+{{- include "ringkeeper.server" . | fromYaml | toJson | sha256sum -}}
+{{- end -}}
+
+{{- /* Changing between revisions for which this is equal restarts no pod. */}}
+{{- define "ringkeeper.rollout" -}}
+{{- include "ringkeeper.checksum" . }}-{{ include "ringkeeper.rolling" . }}-{{ include "ringkeeper.partition" . -}}
+{{- end -}}
+
 {{- /* The pod template of the servers. */}}
 {{- define "ringkeeper.server" -}}
 {{- $name := include "ringkeeper.fullname" . }}

@@ -33,6 +33,10 @@ spec:
             - {name: IDS, value: {{ include "ringkeeper.numbers" $ | trim | quote }}}
             - {name: RECONFIG, value: {{ $reconfig | quote }}}
             - {name: ROLLING, value: {{ include "ringkeeper.rolling" $ | quote }}}
+            - {name: ROLLOUT, value: {{ include "ringkeeper.rollout" $ | quote }}}
+            - name: RUNNING_ROLLOUT
+              valueFrom:
+                configMapKeyRef: {name: {{ include "ringkeeper.fullname" $ }}, key: rollout, optional: true}
             - {name: TIMEOUT, value: {{ .timeout | quote }}}
 {{- end }}
 {{- if .Values.persistence.enabled }}

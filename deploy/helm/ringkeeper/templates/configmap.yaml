@@ -3,6 +3,10 @@ kind: ConfigMap
 metadata:
   {{- include "ringkeeper.metadata" (list . "" nil nil) | nindent 2 }}
 data:
+  {{- if include "ringkeeper.connected" . }}
+  # Lets the check of a rollback see whether it restarts any pod.
+  rollout: {{ include "ringkeeper.rollout" . | quote }}
+  {{- end }}
   zoo.cfg: |
     {{- $settings := include "ringkeeper.settings" . | fromYaml }}
     {{- range $name, $value := $settings }}

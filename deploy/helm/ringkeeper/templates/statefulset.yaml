@@ -8,8 +8,7 @@
 {{- if not $claim.existingClaim }}{{ $_ := set $claims $volume $claim }}{{ end }}
 {{- end }}
 {{- end }}
-{{- /* The checksum covers the content, so that a comment in the template does not count as a restart. */}}
-{{- $checksum := fromYaml $pod | toJson | sha256sum }}
+{{- $checksum := include "ringkeeper.checksum" . }}
 {{- include "ringkeeper.guardReinstall" . }}
 {{- include "ringkeeper.guardVolumes" (list . (keys $claims)) }}
 {{- include "ringkeeper.guardPasswords" . }}
