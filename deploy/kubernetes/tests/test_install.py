@@ -29,3 +29,11 @@ def test_install_and_the_commands_of_the_notes(manual: Manual, release: Release,
         with connect(":".join(announced.groups())) as client:
             client.sync(writes.path)
             assert client.exists(writes.path)
+
+
+def test_an_installation_with_a_wrong_image_is_repaired(manual: Manual, release: Release) -> None:
+    release.add_super_user()
+    release.install("--set config.reconfigEnabled=true,image.tag=missing,image.pullPolicy=Never", wait=False)
+    manual.run("Without a quorum", replace={"--no-hooks": "--no-hooks --set image.tag="})
+    release.wait_for_rollout()
+    assert release.voters() == [1, 2, 3]
