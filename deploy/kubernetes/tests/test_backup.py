@@ -53,9 +53,7 @@ def test_restore_to_a_time_after_the_last_backup(manual: Manual, release: Releas
 def test_backups_continue_after_all_volumes_were_lost(manual: Manual, release: Release) -> None:
     restrict_namespace(release)
     directory = enable_backups(manual, release)
-    release.uninstall()
-    release.sh("kubectl delete pvc ringkeeper-data-zookeeper-{1,2,3}")
-    release.add_values({"backup": {"enabled": True}, "superUser": {"existingSecret": "ringkeeper-super"}})
+    manual.run("All servers")
     arguments = f"[restore, {directory.replace('/backup', '/from')}, /to]"
     source = {"[import, /from/data, /to]": arguments, "data-zookeeper-0": "zookeeper-backup"}
     manual.save(BOOTSTRAP, "import.yaml", replace=source)
