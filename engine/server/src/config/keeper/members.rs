@@ -50,6 +50,10 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
         let how = "lets any client change the members in Keeper, but only the super user in Ringkeeper: set \
                    superdigest, and authenticate before reconfig";
         output.differs("keeper_server.enable_reconfiguration", how);
+        // Keeper stores the members with its data. Start scripts write the members of the moment into each file.
+        let how = "may be outdated, because reconfig does not update it: check that the server.N entries of every \
+                   server list all members in Keeper's /keeper/config";
+        output.differs("keeper_server.raft_configuration", how);
     }
     peer_listener(source, own, output);
     output.boolean(keeper, "raft_configuration.secure") == Some(true)

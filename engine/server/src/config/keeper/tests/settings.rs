@@ -101,7 +101,8 @@ fn members_become_entries_that_the_server_accepts() {
     let growing = ensemble(1, &[(1, "a", 1)], "<enable_reconfiguration>1</enable_reconfiguration>").unwrap();
     growing
         .assert_has("server.1=a:1:2 reconfigEnabled=true standaloneEnabled=false")
-        .assert_warns("only the super user");
+        .assert_warns("only the super user")
+        .assert_warns("raft_configuration may be outdated");
     for (members, why) in [
         ([(2, "a", 1), (3, "b", 1)], "server_id is not the id of a server"),
         ([(1, "a", 1), (1, "b", 1)], "the same id"),
