@@ -36,7 +36,9 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
         }
         return false;
     }
-    let members: Vec<Member<'_>> = servers.iter().filter_map(|server| member(server, output)).collect();
+    let mut members: Vec<Member<'_>> = servers.iter().filter_map(|server| member(server, output)).collect();
+    // The order can differ between the files of one ensemble, and must not affect the entries.
+    members.sort_by_key(|member| member.id);
     let own = members.iter().find(|member| Some(member.id) == own_id);
     if own_id.is_none() {
         output.differs("keeper_server.server_id", "has no value: start the server with --id N");

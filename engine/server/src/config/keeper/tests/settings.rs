@@ -95,6 +95,8 @@ fn members_become_entries_that_the_server_accepts() {
     };
     let neighbours = ensemble(0, &[(0, "h", 9234), (1, "h", 9235), (2, "fd00::3", 65535)], "").unwrap();
     neighbours.assert_has("server.id=0 server.0=h:9234:9236 server.1=h:9235:9237 server.2=[fd00::3]:65535:1024");
+    let reordered = ensemble(0, &[(2, "fd00::3", 65535), (1, "h", 9235), (0, "h", 9234)], "").unwrap();
+    assert_eq!(reordered, neighbours);
     let large = ensemble(1001, &[(1001, "b", 1), (7, "a", 1), (2000, "c", 1)], "").unwrap();
     large.assert_has("server.id=2 server.1=a:1:2 server.2=b:1:2 server.3=c:1:2").assert_warns("renumbered");
     ensemble(1, &[(1, "a", 1)], "").unwrap().assert_has("server.id=1 server.1=");
