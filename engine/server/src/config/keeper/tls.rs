@@ -75,6 +75,12 @@ pub(super) fn for_servers(source: &Source<'_>, peers: bool, https: bool, output:
             ClientAuth::Want | ClientAuth::None => output.differs("openSSL.server.caConfig", how),
         }
     }
+    if peers && authorities.is_some_and(|file| SYSTEM_CAS.contains(&file)) {
+        // Older versions of Keeper skip the verification unless `openSSL.server` asks for it.
+        let how = "trusts only the system's CAs, and Ringkeeper always verifies the servers that it connects to: \
+                   unless those CAs issued the certificates, set ssl.quorum.trustStore.location";
+        output.differs("keeper_server.raft_configuration.secure", how);
+    }
     let mode = enforceable(mode, incoming.is_some(), output);
     if https && mode == ClientAuth::Need {
         output.set(&keys::ADMIN_NEED_CLIENT_AUTH, true);

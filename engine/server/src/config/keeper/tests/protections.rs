@@ -79,6 +79,9 @@ fn tls_between_servers_and_for_http_is_kept() {
     );
     tls("", CA).assert_has("ssl.quorum.trustStore.location=/ca.pem ssl.quorum.clientAuth=none");
     tls("", "").assert_has("ssl.quorum.trustStore.location=/c.pem").assert_warns("has no caConfig");
+    let stock = xml(&open_ssl("", "<loadDefaultCAFile>true</loadDefaultCAFile>"), &raft("<secure>true</secure>", ""));
+    let system = Fake::with(&[("k.xml", &stock), ("/etc/ssl/cert.pem", "")]).translate(&["k.xml"], &[]).unwrap();
+    system.assert_has("ssl.quorum.trustStore.location=/etc/ssl/cert.pem").assert_warns("only the system's CAs");
     converted(&open_ssl(&format!("{STRICT}{CA}"), ""), "<http_control><secure_port>1</secure_port></http_control>")
         .assert_has("admin.serverPort=1 admin.forceHttps=true admin.needClientAuth=true admin.console.enabled=false");
     converted("<interserver_listen_host>k2</interserver_listen_host>", &raft("", ""))
