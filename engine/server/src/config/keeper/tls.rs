@@ -102,6 +102,12 @@ pub(super) fn for_servers(source: &Source<'_>, peers: bool, https: bool, output:
             let same = server.find(file).map(|node| node.peek().text.trim());
             client.and_then(|client| client.take_if(file, |text| Some(text) == same));
         }
+        let presented = client.and_then(|client| client.find("certificateFile"));
+        if mode != ClientAuth::None && !presented.is_some_and(Node::is_taken) {
+            let how = "is also presented in connections to other servers: if it has extended key usages, they must \
+                       include clientAuth";
+            output.differs("openSSL.server.certificateFile", how);
+        }
     }
     true
 }

@@ -78,6 +78,9 @@ fn tls_between_servers_and_for_http_is_kept() {
          ssl.quorum.clientAuth=need",
     );
     tls("", CA).assert_has("ssl.quorum.trustStore.location=/ca.pem ssl.quorum.clientAuth=none");
+    let relaxed = format!("<verificationMode>relaxed</verificationMode>{CA}");
+    tls(&relaxed, CA).assert_has("ssl.quorum.clientAuth=want").assert_warns("must include clientAuth");
+    assert!(!tls(&relaxed, "<certificateFile>/c.pem</certificateFile>").warns("must include clientAuth"));
     tls("", "").assert_has("ssl.quorum.trustStore.location=/c.pem").assert_warns("has no caConfig");
     let stock = xml(&open_ssl("", "<loadDefaultCAFile>true</loadDefaultCAFile>"), &raft("<secure>true</secure>", ""));
     let system = Fake::with(&[("k.xml", &stock), ("/etc/ssl/cert.pem", "")]).translate(&["k.xml"], &[]).unwrap();
