@@ -138,7 +138,7 @@ fn common<'a>(source: &Source<'a>, whom: Whom, users: &[&str], output: &mut Outp
     if let [only] = versions[..] {
         output.set_named(&format!("{prefix}enabledProtocols"), only);
     }
-    if let Some(suites) = cipher_suites(server, output) {
+    if let Some(suites) = cipher_suites(server, &versions, output) {
         output.set_named(&format!("{prefix}ciphersuites"), suites.join(","));
     }
     if output.boolean(server, "fips") == Some(true) {
@@ -165,7 +165,7 @@ fn versions(server: &Node<'_>, output: &mut Output) -> Vec<&'static str> {
 }
 
 /// Returns the allowed cipher suites; `None` if all are allowed.
-fn cipher_suites(server: &Node<'_>, output: &mut Output) -> Option<Vec<&'static str>> {
+fn cipher_suites(server: &Node<'_>, versions: &[&str], output: &mut Output) -> Option<Vec<&'static str>> {
     let entries =
         |path| Some(server.take_at(path)?.split([':', ',', ' ']).filter(|e| !e.is_empty()).collect::<Vec<_>>());
     let mut suites = TLS13_SUITES.to_vec();
@@ -180,10 +180,15 @@ fn cipher_suites(server: &Node<'_>, output: &mut Output) -> Option<Vec<&'static 
     };
     let allows_all = list.iter().any(|entry| ALL_SUITES.contains(entry));
     suites.extend(TLS12_SUITES.iter().filter(|(name, _)| allows_all || list.contains(name)).map(|(_, java)| *java));
-    if suites.is_empty() || !list.iter().all(is_understood) {
+    let version = |suite: &str| if TLS13_SUITES.contains(&suite) { "TLSv1.3" } else { "TLSv1.2" };
+    let is_usable = suites.iter().any(|suite| versions.contains(&version(suite)));
+    if !is_usable || !list.iter().all(is_understood) {
         let how = "cannot be translated: list ECDHE suites with AES-GCM or ChaCha20 by name, or set ssl.ciphersuites";
         output.lose(Loss::Ciphers, "openSSL.server.cipherList", how);
         return None;
+    }
+    if versions.contains(&"TLSv1.2") && !suites.iter().any(|suite| version(suite) == "TLSv1.2") {
+        output.differs("openSSL.server.cipherList", "has no suite that Ringkeeper supports, so only TLS 1.3 works");
     }
     (suites.len() < TLS13_SUITES.len() + TLS12_SUITES.len()).then_some(suites)
 }

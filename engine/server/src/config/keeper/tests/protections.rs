@@ -28,6 +28,11 @@ fn a_loss_is_an_error_until_it_is_accepted_by_its_own_name() {
         (Loss::Verification, open_ssl(STRICT, ""), &secure),
         (Loss::Verification, open_ssl(&format!("{STRICT}{CA}"), "<caConfig>/other.pem</caConfig>"), &secure),
         (Loss::Ciphers, open_ssl("<cipherList>HIGH:!AES128</cipherList>", ""), SECURE_PORT),
+        (
+            Loss::Ciphers,
+            open_ssl("<disableProtocols>tlsv1_3</disableProtocols><cipherList>AES256-SHA</cipherList>", ""),
+            SECURE_PORT,
+        ),
         (Loss::PeerAddress, "<interserver_listen_host>10.0.0.2</interserver_listen_host>".to_owned(), &members),
         (Loss::EncryptedDisk, disks.to_owned(), "<snapshot_storage_disk>outer</snapshot_storage_disk>"),
         (Loss::Unresolved, open_ssl("<verificationMode from_env='UNSET'/>", ""), SECURE_PORT),
@@ -59,6 +64,7 @@ fn tls_for_clients_is_kept() {
     tls("<cipherList>ECDHE-RSA-AES256-GCM-SHA384:AES256-SHA</cipherList>\
     <cipherSuites>TLS_AES_256_GCM_SHA384</cipherSuites>")
     .assert_has("ssl.ciphersuites=TLS_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384");
+    tls("<cipherList>DHE-RSA-AES256-GCM-SHA384</cipherList>").assert_warns("only TLS 1.3 works");
     let system = Fake::with(&[("k.xml", &xml(&open_ssl(STRICT, ""), SECURE_PORT)), ("/etc/ssl/cert.pem", "")]);
     system
         .translate(&["k.xml"], &[])
