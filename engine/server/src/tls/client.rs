@@ -250,16 +250,19 @@ impl Store {
     pub(super) fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Unusable> {
         let Identity { certificates, key } = self.identity()?;
         let key = provider.key_provider.load_private_key(key);
-        let key = key.map_err(|why| self.unusable(format!("contains a key that cannot be used: {why}"), KINDS))?;
+        let key = key.map_err(|why| self.unusable_key(format!("contains a key that cannot be used: {why}"), KINDS))?;
         let Some(first) = facts(&certificates[0]) else {
             return Err(self.unusable("does not begin with a valid certificate", "recreate the file"));
         };
         chain(&certificates, &key).map(|chain| CertifiedKey::new(chain, key)).ok_or_else(|| {
             let wrong = "has a private key that does not match its first certificate";
             let wrong = format!("{wrong} ({}) or any other certificate in the file", first.subject);
-            let remedy =
-                "put the server's certificate, its private key and any intermediate CA certificates in the file";
-            self.unusable(wrong, remedy)
+            let remedy = if self.key_path.is_some() {
+                "set keyPath to the private key of the server's certificate"
+            } else {
+                "put the server's certificate, its private key and any intermediate CA certificates in the file"
+            };
+            self.unusable_key(wrong, remedy)
         })
     }
 }

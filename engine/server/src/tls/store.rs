@@ -36,6 +36,14 @@ impl Store {
         Unusable::file(&self.setting, wrong, remedy)
     }
 
+    /// Describes a problem with the private key, and names its file if that is not the store.
+    pub(super) fn unusable_key(&self, wrong: impl Into<String>, remedy: &str) -> Unusable {
+        match &self.key_path {
+            Some(path) => Unusable::file(&format!("{} with keyPath={}", self.setting, path.display()), wrong, remedy),
+            None => self.unusable(wrong, remedy),
+        }
+    }
+
     /// Returns the key in the store, with the certificates.
     pub(super) fn identity(&self) -> Result<Identity, Unusable> {
         let identity = match self.read()? {
@@ -152,13 +160,14 @@ impl Store {
         let certificates = self.pem_certificates(pem)?;
         let separate = self.key_path.as_deref().map(|path| self.key_file(path)).transpose()?;
         let pem = separate.as_ref().unwrap_or(pem);
-        let key = pem.key().map_err(|why| self.unusable(format!("contains no readable private key: {why}"), KINDS))?;
+        let key =
+            pem.key().map_err(|why| self.unusable_key(format!("contains no readable private key: {why}"), KINDS))?;
         let key = match key {
             Some(Key::Plain(key)) => key,
             Some(Key::Encrypted(block)) => self.decrypted(block)?,
             Some(Key::Old) => {
                 let remedy = "convert the key to PKCS8: openssl pkcs8 -topk8 -v2 aes-256-cbc -in KEY -out KEY.new";
-                return Err(self.unusable("contains a key encrypted in OpenSSL's legacy PEM format", remedy));
+                return Err(self.unusable_key("contains a key encrypted in OpenSSL's legacy PEM format", remedy));
             }
             None if certificates.is_empty() => {
                 let remedy = "provide a file with the server's certificate and its private key";
@@ -184,11 +193,11 @@ impl Store {
     fn decrypted(&self, block: &str) -> Result<PrivateKeyDer<'static>, Unusable> {
         let password = self.password()?;
         let refused = |why: String| match &password {
-            None => self.unusable(
+            None => self.unusable_key(
                 "contains an encrypted key, but no password is configured",
                 "set passwordPath=FILE or password, with the same prefix as the store's location setting",
             ),
-            Some(_) => self.unusable(
+            Some(_) => self.unusable_key(
                 format!("contains an encrypted key that cannot be decrypted: {why}"),
                 "correct the password; if it is right, re-encrypt the key: openssl pkcs8 -topk8 -v2 aes-256-cbc",
             ),
@@ -376,6 +385,20 @@ mod tests {
         params.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().unwrap();
         (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
+    }
+
+    #[test]
+    fn an_error_in_a_separate_key_names_its_file() {
+        let ((own, _), (_, other_key)) = (pem("own"), pem("other"));
+        let mut bench = Bench::new(own.as_bytes(), Password::None);
+        let path = bench.dir.path().join("separate.key");
+        bench.store.key_path = Some(path.clone());
+        for (key, remedy) in [(other_key.as_str(), "set keyPath"), (include_str!("fixtures/des3.pem"), "passwordPath")]
+        {
+            fs::write(&path, key).unwrap();
+            let error = bench.owner().unwrap_err();
+            assert!(error.contains("separate.key") && error.contains(remedy), "{error}");
+        }
     }
 
     #[test]
