@@ -13,6 +13,9 @@ const HISTORY_FRACTION: u64 = 16;
 /// One reply may always take this fraction of the limit. It fits above the default bound, too.
 const REPLY_FRACTION: u64 = 16;
 
+/// Memory that a multi of small operations may take until it is answered, as a multiple of its length. Up to 26 were measured.
+const MULTI_EXPANSION: usize = 32;
+
 // Budgets that a frontend keeps however little memory is left, so that operators can still read and delete data.
 const MIN_REPLY: usize = 2 << 20;
 const MIN_INPUT: usize = 4 << 20;
@@ -57,6 +60,12 @@ impl MemoryBound {
         } else {
             usize::try_from(self.limit.saturating_sub(used)).unwrap_or(usize::MAX)
         }
+    }
+
+    /// Returns the longest request that one of `frontends` can receive and execute while half of the memory is in use.
+    pub fn usual_input(&self, frontends: usize) -> usize {
+        let headroom = self.headroom(self.limit / 2);
+        Budgets::of(headroom, frontends, 0, 0).input.min((headroom / MULTI_EXPANSION).max(MIN_PENDING))
     }
 
     /// Returns the size of the in-memory history, if `wanted` bytes are its default.

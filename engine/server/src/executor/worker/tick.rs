@@ -76,8 +76,7 @@ impl Worker {
         frontend.set_limits(self.status.live.current().limits.clients.share(frontends));
         frontend.set_memory_budgets(&budgets);
         // A client reads the announced request size only once, so it must not follow the memory in use.
-        let half_full = memory.bound.headroom(memory.bound.limit / 2);
-        frontend.set_usual_input(Budgets::of(half_full, frontends, largest_data, 0).input);
+        frontend.set_usual_input(memory.bound.usual_input(frontends));
         sockets.set_memory_limits(MemoryLimits { unsent, input, input_per_tick });
     }
 }
