@@ -119,6 +119,10 @@ pub(super) struct Conn {
     pub(super) wide_xids: Option<WideXids>,
     /// Decides the form of errors and of a multiRead.
     pub(super) dialect: Dialect,
+    /// The handshake had the readOnly byte, and it was 0.
+    pub(super) declines_read_only: bool,
+    /// The last request asked for the extensions of ClickHouse Keeper.
+    pub(super) has_just_read_flags: bool,
     /// The server has made the connection to itself, on behalf of an operator.
     pub(super) own: bool,
     /// Requests that were started and are not answered.
@@ -178,6 +182,8 @@ impl Conn {
             version: 0,
             wide_xids: None,
             dialect: Dialect::ZooKeeper,
+            declines_read_only: false,
+            has_just_read_flags: false,
             own: false,
             pending: VecDeque::new(),
             deferred: 0,

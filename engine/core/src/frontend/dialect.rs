@@ -4,7 +4,7 @@
 //! own. After a "hardware" error it reconnects and retries for minutes, so none of those may stand for a permanent failure.
 
 use super::Frontend;
-use super::connection::Operation;
+use super::connection::{Conn, Operation};
 use crate::error_code::ErrorCode;
 use crate::ids::ConnId;
 use crate::jute::{OpCode, Refusal, ReplyFrame};
@@ -19,6 +19,8 @@ pub(super) enum Dialect {
     ZooKeeper,
     /// The client has asked for the extensions of ClickHouse Keeper.
     Keeper,
+    /// The client has asked for the extensions as `ringkeeper-client` 0.1.0 does. Only a multiRead has Keeper's form.
+    FirstRelease,
 }
 
 /// The step of a multi that an error is attributed to.
@@ -33,7 +35,7 @@ impl Dialect {
     /// Returns the number that is sent for an error.
     pub(super) const fn code(self, error: ErrorCode) -> i32 {
         match self {
-            Dialect::ZooKeeper => error.wire(),
+            Dialect::ZooKeeper | Dialect::FirstRelease => error.wire(),
             Dialect::Keeper => keeper_code(error),
         }
     }
@@ -75,6 +77,19 @@ impl Dialect {
             reply.multi_end();
         }
         reply.finish(zxid, self.code(error));
+    }
+}
+
+impl Conn {
+    /// Recognizes `ringkeeper-client` 0.1.0, which reads the feature flags like ClickHouse but knows only ZooKeeper's error
+    /// codes. It reads them right before each of its three extensions. ClickHouse never declines read-only sessions.
+    pub(super) fn detect_first_release(&mut self, op: Option<OpCode>) {
+        let follows_flags = core::mem::take(&mut self.has_just_read_flags);
+        let is_extension =
+            matches!(op, Some(OpCode::ListWithStatsAndData | OpCode::ListRecursive | OpCode::RemoveRecursive));
+        if follows_flags && is_extension && self.declines_read_only {
+            self.dialect = Dialect::FirstRelease;
+        }
     }
 }
 

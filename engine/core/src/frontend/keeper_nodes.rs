@@ -66,7 +66,7 @@ impl Frontend {
     ) -> bool {
         let path = match request {
             Request::GetData { path, .. } | Request::Exists { path, .. } => path,
-            _ if reader.dialect == Dialect::ZooKeeper => return false,
+            _ if reader.dialect != Dialect::Keeper => return false,
             Request::GetChildren { path, .. }
             | Request::GetChildren2 { path, .. }
             | Request::ListChildren(ListChildren { path, .. })
@@ -90,7 +90,10 @@ impl Frontend {
             && self.config.keeper.is_some()
             && let Some(conn) = self.conn(id)
         {
-            conn.dialect = Dialect::Keeper;
+            conn.has_just_read_flags = true;
+            if conn.dialect == Dialect::ZooKeeper {
+                conn.dialect = Dialect::Keeper;
+            }
         }
     }
 

@@ -155,7 +155,7 @@ impl Frontend {
         // Requests of many parts are validated once, and then read part by part.
         let decoded = match op {
             OpCode::MultiRead | OpCode::SetWatches | OpCode::SetWatches2 if has_begun => Ok(None),
-            OpCode::MultiRead if dialect == Dialect::Keeper => {
+            OpCode::MultiRead if dialect != Dialect::ZooKeeper => {
                 read_parts(body).map(|parts| Some(Request::MultiReadOfParts(parts))).map_err(DecodeError::Malformed)
             }
             _ => Request::decode(op.wire(), body).map(Some),
@@ -226,7 +226,7 @@ impl Frontend {
         progress: &mut Progress,
         reply: &mut ReplyFrame<'_>,
     ) -> Result<Step, ErrorCode> {
-        let keeper = reader.dialect == Dialect::Keeper;
+        let keeper = reader.dialect != Dialect::ZooKeeper;
         while progress.parts_left > 0 {
             let mut rest = jute::Reader::new(&body[progress.offset..]);
             let request = match keeper {

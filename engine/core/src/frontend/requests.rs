@@ -65,6 +65,7 @@ impl Frontend {
         let Some(conn) = self.conn(id) else { return };
         (conn.phase, conn.asked) = (Phase::Connecting, now);
         conn.knows_read_only = request.read_only.is_some();
+        conn.declines_read_only = request.read_only == Some(false);
         conn.version = if handshake == Handshake::default() { 0 } else { request.protocol_version };
         conn.wide_xids = handshake.wide_xids.then(WideXids::default);
         self.to_replica.push(FrontendRequest::Connect {
@@ -123,6 +124,7 @@ impl Frontend {
         let decoding = if is_copied { work::bytes(body.len()) } else { body.len() as Work };
         self.charge(id, op.map_or("request", OpCode::variant_name), work::REQUEST + decoding);
         let Some(conn) = self.conn(id) else { return };
+        conn.detect_first_release(op);
         let (own, read_only, dialect) = (conn.own, conn.read_only, conn.dialect);
         if own && header.op == ACT_FOR {
             return self.act_for(id, header.xid, body);
