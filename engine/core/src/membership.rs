@@ -111,8 +111,11 @@ impl Membership {
             if member.client.is_none() {
                 return Err(ErrorCode::BadArguments);
             }
+            // A new role adds no address. Members in Keeper's form may share their unused election ports with others.
+            if self.get(id).is_none_or(|known| !known.own_addresses().eq(member.own_addresses())) {
+                joined.insert(id);
+            }
             next.members.insert(id, member);
-            joined.insert(id);
         }
         next.check_joined(joined)?;
         Ok(next)

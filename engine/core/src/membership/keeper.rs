@@ -72,7 +72,7 @@ impl Membership {
         for text in fields(joining.unwrap_or_default(), ',') {
             let line = Line::parse(text).ok_or(ErrorCode::BadArguments)?;
             let id = server_id(line.id)?;
-            // The election port is unused, but the stored text needs one. `config --from-keeper` chooses the same.
+            // The election port is unused, but the stored text needs one.
             let election_port = line.port.checked_add(1).unwrap_or(line.port - 1);
             let peer = QuorumAddress { host: canonical_host(line.host)?, quorum_port: line.port, election_port };
             let mut member = Member { votes: line.votes, peers: vec![peer], client: None };
@@ -121,6 +121,13 @@ mod tests {
             assert!(next.reads_back() && next.text(Zxid::ZERO).lines().any(|it| it == stored), "{next:?}");
             assert!(next.keeper_text().lines().any(|it| it == shown), "{}", next.keeper_text());
         }
+    }
+
+    #[test]
+    fn a_member_on_an_election_port_can_be_promoted_in_zookeepers_form() {
+        let next = members().changed_in_keeper_form(Some("server.3=a:9235;learner"), None).unwrap();
+        assert!(next.changed(Some("server.3=a:9235:9236:participant;2182"), None).is_ok());
+        assert_eq!(next.changed(Some("server.4=a:9236:9237;2183"), None), Err(ErrorCode::BadArguments));
     }
 
     #[test]
