@@ -30,15 +30,13 @@ Examples:
 pub(super) fn command() -> Command {
     let check = "Only validate the configuration, its directories and its host names on this machine, and print any \
         problems";
-    let settings: Vec<Arg> = super::all().into_iter().collect();
-    let others =
-        || settings.iter().map(|flag| flag.get_id().clone()).chain(["file", "check", "strict", "docs"].map(Into::into));
+    // Declared on the other arguments: completions leave out the hidden ones, which nothing may then refer to.
+    let excludes_conversion = |argument: Arg| argument.conflicts_with_all(["from-keeper", "accept-loss"]);
     let keeper = Arg::new("from-keeper")
         .long("from-keeper")
         .value_name("FILE")
         .value_parser(value_parser!(PathBuf))
         .num_args(1..)
-        .conflicts_with_all(others())
         .help(
             "Convert a ClickHouse Keeper configuration (XML or YAML, with its .d directories and includes) to zoo.cfg, \
              and list the settings that have no equivalent; later files override earlier ones",
@@ -51,13 +49,13 @@ pub(super) fn command() -> Command {
         .value_delimiter(',')
         .action(ArgAction::Append)
         .requires("from-keeper")
-        .conflicts_with_all(others())
         .help("With --from-keeper, convert even though this protection is lost; can be repeated");
     let strict = switch("strict", "Treat warnings as errors").requires("check");
     Command::new("config")
         .about("Print each effective setting and its source")
-        .args([file(), switch("check", check), strict, keeper, accept, switch("docs", "").hide(true)])
-        .args(settings)
+        .args([file(), switch("check", check), strict, switch("docs", "").hide(true)].map(excludes_conversion))
+        .args([keeper, accept])
+        .args(super::all().into_iter().map(excludes_conversion))
         .after_help(super::MORE_HELP)
         .after_long_help(format!("{EXAMPLES}\n\n{}", exit::help()))
 }
