@@ -3,7 +3,7 @@
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::server::{Server, checked};
-use crate::support::skipped;
+use crate::support::{skipped, wait_for};
 use std::io;
 use std::ptr::null_mut;
 use std::time::Duration;
@@ -17,7 +17,27 @@ const BUSY: Duration = Duration::from_millis(3_500);
 struct HeldThread(libc::pid_t);
 
 impl HeldThread {
+    /// Stops the thread while it waits for events. Elsewhere it may hold a lock, or have a send in the ring, which would
+    /// block the watchdog thread's heartbeats.
     fn of(server: &Server) -> io::Result<HeldThread> {
+        wait_for("the replica thread to wait for events", || match HeldThread::anywhere(server) {
+            Ok(held) => held.is_waiting().then_some(Ok(held)),
+            Err(error) => Some(Err(error)),
+        })
+    }
+
+    fn is_waiting(&self) -> bool {
+        let Ok(state) = std::fs::read_to_string(format!("/proc/{}/syscall", self.0)) else { return true };
+        let words: Vec<&str> = state.split_whitespace().collect();
+        match words.first().and_then(|number| number.parse().ok()) {
+            // The second argument is the number of submissions.
+            Some(libc::SYS_io_uring_enter) => words.get(2) == Some(&"0x0"),
+            Some(libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2) => true,
+            _ => false,
+        }
+    }
+
+    fn anywhere(server: &Server) -> io::Result<HeldThread> {
         let is_replica = |task: &std::fs::DirEntry| {
             std::fs::read_to_string(task.path().join("comm")).is_ok_and(|name| name.starts_with("replica"))
         };
