@@ -1,5 +1,5 @@
 //! Tests Debian's Java client with one server and with three, and Curator while leaders die. The programs of
-//! `java/client` and `java/curator`, compiled here, print one line per test.
+//! `tests/java/client` and `tests/java/curator`, compiled here, print one line per test.
 
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{Said, printed, run};
@@ -29,7 +29,8 @@ fn can_run(test: &str) -> bool {
 /// Compiles the programs of a folder. Returns the directory of the classes.
 pub fn compiled(folder: &str, class_path: &str) -> tempfile::TempDir {
     let classes = tempfile::tempdir().unwrap();
-    let sources = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java").join(folder)).unwrap();
+    let sources =
+        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/java").join(folder)).unwrap();
     let mut compiler = Command::new("javac");
     compiler.args(["-nowarn", "-cp", class_path, "-d"]).arg(classes.path());
     printed(compiler.args(sources.map(|source| source.unwrap().path())));

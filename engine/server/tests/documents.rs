@@ -216,7 +216,7 @@ const PROMISES: &[(&str, &str)] = &[
 
 #[test]
 fn each_row_of_the_compatibility_table_is_tested() {
-    let tests = text_of(&["engine", "txnlog", "net", "loadgen"], &["rs", "py"]);
+    let tests = text_of(&["engine", "txnlog", "net", "loadgen", "tests"], &["rs", "py"]);
     let exists = |name: &str| ["fn ", "def "].iter().any(|word| tests.contains(&format!("{word}{name}(")));
     for (promise, named) in PROMISES {
         let missing: Vec<&str> = named.split_whitespace().filter(|name| !exists(name)).collect();
@@ -274,8 +274,8 @@ fn manual() -> impl Iterator<Item = PathBuf> {
 #[test]
 fn links_lead_to_pages_and_headings_that_exist() {
     let mut broken = Vec::new();
-    let others =
-        ["README.md", "bench-results/README.md", "deploy/README.md", "CHANGELOG.md"].map(|page| root().join(page));
+    let others = ["README.md", "bench-results/README.md", "deploy/README.md", "tests/README.md", "CHANGELOG.md"]
+        .map(|page| root().join(page));
     for page in manual().chain(others) {
         let text = fs::read_to_string(&page).unwrap();
         let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));

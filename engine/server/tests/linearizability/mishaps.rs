@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// Compiles the library.
 pub fn compile(library: &Path) {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/linearizability/mishaps.c");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interposers/disk_and_clock_faults.c");
     printed(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(library).arg(source));
 }
 

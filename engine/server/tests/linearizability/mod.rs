@@ -109,7 +109,7 @@ impl Tools {
                 let mut command = Command::new("go");
                 command
                     .args(words)
-                    .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/linearizability/judge"));
+                    .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/linearizability-checker"));
                 command
             };
             printed(&mut go(&["test"]));

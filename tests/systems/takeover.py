@@ -3,7 +3,7 @@
 64 clients write, compare and set, and read; Curator's recipes hold locks and elect leaders; a Kafka broker has its controller there.
 All know only the addresses of the old servers, whose ports the new ones take. In each round a server of either side is killed at a
 random step. No session may expire, and an independent checker judges what the 64 clients have seen (`porcupine`, see
-engine/server/tests/linearizability).
+tests/linearizability-checker).
 
 TAKEOVERS sets the number of rounds, SEED the faults. VERSION is that of the old servers.
 """
@@ -216,7 +216,7 @@ class Load:
 def run(directory, version):
     rng, diary, pauses, written = random.Random(int(os.environ.get("SEED", "36"))), [], [], 0
     judge = directory / "judge"
-    subprocess.run(["go", "build", "-o", judge], cwd=pathlib.Path(__file__).resolve().parent.parent / "linearizability/judge", check=True)
+    subprocess.run(["go", "build", "-o", judge], cwd=pathlib.Path(__file__).resolve().parent.parent / "linearizability-checker", check=True)
     old = Old(directory, version)
     old.launch()
     hosts = ",".join(f"127.0.0.1:{port}" for port in old.ports)

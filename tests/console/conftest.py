@@ -11,7 +11,7 @@ import pytest
 from kazoo.client import KazooClient
 from playwright.sync_api import expect, sync_playwright
 
-REPOSITORY = pathlib.Path(__file__).resolve().parents[4]
+REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 BINARY = os.environ.get("RINGKEEPER_BIN", REPOSITORY / "target/debug/ringkeeper")
 # The digest of super:admin.
 SUPER = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs="

@@ -1,4 +1,4 @@
-module ringkeeper/judge
+module ringkeeper/linearizability-checker
 
 go 1.19
 

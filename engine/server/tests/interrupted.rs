@@ -12,7 +12,7 @@ const NODES: usize = 20;
 
 /// Compiles the library that ends a process before a file change.
 fn compile(library: &Path) {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interrupted/ends.c");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interposers/crash_point.c");
     printed(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(library).arg(source));
 }
 

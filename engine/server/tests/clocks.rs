@@ -31,7 +31,7 @@ fn lead(ensemble: &mut Ensemble, server: usize, wanted: bool) {
 fn a_ttl_node_outlives_a_leader_whose_clock_is_an_hour_ahead() {
     let tmp = tempfile::tempdir().unwrap();
     let library = tmp.path().join("ahead.so");
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clocks/ahead.c");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interposers/clock_ahead.c");
     printed(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(source));
     let settings = [HOLD, &[("znode.container.checkIntervalMs", "200")]].concat();
     let mut ensemble = Ensemble::prepare(&Plan { settings: &settings, ..Plan::default() });

@@ -13,7 +13,7 @@ import subprocess
 import time
 
 TARGET = os.environ.get("RINGKEEPER_TARGET", "ringkeeper")
-REPOSITORY = pathlib.Path(__file__).resolve().parents[4]
+REPOSITORY = pathlib.Path(__file__).resolve().parents[3]
 BINARY = os.environ.get("RINGKEEPER_BIN", REPOSITORY / "target/debug/ringkeeper")
 CLASS_PATH = "/usr/share/java/slf4j-simple.jar:/usr/share/java/zookeeper.jar:/usr/share/java/*"
 

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "kazoo"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "harness/python"))
 from servers import BINARY, DIGEST_LOGIN, PATIENCE, REPOSITORY, TARGET, USERS, Servers, die_with_parent, free_port  # noqa: F401
 
 LOGGING = pathlib.Path(__file__).resolve().parent / "log4j.properties"
