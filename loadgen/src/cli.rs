@@ -2,7 +2,7 @@
 
 use crate::compare::CompareArgs;
 use crate::distance::DistanceArgs;
-use crate::engine::{Dialling, Options};
+use crate::engine::{ConnectOptions, Options};
 use crate::failover::FailoverArgs;
 use crate::keyspace::check_prefix;
 use crate::neighbours::NeighboursArgs;
@@ -61,7 +61,7 @@ impl Cli {
 }
 
 /// Returns clap's message without its hints on the command line.
-pub fn complaint(error: &clap::Error) -> String {
+pub fn error_message(error: &clap::Error) -> String {
     let text = error.to_string();
     let text = text.strip_prefix("error: ").unwrap_or(&text);
     let end = text.find("\n\nUsage").or_else(|| text.find("\n\nFor more")).unwrap_or(text.len());
@@ -160,7 +160,7 @@ pub struct TargetArgs {
 
 impl TargetArgs {
     pub fn options(&self, depth: usize) -> Options {
-        Options { depth, dialling: self.dialling(Vec::new()) }
+        Options { depth, connect_options: self.connect_options(Vec::new()) }
     }
 
     fn tls(&self) -> Option<Tls> {
@@ -168,10 +168,10 @@ impl TargetArgs {
     }
 
     /// Returns the settings for sessions that move to another server when they lose theirs.
-    pub fn dialling(&self, servers: Vec<SocketAddr>) -> Dialling {
-        let mut dialling = Dialling::new(servers, self.session_timeout, self.connect_timeout);
-        dialling.tls = self.tls();
-        dialling
+    pub fn connect_options(&self, servers: Vec<SocketAddr>) -> ConnectOptions {
+        let mut connect_options = ConnectOptions::new(servers, self.session_timeout, self.connect_timeout);
+        connect_options.tls = self.tls();
+        connect_options
     }
 }
 

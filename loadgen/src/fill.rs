@@ -1,14 +1,14 @@
 //! `loadgen fill`.
 
 use crate::cli::{FillArgs, resolve, spread};
-use crate::engine::{Clock, Job, Next, Stop, Verdict};
+use crate::engine::{CheckResult, Clock, Job, Next, Stop};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::LiveLine;
 use crate::prepare::{Bench, NODE_EXISTS};
 use crate::results::{Document, FillResult, Measured, OpKind, Status, error_name};
 use crate::run::{Exit, check_means, conclude, seed_from};
 use crate::units::count;
-use crate::workers::{Campaign, Span};
+use crate::workers::{LoadSpec, Span};
 use crate::workload::{Sizes, Values, check_body, create};
 use anyhow::Result;
 use ringkeeper_core::jute::append_request;
@@ -28,7 +28,7 @@ pub fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
         return Ok(Exit::Fine);
     }
     bench.prepare(stop, |tree| tree.make_parents())?;
-    let campaign = Campaign {
+    let load_spec = LoadSpec {
         servers: spread(&servers, args.connections),
         threads: 1,
         options: args.target.options(args.depth),
@@ -45,8 +45,8 @@ pub fn fill(args: &FillArgs, stop: &Stop) -> Result<Exit> {
         stop: stop.clone(),
     };
     let mut live = LiveLine::new(quiet, args.output.report_every);
-    let outcome = campaign.execute(&mut live, |_, _| Creation::new(keys.clone(), args.value_size, campaign.seed));
-    let mut measured = Measured::new(&outcome, &campaign);
+    let outcome = load_spec.execute(&mut live, |_, _| Creation::new(keys.clone(), args.value_size, load_spec.seed));
+    let mut measured = Measured::new(&outcome, &load_spec);
     let found = result(&measured);
     let only_existed = measured.status == Status::Complete && measured.error_replies() == found.existed;
     measured.fill = Some(found);
@@ -89,10 +89,10 @@ impl Job for Creation {
         self.keys.key(self.next, &mut self.path);
         self.next += 1;
         append_request(out, xid, &create(Cow::Borrowed(&self.path), self.values.draw(&mut self.random)));
-        Next::Ask(OpKind::Create, 0)
+        Next::Request(OpKind::Create, 0)
     }
 
-    fn answered(&mut self, kind: OpKind, _: u32, err: i32, body: &[u8]) -> Verdict {
+    fn check_reply(&mut self, kind: OpKind, _: u32, err: i32, body: &[u8]) -> CheckResult {
         check_body(kind, err, body)
     }
 }

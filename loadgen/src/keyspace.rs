@@ -87,7 +87,7 @@ impl KeySpace {
 ///
 /// The first create of a block makes its parent, the others its children. A parent stays: it has children.
 #[derive(Clone, Debug)]
-pub struct Fresh {
+pub struct CreatedNodes {
     block_prefix: String,
     created: u64,
     deleted: u64,
@@ -95,10 +95,10 @@ pub struct Fresh {
 
 const BLOCK: u64 = 10_001;
 
-impl Fresh {
+impl CreatedNodes {
     /// Names the nodes of connection `connection` of the run `run`.
-    pub fn new(prefix: &str, run: u32, connection: usize) -> Fresh {
-        Fresh { block_prefix: format!("{prefix}{NEW}{run:08x}-{connection:05}-"), created: 0, deleted: 0 }
+    pub fn new(prefix: &str, run: u32, connection: usize) -> CreatedNodes {
+        CreatedNodes { block_prefix: format!("{prefix}{NEW}{run:08x}-{connection:05}-"), created: 0, deleted: 0 }
     }
 
     /// Writes the path of the next node to create.
@@ -133,16 +133,16 @@ impl Fresh {
 
 /// Ephemeral nodes of a connection: one at a time.
 #[derive(Clone, Debug)]
-pub struct Own {
+pub struct EphemeralNodes {
     prefix: String,
     made: u64,
     held: bool,
 }
 
-impl Own {
+impl EphemeralNodes {
     /// Names the nodes of connection `connection` of the run `run`.
-    pub fn new(prefix: &str, run: u32, connection: usize) -> Own {
-        Own { prefix: format!("{prefix}{OWN}{run:08x}-{connection:05}-"), made: 0, held: false }
+    pub fn new(prefix: &str, run: u32, connection: usize) -> EphemeralNodes {
+        EphemeralNodes { prefix: format!("{prefix}{OWN}{run:08x}-{connection:05}-"), made: 0, held: false }
     }
 
     /// Writes the path of the existing node, which is to be deleted, and returns true; or the path of the next node to create,
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn deletes_follow_creates_and_spare_the_parents() {
-        let mut fresh = Fresh::new("/p", 1, 2);
+        let mut fresh = CreatedNodes::new("/p", 1, 2);
         let mut path = String::new();
         assert!(!fresh.delete(&mut path), "nothing is there");
         fresh.create(&mut path);
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn ephemeral_nodes_come_and_go_in_turn() {
-        let mut own = Own::new("/p", 1, 2);
+        let mut own = EphemeralNodes::new("/p", 1, 2);
         let mut path = String::new();
         let turns: Vec<(bool, String)> = (0..3).map(|_| (own.turn(&mut path), path.clone())).collect();
         let (first, second) = ("/p/own-00000001-00002-000000001", "/p/own-00000001-00002-000000002");

@@ -36,7 +36,7 @@ impl LiveLine {
     /// Adds the leader among these servers to the line, if they report it.
     pub fn with_leader_of(self, servers: &[SocketAddr]) -> LiveLine {
         if !self.quiet {
-            look_out(servers, &self.leader);
+            track_leader(servers, &self.leader);
         }
         self
     }
@@ -155,10 +155,10 @@ fn write_all(text: &str) {
 
 /// Asks the servers once a second whether they lead, in a thread beside the load. The thread ends when `leader` is dropped. If
 /// no thread can be started, the leader stays unknown.
-fn look_out(servers: &[SocketAddr], leader: &Leader) {
+fn track_leader(servers: &[SocketAddr], leader: &Leader) {
     let (servers, leader) = (BTreeSet::from_iter(servers.iter().copied()), Arc::downgrade(leader));
     let _ = std::thread::Builder::new().name("lookout".into()).spawn(move || {
-        while let Some(roles) = willing(&servers) {
+        while let Some(roles) = roles_if_discoverable(&servers) {
             let Some(leader) = leader.upgrade() else { return };
             let leads = servers.iter().zip(roles).find(|(_, role)| *role == Role::Leader);
             *leader.lock().unwrap_or_else(PoisonError::into_inner) = leads.map(|(server, _)| *server);
@@ -170,7 +170,7 @@ fn look_out(servers: &[SocketAddr], leader: &Leader) {
 
 /// Returns the roles of the servers; `None` if no leader can be found, because each server is standalone or does not allow
 /// `srvr`.
-fn willing(servers: &BTreeSet<SocketAddr>) -> Option<Vec<Role>> {
+fn roles_if_discoverable(servers: &BTreeSet<SocketAddr>) -> Option<Vec<Role>> {
     let roles: Vec<Role> = servers.iter().map(|server| role(*server)).collect();
     (!roles.iter().all(|role| matches!(role, Role::Forbidden | Role::Standalone))).then_some(roles)
 }
@@ -199,16 +199,16 @@ mod tests {
     fn the_one_that_leads_is_found_and_those_that_must_not_tell_are_not_asked_again() {
         let (follower, leader) = (saying("Mode: follower\n"), saying("Mode: leader\n"));
         let (found, began) = (Leader::default(), Instant::now());
-        look_out(&[follower, leader, leader], &found);
+        track_leader(&[follower, leader, leader], &found);
         while found.lock().unwrap().is_none() {
             assert!(began.elapsed() < Duration::from_secs(60), "in vain");
             std::thread::sleep(Duration::from_millis(5));
         }
         assert_eq!(*found.lock().unwrap(), Some(leader));
         let forbidden = saying("srvr is not executed because it is not in the whitelist.\n");
-        while willing(&[forbidden].into()).is_some() {
+        while roles_if_discoverable(&[forbidden].into()).is_some() {
             assert!(began.elapsed() < Duration::from_secs(60), "in vain");
         }
-        assert!(willing(&[forbidden, follower].into()).is_some());
+        assert!(roles_if_discoverable(&[forbidden, follower].into()).is_some());
     }
 }

@@ -19,13 +19,13 @@ mod latency_log;
 mod live;
 mod neighbours;
 mod noise;
-#[allow(dead_code, reason = "tests make the trouble")]
+#[allow(dead_code, reason = "only tests inject faults")]
 mod null_server;
 mod prepare;
 mod probe;
+mod reconnect;
 mod report;
 mod results;
-mod roaming;
 mod run;
 mod self_test;
 mod server_metrics;

@@ -3,7 +3,7 @@
 //! It writes its bytes by hand, so that it does not share a mistake with the codec that loadgen uses. Tests let it misbehave;
 //! `self-test` measures loadgen against it.
 //!
-//! [`Conduct`] is its behaviour, [`Served`] answers requests, [`Replies`] has the bytes; the rest is its event loop.
+//! [`Behaviour`] is its behaviour, [`Served`] answers requests, [`Replies`] has the bytes; the rest is its event loop.
 
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -30,17 +30,23 @@ pub struct NullServer {
 
 impl NullServer {
     /// Starts a server on a free port of loopback.
-    pub fn begin(conduct: Conduct) -> io::Result<NullServer> {
+    pub fn begin(behaviour: Behaviour) -> io::Result<NullServer> {
         let poll = Poll::new()?;
         let waker = Waker::new(poll.registry(), WAKER)?;
-        let mut listener = TcpListener::bind(SocketAddr::from((conduct.host, 0)))?;
+        let mut listener = TcpListener::bind(SocketAddr::from((behaviour.host, 0)))?;
         let address = listener.local_addr()?;
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
         let counts = Arc::new(Counts::default());
         let stop = Arc::new(AtomicBool::new(false));
         let replies = Replies::new();
-        let served =
-            Served { conduct, replies, counts: Arc::clone(&counts), mute: false, connections: HashMap::new(), next: 0 };
+        let served = Served {
+            behaviour,
+            replies,
+            counts: Arc::clone(&counts),
+            mute: false,
+            connections: HashMap::new(),
+            next: 0,
+        };
         let thread = {
             let stop = Arc::clone(&stop);
             std::thread::Builder::new()
@@ -74,7 +80,7 @@ struct Client {
 }
 
 struct Served {
-    conduct: Conduct,
+    behaviour: Behaviour,
     replies: Replies,
     counts: Arc<Counts>,
     mute: bool,
@@ -197,10 +203,10 @@ impl Served {
         match op {
             SET_DATA => {
                 let number = count(&counts.sets);
-                if let Some((at, trouble)) = self.conduct.trouble
+                if let Some((at, fault)) = self.behaviour.fault
                     && at == number
                 {
-                    return self.trouble(client, xid, trouble);
+                    return self.fault(client, xid, fault);
                 }
                 reply(client, xid, &self.replies.stat);
             }
@@ -250,11 +256,11 @@ impl Served {
         }
         let timeout = &payload[12..16];
         let number = self.counts.sessions.fetch_add(1, Ordering::Relaxed) + 1;
-        let (timeout, session) = match self.conduct.welcome {
-            Welcome::Session => (timeout.to_vec(), number),
-            Welcome::Expired => (vec![0; 4], 0),
-            Welcome::Close => return false,
-            Welcome::Silence => return true,
+        let (timeout, session) = match self.behaviour.handshake {
+            Handshake::Session => (timeout.to_vec(), number),
+            Handshake::Expired => (vec![0; 4], 0),
+            Handshake::Close => return false,
+            Handshake::Silence => return true,
         };
         let response = [&[0; 4], &timeout[..], &session.to_be_bytes(), &16i32.to_be_bytes(), &[9; 16], &[0]].concat();
         client.output.extend_from_slice(&(response.len() as i32).to_be_bytes());
@@ -262,19 +268,19 @@ impl Served {
         true
     }
 
-    fn trouble(&mut self, client: &mut Client, xid: i32, trouble: Trouble) -> bool {
-        match trouble {
-            Trouble::Stall(time) => {
+    fn fault(&mut self, client: &mut Client, xid: i32, fault: Fault) -> bool {
+        match fault {
+            Fault::Stall(time) => {
                 std::thread::sleep(time);
                 reply(client, xid, &self.replies.stat);
             }
-            Trouble::Error(code) => reply(client, xid, &[&[0; 8], &code.to_be_bytes()[..]].concat()),
-            Trouble::WrongXid => reply(client, xid + 1, &self.replies.stat),
-            Trouble::ShortBody => reply(client, xid, &self.replies.stat[..40]),
-            Trouble::Notification => reply(client, -1, &self.replies.empty),
-            Trouble::Garbage => client.output.extend_from_slice(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
-            Trouble::Close => return false,
-            Trouble::Silence => self.mute = true,
+            Fault::Error(code) => reply(client, xid, &[&[0; 8], &code.to_be_bytes()[..]].concat()),
+            Fault::WrongXid => reply(client, xid + 1, &self.replies.stat),
+            Fault::ShortBody => reply(client, xid, &self.replies.stat[..40]),
+            Fault::Notification => reply(client, -1, &self.replies.empty),
+            Fault::Garbage => client.output.extend_from_slice(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
+            Fault::Close => return false,
+            Fault::Silence => self.mute = true,
         }
         true
     }
@@ -289,22 +295,22 @@ fn reply(client: &mut Client, xid: i32, rest: &[u8]) {
 // Behaviour of the server, and counts of its requests.
 
 #[derive(Clone, Debug)]
-pub struct Conduct {
+pub struct Behaviour {
     /// Loopback address on which it listens.
     pub host: Ipv4Addr,
-    pub welcome: Welcome,
+    pub handshake: Handshake,
     /// Fault at the setData with this number, from 1.
-    pub trouble: Option<(u64, Trouble)>,
+    pub fault: Option<(u64, Fault)>,
 }
 
-impl Default for Conduct {
-    fn default() -> Conduct {
-        Conduct { host: Ipv4Addr::LOCALHOST, welcome: Welcome::Session, trouble: None }
+impl Default for Behaviour {
+    fn default() -> Behaviour {
+        Behaviour { host: Ipv4Addr::LOCALHOST, handshake: Handshake::Session, fault: None }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Welcome {
+pub enum Handshake {
     Session,
     Close,
     Silence,
@@ -313,7 +319,7 @@ pub enum Welcome {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Trouble {
+pub enum Fault {
     /// Answers no client for this time, then continues.
     Stall(Duration),
     /// Answers with an error code, once.

@@ -1,7 +1,7 @@
 //! Preparation and cleanup of the tree: creates keys before a measurement, removes nodes after it.
 
 use crate::cli::{TargetArgs, spread};
-use crate::engine::{Clock, Drive, Engine, Failure, Job, Next, Result, Stop, Verdict};
+use crate::engine::{CheckResult, Clock, Drive, Engine, Failure, Job, Next, Result, Stop};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::Progress;
 use crate::results::{OpKind, error_name};
@@ -19,12 +19,12 @@ const SESSIONS: usize = 4;
 const DEPTH: usize = 64;
 
 /// Requests numbered `0..total`, pipelined over all connections, with a check of each answer.
-struct Batch<Ask, Check> {
+struct Batch<Append, Check> {
     kind: OpKind,
     total: u64,
-    asked: u64,
+    sent: u64,
     /// Appends the request with this number, with an xid.
-    ask: Ask,
+    append: Append,
     /// Checks the answer to the request with this number. Returns a description of the request if the answer is an error.
     check: Check,
     progress: Progress,
@@ -32,22 +32,22 @@ struct Batch<Ask, Check> {
     refused: Option<(String, i32)>,
 }
 
-impl<Ask, Check> Job for Batch<Ask, Check>
+impl<Append, Check> Job for Batch<Append, Check>
 where
-    Ask: FnMut(u64, &mut Vec<u8>, i32),
+    Append: FnMut(u64, &mut Vec<u8>, i32),
     Check: FnMut(u64, i32, &[u8]) -> Option<String>,
 {
     fn next(&mut self, _: usize, out: &mut Vec<u8>, xid: i32) -> Next {
-        if self.asked == self.total || self.refused.is_some() {
+        if self.sent == self.total || self.refused.is_some() {
             return Next::NoMore;
         }
-        let number = self.asked;
-        self.asked += 1;
-        (self.ask)(number, out, xid);
-        Next::Ask(self.kind, number as u32)
+        let number = self.sent;
+        self.sent += 1;
+        (self.append)(number, out, xid);
+        Next::Request(self.kind, number as u32)
     }
 
-    fn answered(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> Verdict {
+    fn check_reply(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> CheckResult {
         check_body(kind, err, body)?;
         if let Some(what) = (self.check)(u64::from(tag), err, body) {
             self.refused.get_or_insert((what, err));
@@ -90,17 +90,17 @@ impl Preparation<'_> {
     fn batch(
         &mut self,
         (kind, total, title): (OpKind, u64, &str),
-        ask: impl FnMut(u64, &mut Vec<u8>, i32),
+        append: impl FnMut(u64, &mut Vec<u8>, i32),
         check: impl FnMut(u64, i32, &[u8]) -> Option<String>,
     ) -> Result<()> {
         let progress = Progress::new(title, total, self.bench.quiet);
-        let mut batch = Batch { kind, total, asked: 0, ask, check, progress, refused: None };
+        let mut batch = Batch { kind, total, sent: 0, append, check, progress, refused: None };
         let ended = self.engine.drive(Drive::all(&mut batch), None)?;
         batch.progress.finish();
         match batch.refused {
             _ if ended.interrupted => Err(Failure::Interrupted),
             Some((what, code)) => {
-                Err(Failure::Refused { server: self.bench.target.servers.join(","), what, code: error_name(code) })
+                Err(Failure::ErrorReply { server: self.bench.target.servers.join(","), what, code: error_name(code) })
             }
             None => Ok(()),
         }
@@ -114,7 +114,7 @@ impl Preparation<'_> {
         accepted: &[i32],
     ) -> Result<()> {
         let mut buffer = String::new();
-        let ask = |number, out: &mut Vec<u8>, xid| {
+        let append = |number, out: &mut Vec<u8>, xid| {
             path(number, &mut buffer);
             let path = Cow::Borrowed(buffer.as_str());
             let request = match kind {
@@ -130,7 +130,7 @@ impl Preparation<'_> {
                 format!("{} {refused}", kind.name())
             })
         };
-        self.batch((kind, total, title), ask, check)
+        self.batch((kind, total, title), append, check)
     }
 
     /// Creates nodes without data. Their parents must exist.
@@ -174,7 +174,7 @@ impl Preparation<'_> {
         let keys = self.bench.keys;
         let (mut missing, mut other) = (Vec::new(), Vec::new());
         let mut path = String::new();
-        let ask = |number, out: &mut Vec<u8>, xid| {
+        let append = |number, out: &mut Vec<u8>, xid| {
             keys.key(number, &mut path);
             append_request(out, xid, &Request::Exists { path: Cow::Borrowed(&path), watch: false });
         };
@@ -186,7 +186,7 @@ impl Preparation<'_> {
             }
             unless(&[NO_NODE], err, || "exists".into())
         };
-        self.batch((OpKind::Exists, keys.keys(), ""), ask, check)?;
+        self.batch((OpKind::Exists, keys.keys(), ""), append, check)?;
         Ok((missing, other))
     }
 
@@ -194,7 +194,7 @@ impl Preparation<'_> {
         let title = if kind == OpKind::Create { "creating keys" } else { "resizing keys" };
         let keys = self.bench.keys;
         let mut path = String::new();
-        let ask = |number: u64, out: &mut Vec<u8>, xid| {
+        let append = |number: u64, out: &mut Vec<u8>, xid| {
             keys.key(u64::from(which[number as usize]), &mut path);
             let path = Cow::Borrowed(path.as_str());
             let data = values.draw(random);
@@ -206,7 +206,7 @@ impl Preparation<'_> {
         };
         // `NodeExists` is accepted: the server that was asked for missing keys may have been behind.
         let check = |_, err, _: &[u8]| unless(&[NODE_EXISTS], err, || format!("{} a key", kind.name()));
-        self.batch((kind, which.len() as u64, title), ask, check)
+        self.batch((kind, which.len() as u64, title), append, check)
     }
 
     /// Removes all nodes that loadgen made under the prefix, and the prefix if it is empty then. Returns the number of removed
@@ -240,7 +240,7 @@ impl Preparation<'_> {
     /// Returns the paths of all children of the given nodes.
     fn list(&mut self, parents: &[String]) -> Result<Vec<String>> {
         let mut found = Vec::new();
-        let ask = |number: u64, out: &mut Vec<u8>, xid| {
+        let append = |number: u64, out: &mut Vec<u8>, xid| {
             let path = Cow::Borrowed(parents[number as usize].as_str());
             append_request(out, xid, &Request::GetChildren { path, watch: false });
         };
@@ -253,7 +253,7 @@ impl Preparation<'_> {
             }
             unless(&[NO_NODE], err, || format!("list {parent}"))
         };
-        self.batch((OpKind::Children, parents.len() as u64, ""), ask, check)?;
+        self.batch((OpKind::Children, parents.len() as u64, ""), append, check)?;
         Ok(found)
     }
 }
@@ -265,26 +265,26 @@ fn unless(accepted: &[i32], err: i32, what: impl FnOnce() -> String) -> Option<S
 
 /// Sends one `sync` on each connection: afterwards its server has all changes of the preparation.
 pub struct CatchUp {
-    asked: Vec<bool>,
+    sent: Vec<bool>,
     path: String,
 }
 
 impl CatchUp {
     pub fn new(connections: usize, path: &str) -> CatchUp {
-        CatchUp { asked: vec![false; connections], path: path.to_owned() }
+        CatchUp { sent: vec![false; connections], path: path.to_owned() }
     }
 }
 
 impl Job for CatchUp {
     fn next(&mut self, conn: usize, out: &mut Vec<u8>, xid: i32) -> Next {
-        if std::mem::replace(&mut self.asked[conn], true) {
-            return if self.asked.iter().all(|asked| *asked) { Next::NoMore } else { Next::NotNow };
+        if std::mem::replace(&mut self.sent[conn], true) {
+            return if self.sent.iter().all(|sent| *sent) { Next::NoMore } else { Next::NotNow };
         }
         append_request(out, xid, &Request::Sync { path: Some(Cow::Borrowed(&self.path)) });
-        Next::Ask(OpKind::Sync, 0)
+        Next::Request(OpKind::Sync, 0)
     }
 
-    fn answered(&mut self, kind: OpKind, _: u32, err: i32, body: &[u8]) -> Verdict {
+    fn check_reply(&mut self, kind: OpKind, _: u32, err: i32, body: &[u8]) -> CheckResult {
         check_body(kind, err, body)
     }
 }

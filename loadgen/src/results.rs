@@ -6,7 +6,7 @@
 //! started_ms    wall clock, milliseconds since 1970
 //! settings      the command line as understood
 //! environment   of the machine that loadgen ran on
-//! result        see `Measured`, and the `Findings` of the other commands; latencies in microseconds
+//! result        see `Measured`, and the results of the other commands; latencies in microseconds
 //! ```
 
 use crate::cli::FileArgs;
@@ -15,9 +15,9 @@ use crate::latency_log::LatencyLog;
 use crate::run::{Saturation, WarmUp};
 use crate::server_metrics::{Fsyncs, Scrapes};
 use crate::stats::{Counts, Phase, Times, Totals};
-use crate::threshold::Figures;
+use crate::threshold::Metrics;
 use crate::units::{count, duration, exact};
-use crate::workers::{Campaign, Outcome};
+use crate::workers::{LoadSpec, Outcome};
 use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 use ringkeeper_core::jute::OpCode;
@@ -159,8 +159,9 @@ pub struct Measured {
     pub saturation: Option<Saturation>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fill: Option<FillResult>,
-    /// Course second by second, including the warm-up.
-    pub course: Vec<Point>,
+    /// Timeline second by second, including the warm-up.
+    #[serde(rename = "course")]
+    pub timeline: Vec<Point>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -222,13 +223,13 @@ pub struct FillResult {
 }
 
 impl Measured {
-    pub fn new(outcome: &Outcome, campaign: &Campaign) -> Measured {
+    pub fn new(outcome: &Outcome, load_spec: &LoadSpec) -> Measured {
         let totals = &outcome.totals;
         let all = totals.all();
         let failures: Vec<String> = outcome.failures.iter().map(ToString::to_string).collect();
         let lost_in_flight: usize = outcome.failures.iter().map(|failure| failure.in_flight()).sum();
         let server = outcome.servers.map(|(before, after)| ServerCost {
-            pids: campaign.pids.clone(),
+            pids: load_spec.pids.clone(),
             cost: Cost::new(after.cpu.since(&before.cpu), totals),
             rss_bytes_before: before.rss_bytes,
             rss_bytes_after: after.rss_bytes,
@@ -244,7 +245,7 @@ impl Measured {
             operations: all.operations(),
             completed: totals.completed,
             rate: if totals.seconds() > 0.0 { totals.completed as f64 / totals.seconds() } else { 0.0 },
-            offered_rate: campaign.rate.map(|(rate, _)| rate),
+            offered_rate: load_spec.rate.map(|(rate, _)| rate),
             kept_up: None,
             held_back: outcome.ended.held_back,
             unsent: outcome.ended.unsent,
@@ -259,14 +260,14 @@ impl Measured {
             loadgen: Cost::new(outcome.own, totals),
             saturation: None,
             fill: None,
-            course: totals.course.clone(),
+            timeline: totals.timeline.clone(),
         };
         measured.kept_up = measured.offered_rate.map(|_| measured.keeps_up());
-        let (sources, servers) = (campaign.metrics.len(), campaign.options.dialling.servers.len());
+        let (sources, servers) = (load_spec.metrics.len(), load_spec.options.connect_options.servers.len());
         if sources > 0 && sources < servers {
             measured.warnings.push(format!("--server-metrics covers only {sources} of the {servers} servers"));
         }
-        let about_schedule = measured.schedule_warnings(campaign.servers.len(), campaign.options.depth);
+        let about_schedule = measured.schedule_warnings(load_spec.servers.len(), load_spec.options.depth);
         measured.warnings.extend(about_schedule);
         measured
     }
@@ -328,7 +329,7 @@ impl ServerCost {
     }
 }
 
-impl Figures for Measured {
+impl Metrics for Measured {
     const NAMES: &str = "mean, p50, p90, p99, p99.9, p99.99, max (by type: get.p99), rate, errors, unsent, \
          unanswered, cpu";
     const NUMBERS: &[&str] = &["rate", "errors", "unsent", "unanswered", "cpu"];
@@ -337,7 +338,7 @@ impl Figures for Measured {
         name.is_empty() || OpKind::ALL.iter().any(|(_, known, _)| *known == name)
     }
 
-    fn figure(&self, name: &str, percentile: &str) -> Option<f64> {
+    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
         match name {
             "rate" => Some(self.rate),
             "errors" => Some(self.error_replies() as f64),

@@ -7,16 +7,16 @@ use crate::cli::{self, FileArgs, TargetArgs, seconds};
 use crate::engine::{Arrival, Clock, Stop};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::LiveLine;
-use crate::null_server::{Conduct, NullServer};
+use crate::null_server::{Behaviour, NullServer};
 use crate::probe;
 use crate::results::{Document, Measured, Status};
 use crate::run::Exit;
 use crate::stats::{Times, Totals};
 use crate::summary::ending;
-use crate::threshold::{Figures, Limits};
+use crate::threshold::{Limits, Metrics};
 use crate::tls::TlsArgs;
 use crate::units::{count, parse_duration};
-use crate::workers::{Campaign, Span};
+use crate::workers::{LoadSpec, Span};
 use crate::workload::{Distribution, Mix, Nodes, Sizes, Workload};
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -79,7 +79,7 @@ pub struct SelfTestArgs {
     pub rate: Option<f64>,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<Findings>,
+    pub limits: Limits<SelfTestResults>,
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,
@@ -94,7 +94,7 @@ pub struct SelfTestArgs {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Findings {
+pub struct SelfTestResults {
     /// Measurement at the maximum rate.
     pub maximum: Measured,
     /// Measurement at half of the maximum or at the given rate; `None` if the first one did not complete.
@@ -127,8 +127,8 @@ pub fn self_test(args: &SelfTestArgs, stop: &Stop) -> Result<Exit> {
     Ok(args.limits.check(found.half.as_ref().unwrap_or(&found.maximum).status, found))
 }
 
-/// Runs the measurements. Returns the findings, and the totals of each measurement.
-fn measure(args: &SelfTestArgs, stop: &Stop) -> Result<(Findings, Vec<Totals>)> {
+/// Runs the measurements. Returns the results, and the totals of each measurement.
+fn measure(args: &SelfTestArgs, stop: &Stop) -> Result<(SelfTestResults, Vec<Totals>)> {
     let server = Server::start()?;
     let (maximum, totals) = server.measure(args, None, stop)?;
     let (mut half, mut floor, mut totals) = (None, None, vec![totals]);
@@ -142,7 +142,7 @@ fn measure(args: &SelfTestArgs, stop: &Stop) -> Result<(Findings, Vec<Totals>)> 
             loopback_us: probe::over_loopback(TRIPS, stop)?.latency_us,
         });
     }
-    Ok((Findings { maximum, half, floor }, totals))
+    Ok((SelfTestResults { maximum, half, floor }, totals))
 }
 
 /// The null server in a process of its own, which ends with its standard input.
@@ -174,7 +174,7 @@ impl Server {
         let (session_timeout, connect_timeout) = (Duration::from_secs(30), Duration::from_secs(10));
         let (servers, tls) = (vec![self.address.to_string()], TlsArgs::default());
         let target = TargetArgs { servers, session_timeout, connect_timeout, tls };
-        let campaign = Campaign {
+        let load_spec = LoadSpec {
             servers: vec![self.address; connections],
             threads: 1,
             options: target.options(depth),
@@ -191,11 +191,11 @@ impl Server {
             stop: stop.clone(),
         };
         let mut live = LiveLine::new(args.quiet, None);
-        let outcome = campaign.execute(&mut live, |_, mine| {
+        let outcome = load_spec.execute(&mut live, |_, mine| {
             let nodes = mine.map(|connection| Nodes::new("/loadgen", 0, connection)).collect();
             Workload::new(&mix, keys.clone(), (Distribution::Uniform, &sizes), Random::new(1), nodes)
         });
-        Ok((Measured::new(&outcome, &campaign), outcome.totals))
+        Ok((Measured::new(&outcome, &load_spec), outcome.totals))
     }
 }
 
@@ -207,7 +207,7 @@ impl Drop for Server {
 }
 
 fn serve() -> Result<Exit> {
-    let server = NullServer::begin(Conduct::default()).context("null server")?;
+    let server = NullServer::begin(Behaviour::default()).context("null server")?;
     println!("{}", server.address);
     std::io::stdout().flush()?;
     // The end of the input or an error: in either case the server is no longer needed.
@@ -215,7 +215,7 @@ fn serve() -> Result<Exit> {
     Ok(Exit::Fine)
 }
 
-impl Figures for Findings {
+impl Metrics for SelfTestResults {
     const NAMES: &str = "rate, cpu, and p50, p99, p99.9 and max, with or without the prefix service.";
     const NUMBERS: &[&str] = &["rate", "cpu"];
     const PERCENTILES: &[&str] = &["p50", "p99", "p99.9", "max"];
@@ -224,7 +224,7 @@ impl Figures for Findings {
         ["", "service"].contains(&name)
     }
 
-    fn figure(&self, name: &str, percentile: &str) -> Option<f64> {
+    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
         match name {
             "rate" => Some(self.maximum.rate),
             "cpu" => self.maximum.loadgen.cpu_us_per_op,
@@ -234,7 +234,7 @@ impl Figures for Findings {
     }
 }
 
-fn summary(found: &Findings) -> String {
+fn summary(found: &SelfTestResults) -> String {
     let mut text = format!("maximum rate, pipelined: {}/s", count(found.maximum.rate));
     if let Some(us) = found.maximum.loadgen.cpu_us_per_op {
         text += &format!("\nCPU time per operation at that rate: {us:.2} µs");

@@ -3,7 +3,7 @@
 //! Ringkeeper and ZooKeeper use the same names. Only Ringkeeper exports a histogram of fsync times, and only over HTTP.
 
 use crate::cli::resolve_one;
-use crate::faults::ask;
+use crate::faults::send_command;
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Serialize, Serializer};
 use std::collections::HashMap;
@@ -71,7 +71,7 @@ impl Source {
     fn read(&self) -> Result<Scrape> {
         let text = match self {
             Source::Http { authority, path } => get(authority, path)?,
-            Source::Mntr(server) => ask(resolve_one(server)?, "mntr")?,
+            Source::Mntr(server) => send_command(resolve_one(server)?, "mntr")?,
         };
         let scrape = Scrape::parse(&text, Instant::now());
         if scrape.fsyncs.or(scrape.cpu_seconds).or(scrape.rss_bytes).is_none() {

@@ -2,16 +2,18 @@
 
 use crate::cli::{OutputArgs, positive_count, seconds};
 use crate::cpu::{self, Usage};
-use crate::engine::{Arrived, Clock, Connection, Dialling, Failure, HANDSHAKES, Nanos, SECOND, Stop, Verdict, nanos};
+use crate::engine::{
+    Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, HANDSHAKES, Nanos, SECOND, Stop, nanos,
+};
 use crate::faults::{self, FaultArgs, FaultInjector, Server};
 use crate::keyspace::Random;
 use crate::live::Progress;
+use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::{Document, Status};
-use crate::roaming::{RoamingSession, SessionHandler, SessionPool};
 use crate::run::{Exit, check_means};
 use crate::stats::Times;
 use crate::summary::ending;
-use crate::threshold::{Figures, Limits};
+use crate::threshold::{Limits, Metrics};
 use crate::units::{bytes, count, duration, parse_duration};
 use anyhow::{Result, bail};
 use clap::Args;
@@ -29,13 +31,14 @@ pub fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     let clock = Clock::start();
     let injector = FaultInjector::new(&servers, &args.faults, clock, stop)?;
     let addresses = servers.iter().map(|server| server.address).collect();
-    let dialling = Dialling::new(addresses, args.session_timeout, args.connect_timeout);
-    let idle_session =
-        |at: usize| RoamingSession::new(IdleSession::default(), at % servers.len(), Random::of_party(1, at as u64));
-    let mut pool = SessionPool::new(dialling, (0..sessions).map(idle_session), Seen::default(), clock)?;
+    let connect_options = ConnectOptions::new(addresses, args.session_timeout, args.connect_timeout);
+    let idle_session = |at: usize| {
+        ReconnectingSession::new(IdleSession::default(), at % servers.len(), Random::of_party(1, at as u64))
+    };
+    let mut pool = SessionPool::new(connect_options, (0..sessions).map(idle_session), Observations::default(), clock)?;
     let mut found = open_and_hold(args, &mut pool, stop)?;
     if let Some(injector) = injector.filter(|_| !stop.is_set() && found.failures.is_empty()) {
-        match storm(&mut pool, &injector, nanos(args.faults.patience), stop) {
+        match storm(&mut pool, &injector, nanos(args.faults.timeout), stop) {
             Ok(ms) => found.all_back_ms = Some(ms),
             Err(_) if stop.is_set() => {}
             Err(error) => found.failures.push(format!("{error:#}")),
@@ -52,33 +55,33 @@ pub fn sessions(args: &SessionsArgs, stop: &Stop) -> Result<Exit> {
     Ok(args.limits.check(found.status, found))
 }
 
-fn conclude(args: &SessionsArgs, found: &mut Findings, pool: &SessionPool<IdleSession>, stop: &Stop) {
-    let Seen { pings, gaps, lost, expired } = &pool.observations;
+fn conclude(args: &SessionsArgs, found: &mut SessionsResults, pool: &SessionPool<IdleSession>, stop: &Stop) {
+    let Observations { pings, gaps, lost, expired } = &pool.observations;
     found.failed_attempts = pool.clients.iter().map(|client| client.failed_attempts).sum();
     (found.connections_lost, found.sessions_expired, found.pings) = (*lost, *expired, pings.0.len());
     (found.ping_us, found.back_us) = (pings.clone(), gaps.clone());
     let unprovoked = "connections were lost although no fault was injected";
-    for (figure, n, what) in [("expired", *expired, "sessions expired"), ("lost", found.lost_while_held, unprovoked)] {
-        // A threshold for the figure permits the values below it.
-        if n > 0 && !args.limits.has(figure) {
+    for (metric, n, what) in [("expired", *expired, "sessions expired"), ("lost", found.lost_while_held, unprovoked)] {
+        // A threshold for the metric permits the values below it.
+        if n > 0 && !args.limits.has(metric) {
             found.failures.push(format!("{} {what}", count(n as f64)));
         }
     }
     found.status = Status::of(&found.failures, stop.is_set());
 }
 
-fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop: &Stop) -> Result<Findings> {
+fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop: &Stop) -> Result<SessionsResults> {
     let pids = &args.output.server_pid;
     let usage = || (!pids.is_empty()).then(|| cpu::of_processes(pids).ok()).flatten();
     let (empty, began) = (usage(), pool.now());
-    open(pool, nanos(args.faults.patience), stop, args.output.quiet)?;
+    open(pool, nanos(args.faults.timeout), stop, args.output.quiet)?;
     let opening = (pool.now() - began).max(1);
     let (before, held_from) = (usage(), pool.now());
     let failure = hold(pool, nanos(args.duration), stop).err();
     let (after, held) = (usage(), (pool.now() - held_from).max(1));
     pool.clients.iter_mut().for_each(|client| client.failed_attempts = 0);
     let growth = |before: Usage, after: Usage| after.rss_bytes as f64 - before.rss_bytes as f64;
-    Ok(Findings {
+    Ok(SessionsResults {
         failures: failure.iter().map(|error| format!("{error:#}")).collect(),
         opened: args.sessions,
         opened_per_second: args.sessions as f64 * 1e9 / opening as f64,
@@ -86,21 +89,21 @@ fn open_and_hold(args: &SessionsArgs, pool: &mut SessionPool<IdleSession>, stop:
         rss_bytes_per_session: empty.zip(after).map(|(b, a)| growth(b, a) / args.sessions as f64),
         server_core_percent: before.zip(after).map(|(b, a)| a.cpu.since(&b.cpu).total_us() * 1e5 / held as f64),
         lost_while_held: pool.observations.lost,
-        ..Findings::default()
+        ..SessionsResults::default()
     })
 }
 
 /// Opens all sessions. Returns an error if servers refuse them, or are too slow.
-fn open(pool: &mut SessionPool<IdleSession>, patience: Nanos, stop: &Stop, quiet: bool) -> Result<()> {
+fn open(pool: &mut SessionPool<IdleSession>, timeout: Nanos, stop: &Stop, quiet: bool) -> Result<()> {
     pool.handshakes = HANDSHAKES;
     let all = pool.clients.len();
     let (mut progress, mut shown) = (Progress::new("opening sessions", all as u64, quiet), 0);
-    let deadline = pool.now() + patience;
-    while !pool.all(RoamingSession::is_connected) {
-        check_time(pool, deadline, patience, stop)?;
+    let deadline = pool.now() + timeout;
+    while !pool.all(ReconnectingSession::is_connected) {
+        check_time(pool, deadline, timeout, stop)?;
         let open = pool.clients.iter().filter(|client| client.is_connected()).count();
         if let Some(client) = pool.clients.iter().find(|client| client.attempts() >= ATTEMPTS) {
-            bail!("{open} of {all} sessions are open; the next one failed {ATTEMPTS} times: {}", client.trouble());
+            bail!("{open} of {all} sessions are open; the next one failed {ATTEMPTS} times: {}", client.last_error());
         }
         progress.advance(open.saturating_sub(shown) as u64);
         shown = shown.max(open);
@@ -111,14 +114,14 @@ fn open(pool: &mut SessionPool<IdleSession>, patience: Nanos, stop: &Stop, quiet
     Ok(())
 }
 
-fn check_time(pool: &SessionPool<IdleSession>, deadline: Nanos, patience: Nanos, stop: &Stop) -> Result<()> {
+fn check_time(pool: &SessionPool<IdleSession>, deadline: Nanos, timeout: Nanos, stop: &Stop) -> Result<()> {
     if stop.is_set() {
         bail!(Failure::Interrupted);
     }
     if pool.now() > deadline {
         let missing: Vec<_> = pool.clients.iter().filter(|client| !client.is_connected()).collect();
-        let why = missing.first().map_or("", |client| client.trouble());
-        bail!("{} sessions are not connected after {} s: {why}", missing.len(), patience / SECOND);
+        let why = missing.first().map_or("", |client| client.last_error());
+        bail!("{} sessions are not connected after {} s: {why}", missing.len(), timeout / SECOND);
     }
     Ok(())
 }
@@ -129,20 +132,20 @@ fn hold(pool: &mut SessionPool<IdleSession>, time: Nanos, stop: &Stop) -> Result
     while pool.now() < until && !stop.is_set() {
         pool.pass(pool.now() + SECOND / 100)?;
         if pool.all(|client| !client.is_connected() && client.attempts() >= ATTEMPTS) {
-            bail!("all sessions are disconnected: {}", pool.clients[0].trouble());
+            bail!("all sessions are disconnected: {}", pool.clients[0].last_error());
         }
     }
     Ok(())
 }
 
 /// Injects a fault. Returns the time in milliseconds until all sessions were connected again.
-fn storm(pool: &mut SessionPool<IdleSession>, injector: &FaultInjector, patience: Nanos, stop: &Stop) -> Result<f64> {
-    pool.clients.iter_mut().for_each(RoamingSession::may_leave);
+fn storm(pool: &mut SessionPool<IdleSession>, injector: &FaultInjector, timeout: Nanos, stop: &Stop) -> Result<f64> {
+    pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
     let mut whole_since = pool.now();
     let mut pass = |pool: &mut SessionPool<IdleSession>| -> Result<(), Failure> {
-        let whole = pool.all(RoamingSession::is_connected);
+        let whole = pool.all(ReconnectingSession::is_connected);
         pool.pass(pool.now() + SECOND / 100)?;
-        if !whole && pool.all(RoamingSession::is_connected) {
+        if !whole && pool.all(ReconnectingSession::is_connected) {
             whole_since = pool.now();
         }
         Ok(())
@@ -152,9 +155,9 @@ fn storm(pool: &mut SessionPool<IdleSession>, injector: &FaultInjector, patience
         pass(pool)?;
     }
     let fault = faults::outcome(under_way)?;
-    let deadline = pool.now() + patience;
-    while !pool.all(RoamingSession::is_connected) {
-        check_time(pool, deadline, patience, stop)?;
+    let deadline = pool.now() + timeout;
+    while !pool.all(ReconnectingSession::is_connected) {
+        check_time(pool, deadline, timeout, stop)?;
         pass(pool)?;
     }
     Ok(whole_since.saturating_sub(fault.at) as f64 / 1e6)
@@ -167,7 +170,7 @@ struct IdleSession {
 
 /// Latencies, losses and expiries of all sessions.
 #[derive(Default)]
-struct Seen {
+struct Observations {
     /// Time from the sending of each ping to its answer.
     pings: Times,
     /// Time from the loss of each connection to the next one.
@@ -177,25 +180,31 @@ struct Seen {
 }
 
 impl SessionHandler for IdleSession {
-    type Observations = Seen;
+    type Observations = Observations;
 
-    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, seen: &mut Seen) -> Verdict {
+    fn received(
+        &mut self,
+        _: &Connection,
+        arrived: Arrived<'_>,
+        now: Nanos,
+        observations: &mut Observations,
+    ) -> CheckResult {
         match arrived {
-            Arrived::Session => self.lost_at.take().into_iter().for_each(|lost| seen.gaps.record(now - lost)),
-            Arrived::Pong { sent } => seen.pings.record(now.saturating_sub(sent)),
+            Arrived::Session => self.lost_at.take().into_iter().for_each(|lost| observations.gaps.record(now - lost)),
+            Arrived::Pong { sent } => observations.pings.record(now.saturating_sub(sent)),
             Arrived::SessionClosed { .. } => {}
             Arrived::Reply { .. } | Arrived::Event { .. } => return Err("reply to a request that was not sent".into()),
         }
         Ok(())
     }
 
-    fn lost(&mut self, _: &Connection, _: &Failure, now: Nanos, seen: &mut Seen) {
-        seen.lost += 1;
+    fn lost(&mut self, _: &Connection, _: &Failure, now: Nanos, observations: &mut Observations) {
+        observations.lost += 1;
         self.lost_at = Some(now);
     }
 
-    fn expired(&mut self, _: Nanos, seen: &mut Seen) {
-        seen.expired += 1;
+    fn expired(&mut self, _: Nanos, observations: &mut Observations) {
+        observations.expired += 1;
     }
 }
 
@@ -261,16 +270,16 @@ pub struct SessionsArgs {
     pub faults: FaultArgs,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<Findings>,
+    pub limits: Limits<SessionsResults>,
     #[command(flatten)]
     #[serde(flatten)]
     pub output: OutputArgs,
 }
 
-// Findings, the figures that thresholds may name, and the summary.
+// Results, the metrics that thresholds may name, and the summary.
 
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Findings {
+pub struct SessionsResults {
     pub status: Status,
     pub failures: Vec<String>,
     pub opened: u64,
@@ -297,7 +306,7 @@ pub struct Findings {
     pub failed_attempts: u64,
 }
 
-impl Figures for Findings {
+impl Metrics for SessionsResults {
     const NAMES: &str = "ping and back with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max, all-back, opened, lost, expired, \
                          failed-attempts, memory, core";
     const NUMBERS: &[&str] = &["opened", "lost", "expired", "failed-attempts", "memory", "core"];
@@ -307,7 +316,7 @@ impl Figures for Findings {
         ["ping", "back"].contains(&name)
     }
 
-    fn figure(&self, name: &str, percentile: &str) -> Option<f64> {
+    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
         match name {
             "all-back" => self.all_back_ms.map(|ms| ms * 1e6),
             "opened" => Some(self.opened_per_second),
@@ -322,7 +331,7 @@ impl Figures for Findings {
     }
 }
 
-fn summary(args: &SessionsArgs, found: &Findings) -> String {
+fn summary(args: &SessionsArgs, found: &SessionsResults) -> String {
     let mut text = format!("{} sessions at {}\n\n", count(args.sessions as f64), faults::names(&args.servers));
     text += &format!("{} sessions opened, {}/s", count(found.opened as f64), count(found.opened_per_second));
     if let Some(each) = found.rss_bytes_per_session {

@@ -349,7 +349,7 @@ struct Second {
     kinds: Vec<(OpKind, Counts)>,
 }
 
-/// Sum of all intervals of all threads, and its course over time.
+/// Sum of all intervals of all threads, and its timeline over time.
 #[derive(Clone, Debug)]
 pub struct Totals {
     /// Counts by kind, in the order of the mix.
@@ -359,7 +359,7 @@ pub struct Totals {
     /// Watch events that arrived within the measured window.
     pub events: u64,
     /// Seconds that all threads have completed.
-    pub course: Vec<Point>,
+    pub timeline: Vec<Point>,
     /// Number of errors by name, including the warm-up.
     pub errors: BTreeMap<String, u64>,
     /// The latencies second by second, without the warm-up, if the caller has put an empty log here.
@@ -379,7 +379,7 @@ impl Totals {
             kinds: kinds.iter().map(|kind| (*kind, Counts::default())).collect(),
             completed: 0,
             events: 0,
-            course: Vec::new(),
+            timeline: Vec::new(),
             errors: BTreeMap::new(),
             log: None,
             began: SystemTime::now() + Duration::from_nanos(window.from - window.start),
@@ -441,7 +441,7 @@ impl Totals {
             if length > SECOND / 20 {
                 let at_s = seconds(second.to.saturating_sub(self.window.start));
                 let rate = second.completed as f64 * SECOND as f64 / length as f64;
-                self.course.push(Point::new(phase, at_s, rate, &second.latency, second.errors));
+                self.timeline.push(Point::new(phase, at_s, rate, &second.latency, second.errors));
             }
         }
     }

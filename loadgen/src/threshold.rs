@@ -1,4 +1,4 @@
-//! Thresholds such as `--fail-if 'get.p99 > 5ms'`. Each command defines its own figures.
+//! Thresholds such as `--fail-if 'get.p99 > 5ms'`. Each command defines its own metrics.
 
 use crate::results::Status;
 use crate::run::Exit;
@@ -8,24 +8,24 @@ use serde::Serialize;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Named figures in the findings of a command.
-pub trait Figures: Clone + fmt::Debug + 'static {
-    /// Names of all figures, for messages.
+/// Named metrics in the results of a command.
+pub trait Metrics: Clone + fmt::Debug + 'static {
+    /// Names of all metrics, for messages.
     const NAMES: &str;
-    /// Figures without percentiles: numbers, and times.
+    /// Metrics without percentiles: numbers, and times.
     const NUMBERS: &[&str];
     const TIMES: &[&str] = &[];
-    /// Names of the percentiles, which follow the name of a figure, as in `back.p99`.
+    /// Names of the percentiles, which follow the name of a metric, as in `back.p99`.
     const PERCENTILES: &[&str] = &["mean", "p50", "p90", "p99", "p99.9", "p99.99", "max"];
 
-    /// Returns true if the figure with this name has percentiles. The name is empty for the total (`p99`).
+    /// Returns true if the metric with this name has percentiles. The name is empty for the total (`p99`).
     fn is_timed(name: &str) -> bool;
 
-    /// Returns a figure, times in nanoseconds; `None` if it was not measured.
-    fn figure(&self, name: &str, percentile: &str) -> Option<f64>;
+    /// Returns a metric, times in nanoseconds; `None` if it was not measured.
+    fn metric(&self, name: &str, percentile: &str) -> Option<f64>;
 }
 
-/// Unit of a figure.
+/// Unit of a metric.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Unit {
     Time,
@@ -57,12 +57,12 @@ type Comparison = fn(&f64, &f64) -> bool;
 /// Comparison signs. A sign that begins with another one comes before it.
 const COMPARISONS: [(&str, Comparison); 4] = [(">=", f64::ge), ("<=", f64::le), (">", f64::gt), ("<", f64::lt)];
 
-/// Condition on a figure. In a document it keeps its original text.
+/// Condition on a metric. In a document it keeps its original text.
 #[derive(Clone, Debug, Serialize)]
 #[serde(transparent)]
 pub struct Threshold {
     text: String,
-    /// Name of the figure, and of its percentile if it has some.
+    /// Name of the metric, and of its percentile if it has some.
     #[serde(skip)]
     name: (String, String),
     #[serde(skip)]
@@ -74,8 +74,8 @@ pub struct Threshold {
 }
 
 impl Threshold {
-    /// Reads a condition on a figure of `F`.
-    pub fn parse<F: Figures>(text: &str) -> Result<Threshold, String> {
+    /// Reads a condition on a metric of `F`.
+    pub fn parse<F: Metrics>(text: &str) -> Result<Threshold, String> {
         let text = text.trim();
         let at = text.find(['<', '>']).ok_or("expected METRIC > BOUND or METRIC < BOUND, such as 'p99 > 5ms'")?;
         let (name, rest) = (text[..at].trim(), &text[at..]);
@@ -87,17 +87,17 @@ impl Threshold {
         Ok(Threshold { text: text.to_owned(), name: (what.into(), percentile.into()), comparison, bound, unit })
     }
 
-    /// Returns true if the condition holds; `None` if the findings lack the figure.
-    pub fn holds(&self, found: &impl Figures) -> Option<bool> {
-        found.figure(&self.name.0, &self.name.1).map(|value| (self.comparison)(&value, &self.bound))
+    /// Returns true if the condition holds; `None` if the results lack the metric.
+    pub fn holds(&self, found: &impl Metrics) -> Option<bool> {
+        found.metric(&self.name.0, &self.name.1).map(|value| (self.comparison)(&value, &self.bound))
     }
 
-    /// Returns the value of the figure in words.
-    pub fn told(&self, found: &impl Figures) -> String {
+    /// Returns the value of the metric in words.
+    pub fn told(&self, found: &impl Metrics) -> String {
         let (what, percentile) = (&self.name.0, &self.name.1);
         let dot = if what.is_empty() || percentile.is_empty() { "" } else { "." };
         let name = format!("{what}{dot}{percentile}");
-        match found.figure(what, percentile) {
+        match found.metric(what, percentile) {
             Some(value) => format!("{name} is {}", self.unit.tell(value)),
             None => format!("{name} was not measured"),
         }
@@ -110,8 +110,8 @@ impl fmt::Display for Threshold {
     }
 }
 
-/// Splits the name of a figure; `None` if the command has no such figure.
-fn find<F: Figures>(name: &str) -> Option<(&str, &str, Unit)> {
+/// Splits the name of a metric; `None` if the command has no such metric.
+fn find<F: Metrics>(name: &str) -> Option<(&str, &str, Unit)> {
     if F::NUMBERS.contains(&name) {
         return Some((name, "", Unit::Number));
     }
@@ -126,7 +126,7 @@ fn find<F: Figures>(name: &str) -> Option<(&str, &str, Unit)> {
 /// Flags for thresholds.
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(bound = "")]
-pub struct Limits<F: Figures> {
+pub struct Limits<F: Metrics> {
     /// Exit with status 4 if this condition on a metric is true (>, <, >= or <=); may be given several times.
     #[arg(long, value_name = "METRIC > BOUND", value_parser = Threshold::parse::<F>)]
     pub fail_if: Vec<Threshold>,
@@ -135,18 +135,18 @@ pub struct Limits<F: Figures> {
     of: PhantomData<F>,
 }
 
-impl<F: Figures> Limits<F> {
+impl<F: Metrics> Limits<F> {
     /// Returns the exit status for the status of a measurement, and reports all thresholds that were passed. A threshold whose
-    /// figure is missing counts as passed: a check must not succeed without checking anything.
+    /// metric is missing counts as passed: a check must not succeed without checking anything.
     pub fn check(&self, status: Status, found: &F) -> Exit {
         let passed = self.fail_if.iter().filter(|threshold| threshold.holds(found).unwrap_or(true));
         let told = passed.inspect(|limit| eprintln!("loadgen: threshold violated: {limit}: {}", limit.told(found)));
         Exit::of(status, told.count() > 0)
     }
 
-    /// Returns true if there is a threshold for the figure. Values below it are then accepted.
-    pub fn has(&self, figure: &str) -> bool {
-        self.fail_if.iter().any(|threshold| threshold.name.0 == figure)
+    /// Returns true if there is a threshold for the metric. Values below it are then accepted.
+    pub fn has(&self, metric: &str) -> bool {
+        self.fail_if.iter().any(|threshold| threshold.name.0 == metric)
     }
 }
 
@@ -154,11 +154,11 @@ impl<F: Figures> Limits<F> {
 mod tests {
     use super::*;
 
-    /// Findings with a time, a number, and a number that is missing.
+    /// Results with a time, a number, and a number that is missing.
     #[derive(Clone, Debug)]
     struct Found;
 
-    impl Figures for Found {
+    impl Metrics for Found {
         const NAMES: &str = "wait.p99, losses and missing";
         const NUMBERS: &[&str] = &["losses", "missing"];
 
@@ -166,7 +166,7 @@ mod tests {
             name == "wait"
         }
 
-        fn figure(&self, name: &str, percentile: &str) -> Option<f64> {
+        fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
             match (name, percentile) {
                 ("wait", "p99") => Some(151e6),
                 ("losses", _) => Some(2.5),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_compared_in_their_unit() {
+    fn metrics_are_compared_in_their_unit() {
         for (text, holds) in [
             ("wait.p99 > 150ms", true),
             ("wait.p99>0.151s", false),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_passed_is_told_and_a_figure_that_is_missing_is_passed() {
+    fn what_is_passed_is_told_and_a_metric_that_is_missing_is_passed() {
         assert_eq!(parse("wait.p99 > 1ms").told(&Found), "wait.p99 is 151 ms");
         assert_eq!(parse("losses > 1").told(&Found), "losses is 2.50");
         for (limits, exit) in [
@@ -226,8 +226,8 @@ mod tests {
         }
     }
 
-    /// Checks the units of a command's figures, and that other names are refused.
-    fn names<F: Figures>(times: &str, numbers: &str, others: &str) {
+    /// Checks the units of a command's metrics, and that other names are refused.
+    fn names<F: Metrics>(times: &str, numbers: &str, others: &str) {
         let unit = |name: &str| find::<F>(name).map(|(_, _, unit)| unit);
         for (names, expected) in [(times, Some(Unit::Time)), (numbers, Some(Unit::Number)), (others, None)] {
             for name in names.split(' ').filter(|_| !names.is_empty()) {
@@ -237,24 +237,28 @@ mod tests {
     }
 
     #[test]
-    fn every_figure_that_the_help_names_can_be_judged() {
+    fn every_metric_that_the_help_names_can_be_judged() {
         let run = "p50 p99.9 max get.p99 set.p99.9 ping.max";
         names::<crate::results::Measured>(run, "rate errors unsent unanswered cpu", " p98 got.p99 get.rate get");
         let sessions = "opened lost expired failed-attempts memory core";
-        names::<crate::sessions::Findings>("ping.p99.9 back.max all-back", sessions, " back ping.p98 all-back.p99");
-        names::<crate::watch::Findings>("sent.max answered.p99.9 last.p99", "rate cpu", " last sent.p98 rate.p99");
+        names::<crate::sessions::SessionsResults>(
+            "ping.p99.9 back.max all-back",
+            sessions,
+            " back ping.p98 all-back.p99",
+        );
+        names::<crate::watch::WatchResults>("sent.max answered.p99.9 last.p99", "rate cpu", " last sent.p98 rate.p99");
         let probe = "uring-dsync.p99 buffered.p99.9 loopback.p50 wake.max timer.p99 server.p99.99";
-        names::<crate::probe::Findings>(probe, "", " uring-dsync disk.p99 wake.p98");
+        names::<crate::probe::ProbeResults>(probe, "", " uring-dsync disk.p99 wake.p98");
         let self_test = "p50 p99 p99.9 max service.p50 service.max";
-        names::<crate::self_test::Findings>(self_test, "rate cpu", " mean p98 service");
+        names::<crate::self_test::SelfTestResults>(self_test, "rate cpu", " mean p98 service");
         let distance = "round-trips leader-changes lost expired";
-        names::<crate::distance::Findings>(
+        names::<crate::distance::DistanceResults>(
             "writes.p99 reads.max without-leader without-follower back",
             distance,
             " writes back.p50",
         );
         let failover = "write-gap.p50 detect.p90 elect.max survivor-gap.p99 back.max";
         let counts = "survivor-losses survivor-unknown losses unknown expired errors";
-        names::<crate::failover::Findings>(failover, counts, " write-gap write-gap.p98 gap.p99 losses.p99");
+        names::<crate::failover::FailoverResults>(failover, counts, " write-gap write-gap.p98 gap.p99 losses.p99");
     }
 }

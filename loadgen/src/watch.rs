@@ -2,16 +2,16 @@
 
 use crate::cli::{OutputArgs, TargetArgs, positive_count, prefix, resolve};
 use crate::cpu;
-use crate::engine::{Arrived, Clock, Connection, Failure, HANDSHAKES, InFlight, Nanos, SECOND, Stop, Verdict};
+use crate::engine::{Arrived, CheckResult, Clock, Connection, Failure, HANDSHAKES, InFlight, Nanos, SECOND, Stop};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::Progress;
 use crate::prepare::Bench;
+use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::{Document, OpKind, Status, error_name};
-use crate::roaming::{RoamingSession, SessionHandler, SessionPool};
 use crate::run::{Exit, check_means, seed_from};
 use crate::stats::Times;
 use crate::summary::ending;
-use crate::threshold::{Figures, Limits};
+use crate::threshold::{Limits, Metrics};
 use crate::units::count;
 use anyhow::{Result, bail};
 use clap::Args;
@@ -21,7 +21,7 @@ use std::borrow::Cow;
 use std::time::SystemTime;
 
 /// Time limit for a round.
-const PATIENCE: Nanos = 30 * SECOND;
+const ROUND_TIMEOUT: Nanos = 30 * SECOND;
 
 pub fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
@@ -39,10 +39,10 @@ pub fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     })?;
     let watcher = |at: usize| {
         let watcher = Watcher { changes: at == 0, persistent: args.persistent, ..Watcher::default() };
-        RoamingSession::new(watcher, at % servers.len(), Random::new(at as u64))
+        ReconnectingSession::new(watcher, at % servers.len(), Random::new(at as u64))
     };
-    let dialling = args.target.dialling(servers.clone());
-    let mut pool = SessionPool::new(dialling, (0..=watchers).map(watcher), node.clone(), clock)?;
+    let connect_options = args.target.connect_options(servers.clone());
+    let mut pool = SessionPool::new(connect_options, (0..=watchers).map(watcher), node.clone(), clock)?;
     pool.handshakes = HANDSHAKES;
     let found = measure(args, &mut pool, stop);
     // Errors of a session that is being closed do not matter.
@@ -66,8 +66,8 @@ pub fn watch(args: &WatchArgs, stop: &Stop) -> Result<Exit> {
     Ok(args.limits.check(found.status, found))
 }
 
-fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> Findings {
-    let (mut found, mut before, mut busy) = (Findings::default(), None, 0);
+fn measure(args: &WatchArgs, pool: &mut SessionPool<Watcher>, stop: &Stop) -> WatchResults {
+    let (mut found, mut before, mut busy) = (WatchResults::default(), None, 0);
     let mut progress = Progress::new("changes", args.warmup + args.rounds, args.output.quiet);
     for number in 0..args.warmup + args.rounds {
         if number == args.warmup {
@@ -111,15 +111,15 @@ fn until(
     pool: &mut SessionPool<Watcher>,
     what: &str,
     stop: &Stop,
-    so: impl Fn(&RoamingSession<Watcher>) -> bool,
+    so: impl Fn(&ReconnectingSession<Watcher>) -> bool,
 ) -> Result<()> {
-    if !pool.await_all(pool.now() + PATIENCE, stop, &so)? {
+    if !pool.await_all(pool.now() + ROUND_TIMEOUT, stop, &so)? {
         if stop.is_set() {
             bail!(Failure::Interrupted);
         }
         let n = pool.clients.iter().filter(|client| !so(client)).count();
-        let why = pool.clients.iter().map(RoamingSession::trouble).find(|why| !why.is_empty());
-        bail!("{what}: {n} sessions are still waiting after {} s {}", PATIENCE / SECOND, why.unwrap_or(""));
+        let why = pool.clients.iter().map(ReconnectingSession::last_error).find(|why| !why.is_empty());
+        bail!("{what}: {n} sessions are still waiting after {} s {}", ROUND_TIMEOUT / SECOND, why.unwrap_or(""));
     }
     Ok(())
 }
@@ -142,7 +142,7 @@ impl SessionHandler for Watcher {
     type Observations = String;
     const SURVIVES: bool = false;
 
-    fn ask(&mut self, connection: &mut Connection, now: Nanos, node: &mut String) {
+    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, node: &mut String) {
         if std::mem::take(&mut self.to_do) {
             let path = Cow::Borrowed(node.as_str());
             let request = match (self.changes, self.persistent) {
@@ -157,7 +157,7 @@ impl SessionHandler for Watcher {
         }
     }
 
-    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, _: &mut String) -> Verdict {
+    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, _: &mut String) -> CheckResult {
         match arrived {
             Arrived::Session => self.to_do = !self.changes,
             Arrived::Reply { err: 0, .. } => self.ready_at = Some(now),
@@ -226,17 +226,17 @@ pub struct WatchArgs {
     pub prefix: String,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<Findings>,
+    pub limits: Limits<WatchResults>,
     #[command(flatten)]
     #[serde(flatten)]
     pub output: OutputArgs,
 }
 
-// Findings, the figures that thresholds may name, and the summary.
+// Results, the metrics that thresholds may name, and the summary.
 
 /// Latencies in microseconds.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Findings {
+pub struct WatchResults {
     pub status: Status,
     pub failures: Vec<String>,
     pub rounds: u64,
@@ -251,7 +251,7 @@ pub struct Findings {
     pub server_cpu_us_per_event: Option<f64>,
 }
 
-impl Findings {
+impl WatchResults {
     /// Adds a round. Returns the time from the change to the last event.
     fn add(&mut self, pool: &SessionPool<Watcher>) -> Nanos {
         let writer = &pool.clients[0].handler;
@@ -268,7 +268,7 @@ impl Findings {
     }
 }
 
-impl Figures for Findings {
+impl Metrics for WatchResults {
     const NAMES: &str = "sent, answered and last with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max, and rate, cpu";
     const NUMBERS: &[&str] = &["rate", "cpu"];
 
@@ -276,7 +276,7 @@ impl Figures for Findings {
         ["sent", "answered", "last"].contains(&name)
     }
 
-    fn figure(&self, name: &str, percentile: &str) -> Option<f64> {
+    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
         match name {
             "rate" => Some(self.events_per_second),
             "cpu" => self.server_cpu_us_per_event,
@@ -287,7 +287,7 @@ impl Figures for Findings {
     }
 }
 
-fn summary(args: &WatchArgs, found: &Findings) -> String {
+fn summary(args: &WatchArgs, found: &WatchResults) -> String {
     let kind = if args.persistent { "persistent watches" } else { "watches" };
     let (watchers, servers) = (count(args.watchers as f64), args.target.servers.join(","));
     let mut text = format!("{watchers} {kind} at {servers}; {} changes\n\n", found.rounds);

@@ -30,7 +30,7 @@ pub enum Span {
 }
 
 #[derive(Clone, Debug)]
-pub struct Campaign {
+pub struct LoadSpec {
     /// Server of each connection.
     pub servers: Vec<SocketAddr>,
     /// Threads that share the connections.
@@ -82,7 +82,7 @@ struct Sample {
     scrapes: Result<Vec<Scrape>, String>,
 }
 
-impl Campaign {
+impl LoadSpec {
     /// Runs the measurement. `job` makes the job of a thread from its number and its connections.
     pub fn execute<J: Job>(&self, live: &mut LiveLine, job: impl Fn(usize, Range<usize>) -> J + Sync) -> Outcome {
         let (out, messages) = channel();
@@ -278,9 +278,9 @@ impl Campaign {
             let timeout = self.clock.until(edges[samples.len()].min(now + SECOND));
             match messages.recv_timeout(timeout) {
                 Ok(Message::Interval { thread, mut interval }) => {
-                    let told = outcome.totals.course.len();
+                    let told = outcome.totals.timeline.len();
                     outcome.totals.add(thread, &interval);
-                    outcome.totals.course[told..].iter().for_each(|second| live.show(second, &outcome.totals));
+                    outcome.totals.timeline[told..].iter().for_each(|second| live.show(second, &outcome.totals));
                     interval.clear();
                     // A thread that has ended needs no empty intervals.
                     let _ = threads[thread].refill.send(interval);

@@ -1,6 +1,6 @@
 //! Tests of `loadgen probe`, `self-test`, `fill` and `sessions`, and of the released command lines and result fields.
 
-use crate::support::null_server::{Conduct, NullServer, Welcome};
+use crate::support::null_server::{Behaviour, Handshake, NullServer};
 use crate::support::{NOBODY, await_that, finish, loadgen, logged_by, number, start, surface};
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 #[test]
 fn every_floor_is_measured_and_nothing_is_left_behind() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let line = format!("probe --dir {} --writes 16 -s {}", dir.path().display(), server.address);
     let (ran, logged) = logged_by(&line);
@@ -36,7 +36,7 @@ fn every_floor_is_measured_and_nothing_is_left_behind() {
 
 #[test]
 fn what_cannot_be_reached_is_named_and_the_rest_is_kept() {
-    let closed = NullServer::start(Conduct { welcome: Welcome::Close, ..Conduct::default() });
+    let closed = NullServer::start(Behaviour { handshake: Handshake::Close, ..Behaviour::default() });
     for server in [NOBODY.to_owned(), closed.address.to_string()] {
         let ran = loadgen(&format!("probe --dir {} -n 8 -s {server}", env!("CARGO_TARGET_TMPDIR"))).expect(1);
         assert!(ran.stdout.contains(&format!("FAILED: round trip to {server}")), "{ran:#?}");
@@ -82,7 +82,7 @@ fn loadgen_measures_itself() {
 
 #[test]
 fn fill_creates_every_node_once() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let (address, pid) = (server.address, std::process::id());
     let line = format!("fill -s {address} --count 30k --keys-per-parent 1k --prefix /a/b --server-pid {pid}");
     let ran = loadgen(&line).expect(0);
@@ -96,7 +96,7 @@ fn fill_creates_every_node_once() {
 
 #[test]
 fn sessions_are_pinged_held_and_closed() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let (address, pid) = (server.address, std::process::id());
     let line = format!("sessions -s {address} -n 100 --duration 8s --session-timeout 9s --server-pid {pid}");
     let (ran, logged) = logged_by(&line);
@@ -119,7 +119,7 @@ fn sessions_are_pinged_held_and_closed() {
 fn connections_lost_while_sessions_are_held_are_a_failure_unless_there_is_a_threshold() {
     // The cases run at the same time, because each takes long.
     let cases = [("", 1), ("--fail-if lost>2", 0), ("--fail-if lost>1", 4)].map(|(threshold, status)| {
-        let server = NullServer::start(Conduct::default());
+        let server = NullServer::start(Behaviour::default());
         let line = format!("sessions -s {} -n 2 -t 14s --session-timeout 18s {threshold}", server.address);
         (start(&line), server, status)
     });
@@ -139,7 +139,7 @@ fn connections_lost_while_sessions_are_held_are_a_failure_unless_there_is_a_thre
 #[test]
 fn a_server_that_is_gone_for_good_ends_the_holding_of_its_sessions() {
     // The server has an address of its own, so that no other process takes its port afterwards.
-    let server = NullServer::start(Conduct { host: Ipv4Addr::new(127, 0, 0, 2), ..Conduct::default() });
+    let server = NullServer::start(Behaviour { host: Ipv4Addr::new(127, 0, 0, 2), ..Behaviour::default() });
     let running = start(&format!("sessions -s {} -n 10 --session-timeout 1s --duration 1h", server.address));
     // After the first ping, all sessions are open.
     await_that("ten sessions that are held", || server.counts.pings.load(Ordering::Relaxed) > 0);
@@ -163,7 +163,7 @@ fn nothing_released_disappears() {
         assert!(ran.stderr.contains("invalid value 'soon' for '--timeout <TIME>'"), "{ran:#?}");
         all.insert(format!("loadgen {command} {FORMER_TIMEOUT}"));
     }
-    let ran = NullServer::start(Conduct::default()).run("-c 2 --keys 9 -w 0s -n 100 --rate 1000").expect(0);
+    let ran = NullServer::start(Behaviour::default()).run("-c 2 --keys 9 -w 0s -n 100 --rate 1000").expect(0);
     surface::fields("run", &ran.json.unwrap(), &mut all);
     surface::must_contain(&all, "tests/surface.txt");
 }

@@ -1,53 +1,53 @@
 //! Tests of errors and their messages, of help texts, and of interrupts.
 
 use crate::support::ensemble::Ensemble;
-use crate::support::null_server::{Conduct, NullServer, Trouble, Welcome};
+use crate::support::null_server::{Behaviour, Fault, Handshake, NullServer};
 use crate::support::{NOBODY, Ran, await_that, figure, finish, loadgen, number, signal, start};
 use std::fs;
 use std::net::TcpListener;
 use std::process::Child;
 use std::sync::atomic::Ordering;
 
-fn troubled(trouble: Trouble) -> Ran {
-    let server = NullServer::start(Conduct { trouble: Some((200, trouble)), ..Conduct::default() });
+fn troubled(fault: Fault) -> Ran {
+    let server = NullServer::start(Behaviour { fault: Some((200, fault)), ..Behaviour::default() });
     loadgen(&format!("run -s {} -c 2 -d 4 --read-ratio 0 --keys 9 -w 0s -t 1h --session-timeout 3s", server.address))
         .expect(1)
 }
 
 #[test]
 fn a_server_that_breaks_off_or_breaks_the_protocol_ends_the_run_with_its_figures_kept() {
-    for (trouble, says) in [
-        (Trouble::Close, "lost the connection"),
-        (Trouble::Silence, "has not responded for"),
-        (Trouble::WrongXid, "violated the protocol: received a reply to xid"),
-        (Trouble::Notification, "violated the protocol: event of 0 bytes"),
-        (Trouble::ShortBody, "violated the protocol: reply to a set with a body of"),
-        (Trouble::Garbage, "violated the protocol: frame of"),
-        (Trouble::Error(-112), "has expired"),
+    for (fault, says) in [
+        (Fault::Close, "lost the connection"),
+        (Fault::Silence, "has not responded for"),
+        (Fault::WrongXid, "violated the protocol: received a reply to xid"),
+        (Fault::Notification, "violated the protocol: event of 0 bytes"),
+        (Fault::ShortBody, "violated the protocol: reply to a set with a body of"),
+        (Fault::Garbage, "violated the protocol: frame of"),
+        (Fault::Error(-112), "has expired"),
     ] {
-        let ran = troubled(trouble);
+        let ran = troubled(fault);
         let result = ran.result();
-        assert_eq!(result["status"], "failed", "{trouble:?}");
+        assert_eq!(result["status"], "failed", "{fault:?}");
         let failure = result["failures"][0].as_str().unwrap();
-        assert!(failure.contains(says), "{trouble:?}: {failure}");
-        assert!(ran.stdout.contains("FAILED: ") && ran.stdout.contains(says), "{trouble:?}: {}", ran.stdout);
-        assert!(number(result, "operations") >= 100.0, "{trouble:?}: {result:#}");
+        assert!(failure.contains(says), "{fault:?}: {failure}");
+        assert!(ran.stdout.contains("FAILED: ") && ran.stdout.contains(says), "{fault:?}: {}", ran.stdout);
+        assert!(number(result, "operations") >= 100.0, "{fault:?}: {result:#}");
     }
-    let lost = troubled(Trouble::Close);
+    let lost = troubled(Fault::Close);
     assert!(number(lost.result(), "unanswered") >= 1.0, "the outcome of what was in flight is unknown");
 }
 
 #[test]
 fn servers_that_give_no_session_are_told_apart() {
-    for (welcome, patience, says) in [
-        (Welcome::Close, 60, "maxClientCnxns"),
-        (Welcome::Silence, 1, "did not establish a session within 1 s"),
-        (Welcome::Expired, 60, "has expired"),
+    for (handshake, patience, says) in [
+        (Handshake::Close, 60, "maxClientCnxns"),
+        (Handshake::Silence, 1, "did not establish a session within 1 s"),
+        (Handshake::Expired, 60, "has expired"),
     ] {
-        let server = NullServer::start(Conduct { welcome, ..Conduct::default() });
+        let server = NullServer::start(Behaviour { handshake, ..Behaviour::default() });
         for command in ["run", "fill", "watch", "sessions -n 2"] {
             let ran = loadgen(&format!("{command} -s {} --connect-timeout {patience}s", server.address)).expect(1);
-            assert!(format!("{}{}", ran.stdout, ran.stderr).contains(says), "{command} {welcome:?}: {ran:#?}");
+            assert!(format!("{}{}", ran.stdout, ran.stderr).contains(says), "{command} {handshake:?}: {ran:#?}");
         }
     }
 }
@@ -96,7 +96,7 @@ fn a_name_that_does_not_resolve_is_named() {
 
 #[test]
 fn a_process_that_is_not_there_is_said_before_anything_is_sent() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let ran = loadgen(&format!("run -s {} --server-pid 2147483647", server.address)).expect(1);
     assert!(ran.stderr.contains("process 2147483647: no such process"), "{}", ran.stderr);
     assert_eq!(server.counts.sessions.load(std::sync::atomic::Ordering::Relaxed), 0);
@@ -203,7 +203,7 @@ fn interrupt(running: (Child, tempfile::NamedTempFile)) -> Ran {
 
 #[test]
 fn a_fill() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let running = start(&format!("fill -s {} --count 1000m --keys-per-parent 1m", server.address));
     // The parents are created first; this is beyond them.
     await_that("nodes", || server.counts.creates.load(Ordering::Relaxed) > 50_000);
@@ -212,7 +212,7 @@ fn a_fill() {
 
 #[test]
 fn sessions_that_are_held() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let running = start(&format!("sessions -s {} -n 20 -t 1h --session-timeout 3s", server.address));
     // After a session's ping, loadgen knows that the session is open.
     await_that("pings", || server.counts.pings.load(Ordering::Relaxed) >= 20);

@@ -1,6 +1,6 @@
 //! Tests of `loadgen report`, from files to a page.
 
-use crate::support::null_server::{Conduct, NullServer};
+use crate::support::null_server::{Behaviour, NullServer};
 use crate::support::{Ran, loadgen, skipped};
 use serde_json::{Map, Value};
 use std::fs;
@@ -151,7 +151,7 @@ fn pictures_are_files_of_their_own() {
 
 #[test]
 fn a_run_tells_enough_for_a_curve() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("run.json");
     let run = format!("run -s {} --keys 9 -w 0s -n 20000 --read-ratio 0", server.address);
@@ -164,7 +164,7 @@ fn a_run_tells_enough_for_a_curve() {
 
 #[test]
 fn a_search_is_drawn_as_a_curve_and_not_named_after_its_first_rate() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("search.json");
     let ran = server.run("--keys 9 -w 0s -t 200ms --rate 640 --until-saturated 'p99 <= 0ms'").expect(4);

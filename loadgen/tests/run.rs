@@ -1,6 +1,6 @@
 //! Tests of `loadgen run` against the null server: counts, latencies, the document.
 
-use crate::support::null_server::{Conduct, NullServer, Trouble};
+use crate::support::null_server::{Behaviour, Fault, NullServer};
 use crate::support::{await_that, finish, intervals_in, loadgen, logged_by, number, signal, start};
 use serde_json::Value;
 use std::sync::atomic::Ordering;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 #[test]
 fn as_many_latencies_as_operations_in_a_closed_loop() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     for (connections, depth, threads) in [(1, 1, 1), (8, 16, 1), (7, 3, 3)] {
         let before = server.sets();
         let flags = format!("-c {connections} -d {depth} --threads {threads}");
@@ -26,7 +26,7 @@ fn as_many_latencies_as_operations_in_a_closed_loop() {
 
 #[test]
 fn operations_of_the_warmup_are_sent_but_not_measured() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     // The schedule fixes the number of operations in the warm-up. In a closed loop it would depend on the machine.
     let ran = server.run("-c 2 -d 4 --read-ratio 0 --keys 9 -w 300ms -n 1000 --rate 1000 --arrival fixed").expect(0);
     assert_eq!(number(ran.result(), "operations"), 1_000.0);
@@ -35,7 +35,7 @@ fn operations_of_the_warmup_are_sent_but_not_measured() {
 
 #[test]
 fn an_open_loop_sends_what_its_schedule_says() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     for threads in [1, 2] {
         let before = server.sets();
         let flags = format!("-c 4 -d 8 --threads {threads} --read-ratio 0 --keys 9 -w 200ms -t 5s");
@@ -54,8 +54,8 @@ fn an_open_loop_sends_what_its_schedule_says() {
 /// schedule that the server cannot change.
 #[test]
 fn a_stall_shows_in_full_because_latency_counts_from_the_intended_time() {
-    let stall = Trouble::Stall(Duration::from_millis(200));
-    let server = NullServer::start(Conduct { trouble: Some((500, stall)), ..Conduct::default() });
+    let stall = Fault::Stall(Duration::from_millis(200));
+    let server = NullServer::start(Behaviour { fault: Some((500, stall)), ..Behaviour::default() });
     let ran = server.run("-c 1 -d 1 --read-ratio 0 --keys 9 -w 0s -n 2000 --rate 1000 --arrival fixed").expect(0);
     let set = &ran.result()["kinds"]["set"];
     assert_eq!(number(set, "operations"), 2_000.0);
@@ -71,8 +71,8 @@ fn a_stall_shows_in_full_because_latency_counts_from_the_intended_time() {
 #[test]
 fn a_server_that_cannot_keep_up_is_said_so() {
     // Longer than the time in which overdue operations are still sent.
-    let stall = Trouble::Stall(Duration::from_secs(5));
-    let server = NullServer::start(Conduct { trouble: Some((50, stall)), ..Conduct::default() });
+    let stall = Fault::Stall(Duration::from_secs(5));
+    let server = NullServer::start(Behaviour { fault: Some((50, stall)), ..Behaviour::default() });
     let ran = server
         .run("-c 1 -d 1 --read-ratio 0 --keys 9 -w 0s -t 500ms --rate 1000 --arrival fixed --session-timeout 60s")
         .expect(0);
@@ -85,8 +85,8 @@ fn a_server_that_cannot_keep_up_is_said_so() {
 #[test]
 fn the_summary_shows_the_achieved_rate_and_warns_if_it_is_below_the_offered_one() {
     // All that is sent from the 100th operation on is answered, but after the window.
-    let stall = Trouble::Stall(Duration::from_secs(3));
-    let server = NullServer::start(Conduct { trouble: Some((100, stall)), ..Conduct::default() });
+    let stall = Fault::Stall(Duration::from_secs(3));
+    let server = NullServer::start(Behaviour { fault: Some((100, stall)), ..Behaviour::default() });
     let ran = server.run("-c 1 -d 5000 --read-ratio 0 --keys 9 -w 0s -t 1s --rate 900 --arrival fixed").expect(0);
     let achieved = format!("{:.0}", number(ran.result(), "rate"));
     let row: Vec<&str> = ran.stdout.lines().find(|line| line.starts_with("set ")).unwrap().split_whitespace().collect();
@@ -97,10 +97,11 @@ fn the_summary_shows_the_achieved_rate_and_warns_if_it_is_below_the_offered_one(
 
 #[test]
 fn an_open_loop_is_deep_by_default_and_names_the_in_flight_limit_if_it_is_reached() {
-    let stall = Trouble::Stall(Duration::from_millis(500));
+    let stall = Fault::Stall(Duration::from_millis(500));
     let load = "-c 1 --read-ratio 0 --keys 9 -w 0s -n 200 --rate 200 --arrival fixed";
     let run = |depth: &str| {
-        NullServer::start(Conduct { trouble: Some((20, stall)), ..Conduct::default() }).run(&format!("{load} {depth}"))
+        NullServer::start(Behaviour { fault: Some((20, stall)), ..Behaviour::default() })
+            .run(&format!("{load} {depth}"))
     };
     let (deep, shallow) = (run("").expect(0), run("-d 1").expect(0));
     assert!(shallow.stdout.contains("in-flight limit (--connections 1 x --depth 1)"), "{}", shallow.stdout);
@@ -110,7 +111,7 @@ fn an_open_loop_is_deep_by_default_and_names_the_in_flight_limit_if_it_is_reache
 
 #[test]
 fn the_log_of_latencies_has_an_interval_per_second_and_an_untagged_total() {
-    let (server, log) = (NullServer::start(Conduct::default()), tempfile::NamedTempFile::new().unwrap());
+    let (server, log) = (NullServer::start(Behaviour::default()), tempfile::NamedTempFile::new().unwrap());
     let ran = server.run(&format!("--keys 9 -w 1s -t 3s --rate 200 --hdr-log {}", log.path().display())).expect(0);
     let intervals = intervals_in(&std::fs::read(log.path()).unwrap());
     for tag in ["", "set", "get.service"] {
@@ -124,7 +125,7 @@ fn the_log_of_latencies_has_an_interval_per_second_and_an_untagged_total() {
 
 #[test]
 fn generators_share_the_load_and_their_histograms_are_merged() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     // The first line is what a remote shell's startup files may print.
     let generator = format!("--generator 'echo welcome; {}'", env!("CARGO_BIN_EXE_loadgen"));
     let load = "-c 4 --read-ratio 0 --keys 9 -w 500ms -t 2s --rate 400 --arrival fixed";
@@ -138,7 +139,7 @@ fn generators_share_the_load_and_their_histograms_are_merged() {
 
 #[test]
 fn a_mix_is_counted_by_kind() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let mix = "set=3,get=3,create=2,delete=2,exists=1,children=1";
     let ran = server.run(&format!("-c 3 -d 5 --mix {mix} --keys 500 -w 0s -n 12000 --seed 5")).expect(0);
     let result = ran.result();
@@ -156,7 +157,7 @@ fn a_mix_is_counted_by_kind() {
 
 #[test]
 fn error_replies_are_counted_by_code_and_change_the_exit_status() {
-    let server = NullServer::start(Conduct { trouble: Some((10, Trouble::Error(-101))), ..Conduct::default() });
+    let server = NullServer::start(Behaviour { fault: Some((10, Fault::Error(-101))), ..Behaviour::default() });
     let ran = server.run("-c 1 -d 4 --read-ratio 0 --keys 9 -w 0s -n 100").expect(3);
     let set = &ran.result()["kinds"]["set"];
     assert_eq!(number(set, "errors/NoNode (-101)"), 1.0);
@@ -166,7 +167,7 @@ fn error_replies_are_counted_by_code_and_change_the_exit_status() {
 
 #[test]
 fn an_interrupt_ends_the_run_and_keeps_what_there_is() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let running = start(&format!("run -s {} -c 2 -d 2 --read-ratio 0 --keys 9 -w 0s -t 1h", server.address));
     await_that("a thousand sets", || server.sets() > 1_000);
     signal(&running.0, libc::SIGINT);
@@ -178,7 +179,7 @@ fn an_interrupt_ends_the_run_and_keeps_what_there_is() {
 
 #[test]
 fn the_log_of_latencies_has_every_operation_under_the_name_of_its_kind() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let flags = "-c 2 -d 4 --mix set=1,get=1 --keys 9 -w 100ms -n 1000 --rate 5000";
     let (ran, logged) = logged_by(&format!("run -s {} {flags}", server.address));
     for kind in ["set", "get"] {
@@ -193,7 +194,7 @@ fn the_log_of_latencies_has_every_operation_under_the_name_of_its_kind() {
 #[test]
 fn a_threshold_that_is_passed_has_an_exit_status() {
     let run = |threshold: &str| {
-        let server = NullServer::start(Conduct { trouble: Some((10, Trouble::Error(-101))), ..Conduct::default() });
+        let server = NullServer::start(Behaviour { fault: Some((10, Fault::Error(-101))), ..Behaviour::default() });
         server.run(&format!("--read-ratio 0 --keys 9 -w 0s -n 100 --quiet --fail-if '{threshold}'"))
     };
     let ran = run("errors > 0").expect(4);
@@ -208,7 +209,7 @@ fn a_threshold_that_is_passed_has_an_exit_status() {
 
 #[test]
 fn processes_are_accounted_for() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let me = std::process::id();
     let ran = server.run(&format!("-c 4 -d 16 --read-ratio 0 --keys 9 -w 100ms -t 1s --server-pid {me}")).expect(0);
     let cost = &ran.result()["server"];
@@ -219,7 +220,7 @@ fn processes_are_accounted_for() {
 
 #[test]
 fn progress_goes_to_standard_error_in_plain_lines_where_there_is_no_terminal() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let ran = server.run("-c 4 --keys 9 -w 3s -t 3s --report-every 1").expect(0);
     let lines: Vec<&str> = ran.stderr.lines().collect();
     let (warm, measured): (Vec<&str>, Vec<&str>) = lines.iter().partition(|line| line.contains("warming up"));
@@ -230,7 +231,7 @@ fn progress_goes_to_standard_error_in_plain_lines_where_there_is_no_terminal() {
 
 #[test]
 fn the_document_has_the_fields_that_programs_rely_on() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let me = std::process::id();
     let ran = server.run(&format!("--keys 9 -w 100ms -t 2100ms --rate 500 --server-pid {me}")).expect(0);
     let document = ran.json.as_ref().unwrap();
@@ -272,7 +273,7 @@ fn the_document_has_the_fields_that_programs_rely_on() {
 
 #[test]
 fn every_kind_works_and_events_of_watches_are_counted() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let mix = "multi:3=1,check-set=1,ephemeral=2,watch=2,get=1";
     let ran = server.run(&format!("-c 3 -d 5 --mix {mix} --keys 500 -w 0s -n 7000 --seed 5")).expect(0);
     let operations = |kind: &str| number(ran.result(), &format!("kinds/{kind}/operations"));
@@ -291,7 +292,7 @@ fn every_kind_works_and_events_of_watches_are_counted() {
 
 #[test]
 fn a_workload_file_is_run_and_flags_override_it() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("workloads");
     let mut names = Vec::new();
     for file in std::fs::read_dir(folder).unwrap() {
@@ -310,7 +311,7 @@ fn a_workload_file_is_run_and_flags_override_it() {
 #[test]
 fn the_highest_rate_that_holds_is_found() {
     // The first step always has an error.
-    let server = NullServer::start(Conduct { trouble: Some((1, Trouble::Error(-101))), ..Conduct::default() });
+    let server = NullServer::start(Behaviour { fault: Some((1, Fault::Error(-101))), ..Behaviour::default() });
     let search = |bound: &str| {
         server.run(&format!("--read-ratio 0 --keys 9 -w 0s -t 1s --rate 1000 --until-saturated '{bound}'"))
     };
@@ -333,7 +334,7 @@ fn the_highest_rate_that_holds_is_found() {
 /// A slow machine can only make a rate fail sooner: the last step may hold or not, and the result is the highest one that did.
 #[test]
 fn the_result_of_a_search_is_the_step_that_held() {
-    let server = NullServer::start(Conduct::default());
+    let server = NullServer::start(Behaviour::default());
     // More than 300 per second break the bound, and so the search ends.
     let flags = "--read-ratio 0 --keys 9 -w 0s -t 1s --rate 1000 --arrival fixed --until-saturated 'rate < 300'";
     let ran = server.run(flags).expect(0);
@@ -345,8 +346,8 @@ fn the_result_of_a_search_is_the_step_that_held() {
 #[test]
 fn a_rate_at_which_the_servers_fall_behind_does_not_hold() {
     // No operation is completed in the first step's window.
-    let stall = Trouble::Stall(Duration::from_secs(3));
-    let server = NullServer::start(Conduct { trouble: Some((1, stall)), ..Conduct::default() });
+    let stall = Fault::Stall(Duration::from_secs(3));
+    let server = NullServer::start(Behaviour { fault: Some((1, stall)), ..Behaviour::default() });
     let flags = "-c 1 -d 1 --read-ratio 0 --keys 9 -w 0s -t 1s --rate 1000 --arrival fixed --session-timeout 60s";
     let ran = server.run(&format!("{flags} --until-saturated 'p99 < 0us'")).expect(4);
     assert!(ran.stderr.contains("step 1: 1,000/s: only 0/s were completed\n"), "{}", ran.stderr);

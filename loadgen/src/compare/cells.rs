@@ -1,7 +1,7 @@
 //! Results of a comparison: one cell for each variant and workload.
 
 use super::definition::Definition;
-use super::figure::{Figure, Summary, of_command};
+use super::metric::{Metric, Summary, of_command};
 use super::variant::Variant;
 use super::workload::Workload;
 use crate::failover::Quantiles;
@@ -23,9 +23,9 @@ pub struct Cell {
     pub failures: Vec<String>,
     /// Problems of the warm-up that came before the workload.
     pub warnings: Vec<String>,
-    /// Median of each figure over the repetitions.
+    /// Median of each metric over the repetitions.
     pub median: BTreeMap<&'static str, f64>,
-    /// Number of values, minimum and maximum of each figure.
+    /// Number of values, minimum and maximum of each metric.
     pub spread: BTreeMap<&'static str, Spread>,
     /// The value that tables show: the maximum of a maximum, the median of all rounds of a failover, otherwise the median.
     pub overall: BTreeMap<&'static str, f64>,
@@ -41,17 +41,17 @@ impl Cell {
     pub fn add(&mut self, repetition: u32, result: Value) {
         self.repetitions.push(result);
         self.repetition_numbers.push(repetition);
-        for figure in of_command(self.command) {
-            let values = self.repetitions.iter().filter_map(|result| figure.of(result));
+        for metric in of_command(self.command) {
+            let values = self.repetitions.iter().filter_map(|result| metric.of(result));
             let Some(sample) = Spread::of(values) else { continue };
-            let overall = match figure.summary {
+            let overall = match metric.summary {
                 Summary::Median => sample.median,
                 Summary::Maximum => sample.max,
                 Summary::OfRounds(field) => Quantiles::of(self.rounds(field)).at("p50").unwrap_or(sample.median),
             };
-            self.median.insert(figure.key, sample.median);
-            self.spread.insert(figure.key, sample);
-            self.overall.insert(figure.key, overall);
+            self.median.insert(metric.key, sample.median);
+            self.spread.insert(metric.key, sample);
+            self.overall.insert(metric.key, overall);
         }
     }
 
@@ -69,28 +69,28 @@ impl Cell {
         behind > 0 && 2 * behind >= self.repetitions.len()
     }
 
-    pub fn overall(&self, figure: &Figure) -> Option<f64> {
-        self.overall.get(figure.key).copied()
+    pub fn overall(&self, metric: &Metric) -> Option<f64> {
+        self.overall.get(metric.key).copied()
     }
 
     /// Returns the range that is shown with the overall value; `None` for a maximum.
-    pub fn range(&self, figure: &Figure) -> Option<Spread> {
-        match figure.summary {
-            Summary::Median => self.spread.get(figure.key).copied(),
+    pub fn range(&self, metric: &Metric) -> Option<Spread> {
+        match metric.summary {
+            Summary::Median => self.spread.get(metric.key).copied(),
             Summary::Maximum => None,
             Summary::OfRounds(field) => Spread::of(self.rounds(field)),
         }
     }
 
     /// Returns the values of this cell and another one, for each repetition that both have completed.
-    pub fn pairs_with(&self, other: &Cell, figure: &Figure) -> Vec<(f64, f64)> {
+    pub fn pairs_with(&self, other: &Cell, metric: &Metric) -> Vec<(f64, f64)> {
         let value = |cell: &Cell, number: &u32| {
-            figure.of(&cell.repetitions[cell.repetition_numbers.iter().position(|known| known == number)?])
+            metric.of(&cell.repetitions[cell.repetition_numbers.iter().position(|known| known == number)?])
         };
         self.repetition_numbers.iter().filter_map(|number| value(self, number).zip(value(other, number))).collect()
     }
 
-    /// Returns the caveats that a reader of the figures must know.
+    /// Returns the caveats that a reader of the metrics must know.
     pub fn remarks(&self) -> Vec<String> {
         let sum = |pointer: &str| -> u64 {
             self.repetitions.iter().filter_map(|result| result.pointer(pointer)?.as_u64()).sum()

@@ -67,7 +67,7 @@ pub fn check_settings(variants: &[Variant], common: &Settings, servers: usize) -
 fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
     let mut found = match variant.system.software() {
         Software::Ringkeeper if variant.settings.0.is_empty() => Vec::new(),
-        Software::Ringkeeper => ask_ringkeeper(variant, servers)?,
+        Software::Ringkeeper => query_ringkeeper(variant, servers)?,
         Software::ZooKeeper => of_zookeeper(variant),
         Software::Other => Vec::new(),
     };
@@ -82,7 +82,7 @@ fn problems(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>>
 }
 
 /// Has `ringkeeper config` read the settings, so that the variant's own build decides what it knows.
-fn ask_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
+fn query_ringkeeper(variant: &Variant, servers: usize) -> Result<Vec<(String, Problem)>> {
     const FILE: &str = "/dev/stdin";
     let (binary, servers) = match &variant.system {
         System::Ringkeeper { binary } => (binary.clone(), servers),

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-const GLANCE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub enum Outcome {
@@ -32,7 +32,7 @@ pub fn run(workload: &Workload, setting: &Setting<'_>, path: &Path, stop: &Stop)
     let out = File::options().append(true).open(&said).with_context(cannot)?;
     let err = out.try_clone().with_context(cannot)?;
     let mut command = Command::new(program);
-    // A process group of its own: loadgen passes an interrupt on, once, so that the run ends with its figures.
+    // A process group of its own: loadgen passes an interrupt on, once, so that the run ends with its metrics.
     command.args(&arguments).stdin(Stdio::null()).stdout(out).stderr(err).process_group(0);
     let child = command.spawn().context("cannot start a loadgen child process")?;
     let status = wait(child, stop)?;
@@ -55,7 +55,7 @@ fn wait(mut child: Child, stop: &Stop) -> Result<ExitStatus> {
             // The run may have ended just now; then it needs no signal.
             let _ = signal(child.id(), libc::SIGINT);
         }
-        std::thread::sleep(GLANCE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -4,7 +4,7 @@ use super::launch::Plan;
 use super::variant::{Commands, System, Variant};
 use crate::cli::{resolve, resolve_one};
 use crate::engine::{Failure, Stop};
-use crate::faults::{Role, ask, is_gone, listening_on, role, signal};
+use crate::faults::{Role, is_gone, listening_on, role, send_command, signal};
 use crate::server_metrics::{Source, scrape_all};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
@@ -15,10 +15,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// Time for servers to end before they are killed, and for each server to answer before a load.
-const FAREWELL: Duration = Duration::from_secs(10);
-const GLANCE: Duration = Duration::from_millis(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Lines of a failed server's log that an error message shows.
 const LAST_LINES: usize = 12;
 
@@ -55,20 +55,20 @@ impl<'a> Ensemble<'a> {
                 return Err(Failure::Interrupted.into());
             }
             if self.some_ended() {
-                bail!("{} did not start: a server exited\n{}", self.variant.name, self.last_words());
+                bail!("{} did not start: a server exited\n{}", self.variant.name, self.log_tail());
             }
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > START_TIMEOUT {
                 let said: Vec<String> =
                     self.servers.iter().zip(&roles).map(|(server, role)| format!("{server} {role}")).collect();
                 bail!(
                     "{} did not start within {} s: {}\n{}",
                     self.variant.name,
-                    PATIENCE.as_secs(),
+                    START_TIMEOUT.as_secs(),
                     said.join("; "),
-                    self.last_words()
+                    self.log_tail()
                 );
             }
-            std::thread::sleep(GLANCE);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -79,7 +79,7 @@ impl<'a> Ensemble<'a> {
         self.children.iter_mut().any(failed)
     }
 
-    fn last_words(&self) -> String {
+    fn log_tail(&self) -> String {
         let tails = self.plan.logs.iter().filter_map(|log| {
             let text = String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned();
             let lines: Vec<&str> = text.lines().collect();
@@ -102,10 +102,10 @@ impl<'a> Ensemble<'a> {
                 if role.serves() || role == Role::Forbidden {
                     break;
                 }
-                if began.elapsed() > FAREWELL {
-                    bail!("{}: {server} {role}\n{}", self.variant.name, self.last_words());
+                if began.elapsed() > STOP_TIMEOUT {
+                    bail!("{}: {server} {role}\n{}", self.variant.name, self.log_tail());
                 }
-                std::thread::sleep(GLANCE);
+                std::thread::sleep(POLL_INTERVAL);
             }
         }
         Ok(())
@@ -143,7 +143,7 @@ impl<'a> Ensemble<'a> {
     /// Describes the servers' machines, as far as `envi` does.
     pub fn hosts(&self) -> Vec<String> {
         let describe = |server: &SocketAddr| {
-            let envi = ask(*server, "envi").ok()?;
+            let envi = send_command(*server, "envi").ok()?;
             let field = |name: &str| envi.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
             Some(format!("{} ({}, kernel {})", field("host.name")?, field("os.arch")?, field("os.version")?))
         };
@@ -196,16 +196,19 @@ impl Drop for Ensemble<'_> {
         // A stopped process handles no other signal before SIGCONT.
         self.send(libc::SIGCONT);
         self.send(libc::SIGTERM);
-        while self.running() && began.elapsed() < FAREWELL {
-            std::thread::sleep(GLANCE);
+        while self.running() && began.elapsed() < STOP_TIMEOUT {
+            std::thread::sleep(POLL_INTERVAL);
         }
         self.send(libc::SIGKILL);
-        while self.running() && began.elapsed() < 2 * FAREWELL {
-            std::thread::sleep(GLANCE);
+        while self.running() && began.elapsed() < 2 * STOP_TIMEOUT {
+            std::thread::sleep(POLL_INTERVAL);
         }
         // A stop command may return before its server has exited.
-        while !self.plan.stop_commands.is_empty() && check_vacant(self.variant).is_err() && began.elapsed() < FAREWELL {
-            std::thread::sleep(GLANCE);
+        while !self.plan.stop_commands.is_empty()
+            && check_vacant(self.variant).is_err()
+            && began.elapsed() < STOP_TIMEOUT
+        {
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -222,7 +225,7 @@ pub fn check_vacant(variant: &Variant) -> Result<()> {
 
 /// Returns the version that a server reports.
 pub fn version(address: &str) -> Option<String> {
-    let answer = ask(resolve_one(address).ok()?, "srvr").ok()?;
+    let answer = send_command(resolve_one(address).ok()?, "srvr").ok()?;
     let line = answer.lines().find(|line| line.to_ascii_lowercase().contains("version"))?;
     Some(line.split_once(':').map_or(line, |(_, version)| version).trim().to_owned())
 }

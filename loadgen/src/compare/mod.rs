@@ -1,20 +1,21 @@
 //! `loadgen compare`: measures settings or systems interleaved, under the same workloads.
 //!
-//! [`definition`] (with [`variant`] and [`workload`]) is the user's request, and [`check`] rejects settings without effect.
-//! [`launch`] and [`ensemble`] start and stop servers, in the order of [`schedule`]; [`child`] runs loadgen itself against them.
-//! Pure, and tested alone: [`cells`] (the results, by [`figure`]), [`verdict`] (the conclusions) and [`page`] (the tables).
+//! [`definition`] (with [`variant`] and [`workload`]) is the user's request, and [`check`] rejects settings without
+//! effect. [`launch`] and [`ensemble`] start and stop servers, in the order of [`schedule`]; [`child`] runs loadgen
+//! itself against them. Pure, and tested alone: [`cells`] (the results, by [`metric`]), [`conclusions`] (the
+//! conclusions) and [`page`] (the tables).
 
 mod cells;
 mod check;
 mod child;
+mod conclusions;
 mod definition;
 mod ensemble;
-mod figure;
 mod launch;
+mod metric;
 mod page;
 mod schedule;
 mod variant;
-mod verdict;
 mod workload;
 
 pub use check::check_settings;
@@ -33,6 +34,7 @@ use crate::units::duration;
 use anyhow::{Context, Result, bail};
 use cells::Cell;
 use child::Outcome;
+use conclusions::{ComparisonOutcome, Conclusions};
 use definition::Definition;
 use schedule::{Progress, WarmUpTimes};
 use serde::Serialize;
@@ -42,7 +44,6 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use variant::System;
-use verdict::{Conclusions, Verdict};
 use workload::{Setting, Workload, WorkloadFile};
 
 /// The load of the initial warm-up: saturating, on the paths of reads and writes, and within ZooKeeper's default of 60
@@ -51,11 +52,11 @@ const WARM_UP: &str =
     "-c 48 -d 16 --mix set=50,get=40,create=4,delete=6 --prefix /loadgen-warm-up --keys 1000 -w 0s -t 100ms --cleanup";
 /// Name of the document in the directory that a comparison writes.
 const DOCUMENT: &str = "compare.json";
-/// Writes by each way, to measure the floor of the machine.
+/// Writes by each method, to measure the floor of the machine.
 const FLOOR_WRITES: u32 = 500;
 
 #[derive(Debug, Serialize)]
-pub struct Findings {
+pub struct CompareResults {
     pub status: Status,
     /// Failures outside of the cells.
     pub failures: Vec<String>,
@@ -67,7 +68,7 @@ pub struct Findings {
     pub cells: Vec<Cell>,
     #[serde(flatten)]
     pub conclusions: Conclusions,
-    pub floor: Option<probe::Findings>,
+    pub floor: Option<probe::ProbeResults>,
 }
 
 /// The warm-up of freshly started servers. That of each workload is in its own result.
@@ -104,7 +105,7 @@ pub fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     for dir in [&output.join("runs"), &output.join("logs"), &args.dir] {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    let mut campaign = Campaign {
+    let mut comparison = ComparisonRun {
         args,
         definition: &definition,
         stop,
@@ -116,12 +117,12 @@ pub fn compare(args: &CompareArgs, stop: &Stop) -> Result<Exit> {
     };
     let is_local = definition.variants.iter().any(Variant::uses_local_disk);
     let floor = is_local.then(|| probe::measure(&args.dir, FLOOR_WRITES, stop)).transpose();
-    let ended = campaign.repetitions();
-    let found = campaign.conclude(ended, floor)?;
+    let ended = comparison.repetitions();
+    let found = comparison.conclude(ended, floor)?;
     publish(args, &definition, started, found)
 }
 
-fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, found: Findings) -> Result<Exit> {
+fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, found: CompareResults) -> Result<Exit> {
     let mut document = Document::new("compare", started, definition, found);
     if definition.variants.iter().any(Variant::uses_local_disk) {
         document = document.on_disk_of(&args.dir);
@@ -134,7 +135,8 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, fou
         eprintln!("loadgen: {failure}");
     }
     // In each pair that is compared with one, the baseline comes second.
-    let worse = found.conclusions.comparisons.iter().any(|comparison| comparison.likely == Some(Verdict::Worse));
+    let worse =
+        found.conclusions.comparisons.iter().any(|comparison| comparison.likely == Some(ComparisonOutcome::Worse));
     let (json, html) = (args.output.join(DOCUMENT), args.output.join("report.html"));
     document.write(&json)?;
     let report = ReportArgs {
@@ -154,7 +156,7 @@ fn publish(args: &CompareArgs, definition: &Definition, started: SystemTime, fou
     Ok(Exit::of(found.status, args.fail_if_worse && worse))
 }
 
-struct Campaign<'a> {
+struct ComparisonRun<'a> {
     args: &'a CompareArgs,
     definition: &'a Definition,
     stop: &'a Stop,
@@ -165,7 +167,7 @@ struct Campaign<'a> {
     progress: Progress,
 }
 
-impl Campaign<'_> {
+impl ComparisonRun<'_> {
     fn repetitions(&mut self) -> Result<()> {
         let Definition { repetitions, variants, .. } = self.definition;
         for repetition in 1..=*repetitions {
@@ -288,9 +290,9 @@ impl Campaign<'_> {
         let cell = &mut self.cells[cell];
         match outcome {
             Outcome::Measured(result) => {
-                let shown: Vec<String> = figure::of_command(cell.command)
+                let shown: Vec<String> = metric::of_command(cell.command)
                     .iter()
-                    .filter_map(|figure| Some(format!("{} {}", figure.label, figure.show(figure.of(&result)?))))
+                    .filter_map(|metric| Some(format!("{} {}", metric.label, metric.show(metric.of(&result)?))))
                     .collect();
                 cell.add(repetition, result);
                 self.say(&format!("    {}", shown.join(", ")));
@@ -311,9 +313,9 @@ impl Campaign<'_> {
     }
 
     /// Draws the conclusions from the completed cells.
-    fn conclude(self, ended: Result<()>, floor: Result<Option<probe::Findings>>) -> Result<Findings> {
+    fn conclude(self, ended: Result<()>, floor: Result<Option<probe::ProbeResults>>) -> Result<CompareResults> {
         let interrupted = self.stop.is_set();
-        let (conclusions, cells) = (verdict::conclude(&self.cells, self.definition), self.cells);
+        let (conclusions, cells) = (conclusions::conclude(&self.cells, self.definition), self.cells);
         let measured = cells.iter().any(|cell| !cell.repetitions.is_empty());
         let mut failures = Vec::new();
         match ended {
@@ -333,7 +335,7 @@ impl Campaign<'_> {
             (false, true) => Status::Failed,
             (false, false) => Status::Complete,
         };
-        Ok(Findings {
+        Ok(CompareResults {
             status,
             failures,
             versions: self.versions,

@@ -1,11 +1,11 @@
 //! Tables and conclusions of a comparison, as Markdown.
 
-use super::Findings;
+use super::CompareResults;
 use super::cells::Cell;
+use super::conclusions::Conclusions;
 use super::definition::Definition;
-use super::figure::{Figure, of_command};
+use super::metric::{Metric, of_command};
 use super::variant::System;
-use super::verdict::Conclusions;
 use crate::cpu::Environment;
 use crate::failover::{PARTS, Phases, phases_of};
 use crate::units::{bytes, duration};
@@ -15,7 +15,7 @@ use std::fmt::Write as _;
 /// Findings that are shown at once. If there are more, those on pairs are folded.
 const UNFOLDED: usize = 24;
 
-pub fn page(definition: &Definition, found: &Findings, environment: &Environment) -> String {
+pub fn page(definition: &Definition, found: &CompareResults, environment: &Environment) -> String {
     let mut text = format!("# {}\n\n", cell_text(&definition.title));
     for failure in &found.failures {
         let _ = writeln!(text, "**Failed:** {}\n", failure.lines().next().unwrap_or_default());
@@ -38,7 +38,7 @@ pub fn page(definition: &Definition, found: &Findings, environment: &Environment
     text
 }
 
-fn setup(text: &mut String, definition: &Definition, found: &Findings, environment: &Environment) {
+fn setup(text: &mut String, definition: &Definition, found: &CompareResults, environment: &Environment) {
     let Environment { cpu, cores, kernel, loadgen, .. } = environment;
     let (repetitions, memory) = (definition.repetitions, bytes(environment.memory_bytes as f64));
     let warm_up = if definition.steady_warmup { "until steady" } else { "only as configured in the workloads" };
@@ -70,13 +70,13 @@ fn setup(text: &mut String, definition: &Definition, found: &Findings, environme
 }
 
 fn table(text: &mut String, command: &str, cells: &[&Cell]) {
-    // A figure without any value (no process ids, say) has no column.
-    let figures: Vec<&Figure> =
-        of_command(command).iter().filter(|figure| cells.iter().any(|cell| cell.overall(figure).is_some())).collect();
-    if figures.is_empty() {
+    // A metric without any value (no process ids, say) has no column.
+    let metrics: Vec<&Metric> =
+        of_command(command).iter().filter(|metric| cells.iter().any(|cell| cell.overall(metric).is_some())).collect();
+    if metrics.is_empty() {
         text.push_str("Nothing was measured.\n");
     } else {
-        rows(text, &figures, cells);
+        rows(text, &metrics, cells);
     }
     text.push('\n');
     phases(text, cells);
@@ -88,11 +88,11 @@ fn table(text: &mut String, command: &str, cells: &[&Cell]) {
     }
 }
 
-fn rows(text: &mut String, figures: &[&Figure], cells: &[&Cell]) {
-    let heads: Vec<&str> = figures.iter().map(|figure| figure.label).collect();
-    let _ = writeln!(text, "| | {} |\n|---|{}", heads.join(" | "), "---|".repeat(figures.len()));
+fn rows(text: &mut String, metrics: &[&Metric], cells: &[&Cell]) {
+    let heads: Vec<&str> = metrics.iter().map(|metric| metric.label).collect();
+    let _ = writeln!(text, "| | {} |\n|---|{}", heads.join(" | "), "---|".repeat(metrics.len()));
     for cell in cells {
-        let row: Vec<String> = figures.iter().map(|figure| show(figure, cell)).collect();
+        let row: Vec<String> = metrics.iter().map(|metric| show(metric, cell)).collect();
         let _ = writeln!(text, "| {} | {} |", cell_text(&cell.label), row.join(" | "));
     }
 }
@@ -117,15 +117,15 @@ fn phases(text: &mut String, cells: &[&Cell]) {
     text.push('\n');
 }
 
-fn show(figure: &Figure, cell: &Cell) -> String {
-    let Some(value) = cell.overall(figure).map(|value| figure.show(value)) else { return "-".into() };
-    match cell.range(figure) {
-        Some(range) if range.count > 1 => format!("{value} ({} to {})", figure.show(range.min), figure.show(range.max)),
+fn show(metric: &Metric, cell: &Cell) -> String {
+    let Some(value) = cell.overall(metric).map(|value| metric.show(value)) else { return "-".into() };
+    match cell.range(metric) {
+        Some(range) if range.count > 1 => format!("{value} ({} to {})", metric.show(range.min), metric.show(range.max)),
         _ => value,
     }
 }
 
-fn findings(text: &mut String, found: &Findings) {
+fn findings(text: &mut String, found: &CompareResults) {
     let Conclusions { best, findings: pairs, .. } = &found.conclusions;
     if pairs.is_empty() {
         return;

@@ -1,6 +1,6 @@
 //! A workload: a command of loadgen itself, which every variant gets.
 
-use crate::cli::{Cli, Command, complaint};
+use crate::cli::{Cli, Command, error_message};
 use crate::report::CurvePosition;
 use crate::server_metrics::Source;
 use crate::units::exact;
@@ -104,7 +104,7 @@ impl Workload {
             seed: 1,
         };
         let line = std::iter::once("loadgen".to_owned()).chain(workload.arguments(&setting));
-        let cli = Cli::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", complaint(&error)))?;
+        let cli = Cli::try_parse_from(line).map_err(|error| anyhow::anyhow!("{}", error_message(&error)))?;
         let (servers, planned, breaks) = scope(&cli.command)?;
         if servers != addresses.len() {
             bail!("remove -s: the variants determine the servers");

@@ -1,12 +1,12 @@
-//! Clients at each place: one that writes and one that reads, both connected to their own server and to no other.
+//! Clients at each region: one that writes and one that reads, both connected to their own server and to no other.
 
 use crate::engine::{
-    Arrival, Arrived, Clock, Connection, Dialling, Failure, InFlight, Nanos, Pacer, Result, SECOND, State, Stop,
-    Verdict, nanos,
+    Arrival, Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, InFlight, Nanos, Pacer, Result, SECOND,
+    State, Stop, nanos,
 };
 use crate::keyspace::Random;
+use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::{OpKind, error_name};
-use crate::roaming::{RoamingSession, SessionHandler, SessionPool};
 use crate::workload::check_body;
 use ringkeeper_core::jute::{Request, SetData, append_request};
 use std::borrow::Cow;
@@ -18,16 +18,16 @@ use std::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const VALUE: [u8; 100] = [b'x'; 100];
 
-/// The node that the clients of a place write and read.
-pub fn node(place: usize) -> String {
-    format!("{PREFIX}/{place}")
+/// The node that the clients of a region write and read.
+pub fn node(region: usize) -> String {
+    format!("{PREFIX}/{region}")
 }
 
 pub const PREFIX: &str = "/distance";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sample {
-    pub place: usize,
+    pub region: usize,
     pub kind: OpKind,
     pub intended: Nanos,
     pub answered: Nanos,
@@ -35,13 +35,13 @@ pub struct Sample {
 
 /// Results of all clients.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct Observations {
     /// Operations that succeeded, in the order of their answers.
     pub samples: Vec<Sample>,
     pub errors: BTreeMap<String, u64>,
-    /// Place and time of each lost connection.
+    /// Region and time of each lost connection.
     pub losses: Vec<(usize, Nanos)>,
-    /// Place and time of each session that had expired when its client came back.
+    /// Region and time of each session that had expired when its client came back.
     pub expired: Vec<(usize, Nanos)>,
     /// Newest epoch of a transaction: each new leader begins one.
     pub epoch: i64,
@@ -49,19 +49,19 @@ pub struct Seen {
 
 #[derive(Debug)]
 pub struct Client {
-    place: usize,
+    region: usize,
     kind: OpKind,
     /// Intended times of operations that wait because there is no connection.
     waiting: VecDeque<Nanos>,
 }
 
 impl SessionHandler for Client {
-    type Observations = Seen;
+    type Observations = Observations;
 
-    fn ask(&mut self, connection: &mut Connection, now: Nanos, _: &mut Seen) {
+    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut Observations) {
         while let Some(intended) = self.waiting.pop_front() {
             let (out, xid) = connection.request();
-            let path = Cow::Owned(node(self.place));
+            let path = Cow::Owned(node(self.region));
             let request = match self.kind {
                 OpKind::Set => Request::SetData(SetData { path, data: Some(&VALUE), version: -1 }),
                 _ => Request::GetData { path, watch: false },
@@ -71,16 +71,22 @@ impl SessionHandler for Client {
         }
     }
 
-    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, seen: &mut Seen) -> Verdict {
+    fn received(
+        &mut self,
+        _: &Connection,
+        arrived: Arrived<'_>,
+        now: Nanos,
+        observations: &mut Observations,
+    ) -> CheckResult {
         match arrived {
             Arrived::Reply { op, zxid, err, body } => {
                 check_body(op.kind, err, body)?;
-                seen.epoch = seen.epoch.max(zxid >> 32);
+                observations.epoch = observations.epoch.max(zxid >> 32);
                 if err == 0 {
-                    let (place, kind, intended) = (self.place, self.kind, op.intended);
-                    seen.samples.push(Sample { place, kind, intended, answered: now });
+                    let (region, kind, intended) = (self.region, self.kind, op.intended);
+                    observations.samples.push(Sample { region, kind, intended, answered: now });
                 } else {
-                    *seen.errors.entry(error_name(err)).or_default() += 1;
+                    *observations.errors.entry(error_name(err)).or_default() += 1;
                 }
                 Ok(())
             }
@@ -89,14 +95,14 @@ impl SessionHandler for Client {
         }
     }
 
-    fn lost(&mut self, connection: &Connection, _: &Failure, now: Nanos, seen: &mut Seen) {
+    fn lost(&mut self, connection: &Connection, _: &Failure, now: Nanos, observations: &mut Observations) {
         if connection.state != State::Closing {
-            seen.losses.push((self.place, now));
+            observations.losses.push((self.region, now));
         }
     }
 
-    fn expired(&mut self, now: Nanos, seen: &mut Seen) {
-        seen.expired.push((self.place, now));
+    fn expired(&mut self, now: Nanos, observations: &mut Observations) {
+        observations.expired.push((self.region, now));
     }
 }
 
@@ -108,26 +114,26 @@ pub struct Clients {
 
 impl Clients {
     pub fn new(servers: Vec<SocketAddr>, session_timeout: Duration, clock: Clock) -> Result<Clients> {
-        let places = servers.len();
+        let regions = servers.len();
         let client = |number: usize| {
-            let (place, kind) = (number / 2, [OpKind::Set, OpKind::Get][number % 2]);
-            let client = Client { place, kind, waiting: VecDeque::new() };
-            RoamingSession::new(client, place, Random::of_party(1, number as u64))
+            let (region, kind) = (number / 2, [OpKind::Set, OpKind::Get][number % 2]);
+            let client = Client { region, kind, waiting: VecDeque::new() };
+            ReconnectingSession::new(client, region, Random::of_party(1, number as u64))
         };
-        let dialling = Dialling::new(servers, session_timeout, CONNECT_TIMEOUT);
-        let pool = SessionPool::new(dialling, (0..places * 2).map(client), Seen::default(), clock)?;
+        let connect_options = ConnectOptions::new(servers, session_timeout, CONNECT_TIMEOUT);
+        let pool = SessionPool::new(connect_options, (0..regions * 2).map(client), Observations::default(), clock)?;
         Ok(Clients { pool, pacers: Vec::new() })
     }
 
     /// Waits until all clients have a session. Returns false if it was too late, or interrupted.
-    pub fn connect(&mut self, patience: Duration, stop: &Stop) -> Result<bool> {
-        let deadline = self.now() + nanos(patience);
-        self.pool.await_all(deadline, stop, RoamingSession::is_connected)
+    pub fn connect(&mut self, timeout: Duration, stop: &Stop) -> Result<bool> {
+        let deadline = self.now() + nanos(timeout);
+        self.pool.await_all(deadline, stop, ReconnectingSession::is_connected)
     }
 
     /// Returns the reason why the first client without a session has none.
-    pub fn trouble(&self) -> &str {
-        self.pool.clients.iter().find(|client| !client.is_connected()).map_or("", |client| client.trouble())
+    pub fn last_error(&self) -> &str {
+        self.pool.clients.iter().find(|client| !client.is_connected()).map_or("", |client| client.last_error())
     }
 
     /// Starts the load: from now on each client writes, or reads, `rate` times a second.
@@ -141,16 +147,21 @@ impl Clients {
         self.pool.now()
     }
 
-    pub fn seen(&self) -> &Seen {
+    pub fn observations(&self) -> &Observations {
         &self.pool.observations
     }
 
     /// Lets the clients work until the condition holds, `deadline` has passed or an interrupt came. Returns true if the
     /// condition holds.
-    pub fn work_until(&mut self, deadline: Nanos, stop: &Stop, so: impl Fn(&Seen, Nanos) -> bool) -> Result<bool> {
+    pub fn work_until(
+        &mut self,
+        deadline: Nanos,
+        stop: &Stop,
+        so: impl Fn(&Observations, Nanos) -> bool,
+    ) -> Result<bool> {
         loop {
             let now = self.now();
-            if so(self.seen(), now) {
+            if so(self.observations(), now) {
                 return Ok(true);
             }
             if now >= deadline || stop.is_set() {

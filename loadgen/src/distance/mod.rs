@@ -1,14 +1,15 @@
 //! `loadgen distance`: measures client latencies with servers in several regions, and the effect of cutting a region off.
 //!
-//! [`network`] delays bytes as distances do, [`packets`] IP packets. [`map`] has the distances, [`clients`] write and read,
-//! [`course`] is one run of a system. Pure, and tested alone: [`findings`], the results over several runs of several systems.
+//! [`network`] delays bytes as distances do, [`packets`] IP packets. [`topology`] has the distances, [`clients`] write
+//! and read, [`run`] is one run of a system. Pure, and tested alone: [`results`], the results over several runs of
+//! several systems.
 
 mod clients;
-mod course;
-mod findings;
-mod map;
 mod network;
 mod packets;
+mod results;
+mod run;
+mod topology;
 
 use crate::cli::{FileArgs, rate, seconds};
 use crate::compare::{Settings, Variant, VariantFile, check_settings, expand, rotation};
@@ -19,19 +20,19 @@ use crate::threshold::Limits;
 use crate::units::parse_duration;
 use anyhow::{Context, Result, bail};
 use clap::Args;
-pub use findings::Findings;
-use findings::System;
-use map::{Jitter, Map, Places, RoundTrips};
+pub use results::DistanceResults;
+use results::System;
 use serde::Serialize;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
+use topology::{Jitter, Regions, RoundTrips, Topology};
 
 pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
-    let map = args.map().map_err(anyhow::Error::msg)?;
+    let topology = args.topology().map_err(anyhow::Error::msg)?;
     let variants = args.variants()?;
-    check_settings(&variants, &Settings::default(), map.places.len())?;
+    check_settings(&variants, &Settings::default(), topology.regions.len())?;
     for dir in [Some(&args.dir), args.logs.as_ref()].into_iter().flatten() {
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
@@ -43,11 +44,11 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
             if !args.quiet {
                 eprintln!("run {repetition}/{} of {}", args.repetitions, variant.name);
             }
-            match course::run(args, &map, variant, repetition, stop) {
-                Ok((course, version)) => {
-                    let failure = course.failure.iter().map(|why| format!("{}: {why}", variant.name));
+            match run::run(args, &topology, variant, repetition, stop) {
+                Ok((result, version)) => {
+                    let failure = result.failure.iter().map(|why| format!("{}: {why}", variant.name));
                     failures.extend(failure);
-                    system.add(course, version);
+                    system.add(result, version);
                 }
                 Err(_) if stop.is_set() => break 'all,
                 Err(error) => failures.push(format!("{}: {error:#}", variant.name)),
@@ -63,12 +64,12 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
         }
         bail!("{}", failures.join("\n"));
     }
-    let found = Findings::new(systems, failures, stop.is_set());
+    let found = DistanceResults::new(systems, failures, stop.is_set());
     let document = Document::new("distance", started, args, found).on_disk_of(&args.dir);
     let found = &document.result;
     let latencies = found.latencies();
     let latencies: Vec<_> = latencies.iter().map(|(name, times)| (name.clone(), times)).collect();
-    document.publish(&args.files, &findings::summary(args, found), started, &latencies)?;
+    document.publish(&args.files, &results::summary(args, found), started, &latencies)?;
     Ok(args.limits.check(found.status, found))
 }
 
@@ -136,15 +137,16 @@ pub struct DistanceArgs {
     #[arg(long, default_value = "0", value_parser = Jitter::parse, value_name = "PERCENT%|TIME")]
     pub jitter: Jitter,
     /// Percentage of the data that is lost and retransmitted a round trip later.
-    #[arg(long, default_value = "0", value_parser = map::loss, value_name = "PERCENT%")]
+    #[arg(long, default_value = "0", value_parser = topology::loss, value_name = "PERCENT%")]
     pub loss: f64,
     /// Delay IP packets instead of stream data, so that the kernel's TCP behaves as on a real WAN link. Needs root.
     #[arg(long)]
     pub packets: bool,
     /// Regions, with one server each: their number, or their names. The last one is the initial leader. [default: those
     /// of --rtt, or 3]
-    #[arg(long, value_parser = Places::parse, value_name = "N|NAME,...")]
-    pub places: Option<Places>,
+    #[arg(long = "places", value_parser = Regions::parse, value_name = "N|NAME,...")]
+    #[serde(rename = "places")]
+    pub regions: Option<Regions>,
     /// A system to measure: KIND, KIND:PROGRAM, NAME=KIND or NAME=KIND:PROGRAM, followed by settings. The kinds are
     /// ringkeeper and zookeeper. May be given several times: the runs of the systems are interleaved. [default:
     /// ringkeeper]
@@ -175,8 +177,8 @@ pub struct DistanceArgs {
     /// Timeout for each step, such as an election or the recovery of a region. The run fails if a step takes longer.
     #[arg(long = "timeout", alias = "patience", default_value = "60s")]
     #[arg(value_parser = parse_duration, value_name = "TIME")]
-    #[serde(serialize_with = "seconds")]
-    pub patience: Duration,
+    #[serde(rename = "patience", serialize_with = "seconds")]
+    pub timeout: Duration,
     /// Directory under which servers keep their data while they run.
     #[arg(long, default_value = "target/distance", value_name = "DIR")]
     #[serde(skip)]
@@ -187,7 +189,7 @@ pub struct DistanceArgs {
     pub logs: Option<PathBuf>,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<Findings>,
+    pub limits: Limits<DistanceResults>,
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,
@@ -198,14 +200,14 @@ pub struct DistanceArgs {
 }
 
 impl DistanceArgs {
-    fn map(&self) -> Result<Map, String> {
-        Map::new(&self.rtt, self.places.as_ref())
+    fn topology(&self) -> Result<Topology, String> {
+        Topology::new(&self.rtt, self.regions.as_ref())
     }
 
     /// Checks the flags that depend on each other.
     pub fn check(&self) -> Result<(), String> {
-        self.map()?;
-        if self.cut >= self.patience {
+        self.topology()?;
+        if self.cut >= self.timeout {
             return Err("--cut must be shorter than --timeout".into());
         }
         if self.duration.is_zero() {

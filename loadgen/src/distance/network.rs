@@ -1,10 +1,11 @@
-//! Simulated network between places that are all on this machine. It delays the bytes between two servers by the time that
-//! their way takes, and holds all bytes from and to a place that is cut off.
+//! Simulated network between regions that are all on this machine. It delays the bytes between two servers by the time
+//! that their route takes, and holds all bytes from and to a region that is cut off.
 //!
-//! Each server reaches each port of each other server through a port of its own ([`Ways::add`]), so the network knows both ends
-//! of each connection. One thread carries all data. Order is kept, as in TCP: late bytes hold up those that follow.
+//! Each server reaches each port of each other server through a port of its own ([`Routes::add`]), so the network knows
+//! both ends of each connection. One thread carries all data. Order is kept, as in TCP: late bytes hold up those that
+//! follow.
 
-use super::map::{Jitter, Map};
+use super::topology::{Jitter, Topology};
 use crate::engine::{Clock, Nanos, SECOND, Timer};
 use crate::keyspace::Random;
 use anyhow::{Context, Result};
@@ -25,12 +26,12 @@ const SCRATCH: usize = 256 << 10;
 const IN_TRANSIT: usize = 64 << 20;
 /// Minimum time until TCP retransmits; otherwise it is a round trip.
 const SENT_AGAIN: Nanos = SECOND / 5;
-/// Stands for "no place is cut off".
+/// Stands for "no region is cut off".
 const NOWHERE: usize = usize::MAX;
 
 /// Path from one server to a port of another.
 #[derive(Debug)]
-struct Way {
+struct Route {
     from: usize,
     to: usize,
     /// Port at which the first server reaches the other one.
@@ -40,29 +41,29 @@ struct Way {
     listener: TcpListener,
 }
 
-/// Ways, laid before the servers start, because their configuration names the ports.
+/// Routes, laid before the servers start, because their configuration names the ports.
 #[derive(Debug, Default)]
-pub struct Ways(Vec<Way>);
+pub struct Routes(Vec<Route>);
 
-impl Ways {
-    /// Lays a way to a port. Returns the port at which the first server reaches it.
+impl Routes {
+    /// Lays a route to a port. Returns the port at which the first server reaches it.
     pub fn add(&mut self, from: usize, to: usize, port: u16) -> Result<u16> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into())
             .context("cannot open a proxy port between two servers")?;
         let entrance = listener.local_addr().context("cannot open a proxy port between two servers")?.port();
-        self.0.push(Way { from, to, entrance, port, listener });
+        self.0.push(Route { from, to, entrance, port, listener });
         Ok(entrance)
     }
 
     /// Replaces the address that a server announces for itself by the one at which the other server reaches it. ZooKeeper's
     /// servers are called back at the announced address when they begin an election; without this, the call would bypass the
     /// network. All ports have five digits, so the length stays the same.
-    fn translate(&self, way: usize, greeting: &mut [u8]) {
-        let (from, to) = (self.0[way].from, self.0[way].to);
+    fn translate(&self, route: usize, greeting: &mut [u8]) {
+        let (from, to) = (self.0[route].from, self.0[route].to);
         for back in self.0.iter().filter(|back| (back.from, back.to) == (to, from)) {
             let [told, meant] = [back.port, back.entrance].map(|port| format!("{}:{port}", Ipv4Addr::LOCALHOST));
-            let place = greeting.windows(told.len()).position(|part| part == told.as_bytes());
-            if let (Some(at), true) = (place, told.len() == meant.len()) {
+            let region = greeting.windows(told.len()).position(|part| part == told.as_bytes());
+            if let (Some(at), true) = (region, told.len() == meant.len()) {
                 greeting[at..at + meant.len()].copy_from_slice(meant.as_bytes());
             }
         }
@@ -139,7 +140,7 @@ struct End {
 
 #[derive(Debug)]
 struct Connection {
-    way: usize,
+    route: usize,
     /// Socket of the connecting server.
     near: End,
     /// Socket of the other server; `None` until the connection is made there.
@@ -154,41 +155,41 @@ struct Connection {
 
 /// Commands for the thread of a network.
 #[derive(Debug)]
-pub struct Orders {
+pub struct Commands {
     cut_off: AtomicUsize,
     ended: AtomicBool,
     waker: Waker,
 }
 
-impl Orders {
-    pub fn new(registry: &mio::Registry, token: Token) -> io::Result<Orders> {
+impl Commands {
+    pub fn new(registry: &mio::Registry, token: Token) -> io::Result<Commands> {
         let waker = Waker::new(registry, token)?;
-        Ok(Orders { cut_off: AtomicUsize::new(NOWHERE), ended: AtomicBool::new(false), waker })
+        Ok(Commands { cut_off: AtomicUsize::new(NOWHERE), ended: AtomicBool::new(false), waker })
     }
 
     pub fn has_ended(&self) -> bool {
         self.ended.load(Ordering::Acquire)
     }
 
-    /// Returns the place that is cut off.
+    /// Returns the region that is cut off.
     pub fn cut_off(&self) -> Option<usize> {
-        Some(self.cut_off.load(Ordering::Acquire)).filter(|place| *place != NOWHERE)
+        Some(self.cut_off.load(Ordering::Acquire)).filter(|region| *region != NOWHERE)
     }
 }
 
 /// Properties of the network: distances, jitter and loss.
 #[derive(Clone, Debug)]
-pub struct Quality {
-    pub map: Map,
+pub struct LinkProperties {
+    pub topology: Topology,
     pub jitter: Jitter,
     /// Share of the data that must be sent again.
     pub loss: f64,
 }
 
-impl Quality {
-    /// Draws the time that a packet takes from one place to another.
-    pub fn way(&self, from: usize, to: usize, random: &mut Random) -> Nanos {
-        let one_way = self.map.round_trip(from, to) / 2;
+impl LinkProperties {
+    /// Draws the time that a packet takes from one region to another.
+    pub fn route(&self, from: usize, to: usize, random: &mut Random) -> Nanos {
+        let one_way = self.topology.round_trip(from, to) / 2;
         one_way + (random.unit() * self.jitter.most(one_way) as f64) as Nanos
     }
 
@@ -197,68 +198,68 @@ impl Quality {
         random.unit() < self.loss
     }
 
-    /// Draws the time that data takes from one place to another, if it must perhaps be sent again.
+    /// Draws the time that data takes from one region to another, if it must perhaps be sent again.
     fn delivery(&self, from: usize, to: usize, random: &mut Random) -> Nanos {
-        let way = self.way(from, to, random);
-        way + if self.loses(random) { self.map.round_trip(from, to).max(SENT_AGAIN) } else { 0 }
+        let route = self.route(from, to, random);
+        route + if self.loses(random) { self.topology.round_trip(from, to).max(SENT_AGAIN) } else { 0 }
     }
 }
 
 /// A running network. Dropping it ends its connections.
 #[derive(Debug)]
 pub struct Network {
-    orders: Arc<Orders>,
+    commands: Arc<Commands>,
     thread: Option<JoinHandle<Result<()>>>,
 }
 
 impl Network {
-    pub fn open(ways: Ways, quality: Quality, clock: Clock, seed: u64) -> Result<Network> {
+    pub fn open(routes: Routes, properties: LinkProperties, clock: Clock, seed: u64) -> Result<Network> {
         let poll = Poll::new().context("epoll")?;
         let timer = Timer::new(poll.registry(), TIMER).context("timer")?;
-        let orders = Arc::new(Orders::new(poll.registry(), WAKER).context("epoll")?);
-        let mut carrier = Carrier {
+        let commands = Arc::new(Commands::new(poll.registry(), WAKER).context("epoll")?);
+        let mut forwarder = Forwarder {
             poll,
             timer,
             clock,
-            ways,
-            quality,
-            orders: Arc::clone(&orders),
+            routes,
+            properties,
+            commands: Arc::clone(&commands),
             cut_off: None,
             connections: BTreeMap::new(),
             random: Random::new(seed),
             scratch: vec![0; SCRATCH],
         };
-        carrier.listen().context("epoll")?;
-        Network::start(orders, move || carrier.carry())
+        forwarder.listen().context("epoll")?;
+        Network::start(commands, move || forwarder.carry())
     }
 
-    /// Starts the thread of a network: `carry` obeys the orders until it is to end.
-    pub fn start(orders: Arc<Orders>, carry: impl FnOnce() -> Result<()> + Send + 'static) -> Result<Network> {
+    /// Starts the thread of a network: `carry` handles the commands until it is to end.
+    pub fn start(commands: Arc<Commands>, carry: impl FnOnce() -> Result<()> + Send + 'static) -> Result<Network> {
         let thread =
             std::thread::Builder::new().name("network".into()).spawn(carry).context("cannot start a thread")?;
-        Ok(Network { orders, thread: Some(thread) })
+        Ok(Network { commands, thread: Some(thread) })
     }
 
-    /// Cuts off a place: no data gets in or out. Connections stay open, as when a cable is cut.
-    pub fn cut_off(&self, place: usize) -> Result<()> {
-        self.order(place)
+    /// Cuts off a region: no data gets in or out. Connections stay open, as when a cable is cut.
+    pub fn cut_off(&self, region: usize) -> Result<()> {
+        self.order(region)
     }
 
-    /// Reconnects all places. Data that was held arrives as if it had been sent now.
+    /// Reconnects all regions. Data that was held arrives as if it had been sent now.
     pub fn heal(&self) -> Result<()> {
         self.order(NOWHERE)
     }
 
-    fn order(&self, place: usize) -> Result<()> {
-        self.orders.cut_off.store(place, Ordering::Release);
-        self.orders.waker.wake().context("the emulated network")
+    fn order(&self, region: usize) -> Result<()> {
+        self.commands.cut_off.store(region, Ordering::Release);
+        self.commands.waker.wake().context("the emulated network")
     }
 }
 
 impl Drop for Network {
     fn drop(&mut self) {
-        self.orders.ended.store(true, Ordering::Release);
-        let woken = self.orders.waker.wake();
+        self.commands.ended.store(true, Ordering::Release);
+        let woken = self.commands.waker.wake();
         if let (Ok(()), Some(thread)) = (woken, self.thread.take())
             && let Ok(Err(error)) = thread.join()
         {
@@ -268,13 +269,13 @@ impl Drop for Network {
 }
 
 /// State of the network's thread.
-struct Carrier {
+struct Forwarder {
     poll: Poll,
     timer: Timer,
     clock: Clock,
-    ways: Ways,
-    quality: Quality,
-    orders: Arc<Orders>,
+    routes: Routes,
+    properties: LinkProperties,
+    commands: Arc<Commands>,
     cut_off: Option<usize>,
     /// Connections by the token of the connecting server's socket, which is even; the other socket has the next one.
     connections: BTreeMap<usize, Connection>,
@@ -282,19 +283,20 @@ struct Carrier {
     scratch: Vec<u8>,
 }
 
-impl Carrier {
+impl Forwarder {
     /// Registers the listening sockets, with the first tokens.
     fn listen(&mut self) -> io::Result<()> {
-        let ways = self.ways.0.iter_mut().enumerate();
-        ways.into_iter()
-            .try_for_each(|(at, way)| self.poll.registry().register(&mut way.listener, Token(at), Interest::READABLE))
+        let routes = self.routes.0.iter_mut().enumerate();
+        routes.into_iter().try_for_each(|(at, route)| {
+            self.poll.registry().register(&mut route.listener, Token(at), Interest::READABLE)
+        })
     }
 
     fn carry(&mut self) -> Result<()> {
         let mut events = Events::with_capacity(EVENTS);
-        let mut next_token = self.ways.0.len().next_multiple_of(2);
-        while !self.orders.has_ended() {
-            self.heed_orders();
+        let mut next_token = self.routes.0.len().next_multiple_of(2);
+        while !self.commands.has_ended() {
+            self.handle_commands();
             let wake = self.pass();
             if wake != Nanos::MAX {
                 self.timer.set(self.clock.now(), wake).context("timer")?;
@@ -305,7 +307,7 @@ impl Carrier {
             }
             for event in events.iter().filter(|event| ![TIMER, WAKER].contains(&event.token())) {
                 let token = event.token().0;
-                if token < self.ways.0.len() {
+                if token < self.routes.0.len() {
                     self.accept(token, &mut next_token)?;
                 } else if let Some(connection) = self.connections.get_mut(&(token & !1)) {
                     let end = if token & 1 == 0 { Some(&mut connection.near) } else { connection.far.as_mut() };
@@ -319,9 +321,9 @@ impl Carrier {
         Ok(())
     }
 
-    fn accept(&mut self, way: usize, next_token: &mut usize) -> Result<()> {
+    fn accept(&mut self, route: usize, next_token: &mut usize) -> Result<()> {
         loop {
-            let mut socket = match self.ways.0[way].listener.accept() {
+            let mut socket = match self.routes.0[route].listener.accept() {
                 Ok((socket, _)) => socket,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 // The client gave the connection up before it was accepted.
@@ -333,27 +335,27 @@ impl Carrier {
             let registered = self.poll.registry().register(&mut socket, Token(token), EVERYTHING);
             registered.and_then(|()| socket.set_nodelay(true)).context("proxied connection between two servers")?;
             let near = End { socket, readable: false, writable: false };
-            let Way { from, to, .. } = self.ways.0[way];
+            let Route { from, to, .. } = self.routes.0[route];
             // The connecting server sends nothing until the handshake is complete: its first data arrives after three one-way
             // delays.
-            let heard = self.clock.now() + self.quality.map.round_trip(from, to) / 2 * 3;
+            let heard = self.clock.now() + self.properties.topology.round_trip(from, to) / 2 * 3;
             let (there, back) = (Lane::default(), Lane::default());
-            self.connections.insert(token, Connection { way, near, far: None, heard, there, back, fresh: true });
+            self.connections.insert(token, Connection { route, near, far: None, heard, there, back, fresh: true });
         }
     }
 
-    /// Applies a change of the cut-off place. Data that was in transit at the cut has its whole way to go when the place is
-    /// back.
-    fn heed_orders(&mut self) {
-        let now_cut_off = self.orders.cut_off();
+    /// Applies a change of the cut-off region. Data that was in transit at the cut has the whole distance to go when
+    /// the region is back.
+    fn handle_commands(&mut self) {
+        let now_cut_off = self.commands.cut_off();
         if now_cut_off == self.cut_off {
             return;
         }
         let (before, now) = (std::mem::replace(&mut self.cut_off, now_cut_off), self.clock.now());
         for connection in self.connections.values_mut() {
-            let Way { from, to, .. } = self.ways.0[connection.way];
+            let Route { from, to, .. } = self.routes.0[connection.route];
             if [from, to].map(Some).contains(&before) {
-                let one_way = self.quality.map.round_trip(from, to) / 2;
+                let one_way = self.properties.topology.round_trip(from, to) / 2;
                 connection.heard = connection.heard.max(now + one_way * 3);
                 connection.there.hold_until(now + one_way);
                 connection.back.hold_until(now + one_way);
@@ -366,7 +368,7 @@ impl Carrier {
         let mut wake = Nanos::MAX;
         let mut over = Vec::new();
         for (token, connection) in &mut self.connections {
-            let Way { from, to, port, .. } = self.ways.0[connection.way];
+            let Route { from, to, port, .. } = self.routes.0[connection.route];
             if [from, to].map(Some).contains(&self.cut_off) {
                 continue;
             }
@@ -377,11 +379,11 @@ impl Carrier {
                     Err(_) => over.push(*token),
                 }
             }
-            let mut arrival = |now| now + self.quality.delivery(from, to, &mut self.random);
-            let Connection { near, far, there, back, fresh, way, .. } = connection;
+            let mut arrival = |now| now + self.properties.delivery(from, to, &mut self.random);
+            let Connection { near, far, there, back, fresh, route, .. } = connection;
             take(near, there, &mut self.scratch, self.clock, &mut arrival, |bytes| {
                 if std::mem::take(fresh) {
-                    self.ways.translate(*way, bytes);
+                    self.routes.translate(*route, bytes);
                 }
             });
             let Some(far) = far else {
@@ -460,7 +462,7 @@ fn hand_over(lane: &mut Lane, end: &mut End, now: Nanos) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::map::{Places, RoundTrips};
+    use super::super::topology::{Regions, RoundTrips};
     use super::*;
     use std::time::{Duration, Instant};
 
@@ -495,12 +497,12 @@ mod tests {
 
     #[test]
     fn what_is_lost_comes_a_round_trip_later() {
-        let map = Map::new(&RoundTrips::parse("300ms").unwrap(), None).unwrap();
-        let quality = Quality { map, jitter: Jitter::parse("10%").unwrap(), loss: 0.1 };
+        let topology = Topology::new(&RoundTrips::parse("300ms").unwrap(), None).unwrap();
+        let properties = LinkProperties { topology, jitter: Jitter::parse("10%").unwrap(), loss: 0.1 };
         let mut random = Random::new(1);
-        let ways: Vec<Nanos> = (0..10_000).map(|_| quality.delivery(0, 1, &mut random) / 1_000_000).collect();
-        let (lost, others): (Vec<Nanos>, Vec<Nanos>) = ways.iter().partition(|way| **way >= 450);
-        assert!(lost.iter().all(|way| *way <= 465) && others.iter().all(|way| (150..=165).contains(way)));
+        let routes: Vec<Nanos> = (0..10_000).map(|_| properties.delivery(0, 1, &mut random) / 1_000_000).collect();
+        let (lost, others): (Vec<Nanos>, Vec<Nanos>) = routes.iter().partition(|route| **route >= 450);
+        assert!(lost.iter().all(|route| *route <= 465) && others.iter().all(|route| (150..=165).contains(route)));
         assert!((900..1_100).contains(&lost.len()), "seed 1: {} of 10,000", lost.len());
     }
 
@@ -513,15 +515,15 @@ mod tests {
         assert_eq!(lane.pieces.iter().map(|(arrival, _)| *arrival).collect::<Vec<_>>(), [500, 900]);
     }
 
-    /// Makes a network of three places, with a connection from the first to each of the others.
+    /// Makes a network of three regions, with a connection from the first to each of the others.
     fn network(rtt: &str, jitter: &str) -> (Network, [(std::net::TcpStream, std::net::TcpStream); 2]) {
-        let map = Map::new(&RoundTrips::parse(rtt).unwrap(), Some(&Places::parse("3").unwrap())).unwrap();
+        let topology = Topology::new(&RoundTrips::parse(rtt).unwrap(), Some(&Regions::parse("3").unwrap())).unwrap();
         let listeners = [1, 2].map(|to| (to, std::net::TcpListener::bind("127.0.0.1:0").unwrap()));
-        let mut ways = Ways::default();
+        let mut routes = Routes::default();
         let entrances =
-            listeners.each_ref().map(|(to, end)| ways.add(0, *to, end.local_addr().unwrap().port()).unwrap());
-        let quality = Quality { map, jitter: Jitter::parse(jitter).unwrap(), loss: 0.0 };
-        let network = Network::open(ways, quality, Clock::start(), 1).unwrap();
+            listeners.each_ref().map(|(to, end)| routes.add(0, *to, end.local_addr().unwrap().port()).unwrap());
+        let properties = LinkProperties { topology, jitter: Jitter::parse(jitter).unwrap(), loss: 0.0 };
+        let network = Network::open(routes, properties, Clock::start(), 1).unwrap();
         let near = entrances.map(|port| std::net::TcpStream::connect(("127.0.0.1", port)).unwrap());
         let mut far = listeners.into_iter().map(|(_, listener)| listener.accept().unwrap().0);
         (network, near.map(|near| (near, far.next().unwrap())))
@@ -560,11 +562,11 @@ mod tests {
     }
 
     #[test]
-    fn nothing_passes_to_a_place_that_is_cut_off_until_it_is_back() {
+    fn nothing_passes_to_a_region_that_is_cut_off_until_it_is_back() {
         let (network, [(mut near, mut far), (mut other_near, mut other_far)]) = network("2ms", "0");
         network.cut_off(1).unwrap();
-        // A round trip to the third place takes as long as the held data would: the command has arrived by then, and so would
-        // the data.
+        // A round trip to the third region takes as long as the held data would: the command has arrived by then, and
+        // so would the data.
         let mut round_trip = || {
             let mut byte = [7];
             other_near.write_all(&byte).unwrap();
@@ -586,12 +588,12 @@ mod tests {
 
     #[test]
     fn a_server_is_called_back_through_the_network() {
-        let mut ways = Ways::default();
-        let there = ways.add(0, 1, 20_001).unwrap();
-        let back = ways.add(1, 0, 20_000).unwrap();
+        let mut routes = Routes::default();
+        let there = routes.add(0, 1, 20_001).unwrap();
+        let back = routes.add(1, 0, 20_000).unwrap();
         assert_ne!(there, back);
         let mut greeting = b"\x00\x0f127.0.0.1:20000 and so on".to_vec();
-        ways.translate(0, &mut greeting);
+        routes.translate(0, &mut greeting);
         assert_eq!(greeting, format!("\x00\x0f127.0.0.1:{back} and so on").into_bytes());
     }
 }

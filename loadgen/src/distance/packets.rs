@@ -5,7 +5,7 @@
 //! address that leads to a TUN device. The network's thread reads the packets from this device, and returns them in time, with
 //! addresses at which the receiver can answer.
 
-use super::network::{Network, Orders, Quality};
+use super::network::{Commands, LinkProperties, Network};
 use crate::engine::{Clock, Nanos, Timer};
 use crate::keyspace::Random;
 use anyhow::{Context, Result, bail};
@@ -37,8 +37,8 @@ pub fn address(from: usize, to: usize) -> Ipv4Addr {
     Ipv4Addr::new(198, CALLS, number(from), number(to))
 }
 
-fn number(place: usize) -> u8 {
-    u8::try_from(place + 1).expect("at most nine regions are supported")
+fn number(region: usize) -> u8 {
+    u8::try_from(region + 1).expect("at most nine regions are supported")
 }
 
 /// The device to which all packets between servers go.
@@ -52,7 +52,7 @@ impl Device {
         if unsafe { libc::unshare(libc::CLONE_NEWNET) } != 0 {
             let error = io::Error::last_os_error();
             bail!(
-                "--packets needs a network namespace: {error}; run it as root, or after `unshare --map-root-user --net`"
+                "--packets needs a network namespace: {error}; run it as root, or after `unshare --topology-root-user --net`"
             );
         }
         let options = OpenOptions::new().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun");
@@ -66,18 +66,27 @@ impl Device {
     }
 
     /// Starts to carry packets.
-    pub fn carry(self, quality: Quality, clock: Clock, seed: u64) -> Result<Network> {
+    pub fn carry(self, properties: LinkProperties, clock: Clock, seed: u64) -> Result<Network> {
         let poll = Poll::new().context("epoll")?;
         let timer = Timer::new(poll.registry(), Token(0)).context("timer")?;
-        let orders = Arc::new(Orders::new(poll.registry(), Token(1)).context("epoll")?);
+        let commands = Arc::new(Commands::new(poll.registry(), Token(1)).context("epoll")?);
         let device = self.0;
         poll.registry().register(&mut SourceFd(&device.as_raw_fd()), Token(2), Interest::READABLE).context("epoll")?;
-        let places = quality.map.places.len();
-        let lanes = Lanes { places, queues: vec![VecDeque::new(); places * places] };
+        let regions = properties.topology.regions.len();
+        let lanes = Lanes { regions, queues: vec![VecDeque::new(); regions * regions] };
         let (random, cut_off) = (Random::new(seed), None);
-        let mut carrier =
-            Carrier { poll, timer, clock, device, quality, orders: Arc::clone(&orders), cut_off, lanes, random };
-        Network::start(orders, move || carrier.carry())
+        let mut forwarder = Forwarder {
+            poll,
+            timer,
+            clock,
+            device,
+            properties,
+            commands: Arc::clone(&commands),
+            cut_off,
+            lanes,
+            random,
+        };
+        Network::start(commands, move || forwarder.carry())
     }
 }
 
@@ -105,16 +114,16 @@ fn ip(arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Packets in transit between each two places, with their arrival times.
+/// Packets in transit between each two regions, with their arrival times.
 struct Lanes {
-    places: usize,
+    regions: usize,
     queues: Vec<VecDeque<(Nanos, Vec<u8>)>>,
 }
 
 impl Lanes {
     /// Queues a packet. It does not overtake earlier ones.
     fn send(&mut self, (from, to): (usize, usize), arrival: Nanos, packet: &[u8]) {
-        let queue = &mut self.queues[from * self.places + to];
+        let queue = &mut self.queues[from * self.regions + to];
         let latest = queue.back().map_or(0, |(latest, _)| *latest);
         queue.push_back((arrival.max(latest), packet.to_vec()));
     }
@@ -132,23 +141,23 @@ impl Lanes {
 }
 
 /// State of the network's thread.
-struct Carrier {
+struct Forwarder {
     poll: Poll,
     timer: Timer,
     clock: Clock,
     device: File,
-    quality: Quality,
-    orders: Arc<Orders>,
+    properties: LinkProperties,
+    commands: Arc<Commands>,
     cut_off: Option<usize>,
     lanes: Lanes,
     random: Random,
 }
 
-impl Carrier {
+impl Forwarder {
     fn carry(&mut self) -> Result<()> {
         let (mut events, mut packet) = (Events::with_capacity(8), vec![0; LARGEST]);
-        while !self.orders.has_ended() {
-            self.cut_off = self.orders.cut_off();
+        while !self.commands.has_ended() {
+            self.cut_off = self.commands.cut_off();
             self.take(&mut packet).context("read from the TUN device")?;
             while let Some(packet) = self.lanes.arrived(self.clock.now()) {
                 self.device.write_all(&packet).context("write to the TUN device")?;
@@ -165,7 +174,7 @@ impl Carrier {
         Ok(())
     }
 
-    /// Reads the packets that servers have sent. Those of a place that is cut off are lost, and some others.
+    /// Reads the packets that servers have sent. Those of a region that is cut off are lost, and some others.
     fn take(&mut self, packet: &mut [u8]) -> io::Result<()> {
         loop {
             let length = match self.device.read(packet) {
@@ -176,17 +185,17 @@ impl Carrier {
             };
             let packet = &mut packet[..length];
             let Some((from, to)) = redirect(packet) else { continue };
-            let is_cut_off = self.cut_off.is_some_and(|place| [from, to].contains(&place));
-            if !is_cut_off && !self.quality.loses(&mut self.random) {
-                let arrival = self.clock.now() + self.quality.way(from, to, &mut self.random);
+            let is_cut_off = self.cut_off.is_some_and(|region| [from, to].contains(&region));
+            if !is_cut_off && !self.properties.loses(&mut self.random) {
+                let arrival = self.clock.now() + self.properties.route(from, to, &mut self.random);
                 self.lanes.send((from, to), arrival, packet);
             }
         }
     }
 }
 
-/// Addresses a packet to the server that it is meant for, and gives it a sender's address that leads back. Returns the two places;
-/// `None` if the packet is not TCP between servers.
+/// Addresses a packet to the server that it is meant for, and gives it a sender's address that leads back. Returns the
+/// two regions; `None` if the packet is not TCP between servers.
 fn redirect(packet: &mut [u8]) -> Option<(usize, usize)> {
     let header = usize::from(packet.first()? & 15) * 4;
     if packet[0] >> 4 != 4 || packet.len() < header + TCP_HEADER || packet[9] != TCP {
@@ -281,7 +290,7 @@ mod tests {
 
     #[test]
     fn packets_keep_their_order_on_the_same_way() {
-        let mut lanes = Lanes { places: 2, queues: vec![VecDeque::new(); 4] };
+        let mut lanes = Lanes { regions: 2, queues: vec![VecDeque::new(); 4] };
         lanes.send((0, 1), 100, b"first");
         lanes.send((0, 1), 50, b"second");
         lanes.send((1, 0), 80, b"other way");

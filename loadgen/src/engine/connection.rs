@@ -21,7 +21,7 @@ const MAX_FRAME: usize = 1 << 30;
 pub enum State {
     Connecting,
     /// The connect request is on its way or being answered.
-    Greeting,
+    Handshaking,
     Ready,
     Closing,
     Closed,
@@ -59,7 +59,7 @@ pub struct Identity {
 
 /// Servers, limits and TLS of new connections.
 #[derive(Clone, Debug)]
-pub struct Dialling {
+pub struct ConnectOptions {
     /// Servers at which a session continues when it loses its connection.
     pub servers: Vec<SocketAddr>,
     pub session_timeout: Nanos,
@@ -68,10 +68,10 @@ pub struct Dialling {
     pub tls: Option<Tls>,
 }
 
-impl Dialling {
-    pub fn new(servers: Vec<SocketAddr>, session_timeout: Duration, connect_timeout: Duration) -> Dialling {
+impl ConnectOptions {
+    pub fn new(servers: Vec<SocketAddr>, session_timeout: Duration, connect_timeout: Duration) -> ConnectOptions {
         let (session_timeout, connect_timeout) = (nanos(session_timeout), nanos(connect_timeout));
-        Dialling { servers, session_timeout, connect_timeout, tls: None }
+        ConnectOptions { servers, session_timeout, connect_timeout, tls: None }
     }
 }
 
@@ -104,13 +104,13 @@ impl Connection {
     /// Starts to connect, for a new session or to continue one. The connection's events come with `token`.
     pub fn begin(
         server: SocketAddr,
-        dialling: &Dialling,
+        connect_options: &ConnectOptions,
         identity: Identity,
         (registry, token): (&Registry, Token),
         now: Nanos,
     ) -> Result<Connection> {
         let refused = |cause| Failure::Connect { server: server.to_string(), cause };
-        let tls = dialling.tls.as_ref().map(|tls| tls.begin(server)).transpose().map_err(refused)?;
+        let tls = connect_options.tls.as_ref().map(|tls| tls.begin(server)).transpose().map_err(refused)?;
         let mut socket = TcpStream::connect(server).map_err(refused)?;
         let registered = registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE);
         registered.map_err(|cause| Failure::Local { what: "epoll", cause })?;
@@ -121,7 +121,7 @@ impl Connection {
             in_flight: VecDeque::new(),
             began: now,
             identity,
-            timeout: dialling.session_timeout,
+            timeout: connect_options.session_timeout,
             out: Vec::new(),
             written: 0,
             partial: Vec::new(),
@@ -136,7 +136,7 @@ impl Connection {
     }
 
     /// Sends the connect request, if TCP is established by now.
-    fn greet(&mut self, now: Nanos) -> io::Result<()> {
+    fn send_connect_request(&mut self, now: Nanos) -> io::Result<()> {
         if let Some(error) = self.stream.socket.take_error()? {
             return Err(error);
         }
@@ -155,7 +155,7 @@ impl Connection {
             read_only: Some(false),
         };
         append_connect_request(&mut self.out, &request);
-        self.state = State::Greeting;
+        self.state = State::Handshaking;
         self.last_sent = now;
         self.last_heard = now;
         self.flush()
@@ -212,7 +212,7 @@ impl Connection {
 
     /// Handles an event of the socket: reads all replies, and writes the output. `handle` gets each reply, and `None` after the
     /// replies of each read. `ended`: the server closed its side.
-    pub fn converse(
+    pub fn handle_io(
         &mut self,
         scratch: &mut [u8],
         clock: Clock,
@@ -220,7 +220,7 @@ impl Connection {
         mut handle: impl FnMut(&mut Connection, Option<Arrived<'_>>, Nanos) -> Result<()>,
     ) -> Result<()> {
         if self.state == State::Connecting {
-            return self.greet(clock.now()).map_err(|cause| self.ended(Some(cause)));
+            return self.send_connect_request(clock.now()).map_err(|cause| self.ended(Some(cause)));
         }
         loop {
             let n = match self.stream.read(scratch) {
@@ -293,7 +293,8 @@ impl Connection {
         while let Some((head, tail)) = rest.split_first_chunk::<4>() {
             let len = i32::from_be_bytes(*head);
             let len = usize::try_from(len).ok().filter(|&len| len <= MAX_FRAME);
-            let len = len.ok_or_else(|| self.breach(format!("frame of {} bytes", i32::from_be_bytes(*head))))?;
+            let len =
+                len.ok_or_else(|| self.protocol_violation(format!("frame of {} bytes", i32::from_be_bytes(*head))))?;
             let Some((payload, tail)) = tail.split_at_checked(len) else { break };
             rest = tail;
             let arrived = self.arrived(payload)?;
@@ -303,18 +304,21 @@ impl Connection {
     }
 
     fn arrived<'a>(&mut self, payload: &'a [u8]) -> Result<Arrived<'a>> {
-        if self.state == State::Greeting {
-            return self.welcome(payload);
+        if self.state == State::Handshaking {
+            return self.on_connect_response(payload);
         }
-        let (header, body) =
-            ReplyHeader::decode(payload).map_err(|_| self.breach(format!("reply of {} bytes", payload.len())))?;
+        let (header, body) = ReplyHeader::decode(payload)
+            .map_err(|_| self.protocol_violation(format!("reply of {} bytes", payload.len())))?;
         if header.xid == ReplyHeader::PING {
-            let sent = self.ping_sent.take().ok_or_else(|| self.breach("reply to a ping that was not sent".into()))?;
+            let sent = self
+                .ping_sent
+                .take()
+                .ok_or_else(|| self.protocol_violation("reply to a ping that was not sent".into()))?;
             return Ok(Arrived::Pong { sent });
         }
         if header.xid == ReplyHeader::NOTIFICATION {
             let event = WatcherEvent::decode(body);
-            let event = event.map_err(|_| self.breach(format!("event of {} bytes", body.len())))?;
+            let event = event.map_err(|_| self.protocol_violation(format!("event of {} bytes", body.len())))?;
             return Ok(Arrived::Event { zxid: header.zxid, event });
         }
         if header.err == SESSION_EXPIRED {
@@ -331,13 +335,13 @@ impl Connection {
         } else if self.state == State::Closing {
             Ok(Arrived::SessionClosed { zxid: header.zxid })
         } else {
-            Err(self.breach(format!("reply to xid {}, which was not sent", header.xid)))
+            Err(self.protocol_violation(format!("reply to xid {}, which was not sent", header.xid)))
         }
     }
 
-    fn welcome<'a>(&mut self, payload: &[u8]) -> Result<Arrived<'a>> {
+    fn on_connect_response<'a>(&mut self, payload: &[u8]) -> Result<Arrived<'a>> {
         let response = ConnectResponse::decode(payload)
-            .map_err(|_| self.breach(format!("connect response of {} bytes", payload.len())))?;
+            .map_err(|_| self.protocol_violation(format!("connect response of {} bytes", payload.len())))?;
         if response.timeout_ms <= 0 || response.session_id == 0 {
             return Err(Failure::SessionExpired { server: self.server.to_string(), session: response.session_id });
         }
@@ -362,7 +366,7 @@ impl Connection {
     /// Returns a failure if nothing was received for two thirds of the session timeout.
     pub fn silent(&self, now: Nanos) -> Option<Failure> {
         let silence = now.saturating_sub(self.last_heard);
-        (silence > self.timeout / 3 * 2).then(|| Failure::Silent {
+        (silence > self.timeout / 3 * 2).then(|| Failure::Unresponsive {
             server: self.server.to_string(),
             in_flight: self.in_flight.len(),
             millis: silence / 1_000_000,
@@ -390,10 +394,10 @@ impl Connection {
             // A connection that is accepted and then reset before the first request was ended by the server, not by the
             // network.
             (State::Connecting, Some(cause)) if !reset(&cause) => Failure::Connect { server, cause },
-            (State::Greeting, Some(cause)) if cause.kind() == io::ErrorKind::InvalidData => {
+            (State::Handshaking, Some(cause)) if cause.kind() == io::ErrorKind::InvalidData => {
                 Failure::Connect { server, cause }
             }
-            (State::Connecting | State::Greeting, _) => Failure::Turned { server, established: 0 },
+            (State::Connecting | State::Handshaking, _) => Failure::Rejected { server, established: 0 },
             (_, cause) => Failure::Lost {
                 server,
                 in_flight: self.in_flight.len(),
@@ -408,7 +412,7 @@ impl Connection {
             .then(|| Failure::ConnectTimeout { server: self.server.to_string(), seconds: limit.div_ceil(SECOND) })
     }
 
-    pub fn breach(&self, what: String) -> Failure {
+    pub fn protocol_violation(&self, what: String) -> Failure {
         Failure::Protocol { server: self.server.to_string(), what }
     }
 }

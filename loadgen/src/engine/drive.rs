@@ -1,7 +1,7 @@
 //! A load: a job, a schedule and a length.
 
 use super::connection::{Connection, InFlight, State};
-use super::{Engine, Failure, Job, NAP, Next, Result, Stop, Tally};
+use super::{Engine, Failure, Job, MAX_SLEEP, Next, Result, Stop, Tally};
 use crate::keyspace::Random;
 use crate::stats::{LoadEnd, Recorder};
 use mio::unix::SourceFd;
@@ -19,7 +19,7 @@ const OVERTIME: Nanos = 10 * SECOND;
 /// connection.
 const SPREAD: u64 = 2;
 /// Time for which an interrupted load waits for replies.
-const PATIENCE: Nanos = SECOND;
+const DRAIN_TIMEOUT: Nanos = SECOND;
 
 /// End of a load: when the job has no more requests; at a time; or after a number of operations that were meant to start at
 /// `from` or later (earlier ones belong to the warm-up).
@@ -77,7 +77,7 @@ impl Gate {
     ) -> bool {
         let (out, xid) = connection.request();
         let (kind, tag) = match job.next(index, out, xid) {
-            Next::Ask(kind, tag) => (kind, tag),
+            Next::Request(kind, tag) => (kind, tag),
             Next::NotNow => return false,
             Next::NoMore => {
                 self.dry = true;
@@ -135,8 +135,8 @@ impl Engine {
             }
             let timeout = load.sleep(self, now, recorder.as_deref())?;
             let gate = load.pacer.is_none().then_some(&mut load.gate);
-            self.turn(timeout, job, &mut recorder, gate)?;
-            self.care()?;
+            self.poll_once(timeout, job, &mut recorder, gate)?;
+            self.check_sessions()?;
         }
     }
 }
@@ -215,13 +215,13 @@ impl Load {
 
     fn over(&self, now: Nanos, in_flight: u64) -> Option<LoadEnd> {
         let interrupted = self.interrupted_at.is_some();
-        let impatient = self.interrupted_at.is_some_and(|at| now > at + PATIENCE);
+        let drain_timed_out = self.interrupted_at.is_some_and(|at| now > at + DRAIN_TIMEOUT);
         let reached = match self.gate.length {
             Length::Job => false,
             Length::Until(end) => now >= end,
             Length::Operations { count, .. } => self.gate.counted >= count,
         };
-        if !(interrupted || reached || self.gate.dry) || (in_flight > 0 && !impatient) {
+        if !(interrupted || reached || self.gate.dry) || (in_flight > 0 && !drain_timed_out) {
             return None;
         }
         let unsent = self.unsent(now);
@@ -249,7 +249,7 @@ impl Load {
 
     /// Returns the longest time to wait for events. Sets the timer if something is due earlier.
     fn sleep(&self, engine: &mut Engine, now: Nanos, recorder: Option<&Recorder>) -> Result<Duration> {
-        let mut wake = recorder.map_or(Nanos::MAX, Recorder::next_cut).min(engine.next_care.max(now + 1));
+        let mut wake = recorder.map_or(Nanos::MAX, Recorder::next_cut).min(engine.next_check.max(now + 1));
         if let Length::Until(end) = self.gate.length
             && end > now
         {
@@ -265,10 +265,10 @@ impl Load {
             return Ok(Duration::ZERO);
         }
         // Far deadlines are left to a later pass: setting the timer costs a system call.
-        if wake - now < nanos(NAP) {
+        if wake - now < nanos(MAX_SLEEP) {
             engine.timer.set(now, wake).map_err(|cause| Failure::Local { what: "timer", cause })?;
         }
-        Ok(NAP)
+        Ok(MAX_SLEEP)
     }
 }
 

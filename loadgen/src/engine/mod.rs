@@ -7,13 +7,13 @@
 mod connection;
 mod drive;
 mod reconnect;
-mod route;
+mod reconnect_policy;
 mod stream;
 
 pub use crate::results::OpKind;
-pub use connection::{Arrived, Connection, Dialling, Identity, InFlight, State};
+pub use connection::{Arrived, ConnectOptions, Connection, Identity, InFlight, State};
 pub use drive::{Arrival, Clock, Drive, Length, Nanos, Pacer, SECOND, Timer, nanos};
-pub use route::{REDIAL, Route};
+pub use reconnect_policy::{RETRY_DELAY, Route};
 
 use crate::keyspace::Random;
 use crate::stats::Recorder;
@@ -34,26 +34,26 @@ pub const HANDSHAKES: usize = 32;
 const EVENTS: usize = 1024;
 const SCRATCH: usize = 256 << 10;
 /// Longest sleep, and so the longest delay of an interrupt.
-const NAP: Duration = Duration::from_millis(100);
+const MAX_SLEEP: Duration = Duration::from_millis(100);
 /// Time between two checks of a session for pings and silence.
-const CARE: Nanos = SECOND / 4;
+const CHECK_INTERVAL: Nanos = SECOND / 4;
 /// Minimum of sessions that are checked together: many sessions are not to be pinged at the same instant.
-const CARE_SLICE: usize = 20;
-/// Maximum of parts into which [`CARE`] is divided.
-const CARE_SLICES: usize = 50;
-const FAREWELL: Nanos = 2 * SECOND;
+const MIN_CHECK_BATCH: usize = 20;
+/// Maximum of parts into which [`CHECK_INTERVAL`] is divided.
+const MAX_CHECK_BATCHES: usize = 50;
+const CLOSE_TIMEOUT: Nanos = 2 * SECOND;
 const TIMER: Token = Token(usize::MAX);
 
 pub type Result<T> = std::result::Result<T, Failure>;
 
-/// Result of a check by the job: an error is a breach of the protocol.
-pub type Verdict = std::result::Result<(), String>;
+/// Result of a check by the job: an error is a protocol violation.
+pub type CheckResult = std::result::Result<(), String>;
 
 /// Answer of a job that was asked for its next request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
     /// A request of this kind was appended; the number comes back with the reply.
-    Ask(OpKind, u32),
+    Request(OpKind, u32),
     /// No request: this connection has none until it gets a reply.
     NotNow,
     /// No request: the job is done, on all connections.
@@ -64,11 +64,11 @@ pub trait Job {
     /// Appends the next request of connection `conn` to `out` with the given xid, if there is one.
     fn next(&mut self, conn: usize, out: &mut Vec<u8>, xid: i32) -> Next;
 
-    /// Checks a reply. An error is a breach of the protocol and ends the load; an error code is no breach.
-    fn answered(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> Verdict;
+    /// Checks a reply. An error is a protocol violation and ends the load; an error code is not one.
+    fn check_reply(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> CheckResult;
 
     /// Checks the event of a watch.
-    fn noticed(&mut self) -> Verdict {
+    fn check_event(&mut self) -> CheckResult {
         Err("received an event for a watch that was not set".into())
     }
 }
@@ -81,11 +81,11 @@ impl Job for Nothing {
         Next::NoMore
     }
 
-    fn answered(&mut self, _: OpKind, _: u32, _: i32, _: &[u8]) -> Verdict {
+    fn check_reply(&mut self, _: OpKind, _: u32, _: i32, _: &[u8]) -> CheckResult {
         Ok(())
     }
 
-    fn noticed(&mut self) -> Verdict {
+    fn check_event(&mut self) -> CheckResult {
         Ok(())
     }
 }
@@ -95,7 +95,7 @@ pub struct Options {
     /// Operations in flight per connection, at most.
     pub depth: usize,
     /// Servers, limits and TLS. With fewer than two servers, a lost connection ends the load.
-    pub dialling: Dialling,
+    pub connect_options: ConnectOptions,
 }
 
 /// Flag that ends a load early.
@@ -124,9 +124,9 @@ pub struct Engine {
     connections: Vec<Connection>,
     scratch: Vec<u8>,
     tally: Tally,
-    next_care: Nanos,
+    next_check: Nanos,
     /// Session at which the next check begins.
-    care_from: usize,
+    check_from: usize,
     /// All sessions have been established.
     is_open: bool,
     /// Sessions that lost their connection and have no other one yet, by their index among the connections.
@@ -169,19 +169,19 @@ impl Engine {
             connections: Vec::with_capacity(servers.len()),
             scratch: vec![0; SCRATCH],
             tally: Tally::default(),
-            next_care: 0,
-            care_from: 0,
+            next_check: 0,
+            check_from: 0,
             is_open: false,
             away: BTreeMap::new(),
             random: Random::new(u64::from(std::process::id())),
         };
-        let mut told = 0;
+        let mut reported = 0;
         while engine.tally.established < servers.len() && !engine.stop.is_set() {
             engine.begin_handshakes(servers)?;
-            engine.turn(NAP, &mut Nothing, &mut None, None)?;
-            engine.care()?;
-            progress(engine.tally.established - told);
-            told = engine.tally.established;
+            engine.poll_once(MAX_SLEEP, &mut Nothing, &mut None, None)?;
+            engine.check_sessions()?;
+            progress(engine.tally.established - reported);
+            reported = engine.tally.established;
         }
         engine.is_open = true;
         Ok(engine)
@@ -192,14 +192,20 @@ impl Engine {
             let server = servers[self.connections.len()];
             let token = Token(self.connections.len());
             let (at, now) = ((self.poll.registry(), token), self.clock.now());
-            self.connections.push(Connection::begin(server, &self.options.dialling, Identity::default(), at, now)?);
+            self.connections.push(Connection::begin(
+                server,
+                &self.options.connect_options,
+                Identity::default(),
+                at,
+                now,
+            )?);
         }
         Ok(())
     }
 
     /// Waits for events and handles them. A `gate` refills the pipeline of each connection after its replies were read, before
     /// its output is written.
-    fn turn<J: Job>(
+    fn poll_once<J: Job>(
         &mut self,
         timeout: Duration,
         job: &mut J,
@@ -231,7 +237,7 @@ impl Engine {
             return Ok(());
         }
         let ended = event.is_read_closed();
-        let conversed = connection.converse(&mut self.scratch, self.clock, ended, |connection, arrived, now| {
+        let handled = connection.handle_io(&mut self.scratch, self.clock, ended, |connection, arrived, now| {
             if let Some(arrived) = arrived {
                 if matches!(arrived, Arrived::Session) && away.remove(&index).is_some() {
                     tally.reconnected += 1;
@@ -246,30 +252,32 @@ impl Engine {
             }
             Ok(())
         });
-        conversed.or_else(|failure| self.lose(index, failure))
+        handled.or_else(|failure| self.lose(index, failure))
     }
 
     /// Pings idle sessions, and detects silent servers.
-    fn care(&mut self) -> Result<()> {
+    fn check_sessions(&mut self) -> Result<()> {
         if !self.away.is_empty() {
             self.reconnect()?;
         }
         let now = self.clock.now();
-        if now < self.next_care {
+        if now < self.next_check {
             return Ok(());
         }
         let count = self.connections.len();
-        let slices = (count / CARE_SLICE).clamp(1, CARE_SLICES);
-        self.next_care = now + CARE.min(self.options.dialling.session_timeout / 8) / slices as Nanos;
+        let slices = (count / MIN_CHECK_BATCH).clamp(1, MAX_CHECK_BATCHES);
+        self.next_check = now + CHECK_INTERVAL.min(self.options.connect_options.session_timeout / 8) / slices as Nanos;
         // A full pass may have left replies unread: then silence means nothing.
         let all_read = self.events.iter().count() < EVENTS;
-        let from = if self.care_from < count { self.care_from } else { 0 };
+        let from = if self.check_from < count { self.check_from } else { 0 };
         let to = (from + count.div_ceil(slices)).min(count);
-        self.care_from = to;
+        self.check_from = to;
         for index in from..to {
             let connection = &mut self.connections[index];
             let failure = match connection.state {
-                State::Connecting | State::Greeting => connection.late(now, self.options.dialling.connect_timeout),
+                State::Connecting | State::Handshaking => {
+                    connection.late(now, self.options.connect_options.connect_timeout)
+                }
                 State::Ready => match connection.keep_alive(now) {
                     Err(cause) => Some(connection.ended(Some(cause))),
                     Ok(()) if all_read => connection.silent(now),
@@ -291,10 +299,10 @@ impl Engine {
                 connection.state = State::Closed;
             }
         }
-        let deadline = self.clock.now() + FAREWELL;
+        let deadline = self.clock.now() + CLOSE_TIMEOUT;
         while self.connections.iter().any(|c| c.state == State::Closing) && self.clock.now() < deadline {
             // Errors of a session that is being closed do not matter.
-            let _ = self.turn(NAP, &mut Nothing, &mut None, None);
+            let _ = self.poll_once(MAX_SLEEP, &mut Nothing, &mut None, None);
         }
     }
 }
@@ -311,7 +319,7 @@ fn settle<J: Job>(
         Arrived::Session => tally.established += 1,
         Arrived::Reply { op, err, body, .. } => {
             tally.settled += 1;
-            job.answered(op.kind, op.tag, err, body).map_err(|what| connection.breach(what))?;
+            job.check_reply(op.kind, op.tag, err, body).map_err(|what| connection.protocol_violation(what))?;
             if let Some(recorder) = recorder {
                 recorder.record(op.kind, op.intended, op.sent, now, err);
             }
@@ -322,7 +330,7 @@ fn settle<J: Job>(
             }
         }
         Arrived::Event { .. } => {
-            job.noticed().map_err(|what| connection.breach(what))?;
+            job.check_event().map_err(|what| connection.protocol_violation(what))?;
             if let Some(recorder) = recorder {
                 recorder.noticed();
             }
@@ -348,7 +356,7 @@ pub enum Failure {
          may not be serving yet, limit connections per address (maxClientCnxns is 60 unless set; 0 removes the \
          limit), require TLS (--tls-ca), or not accept TLS"
     )]
-    Turned { server: String, established: usize },
+    Rejected { server: String, established: usize },
     #[error("{server} reports that session 0x{session:x} has expired")]
     SessionExpired { server: String, session: i64 },
     #[error("lost the connection to {server} with {in_flight} operations in flight: {cause}")]
@@ -358,19 +366,19 @@ pub enum Failure {
         "{server} has not responded for {millis} ms with {in_flight} operations in flight: it is down, paused or \
          unreachable"
     )]
-    Silent { server: String, in_flight: usize, millis: u64 },
+    Unresponsive { server: String, in_flight: usize, millis: u64 },
     #[error("{server} violated the protocol: {what}")]
     Protocol { server: String, what: String },
     /// The server skipped a reply. Client libraries drop the connection then; so do sessions that survive.
     #[error("{server} violated the protocol: received a reply to xid {got}, expected xid {due}")]
     Skipped { server: String, got: i32, due: i32 },
     #[error("{what}: {server} returned {code}")]
-    Refused { server: String, what: String, code: String },
+    ErrorReply { server: String, what: String, code: String },
     #[error("load generator {command:?}: {error}")]
     Generator { command: String, error: String, in_flight: usize },
     /// loadgen stopped waiting for the replies.
     #[error("connection closed by loadgen")]
-    GivenUp,
+    Abandoned,
     #[error("interrupted")]
     Interrupted,
     /// The machine that loadgen runs on lacks a resource.
@@ -384,15 +392,15 @@ impl Failure {
         match self {
             Failure::Connect { .. } => "connect",
             Failure::ConnectTimeout { .. } => "connect timeout",
-            Failure::Turned { .. } => "turned away",
+            Failure::Rejected { .. } => "turned away",
             Failure::SessionExpired { .. } => "session expired",
             Failure::Lost { .. } => "connection lost",
-            Failure::Silent { .. } => "silent",
+            Failure::Unresponsive { .. } => "silent",
             Failure::Protocol { .. } => "protocol",
             Failure::Skipped { .. } => "answer left out",
-            Failure::Refused { .. } => "refused",
+            Failure::ErrorReply { .. } => "refused",
             Failure::Generator { .. } => "load generator",
-            Failure::GivenUp => "given up",
+            Failure::Abandoned => "given up",
             Failure::Interrupted => "interrupted",
             Failure::Local { .. } => "local",
         }
@@ -404,9 +412,9 @@ impl Failure {
             self,
             Failure::Protocol { .. }
                 | Failure::Skipped { .. }
-                | Failure::Refused { .. }
+                | Failure::ErrorReply { .. }
                 | Failure::Generator { .. }
-                | Failure::GivenUp
+                | Failure::Abandoned
                 | Failure::Interrupted
                 | Failure::Local { .. }
         )
@@ -416,7 +424,7 @@ impl Failure {
     pub fn in_flight(&self) -> usize {
         match self {
             Failure::Lost { in_flight, .. }
-            | Failure::Silent { in_flight, .. }
+            | Failure::Unresponsive { in_flight, .. }
             | Failure::Generator { in_flight, .. } => *in_flight,
             _ => 0,
         }

@@ -1,7 +1,7 @@
 //! Reconnection under load: sessions that lose their connection continue at another server.
 
 use super::connection::{Connection, State};
-use super::route::Route;
+use super::reconnect_policy::Route;
 use super::{Engine, Failure, HANDSHAKES, Nanos, Result};
 use mio::Token;
 
@@ -18,7 +18,7 @@ impl Engine {
     /// Handles a failed connection. The failure is fatal, unless the session was being closed or can continue at another
     /// server.
     pub(super) fn lose(&mut self, index: usize, mut failure: Failure) -> Result<()> {
-        if let Failure::Turned { established, .. } = &mut failure {
+        if let Failure::Rejected { established, .. } = &mut failure {
             *established = self.tally.established;
         }
         let connection = &mut self.connections[index];
@@ -30,7 +30,7 @@ impl Engine {
         let (lost, now) = (connection.in_flight.len() as u64, self.clock.now());
         self.tally.settled += lost;
         connection.in_flight.clear();
-        let ensemble = &self.options.dialling.servers;
+        let ensemble = &self.options.connect_options.servers;
         if !(self.is_open && ensemble.len() > 1 && failure.passes()) {
             return Err(failure);
         }
@@ -38,7 +38,9 @@ impl Engine {
             let server = ensemble.iter().position(|server| *server == connection.server).unwrap_or(0);
             Away { since: now, route: Route::new(server, ensemble.len(), &mut self.random), next: None }
         });
-        if now - away.since > self.options.dialling.session_timeout + self.options.dialling.connect_timeout {
+        if now - away.since
+            > self.options.connect_options.session_timeout + self.options.connect_options.connect_timeout
+        {
             return Err(failure);
         }
         away.next = Some(away.route.next(now));
@@ -58,9 +60,9 @@ impl Engine {
         let due: Vec<_> = due.filter_map(|(index, away)| Some((*index, away.next.take()?.0))).collect();
         for (index, server) in due {
             let identity = self.connections[index].identity().clone();
-            let dialling = &self.options.dialling;
+            let connect_options = &self.options.connect_options;
             let at = (self.poll.registry(), Token(index));
-            match Connection::begin(dialling.servers[server], dialling, identity, at, now) {
+            match Connection::begin(connect_options.servers[server], connect_options, identity, at, now) {
                 Ok(connection) => self.connections[index] = connection,
                 Err(failure) => self.lose(index, failure)?,
             }

@@ -64,10 +64,10 @@ impl Stream {
                 Err(_) if filled > 0 => return Ok(filled),
                 Err(e) => return Err(e),
             }
-            if let Err(breach) = tls.process_new_packets() {
+            if let Err(error) = tls.process_new_packets() {
                 // Sends the alert with the reason, if the server still listens.
                 let _ = tls.write_tls(&mut self.socket);
-                return Err(io::Error::new(io::ErrorKind::InvalidData, breach));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, error));
             }
         }
     }

@@ -1,11 +1,13 @@
 //! Clients of `failover`: sessions that survive their servers, with writes and reads on a schedule that does not wait for
 //! replies.
 
-use super::verify::{Fate, WriteHistory, WriteId};
-use crate::engine::{Arrival, Arrived, Connection, Failure, InFlight, Nanos, Pacer, Result, SECOND, State, Verdict};
+use super::verify::{WriteHistory, WriteId, WriteOutcome};
+use crate::engine::{
+    Arrival, Arrived, CheckResult, Connection, Failure, InFlight, Nanos, Pacer, Result, SECOND, State,
+};
 use crate::keyspace::Random;
+use crate::reconnect::{SessionHandler, SessionPool};
 use crate::results::{OpKind, error_name};
-use crate::roaming::{SessionHandler, SessionPool};
 use crate::workload::{check_body, create};
 use ringkeeper_core::jute::{Request, append_request};
 use std::borrow::Cow;
@@ -45,7 +47,9 @@ impl Worker {
         let id = WriteId { client, number: op.tag };
         match op.kind {
             OpKind::Create => {
-                observations.history.settle(id, if err == 0 { Fate::Acknowledged } else { Fate::Refused(err) });
+                observations
+                    .history
+                    .settle(id, if err == 0 { WriteOutcome::Acknowledged } else { WriteOutcome::Refused(err) });
                 if err == 0 {
                     self.newest = Some((op.tag, op.sent));
                 }
@@ -59,7 +63,7 @@ impl Worker {
         if err == 0 {
             recording.samples.push(Sample { client, kind: op.kind, intended: op.intended, answered: now });
         } else {
-            recording.refusals.push(Refusal { client, kind: op.kind, code: err });
+            recording.refusals.push(ErrorReply { client, kind: op.kind, code: err });
         }
     }
 }
@@ -68,7 +72,7 @@ impl SessionHandler for Worker {
     type Observations = Observations;
 
     /// Sends the waiting operations. A read is of the newest acknowledged write, or of a node that exists from the beginning.
-    fn ask(&mut self, connection: &mut Connection, now: Nanos, observations: &mut Observations) {
+    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, observations: &mut Observations) {
         let (client, history) = (self.number, &mut observations.history);
         while let Some((kind, intended)) = self.waiting.pop_front() {
             let (out, xid) = connection.request();
@@ -93,7 +97,7 @@ impl SessionHandler for Worker {
         arrived: Arrived<'_>,
         now: Nanos,
         observations: &mut Observations,
-    ) -> Verdict {
+    ) -> CheckResult {
         match arrived {
             Arrived::Reply { op, err, body, .. } => {
                 check_body(op.kind, err, body)?;
@@ -111,7 +115,7 @@ impl SessionHandler for Worker {
         }
         let (client, mut unknown_writes) = (self.number, 0);
         for op in connection.in_flight.iter().filter(|op| op.kind == OpKind::Create) {
-            observations.history.settle(WriteId { client, number: op.tag }, Fate::Unknown);
+            observations.history.settle(WriteId { client, number: op.tag }, WriteOutcome::Unknown);
             unknown_writes += 1;
         }
         let unanswered_reads = connection.in_flight.len() as u64 - unknown_writes;
@@ -141,7 +145,7 @@ pub struct Loss {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Refusal {
+pub struct ErrorReply {
     pub client: usize,
     pub kind: OpKind,
     pub code: i32,
@@ -152,7 +156,7 @@ pub struct Refusal {
 pub struct Recording {
     pub samples: Vec<Sample>,
     pub losses: Vec<Loss>,
-    pub refusals: Vec<Refusal>,
+    pub refusals: Vec<ErrorReply>,
     /// Clients whose session had expired, with one entry for each time.
     pub expired: Vec<usize>,
     /// Reads that did not find a value that was acknowledged to the same client before.
@@ -205,7 +209,7 @@ impl Fleet {
         let now = self.now();
         for client in &mut self.pool.clients {
             client.handler.waiting.clear();
-            client.give_up(now, &mut self.pool.observations);
+            client.abandon_in_flight(now, &mut self.pool.observations);
         }
         Ok(())
     }

@@ -1,27 +1,27 @@
 //! `loadgen failover`: measures the effect on clients of a server that dies, pauses or is cut off.
 //!
-//! [`client`] holds the sessions, [`crate::faults`] injects the fault and undoes it, [`round`] runs these in order. Pure, and
-//! tested alone: [`findings`] (from records to figures), [`phases`] (the phases of a gap), and the comparison in [`verify`] of
-//! the writes with those that were read back.
+//! [`client`] holds the sessions, [`crate::faults`] injects the fault and undoes it, [`round`] runs these in order.
+//! Pure, and tested alone: [`results`] (from records to metrics), [`phases`] (the phases of a gap), and the comparison
+//! in [`verify`] of the writes with those that were read back.
 
 mod client;
-mod findings;
 mod phases;
 mod report;
+mod results;
 mod round;
 mod verify;
 
-pub use findings::{Findings, Quantiles};
 pub use phases::{PARTS, Phases, of_result as phases_of};
+pub use results::{FailoverResults, Quantiles};
 
 use crate::cli::{FileArgs, TargetArgs, prefix, rate, seconds, value_size, within};
 use crate::cpu;
-use crate::engine::{Clock, Dialling, Failure, Stop};
+use crate::engine::{Clock, ConnectOptions, Failure, Stop};
 use crate::faults::{self, FaultArgs, Server};
 use crate::keyspace::{KeySpace, Random};
 use crate::prepare::Bench;
+use crate::reconnect::{ReconnectingSession, SessionPool};
 use crate::results::Document;
-use crate::roaming::{RoamingSession, SessionPool};
 use crate::run::{Exit, seed_from};
 use crate::threshold::Limits;
 use crate::tls::TlsArgs;
@@ -29,7 +29,7 @@ use crate::units::parse_duration;
 use anyhow::Result;
 use clap::Args;
 use client::{Fleet, Observations, Recording, Worker};
-use findings::Gathering;
+use results::Accumulator;
 use serde::Serialize;
 use std::process::Child;
 use std::time::{Duration, SystemTime};
@@ -50,17 +50,17 @@ pub fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let seed = args.seed.unwrap_or_else(|| seed_from(started));
     let run = (seed_from(started) >> 8) as u32;
-    let mut campaign = Campaign::begin(args, run, seed, stop)?;
-    let began = SystemTime::now() - Duration::from_nanos(campaign.clock.now());
-    let failures: Vec<String> = campaign.rounds().err().iter().map(|error| format!("{error:#}")).collect();
-    let found = campaign.end(failures);
+    let mut run = FailoverRun::begin(args, run, seed, stop)?;
+    let began = SystemTime::now() - Duration::from_nanos(run.clock.now());
+    let failures: Vec<String> = run.rounds().err().iter().map(|error| format!("{error:#}")).collect();
+    let found = run.end(failures);
     let document = Document::new("failover", started, Settings { args, fault: args.faults.kind(), seed }, found);
     let found = &document.result;
     document.publish_log(&args.files, &report::summary(args, found), began, &found.log)?;
     Ok(args.limits.check(found.status, found))
 }
 
-struct Campaign<'a> {
+struct FailoverRun<'a> {
     args: &'a FailoverArgs,
     servers: Vec<Server>,
     /// Settings for sessions that need not survive a server.
@@ -70,16 +70,16 @@ struct Campaign<'a> {
     stop: &'a Stop,
     fleet: Fleet,
     random: Random,
-    gathering: Gathering,
+    accumulator: Accumulator,
     /// Servers that loadgen started. They continue after loadgen has ended.
     processes: Vec<Child>,
     /// CPU time and clock when the load began.
     since: (f64, u64),
 }
 
-impl<'a> Campaign<'a> {
+impl<'a> FailoverRun<'a> {
     /// Checks the ensemble and makes the nodes.
-    fn begin(args: &'a FailoverArgs, run: u32, seed: u64, stop: &'a Stop) -> Result<Campaign<'a>> {
+    fn begin(args: &'a FailoverArgs, run: u32, seed: u64, stop: &'a Stop) -> Result<FailoverRun<'a>> {
         let servers = faults::number(&args.servers);
         let keys = KeySpace::new(&args.prefix, 1, 1)?;
         // A fault that cannot be injected is reported before anything is written.
@@ -101,15 +101,15 @@ impl<'a> Campaign<'a> {
             tree.make(&history.parents())
         })?;
         let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
-        let dialling = Dialling::new(addresses, args.session_timeout, args.connect_timeout);
+        let connect_options = ConnectOptions::new(addresses, args.session_timeout, args.connect_timeout);
         let client = |number: usize| {
-            RoamingSession::new(Worker::new(number), number % servers.len(), Random::of_party(seed, number as u64))
+            ReconnectingSession::new(Worker::new(number), number % servers.len(), Random::of_party(seed, number as u64))
         };
         let observations = Observations { history, recording: Recording::default() };
-        let fleet = Fleet::new(SessionPool::new(dialling, (0..clients).map(client), observations, clock)?);
+        let fleet = Fleet::new(SessionPool::new(connect_options, (0..clients).map(client), observations, clock)?);
         let since = (cpu::own().total_us(), clock.now());
-        let (random, gathering, processes) = (Random::new(seed), Gathering::default(), Vec::new());
-        Ok(Campaign { args, servers, plain, keys, clock, stop, fleet, random, gathering, processes, since })
+        let (random, accumulator, processes) = (Random::new(seed), Accumulator::default(), Vec::new());
+        Ok(FailoverRun { args, servers, plain, keys, clock, stop, fleet, random, accumulator, processes, since })
     }
 
     fn rounds(&mut self) -> Result<()> {
@@ -124,7 +124,7 @@ impl<'a> Campaign<'a> {
                 Err(_) if self.stop.is_set() => break,
                 Err(error) => return Err(error.context(format!("round {number}"))),
             };
-            let line = report::line(number, self.args.rounds, self.gathering.add(&record, &self.servers));
+            let line = report::line(number, self.args.rounds, self.accumulator.add(&record, &self.servers));
             if !self.args.quiet {
                 eprintln!("{line}");
             }
@@ -136,7 +136,7 @@ impl<'a> Campaign<'a> {
     }
 
     /// Reads all writes back, removes them, and draws the conclusions.
-    fn end(mut self, mut failures: Vec<String>) -> Findings {
+    fn end(mut self, mut failures: Vec<String>) -> FailoverResults {
         let interrupted = self.stop.is_set();
         let (cpu_us, began) = self.since;
         let busy = (cpu::own().total_us() - cpu_us) * 1e3 / (self.clock.now() - began).max(1) as f64;
@@ -152,7 +152,7 @@ impl<'a> Campaign<'a> {
         } else if let Err(failure) = self.clear(history) {
             eprintln!("loadgen: deleting znodes: {failure}");
         }
-        self.gathering.conclude(failures, interrupted, verification, busy)
+        self.accumulator.conclude(failures, interrupted, verification, busy)
     }
 
     /// Reads every write back from every server; `None` if no server could be read.
@@ -303,7 +303,7 @@ pub struct FailoverArgs {
     pub seed: Option<u64>,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<Findings>,
+    pub limits: Limits<FailoverResults>,
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,

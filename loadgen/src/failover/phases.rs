@@ -10,7 +10,7 @@
 //! remain unexplained. The phases of elections are the server's own values, not remainders: they can exceed the gap that
 //! clients saw, and then the unexplained rest is negative.
 
-use super::findings::Quantiles;
+use super::results::Quantiles;
 use super::round::Record;
 use crate::engine::Nanos;
 use crate::faults::{self, Server};
@@ -75,7 +75,7 @@ impl Phases<f64> {
         let from_fault = |at: Nanos| (at as f64 - fault as f64) / 1e6;
         let (from, to) = (from_fault(gap.from), from_fault(gap.to));
         let (mut detect, mut synchronise, mut first_commit, mut answer) = (None, None, None, None);
-        if let Some(told) = &change.moments {
+        if let Some(told) = &change.phase_times {
             // Answers that were in transit at the fault may come a little later.
             detect = Some((told.noticed - from.max(0.0)).max(0.0));
             synchronise = Some(told.synchronise);
@@ -96,7 +96,7 @@ impl Phases<f64> {
     }
 }
 
-// Course of a round: acknowledged writes over time.
+// Timeline of a round: acknowledged writes over time.
 
 /// Minimum length of a step. With few writes in a step, their number says little.
 const STEP: Nanos = 20_000_000;
@@ -208,12 +208,12 @@ pub struct Reading {
 pub struct Change {
     pub elect: f64,
     /// Phases before and after the election, if they are reported.
-    pub moments: Option<Moments>,
+    pub phase_times: Option<PhaseTimes>,
 }
 
 /// Phases before and after an election. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Moments {
+pub struct PhaseTimes {
     /// Time from the fault until the server noticed that it had no leader.
     pub noticed: f64,
     /// Time from the election until a quorum had the leader's history.
@@ -226,21 +226,21 @@ impl Change {
     /// Returns the time at which the new leader was established, by the clock that showed `fault` at the fault. Never before
     /// the fault.
     pub fn established(&self, fault: Nanos) -> Option<Nanos> {
-        let moments = self.moments.as_ref()?;
-        let after = (moments.noticed + self.elect + moments.synchronise).max(0.0);
+        let phase_times = self.phase_times.as_ref()?;
+        let after = (phase_times.noticed + self.elect + phase_times.synchronise).max(0.0);
         Some(fault + (after * 1e6) as Nanos)
     }
 }
 
 /// Asks all servers. A server that does not answer, or may not, gives an empty reading.
-pub fn ask(servers: &[Server]) -> Vec<Reading> {
-    let ask = |server: &Server| {
+pub fn query_all(servers: &[Server]) -> Vec<Reading> {
+    let query = |server: &Server| {
         let sent = wall_us();
         // Each attempt takes at most a second; a server may be busy.
-        let answer = (0..3).find_map(|_| faults::ask(server.address, "mntr").ok()).unwrap_or_default();
+        let answer = (0..3).find_map(|_| faults::send_command(server.address, "mntr").ok()).unwrap_or_default();
         Reading::parse(&answer, sent, wall_us())
     };
-    servers.iter().map(ask).collect()
+    servers.iter().map(query).collect()
 }
 
 impl Reading {
@@ -264,14 +264,14 @@ impl Reading {
     fn change(&self, fault_us: f64) -> Option<Change> {
         let (noticed_us, elect, synchronise) = (self.noticed_us?, self.elect?, self.synchronise?);
         let noticed = (noticed_us - fault_us) / 1e3;
-        let moments = Moments { noticed, synchronise, first_commit: self.first_commit };
-        (noticed_us > fault_us - SLACK_US).then_some(Change { elect, moments: Some(moments) })
+        let phase_times = PhaseTimes { noticed, synchronise, first_commit: self.first_commit };
+        (noticed_us > fault_us - SLACK_US).then_some(Change { elect, phase_times: Some(phase_times) })
     }
 
     /// Returns the election since `before`, if there was exactly one.
     fn election_since(&self, before: &Reading) -> Option<Change> {
         let ((count, sum), (count_before, sum_before)) = (self.elections?, before.elections?);
-        (count - count_before == 1.0).then_some(Change { elect: sum - sum_before, moments: None })
+        (count - count_before == 1.0).then_some(Change { elect: sum - sum_before, phase_times: None })
     }
 }
 
@@ -298,7 +298,7 @@ mod tests {
     }
 
     fn tells(noticed: f64, first_commit: Option<f64>) -> Change {
-        Change { elect: 3.0, moments: Some(Moments { noticed, synchronise: 4.0, first_commit }) }
+        Change { elect: 3.0, phase_times: Some(PhaseTimes { noticed, synchronise: 4.0, first_commit }) }
     }
 
     fn parts(phases: &Phases<f64>) -> &[Option<f64>] {
@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn of_an_election_alone_the_rest_is_unexplained() {
-        let phases = Phases::of(&gap(990, 1_200), 1_000 * MS, &Change { elect: 30.0, moments: None });
+        let phases = Phases::of(&gap(990, 1_200), 1_000 * MS, &Change { elect: 30.0, phase_times: None });
         let expected = [Some(10.0), None, Some(30.0), None, None, None, Some(170.0)];
         assert_eq!(parts(&phases), expected);
     }
@@ -375,8 +375,8 @@ mod tests {
     #[test]
     fn the_new_leader_tells_its_change() {
         let after = [Reading::default(), Reading::parse(RINGKEEPER, 5_000_000.0, 5_001_000.0)];
-        let moments = Moments { noticed: 2.0, synchronise: 2.5, first_commit: Some(0.7) };
-        let told = Change { elect: 1.5, moments: Some(moments) };
+        let phase_times = PhaseTimes { noticed: 2.0, synchronise: 2.5, first_commit: Some(0.7) };
+        let told = Change { elect: 1.5, phase_times: Some(phase_times) };
         assert_eq!(change(&[Reading::default(); 2], &after, 4_000_000.0), Some(told));
         assert_eq!(change(&[Reading::default(); 2], &after, 4_900_000.0), None, "it was before the fault");
     }
@@ -393,7 +393,7 @@ mod tests {
     fn zookeeper_tells_how_long_elections_took() {
         let before = [zookeeper("leader", 1, 200), zookeeper("follower", 1, 230), zookeeper("follower", 2, 300)];
         let after = |count, sum| [Reading::default(), zookeeper("leader", count, sum), zookeeper("follower", 3, 320)];
-        let election = Change { elect: 25.0, moments: None };
+        let election = Change { elect: 25.0, phase_times: None };
         assert_eq!(change(&before, &after(2, 255), 0.0), Some(election));
         assert_eq!(change(&before, &after(1, 230), 0.0), None, "there was none");
         assert_eq!(change(&before, &after(3, 270), 0.0), None, "of several it does not tell the last");

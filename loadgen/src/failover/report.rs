@@ -1,11 +1,11 @@
 //! Output of `failover` for people: a line for each round, and the summary.
 
 use super::FailoverArgs;
-use super::findings::{Findings, Quantiles, RoundFindings, Troubles};
 use super::phases::PARTS;
+use super::results::{ClientErrors, FailoverResults, Quantiles, RoundResults};
 use crate::faults::names;
 use crate::summary::ending;
-use crate::threshold::Figures;
+use crate::threshold::Metrics;
 use crate::units::{count, duration};
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ fn ms(value: f64) -> String {
     duration(value * 1e6)
 }
 
-pub fn line(number: u32, of: u32, round: &RoundFindings) -> String {
+pub fn line(number: u32, of: u32, round: &RoundResults) -> String {
     let led = if round.led { "leader" } else { "follower" };
     let worst = |gaps: &[f64]| ms(gaps.iter().copied().fold(0.0, f64::max));
     let gap = if round.write_gap_open {
@@ -33,8 +33,8 @@ pub fn line(number: u32, of: u32, round: &RoundFindings) -> String {
     )
 }
 
-fn losses(troubles: &Troubles) -> String {
-    match troubles.connections_lost {
+fn losses(client_errors: &ClientErrors) -> String {
+    match client_errors.connections_lost {
         0 => "no connection lost".into(),
         1 => "1 connection lost".into(),
         n => format!("{n} connections lost"),
@@ -51,14 +51,14 @@ fn title(args: &FailoverArgs) -> String {
     )
 }
 
-pub fn summary(args: &FailoverArgs, found: &Findings) -> String {
+pub fn summary(args: &FailoverArgs, found: &FailoverResults) -> String {
     let mut text = format!("{}\n\n", title(args));
     gaps(&mut text, found);
     text.push('\n');
     latencies(&mut text, found);
     text.push('\n');
-    troubles(&mut text, "clients of surviving servers", &found.survivors);
-    troubles(&mut text, "clients of the failed server", &found.displaced);
+    client_errors(&mut text, "clients of surviving servers", &found.survivors);
+    client_errors(&mut text, "clients of the failed server", &found.displaced);
     if found.lost_between > 0 {
         let _ = writeln!(text, "between rounds: {} connections lost", count(found.lost_between as f64));
     }
@@ -76,7 +76,7 @@ fn row(text: &mut String, name: &str, cells: [String; 5]) {
     text.push('\n');
 }
 
-fn gaps(text: &mut String, found: &Findings) {
+fn gaps(text: &mut String, found: &FailoverResults) {
     row(text, "", ["samples", "p50", "p90", "p99", "max"].map(str::to_owned));
     if found.write_gap_ms.count > 0 {
         row(text, "write downtime, around the fault", quantiles(&found.write_gap_ms));
@@ -96,7 +96,7 @@ fn gaps(text: &mut String, found: &Findings) {
 }
 
 /// Appends the phases of the write downtime; `-` stands for a phase that no server reports.
-fn phases(text: &mut String, found: &Findings) {
+fn phases(text: &mut String, found: &FailoverResults) {
     if found.phases_ms.get("elect").is_none() {
         if found.rounds.iter().any(|round| round.led) {
             text.push_str("  (no phases: there was no election, or the servers do not allow mntr)\n");
@@ -114,7 +114,7 @@ fn quantiles(q: &Quantiles) -> [String; 5] {
     [count(q.count as f64), ms(q.p50), ms(q.p90), ms(q.p99), ms(q.max)]
 }
 
-fn latencies(text: &mut String, found: &Findings) {
+fn latencies(text: &mut String, found: &FailoverResults) {
     row(text, "latency from the scheduled time", ["", "p50", "p90", "p99", "max"].map(str::to_owned));
     for (name, series) in [
         ("writes before the fault", "steady_writes"),
@@ -134,7 +134,7 @@ fn latencies(text: &mut String, found: &Findings) {
     }
 }
 
-fn troubles(text: &mut String, whose: &str, t: &Troubles) {
+fn client_errors(text: &mut String, whose: &str, t: &ClientErrors) {
     let [lost, unknown, reads] = [t.connections_lost, t.unknown_writes, t.unanswered_reads].map(|n| count(n as f64));
     let _ = write!(
         text,
@@ -149,7 +149,7 @@ fn troubles(text: &mut String, whose: &str, t: &Troubles) {
     text.push('\n');
 }
 
-fn verification(text: &mut String, found: &Findings) {
+fn verification(text: &mut String, found: &FailoverResults) {
     let Some(v) = &found.verification else {
         text.push_str("writes were not verified\n");
         return;
@@ -163,7 +163,7 @@ fn verification(text: &mut String, found: &Findings) {
     text.push('\n');
 }
 
-impl Figures for Findings {
+impl Metrics for FailoverResults {
     const NAMES: &str = "write-gap, detect, elect, synchronise, first-commit, answer, steady-gap, return-gap, survivor-gap, \
                          displaced-gap, back with .p50, .p90, .p99 or .max, and survivor-losses, survivor-unknown, losses, \
                          unknown, expired, errors";
@@ -175,7 +175,7 @@ impl Figures for Findings {
         gaps.contains(&name) || ["detect", "elect", "synchronise", "first-commit", "answer"].contains(&name)
     }
 
-    fn figure(&self, name: &str, percentile: &str) -> Option<f64> {
+    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
         let all = || self.survivors.with(&self.displaced);
         let quantiles = match name {
             "survivor-losses" => return Some(self.survivors.connections_lost as f64),
@@ -198,16 +198,16 @@ impl Figures for Findings {
 
 #[cfg(test)]
 mod tests {
-    use super::super::findings::Gathering;
+    use super::super::results::Accumulator;
     use super::*;
     use crate::threshold::Threshold;
 
     #[test]
     fn gaps_have_percentiles_and_troubles_are_counted() {
-        let mut found = Gathering::default().conclude(Vec::new(), false, None, 0.0);
+        let mut found = Accumulator::default().conclude(Vec::new(), false, None, 0.0);
         found.write_gap_ms = Quantiles::of([10.0, 20.0, 151.0]);
         found.displaced.connections_lost = 2;
-        let holds = |text: &str| Threshold::parse::<Findings>(text).unwrap().holds(&found);
+        let holds = |text: &str| Threshold::parse::<FailoverResults>(text).unwrap().holds(&found);
         assert_eq!(holds("write-gap.p99 > 150ms"), Some(true));
         assert_eq!(holds("write-gap.max > 151ms"), Some(false), "as much is allowed");
         assert_eq!(holds("write-gap.p50 > 0.03s"), Some(false));
@@ -216,6 +216,6 @@ mod tests {
         assert_eq!(holds("back.p99 > 1s"), None, "nobody came back");
         assert_eq!(holds("first-commit.p99 > 1s"), None, "nobody tells");
         found.phases_ms.0[5] = Some(Quantiles::of([2.0]));
-        assert_eq!(found.figure("first-commit", "max"), Some(2e6));
+        assert_eq!(found.metric("first-commit", "max"), Some(2e6));
     }
 }

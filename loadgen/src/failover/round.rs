@@ -1,20 +1,20 @@
 //! One round: load, a fault at a random moment, recovery, the server's return.
 
-use super::Campaign;
+use super::FailoverRun;
 use super::client::{Recording, Worker};
 use super::phases::{self, Change, Reading};
 use crate::engine::{Nanos, SECOND, nanos};
-use crate::faults::{self, Before, EffectWatch, Task};
-use crate::roaming::RoamingSession;
+use crate::faults::{self, EffectWatch, StateBeforeFault, Task};
+use crate::reconnect::ReconnectingSession;
 use anyhow::{Context, Error, Result, bail};
 use std::thread::spawn;
 
 /// Time from the call to the first operation.
-const RUN_UP: Nanos = SECOND / 50;
+const START_DELAY: Nanos = SECOND / 50;
 /// Time to wait for the last replies after the load.
-const LAST_ANSWERS: Nanos = 5 * SECOND;
+const DRAIN_TIMEOUT: Nanos = 5 * SECOND;
 /// Time between two checks of the tasks that run beside the clients.
-const GLANCE: Nanos = SECOND / 200;
+const POLL_INTERVAL: Nanos = SECOND / 200;
 
 #[derive(Clone, Debug, Default)]
 pub struct Record {
@@ -39,7 +39,7 @@ pub struct Record {
     pub recording: Recording,
 }
 
-impl Campaign<'_> {
+impl FailoverRun<'_> {
     /// Runs a round. Returns its record, with the error if it failed; `None` if it was interrupted, because gaps that were cut
     /// short say nothing.
     pub fn round(&mut self) -> Result<Option<(Record, Option<Error>)>> {
@@ -50,23 +50,23 @@ impl Campaign<'_> {
         let target = self.args.faults.target.choose(leader, self.servers.len(), &mut self.random);
         let mut fault = self.args.faults.aim(&self.servers[target])?;
         let servers = self.servers.clone();
-        let ensemble = self.meanwhile(spawn(move || Ok(Before::take(&servers, leader, target))))?;
+        let ensemble = self.meanwhile(spawn(move || Ok(StateBeforeFault::take(&servers, leader, target))))?;
         self.gather()?;
         let lost_between = self.fleet.take_recording().losses.len() as u64;
-        let began = self.fleet.now() + RUN_UP;
+        let began = self.fleet.now() + START_DELAY;
         self.fleet.begin_load(self.args.write_rate, self.args.read_rate, began);
         let lead = nanos(self.args.lead);
         let lead = lead + self.random.below(lead.max(1));
         self.pass_until(began + lead)?;
         if self.stop.is_set() {
-            self.fleet.end_load(self.fleet.now() + LAST_ANSWERS)?;
+            self.fleet.end_load(self.fleet.now() + DRAIN_TIMEOUT)?;
             return Ok(None);
         }
         let mut record = Record { target, leader, began, lost_between, ..Record::default() };
-        record.placed = self.fleet.pool.clients.iter().map(RoamingSession::at).collect();
+        record.placed = self.fleet.pool.clients.iter().map(ReconnectingSession::at).collect();
         (record.fault, record.fault_us) = (self.fleet.now(), phases::wall_us());
         let watch = (target != leader && self.args.faults.needs_effect_watch()).then(|| ensemble.clone().watch());
-        let under_way = fault.set_off()?;
+        let under_way = fault.inject()?;
         let mut failure = self.recover(under_way, &mut record).err();
         let cut_short = self.stop.is_set();
         let needs_election = target == leader && !self.args.faults.allow_no_effect;
@@ -92,7 +92,7 @@ impl Campaign<'_> {
             self.pass_until(self.fleet.now() + nanos(self.args.settle))?;
         }
         record.ended = self.fleet.now();
-        self.fleet.end_load(record.ended + LAST_ANSWERS)?;
+        self.fleet.end_load(record.ended + DRAIN_TIMEOUT)?;
         record.recording = self.fleet.take_recording();
         if cut_short && failure.is_none() {
             return Ok(None);
@@ -105,18 +105,18 @@ impl Campaign<'_> {
 
     /// Waits until one server leads and all others follow.
     fn await_leader(&mut self) -> Result<usize> {
-        let (servers, patience, stop) = (self.servers.clone(), self.args.faults.patience, self.stop.clone());
-        self.meanwhile(spawn(move || faults::await_leader(&servers, patience, &stop)))
+        let (servers, timeout, stop) = (self.servers.clone(), self.args.faults.timeout, self.stop.clone());
+        self.meanwhile(spawn(move || faults::await_leader(&servers, timeout, &stop)))
     }
 
     fn gather(&mut self) -> Result<()> {
-        self.fleet.pool.clients.iter_mut().for_each(RoamingSession::go_home);
-        let deadline = self.fleet.now() + nanos(self.args.faults.patience);
-        if !self.fleet.pool.await_all(deadline, self.stop, RoamingSession::is_at_home)? && !self.stop.is_set() {
+        self.fleet.pool.clients.iter_mut().for_each(ReconnectingSession::pin_to_home);
+        let deadline = self.fleet.now() + nanos(self.args.faults.timeout);
+        if !self.fleet.pool.await_all(deadline, self.stop, ReconnectingSession::is_at_home)? && !self.stop.is_set() {
             let lost = self.fleet.pool.clients.iter().find(|client| !client.is_at_home());
-            bail!("a client cannot connect: {}", lost.map_or("", |client| client.trouble()));
+            bail!("a client cannot connect: {}", lost.map_or("", |client| client.last_error()));
         }
-        self.fleet.pool.clients.iter_mut().for_each(RoamingSession::may_leave);
+        self.fleet.pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
         Ok(())
     }
 
@@ -130,14 +130,14 @@ impl Campaign<'_> {
     /// Keeps the sessions alive until a task is done.
     fn meanwhile<T>(&mut self, task: Task<T>) -> Result<T> {
         while !task.is_finished() {
-            self.fleet.pass(self.fleet.now() + GLANCE)?;
+            self.fleet.pass(self.fleet.now() + POLL_INTERVAL)?;
         }
         faults::outcome(task)
     }
 
     fn readings(&mut self) -> Result<Vec<Reading>> {
         let servers = self.servers.clone();
-        self.meanwhile(spawn(move || Ok(phases::ask(&servers))))
+        self.meanwhile(spawn(move || Ok(phases::query_all(&servers))))
     }
 
     /// Waits until the fault has taken effect, and every client has had a write acknowledged that it sent after that.
@@ -146,29 +146,29 @@ impl Campaign<'_> {
             if self.stop.is_set() {
                 return Ok(());
             }
-            self.fleet.pass(self.fleet.now() + GLANCE)?;
+            self.fleet.pass(self.fleet.now() + POLL_INTERVAL)?;
         }
         faults::outcome(under_way).context("injecting the fault")?;
         record.effective = self.fleet.now();
         let since = record.effective;
-        let recovered = |client: &RoamingSession<Worker>| client.handler.has_written_since(since);
+        let recovered = |client: &ReconnectingSession<Worker>| client.handler.has_written_since(since);
         let back_at = record.fault + nanos(self.args.faults.downtime);
         while !self.fleet.pool.all(recovered) || self.fleet.now() < back_at {
             if self.stop.is_set() {
                 return Ok(());
             }
-            if self.fleet.now() > record.fault + nanos(self.args.faults.patience) {
+            if self.fleet.now() > record.fault + nanos(self.args.faults.timeout) {
                 let clients = &self.fleet.pool.clients;
                 let lost: Vec<_> = clients.iter().filter(|client| !recovered(client)).collect();
                 let apart = lost.first().filter(|client| !client.is_connected());
-                let why = apart.map_or("connected, but no response", |client| client.trouble());
-                let (n, all, seconds) = (lost.len(), clients.len(), self.args.faults.patience.as_secs());
+                let why = apart.map_or("connected, but no response", |client| client.last_error());
+                let (n, all, seconds) = (lost.len(), clients.len(), self.args.faults.timeout.as_secs());
                 bail!(
                     "{n} of {all} clients had no write acknowledged within {seconds} s of the fault; first client: \
                      {why}"
                 );
             }
-            self.fleet.pass(self.fleet.now() + GLANCE)?;
+            self.fleet.pass(self.fleet.now() + POLL_INTERVAL)?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Reads every write back from every server, after a `sync` brought the server up to date.
 
-use crate::engine::{Clock, Drive, Engine, Job, Next, Options, Result, Stop, Verdict};
+use crate::engine::{CheckResult, Clock, Drive, Engine, Job, Next, Options, Result, Stop};
 use crate::results::{OpKind, error_name};
 use crate::workload::check_body;
 use ringkeeper_core::jute::{OpCode, Request, Response, append_request};
@@ -24,13 +24,13 @@ pub struct StoredWrites {
 }
 
 impl StoredWrites {
-    pub fn note(&mut self, id: WriteId, fate: Fate, found: bool) {
-        match fate {
-            Fate::Acknowledged if found => self.kept += 1,
-            Fate::Acknowledged => self.lost.push(id),
-            Fate::Refused(_) if found => self.done_though_refused.push(id),
-            Fate::Refused(_) => {}
-            Fate::Unknown | Fate::InFlight => self.unknown.push(found),
+    pub fn note(&mut self, id: WriteId, outcome: WriteOutcome, found: bool) {
+        match outcome {
+            WriteOutcome::Acknowledged if found => self.kept += 1,
+            WriteOutcome::Acknowledged => self.lost.push(id),
+            WriteOutcome::Refused(_) if found => self.done_though_refused.push(id),
+            WriteOutcome::Refused(_) => {}
+            WriteOutcome::Unknown | WriteOutcome::InFlight => self.unknown.push(found),
         }
     }
 }
@@ -49,7 +49,8 @@ pub struct Verification {
 
 impl Verification {
     pub fn of(history: &WriteHistory, servers: &[(String, StoredWrites)]) -> Verification {
-        let acknowledged = history.writes().filter(|(_, fate)| *fate == Fate::Acknowledged).count() as u64;
+        let acknowledged =
+            history.writes().filter(|(_, outcome)| *outcome == WriteOutcome::Acknowledged).count() as u64;
         let mut verification = Verification { acknowledged, servers: servers.len(), ..Verification::default() };
         for (server, stored) in servers {
             verification.lost += stored.lost.len() as u64;
@@ -82,7 +83,7 @@ impl Verification {
 }
 
 pub fn read_back(history: &WriteHistory, server: SocketAddr, options: &Options, clock: Clock) -> Result<StoredWrites> {
-    let writes: Vec<(WriteId, Fate)> = history.writes().collect();
+    let writes: Vec<(WriteId, WriteOutcome)> = history.writes().collect();
     let mut job = ReadBack { history, writes: &writes, next: None, stored: StoredWrites::default() };
     // An interrupt that ended the load must not stop this check.
     let mut engine = Engine::open(&[server], options.clone(), clock, Stop::default(), |_| {})?;
@@ -94,7 +95,7 @@ pub fn read_back(history: &WriteHistory, server: SocketAddr, options: &Options, 
 /// Job that sends a `sync`, then a read of each write in order.
 struct ReadBack<'l> {
     history: &'l WriteHistory,
-    writes: &'l [(WriteId, Fate)],
+    writes: &'l [(WriteId, WriteOutcome)],
     /// Next write to read; `None` before the `sync`.
     next: Option<usize>,
     stored: StoredWrites,
@@ -105,21 +106,21 @@ impl Job for ReadBack<'_> {
         let Some(at) = self.next else {
             self.next = Some(0);
             append_request(out, xid, &Request::Sync { path: Some(Cow::Borrowed(self.history.root())) });
-            return Next::Ask(OpKind::Sync, SYNC);
+            return Next::Request(OpKind::Sync, SYNC);
         };
         let Some((id, _)) = self.writes.get(at) else { return Next::NoMore };
         append_request(out, xid, &Request::GetData { path: Cow::Owned(self.history.path(*id)), watch: false });
         self.next = Some(at + 1);
-        Next::Ask(OpKind::Get, at as u32)
+        Next::Request(OpKind::Get, at as u32)
     }
 
-    fn answered(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> Verdict {
+    fn check_reply(&mut self, kind: OpKind, tag: u32, err: i32, body: &[u8]) -> CheckResult {
         check_body(kind, err, body)?;
         match (kind, err) {
             (OpKind::Sync, 0) => {}
             (OpKind::Get, 0 | NO_NODE) => {
-                let (id, fate) = self.writes[tag as usize];
-                self.stored.note(id, fate, self.history.is_found(id, err, body));
+                let (id, outcome) = self.writes[tag as usize];
+                self.stored.note(id, outcome, self.history.is_found(id, err, body));
             }
             _ => return Err(format!("{} returned {}", kind.name(), error_name(err))),
         }
@@ -138,7 +139,7 @@ const NO_NODE: i32 = -101;
 // ```
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum WriteOutcome {
     InFlight,
     Acknowledged,
     /// The server refused the write with this error code.
@@ -159,14 +160,14 @@ pub struct WriteHistory {
     root: String,
     run: u32,
     value_size: usize,
-    fates: Vec<Vec<Fate>>,
+    outcomes: Vec<Vec<WriteOutcome>>,
 }
 
 impl WriteHistory {
     /// Makes the history of `clients` clients, which make nodes under `prefix`; `run` distinguishes runs.
     pub fn new(prefix: &str, run: u32, clients: usize, value_size: usize) -> WriteHistory {
         let root = format!("{prefix}/failover-{run:08x}");
-        WriteHistory { root, run, value_size, fates: vec![Vec::new(); clients] }
+        WriteHistory { root, run, value_size, outcomes: vec![Vec::new(); clients] }
     }
 
     /// Returns the root of all nodes.
@@ -179,7 +180,7 @@ impl WriteHistory {
     }
 
     pub fn parents(&self) -> Vec<String> {
-        (0..self.fates.len()).map(|client| self.parent(client)).collect()
+        (0..self.outcomes.len()).map(|client| self.parent(client)).collect()
     }
 
     pub fn path(&self, id: WriteId) -> String {
@@ -202,20 +203,23 @@ impl WriteHistory {
 
     /// Records the next write of a client as in flight.
     pub fn begin(&mut self, client: usize) -> WriteId {
-        let fates = &mut self.fates[client];
-        fates.push(Fate::InFlight);
-        WriteId { client, number: (fates.len() - 1) as u32 }
+        let outcomes = &mut self.outcomes[client];
+        outcomes.push(WriteOutcome::InFlight);
+        WriteId { client, number: (outcomes.len() - 1) as u32 }
     }
 
-    pub fn settle(&mut self, id: WriteId, fate: Fate) {
-        let known = &mut self.fates[id.client][id.number as usize];
-        debug_assert_eq!(*known, Fate::InFlight, "{id:?} is settled once");
-        *known = fate;
+    pub fn settle(&mut self, id: WriteId, outcome: WriteOutcome) {
+        let known = &mut self.outcomes[id.client][id.number as usize];
+        debug_assert_eq!(*known, WriteOutcome::InFlight, "{id:?} is settled once");
+        *known = outcome;
     }
 
-    pub fn writes(&self) -> impl Iterator<Item = (WriteId, Fate)> + '_ {
-        self.fates.iter().enumerate().flat_map(|(client, fates)| {
-            fates.iter().enumerate().map(move |(number, fate)| (WriteId { client, number: number as u32 }, *fate))
+    pub fn writes(&self) -> impl Iterator<Item = (WriteId, WriteOutcome)> + '_ {
+        self.outcomes.iter().enumerate().flat_map(|(client, outcomes)| {
+            outcomes
+                .iter()
+                .enumerate()
+                .map(move |(number, outcome)| (WriteId { client, number: number as u32 }, *outcome))
         })
     }
 }
@@ -225,13 +229,18 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// Makes a history of one client with one write of each fate, and their ids.
+    /// Makes a history of one client with one write of each outcome, and their ids.
     fn history() -> (WriteHistory, [WriteId; 4]) {
         let mut history = WriteHistory::new("/p", 1, 1, 10);
-        let fates = [Fate::Acknowledged, Fate::Refused(-101), Fate::Unknown, Fate::Acknowledged];
-        let ids = fates.map(|fate| {
+        let outcomes = [
+            WriteOutcome::Acknowledged,
+            WriteOutcome::Refused(-101),
+            WriteOutcome::Unknown,
+            WriteOutcome::Acknowledged,
+        ];
+        let ids = outcomes.map(|outcome| {
             let id = history.begin(0);
-            history.settle(id, fate);
+            history.settle(id, outcome);
             id
         });
         (history, ids)
@@ -240,8 +249,8 @@ mod tests {
     /// Returns what a server has stored that has the writes with these numbers.
     fn holding(history: &WriteHistory, numbers: &[u32]) -> (String, StoredWrites) {
         let mut stored = StoredWrites::default();
-        for (id, fate) in history.writes() {
-            stored.note(id, fate, numbers.contains(&id.number));
+        for (id, outcome) in history.writes() {
+            stored.note(id, outcome, numbers.contains(&id.number));
         }
         ("s".into(), stored)
     }
@@ -283,10 +292,10 @@ mod tests {
     #[test]
     fn a_server_is_brought_up_to_date_before_anything_is_read_from_it() {
         let (history, _) = history();
-        let writes: Vec<(WriteId, Fate)> = history.writes().collect();
+        let writes: Vec<(WriteId, WriteOutcome)> = history.writes().collect();
         let mut job = ReadBack { history: &history, writes: &writes, next: None, stored: StoredWrites::default() };
         let mut asked = || match job.next(0, &mut Vec::new(), 1) {
-            Next::Ask(kind, tag) => Some((kind, tag)),
+            Next::Request(kind, tag) => Some((kind, tag)),
             _ => None,
         };
         assert_eq!(asked(), Some((OpKind::Sync, SYNC)));
@@ -327,11 +336,11 @@ mod tests {
     fn the_fate_of_each_write_is_kept() {
         let mut history = WriteHistory::new("/p", 7, 2, 10);
         let (a, b, c) = (history.begin(0), history.begin(1), history.begin(0));
-        history.settle(c, Fate::Unknown);
-        history.settle(a, Fate::Acknowledged);
+        history.settle(c, WriteOutcome::Unknown);
+        history.settle(a, WriteOutcome::Acknowledged);
         assert_eq!(
             history.writes().collect::<Vec<_>>(),
-            [(a, Fate::Acknowledged), (c, Fate::Unknown), (b, Fate::InFlight)]
+            [(a, WriteOutcome::Acknowledged), (c, WriteOutcome::Unknown), (b, WriteOutcome::InFlight)]
         );
     }
 }

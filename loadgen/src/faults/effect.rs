@@ -1,6 +1,6 @@
 //! Checks that a fault had an effect. A fault command that does nothing would otherwise look like an excellent result.
 
-use super::{Role, Server, ask};
+use super::{Role, Server, send_command};
 use anyhow::{Result, bail};
 use std::net::SocketAddr;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -23,7 +23,7 @@ struct State {
 
 impl State {
     fn of(server: SocketAddr) -> State {
-        State::parse(&ask(server, "srvr").unwrap_or_default())
+        State::parse(&send_command(server, "srvr").unwrap_or_default())
     }
 
     fn parse(srvr: &str) -> State {
@@ -42,18 +42,18 @@ impl State {
 
 /// The ensemble before a fault.
 #[derive(Clone, Debug)]
-pub struct Before {
+pub struct StateBeforeFault {
     servers: Vec<SocketAddr>,
     leader: usize,
     target: usize,
     states: Vec<State>,
 }
 
-impl Before {
-    pub fn take(servers: &[Server], leader: usize, target: usize) -> Before {
+impl StateBeforeFault {
+    pub fn take(servers: &[Server], leader: usize, target: usize) -> StateBeforeFault {
         let servers: Vec<SocketAddr> = servers.iter().map(|server| server.address).collect();
         let states = servers.iter().map(|server| State::of(*server)).collect();
-        Before { servers, leader, target, states }
+        StateBeforeFault { servers, leader, target, states }
     }
 
     /// Fails unless another server leads now, or the epoch has risen. The former leader is not asked: it may be paused.
@@ -135,9 +135,9 @@ mod tests {
         State::parse(&format!("Received: {received}\nZxid: 0x{zxid}\nMode: {mode}\n"))
     }
 
-    fn before() -> Before {
+    fn before() -> StateBeforeFault {
         let states = vec![state("leader", "200000005", 50), state("follower", "100000009", 50)];
-        Before { servers: Vec::new(), leader: 0, target: 1, states }
+        StateBeforeFault { servers: Vec::new(), leader: 0, target: 1, states }
     }
 
     #[test]

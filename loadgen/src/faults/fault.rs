@@ -1,7 +1,7 @@
 //! Faults of a server: injection and undoing.
 
 use super::Server;
-use super::process::{self, Start};
+use super::process::{self, LaunchCommand};
 use crate::cli::seconds;
 use crate::engine::Stop;
 use crate::keyspace::Random;
@@ -58,22 +58,22 @@ pub struct Fault {
     args: FaultArgs,
     server: Server,
     pid: Option<u32>,
-    start: Option<Start>,
+    start: Option<LaunchCommand>,
     /// The fault was injected, and not undone since.
-    set_off: bool,
+    inject: bool,
 }
 
 impl Fault {
     /// Injects the fault. The task ends when the fault has taken effect.
-    pub fn set_off(&mut self) -> Result<Task<()>> {
-        self.set_off = true;
-        let (kind, patience) = (self.args.kind(), self.args.patience);
+    pub fn inject(&mut self) -> Result<Task<()>> {
+        self.inject = true;
+        let (kind, timeout) = (self.args.kind(), self.args.timeout);
         if let (Some(signal), Some(pid)) = (kind.signal(), self.pid) {
             process::signal(pid, signal)?;
-            return Ok(spawn(move || if kind == Kind::Pause { Ok(()) } else { await_end(pid, patience) }));
+            return Ok(spawn(move || if kind == Kind::Pause { Ok(()) } else { await_end(pid, timeout) }));
         }
         let command = self.command(self.args.fault_command.as_deref().unwrap_or_default());
-        Ok(spawn(move || run_to_its_end(&command, patience)))
+        Ok(spawn(move || run_to_its_end(&command, timeout)))
     }
 
     /// Undoes the fault. The task ends when the server is serving again; it returns the server's process if loadgen
@@ -84,12 +84,12 @@ impl Fault {
         {
             process::signal(pid, libc::SIGCONT)?;
         }
-        self.set_off = false;
-        Ok(spawn(move || self.come_back(&stop)))
+        self.inject = false;
+        Ok(spawn(move || self.restore(&stop)))
     }
 
     /// Waits until the server is serving. Returns its process if loadgen started it.
-    fn come_back(&self, stop: &Stop) -> Result<Option<Child>> {
+    fn restore(&self, stop: &Stop) -> Result<Option<Child>> {
         let (began, address) = (Instant::now(), self.server.address);
         let is_somebody_there = || process::listening_on(address).is_ok();
         let command = self.args.start_command.as_deref().map(|template| self.command(template));
@@ -111,17 +111,17 @@ impl Fault {
             }
             if child.is_none()
                 && let Some(start) = &self.start
-                && !(start.is_kept() && began.elapsed() < KEEPERS_TIME)
+                && !(start.is_supervised() && began.elapsed() < SUPERVISOR_TIMEOUT)
                 && !is_somebody_there()
             {
                 said = start.said();
                 child = Some(start.again()?);
             }
-            let limit = if stop.is_set() { self.args.patience.min(HASTE) } else { self.args.patience };
+            let limit = if stop.is_set() { self.args.timeout.min(INTERRUPTED_TIMEOUT) } else { self.args.timeout };
             if began.elapsed() > limit {
                 bail!("{address} did not resume serving within {} s", limit.as_secs());
             }
-            std::thread::sleep(GLANCE);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(child)
     }
@@ -134,26 +134,26 @@ impl Fault {
 impl Drop for Fault {
     /// Resumes the server: loadgen never leaves one paused.
     fn drop(&mut self) {
-        if let (true, Kind::Pause, Some(pid)) = (self.set_off, self.args.kind(), self.pid) {
+        if let (true, Kind::Pause, Some(pid)) = (self.inject, self.args.kind(), self.pid) {
             let _ = process::signal(pid, libc::SIGCONT);
         }
     }
 }
 
 /// Time between two checks of a process.
-pub const GLANCE: Duration = Duration::from_millis(5);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Time for which an interrupted run waits for a server to come back.
-const HASTE: Duration = Duration::from_secs(10);
+const INTERRUPTED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a parent that restarts its servers to do so. (`ringkeeper dev` waits a second.)
-const KEEPERS_TIME: Duration = Duration::from_secs(15);
+const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(15);
 
-fn await_end(pid: u32, patience: Duration) -> Result<()> {
-    let deadline = Instant::now() + patience;
+fn await_end(pid: u32, timeout: Duration) -> Result<()> {
+    let deadline = Instant::now() + timeout;
     while !process::is_gone(pid) {
         if Instant::now() > deadline {
-            bail!("process {pid} is still running {} s after it was signalled to exit", patience.as_secs());
+            bail!("process {pid} is still running {} s after it was signalled to exit", timeout.as_secs());
         }
-        std::thread::sleep(GLANCE);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
@@ -165,15 +165,15 @@ fn shell(command: &str, stderr: Stdio) -> Result<Child> {
     sh.spawn().with_context(|| format!("cannot run {command:?}"))
 }
 
-fn run_to_its_end(command: &str, patience: Duration) -> Result<()> {
+fn run_to_its_end(command: &str, timeout: Duration) -> Result<()> {
     let mut child = shell(command, Stdio::inherit())?;
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     loop {
         match child.try_wait()? {
             Some(status) if status.success() => return Ok(()),
             Some(status) => bail!("{command:?} failed with {status}"),
-            None if Instant::now() > deadline => bail!("{command:?} is still running after {} s", patience.as_secs()),
-            None => std::thread::sleep(GLANCE),
+            None if Instant::now() > deadline => bail!("{command:?} is still running after {} s", timeout.as_secs()),
+            None => std::thread::sleep(POLL_INTERVAL),
         }
     }
 }
@@ -213,8 +213,8 @@ pub struct FaultArgs {
     /// Timeout for each step, such as a failover or the start of a server. The run fails if a step takes longer.
     #[arg(long = "timeout", alias = "patience", default_value = "60s")]
     #[arg(value_parser = parse_duration, value_name = "TIME")]
-    #[serde(serialize_with = "seconds")]
-    pub patience: Duration,
+    #[serde(rename = "patience", serialize_with = "seconds")]
+    pub timeout: Duration,
 }
 
 /// Server that gets the fault.
@@ -270,12 +270,12 @@ impl FaultArgs {
             let found = process::listening_on(server.address).map_err(|error| anyhow!("{error:#}; {elsewhere}"))?;
             pid = Some(found);
             if self.kind() != Kind::Pause && self.start_command.is_none() && !self.restarts_itself {
-                start = Some(Start::of(found).map_err(|error| anyhow!("{error:#}; use --start-command"))?);
+                start = Some(LaunchCommand::of(found).map_err(|error| anyhow!("{error:#}; use --start-command"))?);
             }
         } else if self.fault_command.iter().chain(&self.start_command).any(|command| command.contains("{pid}")) {
             pid = Some(process::listening_on(server.address).context("{pid} needs a server on this machine")?);
         }
-        Ok(Fault { args: self.clone(), server: server.clone(), pid, start, set_off: false })
+        Ok(Fault { args: self.clone(), server: server.clone(), pid, start, inject: false })
     }
 
     /// Checks the flags of a command that can run without a fault.
@@ -302,7 +302,7 @@ impl FaultArgs {
         if self.fault == Some(Kind::Pause) && (self.start_command.is_some() || self.restarts_itself) {
             return Err("--fault pause is undone with SIGCONT: there is no server to restart".into());
         }
-        if self.downtime >= self.patience {
+        if self.downtime >= self.timeout {
             return Err("--downtime must be shorter than --timeout".into());
         }
         Ok(())
@@ -320,9 +320,9 @@ pub fn outcome<T>(task: Task<T>) -> Result<T> {
 // Four-letter words. The leader is found with `srvr`, the only one that ZooKeeper allows by default.
 
 /// Time for a server to answer. A paused one accepts connections and does not answer.
-const PATIENCE: Duration = Duration::from_millis(1000);
+const COMMAND_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Time before all servers are asked again.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum length of an answer.
 const ANSWER: u64 = 64 << 10;
 
@@ -336,7 +336,7 @@ pub enum Role {
     NotServing,
     /// The server does not allow the word.
     Forbidden,
-    Silent(String),
+    Unresponsive(String),
     Unclear(String),
 }
 
@@ -367,22 +367,22 @@ impl fmt::Display for Role {
             Role::Standalone => f.write_str("is a standalone server, so there is nothing to fail over to"),
             Role::NotServing => f.write_str("is not serving clients"),
             Role::Forbidden => f.write_str("does not allow srvr (add it to 4lw.commands.whitelist)"),
-            Role::Silent(why) => write!(f, "does not respond: {why}"),
+            Role::Unresponsive(why) => write!(f, "does not respond: {why}"),
             Role::Unclear(what) => write!(f, "responds to srvr with {what}"),
         }
     }
 }
 
 pub fn role(server: SocketAddr) -> Role {
-    match ask(server, "srvr") {
+    match send_command(server, "srvr") {
         Ok(answer) => Role::parse(&answer),
-        Err(e) => Role::Silent(e.to_string()),
+        Err(e) => Role::Unresponsive(e.to_string()),
     }
 }
 
-pub fn ask(server: SocketAddr, word: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&server, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+pub fn send_command(server: SocketAddr, word: &str) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&server, COMMAND_TIMEOUT)?;
+    stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
     stream.write_all(word.as_bytes())?;
     let mut answer = Vec::new();
     stream.take(ANSWER).read_to_end(&mut answer)?;
@@ -390,14 +390,14 @@ pub fn ask(server: SocketAddr, word: &str) -> std::io::Result<String> {
 }
 
 /// Waits until one server leads and all others follow. Returns the index of the leader.
-pub fn await_leader(servers: &[Server], patience: Duration, stop: &Stop) -> Result<usize> {
+pub fn await_leader(servers: &[Server], timeout: Duration, stop: &Stop) -> Result<usize> {
     let began = Instant::now();
     loop {
         let roles: Vec<Role> = servers.iter().map(|server| role(server.address)).collect();
         match leader_of(servers, &roles) {
             Ok(leader) => return Ok(leader),
-            Err(said) if began.elapsed() > patience || stop.is_set() => bail!("no healthy ensemble: {said}"),
-            Err(_) => std::thread::sleep(AGAIN),
+            Err(said) if began.elapsed() > timeout || stop.is_set() => bail!("no healthy ensemble: {said}"),
+            Err(_) => std::thread::sleep(RETRY_INTERVAL),
         }
     }
 }

@@ -7,8 +7,8 @@ mod effect;
 mod fault;
 mod process;
 
-pub use effect::{Before, EffectWatch};
-pub use fault::{FaultArgs, GLANCE, Kind, Role, Task, ask, await_leader, outcome, role};
+pub use effect::{EffectWatch, StateBeforeFault};
+pub use fault::{FaultArgs, Kind, POLL_INTERVAL, Role, Task, await_leader, outcome, role, send_command};
 pub use process::{is_gone, listening_on, signal};
 
 use crate::cli::resolve_one;
@@ -93,11 +93,11 @@ impl Server {
 }
 
 /// Time for an ensemble to show that it is healthy, before a command begins.
-pub const FIRST_LOOK: Duration = Duration::from_secs(5);
+pub const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Checks that faults can be injected, before the command begins. Returns the index of the leader.
 pub fn rehearse(servers: &[Server], args: &FaultArgs, stop: &Stop) -> Result<usize> {
-    let leader = await_leader(servers, FIRST_LOOK, stop)?;
+    let leader = await_leader(servers, HEALTH_CHECK_TIMEOUT, stop)?;
     servers.iter().try_for_each(|server| args.aim(server).map(drop))?;
     Ok(leader)
 }
@@ -132,19 +132,20 @@ impl FaultInjector {
 
     pub fn begin(&self, random: Random) -> Task<InjectedFault> {
         let injector = self.clone();
-        std::thread::spawn(move || injector.strike(random))
+        std::thread::spawn(move || injector.inject(random))
     }
 
-    fn strike(&self, mut random: Random) -> Result<InjectedFault> {
-        let leader = await_leader(&self.servers, self.args.patience, &self.stop)?;
+    fn inject(&self, mut random: Random) -> Result<InjectedFault> {
+        let leader = await_leader(&self.servers, self.args.timeout, &self.stop)?;
         let target = self.args.target.choose(leader, self.servers.len(), &mut random);
         let mut fault = self.args.aim(&self.servers[target])?;
-        let watch = self.args.needs_effect_watch().then(|| Before::take(&self.servers, leader, target).watch());
+        let watch =
+            self.args.needs_effect_watch().then(|| StateBeforeFault::take(&self.servers, leader, target).watch());
         let at = self.clock.now();
-        let effective = outcome(fault.set_off()?).context("injecting the fault");
+        let effective = outcome(fault.inject()?).context("injecting the fault");
         let until = at + nanos(self.args.downtime);
         while self.clock.now() < until && !self.stop.is_set() && effective.is_ok() {
-            std::thread::sleep(GLANCE);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let seen = watch.map_or(Ok(()), EffectWatch::finish);
         // A fault that failed is undone, too: it may have had an effect.

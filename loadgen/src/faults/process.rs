@@ -101,7 +101,7 @@ pub fn parent(pid: u32) -> Option<u32> {
 }
 
 /// Returns the parent, if it runs the same program: such a parent is no shell and no test, but looks after its servers.
-fn keeper(pid: u32) -> Option<u32> {
+fn supervisor(pid: u32) -> Option<u32> {
     let program = |pid: u32| fs::read_link(format!("/proc/{pid}/exe")).ok();
     let parent = parent(pid)?;
     (program(parent)? == program(pid)?).then_some(parent)
@@ -112,17 +112,17 @@ const LONGEST_MESSAGES: u64 = 64 << 10;
 
 /// Program, arguments and surroundings of a process, from which it can be started again.
 #[derive(Debug)]
-pub struct Start {
+pub struct LaunchCommand {
     program: PathBuf,
     arguments: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
     directory: PathBuf,
     output: [Option<File>; 2],
-    keeper: Option<u32>,
+    supervisor: Option<u32>,
 }
 
-impl Start {
-    pub fn of(pid: u32) -> Result<Start> {
+impl LaunchCommand {
+    pub fn of(pid: u32) -> Result<LaunchCommand> {
         let at = |what: &str| format!("/proc/{pid}/{what}");
         let unseen = || format!("cannot read how process {pid} was started");
         let program = fs::read_link(at("exe")).with_context(unseen)?;
@@ -131,19 +131,19 @@ impl Start {
         }
         let arguments = fs::read(at("cmdline")).with_context(unseen)?;
         let environment = fs::read(at("environ")).with_context(unseen)?;
-        Ok(Start {
+        Ok(LaunchCommand {
             program,
             arguments: strings(&arguments),
             environment: strings(&environment).into_iter().filter_map(variable).collect(),
             directory: fs::read_link(at("cwd")).with_context(unseen)?,
             output: [1, 2].map(|fd| log_file(pid, fd)),
-            keeper: keeper(pid),
+            supervisor: supervisor(pid),
         })
     }
 
     /// Returns true if the server's parent restarts it, as `ringkeeper dev` does.
-    pub fn is_kept(&self) -> bool {
-        self.keeper.is_some_and(|keeper| !is_gone(keeper))
+    pub fn is_supervised(&self) -> bool {
+        self.supervisor.is_some_and(|supervisor| !is_gone(supervisor))
     }
 
     /// Returns the present end of the server's log; [`said_since`](Start::said_since) returns a later message.
@@ -258,13 +258,13 @@ mod tests {
         while read("comm") != b"sleep\n" || read("environ").is_empty() {
             std::thread::yield_now();
         }
-        let start = Start::of(first.id()).unwrap();
+        let start = LaunchCommand::of(first.id()).unwrap();
         signal(first.id(), libc::SIGKILL).unwrap();
         while !is_gone(first.id()) {
             std::thread::yield_now();
         }
         first.wait().unwrap();
-        let again = Start {
+        let again = LaunchCommand {
             program: "/bin/sh".into(),
             arguments: ["sh", "-c", script, "name", "two words"].map(OsString::from).into(),
             ..start

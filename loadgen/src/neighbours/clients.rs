@@ -2,12 +2,13 @@
 
 use super::NeighboursArgs;
 use crate::engine::{
-    Arrived, Clock, Connection, Dialling, Failure, HANDSHAKES, InFlight, Nanos, OpKind, SECOND, Stop, Verdict, nanos,
+    Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, HANDSHAKES, InFlight, Nanos, OpKind, SECOND,
+    Stop, nanos,
 };
 use crate::keyspace::Random;
 use crate::prepare::{NO_NODE, NODE_EXISTS, NOT_EMPTY};
+use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::error_name;
-use crate::roaming::{RoamingSession, SessionHandler, SessionPool};
 use crate::stats::Times;
 use crate::workload::create;
 use anyhow::{Result, bail};
@@ -49,16 +50,16 @@ impl Target<'_> {
     ) -> Result<SessionPool<T>> {
         let addresses = self.args.servers.iter().map(|server| server.address).collect();
         let sessions =
-            handlers.zip(0..).map(|(handler, n)| RoamingSession::new(handler, server, Random::of_party(1, n)));
-        let dialling = Dialling::new(addresses, timeout, CONNECT_TIMEOUT);
-        let mut pool = SessionPool::new(dialling, sessions, T::Observations::default(), self.clock)?;
+            handlers.zip(0..).map(|(handler, n)| ReconnectingSession::new(handler, server, Random::of_party(1, n)));
+        let connect_options = ConnectOptions::new(addresses, timeout, CONNECT_TIMEOUT);
+        let mut pool = SessionPool::new(connect_options, sessions, T::Observations::default(), self.clock)?;
         pool.handshakes = HANDSHAKES;
         if let Err(error) = self.connect(&mut pool, server) {
             // The first error is the one to report.
             let _ = pool.close(CLOSE_TIMEOUT);
             return Err(error);
         }
-        pool.clients.iter_mut().for_each(RoamingSession::may_leave);
+        pool.clients.iter_mut().for_each(ReconnectingSession::unpin);
         Ok(pool)
     }
 
@@ -74,7 +75,7 @@ impl Target<'_> {
                 );
             }
             if last.attempts() >= ATTEMPTS || pool.now() > deadline {
-                let cause = if last.trouble().is_empty() { "no reply within --timeout" } else { last.trouble() };
+                let cause = if last.last_error().is_empty() { "no reply within --timeout" } else { last.last_error() };
                 bail!("{open} of {all} sessions at {server} could be opened: {cause}");
             }
             pool.pass(pool.now() + POLL)?;
@@ -207,7 +208,7 @@ pub struct Replies {
 impl SessionHandler for Client {
     type Observations = Replies;
 
-    fn ask(&mut self, connection: &mut Connection, now: Nanos, _: &mut Replies) {
+    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut Replies) {
         while self.in_flight.len() < self.depth {
             let repeated = || self.repeat.as_ref().filter(|(_, until)| now < *until).map(|(step, _)| step.clone());
             let Some(step) = self.queue.pop_front().or_else(repeated) else { break };
@@ -223,7 +224,7 @@ impl SessionHandler for Client {
         }
     }
 
-    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, replies: &mut Replies) -> Verdict {
+    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, replies: &mut Replies) -> CheckResult {
         let Arrived::Reply { op, zxid, err, body } = arrived else { return Ok(()) };
         let step = self.in_flight.pop_front().expect("the connection has the same requests in flight");
         (replies.zxid, replies.last_at) = (zxid, now);
@@ -329,7 +330,7 @@ impl<'a> Clients<'a> {
 
     /// Sends the close requests of all sessions, without waiting for replies.
     pub fn close_sessions(&mut self) -> Result<()> {
-        let sent = self.pool.clients.iter_mut().map(RoamingSession::close_session).filter(|sent| *sent).count();
+        let sent = self.pool.clients.iter_mut().map(ReconnectingSession::close_session).filter(|sent| *sent).count();
         if sent < self.pool.clients.len() {
             bail!("only {sent} of {} sessions were connected and could be closed", self.pool.clients.len());
         }

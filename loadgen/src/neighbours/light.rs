@@ -3,8 +3,8 @@
 //! Reads and writes use separate sessions, because a session's read waits for its earlier writes.
 
 use super::clients::{CLOSE_TIMEOUT, Target};
-use crate::engine::{Arrived, Connection, Failure, InFlight, Nanos, OpKind, SECOND, Stop, Verdict, nanos};
-use crate::roaming::{SessionHandler, SessionPool};
+use crate::engine::{Arrived, CheckResult, Connection, Failure, InFlight, Nanos, OpKind, SECOND, Stop, nanos};
+use crate::reconnect::{SessionHandler, SessionPool};
 use crate::stats::Times;
 use crate::workload::check_body;
 use anyhow::Result;
@@ -94,7 +94,7 @@ fn run(
     pool.await_all(pool.now() + timeout, stop, |client| client.handler.due.is_empty() && client.in_flight() == 0)?;
     let now = pool.now();
     for client in &mut pool.clients {
-        client.give_up(now, &mut pool.observations);
+        client.abandon_in_flight(now, &mut pool.observations);
         for due in client.handler.due.drain(..) {
             pool.observations.unanswered += 1;
             pool.observations.latencies.push((client.handler.kind, due, now - due));
@@ -129,7 +129,7 @@ impl Session {
 impl SessionHandler for Session {
     type Observations = Samples;
 
-    fn ask(&mut self, connection: &mut Connection, now: Nanos, _: &mut Samples) {
+    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut Samples) {
         for intended in self.due.drain(..) {
             let path = Cow::Borrowed(self.path.as_str());
             let request = match self.kind {
@@ -142,7 +142,7 @@ impl SessionHandler for Session {
         }
     }
 
-    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, samples: &mut Samples) -> Verdict {
+    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, samples: &mut Samples) -> CheckResult {
         let Arrived::Reply { op, err, body, .. } = arrived else { return Ok(()) };
         match err {
             0 => samples.latencies.push((op.kind, op.intended, now - op.intended)),
@@ -153,7 +153,7 @@ impl SessionHandler for Session {
 
     /// Queues the requests in flight again with their scheduled times, so that their latency includes the outage.
     fn lost(&mut self, connection: &Connection, failure: &Failure, _: Nanos, samples: &mut Samples) {
-        samples.connections_lost += u64::from(!matches!(failure, Failure::GivenUp));
+        samples.connections_lost += u64::from(!matches!(failure, Failure::Abandoned));
         connection.in_flight.iter().rev().for_each(|op| self.due.push_front(op.intended));
     }
 }

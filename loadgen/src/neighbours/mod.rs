@@ -1,18 +1,18 @@
 //! `loadgen neighbours`: measures how heavy clients of the leader affect a light client of the same server.
 //!
 //! [`load`] defines the heavy loads and [`scenario`] runs one. [`clients`] has the sessions that generate it, [`light`] the
-//! client whose latency is measured, and [`findings`] the results.
+//! client whose latency is measured, and [`results`] the results.
 
 mod clients;
-mod findings;
 mod light;
 mod load;
+mod results;
 mod scenario;
 
 use crate::cli::{FileArgs, prefix, seconds};
 use crate::cpu;
 use crate::engine::{Clock, Failure, Stop};
-use crate::faults::{self, FIRST_LOOK, Role, Server};
+use crate::faults::{self, HEALTH_CHECK_TIMEOUT, Role, Server};
 use crate::results::{Document, Status};
 use crate::run::{Exit, seed_from};
 use crate::threshold::Limits;
@@ -20,8 +20,8 @@ use crate::units::parse_duration;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 use clients::{Clients, Target};
-use findings::Findings;
 use load::Load;
+use results::NeighboursResults;
 use scenario::Scenario;
 use serde::Serialize;
 use std::time::{Duration, SystemTime};
@@ -33,7 +33,7 @@ pub fn neighbours(args: &NeighboursArgs, stop: &Stop) -> Result<Exit> {
     let started = SystemTime::now();
     let target = Target { args, clock: Clock::start(), stop };
     check_ensemble(&target).map_err(|error| if stop.is_set() { Failure::Interrupted.into() } else { error })?;
-    let mut found = Findings::default();
+    let mut found = NeighboursResults::default();
     for load in args.loads() {
         if stop.is_set() {
             break;
@@ -77,7 +77,7 @@ fn check_ensemble(target: &Target<'_>) -> Result<()> {
             _ => {}
         }
     }
-    let leader = faults::await_leader(&args.servers, FIRST_LOOK.min(args.timeout), target.stop)
+    let leader = faults::await_leader(&args.servers, HEALTH_CHECK_TIMEOUT.min(args.timeout), target.stop)
         .context("cannot find the leader (--servers must list the whole ensemble)")?;
     let connections = args.loads().iter().map(|load| load.clients()).max().unwrap_or(0) + OTHER_CONNECTIONS;
     cpu::allow_open_files(connections)?;
@@ -152,7 +152,7 @@ pub struct NeighboursArgs {
     prefix: String,
     #[command(flatten)]
     #[serde(flatten)]
-    limits: Limits<Findings>,
+    limits: Limits<NeighboursResults>,
     #[command(flatten)]
     #[serde(skip)]
     files: FileArgs,

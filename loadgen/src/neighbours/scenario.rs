@@ -1,9 +1,9 @@
 //! One heavy load from start to end: setup, warm-up, measurement, cleanup.
 
 use super::clients::{Clients, POLL, Step, Target};
-use super::findings::{Heavy, Row};
 use super::light::LightClient;
 use super::load::Load;
+use super::results::{Heavy, Row};
 use crate::cpu;
 use crate::engine::{Nanos, OpKind, SECOND, Stop, nanos};
 use crate::faults::await_leader;

@@ -19,33 +19,35 @@ use std::time::{Duration, Instant};
 const BLOCK: usize = 4096;
 /// Blocks of the file, which are overwritten again and again, like a preallocated log file.
 const BLOCKS: u64 = 4096;
-/// Number of turns that each way gets.
+/// Number of turns that each method gets.
 const TURNS: u32 = 8;
-/// Time limit for all ways together, for slow disks.
+/// Time limit for all methods together, for slow disks.
 const LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Serialize)]
-pub struct DiskFindings {
+pub struct DiskResults {
     pub block_bytes: usize,
-    pub ways: Vec<WayFindings>,
+    #[serde(rename = "ways")]
+    pub methods: Vec<WriteMethodResults>,
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct WayFindings {
-    pub way: &'static str,
+pub struct WriteMethodResults {
+    #[serde(rename = "way")]
+    pub method: &'static str,
     pub writes: u64,
     /// Time until each write was durable.
     pub latency_us: Times,
-    /// Reason why this way does not work on this machine.
+    /// Reason why this method does not work on this machine.
     pub unavailable: Option<String>,
 }
 
 #[repr(align(4096))]
 struct Block([u8; BLOCK]);
 
-/// A way to make a write durable; the command's help explains them.
+/// A method that makes a write durable; the command's help explains them.
 #[derive(Clone, Copy, Debug)]
-pub struct Way {
+pub struct WriteMethod {
     pub name: &'static str,
     flags: i32,
     by_uring: bool,
@@ -53,31 +55,31 @@ pub struct Way {
     syncs: bool,
 }
 
-const fn way(name: &'static str, flags: i32, by_uring: bool, syncs: bool) -> Way {
-    Way { name, flags, by_uring, syncs }
+const fn method(name: &'static str, flags: i32, by_uring: bool, syncs: bool) -> WriteMethod {
+    WriteMethod { name, flags, by_uring, syncs }
 }
 
-pub const WAYS: [Way; 5] = [
-    way("uring-dsync", libc::O_DIRECT | libc::O_DSYNC, true, false),
-    way("uring-fdatasync", libc::O_DIRECT, true, true),
-    way("pwrite-fdatasync", libc::O_DIRECT, false, true),
-    way("pwrite-dsync", libc::O_DIRECT | libc::O_DSYNC, false, false),
-    way("buffered", 0, false, true),
+pub const WRITE_METHODS: [WriteMethod; 5] = [
+    method("uring-dsync", libc::O_DIRECT | libc::O_DSYNC, true, false),
+    method("uring-fdatasync", libc::O_DIRECT, true, true),
+    method("pwrite-fdatasync", libc::O_DIRECT, false, true),
+    method("pwrite-dsync", libc::O_DIRECT | libc::O_DSYNC, false, false),
+    method("buffered", 0, false, true),
 ];
 
 struct Writer {
-    way: Way,
+    method: WriteMethod,
     file: File,
     ring: Option<Ring>,
     times: Times,
 }
 
 impl Writer {
-    fn new(way: Way, path: &Path) -> io::Result<Writer> {
-        let file = OpenOptions::new().read(true).write(true).custom_flags(way.flags).open(path)?;
-        let ring = if way.by_uring { Some(Ring(IoUring::new(2)?)) } else { None };
-        let mut writer = Writer { way, file, ring, times: Times::default() };
-        // The first write shows whether the file system supports this way.
+    fn new(method: WriteMethod, path: &Path) -> io::Result<Writer> {
+        let file = OpenOptions::new().read(true).write(true).custom_flags(method.flags).open(path)?;
+        let ring = if method.by_uring { Some(Ring(IoUring::new(2)?)) } else { None };
+        let mut writer = Writer { method, file, ring, times: Times::default() };
+        // The first write shows whether the file system supports this method.
         writer.write(&Block([1; BLOCK]), 0)?;
         Ok(writer)
     }
@@ -89,7 +91,7 @@ impl Writer {
             None => self.file.write_all_at(&block.0, offset)?,
         }
         match &mut self.ring {
-            _ if !self.way.syncs => Ok(()),
+            _ if !self.method.syncs => Ok(()),
             Some(ring) => ring.sync(&self.file),
             None => self.file.sync_data(),
         }
@@ -133,12 +135,12 @@ impl Drop for Scratch {
     }
 }
 
-/// Measures `writes` writes by each way to a file in `dir`.
-pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskFindings> {
+/// Measures `writes` writes by each method to a file in `dir`.
+pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskResults> {
     let cannot = || format!("cannot write in {}", dir.display());
     let scratch = Scratch::new(dir).with_context(cannot)?;
-    let mut writers: Vec<(Way, io::Result<Writer>)> =
-        WAYS.into_iter().map(|way| (way, Writer::new(way, &scratch.0))).collect();
+    let mut writers: Vec<(WriteMethod, io::Result<Writer>)> =
+        WRITE_METHODS.into_iter().map(|method| (method, Writer::new(method, &scratch.0))).collect();
     let deadline = Instant::now() + LIMIT;
     for turn in 0..TURNS {
         // The shares of all turns add up to `writes`, even if it is not divisible.
@@ -148,14 +150,14 @@ pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<DiskFindings> {
             writer.turn((to - from) as u32, from, stop, deadline).with_context(cannot)?;
         }
     }
-    let ways = writers.into_iter().map(|(way, writer)| {
+    let methods = writers.into_iter().map(|(method, writer)| {
         let (latency_us, unavailable) = match writer {
             Ok(writer) => (writer.times, None),
             Err(error) => (Times::default(), Some(error.to_string())),
         };
-        WayFindings { way: way.name, writes: latency_us.0.len(), latency_us, unavailable }
+        WriteMethodResults { method: method.name, writes: latency_us.0.len(), latency_us, unavailable }
     });
-    Ok(DiskFindings { block_bytes: BLOCK, ways: ways.collect() })
+    Ok(DiskResults { block_bytes: BLOCK, methods: methods.collect() })
 }
 
 /// An io_uring for one operation at a time.

@@ -1,7 +1,7 @@
 //! `loadgen probe`: measures the limits of the machine, as a physical floor for measured latencies.
 //!
-//! [`disk`] times a durable write by each way that a log can use, [`wake`] a round trip and the wake-up of a sleeping thread;
-//! it also reads the kernel's description of the machine.
+//! [`disk`] times a durable write by each method that a log can use, [`wake`] a round trip and the wake-up of a
+//! sleeping thread; it also reads the kernel's description of the machine.
 
 mod disk;
 mod wake;
@@ -14,44 +14,44 @@ use crate::engine::Stop;
 use crate::results::{Document, Status};
 use crate::run::Exit;
 use crate::stats::Times;
-use crate::threshold::{Figures, Limits};
+use crate::threshold::{Limits, Metrics};
 use crate::units::duration;
 use anyhow::Result;
 use clap::Args;
-use disk::{DiskFindings, WAYS};
+use disk::{DiskResults, WRITE_METHODS};
 use serde::Serialize;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
-use wake::{ServerTrip, Trip, WakeFindings};
+use wake::{ServerTrip, Trip, WakeResults};
 
 /// Round trips, and wake-ups of each kind.
 const TRIPS: u32 = 5_000;
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Findings {
+pub struct ProbeResults {
     pub status: Status,
     pub failures: Vec<String>,
     pub machine: Machine,
     /// Durable writes.
-    pub disk: DiskFindings,
+    pub disk: DiskResults,
     /// Round trip to another thread, by TCP over loopback.
     pub loopback: Trip,
-    pub wake: WakeFindings,
+    pub wake: WakeResults,
     /// Ping on a session with each server that was given.
     pub servers: Vec<ServerTrip>,
 }
 
-impl Findings {
+impl ProbeResults {
     /// Returns all latencies, with their names in a log.
     fn named(&self) -> Vec<(String, &Times)> {
-        let ways = self.disk.ways.iter().map(|way| (way.way.to_owned(), &way.latency_us));
+        let methods = self.disk.methods.iter().map(|method| (method.method.to_owned(), &method.latency_us));
         let loopback = ("loopback".to_owned(), &self.loopback.latency_us);
         let wake = &self.wake;
         let wakes = [("other-core", &wake.other_core_us), ("same-core", &wake.same_core_us), ("timer", &wake.timer_us)];
         let wakes = wakes.into_iter().filter_map(|(how, times)| Some((format!("wake.{how}"), times.as_ref()?)));
         let servers = self.servers.iter().map(|server| (format!("server.{}", server.server), &server.trip.latency_us));
-        let all = ways.chain([loopback]).chain(wakes).chain(servers);
+        let all = methods.chain([loopback]).chain(wakes).chain(servers);
         all.filter(|(_, times)| !times.0.is_empty()).collect()
     }
 }
@@ -75,9 +75,9 @@ pub fn probe(args: &ProbeArgs, stop: &Stop) -> Result<Exit> {
 }
 
 /// Measures the machine without a server: the file system of `dir`, loopback, wake-ups.
-pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<Findings> {
+pub fn measure(dir: &Path, writes: u32, stop: &Stop) -> Result<ProbeResults> {
     let disk = disk::measure(dir, writes, stop)?;
-    Ok(Findings {
+    Ok(ProbeResults {
         status: Status::Complete,
         failures: Vec::new(),
         machine: Machine::probe(dir),
@@ -136,7 +136,7 @@ pub struct ProbeArgs {
     pub writes: u32,
     #[command(flatten)]
     #[serde(flatten)]
-    pub limits: Limits<Findings>,
+    pub limits: Limits<ProbeResults>,
     #[command(flatten)]
     #[serde(skip)]
     pub files: FileArgs,
@@ -146,16 +146,17 @@ fn writes(text: &str) -> Result<u32, String> {
     within(text, 1, 10_000_000).map(|n| n as u32)
 }
 
-impl Figures for Findings {
+impl Metrics for ProbeResults {
     const NAMES: &str = "uring-dsync, uring-fdatasync, pwrite-fdatasync, pwrite-dsync, buffered, loopback, wake, timer, server, \
                          each with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max";
     const NUMBERS: &[&str] = &[];
 
     fn is_timed(name: &str) -> bool {
-        WAYS.iter().any(|way| way.name == name) || ["loopback", "wake", "timer", "server"].contains(&name)
+        WRITE_METHODS.iter().any(|method| method.name == name)
+            || ["loopback", "wake", "timer", "server"].contains(&name)
     }
 
-    fn figure(&self, name: &str, percentile: &str) -> Option<f64> {
+    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
         let of = |times: &Times| times.percentiles()?.at(percentile);
         match name {
             "loopback" => of(&self.loopback.latency_us),
@@ -163,20 +164,20 @@ impl Figures for Findings {
             "timer" => of(self.wake.timer_us.as_ref()?),
             // The slowest of several servers.
             "server" => self.servers.iter().filter_map(|server| of(&server.trip.latency_us)).max_by(f64::total_cmp),
-            way => of(&self.disk.ways.iter().find(|found| found.way == way)?.latency_us),
+            method => of(&self.disk.methods.iter().find(|found| found.method == method)?.latency_us),
         }
     }
 }
 
 // Summary for people.
 
-fn summary(dir: &Path, found: &Findings) -> String {
+fn summary(dir: &Path, found: &ProbeResults) -> String {
     let mut text = format!("Baseline latencies of this machine, {}\n\n{}\n", dir.display(), machine(&found.machine));
     let header = ["p50", "p90", "p99", "p99.9", "max"].map(|name| format!("{name:>11}")).concat();
     let _ = writeln!(text, "{:<28}{header}", format!("durable write of {} bytes", found.disk.block_bytes));
-    for way in &found.disk.ways {
-        let missing = way.unavailable.as_deref().map(|why| format!("  not available: {why}"));
-        row(&mut text, &format!("  {}", way.way), Some(&way.latency_us), missing.as_deref());
+    for method in &found.disk.methods {
+        let missing = method.unavailable.as_deref().map(|why| format!("  not available: {why}"));
+        row(&mut text, &format!("  {}", method.method), Some(&method.latency_us), missing.as_deref());
     }
     text.push_str("round trips\n");
     row(&mut text, "  loopback", Some(&found.loopback.latency_us), None);
@@ -232,9 +233,10 @@ fn machine(machine: &Machine) -> String {
 }
 
 /// Returns the floor in one sentence, for reports of other commands.
-pub fn floor(found: &Findings) -> String {
-    let p50 = |times: &Times| times.percentiles().map(|figures| duration(figures.p50 * 1e3));
-    let writes = found.disk.ways.iter().filter_map(|way| Some(format!("{} {}", way.way, p50(&way.latency_us)?)));
+pub fn floor(found: &ProbeResults) -> String {
+    let p50 = |times: &Times| times.percentiles().map(|metrics| duration(metrics.p50 * 1e3));
+    let writes =
+        found.disk.methods.iter().filter_map(|method| Some(format!("{} {}", method.method, p50(&method.latency_us)?)));
     let writes = writes.collect::<Vec<_>>().join(", ");
     let mut parts = vec![format!("a durable write of {} bytes takes {writes}", found.disk.block_bytes)];
     parts.extend(p50(&found.loopback.latency_us).map(|time| format!("a round trip over loopback {time}")));

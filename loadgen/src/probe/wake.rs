@@ -21,7 +21,7 @@ use std::{fmt, fs};
 const TIMER_RATE: f64 = 10_000.0;
 
 #[derive(Clone, Debug, Serialize)]
-pub struct WakeFindings {
+pub struct WakeResults {
     /// Half of the round trip of two threads on different cores that wake each other; `None` on one core.
     pub other_core_us: Option<Times>,
     /// Half of the round trip of two threads on one core.
@@ -30,10 +30,10 @@ pub struct WakeFindings {
     pub timer_us: Option<Times>,
 }
 
-pub fn measure(trips: u32, stop: &Stop) -> WakeFindings {
+pub fn measure(trips: u32, stop: &Stop) -> WakeResults {
     let cores = allowed_cores();
     let first = cores.first().copied();
-    WakeFindings {
+    WakeResults {
         other_core_us: first.zip(cores.get(1).copied()).and_then(|pair| half_trips(pair, trips, stop)),
         same_core_us: first.and_then(|core| half_trips((core, core), trips, stop)),
         timer_us: disk::lateness(u64::from(trips), TIMER_RATE, stop).ok(),
@@ -99,7 +99,7 @@ fn allowed_cores() -> Vec<usize> {
     (0..libc::CPU_SETSIZE as usize).filter(|&core| unsafe { libc::CPU_ISSET(core, &set) }).collect()
 }
 
-/// Binds this thread to a core. If that fails, the kernel places the thread, and the figure is for that.
+/// Binds this thread to a core. If that fails, the kernel places the thread, and the metric is for that.
 fn bind_to(core: usize) {
     // SAFETY: as above; the core is one of the set that the kernel gave.
     unsafe {
@@ -113,7 +113,7 @@ fn bind_to(core: usize) {
 
 /// Length of a message over loopback: similar to a small request.
 const MESSAGE: usize = 64;
-const PATIENCE: Duration = Duration::from_secs(5);
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum length of an answer to a connect request or a ping.
 const LONGEST: usize = 4096;
 
@@ -158,9 +158,9 @@ pub fn over_loopback(trips: u32, stop: &Stop) -> Result<Trip> {
 
 /// Measures pings on a session of its own.
 pub fn to_server(address: SocketAddr, trips: u32, stop: &Stop) -> Result<Trip> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+    let mut stream = TcpStream::connect_timeout(&address, IO_TIMEOUT)?;
     stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
     greet(&mut stream)?;
     let (mut ping, mut answer) = (Vec::new(), Vec::new());
     append_request(&mut ping, ReplyHeader::PING, &Request::Ping);

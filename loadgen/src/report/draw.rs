@@ -16,7 +16,7 @@ pub const DARK_VARIABLES: &str = "\
 {--ground:#14181c;--ink:#e6e9ec;--soft:#a3adb7;--grid:#2a3138;--warn:#ff8a7a;\
 --s0:#5ab4f5;--s1:#ff9148;--s2:#35c79a;--s3:#de9ad6;--s4:#e3cc3e;--s5:#5fd9ea;--s6:#c3c9cf;--s7:#d19a72}";
 
-pub const PICTURES: &str = "\
+pub const CHARTS: &str = "\
 text{font:12px system-ui,sans-serif;fill:var(--ink)}\
 .head{font-size:14px;font-weight:600}.soft{fill:var(--soft)}.warn{fill:var(--warn);paint-order:stroke;stroke:var(--ground);stroke-width:3px}\
 .ground{fill:var(--ground)}.shade{fill:var(--soft);fill-opacity:.09}\
@@ -130,7 +130,7 @@ impl Canvas {
         let _ = writeln!(self.0, r#"<circle class="l{} light" cx="{x:.1}" cy="{y:.1}" r="8"/>"#, series % SERIES);
     }
 
-    /// Draws a closed figure through points, each relative to `(x, y)`.
+    /// Draws a closed metric through points, each relative to `(x, y)`.
     pub fn mark(&mut self, class: &str, (x, y): (f64, f64), outline: &[(f64, f64)], tip: &str) {
         let _ = write!(self.0, r#"<polygon class="{class}" points=""#);
         for (at, (dx, dy)) in outline.iter().enumerate() {
@@ -179,14 +179,14 @@ pub fn fitted(text: &str, width: f64) -> String {
     text.chars().take(front).chain(['…']).chain(text.chars().skip(end)).collect()
 }
 
-// A picture with its title, legend and axes.
+// A chart with its title, legend and axes.
 
 pub const WIDTH: f64 = 760.0;
 const HEAD: f64 = 48.0;
 const LEGEND_ROW: f64 = 18.0;
 
 #[derive(Clone, Debug)]
-pub struct Picture {
+pub struct Chart {
     /// Name of the file, and id on a page.
     pub name: String,
     title: String,
@@ -195,7 +195,7 @@ pub struct Picture {
     body: String,
 }
 
-impl Picture {
+impl Chart {
     /// Returns the SVG for a page that includes [`style`].
     pub fn inline(&self) -> String {
         self.svg("", "")
@@ -203,7 +203,7 @@ impl Picture {
 
     pub fn standalone(&self) -> String {
         let dark = format!("@media(prefers-color-scheme:dark){{svg{DARK_VARIABLES}}}");
-        let style = format!("<style>svg{VARIABLES}{dark}{PICTURES}{}</style>\n", series());
+        let style = format!("<style>svg{VARIABLES}{dark}{CHARTS}{}</style>\n", series());
         self.svg(" xmlns=\"http://www.w3.org/2000/svg\"", &style)
     }
 
@@ -220,9 +220,9 @@ impl Picture {
     }
 }
 
-/// A picture in progress: panels from top to bottom.
+/// A chart in progress: panels from top to bottom.
 #[derive(Clone, Debug)]
-pub struct Sheet {
+pub struct Svg {
     pub canvas: Canvas,
     title: String,
     bottom: f64,
@@ -230,13 +230,13 @@ pub struct Sheet {
     is_lone: bool,
 }
 
-impl Sheet {
-    /// Starts a picture with a title, and the circumstances below it.
-    pub fn new(title: &str, circumstances: &str) -> Sheet {
+impl Svg {
+    /// Starts a chart with a title, and the circumstances below it.
+    pub fn new(title: &str, circumstances: &str) -> Svg {
         let mut canvas = Canvas::default();
         canvas.text("head", (8.0, 20.0), Anchor::Start, &fitted(title, (WIDTH - 16.0) * 0.88));
         canvas.text("soft", (8.0, 37.0), Anchor::Start, &fitted(circumstances, WIDTH - 16.0));
-        Sheet { canvas, title: format!("{title}: {circumstances}"), bottom: HEAD, is_lone: false }
+        Svg { canvas, title: format!("{title}: {circumstances}"), bottom: HEAD, is_lone: false }
     }
 
     pub fn bottom(&self) -> f64 {
@@ -275,11 +275,11 @@ impl Sheet {
         panel
     }
 
-    /// Returns the picture. The description is for readers who cannot see it.
-    pub fn finish(self, name: String, description: String) -> Picture {
+    /// Returns the chart. The description is for readers who cannot see it.
+    pub fn finish(self, name: String, description: String) -> Chart {
         let drawn = self.canvas.into_inner();
         let body = if self.is_lone { drawn.replace(" main\"", " main lone\"") } else { drawn };
-        Picture { name, title: self.title, description, height: self.bottom + 6.0, body }
+        Chart { name, title: self.title, description, height: self.bottom + 6.0, body }
     }
 }
 

@@ -1,13 +1,14 @@
-//! `loadgen report`: a page and pictures from the documents of other commands.
+//! `loadgen report`: a page and charts from the documents of other commands.
 //!
-//! Only the first and the last step, which read and write files, are not pure. [`subject`] reads the documents, [`material`]
-//! extracts their data, [`page`] sorts it by workload and by label and puts the page together; [`picture`], [`throughput`] and [`table`] show
-//! the data, [`draw`] has the SVG primitives. All text from a file is escaped where it becomes markup.
+//! Only the first and the last step, which read and write files, are not pure. [`subject`] reads the documents,
+//! [`report_data`] extracts their data, [`page`] sorts it by workload and by label and puts the page together;
+//! [`chart`], [`throughput`] and [`table`] show the data, [`draw`] has the SVG primitives. All text from a file is
+//! escaped where it becomes markup.
 
+mod chart;
 mod draw;
-mod material;
 mod page;
-mod picture;
+mod report_data;
 mod subject;
 mod table;
 mod throughput;
@@ -18,9 +19,9 @@ pub use throughput::CurvePosition;
 use crate::run::Exit;
 use anyhow::{Context, Result};
 use clap::Args;
-use draw::Picture;
-use material::Stated;
+use draw::Chart;
 use page::Source;
+use report_data::Conclusions;
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -33,41 +34,41 @@ pub fn short_duration(time: Duration) -> String {
 }
 
 pub fn report(args: &ReportArgs) -> Result<Exit> {
-    let (sources, stated) = gather(args)?;
+    let (sources, conclusions) = gather(args)?;
     let sections = page::sections(&sources);
-    let pictures: Vec<Vec<Picture>> =
-        sections.iter().enumerate().map(|(at, section)| picture::pictures(section, at + 1)).collect();
-    let mut opening = throughput::pictures(&sections);
+    let charts: Vec<Vec<Chart>> =
+        sections.iter().enumerate().map(|(at, section)| chart::charts(section, at + 1)).collect();
+    let mut opening = throughput::charts(&sections);
     // A verdict is on bars, unless all that was measured is one curve.
-    if !stated.verdicts.is_empty()
-        && let Some(overview) = picture::draw_overview(&sections, &args.title)
+    if !conclusions.verdicts.is_empty()
+        && let Some(overview) = chart::draw_overview(&sections, &args.title)
     {
         let is_one_curve = opening.len() == 1 && throughput::is_one_family(&sections);
         opening.insert(usize::from(is_one_curve), overview);
     }
     if let Some(directory) = &args.svg_dir {
-        write_pictures(directory, opening.iter().chain(pictures.iter().flatten()))?;
+        write_charts(directory, opening.iter().chain(charts.iter().flatten()))?;
     }
     if let Some(file) = args.html.clone().or_else(|| args.svg_dir.is_none().then(|| "report.html".into())) {
-        let page = page::page(&args.title, &sources, &sections, (&opening, &pictures), &stated);
+        let page = page::page(&args.title, &sources, &sections, (&opening, &charts), &conclusions);
         write_page(&file, &page)?;
     }
     Ok(Exit::Fine)
 }
 
 /// Reads all files. Returns them with the conclusions that they contain.
-fn gather(args: &ReportArgs) -> Result<(Vec<Source>, Stated)> {
+fn gather(args: &ReportArgs) -> Result<(Vec<Source>, Conclusions)> {
     let plain = args.files.iter().map(|file| (file, None));
     let labelled = args.label.iter().flat_map(|label| label.files.iter().map(|file| (file, Some(label.name.clone()))));
-    let (mut sources, mut stated) = (Vec::new(), Stated::default());
+    let (mut sources, mut conclusions) = (Vec::new(), Conclusions::default());
     for (file, label) in labelled.chain(plain) {
         let document = subject::read(file)?;
-        let extract = material::extract(file, &document)?;
-        stated.verdicts.extend(extract.stated.verdicts);
-        stated.findings.extend(extract.stated.findings);
+        let extract = report_data::extract(file, &document)?;
+        conclusions.verdicts.extend(extract.conclusions.verdicts);
+        conclusions.findings.extend(extract.conclusions.findings);
         sources.push(Source { file: file.clone(), label, document, measurements: extract.measurements });
     }
-    Ok((sources, stated))
+    Ok((sources, conclusions))
 }
 
 fn write_page(file: &Path, page: &str) -> Result<()> {
@@ -79,11 +80,11 @@ fn write_page(file: &Path, page: &str) -> Result<()> {
     Ok(())
 }
 
-fn write_pictures<'p>(directory: &Path, pictures: impl Iterator<Item = &'p Picture>) -> Result<()> {
+fn write_charts<'p>(directory: &Path, charts: impl Iterator<Item = &'p Chart>) -> Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
-    for picture in pictures {
-        let file = directory.join(format!("{}.svg", picture.name));
-        fs::write(&file, picture.standalone()).with_context(|| format!("cannot write {}", file.display()))?;
+    for chart in charts {
+        let file = directory.join(format!("{}.svg", chart.name));
+        fs::write(&file, chart.standalone()).with_context(|| format!("cannot write {}", file.display()))?;
         println!("{}", file.display());
     }
     Ok(())

@@ -1,8 +1,8 @@
 //! HTML page of a report.
 
-use super::draw::{DARK_VARIABLES, PICTURES, Picture, VARIABLES, escape, series};
-use super::material::{Measurement, Stated};
-use super::subject::{self, Document, Figure, Spread, value};
+use super::draw::{CHARTS, Chart, DARK_VARIABLES, VARIABLES, escape, series};
+use super::report_data::{Conclusions, Measurement};
+use super::subject::{self, Document, Metric, Spread, value};
 use super::table::{self, Contrast};
 use crate::noise;
 use serde_json::{Map, Value};
@@ -24,26 +24,26 @@ dl{display:grid;grid-template-columns:max-content 1fr;gap:2px 16px;margin:8px 0}
 li{margin:4px 0}.remark{color:var(--warn)}summary{cursor:pointer;color:var(--soft)}a{color:var(--s0)}small{display:block;color:var(--soft);font-size:12px}\
 @media print{details{display:block}}";
 
-/// Returns the page. `opening` are the pictures of the whole, `pictures` those of each section.
+/// Returns the page. `opening` are the charts of the whole, `charts` those of each section.
 pub fn page(
     title: &str,
     sources: &[Source],
     sections: &[Section],
-    (opening, pictures): (&[Picture], &[Vec<Picture>]),
-    stated: &Stated,
+    (opening, charts): (&[Chart], &[Vec<Chart>]),
+    conclusions: &Conclusions,
 ) -> String {
     let mut html = head(title);
     let _ = write!(html, "<h1>{}</h1>\n<p class=\"lead\">{}</p>\n", escape(title), escape(&lead(sources)));
-    top(&mut html, opening, &stated.verdicts);
+    top(&mut html, opening, &conclusions.verdicts);
     simultaneous(&mut html, sources);
-    findings(&mut html, sections, &stated.findings);
-    for (at, (section, pictures)) in sections.iter().zip(pictures).enumerate() {
+    findings(&mut html, sections, &conclusions.findings);
+    for (at, (section, charts)) in sections.iter().zip(charts).enumerate() {
         let _ = writeln!(html, "<section id=\"s{}\">\n<h2>{}</h2>", at + 1, escape(&heading(section)));
         remarks(&mut html, section);
         html.extend(table::summary(section).iter().map(table::Table::html));
         html.push_str(&table::kinds(section).html());
         html.push_str(&table::phases(section).html());
-        figures(&mut html, pictures);
+        metrics(&mut html, charts);
         html.push_str("</section>\n");
     }
     circumstances(&mut html, sources);
@@ -51,24 +51,24 @@ pub fn page(
     html
 }
 
-fn figures(html: &mut String, pictures: &[Picture]) {
-    for picture in pictures {
-        let _ = write!(html, "<figure>\n{}</figure>\n", picture.inline());
+fn metrics(html: &mut String, charts: &[Chart]) {
+    for chart in charts {
+        let _ = write!(html, "<figure>\n{}</figure>\n", chart.inline());
     }
 }
 
-/// Appends the first picture with the verdict next to it, and then the other pictures of the whole.
-fn top(html: &mut String, opening: &[Picture], verdicts: &[String]) {
+/// Appends the first chart with the verdict next to it, and then the other charts of the whole.
+fn top(html: &mut String, opening: &[Chart], verdicts: &[String]) {
     let (first, others) = opening.split_at(opening.len().min(1));
     html.push_str("<div class=\"top\">\n");
-    figures(html, first);
+    metrics(html, first);
     if !verdicts.is_empty() {
         html.push_str("<div><h3>Verdict</h3>\n");
         list(html, verdicts);
         let _ = writeln!(html, "<small>{}</small></div>", noise::RULE);
     }
     html.push_str("</div>\n");
-    figures(html, others);
+    metrics(html, others);
 }
 
 /// Warns of runs that overlap in time: as repetitions, each would show only a part of the load.
@@ -98,7 +98,7 @@ fn head(title: &str) -> String {
         escape(title),
         VARIABLES,
         DARK_VARIABLES,
-        PICTURES,
+        CHARTS,
         series()
     )
 }
@@ -132,21 +132,21 @@ fn moment(ms: u64) -> String {
     text.replace('T', " ").replace('Z', " UTC")
 }
 
-fn findings(html: &mut String, sections: &[Section], stated: &[String]) {
+fn findings(html: &mut String, sections: &[Section], conclusions: &[String]) {
     let compared: Vec<(usize, &Section, Vec<String>)> = sections
         .iter()
         .enumerate()
         // A comparison has its own conclusions; they are not computed again.
-        .filter(|(_, section)| section.command != "compare" || stated.is_empty())
+        .filter(|(_, section)| section.command != "compare" || conclusions.is_empty())
         .map(|(at, section)| (at + 1, section, table::findings(section)))
         .filter(|(_, _, findings)| !findings.is_empty())
         .collect();
-    if compared.is_empty() && stated.is_empty() {
+    if compared.is_empty() && conclusions.is_empty() {
         return;
     }
-    if !stated.is_empty() {
-        let _ = writeln!(html, "<details><summary>All {} pairwise comparisons</summary>", stated.len());
-        list(html, stated);
+    if !conclusions.is_empty() {
+        let _ = writeln!(html, "<details><summary>All {} pairwise comparisons</summary>", conclusions.len());
+        list(html, conclusions);
         html.push_str("</details>\n");
     }
     if !compared.is_empty() {
@@ -232,44 +232,44 @@ pub struct System {
 }
 
 impl System {
-    /// Returns the values of a figure in all repetitions.
+    /// Returns the values of a metric in all repetitions.
     pub fn values(&self, name: &str) -> Vec<f64> {
-        self.figures().filter(|figure| figure.name == name).flat_map(|figure| figure.values.iter().copied()).collect()
+        self.metrics().filter(|metric| metric.name == name).flat_map(|metric| metric.values.iter().copied()).collect()
     }
 
     pub fn spread(&self, name: &str) -> Option<Spread> {
         Spread::of(self.values(name))
     }
 
-    /// Returns the repetition that represents all: the median by its first headline figure.
+    /// Returns the repetition that represents all: the median by its first headline metric.
     pub fn middle(&self) -> Option<&Measurement> {
         let rank = |m: &Measurement| {
-            m.figures.iter().find(|figure| figure.headline).and_then(Figure::spread).map_or(0.0, |spread| spread.median)
+            m.metrics.iter().find(|metric| metric.headline).and_then(Metric::spread).map_or(0.0, |spread| spread.median)
         };
         let mut sorted: Vec<&Measurement> = self.measurements.iter().collect();
         sorted.sort_by(|a, b| rank(a).total_cmp(&rank(b)));
         sorted.get(sorted.len().saturating_sub(1) / 2).copied()
     }
 
-    fn figures(&self) -> impl Iterator<Item = &Figure> {
-        self.measurements.iter().flat_map(|measurement| &measurement.figures)
+    fn metrics(&self) -> impl Iterator<Item = &Metric> {
+        self.measurements.iter().flat_map(|measurement| &measurement.metrics)
     }
 }
 
 impl Section {
-    /// Returns the figures that any system has, each once, in order.
-    pub fn figures(&self) -> Vec<&Figure> {
-        let mut figures: Vec<&Figure> = Vec::new();
-        for figure in self.systems.iter().flat_map(System::figures) {
-            if !figures.iter().any(|known| known.name == figure.name) {
-                figures.push(figure);
+    /// Returns the metrics that any system has, each once, in order.
+    pub fn metrics(&self) -> Vec<&Metric> {
+        let mut metrics: Vec<&Metric> = Vec::new();
+        for metric in self.systems.iter().flat_map(System::metrics) {
+            if !metrics.iter().any(|known| known.name == metric.name) {
+                metrics.push(metric);
             }
         }
-        figures
+        metrics
     }
 
-    pub fn headlines(&self) -> Vec<&Figure> {
-        self.figures().into_iter().filter(|figure| figure.headline).collect()
+    pub fn headlines(&self) -> Vec<&Metric> {
+        self.metrics().into_iter().filter(|metric| metric.headline).collect()
     }
 }
 

@@ -138,7 +138,7 @@ pub fn malformed(path: &Path, command: &str) -> String {
     format!("{}: not in the format that `loadgen {command}` writes", path.display())
 }
 
-// Figures: name, unit and values of a measured quantity, and their spread over repetitions.
+// Metrics: name, unit and values of a measured quantity, and their spread over repetitions.
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {
@@ -201,29 +201,29 @@ fn three_digits(value: f64) -> String {
 pub enum Better {
     More,
     Less,
-    /// Neither is better: the figure is shown, but not judged.
+    /// Neither is better: the metric is shown, but not judged.
     Neither,
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct Figure {
+pub struct Metric {
     pub name: String,
     pub unit: Unit,
     pub better: Better,
-    /// The figure is central to comparisons: it gets bars, and a part in the findings.
+    /// The metric is central to comparisons: it gets bars, and a part in the findings.
     pub headline: bool,
     /// Values: one, or one for each round of the measurement.
     pub values: Vec<f64>,
 }
 
-impl Figure {
-    pub fn new(name: impl Into<String>, unit: Unit, better: Better, value: f64) -> Figure {
-        Figure { name: name.into(), unit, better, headline: false, values: vec![value] }
+impl Metric {
+    pub fn new(name: impl Into<String>, unit: Unit, better: Better, value: f64) -> Metric {
+        Metric { name: name.into(), unit, better, headline: false, values: vec![value] }
     }
 
-    /// Makes the figure a headline of comparisons.
-    pub fn headline(self) -> Figure {
-        Figure { headline: true, ..self }
+    /// Makes the metric a headline of comparisons.
+    pub fn headline(self) -> Metric {
+        Metric { headline: true, ..self }
     }
 
     /// Returns true if the greatest of all repetitions is shown: a median would hide the worst one.
@@ -243,7 +243,7 @@ impl Figure {
 
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Spread {
-    /// Repetitions that have the figure.
+    /// Repetitions that have the metric.
     pub count: usize,
     /// Middle value, or the mean of the two middle ones.
     pub median: f64,

@@ -2,7 +2,7 @@
 
 use super::draw::escape;
 use super::page::{Section, Source, System};
-use super::subject::{Better, Figure, INCIDENTAL, Spread, Unit, value};
+use super::subject::{Better, INCIDENTAL, Metric, Spread, Unit, value};
 use crate::failover::{PARTS, Phases};
 use crate::noise::{Difference, Volatility};
 use serde_json::{Map, Value};
@@ -48,24 +48,24 @@ impl Table {
     }
 }
 
-/// Maximum number of figures in a table that fits the page.
+/// Maximum number of metrics in a table that fits the page.
 const COLUMNS: usize = 7;
 
-/// Returns the figures of a section, with a row for each system, in as many tables as their width needs.
+/// Returns the metrics of a section, with a row for each system, in as many tables as their width needs.
 pub fn summary(section: &Section) -> Vec<Table> {
-    let figures = section.figures();
-    let columns = figures.len().div_ceil(figures.len().div_ceil(COLUMNS).max(1)).max(1);
-    figures.chunks(columns).enumerate().map(|(at, figures)| part_of_summary(section, figures, at == 0)).collect()
+    let metrics = section.metrics();
+    let columns = metrics.len().div_ceil(metrics.len().div_ceil(COLUMNS).max(1)).max(1);
+    metrics.chunks(columns).enumerate().map(|(at, metrics)| part_of_summary(section, metrics, at == 0)).collect()
 }
 
-fn part_of_summary(section: &Section, figures: &[&Figure], is_first: bool) -> Table {
+fn part_of_summary(section: &Section, metrics: &[&Metric], is_first: bool) -> Table {
     let mut head = vec![String::new()];
     head.extend(is_first.then(|| "repetitions".to_owned()));
-    head.extend(figures.iter().map(|figure| figure.name.clone()));
+    head.extend(metrics.iter().map(|metric| metric.name.clone()));
     let row = |system: &super::page::System| {
         let mut row = vec![system.label.clone()];
         row.extend(is_first.then(|| system.measurements.len().to_string()));
-        row.extend(figures.iter().map(|figure| cell(figure, system.spread(&figure.name))));
+        row.extend(metrics.iter().map(|metric| cell(metric, system.spread(&metric.name))));
         row
     };
     Table {
@@ -80,11 +80,11 @@ fn part_of_summary(section: &Section, figures: &[&Figure], is_first: bool) -> Ta
     }
 }
 
-fn cell(figure: &Figure, spread: Option<Spread>) -> String {
-    let shown = |value: f64| figure.unit.exact(value);
+fn cell(metric: &Metric, spread: Option<Spread>) -> String {
+    let shown = |value: f64| metric.unit.exact(value);
     match spread {
         None => "–".into(),
-        Some(spread) if figure.is_maximum() => shown(spread.max),
+        Some(spread) if metric.is_maximum() => shown(spread.max),
         Some(spread) if spread.count > 1 && shown(spread.min) != shown(spread.max) => {
             let (min, max) = (shown(spread.min), shown(spread.max));
             // The unit is written once, if it is the same for both.
@@ -98,17 +98,17 @@ fn cell(figure: &Figure, spread: Option<Spread>) -> String {
     }
 }
 
-/// Returns the figures of each kind of operation, from the middle repetition of each system.
+/// Returns the metrics of each kind of operation, from the middle repetition of each system.
 pub fn kinds(section: &Section) -> Table {
     let mut head = vec![String::new(), "operation".to_owned()];
     let mut rows = Vec::new();
     for system in &section.systems {
-        for (kind, figures) in system.middle().into_iter().flat_map(|measurement| &measurement.kinds) {
+        for (kind, metrics) in system.middle().into_iter().flat_map(|measurement| &measurement.kinds) {
             if rows.is_empty() {
-                head.extend(figures.iter().map(|figure| figure.name.clone()));
+                head.extend(metrics.iter().map(|metric| metric.name.clone()));
             }
             let mut row = vec![system.label.clone(), kind.clone()];
-            row.extend(figures.iter().map(|figure| cell(figure, figure.spread())));
+            row.extend(metrics.iter().map(|metric| cell(metric, metric.spread())));
             row.resize(head.len(), "–".into());
             rows.push(row);
         }
@@ -177,19 +177,19 @@ const SAME: f64 = 0.01;
 /// Returns the findings for each system, compared with the first.
 pub fn findings(section: &Section) -> Vec<String> {
     let Some((base, others)) = section.systems.split_first() else { return Vec::new() };
-    let figures = section.headlines();
-    others.iter().filter_map(|system| comparison(system, base, &figures)).collect()
+    let metrics = section.headlines();
+    others.iter().filter_map(|system| comparison(system, base, &metrics)).collect()
 }
 
-fn comparison(system: &System, base: &System, figures: &[&Figure]) -> Option<String> {
+fn comparison(system: &System, base: &System, metrics: &[&Metric]) -> Option<String> {
     // Rounds count as repetitions, even in one file.
-    let single = |system: &System| figures.iter().any(|figure| system.values(&figure.name).len() == 1);
+    let single = |system: &System| metrics.iter().any(|metric| system.values(&metric.name).len() == 1);
     let caution = if single(system) || single(base) {
         " With only one measurement on a side, the significance of the differences is unknown."
     } else {
         ""
     };
-    let clauses: Vec<(&str, String)> = figures.iter().filter_map(|figure| clause(system, base, figure)).collect();
+    let clauses: Vec<(&str, String)> = metrics.iter().filter_map(|metric| clause(system, base, metric)).collect();
     let mut said = String::new();
     for judgement in ["Better", "Worse", "Different", "Significance unknown", "Within the noise", "Equal"] {
         let of_it: Vec<&str> = clauses.iter().filter(|(j, _)| *j == judgement).map(|(_, text)| text.as_str()).collect();
@@ -200,33 +200,33 @@ fn comparison(system: &System, base: &System, figures: &[&Figure]) -> Option<Str
     (!said.is_empty()).then(|| format!("{} vs. {}.{said}{caution}", system.label, base.label))
 }
 
-/// Returns the finding on a figure, and its heading.
-fn clause(system: &System, base: &System, figure: &Figure) -> Option<(&'static str, String)> {
-    let (own, other) = (system.values(&figure.name), base.values(&figure.name));
+/// Returns the finding on a metric, and its heading.
+fn clause(system: &System, base: &System, metric: &Metric) -> Option<(&'static str, String)> {
+    let (own, other) = (system.values(&metric.name), base.values(&metric.name));
     let (a, b) = (Spread::of(own.iter().copied())?, Spread::of(other.iter().copied())?);
-    let [ours, theirs] = [a, b].map(|spread| figure.unit.exact(spread.median));
-    let judgement = match verdict(&own, &other, figure.volatility()) {
-        Verdict::Same => return Some(("Equal", format!("{} ({ours} vs. {theirs})", figure.name))),
+    let [ours, theirs] = [a, b].map(|spread| metric.unit.exact(spread.median));
+    let judgement = match significance(&own, &other, metric.volatility()) {
+        Significance::Same => return Some(("Equal", format!("{} ({ours} vs. {theirs})", metric.name))),
         // With so much noise, a ratio would look like a finding.
-        Verdict::Noise if a.median.max(b.median) >= 2.0 * a.median.min(b.median) => {
-            let said = format!("{} ({ours} vs. {theirs}; repetitions differ as much)", figure.name);
+        Significance::Noise if a.median.max(b.median) >= 2.0 * a.median.min(b.median) => {
+            let said = format!("{} ({ours} vs. {theirs}; repetitions differ as much)", metric.name);
             return Some(("Within the noise", said));
         }
-        Verdict::Noise => "Within the noise",
-        Verdict::Unjudged => "Significance unknown",
-        Verdict::Clear => match (figure.better, a.median > b.median) {
+        Significance::Noise => "Within the noise",
+        Significance::Unknown => "Significance unknown",
+        Significance::Significant => match (metric.better, a.median > b.median) {
             (Better::More, true) | (Better::Less, false) => "Better",
             (Better::More, false) | (Better::Less, true) => "Worse",
             (Better::Neither, _) => "Different",
         },
     };
-    Some((judgement, format!("{} {} ({ours} vs. {theirs})", figure.name, ratio(&a, &b, figure))))
+    Some((judgement, format!("{} {} ({ours} vs. {theirs})", metric.name, ratio(&a, &b, metric))))
 }
 
 /// Formats the ratio of two medians.
-fn ratio(a: &Spread, b: &Spread, figure: &Figure) -> String {
-    let (long, longer, shorter) = match figure.unit {
-        Unit::Time if !figure.name.contains("CPU") => ("long", "longer", "shorter"),
+fn ratio(a: &Spread, b: &Spread, metric: &Metric) -> String {
+    let (long, longer, shorter) = match metric.unit {
+        Unit::Time if !metric.name.contains("CPU") => ("long", "longer", "shorter"),
         _ => ("much", "more", "less"),
     };
     if a.median <= 0.0 || b.median <= 0.0 {
@@ -244,31 +244,31 @@ fn ratio(a: &Spread, b: &Spread, figure: &Figure) -> String {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
+enum Significance {
     /// The difference is negligible.
     Same,
     /// The difference is no larger than that between repetitions.
     Noise,
     /// The difference is larger than that between repetitions.
-    Clear,
+    Significant,
     /// Too few repetitions to judge the difference.
-    Unjudged,
+    Unknown,
 }
 
-fn verdict(a: &[f64], b: &[f64], volatility: Volatility) -> Verdict {
+fn significance(a: &[f64], b: &[f64], volatility: Volatility) -> Significance {
     let (Some(left), Some(right)) = (Spread::of(a.iter().copied()), Spread::of(b.iter().copied())) else {
-        return Verdict::Unjudged;
+        return Significance::Unknown;
     };
     let scale = left.median.abs().max(right.median.abs());
     if (left.median - right.median).abs() <= scale * SAME {
-        return Verdict::Same;
+        return Significance::Same;
     }
     if left.count < 2 || right.count < 2 {
-        return Verdict::Unjudged;
+        return Significance::Unknown;
     }
     let apart = Difference::unpaired(a, b).is_some_and(|difference| difference.is_significant(volatility, None));
     let clear = if left.count >= MANY && right.count >= MANY { apart || ranks_differ(a, b) } else { apart };
-    if clear { Verdict::Clear } else { Verdict::Noise }
+    if clear { Significance::Significant } else { Significance::Noise }
 }
 
 /// Mann-Whitney test: compares the probability that a value of `a` is below one of `b` with one half, in standard deviations.
@@ -321,17 +321,17 @@ fn differing(own: &[&str], all: &[Vec<&str>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Verdict, derive, findings, verdict};
+    use super::{Significance, derive, findings, significance};
     use crate::noise::Volatility::Low;
-    use crate::report::material::Measurement;
     use crate::report::page::{Section, System};
-    use crate::report::subject::{Better, Figure, Unit};
+    use crate::report::report_data::Measurement;
+    use crate::report::subject::{Better, Metric, Unit};
 
     fn system(label: &str, rates: &[f64]) -> System {
         let measured = |rate: &f64| Measurement {
-            figures: vec![
-                Figure::new("throughput", Unit::Rate, Better::More, *rate).headline(),
-                Figure::new("p99", Unit::Time, Better::Less, 1e12 / *rate).headline(),
+            metrics: vec![
+                Metric::new("throughput", Unit::Rate, Better::More, *rate).headline(),
+                Metric::new("p99", Unit::Time, Better::Less, 1e12 / *rate).headline(),
             ],
             ..Measurement::default()
         };
@@ -371,10 +371,10 @@ mod tests {
     fn many_rounds_are_judged_by_rank_not_by_their_outliers() {
         let fast: Vec<f64> = (0..30).map(|n| 20.0 + f64::from(n) / 10.0).chain([400.0]).collect();
         let slow: Vec<f64> = (0..30).map(|n| 200.0 + f64::from(n)).collect();
-        assert_eq!(verdict(&fast, &slow, Low), Verdict::Clear);
+        assert_eq!(significance(&fast, &slow, Low), Significance::Significant);
         let shifted: Vec<f64> = fast.iter().map(|ms| ms * 1.02).collect();
-        assert_eq!(verdict(&fast, &shifted, Low), Verdict::Noise);
-        assert_eq!(verdict(&[f64::NAN], &[1.0], Low), Verdict::Unjudged);
+        assert_eq!(significance(&fast, &shifted, Low), Significance::Noise);
+        assert_eq!(significance(&[f64::NAN], &[1.0], Low), Significance::Unknown);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Throughput/latency curves: p50 and p99 against the achieved rate, over measurements that differ only in their load.
 
-use super::draw::{Axis, Picture, Sheet};
-use super::material::{LoadPoint, Measurement};
+use super::draw::{Axis, Chart, Svg};
 use super::page::Section;
+use super::report_data::{LoadPoint, Measurement};
 use super::subject::{self, Spread, Unit};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -57,8 +57,8 @@ struct Curves<'s> {
     lines: Vec<(usize, &'s str, Levels)>,
 }
 
-/// Returns a picture for each family of measurements with enough levels of load.
-pub fn pictures(sections: &[Section]) -> Vec<Picture> {
+/// Returns a chart for each family of measurements with enough levels of load.
+pub fn charts(sections: &[Section]) -> Vec<Chart> {
     let mut families: Vec<Curves<'_>> = Vec::new();
     for system in sections.iter().flat_map(|section| &section.systems) {
         for measurement in &system.measurements {
@@ -91,11 +91,11 @@ impl<'s> Curves<'s> {
         self.lines.iter().any(|(_, _, levels)| levels.len() >= fewest(levels))
     }
 
-    fn draw(&self, name: String) -> Picture {
+    fn draw(&self, name: String) -> Chart {
         let lines: Vec<_> = self.lines.iter().map(|(style, label, levels)| (*style, *label, medians(levels))).collect();
         let points = || lines.iter().flat_map(|(_, _, points)| points);
-        let mut sheet = Sheet::new("Throughput/latency curve", &self.position.title);
-        sheet.legend(&lines.iter().map(|(style, label, _)| (*style, (*label).to_owned())).collect::<Vec<_>>());
+        let mut svg = Svg::new("Throughput/latency curve", &self.position.title);
+        svg.legend(&lines.iter().map(|(style, label, _)| (*style, (*label).to_owned())).collect::<Vec<_>>());
         let rates = || points().map(|point| point.achieved);
         let is_wide = Spread::of(rates()).is_some_and(|rates| rates.min > 0.0 && rates.max > WIDE * rates.min);
         let overload =
@@ -109,22 +109,22 @@ impl<'s> Curves<'s> {
         let percentiles: [(&str, Latency); 2] = [("p50", |point| point.p50), ("p99", |point| point.p99)];
         for (percentile, latency) in percentiles {
             let y = Axis::log(&format!("{percentile} latency"), Unit::Time, points().map(latency));
-            let panel = sheet.panel(170.0, x.clone(), y);
+            let panel = svg.panel(170.0, x.clone(), y);
             for (style, label, points) in &lines {
                 let path = panel.path(points.iter().map(|point| (point.achieved, latency(point))));
-                sheet.canvas.trace(*style, "main", &path);
+                svg.canvas.trace(*style, "main", &path);
                 for (point, place) in points.iter().zip(path) {
                     if point.is_overloaded() {
-                        sheet.canvas.ring(*style, place);
+                        svg.canvas.ring(*style, place);
                     }
-                    sheet.canvas.point(*style, place, &format!("{label}: {}", describe(point)));
+                    svg.canvas.point(*style, place, &format!("{label}: {}", describe(point)));
                 }
             }
         }
         let each = lines.iter().map(|(_, label, points)| {
             format!("{label}: {}.", points.iter().map(describe).collect::<Vec<_>>().join("; "))
         });
-        sheet.finish(name, each.collect::<Vec<_>>().join(" "))
+        svg.finish(name, each.collect::<Vec<_>>().join(" "))
     }
 }
 

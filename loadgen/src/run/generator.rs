@@ -13,7 +13,7 @@ use crate::live::LiveLine;
 use crate::prepare::Bench;
 use crate::run::Exit;
 use crate::stats::{Interval, LoadEnd, Message, Phase, Window};
-use crate::workers::Campaign;
+use crate::workers::LoadSpec;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
@@ -94,7 +94,7 @@ struct Worker {
 pub fn relay(
     command: &str,
     assignment: &Assignment,
-    campaign: &Campaign,
+    load_spec: &LoadSpec,
     out: &Sender<Message>,
     window: &Receiver<Window>,
 ) -> Result<CpuTime, Failure> {
@@ -106,13 +106,13 @@ pub fn relay(
     loop {
         // Without a receiver the measurement has failed already.
         let forward = |message| drop(out.send(message));
-        match worker.receive(&campaign.stop).map_err(local)? {
+        match worker.receive(&load_spec.stop).map_err(local)? {
             Report::Opened { sessions } => forward(Message::Opened(sessions)),
             Report::Ready {} => {
                 forward(Message::Ready);
                 let Ok(window) = window.recv() else { return Ok(own) };
                 start = window.start;
-                let now = campaign.clock.now().min(start);
+                let now = load_spec.clock.now().min(start);
                 worker.send(&Start(window.moved(now, 0)));
             }
             Report::Interval { mut interval, cpu } => {
@@ -122,7 +122,7 @@ pub fn relay(
                 interval.move_origin(0, start);
                 forward(Message::Interval { thread, interval });
             }
-            Report::Done { ended, .. } if ended.interrupted && !campaign.stop.is_set() => {
+            Report::Done { ended, .. } if ended.interrupted && !load_spec.stop.is_set() => {
                 return Err(failed("it was interrupted".into(), ended.unanswered as usize));
             }
             Report::Done { ended, last_reply } => {
@@ -226,7 +226,7 @@ fn work(input: &Receiver<String>, stop: &Stop) -> Result<()> {
     let line = input.recv().context("`loadgen worker` is started by `loadgen run --generator`")?;
     let assignment = serde_json::from_str(&line).ok().filter(|found: &Assignment| found.protocol == PROTOCOL);
     let Assignment { options, id, worker, workers, .. } = assignment.context("its version of loadgen differs")?;
-    let options = Options::try_parse_from(options).map_err(|error| anyhow!("{}", crate::cli::complaint(&error)))?;
+    let options = Options::try_parse_from(options).map_err(|error| anyhow!("{}", crate::cli::error_message(&error)))?;
     let mut plan = options.run.plan().map_err(anyhow::Error::msg)?;
     plan.threads = workers;
     cpu::allow_open_files(plan.connections.div_ceil(workers))?;
@@ -235,12 +235,12 @@ fn work(input: &Receiver<String>, stop: &Stop) -> Result<()> {
     let bench = Bench { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet: true };
     let (seed, live) = (plan.seed.unwrap_or_default(), LiveLine::new(true, None));
     let run = Run { plan: &plan, bench: &bench, seed, id, stop, live };
-    let campaign = run.campaign(plan.rate, plan.warmup, plan.span());
+    let load_spec = run.load_spec(plan.rate, plan.warmup, plan.span());
     let job = run.job(0);
     let (out, messages) = channel();
     std::thread::scope(|scope| {
-        let thread = campaign.spawn(scope, worker, out, &job);
-        let reported = report(&messages, &thread.begin, input, campaign.clock);
+        let thread = load_spec.spawn(scope, worker, out, &job);
+        let reported = report(&messages, &thread.begin, input, load_spec.clock);
         // Also ends a load whose coordinator is gone.
         stop.now();
         reported

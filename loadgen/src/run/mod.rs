@@ -1,10 +1,10 @@
-//! `loadgen run`: flags and a file become a plan ([`shape`]); [`search`] looks for the highest rate that holds. Code that other
-//! commands share with it is here, too.
+//! `loadgen run`: flags and a file become a plan ([`workload_settings`]); [`search`] looks for the highest rate that
+//! holds. Code that other commands share with it is here, too.
 
 mod generator;
 mod search;
-mod shape;
 mod steady;
+mod workload_settings;
 
 pub use generator::worker;
 pub use search::Saturation;
@@ -24,16 +24,16 @@ use crate::summary::summary;
 use crate::threshold::{Limits, Threshold};
 use crate::tls::TlsArgs;
 use crate::units::parse_duration;
-use crate::workers::{Campaign, Outcome, Span};
+use crate::workers::{LoadSpec, Outcome, Span};
 use crate::workload::{Nodes, Workload};
 use anyhow::Result;
 use clap::Args;
 use generator::Assignment;
 use serde::{Serialize, Serializer};
-use shape::{Plan, Shape};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
+use workload_settings::{Plan, WorkloadSettings};
 
 /// Exit status of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,8 +70,8 @@ pub fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let (quiet, seed) = (plan.output.quiet, plan.seed.unwrap_or_else(|| seed_from(started)));
     let keys = KeySpace::new(&plan.prefix, plan.keys, plan.keys_per_parent)?;
     let servers = resolve(&plan.target.servers)?;
-    check_means(if plan.aim.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
-    scrape_all(&plan.aim.server_metrics)?;
+    check_means(if plan.run_options.generator.is_empty() { plan.connections } else { 0 }, &plan.output)?;
+    scrape_all(&plan.run_options.server_metrics)?;
     let bench = Bench { target: &plan.target, servers: &servers, keys: &keys, clock: Clock::start(), quiet };
     let make = |tree: &mut Preparation<'_>| {
         if plan.mix.uses_keys() { tree.make_keys(&plan.value_size, Random::new(seed)) } else { tree.make_prefix() }
@@ -85,9 +85,10 @@ pub fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     let id = (seed_from(started) >> 8) as u32;
     let mut run = Run { plan: &plan, bench: &bench, seed, id, stop, live };
     // A search starts at a rate that is too low to warm anything up.
-    let warm_up_rate = plan.rate.filter(|_| plan.aim.until_saturated.is_none());
-    let warm_up = plan.aim.steady_warmup.map(|least| steady::warm_up(&mut run, warm_up_rate, least)).transpose();
-    let mut taken = match &plan.aim.until_saturated {
+    let warm_up_rate = plan.rate.filter(|_| plan.run_options.until_saturated.is_none());
+    let warm_up =
+        plan.run_options.steady_warmup.map(|least| steady::warm_up(&mut run, warm_up_rate, least)).transpose();
+    let mut taken = match &plan.run_options.until_saturated {
         _ if warm_up.is_err() => run.nothing(warm_up.as_ref().err()),
         Some(bound) => search::saturate(&mut run, bound),
         None => run.measure(plan.rate, 0),
@@ -99,12 +100,12 @@ pub fn run(args: &RunArgs, stop: &Stop) -> Result<Exit> {
     }
     taken.measured.warm_up = warm_up;
     let document = Document::new("run", started, Settings { plan: &plan, seed }, taken.measured);
-    let mut exit = conclude(&plan.title(), &plan.output, &plan.aim.limits, &document, &taken.totals)?;
+    let mut exit = conclude(&plan.title(), &plan.output, &plan.run_options.limits, &document, &taken.totals)?;
     let found_none = document.result.saturation.as_ref().is_some_and(|saturation| saturation.rate.is_none());
     if found_none && matches!(exit, Exit::Fine | Exit::ErrorReplies) {
         exit = Exit::PastThreshold;
     }
-    if plan.aim.cleanup {
+    if plan.run_options.cleanup {
         clean_up(&bench, exit);
     }
     Ok(exit)
@@ -128,19 +129,19 @@ struct Taken {
 impl Run<'_> {
     /// Runs one measurement, in an open loop if there is a rate. Each step of a search makes nodes of its own.
     fn measure(&mut self, rate: Option<f64>, step: u32) -> Taken {
-        let mut campaign = self.campaign(rate, self.plan.warmup, self.plan.span());
-        campaign.keeps_log = self.plan.output.files.hdr_log.is_some();
+        let mut load_spec = self.load_spec(rate, self.plan.warmup, self.plan.span());
+        load_spec.keeps_log = self.plan.output.files.hdr_log.is_some();
         let mut live = std::mem::replace(&mut self.live, LiveLine::new(true, None));
-        let outcome = self.execute(&campaign, step, &mut live);
+        let outcome = self.execute(&load_spec, step, &mut live);
         self.live = live;
-        Taken { measured: Measured::new(&outcome, &campaign), totals: outcome.totals }
+        Taken { measured: Measured::new(&outcome, &load_spec), totals: outcome.totals }
     }
 
     /// Returns the result of a run that an error or an interrupt ended before its measurement.
     fn nothing(&mut self, error: Option<&anyhow::Error>) -> Taken {
-        let campaign = self.campaign(self.plan.rate, self.plan.warmup, self.plan.span());
-        let outcome = campaign.not_begun();
-        let mut measured = Measured::new(&outcome, &campaign);
+        let load_spec = self.load_spec(self.plan.rate, self.plan.warmup, self.plan.span());
+        let outcome = load_spec.not_begun();
+        let mut measured = Measured::new(&outcome, &load_spec);
         let failure = error.filter(|error| !matches!(error.downcast_ref(), Some(Failure::Interrupted)));
         measured.failures.extend(failure.map(|error| format!("{error:#}")));
         measured.status = Status::of(&measured.failures, true);
@@ -149,22 +150,22 @@ impl Run<'_> {
 
     /// Runs a measurement without warm-up and without progress.
     fn sample(&self, rate: Option<f64>, span: Span, step: u32) -> Measured {
-        let mut campaign = self.campaign(rate, Duration::ZERO, span);
-        if !campaign.pids.is_empty() {
-            campaign.metrics.clear();
+        let mut load_spec = self.load_spec(rate, Duration::ZERO, span);
+        if !load_spec.pids.is_empty() {
+            load_spec.metrics.clear();
         }
-        Measured::new(&self.execute(&campaign, step, &mut LiveLine::new(true, None)), &campaign)
+        Measured::new(&self.execute(&load_spec, step, &mut LiveLine::new(true, None)), &load_spec)
     }
 
-    fn execute(&self, campaign: &Campaign, step: u32, live: &mut LiveLine) -> Outcome {
-        let generators = &self.plan.aim.generator;
+    fn execute(&self, load_spec: &LoadSpec, step: u32, live: &mut LiveLine) -> Outcome {
+        let generators = &self.plan.run_options.generator;
         if generators.is_empty() {
-            return campaign.execute(live, self.job(step));
+            return load_spec.execute(live, self.job(step));
         }
-        let (options, id) = (self.plan.options(campaign), self.id.wrapping_add(step));
-        campaign.execute_elsewhere(live, |worker, out, window| {
-            let assignment = Assignment::new(options.clone(), id, worker, campaign.threads);
-            generator::relay(&generators[worker % generators.len()], &assignment, campaign, out, window)
+        let (options, id) = (self.plan.options(load_spec), self.id.wrapping_add(step));
+        load_spec.execute_elsewhere(live, |worker, out, window| {
+            let assignment = Assignment::new(options.clone(), id, worker, load_spec.threads);
+            generator::relay(&generators[worker % generators.len()], &assignment, load_spec, out, window)
         })
     }
 
@@ -179,12 +180,15 @@ impl Run<'_> {
         }
     }
 
-    fn campaign(&self, rate: Option<f64>, warmup: Duration, span: Span) -> Campaign {
+    fn load_spec(&self, rate: Option<f64>, warmup: Duration, span: Span) -> LoadSpec {
         let plan = self.plan;
-        Campaign {
+        LoadSpec {
             servers: spread(self.bench.servers, plan.connections),
             threads: plan.all_threads(),
-            options: Options { depth: plan.depth, dialling: plan.target.dialling(self.bench.servers.to_vec()) },
+            options: Options {
+                depth: plan.depth,
+                connect_options: plan.target.connect_options(self.bench.servers.to_vec()),
+            },
             kinds: plan.mix.kinds(),
             rate: rate.map(|rate| (rate, plan.arrival)),
             warmup,
@@ -192,7 +196,7 @@ impl Run<'_> {
             catch_up: Some(plan.prefix.clone()),
             seed: self.seed,
             pids: plan.output.server_pid.clone(),
-            metrics: plan.aim.server_metrics.clone(),
+            metrics: plan.run_options.server_metrics.clone(),
             keeps_log: false,
             clock: self.bench.clock,
             stop: self.stop.clone(),
@@ -319,11 +323,11 @@ operations or for one type (get.p99); rate (achieved, not offered); errors, unse
 #[command(after_long_help = EXAMPLES, after_help = "See `loadgen run --help` for examples.")]
 pub struct RunArgs {
     #[command(flatten)]
-    pub shape: Shape,
+    pub settings: WorkloadSettings,
     #[command(flatten)]
     pub tls: TlsArgs,
     #[command(flatten)]
-    pub aim: Aim,
+    pub run_options: RunOptions,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -334,7 +338,7 @@ fn optional_seconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Re
 
 /// Options that a workload file cannot set.
 #[derive(Clone, Debug, Args, Serialize)]
-pub struct Aim {
+pub struct RunOptions {
     /// Read the workload from a file; flags override its settings.
     #[arg(long, value_name = "FILE")]
     pub workload: Option<PathBuf>,

@@ -216,14 +216,14 @@ mod tests {
     #[test]
     fn no_rate_is_tried_twice_however_it_goes() {
         // All combinations of holding and not holding in the first twelve steps.
-        for course in 0..1u32 << 12 {
+        for outcomes in 0..1u32 << 12 {
             let mut search = Search::new(100.0);
             let mut tried: Vec<f64> = Vec::new();
             for step in 0..STEPS {
                 let Some(rate) = search.next else { break };
-                assert!(!tried.contains(&rate), "{course:b}: {rate} after {tried:?}");
+                assert!(!tried.contains(&rate), "{outcomes:b}: {rate} after {tried:?}");
                 tried.push(rate);
-                search.note(course >> (step % 12) & 1 == 1);
+                search.note(outcomes >> (step % 12) & 1 == 1);
             }
             assert!(tried.len() <= STEPS as usize);
         }

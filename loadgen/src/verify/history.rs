@@ -27,14 +27,16 @@ pub struct Op {
     pub client: u32,
     pub session: i64,
     pub called: u64,
-    /// Time of the answer; `None` if there was none, so that the outcome is unknown.
+    /// Time of the response; `None` if there was none, so that the outcome is unknown.
     pub returned: Option<u64>,
-    /// The zxid of the answer.
+    /// The zxid of the response.
     pub zxid: i64,
-    /// The error code of the answer.
+    /// The error code of the response.
     pub err: i32,
-    pub ask: Ask,
-    pub answer: Answer,
+    #[serde(rename = "ask")]
+    pub request: OpRequest,
+    #[serde(rename = "answer")]
+    pub response: OpResponse,
 }
 
 impl Op {
@@ -42,12 +44,12 @@ impl Op {
         self.returned.is_some() && self.err == 0
     }
 
-    /// Returns true if the answer shows the state at its zxid.
+    /// Returns true if the response shows the state at its zxid.
     pub fn shows(&self) -> bool {
-        if self.ask.is_write() {
+        if self.request.is_write() {
             self.is_done()
         } else {
-            !matches!(self.ask, Ask::Sync { .. } | Ask::SetWatches { .. })
+            !matches!(self.request, OpRequest::Sync { .. } | OpRequest::SetWatches { .. })
         }
     }
 
@@ -59,12 +61,12 @@ impl Op {
 /// An operation as in the protocol; a check occurs only in a multi.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Ask {
+pub enum OpRequest {
     Create { path: String, data: String, ephemeral: bool, sequential: bool },
     Set { path: String, data: String, version: i32 },
     Delete { path: String, version: i32 },
     Check { path: String, version: i32 },
-    Multi(Vec<Ask>),
+    Multi(Vec<OpRequest>),
     Get { path: String, watch: bool },
     Exists { path: String, watch: bool },
     Children { path: String, watch: bool },
@@ -73,31 +75,38 @@ pub enum Ask {
     Close,
 }
 
-impl Ask {
+impl OpRequest {
     pub fn is_write(&self) -> bool {
-        matches!(self, Ask::Create { .. } | Ask::Set { .. } | Ask::Delete { .. } | Ask::Multi(_) | Ask::Close)
+        matches!(
+            self,
+            OpRequest::Create { .. }
+                | OpRequest::Set { .. }
+                | OpRequest::Delete { .. }
+                | OpRequest::Multi(_)
+                | OpRequest::Close
+        )
     }
 
     pub const fn name(&self) -> &'static str {
         match self {
-            Ask::Create { .. } => "create",
-            Ask::Set { .. } => "set",
-            Ask::Delete { .. } => "delete",
-            Ask::Check { .. } => "check",
-            Ask::Multi(_) => "multi",
-            Ask::Get { .. } => "get",
-            Ask::Exists { .. } => "exists",
-            Ask::Children { .. } => "children",
-            Ask::Sync { .. } => "sync",
-            Ask::SetWatches { .. } => "set-watches",
-            Ask::Close => "close",
+            OpRequest::Create { .. } => "create",
+            OpRequest::Set { .. } => "set",
+            OpRequest::Delete { .. } => "delete",
+            OpRequest::Check { .. } => "check",
+            OpRequest::Multi(_) => "multi",
+            OpRequest::Get { .. } => "get",
+            OpRequest::Exists { .. } => "exists",
+            OpRequest::Children { .. } => "children",
+            OpRequest::Sync { .. } => "sync",
+            OpRequest::SetWatches { .. } => "set-watches",
+            OpRequest::Close => "close",
         }
     }
 
     /// Returns the operations of a multi, or the operation itself.
-    pub fn parts(&self) -> &[Ask] {
+    pub fn parts(&self) -> &[OpRequest] {
         match self {
-            Ask::Multi(parts) => parts,
+            OpRequest::Multi(parts) => parts,
             one => std::slice::from_ref(one),
         }
     }
@@ -105,15 +114,15 @@ impl Ask {
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Answer {
+pub enum OpResponse {
     Nothing,
-    /// Path, and the stat if the answer has one.
+    /// Path, and the stat if the response has one.
     Created(String, Option<Stat>),
     Stat(Stat),
     Data(String, Stat),
     Children(Vec<String>, Stat),
-    /// Answers to the operations of a multi.
-    Results(Vec<Answer>),
+    /// Responses to the operations of a multi.
+    Results(Vec<OpResponse>),
     /// Error code of an operation in a multi that failed.
     Error(i32),
 }
@@ -129,11 +138,11 @@ pub struct Stat {
     pub children: i32,
 }
 
-impl fmt::Display for Ask {
+impl fmt::Display for OpRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let any = |version: &i32| if *version < 0 { String::new() } else { format!(" at version {version}") };
         match self {
-            Ask::Create { path, data, ephemeral, sequential } => {
+            OpRequest::Create { path, data, ephemeral, sequential } => {
                 let kind = match (ephemeral, sequential) {
                     (false, false) => "",
                     (true, false) => " ephemeral",
@@ -142,28 +151,28 @@ impl fmt::Display for Ask {
                 };
                 write!(f, "create{kind} {path} = {data}")
             }
-            Ask::Set { path, data, version } => write!(f, "set {path} = {data}{}", any(version)),
-            Ask::Delete { path, version } => write!(f, "delete {path}{}", any(version)),
-            Ask::Check { path, version } => write!(f, "check {path}{}", any(version)),
-            Ask::Multi(parts) => {
+            OpRequest::Set { path, data, version } => write!(f, "set {path} = {data}{}", any(version)),
+            OpRequest::Delete { path, version } => write!(f, "delete {path}{}", any(version)),
+            OpRequest::Check { path, version } => write!(f, "check {path}{}", any(version)),
+            OpRequest::Multi(parts) => {
                 let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
                 write!(f, "multi [{}]", parts.join("; "))
             }
-            Ask::Get { path, .. } => write!(f, "get {path}"),
-            Ask::Exists { path, .. } => write!(f, "exists {path}"),
-            Ask::Children { path, .. } => write!(f, "children of {path}"),
-            Ask::Sync { path } => write!(f, "sync {path}"),
-            Ask::SetWatches { .. } => f.write_str("setWatches"),
-            Ask::Close => f.write_str("closeSession"),
+            OpRequest::Get { path, .. } => write!(f, "get {path}"),
+            OpRequest::Exists { path, .. } => write!(f, "exists {path}"),
+            OpRequest::Children { path, .. } => write!(f, "children of {path}"),
+            OpRequest::Sync { path } => write!(f, "sync {path}"),
+            OpRequest::SetWatches { .. } => f.write_str("setWatches"),
+            OpRequest::Close => f.write_str("closeSession"),
         }
     }
 }
 
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Op { client, session, ask, zxid, err, .. } = self;
+        let Op { client, session, request, zxid, err, .. } = self;
         let s = |ns: u64| ns as f64 / 1e9;
-        write!(f, "client {client}'s {ask} (session 0x{session:x}, sent at {:.6} s, ", s(self.called))?;
+        write!(f, "client {client}'s {request} (session 0x{session:x}, sent at {:.6} s, ", s(self.called))?;
         match self.returned.map(s) {
             None => f.write_str("outcome unknown)"),
             Some(at) if *err == 0 => write!(f, "succeeded by {at:.6} s with zxid 0x{zxid:x})"),
@@ -177,7 +186,7 @@ impl fmt::Display for Op {
 pub struct History {
     entries: Vec<Entry>,
     file: Option<BufWriter<File>>,
-    trouble: Option<std::io::Error>,
+    write_error: Option<std::io::Error>,
 }
 
 impl History {
@@ -190,23 +199,23 @@ impl History {
     /// Returns the nodes that clients asked to create.
     pub fn nodes(&self) -> BTreeSet<String> {
         let created = |entry: &Entry| match entry {
-            Entry::Op(Op { ask: Ask::Create { path, .. }, .. }) => Some(path.clone()),
+            Entry::Op(Op { request: OpRequest::Create { path, .. }, .. }) => Some(path.clone()),
             _ => None,
         };
         self.entries.iter().filter_map(created).collect()
     }
 
     pub fn note(&mut self, entry: Entry) {
-        if let (Some(file), None) = (&mut self.file, &self.trouble) {
+        if let (Some(file), None) = (&mut self.file, &self.write_error) {
             let written = serde_json::to_writer(&mut *file, &entry).map_err(Into::into);
-            self.trouble = written.and_then(|()| file.write_all(b"\n")).err();
+            self.write_error = written.and_then(|()| file.write_all(b"\n")).err();
         }
         self.entries.push(entry);
     }
 
     pub fn finish(mut self) -> Result<Vec<Entry>> {
         let flushed = self.file.as_mut().map_or(Ok(()), Write::flush);
-        self.trouble.map_or(flushed, Err).context("cannot write the history")?;
+        self.write_error.map_or(flushed, Err).context("cannot write the history")?;
         Ok(self.entries)
     }
 }

@@ -1,34 +1,36 @@
 //! Clients of `verify` and their load, with faults beside it.
 
 use super::VerifyArgs;
-use super::history::{Answer, Ask, Entry, History, Op};
+use super::history::{Entry, History, Op, OpRequest, OpResponse};
 use super::script::{self, Script};
 use crate::engine::{
-    Arrival, Arrived, Clock, Connection, Dialling, Failure, InFlight, Nanos, Pacer, SECOND, State, Stop, Verdict, nanos,
+    Arrival, Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, InFlight, Nanos, Pacer, SECOND, State,
+    Stop, nanos,
 };
 use crate::faults::{self, FaultInjector, InjectedFault, Task};
 use crate::keyspace::Random;
+use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::OpKind;
-use crate::roaming::{RoamingSession, SessionHandler, SessionPool};
 use anyhow::{Result, bail};
 use ringkeeper_core::jute::WatcherEvent;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Time to wait for the last answers after the load.
-const LAST_ANSWERS: Nanos = 10 * SECOND;
-const FAREWELL: Nanos = 2 * SECOND;
+/// Time to wait for the last responses after the load.
+const DRAIN_TIMEOUT: Nanos = 10 * SECOND;
+const CLOSE_TIMEOUT: Nanos = 2 * SECOND;
 /// One in this many operations is the end of a session.
 const LIFE: u64 = 400;
 
-/// Runs `work` on a pool of clients, and closes their sessions. Operations without an answer by then have an unknown outcome.
+/// Runs `work` on a pool of clients, and closes their sessions. Operations without a response by then have an unknown
+/// outcome.
 pub fn run_clients(
-    dialling: &Dialling,
-    clients: impl IntoIterator<Item = RoamingSession<Client>>,
+    connect_options: &ConnectOptions,
+    clients: impl IntoIterator<Item = ReconnectingSession<Client>>,
     clock: Clock,
     history: &mut History,
     work: impl FnOnce(&mut SessionPool<Client>) -> Result<()>,
 ) -> Result<()> {
-    let mut pool = SessionPool::new(dialling.clone(), clients, std::mem::take(history), clock)?;
+    let mut pool = SessionPool::new(connect_options.clone(), clients, std::mem::take(history), clock)?;
     let worked = work(&mut pool);
     let finished = if worked.is_ok() { finish(&mut pool).map_err(Into::into) } else { worked };
     *history = pool.observations;
@@ -36,37 +38,37 @@ pub fn run_clients(
 }
 
 fn finish(pool: &mut SessionPool<Client>) -> Result<(), Failure> {
-    let done = |client: &RoamingSession<Client>| client.handler.unfinished() == 0 || client.is_over();
-    pool.await_all(pool.now() + LAST_ANSWERS, &Stop::default(), done)?;
+    let done = |client: &ReconnectingSession<Client>| client.handler.unfinished() == 0 || client.is_over();
+    pool.await_all(pool.now() + DRAIN_TIMEOUT, &Stop::default(), done)?;
     let now = pool.now();
     pool.clients.iter_mut().for_each(|client| close(client, now));
-    pool.close(FAREWELL)?;
+    pool.close(CLOSE_TIMEOUT)?;
     let now = pool.now();
     for client in &mut pool.clients {
         client.handler.waiting.clear();
-        client.give_up(now, &mut pool.observations);
+        client.abandon_in_flight(now, &mut pool.observations);
         client.handler.forget(&mut pool.observations);
     }
     Ok(())
 }
 
 /// Closes a client's session, if it is connected.
-fn close(client: &mut RoamingSession<Client>, now: Nanos) {
+fn close(client: &mut ReconnectingSession<Client>, now: Nanos) {
     client.handler.waiting.clear();
     if client.close_session() {
-        client.handler.asked.push_back((now, Ask::Close));
+        client.handler.in_flight.push_back((now, OpRequest::Close));
     }
 }
 
-/// Waits until all operations of the clients are answered. An error names the server that did not answer in time.
-pub fn work_off(pool: &mut SessionPool<Client>, patience: Nanos, stop: &Stop) -> Result<()> {
-    if pool.await_all(pool.now() + patience, stop, |client| client.handler.unfinished() == 0)? {
+/// Waits until all operations of the clients are answered. An error names the server that did not response in time.
+pub fn work_off(pool: &mut SessionPool<Client>, timeout: Nanos, stop: &Stop) -> Result<()> {
+    if pool.await_all(pool.now() + timeout, stop, |client| client.handler.unfinished() == 0)? {
         return Ok(());
     }
     match pool.clients.iter().find(|client| client.handler.unfinished() > 0) {
         Some(client) if !stop.is_set() => {
-            let server = pool.dialling.servers[client.at()];
-            bail!("{server} has not responded within {} s: {}", patience / SECOND, client.trouble())
+            let server = pool.connect_options.servers[client.at()];
+            bail!("{server} has not responded within {} s: {}", timeout / SECOND, client.last_error())
         }
         _ => bail!(Failure::Interrupted),
     }
@@ -113,7 +115,7 @@ pub fn play(
 
 /// Gives a client the next step of its script, unless `depth` operations are waiting; if it is the `last` one, the end of the
 /// session.
-fn hand_out(client: &mut RoamingSession<Client>, depth: usize, last: bool, now: Nanos) {
+fn hand_out(client: &mut ReconnectingSession<Client>, depth: usize, last: bool, now: Nanos) {
     if client.is_over() {
         client.reset();
     } else if last {
@@ -125,16 +127,16 @@ fn hand_out(client: &mut RoamingSession<Client>, depth: usize, last: bool, now: 
 }
 
 /// Returns the deletes of all nodes that a history has read, the deepest first, and of the root.
-pub fn removal(entries: &[Entry], root: &str) -> Vec<Ask> {
+pub fn removal(entries: &[Entry], root: &str) -> Vec<OpRequest> {
     let mut paths = BTreeSet::from([root.to_owned()]);
     for entry in entries {
         if let Entry::Op(op) = entry
-            && let (Ask::Get { path, .. }, 0) = (&op.ask, op.err)
+            && let (OpRequest::Get { path, .. }, 0) = (&op.request, op.err)
         {
             paths.insert(path.clone());
         }
     }
-    paths.into_iter().rev().map(|path| Ask::Delete { path, version: -1 }).collect()
+    paths.into_iter().rev().map(|path| OpRequest::Delete { path, version: -1 }).collect()
 }
 
 /// Client that records its requests and observations.
@@ -144,9 +146,9 @@ pub struct Client {
     /// Id of the present or last session; 0 before the first one.
     session: i64,
     /// Operations in flight, with the time of sending.
-    asked: VecDeque<(Nanos, Ask)>,
+    in_flight: VecDeque<(Nanos, OpRequest)>,
     /// Operations that wait to be sent.
-    waiting: VecDeque<Ask>,
+    waiting: VecDeque<OpRequest>,
     /// Watches that have not fired. Key: the path, and true for a watch on children. Value: true if the node existed.
     watches: BTreeMap<(String, bool), bool>,
     /// The watches must be set again on the new connection.
@@ -159,64 +161,79 @@ pub struct Client {
 
 impl Client {
     /// Makes a client that follows a script, as operations are handed out to it. It starts at the server `home`.
-    pub fn with_script(number: u32, home: usize, script: Script, random: Random) -> RoamingSession<Client> {
+    pub fn with_script(number: u32, home: usize, script: Script, random: Random) -> ReconnectingSession<Client> {
         let mut client =
-            RoamingSession::new(Client { number, script: Some(script), ..Client::default() }, home, random);
-        client.may_leave();
+            ReconnectingSession::new(Client { number, script: Some(script), ..Client::default() }, home, random);
+        client.unpin();
         client
     }
 
     /// Makes a client that sends these operations to the server `home`. With `visits`, it also reads all nodes that it finds in
     /// lists.
-    pub fn with_list(number: u32, home: usize, asks: Vec<Ask>, visits: bool) -> RoamingSession<Client> {
-        let client = Client { number, waiting: asks.into(), visits, ..Client::default() };
-        RoamingSession::new(client, home, Random::new(0))
+    pub fn with_list(number: u32, home: usize, requests: Vec<OpRequest>, visits: bool) -> ReconnectingSession<Client> {
+        let client = Client { number, waiting: requests.into(), visits, ..Client::default() };
+        ReconnectingSession::new(client, home, Random::new(0))
     }
 
     /// Returns the number of operations that are waiting or in flight.
     fn unfinished(&self) -> usize {
-        self.waiting.len() + self.asked.len()
+        self.waiting.len() + self.in_flight.len()
     }
 
-    fn note(&self, called: Nanos, ask: Ask, answered: Option<(Nanos, i64, i32, Answer)>, history: &mut History) {
+    fn note(
+        &self,
+        called: Nanos,
+        request: OpRequest,
+        answered: Option<(Nanos, i64, i32, OpResponse)>,
+        history: &mut History,
+    ) {
         let (client, session) = (self.number, self.session);
-        let (returned, zxid, err, answer) = match answered {
-            Some((at, zxid, err, answer)) => (Some(at), zxid, err, answer),
-            None => (None, 0, 0, Answer::Nothing),
+        let (returned, zxid, err, response) = match answered {
+            Some((at, zxid, err, response)) => (Some(at), zxid, err, response),
+            None => (None, 0, 0, OpResponse::Nothing),
         };
-        history.note(Entry::Op(Op { client, session, called, returned, zxid, err, ask, answer }));
+        history.note(Entry::Op(Op { client, session, called, returned, zxid, err, request, response }));
     }
 
     /// Records the operations in flight with an unknown outcome.
     fn forget(&mut self, history: &mut History) {
-        while let Some((called, ask)) = self.asked.pop_front() {
-            self.note(called, ask, None, history);
+        while let Some((called, request)) = self.in_flight.pop_front() {
+            self.note(called, request, None, history);
         }
     }
 
-    /// Updates the client's watches and its further requests from an answer.
-    fn learn(&mut self, ask: &Ask, err: i32, answer: &Answer) {
-        match ask {
+    /// Updates the client's watches and its further requests from a response.
+    fn learn(&mut self, request: &OpRequest, err: i32, response: &OpResponse) {
+        match request {
             // A get of a missing node leaves no watch.
-            Ask::Get { path, watch: true } if err == 0 => drop(self.watches.insert((path.clone(), false), true)),
-            Ask::Exists { path, watch: true } => drop(self.watches.insert((path.clone(), false), err == 0)),
-            Ask::Children { path, watch: true } if err == 0 => drop(self.watches.insert((path.clone(), true), true)),
+            OpRequest::Get { path, watch: true } if err == 0 => drop(self.watches.insert((path.clone(), false), true)),
+            OpRequest::Exists { path, watch: true } => drop(self.watches.insert((path.clone(), false), err == 0)),
+            OpRequest::Children { path, watch: true } if err == 0 => {
+                self.watches.insert((path.clone(), true), true);
+            }
             _ => {}
         }
         if let Some(script) = &mut self.script {
-            match (ask, answer) {
-                (Ask::Create { sequential: true, .. }, Answer::Created(path, _)) => script.made(path),
-                (Ask::Get { path, .. } | Ask::Set { path, .. }, Answer::Data(_, stat) | Answer::Stat(stat)) => {
+            match (request, response) {
+                (OpRequest::Create { sequential: true, .. }, OpResponse::Created(path, _)) => script.made(path),
+                (
+                    OpRequest::Get { path, .. } | OpRequest::Set { path, .. },
+                    OpResponse::Data(_, stat) | OpResponse::Stat(stat),
+                ) => {
                     script.saw(path, stat.version);
                 }
                 _ => {}
             }
         }
-        if let (true, Ask::Children { path, .. }, Answer::Children(names, _)) = (self.visits, ask, answer) {
+        if let (true, OpRequest::Children { path, .. }, OpResponse::Children(names, _)) =
+            (self.visits, request, response)
+        {
             for name in names {
                 let path = format!("{path}/{name}");
-                self.waiting
-                    .extend([Ask::Get { path: path.clone(), watch: false }, Ask::Children { path, watch: false }]);
+                self.waiting.extend([
+                    OpRequest::Get { path: path.clone(), watch: false },
+                    OpRequest::Children { path, watch: false },
+                ]);
             }
         }
     }
@@ -240,20 +257,20 @@ impl Client {
 impl SessionHandler for Client {
     type Observations = History;
 
-    fn ask(&mut self, connection: &mut Connection, now: Nanos, _: &mut History) {
+    fn send_requests(&mut self, connection: &mut Connection, now: Nanos, _: &mut History) {
         if std::mem::take(&mut self.watches_lost) {
             let of = |children: bool, there: bool| -> Vec<String> {
                 let ours = self.watches.iter().filter(|((_, child), existed)| (*child, **existed) == (children, there));
                 ours.map(|((path, _), _)| path.clone()).collect()
             };
             let (data, exist, child) = (of(false, true), of(false, false), of(true, true));
-            self.waiting.push_front(Ask::SetWatches { since: self.newest_zxid, data, exist, child });
+            self.waiting.push_front(OpRequest::SetWatches { since: self.newest_zxid, data, exist, child });
         }
-        while let Some(ask) = self.waiting.pop_front() {
+        while let Some(request) = self.waiting.pop_front() {
             let (out, xid) = connection.request();
-            script::append(out, xid, &ask);
+            script::append(out, xid, &request);
             connection.sent(InFlight { intended: now, sent: now, tag: 0, kind: OpKind::Get });
-            self.asked.push_back((now, ask));
+            self.in_flight.push_back((now, request));
         }
     }
 
@@ -263,19 +280,19 @@ impl SessionHandler for Client {
         arrived: Arrived<'_>,
         now: Nanos,
         history: &mut History,
-    ) -> Verdict {
+    ) -> CheckResult {
         match arrived {
             Arrived::Session => self.established(connection, now, history),
             Arrived::Reply { zxid, err, body, .. } => {
-                let Some((called, ask)) = self.asked.pop_front() else {
+                let Some((called, request)) = self.in_flight.pop_front() else {
                     return Err("reply to a request that was not sent".into());
                 };
-                let answer = script::answer(&ask, err, body)
-                    .map_err(|error| format!("reply to {ask} of {} bytes: {error}", body.len()))?;
-                let err = script::code(err, &answer);
+                let response = script::response(&request, err, body)
+                    .map_err(|error| format!("reply to {request} of {} bytes: {error}", body.len()))?;
+                let err = script::code(err, &response);
                 self.newest_zxid = self.newest_zxid.max(zxid);
-                self.learn(&ask, err, &answer);
-                self.note(called, ask, Some((now, zxid, err, answer)), history);
+                self.learn(&request, err, &response);
+                self.note(called, request, Some((now, zxid, err, response)), history);
             }
             Arrived::Event { zxid, event } => {
                 let (path, kind) = (event.path.into_owned(), event.kind);
@@ -289,8 +306,8 @@ impl SessionHandler for Client {
             }
             // Events may still arrive.
             Arrived::SessionClosed { zxid } => {
-                if let Some((called, ask)) = self.asked.pop_front() {
-                    self.note(called, ask, Some((now, zxid, 0, Answer::Nothing)), history);
+                if let Some((called, request)) = self.in_flight.pop_front() {
+                    self.note(called, request, Some((now, zxid, 0, OpResponse::Nothing)), history);
                 }
             }
             Arrived::Pong { .. } => {}

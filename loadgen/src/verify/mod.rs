@@ -1,7 +1,7 @@
-//! `loadgen verify`: checks that servers keep their promises, with or without faults.
+//! `loadgen verify`: checks that servers keep their guarantees, with or without faults.
 //!
 //! [`script`] generates the clients' operations, and translates them to the wire and back; [`load`] runs the clients and
-//! records the answers; [`check`] judges the [`history`], and uses nothing else.
+//! records the responses; [`check`] judges the [`history`], and uses nothing else.
 
 mod check;
 mod history;
@@ -11,8 +11,8 @@ mod script;
 pub use check::with_display_names;
 
 use crate::cli::{FileArgs, prefix, rate, seconds, within};
-use crate::engine::{Clock, Dialling, Nanos, SECOND, Stop, nanos};
-use crate::faults::{self, FIRST_LOOK, FaultArgs, FaultInjector, Server};
+use crate::engine::{Clock, ConnectOptions, Nanos, SECOND, Stop, nanos};
+use crate::faults::{self, FaultArgs, FaultInjector, HEALTH_CHECK_TIMEOUT, Server};
 use crate::keyspace::{KeySpace, Random};
 use crate::latency_log::LatencyLog;
 use crate::results::{Document, Status};
@@ -20,9 +20,9 @@ use crate::run::{Exit, seed_from};
 use crate::stats::Times;
 use crate::units::{count, duration, parse_duration};
 use anyhow::{Context, Result};
-use check::Verdict;
+use check::CheckReport;
 use clap::Args;
-use history::{Ask, Entry, History};
+use history::{Entry, History, OpRequest};
 use load::{Client, play, removal, run_clients, work_off};
 use script::{Load, Script};
 use serde::Serialize;
@@ -35,12 +35,12 @@ use std::time::{Duration, SystemTime};
 const AUDIT: Nanos = 30 * SECOND;
 
 #[derive(Debug, Serialize)]
-pub struct Findings {
+pub struct VerifyResults {
     pub status: Status,
     pub failures: Vec<String>,
     /// Length of the load; `None` if a history was checked.
     pub seconds: Option<f64>,
-    pub faults: Vec<FaultSeen>,
+    pub faults: Vec<FaultRecord>,
     pub connections_lost: u64,
     pub sessions_expired: u64,
     /// Duration of the check.
@@ -49,11 +49,11 @@ pub struct Findings {
     pub latency_us: BTreeMap<&'static str, Times>,
     /// Result of the check.
     #[serde(flatten)]
-    pub verdict: Verdict,
+    pub report: CheckReport,
 }
 
 #[derive(Debug, Serialize)]
-pub struct FaultSeen {
+pub struct FaultRecord {
     server: String,
     led: bool,
     at_s: f64,
@@ -86,11 +86,11 @@ pub fn verify(args: &VerifyArgs, stop: &Stop) -> Result<Exit> {
 }
 
 /// Checks a history, and draws the conclusions.
-fn check(args: &VerifyArgs, entries: &[Entry], mut failures: Vec<String>, interrupted: bool) -> Findings {
+fn check(args: &VerifyArgs, entries: &[Entry], mut failures: Vec<String>, interrupted: bool) -> VerifyResults {
     let began = std::time::Instant::now();
-    let verdict = check::check(entries, !args.weak_sync);
-    failures.extend(verdict.violations.iter().cloned());
-    Findings {
+    let report = check::check(entries, !args.weak_sync);
+    failures.extend(report.violations.iter().cloned());
+    VerifyResults {
         status: Status::of(&failures, interrupted),
         failures,
         seconds: None,
@@ -99,7 +99,7 @@ fn check(args: &VerifyArgs, entries: &[Entry], mut failures: Vec<String>, interr
         sessions_expired: entries.iter().filter(|entry| matches!(entry, Entry::Expired { .. })).count() as u64,
         check_seconds: began.elapsed().as_secs_f64(),
         latency_us: latencies(entries),
-        verdict,
+        report,
     }
 }
 
@@ -108,7 +108,7 @@ struct Run<'a> {
     args: &'a VerifyArgs,
     servers: Vec<Server>,
     injector: Option<FaultInjector>,
-    dialling: Dialling,
+    connect_options: ConnectOptions,
     root: String,
     seed: u64,
     clock: Clock,
@@ -123,23 +123,25 @@ impl<'a> Run<'a> {
         let clock = Clock::start();
         let injector = FaultInjector::new(&servers, &args.faults, clock, stop)?;
         let addresses = servers.iter().map(|server| server.address).collect();
-        let dialling = Dialling::new(addresses, args.session_timeout, args.connect_timeout);
+        let connect_options = ConnectOptions::new(addresses, args.session_timeout, args.connect_timeout);
         let mut history = History::new(args.history.as_deref())?;
         let root = format!("{}/verify-{:08x}", args.prefix, (seed_from(started) >> 8) as u32);
         let keys = KeySpace::new(&args.prefix, 1, 1)?;
-        let node = |path: String| Ask::Create { path, data: String::new(), ephemeral: false, sequential: false };
+        let node = |path: String| OpRequest::Create { path, data: String::new(), ephemeral: false, sequential: false };
         let above = keys.ancestry().into_iter().map(node).collect();
         // The prefix may exist already, so it is no part of the history.
-        for (asks, history) in [(above, &mut History::default()), (Script::beginning(&root), &mut history)] {
-            let client = Client::with_list(0, 0, asks, false);
-            run_clients(&dialling, [client], clock, history, |pool| work_off(pool, nanos(FIRST_LOOK), stop))?;
+        for (requests, history) in [(above, &mut History::default()), (Script::beginning(&root), &mut history)] {
+            let client = Client::with_list(0, 0, requests, false);
+            run_clients(&connect_options, [client], clock, history, |pool| {
+                work_off(pool, nanos(HEALTH_CHECK_TIMEOUT), stop)
+            })?;
         }
-        Ok(Run { args, servers, injector, dialling, root, seed, clock, stop, history })
+        Ok(Run { args, servers, injector, connect_options, root, seed, clock, stop, history })
     }
 
     /// Runs the load, reads all nodes, and checks the history.
-    fn complete(mut self) -> Result<Findings> {
-        let (args, seed, servers) = (self.args, self.seed, self.dialling.servers.len());
+    fn complete(mut self) -> Result<VerifyResults> {
+        let (args, seed, servers) = (self.args, self.seed, self.connect_options.servers.len());
         let (mut failures, mut injected, mut seconds) = (Vec::new(), Vec::new(), 0.0);
         let began = self.clock.now();
         let actor = |at: usize| {
@@ -149,7 +151,7 @@ impl<'a> Run<'a> {
             Client::with_script(number, at % servers, script, random(2))
         };
         let finished =
-            run_clients(&self.dialling, (0..args.clients).map(actor), self.clock, &mut self.history, |pool| {
+            run_clients(&self.connect_options, (0..args.clients).map(actor), self.clock, &mut self.history, |pool| {
                 let played = play(pool, args, seed, (self.injector.as_ref(), &mut injected), self.stop);
                 failures.extend(played.err().map(|error| format!("{error:#}")));
                 seconds = (pool.now() - began) as f64 / 1e9;
@@ -164,7 +166,7 @@ impl<'a> Run<'a> {
             match fault {
                 Ok(fault) => {
                     let server = self.servers[fault.target].to_string();
-                    faults.push(FaultSeen { server, led: fault.led, at_s: s(fault.at), back_s: s(fault.back) });
+                    faults.push(FaultRecord { server, led: fault.led, at_s: s(fault.at), back_s: s(fault.back) });
                 }
                 // An interrupted step is no failure of the servers.
                 Err(_) if interrupted => {}
@@ -175,7 +177,7 @@ impl<'a> Run<'a> {
             failures.push("the run ended before the first fault: raise --duration, or lower --fault-every".into());
         }
         let entries = std::mem::take(&mut self.history).finish()?;
-        let found = Findings { seconds: Some(seconds), faults, ..check(args, &entries, failures, interrupted) };
+        let found = VerifyResults { seconds: Some(seconds), faults, ..check(args, &entries, failures, interrupted) };
         // After a failure the nodes stay, for inspection.
         if args.keep || found.status == Status::Failed {
             eprintln!("loadgen: the znodes under {} were not deleted", self.root);
@@ -190,40 +192,41 @@ impl<'a> Run<'a> {
     fn audit(&mut self) -> Result<()> {
         let path = || self.root.clone();
         let first = self.args.clients as u32 + 1;
-        let get = |path: String| Ask::Get { path, watch: false };
+        let get = |path: String| OpRequest::Get { path, watch: false };
         // Registers are read by name, even if no list has them: a checker that looks at each node alone must see a lost one.
         let is_listed = self.args.load != Load::Registers;
         let named = if is_listed { BTreeSet::new() } else { self.history.nodes() };
         let reader = |server: usize| {
-            let mut asks = vec![Ask::Sync { path: path() }, get(path()), Ask::Children { path: path(), watch: false }];
-            asks.extend(named.iter().cloned().map(get));
-            Client::with_list(first + server as u32, server, asks, is_listed)
+            let mut requests =
+                vec![OpRequest::Sync { path: path() }, get(path()), OpRequest::Children { path: path(), watch: false }];
+            requests.extend(named.iter().cloned().map(get));
+            Client::with_list(first + server as u32, server, requests, is_listed)
         };
-        let readers: Vec<_> = (0..self.dialling.servers.len()).map(reader).collect();
-        let patience = AUDIT.min(nanos(self.args.faults.patience));
+        let readers: Vec<_> = (0..self.connect_options.servers.len()).map(reader).collect();
+        let timeout = AUDIT.min(nanos(self.args.faults.timeout));
         // An interrupt that ended the load must not stop this check.
-        let work = |pool: &mut _| work_off(pool, patience, &Stop::default());
-        run_clients(&self.dialling, readers, self.clock, &mut self.history, work)
+        let work = |pool: &mut _| work_off(pool, timeout, &Stop::default());
+        run_clients(&self.connect_options, readers, self.clock, &mut self.history, work)
     }
 
     fn clear(&self, entries: &[Entry]) -> Result<()> {
-        let mut asks = removal(entries, &self.root);
+        let mut requests = removal(entries, &self.root);
         // The server refuses this if the prefix has other nodes.
-        asks.push(Ask::Delete { path: self.args.prefix.clone(), version: -1 });
+        requests.push(OpRequest::Delete { path: self.args.prefix.clone(), version: -1 });
         let work = |pool: &mut _| work_off(pool, AUDIT, &Stop::default()).context("cleanup");
-        let client = Client::with_list(0, 0, asks, false);
-        run_clients(&self.dialling, [client], self.clock, &mut History::default(), work)
+        let client = Client::with_list(0, 0, requests, false);
+        run_clients(&self.connect_options, [client], self.clock, &mut History::default(), work)
     }
 }
 
-/// Returns the latencies of successful operations, by kind. Refusals and operations without an answer are left out.
+/// Returns the latencies of successful operations, by kind. Refusals and operations without a response are left out.
 fn latencies(entries: &[Entry]) -> BTreeMap<&'static str, Times> {
     let mut kinds = BTreeMap::new();
     for entry in entries {
         if let Entry::Op(op) = entry
             && let (Some(returned), 0) = (op.returned, op.err)
         {
-            kinds.entry(op.ask.name()).or_insert_with(Times::default).record(returned.saturating_sub(op.called));
+            kinds.entry(op.request.name()).or_insert_with(Times::default).record(returned.saturating_sub(op.called));
         }
     }
     kinds
@@ -243,15 +246,15 @@ fn title(args: &VerifyArgs) -> String {
     )
 }
 
-fn summary(args: &VerifyArgs, found: &Findings) -> String {
-    let verdict = &found.verdict;
+fn summary(args: &VerifyArgs, found: &VerifyResults) -> String {
+    let report = &found.report;
     let number = |n: u64| count(n as f64);
     let mut text = format!("{}\n\n", title(args));
-    let [done, refused, unknown] = [verdict.done, verdict.refused, verdict.unknown].map(number);
-    let [seen, events, sessions] = [verdict.unknown_done, verdict.events, verdict.sessions].map(number);
+    let [done, refused, unknown] = [report.done, report.refused, report.unknown].map(number);
+    let [seen, events, sessions] = [report.unknown_done, report.events, report.sessions].map(number);
     let _ = write!(text, "{done} operations succeeded, {refused} returned an error, {unknown} with unknown outcome ");
     let _ = writeln!(text, "({seen} of these were seen to be applied); {events} watch events; {sessions} sessions");
-    for FaultSeen { server, led, at_s, back_s } in &found.faults {
+    for FaultRecord { server, led, at_s, back_s } in &found.faults {
         let led = if *led { "leader" } else { "follower" };
         let (at, later) = (duration(at_s * 1e9), duration((back_s - at_s) * 1e9));
         let _ = writeln!(text, "fault at {at}: {server} ({led}), recovered {later} later");
@@ -265,11 +268,11 @@ fn summary(args: &VerifyArgs, found: &Findings) -> String {
     for failure in &found.failures {
         let _ = writeln!(text, "FAILED: {}", with_display_names(failure));
     }
-    if verdict.counts.is_empty() && found.failures.is_empty() {
+    if report.counts.is_empty() && found.failures.is_empty() {
         text.push_str("No consistency violations found.\n");
     } else {
-        for (promise, n) in &verdict.counts {
-            let _ = writeln!(text, "VIOLATED {} times: {}", number(*n), with_display_names(promise));
+        for (guarantee, n) in &report.counts {
+            let _ = writeln!(text, "VIOLATED {} times: {}", number(*n), with_display_names(guarantee));
         }
     }
     text
@@ -393,23 +396,23 @@ pub struct VerifyArgs {
 
 #[cfg(test)]
 mod tests {
-    use super::history::{Answer, Ask, Op};
+    use super::history::{Op, OpRequest, OpResponse};
     use super::*;
 
     #[test]
     fn what_was_done_counts_by_its_kind_and_nothing_else_does() {
-        let entry = |ask: Ask, returned: Option<u64>, err: i32| {
-            let answer = Answer::Nothing;
-            Entry::Op(Op { client: 1, session: 7, called: 1_000, returned, zxid: 1, err, ask, answer })
+        let entry = |request: OpRequest, returned: Option<u64>, err: i32| {
+            let response = OpResponse::Nothing;
+            Entry::Op(Op { client: 1, session: 7, called: 1_000, returned, zxid: 1, err, request, response })
         };
-        let sync = || Ask::Sync { path: "/x".into() };
+        let sync = || OpRequest::Sync { path: "/x".into() };
         let entries = [
             entry(sync(), Some(6_000), 0),
-            entry(Ask::Multi(vec![sync()]), Some(1_900), 0),
+            entry(OpRequest::Multi(vec![sync()]), Some(1_900), 0),
             entry(sync(), Some(9_000_000), -101),
             entry(sync(), None, 0),
-            // A file may have any content, also an answer before its request.
-            entry(Ask::Close, Some(0), 0),
+            // A file may have any content, also a response before its request.
+            entry(OpRequest::Close, Some(0), 0),
             Entry::Expired { client: 1, session: 7, at: 9 },
         ];
         let kinds = latencies(&entries);

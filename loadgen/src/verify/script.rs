@@ -13,7 +13,7 @@
 //! ROOT/r2-7        created, set, compared and set, deleted, read after a sync; the seventh node in the third place
 //! ```
 
-use super::history::{Answer, Ask, Stat};
+use super::history::{OpRequest, OpResponse, Stat};
 use crate::engine::{Nanos, SECOND};
 use crate::keyspace::Random;
 use ringkeeper_core::jute::{
@@ -64,9 +64,13 @@ impl Script {
     }
 
     /// Returns the creates of the nodes that all scripts need.
-    pub fn beginning(root: &str) -> Vec<Ask> {
-        let node =
-            |path: String| Ask::Create { data: format!("begin {path}"), path, ephemeral: false, sequential: false };
+    pub fn beginning(root: &str) -> Vec<OpRequest> {
+        let node = |path: String| OpRequest::Create {
+            data: format!("begin {path}"),
+            path,
+            ephemeral: false,
+            sequential: false,
+        };
         vec![node(root.to_owned()), node(format!("{root}/q"))]
     }
 
@@ -97,45 +101,45 @@ impl Script {
     }
 
     /// Returns the next operations, which are sent together.
-    pub fn next(&mut self, now: Nanos) -> Vec<Ask> {
+    pub fn next(&mut self, now: Nanos) -> Vec<OpRequest> {
         match self.load {
             Load::Mixed => vec![self.mixed()],
             Load::Registers => self.register(now),
         }
     }
 
-    fn register(&mut self, now: Nanos) -> Vec<Ask> {
+    fn register(&mut self, now: Nanos) -> Vec<OpRequest> {
         let place = self.random.below(self.keys);
         // Places change their nodes one after the other.
         let term = (now + place * TERM / self.keys) / TERM;
         let path = format!("{}/r{place}-{term}", self.root);
         match self.random.below(100) {
-            0..20 => vec![Ask::Set { data: self.value(), path, version: -1 }],
+            0..20 => vec![OpRequest::Set { data: self.value(), path, version: -1 }],
             20..50 => {
                 let version = self.versions.get(&path).copied().unwrap_or(0);
-                vec![Ask::Set { data: self.value(), path, version }]
+                vec![OpRequest::Set { data: self.value(), path, version }]
             }
-            50..60 => vec![Ask::Create { data: self.value(), path, ephemeral: false, sequential: false }],
-            60..64 => vec![Ask::Delete { version: self.version(&path), path }],
-            64..70 => vec![Ask::Get { path, watch: false }],
-            _ => vec![Ask::Sync { path: path.clone() }, Ask::Get { path, watch: false }],
+            50..60 => vec![OpRequest::Create { data: self.value(), path, ephemeral: false, sequential: false }],
+            60..64 => vec![OpRequest::Delete { version: self.version(&path), path }],
+            64..70 => vec![OpRequest::Get { path, watch: false }],
+            _ => vec![OpRequest::Sync { path: path.clone() }, OpRequest::Get { path, watch: false }],
         }
     }
 
-    fn mixed(&mut self) -> Ask {
+    fn mixed(&mut self) -> OpRequest {
         let watch = self.random.below(3) == 0;
         match self.random.below(100) {
             0..18 => self.set(),
             18..26 => self.create('k', self.keys, false),
             26..32 => self.create('e', 3, true),
             32..40 => self.delete(),
-            40..58 => Ask::Get { path: self.any(), watch },
-            58..66 => Ask::Exists { path: self.any(), watch },
+            40..58 => OpRequest::Get { path: self.any(), watch },
+            58..66 => OpRequest::Exists { path: self.any(), watch },
             66..74 => self.queue(),
-            74..80 => Ask::Children { path: format!("{}/q", self.root), watch },
+            74..80 => OpRequest::Children { path: format!("{}/q", self.root), watch },
             80..88 => self.branch(watch),
             88..95 => self.multi(),
-            _ => Ask::Sync { path: self.root.clone() },
+            _ => OpRequest::Sync { path: self.root.clone() },
         }
     }
 
@@ -144,60 +148,60 @@ impl Script {
         if self.random.below(4) == 0 { self.pick('e', 3) } else { self.pick('k', keys) }
     }
 
-    fn set(&mut self) -> Ask {
+    fn set(&mut self) -> OpRequest {
         let path = self.any();
         let version = self.version(&path);
-        Ask::Set { data: self.value(), path, version }
+        OpRequest::Set { data: self.value(), path, version }
     }
 
-    fn create(&mut self, letter: char, of: u64, ephemeral: bool) -> Ask {
+    fn create(&mut self, letter: char, of: u64, ephemeral: bool) -> OpRequest {
         let path = self.pick(letter, of);
-        Ask::Create { data: self.value(), path, ephemeral, sequential: false }
+        OpRequest::Create { data: self.value(), path, ephemeral, sequential: false }
     }
 
-    fn delete(&mut self) -> Ask {
+    fn delete(&mut self) -> OpRequest {
         let path = self.any();
         let version = self.version(&path);
-        Ask::Delete { path, version }
+        OpRequest::Delete { path, version }
     }
 
-    fn queue(&mut self) -> Ask {
+    fn queue(&mut self) -> OpRequest {
         if self.queued.len() > QUEUED {
-            return Ask::Delete { path: self.queued.remove(0), version: -1 };
+            return OpRequest::Delete { path: self.queued.remove(0), version: -1 };
         }
         let data = self.value();
         let path = format!("{}/q/{data}-", self.root);
-        Ask::Create { path, data, ephemeral: self.random.below(2) == 0, sequential: true }
+        OpRequest::Create { path, data, ephemeral: self.random.below(2) == 0, sequential: true }
     }
 
-    fn branch(&mut self, watch: bool) -> Ask {
+    fn branch(&mut self, watch: bool) -> OpRequest {
         let branch = self.pick('b', 2);
         let leaf = format!("{branch}/x{}", self.random.below(2));
         match self.random.below(8) {
-            0..2 => Ask::Create { path: branch, data: self.value(), ephemeral: false, sequential: false },
-            2 => Ask::Delete { path: branch, version: -1 },
-            3..5 => Ask::Create { path: leaf, data: self.value(), ephemeral: false, sequential: false },
-            5..7 => Ask::Delete { path: leaf, version: -1 },
-            _ => Ask::Children { path: branch, watch },
+            0..2 => OpRequest::Create { path: branch, data: self.value(), ephemeral: false, sequential: false },
+            2 => OpRequest::Delete { path: branch, version: -1 },
+            3..5 => OpRequest::Create { path: leaf, data: self.value(), ephemeral: false, sequential: false },
+            5..7 => OpRequest::Delete { path: leaf, version: -1 },
+            _ => OpRequest::Children { path: branch, watch },
         }
     }
 
     /// Returns a change with a condition, and another change. The paths differ.
-    fn multi(&mut self) -> Ask {
+    fn multi(&mut self) -> OpRequest {
         let first = self.random.below(self.keys);
         let second = (first + 1 + self.random.below(self.keys - 1)) % self.keys;
         let [first, second] = [first, second].map(|key| format!("{}/k{key}", self.root));
         let version = self.version(&first);
         let other = match self.random.below(3) {
-            0 => Ask::Create { path: second, data: self.value(), ephemeral: false, sequential: false },
-            1 => Ask::Delete { path: second, version: -1 },
-            _ => Ask::Set { path: second, data: self.value(), version: -1 },
+            0 => OpRequest::Create { path: second, data: self.value(), ephemeral: false, sequential: false },
+            1 => OpRequest::Delete { path: second, version: -1 },
+            _ => OpRequest::Set { path: second, data: self.value(), version: -1 },
         };
-        Ask::Multi(vec![Ask::Check { path: first, version }, other])
+        OpRequest::Multi(vec![OpRequest::Check { path: first, version }, other])
     }
 }
 
-// Translation of operations and answers to the wire and back.
+// Translation of operations and responses to the wire and back.
 
 fn create<'a>(op: OpCode, path: &'a str, data: &'a str, ephemeral: bool, sequential: bool) -> Create<'a> {
     let flags = i32::from(ephemeral) + 2 * i32::from(sequential);
@@ -209,16 +213,16 @@ fn set<'a>(path: &'a str, data: &'a str, version: i32) -> SetData<'a> {
     SetData { path: Cow::Borrowed(path), data: Some(data.as_bytes()), version }
 }
 
-/// Translates an operation of a multi. Creates are of the older kind, because releases differ in their answers to the newer
-/// one.
-fn part(ask: &Ask) -> Option<MultiOp<'_>> {
-    Some(match ask {
-        Ask::Create { path, data, ephemeral, sequential } => {
+/// Translates an operation of a multi. Creates are of the older kind, because releases differ in their responses to the
+/// newer one.
+fn part(request: &OpRequest) -> Option<MultiOp<'_>> {
+    Some(match request {
+        OpRequest::Create { path, data, ephemeral, sequential } => {
             MultiOp::Create(create(OpCode::Create, path, data, *ephemeral, *sequential))
         }
-        Ask::Set { path, data, version } => MultiOp::SetData(set(path, data, *version)),
-        Ask::Delete { path, version } => MultiOp::Delete { path: Cow::Borrowed(path), version: *version },
-        Ask::Check { path, version } => MultiOp::Check { path: Cow::Borrowed(path), version: *version },
+        OpRequest::Set { path, data, version } => MultiOp::SetData(set(path, data, *version)),
+        OpRequest::Delete { path, version } => MultiOp::Delete { path: Cow::Borrowed(path), version: *version },
+        OpRequest::Check { path, version } => MultiOp::Check { path: Cow::Borrowed(path), version: *version },
         _ => return None,
     })
 }
@@ -227,24 +231,24 @@ fn strings(paths: &[String]) -> Vec<Cow<'_, str>> {
     paths.iter().map(|path| Cow::Borrowed(path.as_str())).collect()
 }
 
-pub fn append(out: &mut Vec<u8>, xid: i32, ask: &Ask) {
+pub fn append(out: &mut Vec<u8>, xid: i32, request: &OpRequest) {
     let parts: Vec<MultiOp<'_>>;
     let lists: [Vec<Cow<'_, str>>; 3];
-    let request = match ask {
-        Ask::Create { path, data, ephemeral, sequential } => {
+    let request = match request {
+        OpRequest::Create { path, data, ephemeral, sequential } => {
             Request::Create(create(OpCode::Create2, path, data, *ephemeral, *sequential))
         }
-        Ask::Set { path, data, version } => Request::SetData(set(path, data, *version)),
-        Ask::Delete { path, version } => Request::Delete { path: Cow::Borrowed(path), version: *version },
-        Ask::Multi(asks) => {
-            parts = asks.iter().filter_map(part).collect();
+        OpRequest::Set { path, data, version } => Request::SetData(set(path, data, *version)),
+        OpRequest::Delete { path, version } => Request::Delete { path: Cow::Borrowed(path), version: *version },
+        OpRequest::Multi(requests) => {
+            parts = requests.iter().filter_map(part).collect();
             Request::Multi(List::new(&parts))
         }
-        Ask::Check { path, .. } | Ask::Sync { path } => Request::Sync { path: Some(Cow::Borrowed(path)) },
-        Ask::Get { path, watch } => Request::GetData { path: Cow::Borrowed(path), watch: *watch },
-        Ask::Exists { path, watch } => Request::Exists { path: Cow::Borrowed(path), watch: *watch },
-        Ask::Children { path, watch } => Request::GetChildren2 { path: Cow::Borrowed(path), watch: *watch },
-        Ask::SetWatches { since, data, exist, child } => {
+        OpRequest::Check { path, .. } | OpRequest::Sync { path } => Request::Sync { path: Some(Cow::Borrowed(path)) },
+        OpRequest::Get { path, watch } => Request::GetData { path: Cow::Borrowed(path), watch: *watch },
+        OpRequest::Exists { path, watch } => Request::Exists { path: Cow::Borrowed(path), watch: *watch },
+        OpRequest::Children { path, watch } => Request::GetChildren2 { path: Cow::Borrowed(path), watch: *watch },
+        OpRequest::SetWatches { since, data, exist, child } => {
             lists = [data, exist, child].map(|paths| strings(paths));
             let [data, exist, child] = lists.each_ref().map(|paths| List::new(paths));
             let none = List::new(&[]);
@@ -252,17 +256,18 @@ pub fn append(out: &mut Vec<u8>, xid: i32, ask: &Ask) {
             let relative_zxid = *since;
             Request::SetWatches(SetWatches { relative_zxid, data, exist, child, persistent, persistent_recursive })
         }
-        Ask::Close => Request::CloseSession,
+        OpRequest::Close => Request::CloseSession,
     };
     append_request(out, xid, &request);
 }
 
-/// Returns the error code of an answer. For a multi it is not in the reply's header, but with the operation that failed.
-pub fn code(err: i32, answer: &Answer) -> i32 {
-    let Answer::Results(results) = answer else { return err };
+/// Returns the error code of a response. For a multi it is not in the reply's header, but with the operation that
+/// failed.
+pub fn code(err: i32, response: &OpResponse) -> i32 {
+    let OpResponse::Results(results) = response else { return err };
     let failed = results.iter().find_map(|result| match result {
         // Operations after the failed one have this code.
-        Answer::Error(err) if *err != RUNTIME_INCONSISTENCY => Some(*err),
+        OpResponse::Error(err) if *err != RUNTIME_INCONSISTENCY => Some(*err),
         _ => None,
     });
     failed.unwrap_or(err)
@@ -271,44 +276,44 @@ pub fn code(err: i32, answer: &Answer) -> i32 {
 const RUNTIME_INCONSISTENCY: i32 = -2;
 
 /// Translates a reply.
-pub fn answer(ask: &Ask, err: i32, body: &[u8]) -> Result<Answer, ReadError> {
-    let op = match ask {
-        Ask::Create { .. } => OpCode::Create2,
-        Ask::Set { .. } => OpCode::SetData,
-        Ask::Delete { .. } => OpCode::Delete,
-        Ask::Multi(_) => OpCode::Multi,
-        Ask::Get { .. } => OpCode::GetData,
-        Ask::Exists { .. } => OpCode::Exists,
-        Ask::Children { .. } => OpCode::GetChildren2,
-        Ask::Check { .. } | Ask::Sync { .. } => OpCode::Sync,
-        Ask::SetWatches { .. } => OpCode::SetWatches,
-        Ask::Close => OpCode::CloseSession,
+pub fn response(request: &OpRequest, err: i32, body: &[u8]) -> Result<OpResponse, ReadError> {
+    let op = match request {
+        OpRequest::Create { .. } => OpCode::Create2,
+        OpRequest::Set { .. } => OpCode::SetData,
+        OpRequest::Delete { .. } => OpCode::Delete,
+        OpRequest::Multi(_) => OpCode::Multi,
+        OpRequest::Get { .. } => OpCode::GetData,
+        OpRequest::Exists { .. } => OpCode::Exists,
+        OpRequest::Children { .. } => OpCode::GetChildren2,
+        OpRequest::Check { .. } | OpRequest::Sync { .. } => OpCode::Sync,
+        OpRequest::SetWatches { .. } => OpCode::SetWatches,
+        OpRequest::Close => OpCode::CloseSession,
     };
-    // The answer to a failed multi shows which of its operations failed.
+    // The response to a failed multi shows which of its operations failed.
     if err != 0 && (op != OpCode::Multi || body.is_empty()) {
-        return Ok(Answer::Nothing);
+        return Ok(OpResponse::Nothing);
     }
     Ok(match Response::decode(op, body)? {
-        Response::Created { path, stat } => Answer::Created(path.into_owned(), Some(told(&stat))),
-        Response::Stat(stat) => Answer::Stat(told(&stat)),
+        Response::Created { path, stat } => OpResponse::Created(path.into_owned(), Some(told(&stat))),
+        Response::Stat(stat) => OpResponse::Stat(told(&stat)),
         Response::Data { data, stat } => {
-            Answer::Data(String::from_utf8_lossy(data.unwrap_or_default()).into_owned(), told(&stat))
+            OpResponse::Data(String::from_utf8_lossy(data.unwrap_or_default()).into_owned(), told(&stat))
         }
         Response::Children2 { children, stat } => {
-            Answer::Children(children.iter().map(Cow::into_owned).collect(), told(&stat))
+            OpResponse::Children(children.iter().map(Cow::into_owned).collect(), told(&stat))
         }
-        Response::Multi(results) => Answer::Results(results.iter().map(result).collect()),
-        _ => Answer::Nothing,
+        Response::Multi(results) => OpResponse::Results(results.iter().map(result).collect()),
+        _ => OpResponse::Nothing,
     })
 }
 
-fn result(result: MultiResult<'_>) -> Answer {
+fn result(result: MultiResult<'_>) -> OpResponse {
     match result {
-        MultiResult::Created { path } => Answer::Created(path.into_owned(), None),
-        MultiResult::Created2 { path, stat } => Answer::Created(path.into_owned(), Some(told(&stat))),
-        MultiResult::SetData(stat) => Answer::Stat(told(&stat)),
-        MultiResult::Error(err) if err != 0 => Answer::Error(err),
-        _ => Answer::Nothing,
+        MultiResult::Created { path } => OpResponse::Created(path.into_owned(), None),
+        MultiResult::Created2 { path, stat } => OpResponse::Created(path.into_owned(), Some(told(&stat))),
+        MultiResult::SetData(stat) => OpResponse::Stat(told(&stat)),
+        MultiResult::Error(err) if err != 0 => OpResponse::Error(err),
+        _ => OpResponse::Nothing,
     }
 }
 

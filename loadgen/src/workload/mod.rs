@@ -4,8 +4,8 @@ mod choice;
 
 pub use choice::{Choice, Distribution, Sizes, Values};
 
-use crate::engine::{Job, Next, Verdict};
-use crate::keyspace::{Fresh, KeySpace, Own, Random};
+use crate::engine::{CheckResult, Job, Next};
+use crate::keyspace::{CreatedNodes, EphemeralNodes, KeySpace, Random};
 use crate::results::OpKind;
 use ringkeeper_core::jute::{Create, List, MultiOp, OPEN_ACL, OpCode, Request, Response, SetData, append_request};
 use serde::Deserialize;
@@ -33,14 +33,14 @@ pub struct Workload {
 /// Nodes that a connection's operations create and delete.
 #[derive(Clone, Debug)]
 pub struct Nodes {
-    fresh: Fresh,
-    own: Own,
+    fresh: CreatedNodes,
+    own: EphemeralNodes,
 }
 
 impl Nodes {
     /// Names the nodes of connection `connection` of the run `run`.
     pub fn new(prefix: &str, run: u32, connection: usize) -> Nodes {
-        Nodes { fresh: Fresh::new(prefix, run, connection), own: Own::new(prefix, run, connection) }
+        Nodes { fresh: CreatedNodes::new(prefix, run, connection), own: EphemeralNodes::new(prefix, run, connection) }
     }
 }
 
@@ -120,14 +120,14 @@ impl Job for Workload {
             OpKind::Ping | OpKind::Sync => unreachable!("a mix has neither"),
         };
         append_request(out, xid, &request);
-        Next::Ask(kind, 0)
+        Next::Request(kind, 0)
     }
 
-    fn answered(&mut self, kind: OpKind, _: u32, err: i32, body: &[u8]) -> Verdict {
+    fn check_reply(&mut self, kind: OpKind, _: u32, err: i32, body: &[u8]) -> CheckResult {
         check_body(kind, err, body)
     }
 
-    fn noticed(&mut self) -> Verdict {
+    fn check_event(&mut self) -> CheckResult {
         Ok(())
     }
 }
@@ -147,7 +147,7 @@ fn create_with<'a>(flags: i32, path: Cow<'a, str>, data: &'a [u8]) -> Request<'a
 }
 
 /// Checks that the body of a reply fits the kind of operation.
-pub fn check_body(kind: OpKind, err: i32, body: &[u8]) -> Verdict {
+pub fn check_body(kind: OpKind, err: i32, body: &[u8]) -> CheckResult {
     if err != 0 {
         return Ok(());
     }
@@ -322,7 +322,7 @@ mod tests {
 
     fn drawn(work: &mut Workload) -> OpKind {
         match work.next(0, &mut Vec::new(), 1) {
-            Next::Ask(kind, _) => kind,
+            Next::Request(kind, _) => kind,
             other => panic!("{other:?}"),
         }
     }

@@ -27,8 +27,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 impl null_server::NullServer {
-    pub fn start(conduct: null_server::Conduct) -> null_server::NullServer {
-        null_server::NullServer::begin(conduct).unwrap()
+    pub fn start(behaviour: null_server::Behaviour) -> null_server::NullServer {
+        null_server::NullServer::begin(behaviour).unwrap()
     }
 
     /// Returns the number of setData so far.

@@ -1,17 +1,18 @@
-//! Checks whether servers that keep ZooKeeper's promises could have produced a history. Pure: a history in, violations out.
+//! Checks whether servers that keep ZooKeeper's guarantees could have produced a history. Pure: a history in,
+//! violations out.
 //!
-//! Zxids and versions give the order, so there is no search: each check goes through the history once, or uses bisection. An
-//! operation without an answer may have been done or not. It counts as done if a client saw the value that it wrote; otherwise
-//! nothing is concluded about its node for as long as it may have taken effect.
+//! Zxids and versions give the order, so there is no search: each check goes through the history once, or uses
+//! bisection. An operation without a response may have been done or not. It counts as done if a client saw the value
+//! that it wrote; otherwise nothing is concluded about its node for as long as it may have taken effect.
 //!
-//! | Promise | Where |
+//! | Guarantee | Where |
 //! |---|---|
 //! | zxids of a session never go back, and its writes take effect in the order in which they were sent | [`check_order`] |
 //! | a write has a zxid of its own, above all that any client had seen before it was sent | [`check_order`] |
-//! | after a sync, no answer is older than what any client had seen before | [`check_order`] |
+//! | after a sync, no response is older than what any client had seen before | [`check_order`] |
 //! | sequence numbers rise | [`check_order`] |
 //! | every write fits the state before it, every refusal has a reason | [`states`] |
-//! | a read shows the state at some point between what the session has seen and the zxid of the answer | [`states`] |
+//! | a read shows the state at some point between what the session has seen and the zxid of the response | [`states`] |
 //! | lists of children have all nodes that were created and not deleted | [`states`] |
 //! | ephemeral nodes are there until their session ends, and not after | [`states`], [`check_order`] |
 //! | a watch fires once, for a reason, and before its session sees a newer state | [`watches`] |
@@ -24,12 +25,12 @@ mod states;
 mod tests;
 mod watches;
 
-use super::history::{Answer, Ask, Entry, Op};
+use super::history::{Entry, Op, OpRequest, OpResponse};
 use serde::Serialize;
 use std::collections::HashMap;
 
-/// Maximum number of violations of each promise that are reported in full.
-const TOLD: usize = 5;
+/// Maximum number of violations of each guarantee that are reported in full.
+const MAX_REPORTED: usize = 5;
 
 /// Names of rules in JSON, which are released and must stay, with their names in text and HTML.
 const DISPLAY_NAMES: &[(&str, &str)] = &[
@@ -61,7 +62,7 @@ pub fn with_display_names(text: &str) -> String {
 }
 
 #[derive(Debug, Default, Serialize)]
-pub struct Verdict {
+pub struct CheckReport {
     /// Operations that succeeded.
     pub done: u64,
     pub refused: u64,
@@ -70,18 +71,18 @@ pub struct Verdict {
     pub unknown_done: u64,
     pub events: u64,
     pub sessions: u64,
-    /// Number of violations of each promise.
+    /// Number of violations of each guarantee.
     pub counts: std::collections::BTreeMap<&'static str, u64>,
-    /// First violations of each promise, in words.
+    /// First violations of each guarantee, in words.
     pub violations: Vec<String>,
 }
 
-impl Verdict {
-    fn broken(&mut self, promise: &'static str, what: impl FnOnce() -> String) {
-        let count = self.counts.entry(promise).or_insert(0);
+impl CheckReport {
+    fn broken(&mut self, guarantee: &'static str, what: impl FnOnce() -> String) {
+        let count = self.counts.entry(guarantee).or_insert(0);
         *count += 1;
-        if *count <= TOLD as u64 {
-            self.violations.push(format!("{promise}: {}", what()));
+        if *count <= MAX_REPORTED as u64 {
+            self.violations.push(format!("{guarantee}: {}", what()));
         }
     }
 }
@@ -93,10 +94,10 @@ struct Case<'h> {
     ops: Vec<&'h Op>,
     /// Index into `ops` for each entry.
     op_of: Vec<usize>,
-    /// For each operation, the newest zxid that its session had seen before its answer.
+    /// For each operation, the newest zxid that its session had seen before its response.
     seen: Vec<i64>,
-    /// The same without answers that do not show the state. A refusal and a sync carry the newest zxid that the server had
-    /// applied when it answered, which may be newer than the state that decided them.
+    /// The same without responses that do not show the state. A refusal and a sync carry the newest zxid that the
+    /// server had applied when it answered, which may be newer than the state that decided them.
     shown: Vec<i64>,
     /// For each operation, the newest zxid that any client had seen before the operation was sent, and the operation that
     /// returned it.
@@ -150,41 +151,41 @@ impl<'h> Case<'h> {
     }
 }
 
-/// Checks a history. `sync` checks the promise that a `sync` shows everything that any client had seen before: not every system
-/// makes it.
-pub fn check(entries: &[Entry], sync: bool) -> Verdict {
+/// Checks a history. `sync` checks the guarantee that a `sync` shows everything that any client had seen before: not
+/// every system makes it.
+pub fn check(entries: &[Entry], sync: bool) -> CheckReport {
     let case = Case::new(entries);
-    let mut verdict = Verdict::default();
+    let mut report = CheckReport::default();
     let mut sessions = std::collections::BTreeSet::new();
     for entry in entries {
         match entry {
-            Entry::Op(op) if op.is_done() => verdict.done += 1,
-            Entry::Op(op) if op.is_refused() => verdict.refused += 1,
-            Entry::Op(_) => verdict.unknown += 1,
-            Entry::Event { .. } => verdict.events += 1,
+            Entry::Op(op) if op.is_done() => report.done += 1,
+            Entry::Op(op) if op.is_refused() => report.refused += 1,
+            Entry::Op(_) => report.unknown += 1,
+            Entry::Event { .. } => report.events += 1,
             Entry::Session { session, .. } => drop(sessions.insert(*session)),
             Entry::Lost { .. } | Entry::Expired { .. } => {}
         }
     }
-    verdict.sessions = sessions.len() as u64;
-    check_order(&case, sync, &mut verdict);
-    let model = model::Model::new(&case, &mut verdict);
-    states::check(&case, &model, &mut verdict);
-    watches::check(&case, &model, &mut verdict);
-    verdict
+    report.sessions = sessions.len() as u64;
+    check_order(&case, sync, &mut report);
+    let model = model::Model::new(&case, &mut report);
+    states::check(&case, &model, &mut report);
+    watches::check(&case, &model, &mut report);
+    report
 }
 
 // Checks that need only zxids and times.
 
-fn check_order(case: &Case<'_>, sync: bool, verdict: &mut Verdict) {
-    sessions(case, verdict);
-    real_time(case, sync, verdict);
-    sequences(case, verdict);
-    expiry(case, verdict);
+fn check_order(case: &Case<'_>, sync: bool, report: &mut CheckReport) {
+    sessions(case, report);
+    real_time(case, sync, report);
+    sequences(case, report);
+    expiry(case, report);
 }
 
 /// Checks that the zxids of a session never go back, and that its writes are in order.
-fn sessions(case: &Case<'_>, verdict: &mut Verdict) {
+fn sessions(case: &Case<'_>, report: &mut CheckReport) {
     let mut newest: HashMap<i64, usize> = HashMap::new();
     let mut last_write: HashMap<i64, usize> = HashMap::new();
     let mut closed: HashMap<i64, usize> = HashMap::new();
@@ -192,24 +193,24 @@ fn sessions(case: &Case<'_>, verdict: &mut Verdict) {
         if let Some(&before) = newest.get(&op.session)
             && case.ops[before].zxid > op.zxid
         {
-            verdict.broken("a session's zxids never go back", || format!("{op} came after {}", case.ops[before]));
+            report.broken("a session's zxids never go back", || format!("{op} came after {}", case.ops[before]));
         }
         newest.insert(op.session, at);
         if let Some(&close) = closed.get(&op.session) {
-            verdict.broken("a session that has ended does nothing more", || {
+            report.broken("a session that has ended does nothing more", || {
                 format!("{op} received a response after {}", case.ops[close])
             });
         }
-        if op.is_done() && op.ask.is_write() {
+        if op.is_done() && op.request.is_write() {
             if let Some(&before) = last_write.get(&op.session)
                 && case.ops[before].zxid >= op.zxid
             {
-                verdict.broken("a session's writes take effect in order", || {
+                report.broken("a session's writes take effect in order", || {
                     format!("{op} was sent after {}", case.ops[before])
                 });
             }
             last_write.insert(op.session, at);
-            if op.ask == Ask::Close {
+            if op.request == OpRequest::Close {
                 closed.insert(op.session, at);
             }
         }
@@ -218,36 +219,36 @@ fn sessions(case: &Case<'_>, verdict: &mut Verdict) {
 
 /// Checks that each write has a zxid of its own, above all that any client had seen before the write was sent. Syncs and
 /// refusals must not be older than that either, but share the zxid of the transaction before them.
-fn real_time(case: &Case<'_>, sync: bool, verdict: &mut Verdict) {
+fn real_time(case: &Case<'_>, sync: bool, report: &mut CheckReport) {
     let mut taken: HashMap<i64, usize> = HashMap::new();
     for (at, op) in case.ops.iter().enumerate().filter(|(_, op)| op.returned.is_some()) {
         let (floor, whose) = case.floor[at];
         let before = || format!("{op} was sent after {} had completed", case.ops[whose]);
-        if op.is_done() && op.ask.is_write() {
+        if op.is_done() && op.request.is_write() {
             if op.zxid <= floor {
-                verdict.broken("writes are in real-time order", before);
+                report.broken("writes are in real-time order", before);
             }
             if let Some(other) = taken.insert(op.zxid, at) {
-                verdict.broken("each write has a zxid of its own", || format!("{op} and {}", case.ops[other]));
+                report.broken("each write has a zxid of its own", || format!("{op} and {}", case.ops[other]));
             }
-        } else if sync && matches!(op.ask, Ask::Sync { .. }) && op.is_done() && op.zxid < floor {
-            verdict.broken("after a sync nothing is older than what was seen before it", before);
-        } else if op.ask.is_write() && op.zxid < floor {
-            verdict.broken("refusals are as current as writes", before);
+        } else if sync && matches!(op.request, OpRequest::Sync { .. }) && op.is_done() && op.zxid < floor {
+            report.broken("after a sync nothing is older than what was seen before it", before);
+        } else if op.request.is_write() && op.zxid < floor {
+            report.broken("refusals are as current as writes", before);
         }
     }
 }
 
 /// Checks that the numbers of sequential nodes rise under each parent.
-fn sequences(case: &Case<'_>, verdict: &mut Verdict) {
+fn sequences(case: &Case<'_>, report: &mut CheckReport) {
     let mut made: HashMap<&str, Vec<(i64, i64, &Op)>> = HashMap::new();
     for op in case.ops.iter().filter(|op| op.is_done()) {
-        for (ask, path) in created(op) {
-            if let Ask::Create { path: prefix, sequential: true, .. } = ask {
+        for (request, path) in created(op) {
+            if let OpRequest::Create { path: prefix, sequential: true, .. } = request {
                 let parent = prefix.rsplit_once('/').map_or("", |(parent, _)| parent);
                 match path.strip_prefix(prefix.as_str()).filter(|digits| digits.len() == 10).map(str::parse) {
                     Some(Ok(number)) => made.entry(parent).or_default().push((op.zxid, number, op)),
-                    _ => verdict.broken("sequence numbers rise", || format!("{op} created {path}")),
+                    _ => report.broken("sequence numbers rise", || format!("{op} created {path}")),
                 }
             }
         }
@@ -256,7 +257,7 @@ fn sequences(case: &Case<'_>, verdict: &mut Verdict) {
         nodes.sort_by_key(|(zxid, ..)| *zxid);
         for pair in nodes.windows(2) {
             if pair[1].1 <= pair[0].1 {
-                verdict.broken("sequence numbers rise", || {
+                report.broken("sequence numbers rise", || {
                     format!("{} got number {} and {} number {}", pair[0].2, pair[0].1, pair[1].2, pair[1].1)
                 });
             }
@@ -265,19 +266,19 @@ fn sequences(case: &Case<'_>, verdict: &mut Verdict) {
 }
 
 /// Returns the creates of an operation, with the paths of the new nodes.
-pub fn created(op: &Op) -> impl Iterator<Item = (&Ask, &str)> {
-    let answers = match &op.answer {
-        Answer::Results(results) => results.as_slice(),
+pub fn created(op: &Op) -> impl Iterator<Item = (&OpRequest, &str)> {
+    let responses = match &op.response {
+        OpResponse::Results(results) => results.as_slice(),
         one => std::slice::from_ref(one),
     };
-    op.ask.parts().iter().zip(answers).filter_map(|(ask, answer)| match answer {
-        Answer::Created(path, _) => Some((ask, path.as_str())),
+    op.request.parts().iter().zip(responses).filter_map(|(request, response)| match response {
+        OpResponse::Created(path, _) => Some((request, path.as_str())),
         _ => None,
     })
 }
 
 /// Checks that no session expires while its client is heard.
-fn expiry(case: &Case<'_>, verdict: &mut Verdict) {
+fn expiry(case: &Case<'_>, report: &mut CheckReport) {
     let mut timeout: HashMap<i64, u64> = HashMap::new();
     let mut heard: HashMap<i64, &Op> = HashMap::new();
     for entry in case.entries {
@@ -289,7 +290,7 @@ fn expiry(case: &Case<'_>, verdict: &mut Verdict) {
                 if let (Some(op), Some(limit)) = (heard.get(session), timeout.get(session))
                     && at.saturating_sub(op.called) < limit * 1_000_000
                 {
-                    verdict.broken("a session lives as long as it is heard", || {
+                    report.broken("a session lives as long as it is heard", || {
                         format!(
                             "session 0x{session:x} of client {client} had expired at {:.6} s, less than its \
                              timeout of {limit} ms after {op}",

@@ -1,7 +1,7 @@
 //! Model of a history: the state of each node over time.
 
-use super::super::history::{Answer, Ask, Op, Stat};
-use super::{Case, Verdict};
+use super::super::history::{Op, OpRequest, OpResponse, Stat};
+use super::{Case, CheckReport};
 use std::collections::HashMap;
 
 /// Known state of a node.
@@ -34,7 +34,7 @@ impl Change {
 
 /// A change that may have happened or not.
 #[derive(Clone, Copy, Debug)]
-pub struct Maybe {
+pub struct UncertainChange {
     pub low: i64,
     pub high: i64,
 }
@@ -45,11 +45,11 @@ pub struct Path {
     /// Known changes, in order.
     pub changes: Vec<Change>,
     /// Possible changes, unordered.
-    pub maybes: Vec<Maybe>,
+    pub maybes: Vec<UncertainChange>,
 }
 
 impl Path {
-    /// Completes sets without an answer: the node's creation and owner are those of the state before.
+    /// Completes sets without a response: the node's creation and owner are those of the state before.
     fn inherit(&mut self) {
         let mut before: Option<Node> = None;
         for change in &mut self.changes {
@@ -94,7 +94,7 @@ pub struct Model<'h> {
     paths: HashMap<&'h str, Path>,
     /// Paths of all nodes that ever existed under a node.
     pub children: HashMap<&'h str, Vec<&'h str>>,
-    /// Sequential creates without an answer, by the requested path.
+    /// Sequential creates without a response, by the requested path.
     pub stray: HashMap<&'h str, usize>,
     /// Zxid at which each operation took effect; `None` for reads, refusals and unknown outcomes.
     effect: Vec<Option<i64>>,
@@ -102,11 +102,11 @@ pub struct Model<'h> {
 
 impl<'h> Model<'h> {
     /// Builds the model of a history. Values that no client can have written are violations.
-    pub fn new(case: &Case<'h>, verdict: &mut Verdict) -> Model<'h> {
-        let effect = case.ops.iter().map(|op| (op.is_done() && op.ask.is_write()).then_some(op.zxid)).collect();
+    pub fn new(case: &Case<'h>, report: &mut CheckReport) -> Model<'h> {
+        let effect = case.ops.iter().map(|op| (op.is_done() && op.request.is_write()).then_some(op.zxid)).collect();
         let mut model = Model { paths: HashMap::new(), children: HashMap::new(), stray: HashMap::new(), effect };
-        let found = model.evidence(case, verdict);
-        verdict.unknown_done =
+        let found = model.evidence(case, report);
+        report.unknown_done =
             case.ops.iter().zip(&model.effect).filter(|(op, at)| op.returned.is_none() && at.is_some()).count() as u64;
         model.known(case, &found);
         model.unknown(case, &found);
@@ -133,29 +133,31 @@ impl<'h> Model<'h> {
     }
 
     /// Finds the write of every value that was read. Returns the paths of sequential nodes that were found in this way.
-    fn evidence(&mut self, case: &Case<'h>, verdict: &mut Verdict) -> HashMap<usize, &'h str> {
+    fn evidence(&mut self, case: &Case<'h>, report: &mut CheckReport) -> HashMap<usize, &'h str> {
         // Write of each value: the operation, and its part of a multi.
-        let mut writers: HashMap<&str, (usize, &'h Ask)> = HashMap::new();
+        let mut writers: HashMap<&str, (usize, &'h OpRequest)> = HashMap::new();
         for (at, op) in case.ops.iter().enumerate() {
-            for ask in op.ask.parts() {
-                if let Ask::Create { data, .. } | Ask::Set { data, .. } = ask {
-                    writers.insert(data, (at, ask));
+            for request in op.request.parts() {
+                if let OpRequest::Create { data, .. } | OpRequest::Set { data, .. } = request {
+                    writers.insert(data, (at, request));
                 }
             }
         }
         let mut found = HashMap::new();
         for op in &case.ops {
-            let (Ask::Get { path, .. }, Answer::Data(data, stat)) = (&op.ask, &op.answer) else { continue };
-            let Some((at, ask)) = writers.get(data.as_str()) else {
-                verdict.broken("what is read was written", || format!("{op} read {data:?}, which no client wrote"));
+            let (OpRequest::Get { path, .. }, OpResponse::Data(data, stat)) = (&op.request, &op.response) else {
+                continue;
+            };
+            let Some((at, request)) = writers.get(data.as_str()) else {
+                report.broken("what is read was written", || format!("{op} read {data:?}, which no client wrote"));
                 continue;
             };
             let writer = case.ops[*at];
-            let fits = match ask {
-                Ask::Create { path: prefix, sequential: true, .. } => {
+            let fits = match request {
+                OpRequest::Create { path: prefix, sequential: true, .. } => {
                     path.strip_prefix(prefix.as_str()).is_some_and(|digits| digits.len() == 10)
                 }
-                Ask::Create { path: written, .. } | Ask::Set { path: written, .. } => written == path,
+                OpRequest::Create { path: written, .. } | OpRequest::Set { path: written, .. } => written == path,
                 _ => false,
             };
             let wrong = if !fits {
@@ -168,7 +170,7 @@ impl<'h> Model<'h> {
                 None
             };
             if let Some(wrong) = wrong {
-                verdict.broken("what is read was written", || {
+                report.broken("what is read was written", || {
                     format!("{op} read {data:?} with mzxid 0x{:x}, {wrong}: {writer}", stat.mzxid)
                 });
                 continue;
@@ -177,7 +179,7 @@ impl<'h> Model<'h> {
             if writer.returned.is_none() {
                 found.insert(*at, path.as_str());
                 if stat.mzxid <= case.low(*at) {
-                    verdict.broken("what is read was written", || {
+                    report.broken("what is read was written", || {
                         format!("{op} read {data:?} with mzxid 0x{:x}, which is older than {writer}", stat.mzxid)
                     });
                 }
@@ -190,12 +192,12 @@ impl<'h> Model<'h> {
     fn known(&mut self, case: &Case<'h>, found: &HashMap<usize, &'h str>) {
         for (at, op) in case.ops.iter().enumerate() {
             let Some(zxid) = self.effect[at] else { continue };
-            let answers = answers(op);
-            for (part, ask) in op.ask.parts().iter().enumerate() {
-                let (path, after) = match ask {
-                    Ask::Create { path, ephemeral, sequential, .. } => {
-                        let path = match answers.get(part) {
-                            Some(Answer::Created(path, _)) => path,
+            let responses = responses(op);
+            for (part, request) in op.request.parts().iter().enumerate() {
+                let (path, after) = match request {
+                    OpRequest::Create { path, ephemeral, sequential, .. } => {
+                        let path = match responses.get(part) {
+                            Some(OpResponse::Created(path, _)) => path,
                             _ if !sequential => path,
                             _ => match found.get(&at) {
                                 Some(path) => *path,
@@ -205,12 +207,12 @@ impl<'h> Model<'h> {
                         let owner = if *ephemeral { op.session } else { 0 };
                         (path, Some(Node { czxid: Some(zxid), version: Some(0), owner }))
                     }
-                    Ask::Set { path, .. } => {
-                        let stat = answers.get(part).and_then(stat_of);
+                    OpRequest::Set { path, .. } => {
+                        let stat = responses.get(part).and_then(stat_of);
                         let (czxid, version) = (stat.map(|stat| stat.czxid), stat.map(|stat| stat.version));
                         (path.as_str(), Some(Node { czxid, version, owner: stat.map_or(0, |stat| stat.owner) }))
                     }
-                    Ask::Delete { path, .. } => (path.as_str(), None),
+                    OpRequest::Delete { path, .. } => (path.as_str(), None),
                     _ => continue,
                 };
                 self.paths.entry(path).or_default().changes.push(Change { zxid, part, op: at, after });
@@ -223,20 +225,20 @@ impl<'h> Model<'h> {
         // Zxid of the session's next acknowledged write, which comes after all its earlier operations.
         let mut next: HashMap<i64, i64> = HashMap::new();
         for (at, op) in case.ops.iter().enumerate().rev() {
-            if op.is_done() && op.ask.is_write() {
+            if op.is_done() && op.request.is_write() {
                 next.insert(op.session, op.zxid);
             }
-            if op.returned.is_some() || !op.ask.is_write() || self.effect[at].is_some() {
+            if op.returned.is_some() || !op.request.is_write() || self.effect[at].is_some() {
                 continue;
             }
             let high = next.get(&op.session).copied().unwrap_or(i64::MAX);
-            let maybe = Maybe { low: case.low(at), high };
-            for ask in op.ask.parts() {
-                match ask {
-                    Ask::Create { path, sequential: true, .. } if !found.contains_key(&at) => {
+            let maybe = UncertainChange { low: case.low(at), high };
+            for request in op.request.parts() {
+                match request {
+                    OpRequest::Create { path, sequential: true, .. } if !found.contains_key(&at) => {
                         self.stray.insert(path, at);
                     }
-                    Ask::Create { path, .. } | Ask::Set { path, .. } | Ask::Delete { path, .. } => {
+                    OpRequest::Create { path, .. } | OpRequest::Set { path, .. } | OpRequest::Delete { path, .. } => {
                         self.paths.entry(path).or_default().maybes.push(maybe);
                     }
                     _ => {}
@@ -249,7 +251,7 @@ impl<'h> Model<'h> {
     fn endings(&mut self, case: &Case<'h>) {
         let (mut closed, mut newest) = (HashMap::new(), HashMap::new());
         for (at, op) in case.ops.iter().enumerate() {
-            if op.ask == Ask::Close && op.is_done() {
+            if op.request == OpRequest::Close && op.is_done() {
                 closed.insert(op.session, at);
             }
             newest.insert(op.session, case.seen[at].max(op.zxid));
@@ -262,16 +264,17 @@ impl<'h> Model<'h> {
                 let may_be_gone = |by: i64| lost.iter().any(|maybe| maybe.low < by && maybe.high > change.zxid);
                 match closed.get(&owner).map(|&op| (op, case.ops[op].zxid)) {
                     Some((_, end)) if end < next && may_be_gone(end) => {
-                        path.maybes.push(Maybe { low: change.zxid, high: end.saturating_add(1) });
+                        path.maybes.push(UncertainChange { low: change.zxid, high: end.saturating_add(1) });
                     }
                     // No multi has this part: closing is the last change at its zxid.
                     Some((op, end)) if end < next => {
                         endings.push(Change { zxid: end, part: usize::MAX, op, after: None });
                     }
                     Some(_) => {}
-                    None => path
-                        .maybes
-                        .push(Maybe { low: newest.get(&owner).copied().unwrap_or(0).max(change.zxid), high: i64::MAX }),
+                    None => path.maybes.push(UncertainChange {
+                        low: newest.get(&owner).copied().unwrap_or(0).max(change.zxid),
+                        high: i64::MAX,
+                    }),
                 }
             }
             path.changes.extend(endings);
@@ -284,18 +287,18 @@ pub fn parent(path: &str) -> Option<&str> {
     path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty())
 }
 
-/// Returns the answers to the parts of an operation.
-pub fn answers(op: &Op) -> &[Answer] {
-    match &op.answer {
-        Answer::Results(results) => results,
+/// Returns the responses to the parts of an operation.
+pub fn responses(op: &Op) -> &[OpResponse] {
+    match &op.response {
+        OpResponse::Results(results) => results,
         one => std::slice::from_ref(one),
     }
 }
 
-pub fn stat_of(answer: &Answer) -> Option<&Stat> {
-    match answer {
-        Answer::Created(_, stat) => stat.as_ref(),
-        Answer::Stat(stat) | Answer::Data(_, stat) | Answer::Children(_, stat) => Some(stat),
-        Answer::Nothing | Answer::Results(_) | Answer::Error(_) => None,
+pub fn stat_of(response: &OpResponse) -> Option<&Stat> {
+    match response {
+        OpResponse::Created(_, stat) => stat.as_ref(),
+        OpResponse::Stat(stat) | OpResponse::Data(_, stat) | OpResponse::Children(_, stat) => Some(stat),
+        OpResponse::Nothing | OpResponse::Results(_) | OpResponse::Error(_) => None,
     }
 }

@@ -1,8 +1,8 @@
 //! Checks that writes, refusals and reads fit the state of the nodes at the time.
 
-use super::super::history::{Answer, Ask, Op, Stat};
-use super::model::{Change, Model, Node, Path, answers, parent};
-use super::{Case, Verdict};
+use super::super::history::{Op, OpRequest, OpResponse, Stat};
+use super::model::{Change, Model, Node, Path, parent, responses};
+use super::{Case, CheckReport};
 use std::collections::{BTreeSet, HashMap};
 
 const FITS: &str = "every write fits what was there";
@@ -10,32 +10,33 @@ const REASON: &str = "every refusal has a reason";
 const READS: &str = "reads show the state at some point between what the session has seen and the answer";
 const LISTS: &str = "lists of children are what was created and not deleted";
 
-/// Answer to a request for children: the operation, the names, the stat of the parent.
+/// Response to a request for children: the operation, the names, the stat of the parent.
 type Listing<'h> = (usize, &'h Vec<String>, &'h Stat);
 
-pub fn check(case: &Case<'_>, model: &Model<'_>, verdict: &mut Verdict) {
+pub fn check(case: &Case<'_>, model: &Model<'_>, report: &mut CheckReport) {
     let mut lists: HashMap<&str, Vec<Listing<'_>>> = HashMap::new();
     for (path, over_time) in model.paths() {
-        writes(case, model, path, over_time, verdict);
+        writes(case, model, path, over_time, report);
     }
     for (at, op) in case.ops.iter().enumerate() {
         if op.is_refused() {
-            refusal(case, model, at, verdict);
+            refusal(case, model, at, report);
             continue;
         }
-        match (&op.ask, &op.answer) {
-            (Ask::Get { path, .. }, Answer::Data(_, stat)) | (Ask::Exists { path, .. }, Answer::Stat(stat)) => {
-                read(case, model.path(path), at, stat, verdict);
+        match (&op.request, &op.response) {
+            (OpRequest::Get { path, .. }, OpResponse::Data(_, stat))
+            | (OpRequest::Exists { path, .. }, OpResponse::Stat(stat)) => {
+                read(case, model.path(path), at, stat, report);
             }
-            (Ask::Children { path, .. }, Answer::Children(names, stat)) => {
-                read(case, model.path(path), at, stat, verdict);
+            (OpRequest::Children { path, .. }, OpResponse::Children(names, stat)) => {
+                read(case, model.path(path), at, stat, report);
                 lists.entry(path).or_default().push((at, names, stat));
             }
             _ => {}
         }
     }
     for (path, lists) in lists {
-        children(case, model, path, lists, verdict);
+        children(case, model, path, lists, report);
     }
 }
 
@@ -45,31 +46,31 @@ fn by(case: &Case<'_>, change: Option<&Change>) -> String {
 }
 
 /// Checks each change of a node against the state before it.
-fn writes(case: &Case<'_>, model: &Model<'_>, path: &str, over_time: &Path, verdict: &mut Verdict) {
+fn writes(case: &Case<'_>, model: &Model<'_>, path: &str, over_time: &Path, report: &mut CheckReport) {
     let mut before: Option<&Change> = None;
     for change in &over_time.changes {
         let op = case.ops[change.op];
         let known = before.map_or(0, |before| before.zxid);
         let uncertain = over_time.maybes.iter().any(|maybe| maybe.low < change.zxid && maybe.high > known);
-        if !uncertain && op.ask != Ask::Close {
+        if !uncertain && op.request != OpRequest::Close {
             let was = before.and_then(|before| before.after);
             if let Some(wrong) = misfit(op, path, change, was) {
-                verdict.broken(FITS, || format!("{op}: {path} {wrong}; {}", by(case, before)));
+                report.broken(FITS, || format!("{op}: {path} {wrong}; {}", by(case, before)));
             }
         }
         let above = parent(path).map(|above| model.path(above)).filter(|above| !above.changes.is_empty());
         let just_before = change.zxid - 1;
         // A multi may have created the parent itself.
-        if let (Some(above), Some(_), true) = (above, change.after, op.ask.parts().len() == 1)
+        if let (Some(above), Some(_), true) = (above, change.after, op.request.parts().len() == 1)
             && !above.may_be(just_before, just_before, |node| node.is_some())
         {
-            verdict.broken(FITS, || format!("{op}: its parent did not exist; {}", by(case, above.last(just_before))));
+            report.broken(FITS, || format!("{op}: its parent did not exist; {}", by(case, above.last(just_before))));
         }
-        if change.after.is_none() && op.ask.parts().len() == 1 && op.ask != Ask::Close {
+        if change.after.is_none() && op.request.parts().len() == 1 && op.request != OpRequest::Close {
             for child in model.children.get(path).into_iter().flatten() {
                 let child = model.path(child);
                 if !child.may_be(just_before, just_before, |node| node.is_none()) {
-                    verdict.broken(FITS, || format!("{op}: it had a child; {}", by(case, child.last(just_before))));
+                    report.broken(FITS, || format!("{op}: it had a child; {}", by(case, child.last(just_before))));
                 }
             }
         }
@@ -79,10 +80,10 @@ fn writes(case: &Case<'_>, model: &Model<'_>, path: &str, over_time: &Path, verd
 
 /// Returns the reason why a change is impossible for a node in this state.
 fn misfit(op: &Op, path: &str, change: &Change, was: Option<Node>) -> Option<String> {
-    let mut parts = op.ask.parts().iter();
+    let mut parts = op.request.parts().iter();
     match parts.nth(change.part)? {
-        Ask::Create { .. } => was.map(|_| "already existed".into()),
-        Ask::Set { version, .. } => {
+        OpRequest::Create { .. } => was.map(|_| "already existed".into()),
+        OpRequest::Set { version, .. } => {
             let Some(was) = was else { return Some("did not exist".into()) };
             let now = change.after?;
             match (was.version, now.version) {
@@ -92,7 +93,7 @@ fn misfit(op: &Op, path: &str, change: &Change, was: Option<Node>) -> Option<Str
                 _ => None,
             }
         }
-        Ask::Delete { version, .. } => match was {
+        OpRequest::Delete { version, .. } => match was {
             None => Some("did not exist".into()),
             Some(was) => {
                 was.version.filter(|was| *version >= 0 && was != version).map(|was| format!("was at version {was}"))
@@ -107,7 +108,7 @@ fn differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
 }
 
 /// Checks a node that a read found.
-fn read(case: &Case<'_>, path: &Path, at: usize, stat: &Stat, verdict: &mut Verdict) {
+fn read(case: &Case<'_>, path: &Path, at: usize, stat: &Stat, report: &mut CheckReport) {
     let op = case.ops[at];
     let change = path.last(stat.mzxid).filter(|change| change.zxid == stat.mzxid);
     let wrong = match change {
@@ -135,60 +136,62 @@ fn read(case: &Case<'_>, path: &Path, at: usize, stat: &Stat, verdict: &mut Verd
             },
         },
     };
-    verdict.broken(READS, || format!("{op}: {wrong}"));
+    report.broken(READS, || format!("{op}: {wrong}"));
 }
 
 /// Checks an operation that was refused.
-fn refusal(case: &Case<'_>, model: &Model<'_>, at: usize, verdict: &mut Verdict) {
+fn refusal(case: &Case<'_>, model: &Model<'_>, at: usize, report: &mut CheckReport) {
     let op = case.ops[at];
-    let low = if op.ask.is_write() { case.low(at) } else { case.seen[at] };
-    let (ask, err) = match (&op.ask, answers(op)) {
-        (Ask::Multi(parts), results) => {
-            let failed = results.iter().position(|result| matches!(result, Answer::Error(err) if *err == op.err));
+    let low = if op.request.is_write() { case.low(at) } else { case.seen[at] };
+    let (request, err) = match (&op.request, responses(op)) {
+        (OpRequest::Multi(parts), results) => {
+            let failed = results.iter().position(|result| matches!(result, OpResponse::Error(err) if *err == op.err));
             match failed.and_then(|failed| parts.get(failed)) {
                 Some(part) => (part, op.err),
                 None => return,
             }
         }
-        (ask, _) => (ask, op.err),
+        (request, _) => (request, op.err),
     };
     let so = |path: &str, so: &dyn Fn(Option<Node>) -> bool| model.path(path).may_be(low, op.zxid, so);
     let absent = |path: &str| so(path, &|node| node.is_none());
-    let (justified, whose) = match (err, ask) {
-        (NO_NODE, Ask::Create { path, .. }) => {
+    let (justified, whose) = match (err, request) {
+        (NO_NODE, OpRequest::Create { path, .. }) => {
             let above = parent(path).unwrap_or("/");
             (absent(above), above)
         }
         (
             NO_NODE,
-            Ask::Set { path, .. }
-            | Ask::Delete { path, .. }
-            | Ask::Check { path, .. }
-            | Ask::Get { path, .. }
-            | Ask::Exists { path, .. }
-            | Ask::Children { path, .. },
+            OpRequest::Set { path, .. }
+            | OpRequest::Delete { path, .. }
+            | OpRequest::Check { path, .. }
+            | OpRequest::Get { path, .. }
+            | OpRequest::Exists { path, .. }
+            | OpRequest::Children { path, .. },
         ) => (absent(path), path.as_str()),
-        (NODE_EXISTS, Ask::Create { path, .. }) => (so(path, &|node| node.is_some()), path.as_str()),
+        (NODE_EXISTS, OpRequest::Create { path, .. }) => (so(path, &|node| node.is_some()), path.as_str()),
         (
             BAD_VERSION,
-            Ask::Set { path, version, .. } | Ask::Delete { path, version } | Ask::Check { path, version },
+            OpRequest::Set { path, version, .. }
+            | OpRequest::Delete { path, version }
+            | OpRequest::Check { path, version },
         ) => {
             let other = |node: Option<Node>| node.is_some_and(|node| node.version.is_none_or(|is| is != *version));
             (*version >= 0 && so(path, &other), path.as_str())
         }
-        (NOT_EMPTY, Ask::Delete { path, .. }) => {
+        (NOT_EMPTY, OpRequest::Delete { path, .. }) => {
             let mut children = model.children.get(path.as_str()).into_iter().flatten();
             let stray = model.stray.keys().any(|stray| parent(stray) == Some(path));
             (stray || children.any(|child| so(child, &|node| node.is_some())), path.as_str())
         }
-        // The request arrived too late and was not executed: a server may answer this at any time.
+        // The request arrived too late and was not executed: a server may response this at any time.
         (SESSION_MOVED, _) => return,
         _ => (false, "/"),
     };
     if !justified {
         let node = model.path(whose);
-        let promise = if op.ask.is_write() { REASON } else { READS };
-        verdict.broken(promise, || {
+        let guarantee = if op.request.is_write() { REASON } else { READS };
+        report.broken(guarantee, || {
             format!(
                 "{op}: no state of {whose} since zxid 0x{low:x} explains this response; {}",
                 by(case, node.last(op.zxid))
@@ -204,7 +207,7 @@ const NOT_EMPTY: i32 = -111;
 const SESSION_MOVED: i32 = -118;
 
 /// Checks the lists of a node's children. Each list is the state at its pzxid.
-fn children(case: &Case<'_>, model: &Model<'_>, path: &str, mut lists: Vec<Listing<'_>>, verdict: &mut Verdict) {
+fn children(case: &Case<'_>, model: &Model<'_>, path: &str, mut lists: Vec<Listing<'_>>, report: &mut CheckReport) {
     let children = model.children.get(path).map_or(&[][..], Vec::as_slice);
     let mut changes: Vec<(&Change, &str)> = Vec::new();
     for &child in children {
@@ -228,18 +231,18 @@ fn children(case: &Case<'_>, model: &Model<'_>, path: &str, mut lists: Vec<Listi
             let stray = child.len() > 10 && model.stray.contains_key(&child[..child.len() - 10]);
             if !there.contains(child.as_str()) && !stray && !model.path(child).is_uncertain(stat.pzxid, stat.pzxid) {
                 let last = by(case, model.path(child).last(stat.pzxid));
-                verdict.broken(LISTS, || format!("{op}: {child} should not be listed; {last}"));
+                report.broken(LISTS, || format!("{op}: {child} should not be listed; {last}"));
             }
         }
         for child in there.iter().filter(|child| !listed.contains(**child)) {
             if !model.path(child).is_uncertain(stat.pzxid, stat.pzxid) {
                 let last = by(case, model.path(child).last(stat.pzxid));
-                verdict.broken(LISTS, || format!("{op}: {child} is missing; {last}"));
+                report.broken(LISTS, || format!("{op}: {child} is missing; {last}"));
             }
         }
         let late = changes.get(next).filter(|(change, _)| change.zxid <= case.seen[at]);
         if let Some((change, child)) = late {
-            verdict.broken(LISTS, || {
+            report.broken(LISTS, || {
                 format!(
                     "{op}: the list is as of zxid 0x{:x}, but the session had seen the change to {child} by {}",
                     stat.pzxid, case.ops[change.op]
@@ -247,7 +250,7 @@ fn children(case: &Case<'_>, model: &Model<'_>, path: &str, mut lists: Vec<Listi
             });
         }
         if stat.pzxid > op.zxid {
-            verdict.broken(LISTS, || {
+            report.broken(LISTS, || {
                 format!("{op}: the list is as of zxid 0x{:x}, which is newer than the zxid of the response", stat.pzxid)
             });
         }

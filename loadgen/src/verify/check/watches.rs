@@ -1,8 +1,8 @@
 //! Checks watches: each fires once, for a reason, and before its session sees a newer state.
 
-use super::super::history::{Ask, Entry, Op};
+use super::super::history::{Entry, Op, OpRequest};
 use super::model::Model;
-use super::{Case, Verdict};
+use super::{Case, CheckReport};
 use ringkeeper_core::jute::WatcherEvent;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -20,7 +20,7 @@ enum Kind {
 /// A watch that has not fired.
 #[derive(Clone, Copy)]
 struct Watch {
-    /// Zxid of the answer that set the watch.
+    /// Zxid of the response that set the watch.
     since: i64,
     op: usize,
     /// The node existed. If not, a server to which the client brings the watch later cannot know that the node came and went
@@ -36,20 +36,20 @@ struct Waiting<'h> {
     due: BinaryHeap<Reverse<(i64, &'h str, Kind, i64)>>,
 }
 
-pub fn check<'h>(case: &Case<'h>, model: &Model<'h>, verdict: &mut Verdict) {
+pub fn check<'h>(case: &Case<'h>, model: &Model<'h>, report: &mut CheckReport) {
     let mut sessions: HashMap<i64, Waiting<'h>> = HashMap::new();
     let lists = ChildChanges::new(model);
     for (entry, &at) in case.entries.iter().zip(&case.op_of) {
         match entry {
             Entry::Op(op) if op.returned.is_some() => {
                 let waiting = sessions.entry(op.session).or_default();
-                waiting.answered(case, at, verdict);
+                waiting.answered(case, at, report);
                 waiting.left(op, at, model, &lists);
             }
             Entry::Event { session, zxid, kind, path, client, at: when } => {
                 let waiting = sessions.entry(*session).or_default();
                 if let Err(why) = waiting.fired(path, *kind, *zxid, model, &lists) {
-                    verdict.broken(ONCE, || {
+                    report.broken(ONCE, || {
                         format!(
                             "client {client} (session 0x{session:x}) was notified at {:.6} s that {path} {}: {why}",
                             *when as f64 / 1e9,
@@ -118,12 +118,12 @@ impl<'h> ChildChanges<'h> {
 }
 
 impl<'h> Waiting<'h> {
-    /// Handles an answer: events of all changes up to its zxid must have come before.
-    fn answered(&mut self, case: &Case<'h>, at: usize, verdict: &mut Verdict) {
+    /// Handles a response: events of all changes up to its zxid must have come before.
+    fn answered(&mut self, case: &Case<'h>, at: usize, report: &mut CheckReport) {
         let op = case.ops[at];
         // A session gets no events of the changes that its own end causes.
-        let through = if op.ask == Ask::Close { op.zxid.saturating_sub(1) } else { op.zxid };
-        if let Ask::SetWatches { .. } = op.ask {
+        let through = if op.request == OpRequest::Close { op.zxid.saturating_sub(1) } else { op.zxid };
+        if let OpRequest::SetWatches { .. } = op.request {
             for watch in self.watches.values_mut().filter(|watch| !watch.existed) {
                 watch.since = watch.since.max(op.zxid);
             }
@@ -131,7 +131,7 @@ impl<'h> Waiting<'h> {
         while let Some(Reverse((zxid, path, kind, since))) = self.due.peek().copied().filter(|due| due.0.0 <= through) {
             self.due.pop();
             if let Some(watch) = self.watches.get(&(path, kind)).filter(|watch| watch.since == since) {
-                verdict.broken(BEFORE, || {
+                report.broken(BEFORE, || {
                     format!(
                         "{op} returned before the watch event for the change of {path} at 0x{zxid:x}; the watch \
                          was set by {}",
@@ -144,11 +144,11 @@ impl<'h> Waiting<'h> {
 
     /// Sets the watch that a read left.
     fn left(&mut self, op: &'h Op, at: usize, model: &Model<'h>, changes: &ChildChanges<'h>) {
-        let (path, kind) = match &op.ask {
-            Ask::Get { path, watch: true } if op.err == 0 => (path, Kind::Data),
-            Ask::Exists { path, watch: true } => (path, Kind::Data),
-            Ask::Children { path, watch: true } if op.err == 0 => (path, Kind::Child),
-            Ask::SetWatches { .. } => {
+        let (path, kind) = match &op.request {
+            OpRequest::Get { path, watch: true } if op.err == 0 => (path, Kind::Data),
+            OpRequest::Exists { path, watch: true } => (path, Kind::Data),
+            OpRequest::Children { path, watch: true } if op.err == 0 => (path, Kind::Child),
+            OpRequest::SetWatches { .. } => {
                 let taken_up: Vec<(&str, Kind, i64)> =
                     self.watches.iter().filter(|(_, w)| !w.existed).map(|((p, k), w)| (*p, *k, w.since)).collect();
                 for (path, kind, since) in taken_up {

@@ -5,7 +5,7 @@ use crate::keyspace::Random;
 
 /// Time between attempts to connect, once every server was tried. Client libraries wait longer (Java's up to a second); loadgen
 /// measures the servers.
-pub const REDIAL: Nanos = 20_000_000;
+pub const RETRY_DELAY: Nanos = 20_000_000;
 
 #[derive(Clone, Debug, Default)]
 pub struct Route {
@@ -35,13 +35,13 @@ impl Route {
     pub fn next(&mut self, now: Nanos) -> (usize, Nanos) {
         let server = self.order[self.attempts % self.order.len()];
         self.attempts += 1;
-        (server, if self.attempts > self.order.len() { now + REDIAL } else { now })
+        (server, if self.attempts > self.order.len() { now + RETRY_DELAY } else { now })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{REDIAL, Random, Route};
+    use super::{RETRY_DELAY, Random, Route};
     use std::collections::BTreeSet;
 
     #[test]
@@ -56,6 +56,6 @@ mod tests {
     fn attempts_pause_once_every_server_was_tried() {
         let mut route = Route::new(0, 2, &mut Random::new(1));
         let tried: Vec<_> = (0..4).map(|_| route.next(5)).collect();
-        assert_eq!(tried, [(1, 5), (0, 5), (1, 5 + REDIAL), (0, 5 + REDIAL)]);
+        assert_eq!(tried, [(1, 5), (0, 5), (1, 5 + RETRY_DELAY), (0, 5 + RETRY_DELAY)]);
     }
 }

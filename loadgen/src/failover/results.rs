@@ -1,4 +1,4 @@
-//! Findings of `failover`. They are computed from [`Record`]s; nothing is measured here.
+//! Results of `failover`. They are computed from [`Record`]s; nothing is measured here.
 //!
 //! Clients of the faulty server are *displaced*, the others are *survivors'*.
 
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Findings {
+pub struct FailoverResults {
     pub status: Status,
     pub failures: Vec<String>,
     /// Time without any acknowledged write, over all clients, around the fault; one value for each round.
@@ -33,8 +33,8 @@ pub struct Findings {
     pub displaced_gap_ms: Quantiles,
     /// Time from the start of the server (or the end of its pause) until it served.
     pub back_ms: Quantiles,
-    pub survivors: Troubles,
-    pub displaced: Troubles,
+    pub survivors: ClientErrors,
+    pub displaced: ClientErrors,
     /// Connections lost between rounds, without load or fault.
     pub lost_between: u64,
     /// Latencies, from the intended time.
@@ -47,14 +47,14 @@ pub struct Findings {
     pub late_ms: f64,
     /// Cores that loadgen kept busy under load, on average.
     pub own_cores: f64,
-    pub rounds: Vec<RoundFindings>,
+    pub rounds: Vec<RoundResults>,
     /// The latencies second by second.
     #[serde(skip)]
     pub log: LatencyLog,
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct RoundFindings {
+pub struct RoundResults {
     pub server: String,
     pub led: bool,
     pub lead_ms: f64,
@@ -76,16 +76,17 @@ pub struct RoundFindings {
     /// Time without an acknowledged write, for each survivors' client.
     pub survivor_gap_ms: Vec<f64>,
     pub displaced_gap_ms: Vec<f64>,
-    pub survivors: Troubles,
-    pub displaced: Troubles,
+    pub survivors: ClientErrors,
+    pub displaced: ClientErrors,
     pub lost_between: u64,
     pub late_ms: f64,
-    pub course: Timeline,
+    #[serde(rename = "course")]
+    pub timeline: Timeline,
 }
 
 /// Failures that a group of clients saw.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Troubles {
+pub struct ClientErrors {
     pub connections_lost: u64,
     /// Lost connections by the way in which the client noticed the loss.
     pub losses: BTreeMap<&'static str, u64>,
@@ -97,8 +98,8 @@ pub struct Troubles {
     pub errors: BTreeMap<String, u64>,
 }
 
-impl Troubles {
-    pub fn with(&self, other: &Troubles) -> Troubles {
+impl ClientErrors {
+    pub fn with(&self, other: &ClientErrors) -> ClientErrors {
         let mut sum = self.clone();
         sum.connections_lost += other.connections_lost;
         sum.sessions_expired += other.sessions_expired;
@@ -130,8 +131,8 @@ pub struct Quantiles {
 
 impl Quantiles {
     /// Returns the percentiles of these values; all zero if there are none.
-    pub fn of(figures: impl IntoIterator<Item = f64>) -> Quantiles {
-        let mut sorted: Vec<f64> = figures.into_iter().collect();
+    pub fn of(metrics: impl IntoIterator<Item = f64>) -> Quantiles {
+        let mut sorted: Vec<f64> = metrics.into_iter().collect();
         sorted.sort_by(f64::total_cmp);
         let rank = |share: f64| ((share * sorted.len() as f64).ceil() as usize).max(1) - 1;
         let at = |share: f64| sorted.get(rank(share)).copied().unwrap_or(0.0);
@@ -154,8 +155,8 @@ fn ms(ns: Nanos) -> f64 {
     ns as f64 / 1e6
 }
 
-impl RoundFindings {
-    pub fn of(record: &Record, servers: &[Server]) -> RoundFindings {
+impl RoundResults {
+    pub fn of(record: &Record, servers: &[Server]) -> RoundResults {
         let acks = |client| record.acknowledged(client);
         let (span, window) = (record.began..record.ended, record.fault..record.undone);
         let gap = longest(acks(None), &span, &window);
@@ -167,7 +168,7 @@ impl RoundFindings {
             let clients = (0..record.placed.len()).filter(|&client| record.survives(client) == survivors);
             clients.filter_map(|client| Some(ms(longest(acks(Some(client)), &span, &window)?.length()))).collect()
         };
-        RoundFindings {
+        RoundResults {
             server: servers[record.target].to_string(),
             led: record.target == record.leader,
             lead_ms: ms(record.fault - record.began),
@@ -181,11 +182,11 @@ impl RoundFindings {
             back_ms: back,
             survivor_gap_ms: gaps_of(true),
             displaced_gap_ms: gaps_of(false),
-            survivors: record.troubles(true),
-            displaced: record.troubles(false),
+            survivors: record.client_errors(true),
+            displaced: record.client_errors(false),
             lost_between: record.lost_between,
             late_ms: ms(record.recording.late),
-            course: Timeline::of(record),
+            timeline: Timeline::of(record),
         }
     }
 }
@@ -211,7 +212,7 @@ impl Record {
         self.placed[client] != self.target
     }
 
-    fn troubles(&self, survivors: bool) -> Troubles {
+    fn client_errors(&self, survivors: bool) -> ClientErrors {
         let of_group = |client: usize| self.survives(client) == survivors;
         let losses = || self.recording.losses.iter().filter(|loss| of_group(loss.client));
         let (mut by_kind, mut errors) = (BTreeMap::new(), BTreeMap::new());
@@ -221,7 +222,7 @@ impl Record {
         for refusal in self.recording.refusals.iter().filter(|refusal| of_group(refusal.client)) {
             *errors.entry(format!("{}: {}", refusal.kind.name(), error_name(refusal.code))).or_insert(0) += 1;
         }
-        Troubles {
+        ClientErrors {
             connections_lost: losses().count() as u64,
             losses: by_kind,
             sessions_expired: self.recording.expired.iter().filter(|&&client| of_group(client)).count() as u64,
@@ -244,27 +245,27 @@ impl Record {
 }
 
 #[derive(Debug)]
-pub struct Gathering {
-    rounds: Vec<RoundFindings>,
+pub struct Accumulator {
+    rounds: Vec<RoundResults>,
     latencies: BTreeMap<&'static str, Times>,
     stale_reads: Vec<String>,
     log: LatencyLog,
 }
 
-impl Default for Gathering {
-    fn default() -> Gathering {
+impl Default for Accumulator {
+    fn default() -> Accumulator {
         let latencies = SERIES.map(|name| (name, Times::default())).into();
-        Gathering { rounds: Vec::new(), latencies, stale_reads: Vec::new(), log: LatencyLog::default() }
+        Accumulator { rounds: Vec::new(), latencies, stale_reads: Vec::new(), log: LatencyLog::default() }
     }
 }
 
-impl Gathering {
-    pub fn add(&mut self, record: &Record, servers: &[Server]) -> &RoundFindings {
+impl Accumulator {
+    pub fn add(&mut self, record: &Record, servers: &[Server]) -> &RoundResults {
         for second in record.recording.samples.chunk_by(|a, b| a.answered / SECOND == b.answered / SECOND) {
             self.add_second(record, second);
         }
         self.stale_reads.extend(record.recording.stale_reads.iter().cloned());
-        self.rounds.push(RoundFindings::of(record, servers));
+        self.rounds.push(RoundResults::of(record, servers));
         &self.rounds[self.rounds.len() - 1]
     }
 
@@ -292,19 +293,19 @@ impl Gathering {
         interrupted: bool,
         verification: Option<Verification>,
         own_cores: f64,
-    ) -> Findings {
+    ) -> FailoverResults {
         failures.extend(verification.iter().flat_map(|verification| verification.breaches.iter().cloned()));
         failures.extend(self.stale_reads.first().map(|first| {
             format!("{} reads did not return what the same client had written before: {first}", self.stale_reads.len())
         }));
         let rounds = &self.rounds;
-        let each = |figure: fn(&RoundFindings) -> f64| Quantiles::of(rounds.iter().map(figure));
-        let some = |figure: fn(&RoundFindings) -> Option<f64>| Quantiles::of(rounds.iter().filter_map(figure));
-        let all = |figures: fn(&RoundFindings) -> &Vec<f64>| Quantiles::of(rounds.iter().flat_map(figures).copied());
-        let sum = |group: fn(&RoundFindings) -> &Troubles| {
-            rounds.iter().map(group).fold(Troubles::default(), |sum, troubles| sum.with(troubles))
+        let each = |metric: fn(&RoundResults) -> f64| Quantiles::of(rounds.iter().map(metric));
+        let some = |metric: fn(&RoundResults) -> Option<f64>| Quantiles::of(rounds.iter().filter_map(metric));
+        let all = |metrics: fn(&RoundResults) -> &Vec<f64>| Quantiles::of(rounds.iter().flat_map(metrics).copied());
+        let sum = |group: fn(&RoundResults) -> &ClientErrors| {
+            rounds.iter().map(group).fold(ClientErrors::default(), |sum, client_errors| sum.with(client_errors))
         };
-        Findings {
+        FailoverResults {
             status: Status::of(&failures, interrupted),
             failures,
             write_gap_ms: each(|round| round.write_gap_ms),

@@ -1,11 +1,11 @@
 //! Settings of a workload, by flags or in a file. Each one may be missing from both.
 
-use super::{Aim, RunArgs};
+use super::{RunArgs, RunOptions};
 use crate::cli::{OutputArgs, TargetArgs, connections, depth, positive_count, prefix, rate, ratio, seconds, threads};
 use crate::engine::Arrival;
 use crate::tls::TlsArgs;
 use crate::units::{exact, parse_duration};
-use crate::workers::{Campaign, Span};
+use crate::workers::{LoadSpec, Span};
 use crate::workload::{Distribution, Mix, Sizes};
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Settings of a workload, by flags or in a file.
 #[derive(Clone, Debug, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
-pub struct Shape {
+pub struct WorkloadSettings {
     /// Servers, as HOST or HOST:PORT; the default port is 2181. [default: 127.0.0.1:2181]
     #[arg(short, long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     #[serde(deserialize_with = "servers_in")]
@@ -100,10 +100,11 @@ pub struct Shape {
     pub seed: Option<u64>,
 }
 
-impl Shape {
-    pub fn read(path: &Path) -> Result<Shape> {
+impl WorkloadSettings {
+    pub fn read(path: &Path) -> Result<WorkloadSettings> {
         let text = std::fs::read_to_string(path).with_context(|| format!("workload {}", path.display()))?;
-        let shape: Shape = toml::from_str(&text).with_context(|| format!("workload {}", path.display()))?;
+        let settings: WorkloadSettings =
+            toml::from_str(&text).with_context(|| format!("workload {}", path.display()))?;
         let both = |a: bool, b: bool, what: &str| {
             if a && b {
                 Err(anyhow::Error::msg(format!("workload {}: {what}: use only one of them", path.display())))
@@ -111,16 +112,16 @@ impl Shape {
                 Ok(())
             }
         };
-        both(shape.mix.is_some(), shape.read_ratio.is_some(), "it has both mix and read-ratio")?;
-        both(shape.ops.is_some(), shape.duration.is_some(), "it has both ops and duration")?;
-        Ok(shape)
+        both(settings.mix.is_some(), settings.read_ratio.is_some(), "it has both mix and read-ratio")?;
+        both(settings.ops.is_some(), settings.duration.is_some(), "it has both ops and duration")?;
+        Ok(settings)
     }
 
     /// Returns these settings, completed by those of `other`.
-    pub fn or(self, other: Shape) -> Shape {
+    pub fn or(self, other: WorkloadSettings) -> WorkloadSettings {
         let operations = self.mix.is_some() || self.read_ratio.is_some();
         let length = self.ops.is_some() || self.duration.is_some();
-        Shape {
+        WorkloadSettings {
             servers: self.servers.or(other.servers),
             session_timeout: self.session_timeout.or(other.session_timeout),
             connect_timeout: self.connect_timeout.or(other.connect_timeout),
@@ -226,7 +227,7 @@ pub struct Plan {
     #[serde(skip)]
     pub seed: Option<u64>,
     #[serde(flatten)]
-    pub aim: Aim,
+    pub run_options: RunOptions,
     #[serde(flatten)]
     pub output: OutputArgs,
 }
@@ -234,11 +235,11 @@ pub struct Plan {
 impl RunArgs {
     /// Combines flags, file and defaults.
     pub fn plan(&self) -> Result<Plan, String> {
-        let file = match &self.aim.workload {
-            Some(path) => Shape::read(path).map_err(|error| format!("{error:#}"))?,
-            None => Shape::default(),
+        let file = match &self.run_options.workload {
+            Some(path) => WorkloadSettings::read(path).map_err(|error| format!("{error:#}"))?,
+            None => WorkloadSettings::default(),
         };
-        let mut plan = Plan::new(self.shape.clone().or(file), self.aim.clone(), self.output.clone())?;
+        let mut plan = Plan::new(self.settings.clone().or(file), self.run_options.clone(), self.output.clone())?;
         plan.target.tls = self.tls.clone();
         let (threads, connections) = (plan.all_threads(), plan.connections);
         if threads > connections {
@@ -246,7 +247,7 @@ impl RunArgs {
                 "{threads} threads for {connections} connections: each thread needs at least one connection"
             ));
         }
-        if plan.aim.generator.iter().any(|command| command.trim().is_empty()) {
+        if plan.run_options.generator.iter().any(|command| command.trim().is_empty()) {
             return Err("--generator needs a command that starts loadgen, such as 'ssh load1 loadgen'".into());
         }
         Ok(plan)
@@ -254,12 +255,12 @@ impl RunArgs {
 }
 
 impl Plan {
-    fn new(shape: Shape, aim: Aim, output: OutputArgs) -> Result<Plan, String> {
-        let searching = aim.until_saturated.is_some();
-        if shape.arrival.is_some() && shape.rate.is_none() && !searching {
+    fn new(settings: WorkloadSettings, run_options: RunOptions, output: OutputArgs) -> Result<Plan, String> {
+        let searching = run_options.until_saturated.is_some();
+        if settings.arrival.is_some() && settings.rate.is_none() && !searching {
             return Err("--arrival applies only to an open loop: it needs --rate".into());
         }
-        if shape.ops.is_some() && searching {
+        if settings.ops.is_some() && searching {
             return Err(
                 "--until-saturated measures for a fixed duration: it cannot be combined with a number of operations"
                     .into(),
@@ -268,27 +269,27 @@ impl Plan {
         let (duration, warmup) = if searching { (5, 2) } else { (10, 3) };
         Ok(Plan {
             target: TargetArgs {
-                servers: shape.servers.unwrap_or_else(|| vec!["127.0.0.1:2181".into()]),
-                session_timeout: shape.session_timeout.unwrap_or(Duration::from_secs(30)),
-                connect_timeout: shape.connect_timeout.unwrap_or(Duration::from_secs(10)),
+                servers: settings.servers.unwrap_or_else(|| vec!["127.0.0.1:2181".into()]),
+                session_timeout: settings.session_timeout.unwrap_or(Duration::from_secs(30)),
+                connect_timeout: settings.connect_timeout.unwrap_or(Duration::from_secs(10)),
                 tls: TlsArgs::default(),
             },
-            connections: shape.connections.unwrap_or(16),
-            depth: shape.depth.unwrap_or(if searching || shape.rate.is_some() { OPEN_LOOP_DEPTH } else { 1 }),
-            value_size: shape.value_size.unwrap_or_else(|| Sizes::fixed(100)),
-            mix: shape.mix.unwrap_or_else(|| Mix::reads(shape.read_ratio.unwrap_or(0.5))),
-            keys: shape.keys.unwrap_or(10_000),
-            key_distribution: shape.key_distribution.unwrap_or_default(),
-            keys_per_parent: shape.keys_per_parent.unwrap_or(100),
-            prefix: shape.prefix.unwrap_or_else(|| "/loadgen".into()),
-            rate: shape.rate,
-            arrival: shape.arrival.unwrap_or(Arrival::Poisson),
-            duration: shape.duration.unwrap_or(Duration::from_secs(duration)),
-            ops: shape.ops,
-            warmup: shape.warmup.unwrap_or(Duration::from_secs(warmup)),
-            threads: shape.threads.unwrap_or(1),
-            seed: shape.seed,
-            aim,
+            connections: settings.connections.unwrap_or(16),
+            depth: settings.depth.unwrap_or(if searching || settings.rate.is_some() { OPEN_LOOP_DEPTH } else { 1 }),
+            value_size: settings.value_size.unwrap_or_else(|| Sizes::fixed(100)),
+            mix: settings.mix.unwrap_or_else(|| Mix::reads(settings.read_ratio.unwrap_or(0.5))),
+            keys: settings.keys.unwrap_or(10_000),
+            key_distribution: settings.key_distribution.unwrap_or_default(),
+            keys_per_parent: settings.keys_per_parent.unwrap_or(100),
+            prefix: settings.prefix.unwrap_or_else(|| "/loadgen".into()),
+            rate: settings.rate,
+            arrival: settings.arrival.unwrap_or(Arrival::Poisson),
+            duration: settings.duration.unwrap_or(Duration::from_secs(duration)),
+            ops: settings.ops,
+            warmup: settings.warmup.unwrap_or(Duration::from_secs(warmup)),
+            threads: settings.threads.unwrap_or(1),
+            seed: settings.seed,
+            run_options,
             output,
         })
     }
@@ -299,11 +300,11 @@ impl Plan {
 
     /// Returns the number of load threads on all machines together.
     pub fn all_threads(&self) -> usize {
-        self.threads * self.aim.generator.len().max(1)
+        self.threads * self.run_options.generator.len().max(1)
     }
 
     /// Returns the options of `loadgen run` that send the load of this measurement.
-    pub fn options(&self, campaign: &Campaign) -> Vec<String> {
+    pub fn options(&self, load_spec: &LoadSpec) -> Vec<String> {
         let time = |time: Duration| format!("{}s", time.as_secs_f64());
         let mut options = vec![
             format!("--servers={}", self.target.servers.join(",")),
@@ -317,14 +318,14 @@ impl Plan {
             format!("--key-distribution={}", self.key_distribution),
             format!("--keys-per-parent={}", self.keys_per_parent),
             format!("--prefix={}", self.prefix),
-            format!("--seed={}", campaign.seed),
-            format!("--warmup={}", time(campaign.warmup)),
-            match campaign.span {
+            format!("--seed={}", load_spec.seed),
+            format!("--warmup={}", time(load_spec.warmup)),
+            match load_spec.span {
                 Span::Time(length) => format!("--duration={}", time(length)),
                 Span::Operations(count) => format!("--ops={count}"),
             },
         ];
-        if let Some((rate, arrival)) = campaign.rate {
+        if let Some((rate, arrival)) = load_spec.rate {
             options.extend([format!("--rate={rate}"), format!("--arrival={arrival:?}").to_lowercase()]);
         }
         options.extend(self.target.tls.options());
@@ -334,7 +335,7 @@ impl Plan {
     pub fn title(&self) -> String {
         let connections = if self.connections == 1 { "connection" } else { "connections" };
         let arrival = format!("{:?}", self.arrival).to_lowercase();
-        let schedule = match (&self.aim.until_saturated, self.rate) {
+        let schedule = match (&self.run_options.until_saturated, self.rate) {
             (Some(bound), _) => format!("open loop ({arrival}) at the highest rate with {bound}"),
             (None, Some(rate)) => format!("open loop of {}/s offered ({arrival})", exact(rate)),
             (None, None) => "closed loop".into(),
@@ -357,26 +358,26 @@ fn text<S: Serializer>(value: &impl Display, s: S) -> Result<S::Ok, S::Error> {
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> Result<Shape> {
+    fn read(text: &str) -> Result<WorkloadSettings> {
         let file = tempfile::NamedTempFile::new()?;
         std::fs::write(&file, text)?;
-        Shape::read(file.path())
+        WorkloadSettings::read(file.path())
     }
 
     #[test]
     fn a_file_says_what_flags_say() {
-        let shape = read(
+        let settings = read(
             "servers = \"a:1,b:2\"\nconnections = 8\nkeys = \"10k\"\nvalue-size = \"100=3,1k..2k=1\"\nwarmup = 2\n\
              key-distribution = \"zipfian:1.1\"\nduration = \"1m\"\nrate = 1.5\narrival = \"fixed\"\n[mix]\nget = 3\n\"multi:2\" = 0.5\n",
         )
         .unwrap();
-        assert_eq!(shape.servers.unwrap(), ["a:1", "b:2"]);
-        assert_eq!((shape.connections, shape.keys, shape.rate), (Some(8), Some(10_000), Some(1.5)));
-        assert_eq!(shape.value_size.unwrap().to_string(), "100=3,1024..2048=1");
-        assert_eq!(shape.key_distribution, Some(Distribution::Zipfian(1.1)));
-        assert_eq!((shape.duration, shape.warmup), (Some(Duration::from_secs(60)), Some(Duration::from_secs(2))));
-        assert_eq!(shape.arrival, Some(Arrival::Fixed));
-        assert_eq!(shape.mix.unwrap().to_string(), "get=3,multi:2=0.5");
+        assert_eq!(settings.servers.unwrap(), ["a:1", "b:2"]);
+        assert_eq!((settings.connections, settings.keys, settings.rate), (Some(8), Some(10_000), Some(1.5)));
+        assert_eq!(settings.value_size.unwrap().to_string(), "100=3,1024..2048=1");
+        assert_eq!(settings.key_distribution, Some(Distribution::Zipfian(1.1)));
+        assert_eq!((settings.duration, settings.warmup), (Some(Duration::from_secs(60)), Some(Duration::from_secs(2))));
+        assert_eq!(settings.arrival, Some(Arrival::Fixed));
+        assert_eq!(settings.mix.unwrap().to_string(), "get=3,multi:2=0.5");
     }
 
     #[test]
@@ -400,16 +401,19 @@ mod tests {
             let error = format!("{:#}", read(text).unwrap_err());
             assert!(error.starts_with("workload /") && error.contains(line) && error.contains(says), "{text}: {error}");
         }
-        assert!(format!("{:#}", Shape::read(Path::new("/no/such/file")).unwrap_err()).contains("/no/such/file"));
+        assert!(
+            format!("{:#}", WorkloadSettings::read(Path::new("/no/such/file")).unwrap_err()).contains("/no/such/file")
+        );
     }
 
     #[test]
     fn flags_override_the_file_and_what_excludes_it() {
-        let flags = Shape { depth: Some(3), read_ratio: Some(0.1), ops: Some(7), ..Shape::default() };
+        let flags =
+            WorkloadSettings { depth: Some(3), read_ratio: Some(0.1), ops: Some(7), ..WorkloadSettings::default() };
         let file = read("depth = 9\nconnections = 9\nmix = \"get=1\"\nduration = 5\n").unwrap();
-        let shape = flags.or(file);
-        assert_eq!((shape.depth, shape.connections), (Some(3), Some(9)));
-        assert!(shape.mix.is_none() && shape.duration.is_none(), "the flags say something else about it");
-        assert_eq!((shape.read_ratio, shape.ops), (Some(0.1), Some(7)));
+        let settings = flags.or(file);
+        assert_eq!((settings.depth, settings.connections), (Some(3), Some(9)));
+        assert!(settings.mix.is_none() && settings.duration.is_none(), "the flags say something else about it");
+        assert_eq!((settings.read_ratio, settings.ops), (Some(0.1), Some(7)));
     }
 }

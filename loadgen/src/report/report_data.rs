@@ -1,6 +1,6 @@
 //! Extracts the data for a report from a document of any command.
 
-use super::subject::{Better, Document, Figure, Spread, Unit, malformed};
+use super::subject::{Better, Document, Metric, Spread, Unit, malformed};
 use super::throughput::CurvePosition;
 use crate::failover::{Phases, phases_of};
 use crate::results::Percentiles;
@@ -20,18 +20,18 @@ pub struct Measurement {
     pub workload: Option<String>,
     /// Problems: the measurement failed, or was interrupted.
     pub remarks: Vec<String>,
-    pub figures: Vec<Figure>,
-    /// Figures of each kind of operation, if there are several kinds.
-    pub kinds: Vec<(String, Vec<Figure>)>,
+    pub metrics: Vec<Metric>,
+    /// Metrics of each kind of operation, if there are several kinds.
+    pub kinds: Vec<(String, Vec<Metric>)>,
     /// Latencies by quantile: of all operations and of each kind.
     pub curves: Vec<Curve>,
-    pub course: Vec<Moment>,
+    pub timeline: Vec<TimePoint>,
     /// Times without an answer, by group of clients.
     pub gaps: Vec<Gaps>,
     /// Phases of the failovers, round by round.
     pub phases: Vec<Phases<f64>>,
-    /// Courses of the rounds of a failover.
-    pub rounds: Vec<RoundCourse>,
+    /// Timelines of the rounds of a failover.
+    pub rounds: Vec<RoundTimeline>,
     /// The throughput/latency curve of a run.
     pub position: Option<CurvePosition>,
     /// Its points on that curve: one, or the steps of a search.
@@ -68,7 +68,7 @@ pub struct Curve {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Moment {
+pub struct TimePoint {
     pub warmup: bool,
     /// End of the interval, in nanoseconds from the start of the load.
     pub at: f64,
@@ -87,7 +87,7 @@ pub struct Gaps {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct RoundCourse {
+pub struct RoundTimeline {
     /// Write downtime in nanoseconds, by which rounds are sorted.
     pub gap: f64,
     /// Time from the fault until the server was started again, in nanoseconds.
@@ -98,43 +98,43 @@ pub struct RoundCourse {
 }
 
 /// Extracts the contents of a document: one measurement, or several.
-pub fn extract(file: &Path, document: &Document) -> Result<Extract> {
+pub fn extract(file: &Path, document: &Document) -> Result<ReportData> {
     let command = document.command.as_str();
     let extracted = match command {
         "run" | "fill" => {
             let position = (command == "run").then(|| CurvePosition::of(&document.settings));
-            of_load(&document.result).map(|load| Extract::one(Measurement { position, ..load }))
+            of_load(&document.result).map(|load| ReportData::one(Measurement { position, ..load }))
         }
-        "failover" => of_failover(&document.result).map(Extract::one),
+        "failover" => of_failover(&document.result).map(ReportData::one),
         "compare" => of_comparison(&document.result),
-        _ => Ok(Extract::one(of_other(&document.result))),
+        _ => Ok(ReportData::one(of_other(&document.result))),
     };
     let extract = extracted.with_context(|| malformed(file, command))?;
-    if extract.measurements.iter().all(|measurement| measurement.figures.is_empty()) {
+    if extract.measurements.iter().all(|measurement| measurement.metrics.is_empty()) {
         bail!("{}: the output of `loadgen {command}` has no results to show", file.display());
     }
     Ok(extract)
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Extract {
+pub struct ReportData {
     pub measurements: Vec<Measurement>,
-    pub stated: Stated,
+    pub conclusions: Conclusions,
 }
 
 /// Conclusions that a comparison has drawn itself. Older documents lack some.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Stated {
+pub struct Conclusions {
     /// A sentence for each workload.
     pub verdicts: Vec<String>,
     /// A sentence for each pair of variants under each workload.
     pub findings: Vec<String>,
 }
 
-impl Extract {
-    fn one(measurement: Measurement) -> Extract {
-        Extract { measurements: vec![measurement], stated: Stated::default() }
+impl ReportData {
+    fn one(measurement: Measurement) -> ReportData {
+        ReportData { measurements: vec![measurement], conclusions: Conclusions::default() }
     }
 }
 
@@ -168,8 +168,8 @@ struct Load {
     #[serde(default)]
     warnings: Vec<String>,
     fill: Option<Fill>,
-    #[serde(default)]
-    course: Vec<Point>,
+    #[serde(rename = "course", default)]
+    timeline: Vec<Point>,
 }
 
 #[derive(Deserialize)]
@@ -234,23 +234,23 @@ pub fn of_load(result: &Value) -> Result<Measurement, serde_json::Error> {
         curves.extend(load.all.curve("all"));
     }
     let kinds = if load.kinds.len() > 1 {
-        load.kinds.iter().map(|(name, kind)| (name.clone(), kind.figures(load.rate, load.all.operations))).collect()
+        load.kinds.iter().map(|(name, kind)| (name.clone(), kind.metrics(load.rate, load.all.operations))).collect()
     } else {
         Vec::new()
     };
     Ok(Measurement {
         remarks: result.as_object().map(|result| load.remarks(result)).unwrap_or_default(),
-        figures: load.figures(),
+        metrics: load.metrics(),
         kinds,
         curves,
-        course: load.course.iter().map(Point::moment).collect(),
+        timeline: load.timeline.iter().map(Point::moment).collect(),
         load_points: load.points(),
         ..Measurement::default()
     })
 }
 
-/// Reads the course, second by second; empty if it is malformed.
-pub fn course(points: &Value) -> Vec<Moment> {
+/// Reads the timeline, second by second; empty if it is malformed.
+pub fn timeline(points: &Value) -> Vec<TimePoint> {
     let points: Vec<Point> = Vec::deserialize(points).unwrap_or_default();
     points.iter().map(Point::moment).collect()
 }
@@ -264,31 +264,31 @@ impl Load {
         }
     }
 
-    fn figures(&self) -> Vec<Figure> {
+    fn metrics(&self) -> Vec<Metric> {
         use Better::{Less, Neither};
         use Unit::{Bytes, Rate, Time};
-        let mut figures = Vec::new();
+        let mut metrics = Vec::new();
         if let Some(offered) = self.offered_rate {
-            figures.push(Figure::new("offered rate", Rate, Neither, offered));
+            metrics.push(Metric::new("offered rate", Rate, Neither, offered));
         }
-        let rate = Figure::new("throughput", Rate, Better::More, self.rate);
+        let rate = Metric::new("throughput", Rate, Better::More, self.rate);
         // In an open loop the rate is given; a server that falls behind shows in the latencies.
-        figures.push(if self.offered_rate.is_some() && self.saturation.is_none() { rate } else { rate.headline() });
-        figures.extend(self.all.latency_us.into_iter().flat_map(figures_of));
+        metrics.push(if self.offered_rate.is_some() && self.saturation.is_none() { rate } else { rate.headline() });
+        metrics.extend(self.all.latency_us.into_iter().flat_map(metrics_of));
         if let Some(server) = &self.server {
-            let cpu = server.cpu_us_per_op.map(|us| Figure::new("CPU per operation", Time, Less, us * US).headline());
-            figures.extend(cpu);
-            figures.push(Figure::new("server memory", Bytes, Less, server.rss_bytes_after).headline());
+            let cpu = server.cpu_us_per_op.map(|us| Metric::new("CPU per operation", Time, Less, us * US).headline());
+            metrics.extend(cpu);
+            metrics.push(Metric::new("server memory", Bytes, Less, server.rss_bytes_after).headline());
         }
         if let Some(fsync) = &self.fsync {
-            figures.extend(fsync.writes_per_fsync.map(|n| Figure::new("writes per fsync", Unit::Count, Neither, n)));
-            figures.push(Figure::new("fsyncs per server", Rate, Neither, fsync.per_second));
-            figures.extend(fsync.p99_us.map(|us| Figure::new("fsync p99", Time, Neither, us * US)));
+            metrics.extend(fsync.writes_per_fsync.map(|n| Metric::new("writes per fsync", Unit::Count, Neither, n)));
+            metrics.push(Metric::new("fsyncs per server", Rate, Neither, fsync.per_second));
+            metrics.extend(fsync.p99_us.map(|us| Metric::new("fsync p99", Time, Neither, us * US)));
         }
         if let Some(per_node) = self.fill.as_ref().and_then(|fill| fill.rss_bytes_per_node) {
-            figures.push(Figure::new("memory per znode", Bytes, Less, per_node).headline());
+            metrics.push(Metric::new("memory per znode", Bytes, Less, per_node).headline());
         }
-        figures
+        metrics
     }
 
     fn remarks(&self, result: &Map<String, Value>) -> Vec<String> {
@@ -303,11 +303,11 @@ impl Load {
 }
 
 impl Kind {
-    fn figures(&self, rate: f64, of: u64) -> Vec<Figure> {
+    fn metrics(&self, rate: f64, of: u64) -> Vec<Metric> {
         let share = if of > 0 { self.operations as f64 / of as f64 } else { 0.0 };
-        let mut figures = vec![Figure::new("throughput", Unit::Rate, Better::More, self.rate.unwrap_or(rate * share))];
-        figures.extend(self.latency_us.into_iter().flat_map(figures_of));
-        figures
+        let mut metrics = vec![Metric::new("throughput", Unit::Rate, Better::More, self.rate.unwrap_or(rate * share))];
+        metrics.extend(self.latency_us.into_iter().flat_map(metrics_of));
+        metrics
     }
 
     fn curve(&self, name: &str) -> Option<Curve> {
@@ -322,8 +322,8 @@ impl Kind {
     }
 }
 
-fn figures_of(times: Percentiles) -> Vec<Figure> {
-    let time = |name: &str, us: f64| Figure::new(name, Unit::Time, Better::Less, us * US);
+fn metrics_of(times: Percentiles) -> Vec<Metric> {
+    let time = |name: &str, us: f64| Metric::new(name, Unit::Time, Better::Less, us * US);
     vec![
         time("p50", times.p50).headline(),
         time("p99", times.p99).headline(),
@@ -339,9 +339,9 @@ fn points_of(t: Percentiles) -> Vec<(f64, f64)> {
 }
 
 impl Point {
-    fn moment(&self) -> Moment {
+    fn moment(&self) -> TimePoint {
         let time = |us: f64| (self.rate > 0.0 && us > 0.0).then_some(us * US);
-        Moment {
+        TimePoint {
             warmup: self.phase == "warmup",
             at: self.at_s * SECOND,
             rate: self.rate,
@@ -358,14 +358,14 @@ const MS: f64 = 1e6;
 
 #[derive(Deserialize)]
 struct Failover {
-    survivors: Troubles,
-    displaced: Troubles,
+    survivors: ClientErrors,
+    displaced: ClientErrors,
     verification: Option<Verification>,
     rounds: Vec<Round>,
 }
 
 #[derive(Deserialize)]
-struct Troubles {
+struct ClientErrors {
     connections_lost: u64,
     unknown_writes: u64,
 }
@@ -383,7 +383,8 @@ struct Round {
     back_ms: Option<f64>,
     survivor_gap_ms: Vec<f64>,
     displaced_gap_ms: Vec<f64>,
-    course: Option<Timeline>,
+    #[serde(rename = "course")]
+    timeline: Option<Timeline>,
 }
 
 /// Missing in older documents.
@@ -398,8 +399,8 @@ struct Timeline {
 
 pub fn of_failover(result: &Value) -> Result<Measurement, serde_json::Error> {
     let found = Failover::deserialize(result)?;
-    let each = |figure: fn(&Round) -> Option<f64>| found.rounds.iter().filter_map(figure).collect::<Vec<f64>>();
-    let all = |figures: fn(&Round) -> &Vec<f64>| found.rounds.iter().flat_map(figures).copied().collect::<Vec<f64>>();
+    let each = |metric: fn(&Round) -> Option<f64>| found.rounds.iter().filter_map(metric).collect::<Vec<f64>>();
+    let all = |metrics: fn(&Round) -> &Vec<f64>| found.rounds.iter().flat_map(metrics).copied().collect::<Vec<f64>>();
     let gaps: Vec<Gaps> = [
         ("any client", each(|round| Some(round.write_gap_ms))),
         ("a client of a surviving server", all(|round| &round.survivor_gap_ms)),
@@ -408,58 +409,58 @@ pub fn of_failover(result: &Value) -> Result<Measurement, serde_json::Error> {
     .into_iter()
     .map(|(name, ms)| Gaps { name, lengths: ms.into_iter().map(|ms| ms * MS).collect() })
     .collect();
-    let mut figures: Vec<Figure> = gaps
+    let mut metrics: Vec<Metric> = gaps
         .iter()
         .zip(["write downtime", "downtime of a surviving server's client", "downtime of the failed server's client"])
         .map(|(gaps, name)| times(name, gaps.lengths.clone()).headline())
         .collect();
     let longest = Spread::of(gaps[0].lengths.iter().copied());
-    figures.extend(longest.map(|gaps| Figure::new("write downtime max", Unit::Time, Better::Less, gaps.max)));
+    metrics.extend(longest.map(|gaps| Metric::new("write downtime max", Unit::Time, Better::Less, gaps.max)));
     let plain = |name, ms: Vec<f64>| times(name, ms.into_iter().map(|ms| ms * MS).collect());
-    figures.push(plain("write gap before the fault", each(|round| Some(round.steady_gap_ms))));
-    figures.push(plain("write gap while the server rejoined", each(|round| round.return_gap_ms)));
-    figures.push(plain("server recovery time", each(|round| round.back_ms)));
-    figures.retain(|figure| !figure.values.is_empty());
-    figures.extend(found.counts());
+    metrics.push(plain("write gap before the fault", each(|round| Some(round.steady_gap_ms))));
+    metrics.push(plain("write gap while the server rejoined", each(|round| round.return_gap_ms)));
+    metrics.push(plain("server recovery time", each(|round| round.back_ms)));
+    metrics.retain(|metric| !metric.values.is_empty());
+    metrics.extend(found.counts());
     Ok(Measurement {
         remarks: result.as_object().map(remarks).unwrap_or_default(),
-        figures,
+        metrics,
         gaps,
         phases: phases_of(result),
-        rounds: found.rounds.iter().filter_map(Round::course).collect(),
+        rounds: found.rounds.iter().filter_map(Round::timeline).collect(),
         ..Measurement::default()
     })
 }
 
-fn times(name: &str, values: Vec<f64>) -> Figure {
-    Figure { name: name.to_owned(), unit: Unit::Time, better: Better::Less, headline: false, values }
+fn times(name: &str, values: Vec<f64>) -> Metric {
+    Metric { name: name.to_owned(), unit: Unit::Time, better: Better::Less, headline: false, values }
 }
 
 impl Failover {
-    fn counts(&self) -> Vec<Figure> {
-        let count = |name: &str, n: u64| Figure::new(name, Unit::Count, Better::Less, n as f64);
-        let mut figures = vec![
-            Figure::new("rounds", Unit::Count, Better::Neither, self.rounds.len() as f64),
+    fn counts(&self) -> Vec<Metric> {
+        let count = |name: &str, n: u64| Metric::new(name, Unit::Count, Better::Less, n as f64);
+        let mut metrics = vec![
+            Metric::new("rounds", Unit::Count, Better::Neither, self.rounds.len() as f64),
             count("connections lost at surviving servers", self.survivors.connections_lost),
             count("connections lost at the failed server", self.displaced.connections_lost),
             count("writes with unknown outcome", self.survivors.unknown_writes + self.displaced.unknown_writes),
         ];
-        figures.extend(self.verification.iter().map(|v| count("acknowledged writes missing", v.lost)));
-        figures
+        metrics.extend(self.verification.iter().map(|v| count("acknowledged writes missing", v.lost)));
+        metrics
     }
 }
 
 impl Round {
-    fn course(&self) -> Option<RoundCourse> {
-        let course = self.course.as_ref().filter(|course| course.step_ms > 0.0)?;
+    fn timeline(&self) -> Option<RoundTimeline> {
+        let timeline = self.timeline.as_ref().filter(|timeline| timeline.step_ms > 0.0)?;
         let point = |(at, n): (usize, &u64)| {
-            ((course.from_ms + at as f64 * course.step_ms) * MS, *n as f64 * 1e3 / course.step_ms)
+            ((timeline.from_ms + at as f64 * timeline.step_ms) * MS, *n as f64 * 1e3 / timeline.step_ms)
         };
-        Some(RoundCourse {
+        Some(RoundTimeline {
             gap: self.write_gap_ms * MS,
-            undone: course.undone_ms * MS,
-            returned: course.returned_ms.map(|ms| ms * MS),
-            writes: course.writes.iter().enumerate().map(point).collect(),
+            undone: timeline.undone_ms * MS,
+            returned: timeline.returned_ms.map(|ms| ms * MS),
+            writes: timeline.writes.iter().enumerate().map(point).collect(),
         })
     }
 }
@@ -470,7 +471,7 @@ impl Round {
 struct Comparison {
     cells: Vec<Cell>,
     #[serde(flatten)]
-    stated: Stated,
+    conclusions: Conclusions,
 }
 
 #[derive(Deserialize)]
@@ -488,7 +489,7 @@ struct Cell {
 }
 
 /// Reads a result of `compare`: every repetition is a measurement.
-pub fn of_comparison(result: &Value) -> Result<Extract, serde_json::Error> {
+pub fn of_comparison(result: &Value) -> Result<ReportData, serde_json::Error> {
     let comparison = Comparison::deserialize(result)?;
     let mut measurements = Vec::new();
     for cell in comparison.cells {
@@ -506,28 +507,29 @@ pub fn of_comparison(result: &Value) -> Result<Extract, serde_json::Error> {
             measurements.push(Measurement { label, workload, remarks, position: cell.curve.clone(), ..measured });
         }
     }
-    Ok(Extract { measurements, stated: comparison.stated })
+    Ok(ReportData { measurements, conclusions: comparison.conclusions })
 }
 
-// Unknown commands: each number is shown as a figure.
+// Unknown commands: each number is shown as a metric.
 //
-// A figure's name is its path in the document. Its unit follows from the end of its name, by loadgen's conventions.
+// A metric's name is its path in the document. Its unit follows from the end of its name, by loadgen's conventions.
 
-/// Maximum number of figures: a table with more columns is unreadable.
-const MOST_FIGURES: usize = 40;
+/// Maximum number of metrics: a table with more columns is unreadable.
+const MOST_METRICS: usize = 40;
 
 pub fn of_other(result: &Value) -> Measurement {
     let mut found =
         Measurement { remarks: result.as_object().map(remarks).unwrap_or_default(), ..Measurement::default() };
     gather(&mut found, "", result);
-    found.course = result.get("course").map(course).unwrap_or_default();
-    found.figures.truncate(MOST_FIGURES);
+    found.timeline = result.get("course").map(timeline).unwrap_or_default();
+    found.metrics.truncate(MOST_METRICS);
     found
 }
 
 fn gather(found: &mut Measurement, path: &str, value: &Value) {
     if let Value::Array(items) = value {
-        // Items with names of their own. If names repeat, the list is a course or a log, whose numbers are no figures.
+        // Items with names of their own. If names repeat, the list is a timeline or a log, whose numbers are no
+        // metrics.
         let named: BTreeMap<&str, &Value> = items.iter().filter_map(|item| Some((name_of(item)?, item))).collect();
         if named.len() == items.len() {
             named.into_iter().for_each(|(name, item)| gather(found, name, item));
@@ -537,7 +539,7 @@ fn gather(found: &mut Measurement, path: &str, value: &Value) {
     let Value::Object(fields) = value else {
         if let Some(number) = value.as_f64().filter(|number| number.is_finite()) {
             let (name, unit, scale) = unit_of(path);
-            found.figures.push(Figure::new(name, unit, Better::Neither, number * scale));
+            found.metrics.push(Metric::new(name, unit, Better::Neither, number * scale));
         }
         return;
     };
@@ -545,8 +547,8 @@ fn gather(found: &mut Measurement, path: &str, value: &Value) {
         let (name, _, _) = unit_of(path);
         let points = points_of(times).into_iter().map(|(q, us)| (q, us * 1e3)).collect();
         found.curves.push(Curve { name: name.clone(), count: None, points });
-        let named = |figure: Figure| Figure { name: format!("{name} {}", figure.name), ..figure };
-        found.figures.extend(figures_of(times).into_iter().map(named));
+        let named = |metric: Metric| Metric { name: format!("{name} {}", metric.name), ..metric };
+        found.metrics.extend(metrics_of(times).into_iter().map(named));
         return;
     }
     for (key, value) in fields {
@@ -596,7 +598,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn numbers_become_figures_with_the_unit_that_their_name_tells() {
+    fn numbers_become_metrics_with_the_unit_that_their_name_tells() {
         let found = of_other(&json!({
             "status": "failed", "failures": ["no disk"],
             "sync_us": {"mean": 1.0, "min": 1.0, "p50": 200.0, "p90": 1.0, "p99": 900.0, "p99_9": 1.0, "p99_99": 1.0, "max": 2.0},
@@ -604,19 +606,19 @@ mod tests {
             "course": [{"phase": "measure", "at_s": 1.0, "rate": 7.0, "p50_us": 1.0, "p99_us": 2.0},
                        {"phase": "measure", "at_s": 2.0, "rate": 8.0, "p50_us": 1.0, "p99_us": 2.0}]
         }));
-        let told: Vec<_> = found.figures.iter().map(|f| (f.name.as_str(), f.unit, f.values[0])).collect();
+        let told: Vec<_> = found.metrics.iter().map(|f| (f.name.as_str(), f.unit, f.values[0])).collect();
         assert!(told.contains(&("hops round trip", Unit::Time, 2.5e6)), "{told:?}");
         assert!(told.contains(&("rss", Unit::Bytes, 1024.0)), "{told:?}");
         assert!(told.contains(&("sync p99", Unit::Time, 900e3)), "{told:?}");
         assert!(told.contains(&("fdatasync writes", Unit::Plain, 7.0)), "{told:?}");
         assert!(!told.iter().any(|(name, ..)| name.contains("rate")), "a course is no figure: {told:?}");
-        assert_eq!((found.curves[0].name.as_str(), found.course.len()), ("sync", 2));
+        assert_eq!((found.curves[0].name.as_str(), found.timeline.len()), ("sync", 2));
         assert_eq!(found.remarks, ["status: failed", "no disk"]);
     }
 
     #[test]
-    fn there_is_an_end_to_figures() {
+    fn there_is_an_end_to_metrics() {
         let many: serde_json::Map<_, _> = (0..500).map(|n| (format!("f{n}"), json!(n))).collect();
-        assert!(of_other(&many.into()).figures.len() < 50);
+        assert!(of_other(&many.into()).metrics.len() < 50);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::cells::Cell;
 use super::definition::Definition;
-use super::figure::{Figure, of_command, primary};
+use super::metric::{Metric, of_command, primary};
 use crate::noise::{Difference, Variance, pool};
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ const NAMED: usize = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verdict {
+pub enum ComparisonOutcome {
     Better,
     Worse,
     /// The difference is not significant.
@@ -27,13 +27,15 @@ pub enum Verdict {
 pub struct Comparison {
     pub workload: String,
     pub variants: [String; 2],
-    pub figure: &'static str,
+    #[serde(rename = "figure")]
+    pub metric: &'static str,
     pub medians: [f64; 2],
     /// Ratio of the first median to the second; `None` if the second is 0.
     pub ratio: Option<f64>,
-    pub verdict: Verdict,
+    #[serde(rename = "verdict")]
+    pub outcome: ComparisonOutcome,
     /// Better or worse, if the difference passes at least the weaker test.
-    pub likely: Option<Verdict>,
+    pub likely: Option<ComparisonOutcome>,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -42,7 +44,7 @@ pub struct Conclusions {
     pub verdicts: Vec<String>,
     /// A sentence on the best variant for each workload, if more than two are compared.
     pub best: Vec<String>,
-    /// Comparison of each figure of each pair.
+    /// Comparison of each metric of each pair.
     pub comparisons: Vec<Comparison>,
     /// The comparisons in words: a sentence for each pair under each workload.
     pub findings: Vec<String>,
@@ -53,8 +55,8 @@ pub fn conclude(cells: &[Cell], definition: &Definition) -> Conclusions {
     let pairs = pairs(definition);
     for workload in &definition.workloads {
         let cells: Vec<&Cell> = cells.iter().filter(|cell| cell.workload == workload.name).collect();
-        let judged = of_command(workload.command).iter().filter(|figure| figure.volatility.is_some());
-        let columns: Vec<Column<'_>> = judged.map(|figure| Column::new(figure, &cells)).collect();
+        let judged = of_command(workload.command).iter().filter(|metric| metric.volatility.is_some());
+        let columns: Vec<Column<'_>> = judged.map(|metric| Column::new(metric, &cells)).collect();
         let behind: Vec<String> =
             cells.iter().filter(|cell| cell.fell_behind()).map(|cell| cell.label.clone()).collect();
         let main = Column::new(primary(workload, behind.is_empty()), &cells).short_verdict(definition.baseline);
@@ -95,14 +97,14 @@ fn all_pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
 
 /// One metric of all variants under one workload.
 struct Column<'c> {
-    figure: &'c Figure,
+    metric: &'c Metric,
     cells: &'c [&'c Cell],
     pooled: Option<Variance>,
 }
 
 impl<'c> Column<'c> {
-    fn new(figure: &'c Figure, cells: &'c [&'c Cell]) -> Column<'c> {
-        let mut column = Column { figure, cells, pooled: None };
+    fn new(metric: &'c Metric, cells: &'c [&'c Cell]) -> Column<'c> {
+        let mut column = Column { metric, cells, pooled: None };
         let differences: Vec<_> = all_pairs(cells.len()).filter_map(|(a, b)| column.difference(a, b)).collect();
         column.pooled = pool(&differences, column.measured().count());
         column
@@ -110,49 +112,53 @@ impl<'c> Column<'c> {
 
     /// Returns the variants that have a value, with it.
     fn measured(&self) -> impl Iterator<Item = (usize, f64)> {
-        self.cells.iter().enumerate().filter_map(|(at, cell)| Some((at, cell.overall(self.figure)?)))
+        self.cells.iter().enumerate().filter_map(|(at, cell)| Some((at, cell.overall(self.metric)?)))
     }
 
     fn values(&self, first: usize, second: usize) -> Option<[f64; 2]> {
-        Some([self.cells[first].overall(self.figure)?, self.cells[second].overall(self.figure)?])
+        Some([self.cells[first].overall(self.metric)?, self.cells[second].overall(self.metric)?])
     }
 
     fn difference(&self, first: usize, second: usize) -> Option<Difference> {
-        Difference::paired(self.cells[first].pairs_with(self.cells[second], self.figure))
+        Difference::paired(self.cells[first].pairs_with(self.cells[second], self.metric))
     }
 
-    fn verdict(&self, first: usize, second: usize) -> Verdict {
-        match self.difference(first, second).zip(self.figure.volatility) {
-            None => Verdict::Unknown,
+    fn outcome(&self, first: usize, second: usize) -> ComparisonOutcome {
+        match self.difference(first, second).zip(self.metric.volatility) {
+            None => ComparisonOutcome::Unknown,
             Some((difference, volatility)) if difference.is_significant(volatility, self.pooled) => {
                 self.direction(&difference)
             }
-            Some((difference, _)) if difference.is_likely() => Verdict::Inconclusive,
-            Some(_) => Verdict::Noise,
+            Some((difference, _)) if difference.is_likely() => ComparisonOutcome::Inconclusive,
+            Some(_) => ComparisonOutcome::Noise,
         }
     }
 
-    fn direction(&self, difference: &Difference) -> Verdict {
-        if (difference.mean > 0.0) == self.figure.more_is_better() { Verdict::Better } else { Verdict::Worse }
+    fn direction(&self, difference: &Difference) -> ComparisonOutcome {
+        if (difference.mean > 0.0) == self.metric.more_is_better() {
+            ComparisonOutcome::Better
+        } else {
+            ComparisonOutcome::Worse
+        }
     }
 
     fn comparison(&self, first: usize, second: usize) -> Option<Comparison> {
-        let (one, other, key) = (self.cells[first], self.cells[second], self.figure.key);
+        let (one, other, key) = (self.cells[first], self.cells[second], self.metric.key);
         let medians = [*one.median.get(key)?, *other.median.get(key)?];
         Some(Comparison {
             workload: one.workload.clone(),
             variants: [one.label.clone(), other.label.clone()],
-            figure: key,
+            metric: key,
             medians,
             ratio: (medians[1] != 0.0).then(|| medians[0] / medians[1]),
-            verdict: self.verdict(first, second),
+            outcome: self.outcome(first, second),
             likely: self.difference(first, second).filter(Difference::is_likely).map(|likely| self.direction(&likely)),
         })
     }
 
     /// Returns the variant with the best value.
     fn front(&self) -> Option<(usize, f64)> {
-        let sign = if self.figure.more_is_better() { -1.0 } else { 1.0 };
+        let sign = if self.metric.more_is_better() { -1.0 } else { 1.0 };
         self.measured().min_by(|a, b| (sign * a.1).total_cmp(&(sign * b.1)))
     }
 
@@ -160,26 +166,26 @@ impl<'c> Column<'c> {
     fn short_verdict(&self, baseline: Option<usize>) -> Option<String> {
         let (reference, value) = self.measured().find(|(at, _)| Some(*at) == baseline).or_else(|| self.front())?;
         let others: Vec<(usize, f64)> = self.measured().filter(|(at, _)| *at != reference).collect();
-        let with = |verdict| others.iter().filter(move |(at, _)| self.verdict(*at, reference) == verdict);
-        let label = self.figure.label;
-        if with(Verdict::Noise).count() == others.len() {
+        let with = |outcome| others.iter().filter(move |(at, _)| self.outcome(*at, reference) == outcome);
+        let label = self.metric.label;
+        if with(ComparisonOutcome::Noise).count() == others.len() {
             let (low, high) = self.measured().fold((value, value), |(low, high), (_, v)| (low.min(v), high.max(v)));
-            let [low, high] = [low, high].map(|value| self.figure.show(value));
+            let [low, high] = [low, high].map(|value| self.metric.show(value));
             return (!others.is_empty()).then(|| format!("no significant difference in {label} ({low} to {high})"));
         }
-        let mut text = format!("{label} is {} with {}", self.figure.show(value), self.cells[reference].label);
-        for (verdict, heading) in [
-            (Verdict::Better, "Better"),
-            (Verdict::Worse, "Worse"),
-            (Verdict::Inconclusive, "Inconclusive, add repetitions"),
-            (Verdict::Noise, "No significant difference"),
-            (Verdict::Unknown, "Too few repetitions to compare"),
+        let mut text = format!("{label} is {} with {}", self.metric.show(value), self.cells[reference].label);
+        for (outcome, heading) in [
+            (ComparisonOutcome::Better, "Better"),
+            (ComparisonOutcome::Worse, "Worse"),
+            (ComparisonOutcome::Inconclusive, "Inconclusive, add repetitions"),
+            (ComparisonOutcome::Noise, "No significant difference"),
+            (ComparisonOutcome::Unknown, "Too few repetitions to compare"),
         ] {
-            let name = |&(at, own): &(usize, f64)| match verdict {
-                Verdict::Noise => self.cells[at].label.clone(),
+            let name = |&(at, own): &(usize, f64)| match outcome {
+                ComparisonOutcome::Noise => self.cells[at].label.clone(),
                 _ => self.cells[at].label.clone() + &times(own, value),
             };
-            let names: Vec<String> = with(verdict).map(name).collect();
+            let names: Vec<String> = with(outcome).map(name).collect();
             if !names.is_empty() {
                 text += &format!(". {heading}: {}", listed(&names));
             }
@@ -192,10 +198,10 @@ impl<'c> Column<'c> {
         let (front, value) = self.front()?;
         let others = self.measured().map(|(at, _)| at).filter(|at| *at != front);
         let (worse, equal): (Vec<usize>, Vec<usize>) =
-            others.partition(|at| self.verdict(front, *at) == Verdict::Better);
+            others.partition(|at| self.outcome(front, *at) == ComparisonOutcome::Better);
         let equal: Vec<String> = equal.iter().map(|at| self.cells[*at].label.clone()).collect();
         let rest = if equal.is_empty() { String::new() } else { format!(" (within the noise: {})", listed(&equal)) };
-        let (label, value) = (self.figure.label, self.figure.show(value));
+        let (label, value) = (self.metric.label, self.metric.show(value));
         (!worse.is_empty()).then(|| format!("{label} {value} by {}{rest}", self.cells[front].label))
     }
 }
@@ -225,25 +231,25 @@ fn sentence(columns: &[Column<'_>], first: usize, second: usize) -> Option<Strin
     // Nothing is to be said of losses that neither had.
     let compared: Vec<_> = both.filter(|(_, values)| *values != [0.0, 0.0]).collect();
     let mut parts = Vec::new();
-    for (verdict, heading) in [
-        (Verdict::Better, "better"),
-        (Verdict::Worse, "worse"),
-        (Verdict::Inconclusive, "inconclusive, add repetitions"),
-        (Verdict::Noise, "within the noise"),
-        (Verdict::Unknown, "significance unknown with one repetition"),
+    for (outcome, heading) in [
+        (ComparisonOutcome::Better, "better"),
+        (ComparisonOutcome::Worse, "worse"),
+        (ComparisonOutcome::Inconclusive, "inconclusive, add repetitions"),
+        (ComparisonOutcome::Noise, "within the noise"),
+        (ComparisonOutcome::Unknown, "significance unknown with one repetition"),
     ] {
         let clause = |(column, [own, other]): &(&Column<'_>, [f64; 2])| {
-            let (figure, label) = (column.figure, column.figure.label);
-            match verdict {
-                Verdict::Noise => label.to_owned(),
-                _ => format!("{label} {} vs. {}{}", figure.show(*own), figure.show(*other), times(*own, *other)),
+            let (metric, label) = (column.metric, column.metric.label);
+            match outcome {
+                ComparisonOutcome::Noise => label.to_owned(),
+                _ => format!("{label} {} vs. {}{}", metric.show(*own), metric.show(*other), times(*own, *other)),
             }
         };
         let clauses: Vec<String> =
-            compared.iter().filter(|(column, _)| column.verdict(first, second) == verdict).map(clause).collect();
+            compared.iter().filter(|(column, _)| column.outcome(first, second) == outcome).map(clause).collect();
         match clauses.len() {
             0 => {}
-            all if all == compared.len() && verdict == Verdict::Noise => {
+            all if all == compared.len() && outcome == ComparisonOutcome::Noise => {
                 parts.push("every difference is within the noise".into());
             }
             _ => parts.push(format!("{heading}: {}", clauses.join(", "))),
@@ -256,7 +262,7 @@ fn sentence(columns: &[Column<'_>], first: usize, second: usize) -> Option<Strin
 fn best(columns: &[Column<'_>]) -> Option<String> {
     let measured = || columns.iter().filter(|column| column.front().is_some());
     let champions: Vec<String> = measured().filter_map(Column::champion).collect();
-    let even: Vec<&str> = measured().filter(|column| column.champion().is_none()).map(|c| c.figure.label).collect();
+    let even: Vec<&str> = measured().filter(|column| column.champion().is_none()).map(|c| c.metric.label).collect();
     let mut parts = Vec::new();
     if !champions.is_empty() {
         parts.push(format!("best: {}", champions.join("; ")));
@@ -314,8 +320,8 @@ mod tests {
             json!({"rate": rate, "all": {"latency_us": {"p50": 50}}, "server": {"rss_bytes_after": 1024 << variant}})
         };
         let found = concluded(4, Some(0), result);
-        let verdict = "w: achieved throughput is 2,000/s with a. Better: b (3.00×). Worse: d (0.10×). No significant difference: c.";
-        assert_eq!(found.verdicts, [verdict]);
+        let outcome = "w: achieved throughput is 2,000/s with a. Better: b (3.00×). Worse: d (0.10×). No significant difference: c.";
+        assert_eq!(found.verdicts, [outcome]);
         assert_eq!(
             found.findings[0],
             "w: b vs. a: better: achieved throughput 6,000/s vs. 2,000/s (3.00×); worse: server memory 2.0 KiB vs. 1.0 KiB (2.00×); \
@@ -354,12 +360,14 @@ mod tests {
     #[test]
     fn identical_variants_rarely_differ_and_twice_the_throughput_is_found() {
         let mut random = Random::new(1);
-        let differs = |comparison: &Comparison| matches!(comparison.verdict, Verdict::Better | Verdict::Worse);
+        let differs = |comparison: &Comparison| {
+            matches!(comparison.outcome, ComparisonOutcome::Better | ComparisonOutcome::Worse)
+        };
         let identical = (0..200).map(|_| concluded(4, None, |_, _| noisy(&mut random, 1.0)));
         let false_alarms = identical.filter(|found| found.comparisons.iter().any(differs)).count();
         assert!(false_alarms <= 6, "seed 1: {false_alarms} of 200 comparisons of four identical variants");
         let doubled = (0..200).map(|_| concluded(2, None, |at, _| noisy(&mut random, [2.0, 1.0][at])));
-        let detected = doubled.filter(|found| found.comparisons[0].verdict == Verdict::Better).count();
+        let detected = doubled.filter(|found| found.comparisons[0].outcome == ComparisonOutcome::Better).count();
         assert!(detected >= 190, "seed 1: {detected} of 200");
     }
 }

@@ -1,12 +1,12 @@
 //! Sessions that survive their servers, as in client libraries: a lost connection is replaced by one to another server, with
 //! the same session.
 //!
-//! A [`RoamingSession`] is such a session; its [`SessionHandler`] makes the requests and handles the replies. A [`SessionPool`]
-//! has all sessions of a thread.
+//! A [`ReconnectingSession`] is such a session; its [`SessionHandler`] makes the requests and handles the replies. A
+//! [`SessionPool`] has all sessions of a thread.
 
 use crate::engine::{
-    Arrived, Clock, Connection, Dialling, Failure, Identity, Nanos, REDIAL, Result, Route, SECOND, State, Stop, Timer,
-    Verdict,
+    Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, Identity, Nanos, RETRY_DELAY, Result, Route,
+    SECOND, State, Stop, Timer,
 };
 use crate::keyspace::Random;
 use mio::{Events, Poll, Registry, Token};
@@ -20,10 +20,10 @@ pub trait SessionHandler {
     /// The session continues at another server. If false, a lost connection is an error that ends the pool's work.
     const SURVIVES: bool = true;
 
-    fn ask(&mut self, _: &mut Connection, _: Nanos, _: &mut Self::Observations) {}
+    fn send_requests(&mut self, _: &mut Connection, _: Nanos, _: &mut Self::Observations) {}
 
     /// Handles a reply, an event, or the beginning or end of a session.
-    fn received(&mut self, _: &Connection, _: Arrived<'_>, _: Nanos, _: &mut Self::Observations) -> Verdict;
+    fn received(&mut self, _: &Connection, _: Arrived<'_>, _: Nanos, _: &mut Self::Observations) -> CheckResult;
 
     /// Handles the loss of a connection with a session. Operations in flight have an unknown outcome.
     fn lost(&mut self, _: &Connection, _: &Failure, _: Nanos, _: &mut Self::Observations) {}
@@ -33,7 +33,7 @@ pub trait SessionHandler {
 }
 
 #[derive(Debug)]
-pub struct RoamingSession<T> {
+pub struct ReconnectingSession<T> {
     pub handler: T,
     home: usize,
     /// Server to which the session is connected, or which it tries next.
@@ -47,13 +47,13 @@ pub struct RoamingSession<T> {
     route: Route,
     random: Random,
     next_attempt: Nanos,
-    trouble: String,
+    last_error: String,
 }
 
-impl<T: SessionHandler> RoamingSession<T> {
+impl<T: SessionHandler> ReconnectingSession<T> {
     /// Makes a session that is pinned to the server `home`. `random` selects among the others later.
-    pub fn new(handler: T, home: usize, random: Random) -> RoamingSession<T> {
-        RoamingSession {
+    pub fn new(handler: T, home: usize, random: Random) -> ReconnectingSession<T> {
+        ReconnectingSession {
             handler,
             home,
             at: home,
@@ -64,7 +64,7 @@ impl<T: SessionHandler> RoamingSession<T> {
             route: Route::default(),
             random,
             next_attempt: 0,
-            trouble: String::new(),
+            last_error: String::new(),
         }
     }
 
@@ -73,8 +73,8 @@ impl<T: SessionHandler> RoamingSession<T> {
         self.at
     }
 
-    pub fn trouble(&self) -> &str {
-        &self.trouble
+    pub fn last_error(&self) -> &str {
+        &self.last_error
     }
 
     /// Returns the number of failures since the session was connected, including the loss of that connection.
@@ -109,9 +109,9 @@ impl<T: SessionHandler> RoamingSession<T> {
         self.connection.as_ref().map_or(0, |connection| connection.in_flight.len())
     }
 
-    /// Moves the session to its own server, and pins it there until [`may_leave`](Self::may_leave). No operation may be in
+    /// Moves the session to its own server, and pins it there until [`unpin`](Self::may_leave). No operation may be in
     /// flight.
-    pub fn go_home(&mut self) {
+    pub fn pin_to_home(&mut self) {
         self.homing = true;
         if !self.is_at_home() {
             debug_assert_eq!(self.in_flight(), 0, "a client moves when it has all answers");
@@ -123,7 +123,7 @@ impl<T: SessionHandler> RoamingSession<T> {
     }
 
     /// Lets the session move to another server when it loses its own.
-    pub fn may_leave(&mut self) {
+    pub fn unpin(&mut self) {
         self.homing = false;
     }
 
@@ -135,18 +135,18 @@ impl<T: SessionHandler> RoamingSession<T> {
     /// Connects, sends waiting requests, and keeps the session alive.
     fn drive(
         &mut self,
-        dialling: &Dialling,
+        connect_options: &ConnectOptions,
         at: (&Registry, Token),
         now: Nanos,
         observations: &mut T::Observations,
     ) -> Result<()> {
         let Some(mut connection) = self.connection.take() else {
-            return if now < self.next_attempt { Ok(()) } else { self.dial(dialling, at, now) };
+            return if now < self.next_attempt { Ok(()) } else { self.dial(connect_options, at, now) };
         };
         let failure = match connection.state {
-            State::Connecting | State::Greeting => connection.late(now, dialling.connect_timeout),
+            State::Connecting | State::Handshaking => connection.late(now, connect_options.connect_timeout),
             State::Ready => {
-                self.handler.ask(&mut connection, now, observations);
+                self.handler.send_requests(&mut connection, now, observations);
                 match connection.flush().and_then(|()| connection.keep_alive(now)) {
                     Ok(()) => connection.silent(now),
                     Err(cause) => Some(connection.ended(Some(cause))),
@@ -154,13 +154,13 @@ impl<T: SessionHandler> RoamingSession<T> {
             }
             State::Closing | State::Closed => None,
         };
-        self.keep(connection, failure.map_or(Ok(()), Err), dialling, now, observations)
+        self.keep(connection, failure.map_or(Ok(()), Err), connect_options, now, observations)
     }
 
-    fn dial(&mut self, dialling: &Dialling, at: (&Registry, Token), now: Nanos) -> Result<()> {
-        match Connection::begin(dialling.servers[self.at], dialling, self.identity.clone(), at, now) {
+    fn dial(&mut self, connect_options: &ConnectOptions, at: (&Registry, Token), now: Nanos) -> Result<()> {
+        match Connection::begin(connect_options.servers[self.at], connect_options, self.identity.clone(), at, now) {
             Ok(connection) => self.connection = Some(connection),
-            Err(failure @ Failure::Connect { .. }) => self.try_elsewhere(&failure, dialling, now),
+            Err(failure @ Failure::Connect { .. }) => self.try_elsewhere(&failure, connect_options, now),
             Err(failure) => return Err(failure),
         }
         Ok(())
@@ -168,23 +168,25 @@ impl<T: SessionHandler> RoamingSession<T> {
 
     fn serve(
         &mut self,
-        dialling: &Dialling,
+        connect_options: &ConnectOptions,
         scratch: &mut [u8],
         ended: bool,
         clock: Clock,
         observations: &mut T::Observations,
     ) -> Result<()> {
         let Some(mut connection) = self.connection.take() else { return Ok(()) };
-        let conversed = connection.converse(scratch, clock, ended, |connection, arrived, now| {
+        let handled = connection.handle_io(scratch, clock, ended, |connection, arrived, now| {
             let Some(arrived) = arrived else { return Ok(()) };
             match arrived {
                 Arrived::Session => self.route = Route::default(),
                 Arrived::SessionClosed { .. } => connection.state = State::Closed,
                 _ => {}
             }
-            self.handler.received(connection, arrived, now, observations).map_err(|what| connection.breach(what))
+            self.handler
+                .received(connection, arrived, now, observations)
+                .map_err(|what| connection.protocol_violation(what))
         });
-        self.keep(connection, conversed, dialling, clock.now(), observations)
+        self.keep(connection, handled, connect_options, clock.now(), observations)
     }
 
     /// Keeps the connection, unless it failed. Operations in flight then have an unknown outcome; those not sent yet continue
@@ -193,7 +195,7 @@ impl<T: SessionHandler> RoamingSession<T> {
         &mut self,
         connection: Connection,
         outcome: Result<()>,
-        dialling: &Dialling,
+        connect_options: &ConnectOptions,
         now: Nanos,
         observations: &mut T::Observations,
     ) -> Result<()> {
@@ -221,26 +223,26 @@ impl<T: SessionHandler> RoamingSession<T> {
             }
             _ => {}
         }
-        self.try_elsewhere(&failure, dialling, now);
+        self.try_elsewhere(&failure, connect_options, now);
         Ok(())
     }
 
-    fn try_elsewhere(&mut self, failure: &Failure, dialling: &Dialling, now: Nanos) {
-        self.trouble = failure.to_string();
+    fn try_elsewhere(&mut self, failure: &Failure, connect_options: &ConnectOptions, now: Nanos) {
+        self.last_error = failure.to_string();
         if self.route.attempts() == 0 {
-            self.route = Route::new(self.at, dialling.servers.len(), &mut self.random);
+            self.route = Route::new(self.at, connect_options.servers.len(), &mut self.random);
         } else {
             self.failed_attempts += 1;
         }
         let next = self.route.next(now);
-        (self.at, self.next_attempt) = if self.homing { (self.home, now + REDIAL) } else { next };
+        (self.at, self.next_attempt) = if self.homing { (self.home, now + RETRY_DELAY) } else { next };
     }
 
     /// Gives up operations without an answer; their outcome stays unknown.
-    pub fn give_up(&mut self, now: Nanos, observations: &mut T::Observations) {
+    pub fn abandon_in_flight(&mut self, now: Nanos, observations: &mut T::Observations) {
         if let Some(connection) = self.connection.take_if(|connection| !connection.in_flight.is_empty()) {
             self.identity = connection.identity().clone();
-            self.handler.lost(&connection, &Failure::GivenUp, now, observations);
+            self.handler.lost(&connection, &Failure::Abandoned, now, observations);
         }
     }
 
@@ -259,7 +261,7 @@ impl<T: SessionHandler> RoamingSession<T> {
 }
 
 /// Longest sleep, and so the longest delay of an interrupt.
-const NAP: Duration = Duration::from_millis(50);
+const MAX_SLEEP: Duration = Duration::from_millis(50);
 const TIMER: Token = Token(usize::MAX);
 const EVENTS: usize = 1024;
 const SCRATCH: usize = 64 << 10;
@@ -271,8 +273,8 @@ pub struct SessionPool<T: SessionHandler> {
     timer: Timer,
     scratch: Vec<u8>,
     clock: Clock,
-    pub dialling: Dialling,
-    pub clients: Vec<RoamingSession<T>>,
+    pub connect_options: ConnectOptions,
+    pub clients: Vec<ReconnectingSession<T>>,
     pub observations: T::Observations,
     /// Maximum of concurrent handshakes.
     pub handshakes: usize,
@@ -281,8 +283,8 @@ pub struct SessionPool<T: SessionHandler> {
 impl<T: SessionHandler> SessionPool<T> {
     /// Makes a pool. The sessions connect during the following passes.
     pub fn new(
-        dialling: Dialling,
-        clients: impl IntoIterator<Item = RoamingSession<T>>,
+        connect_options: ConnectOptions,
+        clients: impl IntoIterator<Item = ReconnectingSession<T>>,
         observations: T::Observations,
         clock: Clock,
     ) -> Result<SessionPool<T>> {
@@ -291,21 +293,31 @@ impl<T: SessionHandler> SessionPool<T> {
         let timer = Timer::new(poll.registry(), TIMER).map_err(local("timer"))?;
         let (events, scratch) = (Events::with_capacity(EVENTS), vec![0; SCRATCH]);
         let clients = clients.into_iter().collect();
-        Ok(SessionPool { poll, events, timer, scratch, clock, dialling, clients, observations, handshakes: usize::MAX })
+        Ok(SessionPool {
+            poll,
+            events,
+            timer,
+            scratch,
+            clock,
+            connect_options,
+            clients,
+            observations,
+            handshakes: usize::MAX,
+        })
     }
 
     pub fn now(&self) -> Nanos {
         self.clock.now()
     }
 
-    pub fn all(&self, so: impl Fn(&RoamingSession<T>) -> bool) -> bool {
+    pub fn all(&self, so: impl Fn(&ReconnectingSession<T>) -> bool) -> bool {
         self.clients.iter().all(so)
     }
 
     /// Runs one pass: does all due work, waits for events until `until` at the latest, and handles them.
     pub fn pass(&mut self, until: Nanos) -> Result<()> {
         let (now, mut wake) = (self.clock.now(), until);
-        let mut dialled = self.clients.iter().filter(|c| c.is(&[State::Connecting, State::Greeting])).count();
+        let mut dialled = self.clients.iter().filter(|c| c.is(&[State::Connecting, State::Handshaking])).count();
         for (number, client) in self.clients.iter_mut().enumerate() {
             if client.wake() <= now {
                 if dialled >= self.handshakes {
@@ -313,14 +325,14 @@ impl<T: SessionHandler> SessionPool<T> {
                 }
                 dialled += 1;
             }
-            client.drive(&self.dialling, (self.poll.registry(), Token(number)), now, &mut self.observations)?;
+            client.drive(&self.connect_options, (self.poll.registry(), Token(number)), now, &mut self.observations)?;
             wake = wake.min(client.wake());
         }
         self.sleep(wake)?;
         for event in self.events.iter().filter(|event| event.token() != TIMER) {
             let client = &mut self.clients[event.token().0];
             client.serve(
-                &self.dialling,
+                &self.connect_options,
                 &mut self.scratch,
                 event.is_read_closed(),
                 self.clock,
@@ -332,18 +344,23 @@ impl<T: SessionHandler> SessionPool<T> {
 
     fn sleep(&mut self, wake: Nanos) -> Result<()> {
         let left = self.clock.until(wake);
-        if !left.is_zero() && left < NAP {
+        if !left.is_zero() && left < MAX_SLEEP {
             let set = self.timer.set(self.clock.now(), wake);
             set.map_err(|cause| Failure::Local { what: "timer", cause })?;
         }
-        match self.poll.poll(&mut self.events, Some(if left.is_zero() { left } else { NAP })) {
+        match self.poll.poll(&mut self.events, Some(if left.is_zero() { left } else { MAX_SLEEP })) {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => Ok(()),
             other => other.map_err(|cause| Failure::Local { what: "epoll", cause }),
         }
     }
 
     /// Runs the pool until the condition holds for all sessions. Returns false if the deadline passed or an interrupt came.
-    pub fn await_all(&mut self, deadline: Nanos, stop: &Stop, so: impl Fn(&RoamingSession<T>) -> bool) -> Result<bool> {
+    pub fn await_all(
+        &mut self,
+        deadline: Nanos,
+        stop: &Stop,
+        so: impl Fn(&ReconnectingSession<T>) -> bool,
+    ) -> Result<bool> {
         while !self.all(&so) {
             let now = self.now();
             if now > deadline || stop.is_set() {
@@ -354,14 +371,14 @@ impl<T: SessionHandler> SessionPool<T> {
         Ok(true)
     }
 
-    /// Closes all sessions. Servers have `patience` to answer.
-    pub fn close(&mut self, patience: Nanos) -> Result<()> {
+    /// Closes all sessions. Servers have `timeout` to answer.
+    pub fn close(&mut self, timeout: Nanos) -> Result<()> {
         // Sessions without a connection do not connect again.
         self.handshakes = 0;
         for client in &mut self.clients {
             client.close_session();
         }
-        let (deadline, mut closed) = (self.now() + patience, Ok(()));
+        let (deadline, mut closed) = (self.now() + timeout, Ok(()));
         while !self.all(|client| !client.is_closing()) && self.now() < deadline {
             closed = closed.and(self.pass(deadline));
         }

@@ -1,12 +1,12 @@
-//! Places of the servers, the round trips between them, and their jitter.
+//! Regions of the servers, the round trips between them, and their jitter.
 
 use crate::engine::{Nanos, nanos};
 use crate::units::{duration, parse_duration};
 use serde::Serialize;
 use std::time::Duration;
 
-/// Number of places: enough to lose one, up to the largest ensemble of voters in practice.
-const PLACES: std::ops::RangeInclusive<usize> = 3..=9;
+/// Number of regions: enough to lose one, up to the largest ensemble of voters in practice.
+const REGIONS: std::ops::RangeInclusive<usize> = 3..=9;
 const FARTHEST: Duration = Duration::from_secs(10);
 
 /// Round trips from the command line: one for all pairs, or one for each pair.
@@ -24,10 +24,10 @@ enum Table {
     Pairs(Vec<(String, String, Nanos)>),
 }
 
-/// Places from the command line: their number, or their names.
+/// Regions from the command line: their number, or their names.
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
-pub enum Places {
+pub enum Regions {
     Count(usize),
     Names(Vec<String>),
 }
@@ -45,7 +45,7 @@ pub struct Jitter {
 enum Amount {
     /// Share of the one-way delay.
     Share(f64),
-    /// Time for each round trip; each way gets up to half of it.
+    /// Time for each round trip; each direction gets up to half of it.
     Time(Nanos),
 }
 
@@ -118,35 +118,35 @@ fn name(text: &str) -> Result<String, String> {
     }
 }
 
-impl Places {
-    /// Parses the number of places (`5`) or their names (`eu,us,asia`).
-    pub fn parse(text: &str) -> Result<Places, String> {
-        let places = match text.trim().parse() {
-            Ok(count) => Places::Count(count),
-            Err(_) => Places::Names(text.split(',').map(name).collect::<Result<_, String>>()?),
+impl Regions {
+    /// Parses the number of regions (`5`) or their names (`eu,us,asia`).
+    pub fn parse(text: &str) -> Result<Regions, String> {
+        let regions = match text.trim().parse() {
+            Ok(count) => Regions::Count(count),
+            Err(_) => Regions::Names(text.split(',').map(name).collect::<Result<_, String>>()?),
         };
-        let count = match &places {
-            Places::Count(count) => *count,
-            Places::Names(names) => names.len(),
+        let count = match &regions {
+            Regions::Count(count) => *count,
+            Regions::Names(names) => names.len(),
         };
         check_count(count)?;
-        if let Places::Names(names) = &places
+        if let Regions::Names(names) = &regions
             && let Some(twice) = names.iter().enumerate().find(|(at, name)| names[..*at].contains(name))
         {
             return Err(format!("{:?} is named twice", twice.1));
         }
-        Ok(places)
+        Ok(regions)
     }
 }
 
 fn check_count(count: usize) -> Result<(), String> {
-    match PLACES.contains(&count) {
+    match REGIONS.contains(&count) {
         true => Ok(()),
         false => Err(format!(
             "{count} regions: there must be {} to {}, with one server each, so that a quorum remains when one is \
              partitioned",
-            PLACES.start(),
-            PLACES.end()
+            REGIONS.start(),
+            REGIONS.end()
         )),
     }
 }
@@ -198,16 +198,16 @@ impl Jitter {
     }
 }
 
-/// Places with the round trip between each pair.
+/// Regions with the round trip between each pair.
 #[derive(Clone, Debug)]
-pub struct Map {
-    pub places: Vec<String>,
+pub struct Topology {
+    pub regions: Vec<String>,
     round_trips: Vec<Vec<Nanos>>,
 }
 
-impl Map {
-    /// Combines the flags. Names come from --rtt, unless --places gives them and their order.
-    pub fn new(round_trips: &RoundTrips, places: Option<&Places>) -> Result<Map, String> {
+impl Topology {
+    /// Combines the flags. Names come from --rtt, unless --regions gives them and their order.
+    pub fn new(round_trips: &RoundTrips, regions: Option<&Regions>) -> Result<Topology, String> {
         let (pairs, same) = match &round_trips.table {
             Table::Pairs(pairs) => (pairs.as_slice(), None),
             Table::Same(time) => (&[][..], Some(*time)),
@@ -218,19 +218,19 @@ impl Map {
                 named.push(name.clone());
             }
         }
-        let places = match places {
-            Some(Places::Names(names)) => names.clone(),
-            Some(Places::Count(count)) if same.is_none() && *count != named.len() => {
+        let regions = match regions {
+            Some(Regions::Names(names)) => names.clone(),
+            Some(Regions::Count(count)) if same.is_none() && *count != named.len() => {
                 return Err(format!("--places is {count}, but --rtt names {}: {}", named.len(), named.join(", ")));
             }
             _ if same.is_none() => named.clone(),
-            Some(Places::Count(count)) => (1..=*count).map(|number| number.to_string()).collect(),
-            None => (1..=*PLACES.start()).map(|number| number.to_string()).collect(),
+            Some(Regions::Count(count)) => (1..=*count).map(|number| number.to_string()).collect(),
+            None => (1..=*REGIONS.start()).map(|number| number.to_string()).collect(),
         };
-        if let Some(missing) = named.iter().find(|name| !places.contains(name)) {
+        if let Some(missing) = named.iter().find(|name| !regions.contains(name)) {
             return Err(format!("--rtt names {missing:?}, but --places does not"));
         }
-        check_count(places.len())?;
+        check_count(regions.len())?;
         let distance = |one: &String, other: &String| {
             let fits = |pair: &&(String, String, Nanos)| {
                 (&pair.0, &pair.1) == (one, other) || (&pair.0, &pair.1) == (other, one)
@@ -243,9 +243,9 @@ impl Map {
                 (Some(time), None) => Ok(time),
             }
         };
-        let row = |one| places.iter().map(|other| distance(one, other)).collect::<Result<Vec<_>, String>>();
-        let round_trips = places.iter().map(row).collect::<Result<_, String>>()?;
-        Ok(Map { places, round_trips })
+        let row = |one| regions.iter().map(|other| distance(one, other)).collect::<Result<Vec<_>, String>>();
+        let round_trips = regions.iter().map(row).collect::<Result<_, String>>()?;
+        Ok(Topology { regions, round_trips })
     }
 
     pub fn round_trip(&self, from: usize, to: usize) -> Nanos {
@@ -260,10 +260,10 @@ impl Map {
         others[others.len() / 2]
     }
 
-    /// Returns the place nearest to another one.
+    /// Returns the region nearest to another one.
     pub fn nearest(&self, to: usize) -> usize {
-        let others = (0..self.places.len()).filter(|place| *place != to);
-        others.min_by_key(|place| self.round_trip(*place, to)).unwrap_or(to)
+        let others = (0..self.regions.len()).filter(|region| *region != to);
+        others.min_by_key(|region| self.round_trip(*region, to)).unwrap_or(to)
     }
 }
 
@@ -273,42 +273,42 @@ mod tests {
 
     const MS: Nanos = 1_000_000;
 
-    fn map(rtt: &str, places: Option<&str>) -> Result<Map, String> {
-        let places = places.map(Places::parse).transpose()?;
-        Map::new(&RoundTrips::parse(rtt)?, places.as_ref())
+    fn topology(rtt: &str, regions: Option<&str>) -> Result<Topology, String> {
+        let regions = regions.map(Regions::parse).transpose()?;
+        Topology::new(&RoundTrips::parse(rtt)?, regions.as_ref())
     }
 
     #[test]
     fn one_distance_holds_for_all_pairs() {
-        let three = map("80ms", None).unwrap();
-        assert_eq!(three.places, ["1", "2", "3"]);
+        let three = topology("80ms", None).unwrap();
+        assert_eq!(three.regions, ["1", "2", "3"]);
         assert_eq!((three.round_trip(0, 2), three.round_trip(1, 1), three.to_quorum(0)), (80 * MS, 0, 80 * MS));
-        assert_eq!(map(" 0.2s ", Some("5")).unwrap().round_trip(4, 0), 200 * MS);
-        assert_eq!(map("0", Some("a, b,c")).unwrap().places, ["a", "b", "c"]);
+        assert_eq!(topology(" 0.2s ", Some("5")).unwrap().round_trip(4, 0), 200 * MS);
+        assert_eq!(topology("0", Some("a, b,c")).unwrap().regions, ["a", "b", "c"]);
     }
 
     #[test]
     fn a_table_has_each_pair_in_either_order() {
         let regions = "eu-us=80ms, eu-asia=200ms,asia/us=150ms,";
-        let three = map(regions, None).unwrap();
-        assert_eq!(three.places, ["eu", "us", "asia"]);
+        let three = topology(regions, None).unwrap();
+        assert_eq!(three.regions, ["eu", "us", "asia"]);
         assert_eq!((three.round_trip(1, 2), three.round_trip(2, 1)), (150 * MS, 150 * MS));
         assert_eq!([0, 1, 2].map(|leader| three.to_quorum(leader) / MS), [80, 80, 150]);
         assert_eq!((three.nearest(0), three.nearest(2)), (1, 1));
-        assert_eq!(map(regions, Some("asia,us,eu")).unwrap().places, ["asia", "us", "eu"]);
+        assert_eq!(topology(regions, Some("asia,us,eu")).unwrap().regions, ["asia", "us", "eu"]);
         let dashes = "us-east/eu-west=80ms,us-east/ap=9ms,ap/eu-west=9ms";
-        assert_eq!(map(dashes, None).unwrap().places, ["us-east", "eu-west", "ap"]);
+        assert_eq!(topology(dashes, None).unwrap().regions, ["us-east", "eu-west", "ap"]);
     }
 
     #[test]
     fn a_quorum_of_five_is_there_when_two_have_answered() {
         let near = "a-b=1ms,a-c=2ms,a-d=3ms,a-e=4ms,b-c=9ms,b-d=9ms,b-e=9ms,c-d=9ms,c-e=9ms,d-e=9ms";
-        assert_eq!(map(near, None).unwrap().to_quorum(0), 2 * MS);
+        assert_eq!(topology(near, None).unwrap().to_quorum(0), 2 * MS);
     }
 
     #[test]
     fn what_cannot_be_meant_is_refused_with_its_cause() {
-        for (rtt, places, says) in [
+        for (rtt, regions, says) in [
             ("80", None, "use 80ms"),
             ("80 parsecs", None, "unit"),
             ("-80ms", None, "not a duration"),
@@ -330,8 +330,8 @@ mod tests {
             ("1ms", Some("a,b,a"), "named twice"),
             ("1ms", Some("a,,b"), "not a valid region name"),
         ] {
-            let refused = map(rtt, places).unwrap_err();
-            assert!(refused.contains(says), "{rtt} {places:?}: {refused}");
+            let refused = topology(rtt, regions).unwrap_err();
+            assert!(refused.contains(says), "{rtt} {regions:?}: {refused}");
         }
     }
 

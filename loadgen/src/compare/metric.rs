@@ -18,12 +18,12 @@ pub enum Unit {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Figure {
+pub struct Metric {
     /// Name in JSON.
     pub key: &'static str,
     /// Name in tables and sentences.
     pub label: &'static str,
-    /// JSON pointer to the figure in a result.
+    /// JSON pointer to the metric in a result.
     pointer: &'static str,
     pub unit: Unit,
     pub summary: Summary,
@@ -41,39 +41,39 @@ pub enum Summary {
     OfRounds(&'static str),
 }
 
-const fn figure(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Figure {
-    Figure { key, label, pointer, unit, summary: Summary::Median, volatility: Some(Volatility::Low) }
+const fn metric(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Metric {
+    Metric { key, label, pointer, unit, summary: Summary::Median, volatility: Some(Volatility::Low) }
 }
 
-const fn tail(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Figure {
-    Figure { volatility: Some(Volatility::High), ..figure(key, label, pointer, unit) }
+const fn tail(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Metric {
+    Metric { volatility: Some(Volatility::High), ..metric(key, label, pointer, unit) }
 }
 
-const fn worst(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Figure {
-    Figure { summary: Summary::Maximum, ..tail(key, label, pointer, unit) }
+const fn worst(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Metric {
+    Metric { summary: Summary::Maximum, ..tail(key, label, pointer, unit) }
 }
 
-const fn descriptive(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Figure {
-    Figure { volatility: None, ..figure(key, label, pointer, unit) }
+const fn descriptive(key: &'static str, label: &'static str, pointer: &'static str, unit: Unit) -> Metric {
+    Metric { volatility: None, ..metric(key, label, pointer, unit) }
 }
 
-const fn of_rounds(key: &'static str, label: &'static str, pointer: &'static str, field: &'static str) -> Figure {
-    Figure { summary: Summary::OfRounds(field), ..figure(key, label, pointer, Unit::Millis) }
+const fn of_rounds(key: &'static str, label: &'static str, pointer: &'static str, field: &'static str) -> Metric {
+    Metric { summary: Summary::OfRounds(field), ..metric(key, label, pointer, Unit::Millis) }
 }
 
-const RUN: [Figure; 9] = [
-    figure("rate", "achieved throughput", "/rate", Unit::Throughput),
-    figure("p50_us", "p50", "/all/latency_us/p50", Unit::Micros),
+const RUN: [Metric; 9] = [
+    metric("rate", "achieved throughput", "/rate", Unit::Throughput),
+    metric("p50_us", "p50", "/all/latency_us/p50", Unit::Micros),
     tail("p99_us", "p99", "/all/latency_us/p99", Unit::Micros),
     tail("p99_9_us", "p99.9", "/all/latency_us/p99_9", Unit::Micros),
-    figure("cpu_us_per_op", "server CPU per operation", "/server/cpu_us_per_op", Unit::Micros),
-    figure("rss_bytes", "server memory", "/server/rss_bytes_after", Unit::Bytes),
+    metric("cpu_us_per_op", "server CPU per operation", "/server/cpu_us_per_op", Unit::Micros),
+    metric("rss_bytes", "server memory", "/server/rss_bytes_after", Unit::Bytes),
     descriptive("writes_per_fsync", "writes per fsync", "/fsync/writes_per_fsync", Unit::Ratio),
     descriptive("fsyncs_per_second", "fsyncs/s per server", "/fsync/per_second", Unit::PerSecond),
     descriptive("fsync_p99_us", "fsync p99", "/fsync/p99_us", Unit::Micros),
 ];
 
-const FAILOVER: [Figure; 7] = [
+const FAILOVER: [Metric; 7] = [
     of_rounds("write_gap_p50_ms", "write downtime p50", "/write_gap_ms/p50", "write_gap_ms"),
     worst("write_gap_max_ms", "write downtime max", "/write_gap_ms/max", Unit::Millis),
     of_rounds("survivor_gap_p50_ms", "downtime at surviving servers, p50", "/survivor_gap_ms/p50", "survivor_gap_ms"),
@@ -88,46 +88,46 @@ const FAILOVER: [Figure; 7] = [
     worst("lost_writes", "max acknowledged writes lost", "/verification/lost", Unit::Count),
 ];
 
-const WATCH: [Figure; 5] = [
-    figure("events_per_second", "events per second", "/events_per_second", Unit::PerSecond),
-    figure("event_p50_us", "watch event latency, p50", "/from_sending_us/p50", Unit::Micros),
-    figure("last_event_p50_us", "last event of a round, p50", "/last_event_us/p50", Unit::Micros),
+const WATCH: [Metric; 5] = [
+    metric("events_per_second", "events per second", "/events_per_second", Unit::PerSecond),
+    metric("event_p50_us", "watch event latency, p50", "/from_sending_us/p50", Unit::Micros),
+    metric("last_event_p50_us", "last event of a round, p50", "/last_event_us/p50", Unit::Micros),
     tail("last_event_p99_us", "last event of a round, p99", "/last_event_us/p99", Unit::Micros),
-    figure("cpu_us_per_event", "server CPU per event", "/server_cpu_us_per_event", Unit::Micros),
+    metric("cpu_us_per_event", "server CPU per event", "/server_cpu_us_per_event", Unit::Micros),
 ];
 
-const SESSIONS: [Figure; 7] = [
-    figure("opened_per_second", "sessions opened per second", "/opened_per_second", Unit::PerSecond),
-    figure("rss_bytes_per_session", "server memory per session", "/rss_bytes_per_session", Unit::Bytes),
+const SESSIONS: [Metric; 7] = [
+    metric("opened_per_second", "sessions opened per second", "/opened_per_second", Unit::PerSecond),
+    metric("rss_bytes_per_session", "server memory per session", "/rss_bytes_per_session", Unit::Bytes),
     tail("ping_p99_us", "ping, p99", "/ping_us/p99", Unit::Micros),
-    figure("all_back_ms", "time until all sessions reconnect", "/all_back_ms", Unit::Millis),
-    figure("back_p50_us", "session reconnect time, p50", "/back_us/p50", Unit::Micros),
+    metric("all_back_ms", "time until all sessions reconnect", "/all_back_ms", Unit::Millis),
+    metric("back_p50_us", "session reconnect time, p50", "/back_us/p50", Unit::Micros),
     worst("back_max_us", "session reconnect time, max", "/back_us/max", Unit::Micros),
     worst("sessions_expired", "max sessions expired", "/sessions_expired", Unit::Count),
 ];
 
-/// Figures of `verify`, which fails if a promise is broken.
-const VERIFY: [Figure; 2] = [
+/// Metrics of `verify`, which fails if a promise is broken.
+const VERIFY: [Metric; 2] = [
     tail("unknown", "operations with unknown outcome", "/unknown", Unit::Count),
     tail("connections_lost", "connections lost", "/connections_lost", Unit::Count),
 ];
 
 /// A workload of `neighbours` has one load, and so one row.
-const NEIGHBOURS: [Figure; 11] = [
+const NEIGHBOURS: [Metric; 11] = [
     worst("elections", "max elections", "/rows/0/elections", Unit::Count),
     worst("connections_lost", "max lost connections", "/rows/0/connections_lost", Unit::Count),
-    figure("read_p50_us", "read p50", "/rows/0/read_us/p50", Unit::Micros),
+    metric("read_p50_us", "read p50", "/rows/0/read_us/p50", Unit::Micros),
     tail("read_p99_us", "read p99", "/rows/0/read_us/p99", Unit::Micros),
     worst("read_max_us", "read max", "/rows/0/read_us/max", Unit::Micros),
-    figure("write_p50_us", "write p50", "/rows/0/write_us/p50", Unit::Micros),
+    metric("write_p50_us", "write p50", "/rows/0/write_us/p50", Unit::Micros),
     tail("write_p99_us", "write p99", "/rows/0/write_us/p99", Unit::Micros),
     worst("write_max_us", "write max", "/rows/0/write_us/max", Unit::Micros),
-    figure("heavy_per_second", "heavy requests/s", "/rows/0/heavy/per_second", Unit::PerSecond),
-    figure("slowest_per_second", "slowest heavy client/s", "/rows/0/heavy/slowest_client_per_second", Unit::PerSecond),
+    metric("heavy_per_second", "heavy requests/s", "/rows/0/heavy/per_second", Unit::PerSecond),
+    metric("slowest_per_second", "slowest heavy client/s", "/rows/0/heavy/slowest_client_per_second", Unit::PerSecond),
     worst("gone_ms", "max time until znodes are deleted", "/rows/0/gone_ms", Unit::Millis),
 ];
 
-pub fn of_command(command: &str) -> &'static [Figure] {
+pub fn of_command(command: &str) -> &'static [Metric] {
     match command {
         "failover" => &FAILOVER,
         "watch" => &WATCH,
@@ -139,18 +139,18 @@ pub fn of_command(command: &str) -> &'static [Figure] {
 }
 
 /// Returns the metric by which a workload's verdict is made.
-pub fn primary(workload: &Workload, all_kept_up: bool) -> &'static Figure {
+pub fn primary(workload: &Workload, all_kept_up: bool) -> &'static Metric {
     let key = match workload.command {
         // The rate is given. Under overload, though, latency only tells how long the run was.
         "run" if workload.is_open_loop && all_kept_up => "p99_us",
         "neighbours" => "read_p99_us",
         _ => "",
     };
-    let figures = of_command(workload.command);
-    figures.iter().find(|figure| figure.key == key).unwrap_or(&figures[0])
+    let metrics = of_command(workload.command);
+    metrics.iter().find(|metric| metric.key == key).unwrap_or(&metrics[0])
 }
 
-impl Figure {
+impl Metric {
     pub fn of(&self, result: &Value) -> Option<f64> {
         result.pointer(self.pointer)?.as_f64()
     }
@@ -159,7 +159,7 @@ impl Figure {
         matches!(self.unit, Unit::PerSecond | Unit::Throughput)
     }
 
-    /// Formats a value of this figure.
+    /// Formats a value of this metric.
     pub fn show(&self, value: f64) -> String {
         match self.unit {
             Unit::PerSecond | Unit::Count => count(value),
@@ -180,9 +180,9 @@ mod tests {
     #[test]
     fn every_metric_that_is_called_a_maximum_is_one() {
         for command in ["run", "failover", "watch", "sessions", "verify", "neighbours"] {
-            for figure in of_command(command) {
-                let is_called_so = figure.key.contains("max") || figure.label.contains("max");
-                assert_eq!(figure.summary == Summary::Maximum, is_called_so, "{command}: {}", figure.key);
+            for metric in of_command(command) {
+                let is_called_so = metric.key.contains("max") || metric.label.contains("max");
+                assert_eq!(metric.summary == Summary::Maximum, is_called_so, "{command}: {}", metric.key);
             }
         }
     }

@@ -4,14 +4,14 @@ use super::load::Load;
 use crate::results::Status;
 use crate::stats::Times;
 use crate::summary::{ending, errors};
-use crate::threshold::Figures;
+use crate::threshold::Metrics;
 use crate::units::{count, duration};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Findings {
+pub struct NeighboursResults {
     pub status: Status,
     pub failures: Vec<String>,
     pub rows: Vec<Row>,
@@ -55,7 +55,7 @@ pub struct Heavy {
     pub latency_us: Times,
 }
 
-impl Findings {
+impl NeighboursResults {
     pub fn add(&mut self, row: Row) {
         self.failures.extend(row.failures.iter().map(|failure| format!("{}: {failure}", row.load.name())));
         self.rows.push(row);
@@ -122,7 +122,7 @@ impl Row {
     }
 }
 
-impl Figures for Findings {
+impl Metrics for NeighboursResults {
     const NAMES: &str =
         "read and write with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max, gone, elections, lost, errors";
     const NUMBERS: &[&str] = &["elections", "lost", "errors"];
@@ -132,7 +132,7 @@ impl Figures for Findings {
         ["read", "write"].contains(&name)
     }
 
-    fn figure(&self, name: &str, percentile: &str) -> Option<f64> {
+    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
         let of_row = |row: &Row| match name {
             "elections" => Some((row.elections + row.setup_elections) as f64),
             "lost" => Some((row.connections_lost + row.setup_connections_lost) as f64),

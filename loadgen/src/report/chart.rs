@@ -1,23 +1,23 @@
-//! The pictures of a report.
+//! The charts of a report.
 
-use super::draw::{Anchor, Axis, Canvas, Panel, Picture, Sheet, WIDTH, fill, fitted, width_of};
-use super::material::{Curve, Measurement, Moment, RoundCourse};
+use super::draw::{Anchor, Axis, Canvas, Chart, Panel, Svg, WIDTH, fill, fitted, width_of};
 use super::page::{Section, System};
-use super::subject::{Better, Figure, Spread, Unit};
+use super::report_data::{Curve, Measurement, RoundTimeline, TimePoint};
+use super::subject::{Better, Metric, Spread, Unit};
 
-/// Returns all pictures for which a section has the data.
-pub fn pictures(section: &Section, number: usize) -> Vec<Picture> {
+/// Returns all charts for which a section has the data.
+pub fn charts(section: &Section, number: usize) -> Vec<Chart> {
     let named = |what: &str| name(number, section, what);
-    let mut pictures = Vec::new();
-    pictures.extend(draw_bars(section, named("compared")));
-    pictures.extend(draw_gaps(section, &named));
-    pictures.extend(draw_rounds(section, named("around-the-fault")));
-    pictures.extend(draw_curves(section, &named));
-    pictures.extend(draw_course(section, named("over-time")));
-    pictures
+    let mut charts = Vec::new();
+    charts.extend(draw_bars(section, named("compared")));
+    charts.extend(draw_gaps(section, &named));
+    charts.extend(draw_rounds(section, named("around-the-fault")));
+    charts.extend(draw_curves(section, &named));
+    charts.extend(draw_timeline(section, named("over-time")));
+    charts
 }
 
-/// Returns a unique name for each picture, for files and for references on a page: letters, digits and hyphens.
+/// Returns a unique name for each chart, for files and for references on a page: letters, digits and hyphens.
 fn name(number: usize, section: &Section, what: &str) -> String {
     let plain: String =
         section.title.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect();
@@ -29,12 +29,12 @@ fn name(number: usize, section: &Section, what: &str) -> String {
     parts.join("-")
 }
 
-/// Joins sentences to a description for readers who cannot see the picture.
+/// Joins sentences to a description for readers who cannot see the chart.
 fn sentences(told: impl Iterator<Item = String>) -> String {
     told.collect::<Vec<_>>().join(" ")
 }
 
-// Figures of several systems side by side, with the range over the repetitions.
+// Metrics of several systems side by side, with the range over the repetitions.
 
 const ROW: f64 = 22.0;
 const CAPTION: f64 = 26.0;
@@ -44,10 +44,10 @@ const WIDE: f64 = 360.0;
 /// Width of the number at the end of a bar.
 const NUMBER: f64 = 74.0;
 
-/// Draws bars for each headline figure; `None` if there is nothing to compare.
-pub fn draw_bars(section: &Section, name: String) -> Option<Picture> {
-    let figures = section.headlines();
-    if section.systems.len() < 2 || figures.is_empty() {
+/// Draws bars for each headline metric; `None` if there is nothing to compare.
+pub fn draw_bars(section: &Section, name: String) -> Option<Chart> {
+    let metrics = section.headlines();
+    if section.systems.len() < 2 || metrics.is_empty() {
         return None;
     }
     let widest = section.systems.iter().map(|system| width_of(&system.label)).fold(0.0, f64::max);
@@ -56,47 +56,47 @@ pub fn draw_bars(section: &Section, name: String) -> Option<Picture> {
         label: widest.min(if columns == 2 { NARROW } else { WIDE }) + 10.0,
         width: WIDTH / columns as f64 - 16.0,
     };
-    let mut sheet = Sheet::new("Compared", &section.title);
+    let mut svg = Svg::new("Compared", &section.title);
     let height = CAPTION + ROW * section.systems.len() as f64 + 12.0;
-    for row in figures.chunks(columns) {
-        for (column, figure) in row.iter().enumerate() {
+    for row in metrics.chunks(columns) {
+        for (column, metric) in row.iter().enumerate() {
             let left = 8.0 + column as f64 * WIDTH / columns as f64;
-            grid.panel(&mut sheet, left, figure, &section.systems);
+            grid.panel(&mut svg, left, metric, &section.systems);
         }
-        sheet.take(height);
+        svg.take(height);
     }
-    Some(sheet.finish(name, describe_bars(&figures, &section.systems)))
+    Some(svg.finish(name, describe_bars(&metrics, &section.systems)))
 }
 
 /// Maximum number of workloads in the overview; each has its own bars further down.
 const OVERVIEW: usize = 6;
 
 /// Draws the main metric and the p99 of the first workloads; `None` if there is nothing to compare.
-pub fn draw_overview(sections: &[Section], title: &str) -> Option<Picture> {
+pub fn draw_overview(sections: &[Section], title: &str) -> Option<Chart> {
     let compared = || sections.iter().filter(|section| section.systems.len() > 1 && !section.headlines().is_empty());
     let widest =
         compared().flat_map(|section| &section.systems).map(|system| width_of(&system.label)).reduce(f64::max)?;
     let label = widest.min(WIDE) + 16.0;
     let column = (WIDTH - 16.0 - label) / 2.0;
     let part = if compared().count() > OVERVIEW { format!("; the first {OVERVIEW} workloads") } else { String::new() };
-    let mut sheet = Sheet::new(title, &format!("medians and ranges; each panel has its own scale{part}"));
+    let mut svg = Svg::new(title, &format!("medians and ranges; each panel has its own scale{part}"));
     let mut described = Vec::new();
     for section in compared().take(OVERVIEW) {
         let headlines = section.headlines();
-        let second = headlines[1..].iter().find(|figure| figure.name.contains("p99")).or(headlines.get(1));
-        let figures: Vec<&Figure> = [headlines[0]].into_iter().chain(second.copied()).collect();
-        let heading = (8.0, sheet.bottom() + 14.0);
-        sheet.canvas.text("head", heading, Anchor::Start, &fitted(&section.title, WIDTH * 0.85));
-        sheet.take(18.0);
+        let second = headlines[1..].iter().find(|metric| metric.name.contains("p99")).or(headlines.get(1));
+        let metrics: Vec<&Metric> = [headlines[0]].into_iter().chain(second.copied()).collect();
+        let heading = (8.0, svg.bottom() + 14.0);
+        svg.canvas.text("head", heading, Anchor::Start, &fitted(&section.title, WIDTH * 0.85));
+        svg.take(18.0);
         let grids =
             [(8.0, Grid { label, width: label + column }), (8.0 + label + column, Grid { label: 0.0, width: column })];
-        for (figure, (left, grid)) in figures.iter().zip(grids) {
-            grid.panel(&mut sheet, left, figure, &section.systems);
+        for (metric, (left, grid)) in metrics.iter().zip(grids) {
+            grid.panel(&mut svg, left, metric, &section.systems);
         }
-        sheet.take(CAPTION + ROW * section.systems.len() as f64 + 4.0);
-        described.push(format!("{}. {}", section.title, describe_bars(&figures, &section.systems)));
+        svg.take(CAPTION + ROW * section.systems.len() as f64 + 4.0);
+        described.push(format!("{}. {}", section.title, describe_bars(&metrics, &section.systems)));
     }
-    Some(sheet.finish("00-overview".into(), described.join(" ")))
+    Some(svg.finish("00-overview".into(), described.join(" ")))
 }
 
 struct Grid {
@@ -106,121 +106,122 @@ struct Grid {
 }
 
 impl Grid {
-    fn panel(&self, sheet: &mut Sheet, left: f64, figure: &Figure, systems: &[System]) {
-        let top = sheet.bottom();
-        let spreads: Vec<Option<Spread>> = systems.iter().map(|system| system.spread(&figure.name)).collect();
-        let axis = Axis::from_zero("", figure.unit, spreads.iter().flatten().map(|spread| spread.max));
+    fn panel(&self, svg: &mut Svg, left: f64, metric: &Metric, systems: &[System]) {
+        let top = svg.bottom();
+        let spreads: Vec<Option<Spread>> = systems.iter().map(|system| system.spread(&metric.name)).collect();
+        let axis = Axis::from_zero("", metric.unit, spreads.iter().flatten().map(|spread| spread.max));
         let (from, length) = (left + self.label, self.width - self.label - NUMBER);
-        let direction = match figure.better {
+        let direction = match metric.better {
             Better::More => " (higher is better)",
             Better::Less => " (lower is better)",
             Better::Neither => "",
         };
-        sheet.canvas.text("", (from, top + 14.0), Anchor::Start, &format!("{}{direction}", figure.name));
+        svg.canvas.text("", (from, top + 14.0), Anchor::Start, &format!("{}{direction}", metric.name));
         for (at, (system, spread)) in systems.iter().zip(spreads).enumerate() {
             let y = top + CAPTION + ROW * at as f64 - 6.0;
             if self.label > 0.0 {
                 let label = fitted(&system.label, self.label - 6.0);
-                sheet.canvas.text("soft", (from - 6.0, y + 13.0), Anchor::End, &label);
+                svg.canvas.text("soft", (from - 6.0, y + 13.0), Anchor::End, &label);
             }
             let Some(spread) = spread else {
-                sheet.canvas.text("soft", (from + 4.0, y + 13.0), Anchor::Start, "–");
+                svg.canvas.text("soft", (from + 4.0, y + 13.0), Anchor::Start, "–");
                 continue;
             };
             let place = |value: f64| from + axis.place(value) * length;
-            let told = figure.unit.exact(spread.median);
-            let tip = format!("{}: {} {told}{}", system.label, figure.name, range(figure, &spread));
+            let told = metric.unit.exact(spread.median);
+            let tip = format!("{}: {} {told}{}", system.label, metric.name, range(metric, &spread));
             let class = format!("bar {}", fill(system.style));
-            sheet.canvas.rect(&class, (from, y + 2.0), ((place(spread.median) - from).max(1.0), ROW - 8.0), &tip);
+            svg.canvas.rect(&class, (from, y + 2.0), ((place(spread.median) - from).max(1.0), ROW - 8.0), &tip);
             let end = place(spread.max.max(spread.median));
             if spread.count > 1 {
                 let middle = y + 2.0 + (ROW - 8.0) / 2.0;
-                sheet.canvas.line("whisker", (place(spread.min), middle), (end, middle));
+                svg.canvas.line("whisker", (place(spread.min), middle), (end, middle));
                 for x in [place(spread.min), end] {
-                    sheet.canvas.line("whisker", (x, middle - 4.0), (x, middle + 4.0));
+                    svg.canvas.line("whisker", (x, middle - 4.0), (x, middle + 4.0));
                 }
             }
-            sheet.canvas.text("", (end + 6.0, y + 13.0), Anchor::Start, &told);
+            svg.canvas.text("", (end + 6.0, y + 13.0), Anchor::Start, &told);
         }
         let bottom = top + CAPTION + ROW * systems.len() as f64 - 6.0;
-        sheet.canvas.line("axis", (from, top + CAPTION - 6.0), (from, bottom));
+        svg.canvas.line("axis", (from, top + CAPTION - 6.0), (from, bottom));
     }
 }
 
 /// Formats the range, if there are several values.
-fn range(figure: &Figure, spread: &Spread) -> String {
+fn range(metric: &Metric, spread: &Spread) -> String {
     if spread.count < 2 {
         return String::new();
     }
-    let [min, max] = [spread.min, spread.max].map(|value| figure.unit.exact(value));
+    let [min, max] = [spread.min, spread.max].map(|value| metric.unit.exact(value));
     format!(" (median of {}, from {min} to {max})", spread.count)
 }
 
-fn describe_bars(figures: &[&Figure], systems: &[System]) -> String {
-    let told = figures.iter().map(|figure| {
+fn describe_bars(metrics: &[&Metric], systems: &[System]) -> String {
+    let told = metrics.iter().map(|metric| {
         let each = systems.iter().filter_map(|system| {
-            let spread = system.spread(&figure.name)?;
-            Some(format!("{} {}{}", system.label, figure.unit.exact(spread.median), range(figure, &spread)))
+            let spread = system.spread(&metric.name)?;
+            Some(format!("{} {}{}", system.label, metric.unit.exact(spread.median), range(metric, &spread)))
         });
-        format!("{}: {}.", figure.name, each.collect::<Vec<_>>().join(", "))
+        format!("{}: {}.", metric.name, each.collect::<Vec<_>>().join(", "))
     });
     sentences(told)
 }
 
 // Throughput and latency over time.
 
-/// Course of a system: its series, its label and the seconds of its middle repetition.
-type Timeline<'s> = (usize, &'s str, &'s [Moment]);
+/// Timeline of a system: its series, its label and the seconds of its middle repetition.
+type Timeline<'s> = (usize, &'s str, &'s [TimePoint]);
 
-/// Draws throughput and latency in two panels, one above the other; `None` if there is no course of two points.
-pub fn draw_course(section: &Section, name: String) -> Option<Picture> {
-    let courses: Vec<Timeline<'_>> = section
+/// Draws throughput and latency in two panels, one above the other; `None` if there is no timeline of two points.
+pub fn draw_timeline(section: &Section, name: String) -> Option<Chart> {
+    let timelines: Vec<Timeline<'_>> = section
         .systems
         .iter()
-        .filter_map(|system| Some((system.style, system.label.as_str(), system.middle()?.course.as_slice())))
-        .filter(|(_, _, course)| course.len() > 1)
+        .filter_map(|system| Some((system.style, system.label.as_str(), system.middle()?.timeline.as_slice())))
+        .filter(|(_, _, timeline)| timeline.len() > 1)
         .collect();
-    let moments = || courses.iter().flat_map(|(_, _, course)| course.iter());
+    let moments = || timelines.iter().flat_map(|(_, _, timeline)| timeline.iter());
     moments().next()?;
-    let mut sheet = Sheet::new("Throughput and latency over time", &section.title);
-    sheet.legend(&courses.iter().map(|(series, label, _)| (*series, (*label).to_owned())).collect::<Vec<_>>());
+    let mut svg = Svg::new("Throughput and latency over time", &section.title);
+    svg.legend(&timelines.iter().map(|(series, label, _)| (*series, (*label).to_owned())).collect::<Vec<_>>());
     let ends = || moments().map(|moment| moment.at).chain([0.0]);
     let time = || Axis::spanning("time since the load began", Unit::Time, ends());
     let rates = moments().map(|moment| moment.rate);
-    let throughput = sheet.panel(170.0, time(), Axis::from_zero("replies per second", Unit::Rate, rates));
-    warmup(&mut sheet.canvas, &throughput, &courses);
-    for (series, label, course) in &courses {
-        rate(&mut sheet.canvas, &throughput, (*series, label), course);
+    let throughput = svg.panel(170.0, time(), Axis::from_zero("replies per second", Unit::Rate, rates));
+    warmup(&mut svg.canvas, &throughput, &timelines);
+    for (series, label, timeline) in &timelines {
+        rate(&mut svg.canvas, &throughput, (*series, label), timeline);
     }
     let latencies: Vec<f64> = moments().flat_map(|moment| [moment.p50, moment.p99]).flatten().collect();
     if !latencies.is_empty() {
-        let latency = sheet.panel(190.0, time(), Axis::log("latency: p50 thick, p99 thin", Unit::Time, latencies));
-        warmup(&mut sheet.canvas, &latency, &courses);
-        for (series, _, course) in &courses {
-            let mut add = |figure: fn(&Moment) -> Option<f64>, kind: &str| {
-                let path = latency.path(course.iter().filter_map(|moment| Some((moment.at, figure(moment)?))));
-                sheet.canvas.trace(*series, kind, &path);
+        let latency = svg.panel(190.0, time(), Axis::log("latency: p50 thick, p99 thin", Unit::Time, latencies));
+        warmup(&mut svg.canvas, &latency, &timelines);
+        for (series, _, timeline) in &timelines {
+            let mut add = |metric: fn(&TimePoint) -> Option<f64>, kind: &str| {
+                let path = latency.path(timeline.iter().filter_map(|moment| Some((moment.at, metric(moment)?))));
+                svg.canvas.trace(*series, kind, &path);
             };
             add(|moment| moment.p50, "main");
             add(|moment| moment.p99, "light");
         }
     }
-    Some(sheet.finish(name, describe_course(&courses)))
+    Some(svg.finish(name, describe_timeline(&timelines)))
 }
 
-fn warmup(canvas: &mut Canvas, panel: &Panel, courses: &[Timeline<'_>]) {
-    let warm =
-        |course: &[Moment]| course.iter().filter(|moment| moment.warmup).map(|moment| moment.at).fold(0.0, f64::max);
-    let end = courses.iter().map(|(_, _, course)| warm(course)).fold(0.0, f64::max);
+fn warmup(canvas: &mut Canvas, panel: &Panel, timelines: &[Timeline<'_>]) {
+    let warm = |timeline: &[TimePoint]| {
+        timeline.iter().filter(|moment| moment.warmup).map(|moment| moment.at).fold(0.0, f64::max)
+    };
+    let end = timelines.iter().map(|(_, _, timeline)| warm(timeline)).fold(0.0, f64::max);
     panel.shade(canvas, 0.0, end, "warm-up");
 }
 
-fn rate(canvas: &mut Canvas, panel: &Panel, (series, label): (usize, &str), course: &[Moment]) {
-    let path = panel.path(course.iter().map(|moment| (moment.at, moment.rate)));
+fn rate(canvas: &mut Canvas, panel: &Panel, (series, label): (usize, &str), timeline: &[TimePoint]) {
+    let path = panel.path(timeline.iter().map(|moment| (moment.at, moment.rate)));
     canvas.trace(series, "main", &path);
     // At most ten marks, and one at each point with errors.
-    let every = course.len().div_ceil(10);
-    for (at, (moment, place)) in course.iter().zip(path).enumerate() {
+    let every = timeline.len().div_ceil(10);
+    for (at, (moment, place)) in timeline.iter().zip(path).enumerate() {
         let when = Unit::Time.short(moment.at);
         if moment.errors > 0 {
             let errors = Unit::Count.exact(moment.errors as f64);
@@ -233,12 +234,12 @@ fn rate(canvas: &mut Canvas, panel: &Panel, (series, label): (usize, &str), cour
     }
 }
 
-fn describe_course(courses: &[Timeline<'_>]) -> String {
-    let told = courses.iter().map(|(_, label, course)| {
-        let rates = || course.iter().filter(|moment| !moment.warmup).map(|moment| moment.rate);
+fn describe_timeline(timelines: &[Timeline<'_>]) -> String {
+    let told = timelines.iter().map(|(_, label, timeline)| {
+        let rates = || timeline.iter().filter(|moment| !moment.warmup).map(|moment| moment.rate);
         let (low, high) =
             rates().fold((f64::MAX, 0.0), |(low, high): (f64, f64), rate| (low.min(rate), high.max(rate)));
-        let errors: u64 = course.iter().map(|moment| moment.errors).fold(0, u64::saturating_add);
+        let errors: u64 = timeline.iter().map(|moment| moment.errors).fold(0, u64::saturating_add);
         let (low, high) = (Unit::Rate.exact(if low <= high { low } else { high }), Unit::Rate.exact(high));
         format!("{label}: between {low} and {high}, {errors} errors.")
     });
@@ -247,12 +248,12 @@ fn describe_course(courses: &[Timeline<'_>]) -> String {
 
 // Latency by percentile.
 
-/// Maximum number of operation kinds with a picture each; if there are more, one picture shows all together.
+/// Maximum number of operation kinds with a chart each; if there are more, one chart shows all together.
 const MOST_KINDS: usize = 3;
 /// Quantiles that get a mark: those with a label on the axis.
 const MARKED: [f64; 6] = [0.5, 0.9, 0.99, 0.999, 0.9999, 0.99999];
 
-/// A line of a picture: the curve of one repetition.
+/// A line of a chart: the curve of one repetition.
 struct Line<'s> {
     series: usize,
     label: String,
@@ -260,8 +261,8 @@ struct Line<'s> {
     curve: &'s Curve,
 }
 
-/// Draws a picture for each kind of operation if several systems are compared, or one picture with all kinds.
-pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Picture> {
+/// Draws a chart for each kind of operation if several systems are compared, or one chart with all kinds.
+pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart> {
     let mut kinds: Vec<&str> = Vec::new();
     for curve in measurements(section).flat_map(|m| &m.curves) {
         if !kinds.contains(&curve.name.as_str()) {
@@ -270,7 +271,7 @@ pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Pict
     }
     if let [system] = section.systems.as_slice() {
         let lines = of_one(system);
-        return curves_picture(&lines, "Latency by percentile", section, name("latency")).into_iter().collect();
+        return curves_chart(&lines, "Latency by percentile", section, name("latency")).into_iter().collect();
     }
     let single = kinds.iter().filter(|kind| **kind != "all").count();
     if single > MOST_KINDS {
@@ -282,7 +283,7 @@ pub fn draw_curves(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Pict
         let lines = compared(section, kind);
         let title =
             if *kind == "all" { "Latency by percentile".into() } else { format!("Latency of {kind} by percentile") };
-        curves_picture(&lines, &title, section, name(&format!("latency-{at}")))
+        curves_chart(&lines, &title, section, name(&format!("latency-{at}")))
     };
     kinds.iter().enumerate().filter_map(of_kind).collect()
 }
@@ -313,33 +314,33 @@ fn compared<'s>(section: &'s Section, kind: &str) -> Vec<Line<'s>> {
     lines
 }
 
-fn curves_picture(lines: &[Line<'_>], title: &str, section: &Section, name: String) -> Option<Picture> {
+fn curves_chart(lines: &[Line<'_>], title: &str, section: &Section, name: String) -> Option<Chart> {
     let most = lines.iter().map(|line| count(line.curve)).max()?;
-    let mut sheet = Sheet::new(title, &section.title);
+    let mut svg = Svg::new(title, &section.title);
     let mut legend: Vec<(usize, String)> =
         lines.iter().filter(|line| line.main).map(|l| (l.series, l.label.clone())).collect();
     legend.dedup();
-    sheet.legend(&legend);
+    svg.legend(&legend);
     let times = lines.iter().flat_map(|line| &line.curve.points).map(|point| point.1);
     let x = Axis::nines("fraction of operations at or below this latency", most);
-    let panel = sheet.panel(300.0, x, Axis::log("latency", Unit::Time, times));
+    let panel = svg.panel(300.0, x, Axis::log("latency", Unit::Time, times));
     for line in lines {
         // The last point is the maximum. Its place on the axis follows from the number of values.
         let furthest = 1.0 - 1.0 / count(line.curve).max(2) as f64;
         let points = panel.path(line.curve.points.iter().map(|(q, ns)| (q.min(furthest), *ns)));
         let kind = if line.main { "main" } else { "faint" };
-        sheet.canvas.trace(line.series, kind, &points);
+        svg.canvas.trace(line.series, kind, &points);
         if line.main {
             for (&(q, ns), place) in line.curve.points.iter().zip(points) {
                 if q >= 1.0 || MARKED.iter().any(|marked| (q - marked).abs() < 1e-9) {
                     let at = if q >= 1.0 { "maximum".to_owned() } else { format!("{} %", (q * 1e7).round() / 1e5) };
                     let tip = format!("{}: {at} {}", line.label, Unit::Time.exact(ns));
-                    sheet.canvas.point(line.series, place, &tip);
+                    svg.canvas.point(line.series, place, &tip);
                 }
             }
         }
     }
-    Some(sheet.finish(name, describe_curves(lines)))
+    Some(svg.finish(name, describe_curves(lines)))
 }
 
 /// Returns the number of values of a curve. If it is not known, it is estimated from the last quantile.
@@ -360,12 +361,12 @@ fn describe_curves(lines: &[Line<'_>]) -> String {
 
 // Times without an answer around a fault, as a cumulative distribution.
 
-/// Draws one picture for each group of clients.
-pub fn draw_gaps(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Picture> {
+/// Draws one chart for each group of clients.
+pub fn draw_gaps(section: &Section, name: &dyn Fn(&str) -> String) -> Vec<Chart> {
     let names = section.systems.iter().flat_map(|system| &system.measurements).find(|m| !m.gaps.is_empty());
     let names: Vec<&str> = names.into_iter().flat_map(|measurement| &measurement.gaps).map(|gaps| gaps.name).collect();
     let each = names.iter().enumerate();
-    each.filter_map(|(at, whose)| gaps_picture(section, whose, name(&format!("gaps-{at}")))).collect()
+    each.filter_map(|(at, whose)| gaps_chart(section, whose, name(&format!("gaps-{at}")))).collect()
 }
 
 /// Returns the lengths of the gaps in all rounds of all repetitions, ascending.
@@ -377,7 +378,7 @@ fn lengths(system: &System, whose: &str) -> Vec<f64> {
     lengths
 }
 
-fn gaps_picture(section: &Section, whose: &str, name: String) -> Option<Picture> {
+fn gaps_chart(section: &Section, whose: &str, name: String) -> Option<Chart> {
     let lines: Vec<(&System, Vec<f64>)> = section
         .systems
         .iter()
@@ -386,24 +387,24 @@ fn gaps_picture(section: &Section, whose: &str, name: String) -> Option<Picture>
         .collect();
     let all = || lines.iter().flat_map(|(_, lengths)| lengths.iter().copied());
     all().next()?;
-    let mut sheet = Sheet::new(&format!("Write downtime seen by {whose}"), &section.title);
+    let mut svg = Svg::new(&format!("Write downtime seen by {whose}"), &section.title);
     let entry = |(system, lengths): &(&System, Vec<f64>)| {
         (system.style, format!("{} ({} samples)", system.label, lengths.len()))
     };
-    sheet.legend(&lines.iter().map(entry).collect::<Vec<_>>());
+    svg.legend(&lines.iter().map(entry).collect::<Vec<_>>());
     let x = Axis::log("write downtime around the fault", Unit::Time, all());
     let panel =
-        sheet.panel(230.0, x, Axis::from_zero("fraction of samples at or below this downtime", Unit::Share, [1.0]));
+        svg.panel(230.0, x, Axis::from_zero("fraction of samples at or below this downtime", Unit::Share, [1.0]));
     for (system, lengths) in &lines {
         let share = |n: usize| n as f64 / lengths.len() as f64;
         let step = |(at, ns): (usize, &f64)| [(*ns, share(at)), (*ns, share(at + 1))];
         let path = panel.path(lengths.iter().enumerate().flat_map(step));
-        sheet.canvas.trace(system.style, "main", &path);
+        svg.canvas.trace(system.style, "main", &path);
         for quantile in [0.5, 0.9, 1.0] {
             let rank = ((quantile * lengths.len() as f64).ceil() as usize).clamp(1, lengths.len());
             let (ns, of) = (lengths[rank - 1], Unit::Share.short(quantile));
             let tip = format!("{}: {of} within {}", system.label, Unit::Time.exact(ns));
-            sheet.canvas.point(system.style, panel.at(ns, share(rank)), &tip);
+            svg.canvas.point(system.style, panel.at(ns, share(rank)), &tip);
         }
     }
     let told = lines.iter().filter_map(|(system, lengths)| {
@@ -411,7 +412,7 @@ fn gaps_picture(section: &Section, whose: &str, name: String) -> Option<Picture>
             [lengths.get((lengths.len() - 1) / 2)?, lengths.last()?].map(|ns| Unit::Time.exact(*ns));
         Some(format!("{}: median {median}, max {longest}.", system.label))
     });
-    Some(sheet.finish(name, sentences(told)))
+    Some(svg.finish(name, sentences(told)))
 }
 
 // Acknowledged writes around a fault, over time.
@@ -419,9 +420,9 @@ fn gaps_picture(section: &Section, whose: &str, name: String) -> Option<Picture>
 /// Maximum number of rounds that are drawn beside the middle one.
 const MOST_FAINT: usize = 30;
 
-/// Draws the rounds; the middle one of each system stands out. `None` if the documents have no courses.
-pub fn draw_rounds(section: &Section, name: String) -> Option<Picture> {
-    let lines: Vec<(&System, Vec<&RoundCourse>)> = section
+/// Draws the rounds; the middle one of each system stands out. `None` if the documents have no timelines.
+pub fn draw_rounds(section: &Section, name: String) -> Option<Chart> {
+    let lines: Vec<(&System, Vec<&RoundTimeline>)> = section
         .systems
         .iter()
         .map(|system| (system, ordered(system)))
@@ -429,31 +430,31 @@ pub fn draw_rounds(section: &Section, name: String) -> Option<Picture> {
         .collect();
     let points = || lines.iter().flat_map(|(_, rounds)| rounds).flat_map(|round| round.writes.iter().copied());
     points().next()?;
-    let mut sheet = Sheet::new("Acknowledged writes around the fault", &section.title);
-    sheet.legend(&lines.iter().map(|(system, _)| (system.style, system.label.clone())).collect::<Vec<_>>());
+    let mut svg = Svg::new("Acknowledged writes around the fault", &section.title);
+    svg.legend(&lines.iter().map(|(system, _)| (system.style, system.label.clone())).collect::<Vec<_>>());
     let x = Axis::spanning("time from the fault", Unit::Time, points().map(|point| point.0));
     // The scale is limited: delayed writes are acknowledged in a burst that would flatten the rest of the curve.
     let rates: Vec<f64> = points().map(|point| point.1).filter(|rate| *rate > 0.0).collect();
     let most = Spread::of(rates).map_or(1.0, |spread| spread.max.min(spread.median * 3.0));
     let y = Axis::from_zero("writes per second (bursts are clipped)", Unit::Rate, [most]);
-    let panel = sheet.panel(240.0, x, y);
+    let panel = svg.panel(240.0, x, y);
     for (system, rounds) in &lines {
         let middle = rounds[(rounds.len() - 1) / 2];
         for round in rounds.iter().take(MOST_FAINT).filter(|round| !std::ptr::eq(**round, middle)) {
-            sheet.canvas.trace(system.style, "faint", &panel.path(round.writes.iter().copied()));
+            svg.canvas.trace(system.style, "faint", &panel.path(round.writes.iter().copied()));
         }
-        sheet.canvas.trace(system.style, "main", &panel.path(middle.writes.iter().copied()));
+        svg.canvas.trace(system.style, "main", &panel.path(middle.writes.iter().copied()));
     }
-    events(&mut sheet.canvas, &panel, &lines);
+    events(&mut svg.canvas, &panel, &lines);
     let told = lines.iter().map(|(system, rounds)| {
         let gap = rounds[(rounds.len() - 1) / 2].gap;
         format!("{}: write downtime of {} in the median round.", system.label, Unit::Time.exact(gap))
     });
-    Some(sheet.finish(name, sentences(told)))
+    Some(svg.finish(name, sentences(told)))
 }
 
 /// Marks the fault; for a single system, also the end of the fault and the server's return.
-fn events(canvas: &mut Canvas, panel: &Panel, lines: &[(&System, Vec<&RoundCourse>)]) {
+fn events(canvas: &mut Canvas, panel: &Panel, lines: &[(&System, Vec<&RoundTimeline>)]) {
     panel.event(canvas, 0.0, Anchor::Start, "fault");
     if let [(_, rounds)] = lines {
         let middle = rounds[(rounds.len() - 1) / 2];
@@ -465,8 +466,8 @@ fn events(canvas: &mut Canvas, panel: &Panel, lines: &[(&System, Vec<&RoundCours
 }
 
 /// Returns the rounds, sorted by the length of the gap.
-fn ordered(system: &System) -> Vec<&RoundCourse> {
-    let mut rounds: Vec<&RoundCourse> =
+fn ordered(system: &System) -> Vec<&RoundTimeline> {
+    let mut rounds: Vec<&RoundTimeline> =
         system.measurements.iter().flat_map(|measurement| &measurement.rounds).collect();
     rounds.sort_by(|a, b| a.gap.total_cmp(&b.gap));
     rounds

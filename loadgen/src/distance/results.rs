@@ -1,17 +1,17 @@
-//! Results of the runs of all systems, the figures that thresholds may name, and the summary.
+//! Results of the runs of all systems, the metrics that thresholds may name, and the summary.
 
 use super::DistanceArgs;
-use super::course::{AtPlace, Course, Cut};
+use super::run::{Partition, RegionResult, RunResult};
 use crate::results::{Percentiles, Status};
 use crate::stats::Times;
 use crate::summary::{ending, errors};
-use crate::threshold::Figures;
+use crate::threshold::Metrics;
 use crate::units::{count, duration, exact};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Median and range of a figure over several runs.
+/// Median and range of a metric over several runs.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Spread {
     pub median: f64,
@@ -33,15 +33,17 @@ impl Spread {
 pub struct System {
     pub name: String,
     pub version: String,
-    pub places: Vec<PlaceSpread>,
-    pub runs: Vec<Course>,
+    #[serde(rename = "places")]
+    pub regions: Vec<RegionSpread>,
+    pub runs: Vec<RunResult>,
 }
 
-/// Latencies of the clients at a place, over all runs.
+/// Latencies of the clients at a region, over all runs.
 #[derive(Clone, Debug, Serialize)]
-pub struct PlaceSpread {
-    pub place: String,
-    /// Runs in which this place had the leader.
+pub struct RegionSpread {
+    #[serde(rename = "place")]
+    pub region: String,
+    /// Runs in which this region had the leader.
     pub led: usize,
     pub round_trip_ms: Option<Spread>,
     pub writes_p50_ms: Option<Spread>,
@@ -53,36 +55,36 @@ pub struct PlaceSpread {
 
 impl System {
     pub fn new(name: &str) -> System {
-        System { name: name.to_owned(), version: String::new(), places: Vec::new(), runs: Vec::new() }
+        System { name: name.to_owned(), version: String::new(), regions: Vec::new(), runs: Vec::new() }
     }
 
     pub fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
 
-    pub fn add(&mut self, course: Course, version: String) {
+    pub fn add(&mut self, result: RunResult, version: String) {
         self.version = version;
-        self.runs.push(course);
-        let places = self.runs[0].places.iter().enumerate();
-        self.places = places.map(|(at, first)| self.place(at, &first.place)).collect();
+        self.runs.push(result);
+        let regions = self.runs[0].regions.iter().enumerate();
+        self.regions = regions.map(|(at, first)| self.region(at, &first.region)).collect();
     }
 
-    fn place(&self, at: usize, name: &str) -> PlaceSpread {
-        let places = || self.runs.iter().map(|run| &run.places[at]);
-        let of = |figure: fn(&AtPlace) -> Option<f64>| Spread::of(places().filter_map(figure));
-        PlaceSpread {
-            place: name.to_owned(),
+    fn region(&self, at: usize, name: &str) -> RegionSpread {
+        let regions = || self.runs.iter().map(|run| &run.regions[at]);
+        let of = |metric: fn(&RegionResult) -> Option<f64>| Spread::of(regions().filter_map(metric));
+        RegionSpread {
+            region: name.to_owned(),
             led: self.runs.iter().filter(|run| run.leader == name).count(),
-            round_trip_ms: of(|place| Some(place.round_trip_ms)),
-            writes_p50_ms: of(|place| Some(place.writes_us.percentiles()?.p50 / 1e3)),
-            writes_p99_ms: of(|place| Some(place.writes_us.percentiles()?.p99 / 1e3)),
-            write_round_trips: of(|place| place.write_round_trips),
-            reads_p50_ms: of(|place| Some(place.reads_us.percentiles()?.p50 / 1e3)),
-            reads_p99_ms: of(|place| Some(place.reads_us.percentiles()?.p99 / 1e3)),
+            round_trip_ms: of(|region| Some(region.round_trip_ms)),
+            writes_p50_ms: of(|region| Some(region.writes_us.percentiles()?.p50 / 1e3)),
+            writes_p99_ms: of(|region| Some(region.writes_us.percentiles()?.p99 / 1e3)),
+            write_round_trips: of(|region| region.write_round_trips),
+            reads_p50_ms: of(|region| Some(region.reads_us.percentiles()?.p50 / 1e3)),
+            reads_p99_ms: of(|region| Some(region.reads_us.percentiles()?.p99 / 1e3)),
         }
     }
 
-    fn cuts(&self, of_leader: bool) -> Vec<&Cut> {
+    fn cuts(&self, of_leader: bool) -> Vec<&Partition> {
         self.runs.iter().flat_map(|run| &run.cuts).filter(|cut| cut.led == of_leader).collect()
     }
 }
@@ -92,14 +94,15 @@ impl System {
 pub struct Ratio {
     pub system: String,
     pub to: String,
-    pub place: String,
+    #[serde(rename = "place")]
+    pub region: String,
     pub writes_p50: f64,
     pub writes_p99: f64,
     pub reads_p50: f64,
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Findings {
+pub struct DistanceResults {
     pub status: Status,
     pub failures: Vec<String>,
     pub systems: Vec<System>,
@@ -107,22 +110,22 @@ pub struct Findings {
     pub ratios: Vec<Ratio>,
 }
 
-impl Findings {
-    pub fn new(systems: Vec<System>, failures: Vec<String>, interrupted: bool) -> Findings {
+impl DistanceResults {
+    pub fn new(systems: Vec<System>, failures: Vec<String>, interrupted: bool) -> DistanceResults {
         let ratios = systems.iter().skip(1).flat_map(|other| ratios(&systems[0], other)).collect();
-        Findings { status: Status::of(&failures, interrupted), failures, systems, ratios }
+        DistanceResults { status: Status::of(&failures, interrupted), failures, systems, ratios }
     }
 
     /// Returns the latencies of all runs together, with their names.
     pub fn latencies(&self) -> Vec<(String, Times)> {
         let mut series = Vec::new();
         for system in &self.systems {
-            for (at, place) in system.places.iter().enumerate() {
-                for (kind, of) in [("writes", writes as fn(&AtPlace) -> &Times), ("reads", reads)] {
+            for (at, region) in system.regions.iter().enumerate() {
+                for (kind, of) in [("writes", writes as fn(&RegionResult) -> &Times), ("reads", reads)] {
                     let mut times = Times::default();
-                    system.runs.iter().for_each(|run| times.add(of(&run.places[at])));
+                    system.runs.iter().for_each(|run| times.add(of(&run.regions[at])));
                     // A tag of the log has neither blanks nor commas.
-                    series.push((format!("{}.{}.{kind}", system.name, place.place).replace([' ', ','], "-"), times));
+                    series.push((format!("{}.{}.{kind}", system.name, region.region).replace([' ', ','], "-"), times));
                 }
             }
         }
@@ -130,22 +133,22 @@ impl Findings {
     }
 }
 
-fn writes(place: &AtPlace) -> &Times {
-    &place.writes_us
+fn writes(region: &RegionResult) -> &Times {
+    &region.writes_us
 }
 
-fn reads(place: &AtPlace) -> &Times {
-    &place.reads_us
+fn reads(region: &RegionResult) -> &Times {
+    &region.reads_us
 }
 
 fn ratios(first: &System, other: &System) -> Vec<Ratio> {
-    let pairs = first.places.iter().zip(&other.places);
+    let pairs = first.regions.iter().zip(&other.regions);
     let ratio = |one: Option<Spread>, to: Option<Spread>| Some(one?.median / to?.median);
-    let of = |(one, to): (&PlaceSpread, &PlaceSpread)| {
+    let of = |(one, to): (&RegionSpread, &RegionSpread)| {
         Some(Ratio {
             system: first.name.clone(),
             to: other.name.clone(),
-            place: one.place.clone(),
+            region: one.region.clone(),
             writes_p50: ratio(one.writes_p50_ms, to.writes_p50_ms)?,
             writes_p99: ratio(one.writes_p99_ms, to.writes_p99_ms)?,
             reads_p50: ratio(one.reads_p50_ms, to.reads_p50_ms)?,
@@ -154,7 +157,7 @@ fn ratios(first: &System, other: &System) -> Vec<Ratio> {
     pairs.filter_map(of).collect()
 }
 
-impl Figures for Findings {
+impl Metrics for DistanceResults {
     const NAMES: &str = "writes and reads with .mean, .p50, .p90, .p99, .p99.9, .p99.99, .max, without-leader, without-follower, \
                          back, round-trips, leader-changes, lost, expired";
     const NUMBERS: &[&str] = &["round-trips", "leader-changes", "lost", "expired"];
@@ -164,20 +167,20 @@ impl Figures for Findings {
         ["writes", "reads"].contains(&name)
     }
 
-    fn figure(&self, name: &str, percentile: &str) -> Option<f64> {
+    fn metric(&self, name: &str, percentile: &str) -> Option<f64> {
         let system = self.systems.first()?;
         let cuts = || system.runs.iter().flat_map(|run| &run.cuts);
-        let places = || system.runs.iter().flat_map(|run| &run.places);
+        let regions = || system.runs.iter().flat_map(|run| &run.regions);
         let longest = |of_leader| greatest(system.cuts(of_leader).iter().map(|cut| cut.others_without_write_ms * 1e6));
-        let latency = |of: fn(&AtPlace) -> &Times| {
-            let found: Vec<Percentiles> = places().filter_map(|place| of(place).percentiles()).collect();
+        let latency = |of: fn(&RegionResult) -> &Times| {
+            let found: Vec<Percentiles> = regions().filter_map(|region| of(region).percentiles()).collect();
             greatest(found.iter().filter_map(|found| found.at(percentile)))
         };
         match name {
             "without-leader" => longest(true),
             "without-follower" => longest(false),
             "back" => greatest(cuts().map(|cut| cut.back_ms * 1e6)),
-            "round-trips" => greatest(places().filter_map(|place| place.write_round_trips)),
+            "round-trips" => greatest(regions().filter_map(|region| region.write_round_trips)),
             "leader-changes" => greatest(system.runs.iter().map(|run| run.leader_changes as f64)),
             "lost" => greatest(cuts().map(|cut| cut.connections_lost as f64)),
             "expired" => greatest(cuts().map(|cut| cut.sessions_expired as f64)),
@@ -206,7 +209,7 @@ fn told(spread: Option<Spread>, show: impl Fn(f64) -> String) -> String {
     }
 }
 
-pub fn summary(args: &DistanceArgs, found: &Findings) -> String {
+pub fn summary(args: &DistanceArgs, found: &DistanceResults) -> String {
     let (rtt, jitter, loss, rate) = (args.rtt.told(), args.jitter.told(), exact(args.loss * 100.0), exact(args.rate));
     let mut text = format!(
         "round-trip times: {rtt}; jitter {jitter}, {loss}% packet loss; {rate} writes and reads per second offered \
@@ -238,21 +241,21 @@ pub fn summary(args: &DistanceArgs, found: &Findings) -> String {
 fn table(text: &mut String, system: &System) {
     let heading = ["", "RTT to leader", "writes p50", "p99", "round trips", "reads p50", "p99"].map(str::to_owned);
     let mut rows = vec![heading];
-    for place in &system.places {
-        let leads = match place.led {
+    for region in &system.regions {
+        let leads = match region.led {
             0 => String::new(),
             led if led == system.runs.len() => ", leader".into(),
             led => format!(", leader in {led} of {} runs", system.runs.len()),
         };
-        let quorum = if place.led > 0 { " (quorum)" } else { "" };
+        let quorum = if region.led > 0 { " (quorum)" } else { "" };
         rows.push([
-            format!("{}{leads}", place.place),
-            told(place.round_trip_ms, ms) + quorum,
-            told(place.writes_p50_ms, ms),
-            told(place.writes_p99_ms, ms),
-            told(place.write_round_trips, |times| format!("{times:.2}")),
-            told(place.reads_p50_ms, ms),
-            told(place.reads_p99_ms, ms),
+            format!("{}{leads}", region.region),
+            told(region.round_trip_ms, ms) + quorum,
+            told(region.writes_p50_ms, ms),
+            told(region.writes_p99_ms, ms),
+            told(region.write_round_trips, |times| format!("{times:.2}")),
+            told(region.reads_p50_ms, ms),
+            told(region.reads_p99_ms, ms),
         ]);
     }
     for row in &rows {
@@ -273,8 +276,8 @@ fn push_cuts(text: &mut String, system: &System, of_leader: bool) {
     if cuts.is_empty() {
         return;
     }
-    let of = |figure: fn(&Cut) -> f64| Spread::of(cuts.iter().map(|cut| figure(cut)));
-    let sum = |figure: fn(&Cut) -> usize| count(cuts.iter().map(|cut| figure(cut)).sum::<usize>() as f64);
+    let of = |metric: fn(&Partition) -> f64| Spread::of(cuts.iter().map(|cut| metric(cut)));
+    let sum = |metric: fn(&Partition) -> usize| count(cuts.iter().map(|cut| metric(cut)).sum::<usize>() as f64);
     let _ = writeln!(
         text,
         "  {} partitioned for {}: write downtime in other regions {}; its own clients could read for {}, lost {} \
@@ -289,14 +292,14 @@ fn push_cuts(text: &mut String, system: &System, of_leader: bool) {
     );
 }
 
-fn push_ratios(text: &mut String, found: &Findings) {
+fn push_ratios(text: &mut String, found: &DistanceResults) {
     for other in found.systems.iter().skip(1) {
         let ratios: Vec<&Ratio> = found.ratios.iter().filter(|ratio| ratio.to == other.name).collect();
         let Some(first) = ratios.first() else { continue };
         let _ = write!(text, "\n{} / {}, writes p50:", first.system, first.to);
         for (at, ratio) in ratios.iter().enumerate() {
             let comma = if at > 0 { "," } else { "" };
-            let _ = write!(text, "{comma} {} {:.2}", ratio.place, ratio.writes_p50);
+            let _ = write!(text, "{comma} {} {:.2}", ratio.region, ratio.writes_p50);
         }
         text.push('\n');
     }
@@ -306,18 +309,18 @@ fn push_ratios(text: &mut String, found: &Findings) {
 mod tests {
     use super::*;
 
-    fn place(name: &str, write_ms: u64) -> AtPlace {
+    fn region(name: &str, write_ms: u64) -> RegionResult {
         let mut times = [Times::default(), Times::default()];
         times[0].record(write_ms * 1_000_000);
         times[1].record(100_000);
         let [writes_us, reads_us] = times;
         let write_round_trips = Some(write_ms as f64 / 80.0);
-        AtPlace { place: name.into(), round_trip_ms: 80.0, writes_us, write_round_trips, reads_us }
+        RegionResult { region: name.into(), round_trip_ms: 80.0, writes_us, write_round_trips, reads_us }
     }
 
-    fn course(write_ms: u64) -> Course {
-        let cut = |led: bool| Cut {
-            place: if led { "us" } else { "eu" }.into(),
+    fn result(write_ms: u64) -> RunResult {
+        let cut = |led: bool| Partition {
+            region: if led { "us" } else { "eu" }.into(),
             led,
             lasted_ms: 3_000.0,
             others_without_write_ms: if led { 500.0 } else { 20.0 },
@@ -327,32 +330,32 @@ mod tests {
             back_ms: 300.0,
             leader_afterwards: "eu".into(),
         };
-        let places = vec![place("eu", write_ms), place("us", 80)];
-        Course {
+        let regions = vec![region("eu", write_ms), region("us", 80)];
+        RunResult {
             leader: "us".into(),
             leader_changes: 0,
-            places,
+            regions,
             cuts: vec![cut(true), cut(false)],
             errors: BTreeMap::new(),
             failure: None,
         }
     }
 
-    fn found() -> Findings {
+    fn found() -> DistanceResults {
         let mut systems = ["ours", "theirs"].map(System::new);
-        [80, 120, 88].into_iter().for_each(|ms| systems[0].add(course(ms), "1".into()));
-        systems[1].add(course(176), "2".into());
-        Findings::new(systems.into(), Vec::new(), false)
+        [80, 120, 88].into_iter().for_each(|ms| systems[0].add(result(ms), "1".into()));
+        systems[1].add(result(176), "2".into());
+        DistanceResults::new(systems.into(), Vec::new(), false)
     }
 
     #[test]
     fn runs_amount_to_medians_with_their_range_and_to_ratios() {
         let found = found();
-        let writes = found.systems[0].places[0].writes_p50_ms.unwrap();
+        let writes = found.systems[0].regions[0].writes_p50_ms.unwrap();
         let near = |value: f64, to: f64| (value - to).abs() < to / 500.0;
         assert!(near(writes.median, 88.0) && near(writes.min, 80.0) && near(writes.max, 120.0), "{writes:?}");
-        assert_eq!(found.systems[0].places.iter().map(|place| place.led).collect::<Vec<_>>(), [0, 3]);
-        let ratios: Vec<_> = found.ratios.iter().map(|ratio| (ratio.place.as_str(), ratio.writes_p50)).collect();
+        assert_eq!(found.systems[0].regions.iter().map(|region| region.led).collect::<Vec<_>>(), [0, 3]);
+        let ratios: Vec<_> = found.ratios.iter().map(|ratio| (ratio.region.as_str(), ratio.writes_p50)).collect();
         assert!(ratios[0].0 == "eu" && near(ratios[0].1, 0.5) && near(ratios[1].1, 1.0), "{ratios:?}");
         assert_eq!(found.latencies().iter().map(|(_, times)| times.0.len()).sum::<u64>(), 3 * 4 + 4);
     }
@@ -360,9 +363,9 @@ mod tests {
     #[test]
     fn thresholds_are_for_the_worst_of_the_first_system() {
         let found = found();
-        let figure = |name: &str, percentile: &str| found.figure(name, percentile).unwrap();
-        assert_eq!((figure("round-trips", ""), figure("leader-changes", ""), figure("lost", "")), (1.5, 0.0, 1.0));
-        assert_eq!((figure("without-leader", ""), figure("without-follower", "")), (500e6, 20e6));
-        assert!((figure("writes", "p99") - 120e6).abs() < 1e6);
+        let metric = |name: &str, percentile: &str| found.metric(name, percentile).unwrap();
+        assert_eq!((metric("round-trips", ""), metric("leader-changes", ""), metric("lost", "")), (1.5, 0.0, 1.0));
+        assert_eq!((metric("without-leader", ""), metric("without-follower", "")), (500e6, 20e6));
+        assert!((metric("writes", "p99") - 120e6).abs() < 1e6);
     }
 }

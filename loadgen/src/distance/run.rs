@@ -1,10 +1,10 @@
-//! One run of a system: servers at all places with their clients, an undisturbed load, and two cuts.
+//! One run of a system: servers at all regions with their clients, an undisturbed load, and two cuts.
 
 use super::DistanceArgs;
-use super::clients::{Clients, PREFIX, Sample, Seen, node};
-use super::map::Map;
-use super::network::{Network, Quality, Ways};
+use super::clients::{Clients, Observations, PREFIX, Sample, node};
+use super::network::{LinkProperties, Network, Routes};
 use super::packets::{self, Device};
+use super::topology::Topology;
 use crate::cli::TargetArgs;
 use crate::compare::{Ensemble, Plan, Variant, file_name, fresh_dir, version};
 use crate::engine::{Clock, Failure, Nanos, SECOND, Stop, nanos};
@@ -25,13 +25,14 @@ const SETTLED: Duration = Duration::from_millis(500);
 
 /// Results of one run of a system.
 #[derive(Clone, Debug, Serialize)]
-pub struct Course {
-    /// The place that led while nothing was cut off.
+pub struct RunResult {
+    /// The region that led while nothing was cut off.
     pub leader: String,
     /// Changes of the leader during the undisturbed load.
     pub leader_changes: i64,
-    pub places: Vec<AtPlace>,
-    pub cuts: Vec<Cut>,
+    #[serde(rename = "places")]
+    pub regions: Vec<RegionResult>,
+    pub cuts: Vec<Partition>,
     /// Operations that were answered with an error, from the beginning to the end.
     pub errors: BTreeMap<String, u64>,
     /// Reason for missing cuts.
@@ -39,9 +40,10 @@ pub struct Course {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct AtPlace {
-    pub place: String,
-    /// Round trip to the leader; at the leader's place, to the nearest quorum.
+pub struct RegionResult {
+    #[serde(rename = "place")]
+    pub region: String,
+    /// Round trip to the leader; at the leader's region, to the nearest quorum.
     pub round_trip_ms: f64,
     pub writes_us: Times,
     /// Median write latency as a multiple of the round trip; `None` if there is no distance.
@@ -49,64 +51,65 @@ pub struct AtPlace {
     pub reads_us: Times,
 }
 
-/// Cut of a place from all others, and its return.
+/// Cut of a region from all others, and its return.
 #[derive(Clone, Debug, Serialize)]
-pub struct Cut {
-    pub place: String,
-    /// The place had the leader.
+pub struct Partition {
+    #[serde(rename = "place")]
+    pub region: String,
+    /// The region had the leader.
     pub led: bool,
     pub lasted_ms: f64,
-    /// The longest time in which no client of any other place had a write answered.
+    /// The longest time in which no client of any other region had a write answered.
     pub others_without_write_ms: f64,
-    /// Time in which clients at that place could read their server's state.
+    /// Time in which clients at that region could read their server's state.
     pub reads_for_ms: f64,
-    /// Connections that clients at that place lost, and sessions that they found expired.
+    /// Connections that clients at that region lost, and sessions that they found expired.
     pub connections_lost: usize,
     pub sessions_expired: usize,
-    /// Time from the end of the cut until a client at that place had a write answered: its server is up to date then.
+    /// Time from the end of the cut until a client at that region had a write answered: its server is up to date then.
     pub back_ms: f64,
-    /// The place that led afterwards.
+    /// The region that led afterwards.
     pub leader_afterwards: String,
 }
 
 /// Runs a system once. Returns the results and the system's version.
 pub fn run(
     args: &DistanceArgs,
-    map: &Map,
+    topology: &Topology,
     variant: &Variant,
     repetition: u32,
     stop: &Stop,
-) -> Result<(Course, String)> {
-    let (clock, places) = (Clock::start(), map.places.len());
+) -> Result<(RunResult, String)> {
+    let (clock, regions) = (Clock::start(), topology.regions.len());
     let name = format!("{}-{repetition}", file_name(&variant.name));
     let dir = fresh_dir(&args.dir, &name)?;
     let log = args.logs.as_ref().unwrap_or(&dir).join(&name);
-    let quality = Quality { map: map.clone(), jitter: args.jitter.clone(), loss: args.loss };
+    let properties = LinkProperties { topology: topology.clone(), jitter: args.jitter.clone(), loss: args.loss };
     let (plan, network) = if args.packets {
         let device = Device::open()?;
         let address = |from, to| if from == to { packets::OWN } else { packets::address(from, to) };
-        let plan = Plan::wired(variant, places, &dir, &log, |from, to, port| Ok((address(from, to), port).into()))?;
-        (plan, device.carry(quality, clock, u64::from(repetition))?)
+        let plan = Plan::wired(variant, regions, &dir, &log, |from, to, port| Ok((address(from, to), port).into()))?;
+        (plan, device.carry(properties, clock, u64::from(repetition))?)
     } else {
-        let mut ways = Ways::default();
-        let plan = Plan::wired(variant, places, &dir, &log, |from, to, port| {
-            let entrance = if from == to { port } else { ways.add(from, to, port)? };
+        let mut routes = Routes::default();
+        let plan = Plan::wired(variant, regions, &dir, &log, |from, to, port| {
+            let entrance = if from == to { port } else { routes.add(from, to, port)? };
             Ok((Ipv4Addr::LOCALHOST, entrance).into())
         })?;
-        (plan, Network::open(ways, quality, clock, u64::from(repetition))?)
+        (plan, Network::open(routes, properties, clock, u64::from(repetition))?)
     };
     let ensemble = Ensemble::start(variant, plan, stop)?;
     let servers: Result<Vec<Server>, String> = ensemble.addresses().iter().map(|address| address.parse()).collect();
     let servers = number(&servers.map_err(anyhow::Error::msg)?);
     let version = ensemble.addresses().first().and_then(|address| version(address)).unwrap_or_default();
-    let leader = await_leader(&servers, args.patience, stop)?;
+    let leader = await_leader(&servers, args.timeout, stop)?;
     make_nodes(args, &servers, clock, stop)?;
     let addresses = servers.iter().map(|server| server.address).collect();
     let clients = Clients::new(addresses, args.session_timeout, clock)?;
-    let mut stage = Stage { args, map, servers, network, clients, stop };
-    let course = stage.play(leader)?;
-    stage.clients.close();
-    Ok((course, version))
+    let mut experiment = Experiment { args, topology, servers, network, clients, stop };
+    let result = experiment.run(leader)?;
+    experiment.clients.close();
+    Ok((result, version))
 }
 
 /// Makes the nodes that clients write and read, and waits until all servers have them.
@@ -114,7 +117,7 @@ fn make_nodes(args: &DistanceArgs, servers: &[Server], clock: Clock, stop: &Stop
     let target = TargetArgs {
         servers: servers.iter().map(ToString::to_string).collect(),
         session_timeout: args.session_timeout,
-        connect_timeout: args.patience,
+        connect_timeout: args.timeout,
         tls: TlsArgs::default(),
     };
     let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
@@ -128,185 +131,202 @@ fn make_nodes(args: &DistanceArgs, servers: &[Server], clock: Clock, stop: &Stop
     Ok(())
 }
 
-struct Stage<'a> {
+struct Experiment<'a> {
     args: &'a DistanceArgs,
-    map: &'a Map,
+    topology: &'a Topology,
     servers: Vec<Server>,
     network: Network,
     clients: Clients,
     stop: &'a Stop,
 }
 
-impl Stage<'_> {
-    fn play(&mut self, leader: usize) -> Result<Course> {
-        if !self.clients.connect(self.args.patience, self.stop)? {
-            self.heed_stop()?;
+impl Experiment<'_> {
+    fn run(&mut self, leader: usize) -> Result<RunResult> {
+        if !self.clients.connect(self.args.timeout, self.stop)? {
+            self.check_interrupt()?;
             bail!(
                 "clients could not establish a session within {} s: {}",
-                self.args.patience.as_secs(),
-                self.clients.trouble()
+                self.args.timeout.as_secs(),
+                self.clients.last_error()
             );
         }
         self.clients.begin_load(self.args.rate);
         self.work_for(self.args.warmup)?;
         // Without a warm-up there may be no answer yet, and so no epoch.
-        let deadline = self.clients.now() + nanos(self.args.patience);
-        self.clients.work_until(deadline, self.stop, |seen, _| seen.epoch > 0)?;
-        let (from, epoch) = (self.clients.now(), self.clients.seen().epoch);
+        let deadline = self.clients.now() + nanos(self.args.timeout);
+        self.clients.work_until(deadline, self.stop, |observations, _| observations.epoch > 0)?;
+        let (from, epoch) = (self.clients.now(), self.clients.observations().epoch);
         self.work_for(self.args.duration)?;
         let until = self.clients.now();
         self.settle()?;
-        let seen = self.clients.seen();
-        let places = (0..self.map.places.len()).map(|place| self.at_place(place, leader, &seen.samples, from, until));
-        let (places, leader_changes) = (places.collect(), seen.epoch - epoch);
+        let observations = self.clients.observations();
+        let regions = (0..self.topology.regions.len())
+            .map(|region| self.region_result(region, leader, &observations.samples, from, until));
+        let (regions, leader_changes) = (regions.collect(), observations.epoch - epoch);
         let leader = self.name(leader);
-        let mut course =
-            Course { leader, leader_changes, places, cuts: Vec::new(), errors: BTreeMap::new(), failure: None };
+        let mut result =
+            RunResult { leader, leader_changes, regions, cuts: Vec::new(), errors: BTreeMap::new(), failure: None };
         let cuts = [true, false].into_iter().filter(|_| !self.args.cut.is_zero());
         for cut in cuts.map(|of_leader| self.cut_off(of_leader)) {
             match cut {
-                Ok(cut) => course.cuts.push(cut),
+                Ok(cut) => result.cuts.push(cut),
                 Err(error) => {
                     // Earlier measurements stay valid.
-                    course.failure = (!self.stop.is_set()).then(|| format!("{error:#}"));
+                    result.failure = (!self.stop.is_set()).then(|| format!("{error:#}"));
                     break;
                 }
             }
         }
-        course.errors.clone_from(&self.clients.seen().errors);
-        Ok(course)
+        result.errors.clone_from(&self.clients.observations().errors);
+        Ok(result)
     }
 
-    fn name(&self, place: usize) -> String {
-        self.map.places[place].clone()
+    fn name(&self, region: usize) -> String {
+        self.topology.regions[region].clone()
     }
 
-    fn heed_stop(&self) -> Result<()> {
+    fn check_interrupt(&self) -> Result<()> {
         if self.stop.is_set() { Err(Failure::Interrupted.into()) } else { Ok(()) }
     }
 
     fn work_for(&mut self, time: Duration) -> Result<()> {
         let deadline = self.clients.now() + nanos(time);
         self.clients.work_until(deadline, self.stop, |_, _| false)?;
-        self.heed_stop()
+        self.check_interrupt()
     }
 
     /// Continues the load until all operations that are due by now are answered, and a little longer.
     fn settle(&mut self) -> Result<()> {
-        let (now, places, patience) = (self.clients.now(), 0..self.map.places.len(), self.args.patience);
-        let answered = self.clients.work_until(now + nanos(patience), self.stop, |seen, _| {
-            places.clone().all(|place| [OpKind::Set, OpKind::Get].iter().all(|kind| seen.has_answer(place, *kind, now)))
+        let (now, regions, timeout) = (self.clients.now(), 0..self.topology.regions.len(), self.args.timeout);
+        let answered = self.clients.work_until(now + nanos(timeout), self.stop, |observations, _| {
+            regions
+                .clone()
+                .all(|region| [OpKind::Set, OpKind::Get].iter().all(|kind| observations.has_answer(region, *kind, now)))
         })?;
-        self.heed_stop()?;
+        self.check_interrupt()?;
         if !answered {
             bail!(
                 "not all clients received a response within {} s, although there was no network partition",
-                patience.as_secs()
+                timeout.as_secs()
             );
         }
         self.work_for(SETTLED)
     }
 
-    fn at_place(&self, place: usize, leader: usize, samples: &[Sample], from: Nanos, until: Nanos) -> AtPlace {
+    fn region_result(
+        &self,
+        region: usize,
+        leader: usize,
+        samples: &[Sample],
+        from: Nanos,
+        until: Nanos,
+    ) -> RegionResult {
         let times = |kind| {
             let mut times = Times::default();
             let measured = samples.iter().filter(|sample| (from..until).contains(&sample.intended));
-            let own = measured.filter(|sample| (sample.place, sample.kind) == (place, kind));
+            let own = measured.filter(|sample| (sample.region, sample.kind) == (region, kind));
             own.for_each(|sample| times.record(sample.answered.saturating_sub(sample.intended)));
             times
         };
-        let round_trip = if place == leader { self.map.to_quorum(leader) } else { self.map.round_trip(place, leader) };
+        let round_trip =
+            if region == leader { self.topology.to_quorum(leader) } else { self.topology.round_trip(region, leader) };
         let (writes_us, reads_us) = (times(OpKind::Set), times(OpKind::Get));
         let write_round_trips =
             writes_us.percentiles().filter(|_| round_trip > 0).map(|found| found.p50 * 1e3 / round_trip as f64);
-        AtPlace { place: self.name(place), round_trip_ms: ms(round_trip), writes_us, write_round_trips, reads_us }
+        RegionResult {
+            region: self.name(region),
+            round_trip_ms: ms(round_trip),
+            writes_us,
+            write_round_trips,
+            reads_us,
+        }
     }
 
     /// Returns the leader. The clients continue meanwhile.
     fn leader(&mut self) -> Result<usize> {
-        let (servers, patience, stop) = (self.servers.clone(), self.args.patience, self.stop.clone());
-        let asked = std::thread::spawn(move || await_leader(&servers, patience, &stop));
+        let (servers, timeout, stop) = (self.servers.clone(), self.args.timeout, self.stop.clone());
+        let asked = std::thread::spawn(move || await_leader(&servers, timeout, &stop));
         while !asked.is_finished() {
             let soon = self.clients.now() + SECOND / 100;
             self.clients.work_until(soon, &Stop::default(), |_, _| false)?;
         }
-        self.heed_stop()?;
+        self.check_interrupt()?;
         outcome(asked)
     }
 
-    /// Cuts off the leader's place, or the place nearest to it: then the others need an answer from farther away.
-    fn cut_off(&mut self, of_leader: bool) -> Result<Cut> {
+    /// Cuts off the leader's region, or the region nearest to it: then the others need an answer from farther away.
+    fn cut_off(&mut self, of_leader: bool) -> Result<Partition> {
         let leader = self.leader()?;
-        let place = if of_leader { leader } else { self.map.nearest(leader) };
-        let (at, patience) = (self.clients.now(), nanos(self.args.patience));
-        self.network.cut_off(place)?;
-        let others: Vec<usize> = (0..self.map.places.len()).filter(|other| *other != place).collect();
+        let region = if of_leader { leader } else { self.topology.nearest(leader) };
+        let (at, timeout) = (self.clients.now(), nanos(self.args.timeout));
+        self.network.cut_off(region)?;
+        let others: Vec<usize> = (0..self.topology.regions.len()).filter(|other| *other != region).collect();
         let long_enough = at + nanos(self.args.cut);
-        let others_write = self.clients.work_until(at + patience, self.stop, |seen, now| {
-            now >= long_enough && others.iter().all(|other| seen.has_answer(*other, OpKind::Set, at))
+        let others_write = self.clients.work_until(at + timeout, self.stop, |observations, now| {
+            now >= long_enough && others.iter().all(|other| observations.has_answer(*other, OpKind::Set, at))
         })?;
         let healed = self.clients.now();
         self.network.heal()?;
-        self.heed_stop()?;
-        let name = self.name(place);
+        self.check_interrupt()?;
+        let name = self.name(region);
         if !others_write {
             bail!(
                 "{name} was partitioned, and not all other regions could write within {} s",
-                self.args.patience.as_secs()
+                self.args.timeout.as_secs()
             );
         }
-        let is_back = self
-            .clients
-            .work_until(healed + patience, self.stop, |seen, _| seen.written_at(place, healed).is_some())?;
-        self.heed_stop()?;
-        let back = self.clients.seen().written_at(place, healed).filter(|_| is_back);
+        let is_back = self.clients.work_until(healed + timeout, self.stop, |observations, _| {
+            observations.written_at(region, healed).is_some()
+        })?;
+        self.check_interrupt()?;
+        let back = self.clients.observations().written_at(region, healed).filter(|_| is_back);
         let back = back.with_context(|| {
             format!(
                 "{name} could not write within {} s after its network partition was healed",
-                self.args.patience.as_secs()
+                self.args.timeout.as_secs()
             )
         })?;
         self.settle()?;
         let leader_afterwards = self.leader()?;
-        let seen = self.clients.seen();
-        let last_read = seen.samples.iter().rev().find(|sample| {
-            (sample.place, sample.kind) == (place, OpKind::Get) && (at..healed).contains(&sample.answered)
+        let observations = self.clients.observations();
+        let last_read = observations.samples.iter().rev().find(|sample| {
+            (sample.region, sample.kind) == (region, OpKind::Get) && (at..healed).contains(&sample.answered)
         });
         let there = |events: &[(usize, Nanos)]| {
-            events.iter().filter(|(whose, when)| *whose == place && (at..back).contains(when)).count()
+            events.iter().filter(|(whose, when)| *whose == region && (at..back).contains(when)).count()
         };
-        Ok(Cut {
-            place: name,
+        Ok(Partition {
+            region: name,
             led: of_leader,
             lasted_ms: ms(healed - at),
-            others_without_write_ms: ms(longest_gap(&seen.samples, place, at, healed)),
+            others_without_write_ms: ms(longest_gap(&observations.samples, region, at, healed)),
             reads_for_ms: ms(last_read.map_or(0, |sample| sample.answered - at)),
-            connections_lost: there(&seen.losses),
-            sessions_expired: there(&seen.expired),
+            connections_lost: there(&observations.losses),
+            sessions_expired: there(&observations.expired),
             back_ms: ms(back - healed),
             leader_afterwards: self.name(leader_afterwards),
         })
     }
 }
 
-impl Seen {
-    /// Returns true if an operation at this place that was scheduled after `since` was answered.
-    fn has_answer(&self, place: usize, kind: OpKind, since: Nanos) -> bool {
-        let newest = self.samples.iter().rev().find(|sample| (sample.place, sample.kind) == (place, kind));
+impl Observations {
+    /// Returns true if an operation at this region that was scheduled after `since` was answered.
+    fn has_answer(&self, region: usize, kind: OpKind, since: Nanos) -> bool {
+        let newest = self.samples.iter().rev().find(|sample| (sample.region, sample.kind) == (region, kind));
         newest.is_some_and(|sample| sample.intended > since)
     }
 
-    /// Returns the time of the first write at this place that was answered after `since`.
-    fn written_at(&self, place: usize, since: Nanos) -> Option<Nanos> {
+    /// Returns the time of the first write at this region that was answered after `since`.
+    fn written_at(&self, region: usize, since: Nanos) -> Option<Nanos> {
         let later = self.samples.iter().rev().take_while(|sample| sample.answered > since);
-        let writes = later.filter(|sample| (sample.place, sample.kind) == (place, OpKind::Set));
+        let writes = later.filter(|sample| (sample.region, sample.kind) == (region, OpKind::Set));
         writes.last().map(|sample| sample.answered)
     }
 }
 
-/// Returns the longest time between two answered writes of the other places, where the second came during the cut.
+/// Returns the longest time between two answered writes of the other regions, where the second came during the cut.
 fn longest_gap(samples: &[Sample], cut_off: usize, at: Nanos, healed: Nanos) -> Nanos {
-    let writes = samples.iter().filter(|sample| sample.place != cut_off && sample.kind == OpKind::Set);
+    let writes = samples.iter().filter(|sample| sample.region != cut_off && sample.kind == OpKind::Set);
     let answers: Vec<Nanos> = writes.map(|sample| sample.answered).collect();
     let gaps = answers.windows(2).filter(|pair| (at..=healed).contains(&pair[1]));
     gaps.map(|pair| pair[1] - pair[0]).max().unwrap_or(healed - at)
@@ -321,9 +341,9 @@ mod tests {
     use super::*;
 
     fn samples(writes: &[(usize, Nanos)]) -> Vec<Sample> {
-        let sample = |(place, answered): &(usize, Nanos)| {
-            let (place, answered) = (*place, *answered);
-            Sample { place, kind: OpKind::Set, intended: answered - 5, answered }
+        let sample = |(region, answered): &(usize, Nanos)| {
+            let (region, answered) = (*region, *answered);
+            Sample { region, kind: OpKind::Set, intended: answered - 5, answered }
         };
         writes.iter().map(sample).collect()
     }
@@ -341,11 +361,14 @@ mod tests {
     }
 
     #[test]
-    fn a_place_has_written_when_something_newer_was_answered() {
-        let seen = Seen { samples: samples(&[(0, 10), (1, 20), (0, 30)]), ..Seen::default() };
-        let has_written = |place, since| seen.has_answer(place, OpKind::Set, since);
+    fn a_region_has_written_when_something_newer_was_answered() {
+        let observations = Observations { samples: samples(&[(0, 10), (1, 20), (0, 30)]), ..Observations::default() };
+        let has_written = |region, since| observations.has_answer(region, OpKind::Set, since);
         assert!(has_written(0, 24) && !has_written(0, 25) && !has_written(2, 0));
-        assert!(!seen.has_answer(0, OpKind::Get, 0));
-        assert_eq!([0, 10, 29, 30].map(|since| seen.written_at(0, since)), [Some(10), Some(30), Some(30), None]);
+        assert!(!observations.has_answer(0, OpKind::Get, 0));
+        assert_eq!(
+            [0, 10, 29, 30].map(|since| observations.written_at(0, since)),
+            [Some(10), Some(30), Some(30), None]
+        );
     }
 }

@@ -1,5 +1,5 @@
-use super::super::client::{Loss, Recording, Refusal};
-use super::super::phases::{Change, Moments};
+use super::super::client::{ErrorReply, Loss, Recording};
+use super::super::phases::{Change, PhaseTimes};
 use super::*;
 
 const MS: Nanos = 1_000_000;
@@ -26,7 +26,7 @@ fn record() -> Record {
     }
     samples.sort_by_key(|sample| sample.answered);
     let loss = Loss { client: 0, kind: "connection lost", unknown_writes: 3, unanswered_reads: 2 };
-    let refusal = Refusal { client: 2, kind: OpKind::Create, code: -101 };
+    let refusal = ErrorReply { client: 2, kind: OpKind::Create, code: -101 };
     Record {
         target: 0,
         leader: 0,
@@ -53,7 +53,7 @@ fn record() -> Record {
 
 #[test]
 fn a_round_tells_the_gap_of_all_from_that_of_each_client() {
-    let found = RoundFindings::of(&record(), &servers());
+    let found = RoundResults::of(&record(), &servers());
     assert_eq!((found.server.as_str(), found.led), ("127.0.0.1:1", true));
     // From 991 ms, the last acknowledgement before the fault, to 1,030 ms.
     assert_eq!((found.write_gap_ms, found.write_gap_open), (39.0, false));
@@ -66,10 +66,10 @@ fn a_round_tells_the_gap_of_all_from_that_of_each_client() {
 
 #[test]
 fn the_gap_around_the_change_is_divided_even_if_another_one_is_longer() {
-    let moments = Moments { noticed: 4.0, synchronise: 10.0, first_commit: Some(3.0) };
-    let mut record = Record { change: Some(Change { elect: 2.0, moments: Some(moments) }), ..record() };
+    let phase_times = PhaseTimes { noticed: 4.0, synchronise: 10.0, first_commit: Some(3.0) };
+    let mut record = Record { change: Some(Change { elect: 2.0, phase_times: Some(phase_times) }), ..record() };
     let divided = |record: &Record| {
-        let phases = RoundFindings::of(record, &servers()).phases_ms.unwrap();
+        let phases = RoundResults::of(record, &servers()).phases_ms.unwrap();
         phases.0.map(Option::unwrap)
     };
     // From 991 ms to 1,030 ms: established at 1,016, something committed at 1,019.
@@ -77,7 +77,7 @@ fn the_gap_around_the_change_is_divided_even_if_another_one_is_longer() {
     assert_eq!(divided(&record), parts);
     // A later pause without acknowledgements changes nothing.
     record.recording.samples.retain(|sample| !(1_500 * MS..1_900 * MS).contains(&sample.answered));
-    assert!(RoundFindings::of(&record, &servers()).write_gap_ms > 400.0);
+    assert!(RoundResults::of(&record, &servers()).write_gap_ms > 400.0);
     assert_eq!(divided(&record), parts);
     // Neither does a pause before the fault.
     record.recording.samples.retain(|sample| !(300 * MS..700 * MS).contains(&sample.answered));
@@ -86,7 +86,7 @@ fn the_gap_around_the_change_is_divided_even_if_another_one_is_longer() {
 
 #[test]
 fn what_went_wrong_is_counted_for_the_group_of_the_client() {
-    let found = RoundFindings::of(&record(), &servers());
+    let found = RoundResults::of(&record(), &servers());
     assert_eq!((found.displaced.connections_lost, found.survivors.connections_lost), (1, 0));
     assert_eq!(found.displaced.losses, [("connection lost", 1)].into());
     assert_eq!((found.displaced.unknown_writes, found.displaced.unanswered_reads), (3, 2));
@@ -100,22 +100,22 @@ fn a_service_that_stays_away_has_an_open_gap() {
     let mut record = record();
     record.recording.samples.retain(|sample| sample.answered < 1_000 * MS);
     record.returned = None;
-    let found = RoundFindings::of(&record, &servers());
+    let found = RoundResults::of(&record, &servers());
     assert_eq!((found.write_gap_ms, found.write_gap_open), (1_999.0, true), "to the end of the round");
     assert_eq!((found.back_ms, found.return_gap_ms), (None, None));
 }
 
 #[test]
 fn latencies_count_from_the_intended_time_and_by_group() {
-    let mut gathering = Gathering::default();
-    gathering.add(&record(), &servers());
-    let found = gathering.conclude(Vec::new(), false, None, 0.0);
+    let mut accumulator = Accumulator::default();
+    accumulator.add(&record(), &servers());
+    let found = accumulator.conclude(Vec::new(), false, None, 0.0);
     let max_ms = SERIES.map(|name| (found.latency_us[name].percentiles().unwrap().max / 1e3).round());
     assert_eq!(max_ms, [1.0, 2.0, 40.0, 2.0, 200.0, 200.0], "reads of survivors go on");
 }
 
 #[test]
-fn quantiles_are_figures_that_were_measured() {
+fn quantiles_are_metrics_that_were_measured() {
     let q = Quantiles::of((1..=30).map(f64::from));
     assert_eq!((q.count, q.p50, q.p90, q.p99, q.max), (30, 15.0, 27.0, 30.0, 30.0));
     assert_eq!(Quantiles::of([7.0]), Quantiles { count: 1, p50: 7.0, p90: 7.0, p99: 7.0, max: 7.0 });
@@ -124,12 +124,12 @@ fn quantiles_are_figures_that_were_measured() {
 
 #[test]
 fn rounds_are_gathered() {
-    let mut gathering = Gathering::default();
+    let mut accumulator = Accumulator::default();
     let mut late = record();
     late.recording.late = 3 * MS;
-    gathering.add(&record(), &servers());
-    gathering.add(&late, &servers());
-    let found = gathering.conclude(Vec::new(), false, Some(Verification::default()), 0.1);
+    accumulator.add(&record(), &servers());
+    accumulator.add(&late, &servers());
+    let found = accumulator.conclude(Vec::new(), false, Some(Verification::default()), 0.1);
     assert_eq!(found.status, Status::Complete);
     assert_eq!((found.write_gap_ms.count, found.survivor_gap_ms.count, found.displaced_gap_ms.count), (2, 4, 2));
     assert_eq!(found.displaced.unknown_writes, 6);
@@ -139,26 +139,26 @@ fn rounds_are_gathered() {
 #[test]
 fn lost_writes_and_stale_reads_are_failures() {
     let breach = || Some(Verification { breaches: vec!["s: lost".into()], ..Verification::default() });
-    assert_eq!(Gathering::default().conclude(Vec::new(), true, breach(), 0.0).status, Status::Failed);
+    assert_eq!(Accumulator::default().conclude(Vec::new(), true, breach(), 0.0).status, Status::Failed);
     let mut stale = record();
     stale.recording.stale_reads = vec!["client 0".into()];
-    let mut gathering = Gathering::default();
-    gathering.add(&stale, &servers());
-    let found = gathering.conclude(Vec::new(), false, None, 0.0);
+    let mut accumulator = Accumulator::default();
+    accumulator.add(&stale, &servers());
+    let found = accumulator.conclude(Vec::new(), false, None, 0.0);
     assert_eq!((found.status, found.stale_reads), (Status::Failed, 1));
-    assert_eq!(Gathering::default().conclude(Vec::new(), true, None, 0.0).status, Status::Interrupted);
+    assert_eq!(Accumulator::default().conclude(Vec::new(), true, None, 0.0).status, Status::Interrupted);
 }
 
 #[test]
 fn the_course_of_a_round_is_cut_at_the_fault() {
-    let course = RoundFindings::of(&record(), &servers()).course;
-    assert_eq!((course.from_ms, course.step_ms, course.undone_ms), (-1_000.0, 20.0, 1_000.0));
-    assert_eq!(course.returned_ms, Some(1_150.0));
+    let timeline = RoundResults::of(&record(), &servers()).timeline;
+    assert_eq!((timeline.from_ms, timeline.step_ms, timeline.undone_ms), (-1_000.0, 20.0, 1_000.0));
+    assert_eq!(timeline.returned_ms, Some(1_150.0));
     // Two writes of each of three clients; none in the first step of the fault, and in the second also the delayed write of
     // client 1.
-    assert_eq!(course.writes[48..52], [6, 6, 0, 3 + 1]);
+    assert_eq!(timeline.writes[48..52], [6, 6, 0, 3 + 1]);
     // The last step is incomplete.
-    assert_eq!(course.writes.len(), 50 + 99);
+    assert_eq!(timeline.writes.len(), 50 + 99);
     let long = Record { ended: 60_000 * MS, ..record() };
-    assert!((100..=210).contains(&RoundFindings::of(&long, &servers()).course.writes.len()));
+    assert!((100..=210).contains(&RoundResults::of(&long, &servers()).timeline.writes.len()));
 }
