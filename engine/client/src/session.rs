@@ -4,7 +4,7 @@ use crate::client::Options;
 use crate::connection::{Connection, Granted, Opened, Wire};
 use crate::error::{Error, brief};
 use crate::event::{Event, EventKind, State};
-use crate::four_letter;
+use crate::four_letter::{self, Fields};
 use crate::path;
 use crate::trouble::Trouble;
 use crate::watches::{Watch, Watches};
@@ -140,7 +140,8 @@ impl Session {
         match Trouble::at(address, ATTEMPT.0) {
             Some(trouble) => trouble.to_string(),
             None if error.kind() == ErrorKind::UnexpectedEof
-                && four_letter::ask(address, "srvr", ATTEMPT.0).is_ok_and(|told| told.contains("Mode: read-only")) =>
+                && four_letter::send_command(address, "srvr", ATTEMPT.0)
+                    .is_ok_and(|response| Fields::from_srvr(&response).mode() == Some("read-only")) =>
             {
                 "server has no leader and accepts only read-only clients (-r)".to_owned()
             }

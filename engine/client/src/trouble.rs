@@ -1,6 +1,6 @@
 //! Reasons why a reachable server does not serve, as far as a client can find them out.
 
-use crate::four_letter;
+use crate::four_letter::{self, Fields};
 use std::fmt;
 use std::io::{ErrorKind, Read};
 use std::net::{SocketAddr, TcpStream};
@@ -27,14 +27,14 @@ pub enum Trouble {
 impl Trouble {
     /// Evaluates the answer to `srvr`. `None`: the server is serving.
     pub fn of(srvr: &str) -> Option<Trouble> {
-        if srvr.contains("not currently serving requests") {
-            let reason = srvr.lines().find_map(|line| line.strip_prefix("Reason: "));
+        if four_letter::is_not_serving(srvr) {
+            let reason = Fields::from_srvr(srvr).get("Reason");
             return Some(Trouble::NotServing(reason.unwrap_or_default().to_owned()));
         }
         match srvr.chars().next() {
             // First byte of a TLS alert.
             Some('\u{15}') => Some(Trouble::Tls),
-            _ if four_letter::is_refused(srvr) => Some(Trouble::NotAllowed),
+            _ if four_letter::is_not_allowed(srvr) => Some(Trouble::NotAllowed),
             _ if srvr.starts_with("Zookeeper version") => None,
             _ => Some(Trouble::Foreign),
         }
@@ -42,7 +42,7 @@ impl Trouble {
 
     /// Asks a server for the reason why it does not serve. `None`: it serves, or cannot be reached.
     pub fn at(server: SocketAddr, patience: Duration) -> Option<Trouble> {
-        match four_letter::ask(server, "srvr", patience) {
+        match four_letter::send_command(server, "srvr", patience) {
             Ok(answer) if answer.is_empty() => Some(Trouble::of_silence(server, patience)),
             Ok(answer) => Trouble::of(&answer),
             Err(error) => Trouble::of_failure(&error, server, patience),

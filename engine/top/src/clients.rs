@@ -26,7 +26,7 @@ pub struct ClientLoad {
 
 impl Clients {
     pub(crate) fn parse(response: &str) -> Clients {
-        if four_letter::is_refused(response) {
+        if four_letter::is_not_allowed(response) {
             return Clients::NotAllowed;
         }
         let mut lines = response.lines();

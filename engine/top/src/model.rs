@@ -289,7 +289,7 @@ pub struct HotPath {
 
 impl Hot {
     pub(crate) fn parse(answer: &str) -> Hot {
-        if four_letter::is_refused(answer) {
+        if four_letter::is_not_allowed(answer) {
             return Hot::NotAllowed;
         }
         let mut lines = answer.lines();

@@ -3,8 +3,9 @@
 use crate::clients::Clients;
 use crate::discovery::Discovery;
 use crate::model::{Answer, Hot};
-use ringkeeper_client::{HostList, Tls, Trouble, address_name, brief, four_letter};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use ringkeeper_client::four_letter::{self, Fields};
+use ringkeeper_client::{HostList, Tls, Trouble, address_name, brief};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
@@ -97,27 +98,26 @@ impl Sample {
             Some(trouble) => return Err(trouble),
             None => {}
         }
-        let server = lines(srvr, ':');
-        let monitor = lines(mntr, '\t');
-        let monitored = |name: &str| monitor.get(name).copied();
-        let told = |name: &str| monitored(name).and_then(|text| text.parse::<f64>().ok());
+        let server = Fields::from_srvr(srvr);
+        let monitor = Fields::from_mntr(mntr);
+        let told = |name: &str| monitor.number::<f64>(name);
         let number = |name: &str| told(name).map(|number| number as u64);
-        let served = |name: &str| server.get(name).and_then(|text| text.parse::<u64>().ok());
-        let role = monitored("zk_server_state").or_else(|| server.get("Mode").copied());
-        if role.is_none() && !server.contains_key("Zookeeper version") {
+        let served = |name: &str| server.number::<u64>(name);
+        let role = monitor.mode().or_else(|| server.mode());
+        if role.is_none() && server.get("Zookeeper version").is_none() {
             return Err(Trouble::Foreign);
         }
-        let version = monitored("zk_version").or_else(|| server.get("Zookeeper version").copied());
+        let version = monitor.get("zk_version").or_else(|| server.get("Zookeeper version"));
         let latency = server.get("Latency min/avg/max").map(|text| text.split('/').collect::<Vec<_>>());
         let of_latency = |at: usize| latency.as_ref().and_then(|parts| parts.get(at)?.parse::<f64>().ok());
-        let warnings = srvr.lines().filter_map(|line| line.strip_prefix("Warning: "));
+        let warnings = server.iter().filter_map(|(name, text)| (name == "Warning").then_some(text));
         Ok(Sample {
-            is_upgrade_pending: server.get("Upgrade") == Some(&"not finalized"),
-            is_takeover_pending: server.get("Takeover") == Some(&"not finalized"),
+            is_upgrade_pending: server.get("Upgrade") == Some("not finalized"),
+            is_takeover_pending: server.get("Takeover") == Some("not finalized"),
             warnings: warnings.map(str::to_owned).collect(),
             version: version.map(|text| text.split([',', ' ']).next().unwrap_or(text).to_owned()),
             role: role.map(str::to_owned),
-            zxid: server.get("Zxid").and_then(|text| u64::from_str_radix(text.trim_start_matches("0x"), 16).ok()),
+            zxid: server.zxid(),
             received: number("zk_packets_received").or_else(|| served("Received")),
             sent: number("zk_packets_sent").or_else(|| served("Sent")),
             latency: Latency {
@@ -153,19 +153,12 @@ impl Sample {
 
 /// Returns the heap in use of a Java server. Ringkeeper's `envi` has the machine's memory in these fields, so it gives `None`.
 fn heap(envi: &str) -> Option<u64> {
-    let environment = lines(envi, '=');
+    let environment = Fields::from_envi(envi);
     if environment.get("zookeeper.version").is_none_or(|version| version.contains("ringkeeper")) {
         return None;
     }
     let mib = |name: &str| environment.get(name)?.trim_end_matches("MB").parse::<u64>().ok();
     Some(mib("os.memory.total")?.saturating_sub(mib("os.memory.free")?) << 20)
-}
-
-fn lines(text: &str, separator: char) -> HashMap<&str, &str> {
-    text.lines()
-        .filter_map(|line| line.split_once(separator))
-        .map(|(name, value)| (name.trim(), value.trim()))
-        .collect()
 }
 
 /// Returns the client addresses in a configuration: `server.1=host:2888:3888:participant;address:2181`. A wildcard
@@ -281,7 +274,7 @@ const LOOK: Duration = Duration::from_secs(5);
 
 /// Asks a server, named as `host:port`, one four-letter word.
 pub fn word(server: &str, tls: Option<&Tls>, word: &str, patience: Duration) -> std::io::Result<String> {
-    four_letter::ask_over(tls, (host_of(server), resolve(server)?), word, patience)
+    four_letter::send_command_tls(tls, (host_of(server), resolve(server)?), word, patience)
 }
 
 fn host_of(server: &str) -> &str {
@@ -308,7 +301,7 @@ pub fn ask(server: &str, tls: Option<&Tls>, patience: Duration) -> Answer {
 }
 
 fn words(tls: Option<&Tls>, server: (&str, SocketAddr), patience: Duration) -> std::io::Result<Words> {
-    let ask = |word| four_letter::ask_over(tls, server, word, patience);
+    let ask = |word| four_letter::send_command_tls(tls, server, word, patience);
     let srvr = ask("srvr")?;
     let mntr = ask("mntr")?;
     // Each kind of server has something that the other one does not have; without it the sample has gaps.

@@ -200,7 +200,7 @@ fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts, patience: Durati
         let answer = sample::word(name, tls, word, patience);
         is_reachable |= answer.is_ok();
         match answer {
-            Ok(answer) if four_letter::is_refused(&answer) => refused.push(word),
+            Ok(answer) if four_letter::is_not_allowed(&answer) => refused.push(word),
             Ok(answer) => {
                 if word == "conf" {
                     conf.clone_from(&answer);

@@ -316,7 +316,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Returns the server's role (`standalone`, `leader`, `follower`); `None` if it does not serve.
 fn mode(port: u16) -> Option<String> {
-    mode_in(&four_letter::ask((Ipv4Addr::LOCALHOST, port).into(), "srvr", PATIENCE).ok()?)
+    mode_in(&four_letter::send_command((Ipv4Addr::LOCALHOST, port).into(), "srvr", PATIENCE).ok()?)
 }
 
 /// Returns the mode in an answer. A server without a leader answers, too, but without a mode.
