@@ -115,7 +115,7 @@ pub enum Defect {
 pub struct Defects(Option<Defect>);
 
 impl Defects {
-    pub fn planted(defect: Defect) -> Defects {
+    pub fn injected(defect: Defect) -> Defects {
         Defects(Some(defect))
     }
 

@@ -132,7 +132,7 @@ fn status_head(status: &Status) -> Head {
         RoleStatus::Leading => (3, u8::from(status.takes_local_sessions) | u8::from(status.knows_keeper) << 1),
     };
     let (current, last, ensemble) = (status.current, status.last, status.rights.ensemble);
-    let reads_voters = status.voters != Voters::Untold;
+    let reads_voters = status.voters != Voters::Unsupported;
     let facts = [
         (status.full, FULL),
         (reads_voters, READS_VOTERS),
@@ -142,11 +142,13 @@ fn status_head(status: &Status) -> Head {
     let membership = facts.iter().fold(membership(status.rights), |bits, (holds, bit)| bits | u8::from(*holds) << bit);
     let reaches = status.reaches.iter().map(|id| id.0).collect();
     match status.voters {
-        Voters::Untold | Voters::Later => Head::Status { role, of, current, last, ensemble, membership, reaches },
-        Voters::Told { configured, in_force } => {
+        Voters::Unsupported | Voters::Pending => {
+            Head::Status { role, of, current, last, ensemble, membership, reaches }
+        }
+        Voters::Known { configured, active } => {
             let status = StatusFields { role, of, current, last, ensemble, membership, reaches };
-            let lists = core::iter::once(configured).chain(in_force.iter());
-            if configured.is_weighed() || in_force.are_weighed() {
+            let lists = core::iter::once(configured).chain(active.iter());
+            if configured.is_weighed() || active.are_weighed() {
                 let voters = lists.map(|list| (list.to_bytes(), list.rule_to_bytes())).collect();
                 return Head::StatusWithGroups { status, voters };
             }
@@ -165,7 +167,7 @@ fn status(fields: StatusFields, voters: Option<Voters>) -> Result<Message, BadMe
         _ => return Err(BadMessage::Head),
     };
     let has = |bit: u8| membership >> bit & 1 != 0;
-    let voters = voters.unwrap_or(if has(READS_VOTERS) { Voters::Later } else { Voters::Untold });
+    let voters = voters.unwrap_or(if has(READS_VOTERS) { Voters::Pending } else { Voters::Unsupported });
     Ok(Message::Status(Box::new(Status {
         role,
         current,
@@ -185,11 +187,11 @@ fn status(fields: StatusFields, voters: Option<Voters>) -> Result<Message, BadMe
 fn told_voters(lists: impl Iterator<Item = VoterBytes>) -> Option<Voters> {
     let mut lists = lists.map(|(set, rule)| VoterList::with_rule(ServerSet::from_bytes(set), rule));
     let configured = lists.next()?.filter(|list| !list.is_empty())?;
-    let in_force = lists.try_fold(VoterLists::default(), |lists, list| {
+    let active = lists.try_fold(VoterLists::default(), |lists, list| {
         let list = list.filter(|list| !list.is_empty())?;
         lists.and(list)
     })?;
-    Some(Voters::Told { configured, in_force })
+    Some(Voters::Known { configured, active })
 }
 
 // Bits beside those of the membership. Releases that do not know them ignore them.
@@ -310,14 +312,14 @@ mod tests {
                 voters,
             }))
         };
-        let status = |role| told(role, Voters::Untold);
-        let newest = match told(RoleStatus::Leading, Voters::Later) {
+        let status = |role| told(role, Voters::Unsupported);
+        let newest = match told(RoleStatus::Leading, Voters::Pending) {
             Message::Status(status) => Message::Status(Box::new(Status { applies_membership: true, ..*status })),
             other => other,
         };
         let list = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<VoterList>();
         let grouped = VoterList::weighed(*list(&[1, 2, 3, 4]), |id| (i64::from(id.0) / 3, id.0.into())).unwrap();
-        let counts_groups = match told(RoleStatus::Leading, Voters::Later) {
+        let counts_groups = match told(RoleStatus::Leading, Voters::Pending) {
             Message::Status(status) => Message::Status(Box::new(Status { counts_groups: true, ..*status })),
             other => other,
         };
@@ -356,16 +358,16 @@ mod tests {
             Message::Confirm { epoch, round: 3 },
             Message::Confirmed { epoch, round: 3 },
             Message::Payload { epoch, bytes: [7; 40][..].into() },
-            told(RoleStatus::Leading, Voters::Later),
+            told(RoleStatus::Leading, Voters::Pending),
             told(
                 RoleStatus::Leading,
-                Voters::Told { configured: list(&[1, 2, 3, 4, 5]), in_force: VoterLists::only(list(&[1, 2, 3])) },
+                Voters::Known { configured: list(&[1, 2, 3, 4, 5]), active: VoterLists::only(list(&[1, 2, 3])) },
             ),
             newest,
             counts_groups,
             told(
                 RoleStatus::Leading,
-                Voters::Told { configured: grouped, in_force: VoterLists::only(list(&[1, 2])).and(grouped).unwrap() },
+                Voters::Known { configured: grouped, active: VoterLists::only(list(&[1, 2])).and(grouped).unwrap() },
             ),
             Message::FedBy { epoch, source: ServerId(2), attempt: 6 },
             Message::UpToDateFor { to: ServerId(4), attempt: 6, epoch, committed, proposed: through },

@@ -222,7 +222,7 @@ impl ReplicaIo {
     /// transactions, which has nothing to give up for it.
     pub(crate) fn read_log(&mut self, read: LogRead, tree: &Tree) {
         if read.first && (read.after == Zxid::ZERO || self.is_dear(&read, tree)) {
-            self.inputs.push(Input::LogRead(read, LogOutcome::Dear));
+            self.inputs.push(Input::LogRead(read, LogOutcome::TooExpensive));
             return;
         }
         self.start_read(read);
@@ -263,7 +263,7 @@ impl ReplicaIo {
                     learner, %damage,
                     "this server's transaction log is corrupt: sending the learner a snapshot instead"
                 );
-                LogOutcome::Damaged
+                LogOutcome::Corrupt
             }
         };
         self.inputs.push(Input::LogRead(read, outcome));

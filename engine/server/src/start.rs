@@ -373,7 +373,7 @@ fn defects() -> Defects {
         _ => panic!("PLANTED_DEFECT={name}: this bug cannot be injected here"),
     };
     tracing::warn!("this server runs with an injected bug, for testing: {name}");
-    Defects::planted(defect)
+    Defects::injected(defect)
 }
 
 /// Release builds have no defects to plant.

@@ -437,8 +437,8 @@ struct Which {
     #[arg(long)]
     clients: Option<usize>,
     /// Time at which faults stop, in milliseconds
-    #[arg(long)]
-    calm: Option<u64>,
+    #[arg(long, alias = "calm")]
+    faults_end: Option<u64>,
     /// Number of client executors, instead of the number that the seed chooses
     #[arg(long)]
     client_loops: Option<u8>,
@@ -461,7 +461,7 @@ impl Which {
         }
         plan.clients = self.clients.unwrap_or(plan.clients);
         plan.client_loops = self.client_loops.unwrap_or(plan.client_loops);
-        plan.calm = self.calm.map_or(plan.calm, |ms| ms * MS);
+        plan.faults_end = self.faults_end.map_or(plan.faults_end, |ms| ms * MS);
         plan
     }
 }

@@ -138,7 +138,7 @@ impl Story {
         let mut plan = quiet(1);
         (plan.limits.net_delay, plan.limits.disk_delay) = (200 * US, 300 * US);
         (plan.limits.session_timeout, plan.limits.hold, plan.limits.client_pause) = (4_000 * MS, 1_500 * MS, 30 * MS);
-        (plan.clients, plan.client_loops, plan.restless, plan.calm) = (1, 0, false, 1_500 * MS);
+        (plan.clients, plan.client_loops, plan.restless, plan.faults_end) = (1, 0, false, 1_500 * MS);
         (self.make)(&mut plan);
         let lines: Vec<(Time, String)> = told(plan).into_iter().map(|(time, line)| (time, by_id(&line))).collect();
         let nth = |(what, times): (&str, usize), after: usize| {

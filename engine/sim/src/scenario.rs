@@ -68,7 +68,7 @@ pub fn quiet(seed: u64) -> Plan {
     plan.grows_from = None;
     plan.local_sessions = false;
     plan.clients = 4;
-    plan.calm = 1_500 * MS;
+    plan.faults_end = 1_500 * MS;
     plan
 }
 
@@ -156,7 +156,7 @@ pub const SCENARIOS: &[Scenario] = &[
             let time = plan.limits.hung_after() - 30 * MS;
             let servers = [(400, Who::Leader), (1_100, Who::Other(0)), (1_200, Who::Other(1)), (1_500, Who::Leader)];
             servers.into_iter().for_each(|(ms, who)| at(plan, ms, Fault::SlowIteration(who, time)));
-            plan.calm = 2_200 * MS;
+            plan.faults_end = 2_200 * MS;
         },
     },
     Scenario {
@@ -337,7 +337,7 @@ pub fn damage(seed: u64, servers: usize) -> Result<Outcome, String> {
     plan.limits.segment_bytes = 16 << 10;
     plan.limits.snap_count = 60;
     plan.limits.client_pause = MS;
-    plan.calm = 200 * MS;
+    plan.faults_end = 200 * MS;
     let mut world = World::new(plan);
     catch(|| world.run_damaged(servers))
 }
@@ -367,7 +367,7 @@ fn meet_deposed(plan: &mut Plan, forgets: Forgets) {
     plan.limits.client_pause = 3 * MS;
     let silence = plan.limits.silence;
     plan.faults = (0..3).flat_map(|n| depose((300 + n * 700) * MS, silence, forgets)).collect();
-    plan.calm = 2_600 * MS;
+    plan.faults_end = 2_600 * MS;
 }
 
 /// One has the new voter set and leads, two have the old one and can no longer reach it.
@@ -382,7 +382,7 @@ fn five_of_three(plan: &mut Plan) {
     for (old, new) in [0, 1].into_iter().flat_map(|old| [2, 3, 4].map(|new| (old, new))) {
         at(plan, 1_100, Fault::Cut(Who::Server(old), Who::Server(new), 900 * MS));
     }
-    plan.calm = 2_000 * MS;
+    plan.faults_end = 2_000 * MS;
 }
 
 /// One of five voters reaches another one only. It led until then, so that it has proposed transactions that no other
@@ -453,7 +453,7 @@ impl Bug {
                 plan
             },
         );
-        Plan { defects: Defects::planted(self.defect), ..plan }
+        Plan { defects: Defects::injected(self.defect), ..plan }
     }
 }
 

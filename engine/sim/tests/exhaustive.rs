@@ -3,7 +3,7 @@
 
 use clap::ValueEnum as _;
 use ringkeeper_core::zab::Defects;
-use ringkeeper_sim::exhaustive::{End, Rule, planted, search, small_worlds};
+use ringkeeper_sim::exhaustive::{End, Rule, injected_bugs, search, small_worlds};
 use ringkeeper_sim::scenario;
 
 #[test]
@@ -16,14 +16,14 @@ fn nothing_wrong_can_happen_in_small_worlds() {
 }
 
 #[test]
-fn every_rule_finds_a_planted_mistake() {
+fn every_rule_finds_an_injected_bug() {
     scenario::keep_panics();
     for rule in Rule::value_variants() {
-        assert!(planted().iter().any(|planted| planted.rule == *rule), "no bug is injected for {rule:?}");
+        assert!(injected_bugs().iter().any(|bug| bug.rule == *rule), "no bug is injected for {rule:?}");
     }
-    for planted in planted() {
-        let report = planted.search();
+    for bug in injected_bugs() {
+        let report = bug.search();
         let found = report.violation.as_ref().map(|(violation, _)| violation.rule);
-        assert_eq!(found, Some(planted.rule), "{:?}\n{report}", planted.defect);
+        assert_eq!(found, Some(bug.rule), "{:?}\n{report}", bug.defect);
     }
 }

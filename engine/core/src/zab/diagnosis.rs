@@ -22,7 +22,7 @@ impl Zab {
         if self.is_late() {
             return self.lateness();
         }
-        let peers = self.shared.in_sight();
+        let peers = self.shared.reachable_peers();
         let own = self.shared.rights();
         let electorate = Electorate::of(&self.shared.quorum, self.shared.id, own, &peers);
         let mut seen: BTreeMap<ServerId, VotingRights> =
@@ -114,7 +114,7 @@ impl Zab {
         let shared = &self.shared;
         let (configured, recorded) = (shared.configured.list(), shared.epochs.lists);
         let is_edited = !recorded.is_empty() && !recorded.iter().any(|voters| *voters == *configured);
-        let (peers, electorate) = (shared.in_sight(), Electorate::Of(shared.epochs.ensemble));
+        let (peers, electorate) = (shared.reachable_peers(), Electorate::Of(shared.epochs.ensemble));
         let may_vote =
             |id: ServerId| id == shared.id || peers.get(&id).is_some_and(|peer| electorate.admits(peer.rights));
         let has_quorum = shared.quorum_to_lead().is_reached_by(may_vote);

@@ -20,7 +20,7 @@ pub struct History {
 
 /// Relation of another server's history, of which only the last transaction is known, to this one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Place {
+pub enum Position {
     /// Its last transaction is one of ours.
     Ours,
     /// Its last transaction is not ours; the newest one of ours before it is this.
@@ -106,27 +106,27 @@ impl History {
     }
 
     /// Returns the place of a history that ends with `last`.
-    pub fn place(&self, last: Zxid) -> Place {
+    pub fn position(&self, last: Zxid) -> Position {
         if last == self.last || last == self.base {
-            return Place::Ours;
+            return Position::Ours;
         }
         if last < self.base {
-            return Place::TooOld;
+            return Position::TooOld;
         }
         let at = self.batches.partition_point(|batch| batch.last() < last);
-        let Some(batch) = self.batches.get(at) else { return Place::After(self.last) };
+        let Some(batch) = self.batches.get(at) else { return Position::After(self.last) };
         let before = batch.frames().map(|frame| frame.zxid()).take_while(|zxid| *zxid <= last).last();
         match before {
-            Some(zxid) if zxid == last => Place::Ours,
-            Some(zxid) => Place::After(zxid),
-            None => Place::After(batch.prev()),
+            Some(zxid) if zxid == last => Position::Ours,
+            Some(zxid) => Position::After(zxid),
+            None => Position::After(batch.prev()),
         }
     }
 
     /// Returns the transactions directly after `after`, as many as were appended together; `None` at the end.
     ///
     /// # Panics
-    /// If `after` is not kept; see [`History::place`].
+    /// If `after` is not kept; see [`History::position`].
     pub fn after(&self, after: Zxid) -> Option<Arc<FrameBatch>> {
         if after == self.last {
             return None;
@@ -170,11 +170,11 @@ mod tests {
     fn a_place_is_found_within_and_between_batches() {
         let history = history();
         for n in 1..=9 {
-            assert_eq!(history.place(z(n)), Place::Ours, "{n}");
+            assert_eq!(history.position(z(n)), Position::Ours, "{n}");
         }
-        assert_eq!(history.place(Zxid::ZERO), Place::Ours);
-        assert_eq!(history.place(z(10)), Place::After(z(9)));
-        assert_eq!(history.place(Zxid::new(Epoch(0), 77)), Place::After(Zxid::ZERO));
+        assert_eq!(history.position(Zxid::ZERO), Position::Ours);
+        assert_eq!(history.position(z(10)), Position::After(z(9)));
+        assert_eq!(history.position(Zxid::new(Epoch(0), 77)), Position::After(Zxid::ZERO));
     }
 
     #[test]
@@ -195,7 +195,7 @@ mod tests {
             let to = if to == 0 { Zxid::ZERO } else { z(to) };
             history.truncate(to);
             assert_eq!(history.last(), to);
-            assert_eq!(history.place(z(9)), if to == z(9) { Place::Ours } else { Place::After(to) });
+            assert_eq!(history.position(z(9)), if to == z(9) { Position::Ours } else { Position::After(to) });
             assert_eq!(history.bytes, u64::from(to.counter()) * 64);
         }
     }
@@ -210,7 +210,10 @@ mod tests {
         history.commit(z(2));
         assert_eq!(history.base(), Zxid::ZERO);
         history.commit(z(3));
-        assert_eq!((history.base(), history.place(z(2)), history.place(z(3))), (z(3), Place::TooOld, Place::Ours));
+        assert_eq!(
+            (history.base(), history.position(z(2)), history.position(z(3))),
+            (z(3), Position::TooOld, Position::Ours)
+        );
         assert_eq!(history.bytes, 64 * 6);
     }
 }

@@ -143,7 +143,7 @@ impl Zab {
     /// Takes the steps by which this server's data begins a new ensemble. Returns true while it must not take part in an election.
     pub(super) fn prepares_new_ensemble(&mut self) -> bool {
         let shared = &mut self.shared;
-        let is_saved = shared.epochs == shared.asked;
+        let is_saved = shared.epochs == shared.pending_epochs;
         if shared.must_leave() || shared.is_last_member() || shared.is_told_to_leave() {
             if is_saved {
                 let last = shared.history.last();
@@ -167,7 +167,7 @@ impl Zab {
         let started = *shared.identity.started.get_or_insert(shared.now);
         let may_have_grown = shared.reconfigurable && shared.is_alone() && shared.epochs.ensemble == 0;
         let may_have_grown = may_have_grown && !shared.has(Defect::NewDiskBootstraps);
-        let has_leader = || shared.in_sight().values().any(|status| status.role == RoleStatus::Leading);
+        let has_leader = || shared.reachable_peers().values().any(|status| status.role == RoleStatus::Leading);
         may_have_grown && shared.now.since(started) < shared.timing.join * 2 && !has_leader()
     }
 
@@ -178,7 +178,7 @@ impl Zab {
             return;
         }
         // This server has not dialled that one, so its ensemble knows it at this address.
-        let is_leaving = shared.is_told_to_leave() || shared.asked.ensemble != shared.epochs.ensemble;
+        let is_leaving = shared.is_told_to_leave() || shared.pending_epochs.ensemble != shared.epochs.ensemble;
         if shared.identity.awaited.contains(from) && !is_leaving {
             shared.identity.awaited = ServerSet::default();
         }

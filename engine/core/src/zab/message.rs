@@ -41,14 +41,14 @@ impl Status {
     /// Quorum that the server needs in order to lead; `own` if it does not send its voter sets.
     pub fn quorum(&self, own: &Quorum) -> Quorum {
         match self.voters {
-            Voters::Told { configured, in_force } => Quorum::of(configured).and_of(in_force),
-            Voters::Untold | Voters::Later => own.clone(),
+            Voters::Known { configured, active } => Quorum::of(configured).and_of(active),
+            Voters::Unsupported | Voters::Pending => own.clone(),
         }
     }
 
     /// Voters in the server's configuration, if it sends them.
     pub fn configured(&self) -> Option<VoterList> {
-        if let Voters::Told { configured, .. } = self.voters { Some(configured) } else { None }
+        if let Voters::Known { configured, .. } = self.voters { Some(configured) } else { None }
     }
 }
 
@@ -58,14 +58,14 @@ impl Status {
 #[expect(clippy::large_enum_variant, reason = "nearly every status has lists")]
 pub enum Voters {
     /// The server is of a release without lists.
-    Untold,
+    Unsupported,
     /// The lists follow when the peer has shown that it can read them. Until then the server counts as unreachable.
-    Later,
-    Told {
+    Pending,
+    Known {
         /// The voters in the server's configuration.
         configured: VoterList,
         /// The lists that were active in the epoch whose history the server has.
-        in_force: VoterLists,
+        active: VoterLists,
     },
 }
 

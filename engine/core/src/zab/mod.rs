@@ -14,59 +14,59 @@
 
 mod backoff;
 mod broadcast;
-mod change;
-mod copying;
 mod diagnosis;
 mod election;
-mod feeding;
+mod failure_detection;
 mod follower;
-mod handover;
 mod history;
 mod identity;
 mod leader;
-mod liveness;
+mod leader_change;
+mod learner_sync;
 mod message;
+mod observer_master;
 mod oracle;
 mod output;
 mod quorum;
 mod shared;
 mod stall;
 mod status;
-mod sync;
+mod takeover;
+mod transfer;
 mod voter_change;
 
 pub use crate::defect::{Defect, Defects};
 pub use crate::ids::{Epochs, StateHead};
 use crate::shared_bytes::Payload;
 pub use broadcast::Broadcast;
-pub use change::{LeaderChange, LeaveLeader, Notice, RoleEnded, StepDown};
-pub use copying::{Completion, CopyStatus, CopyStep};
 pub use election::{Elected, Electorate, Outcome, VotingRights, look_for_leader};
-pub use handover::NoSuccessor;
-pub use history::{History, Place};
+pub use failure_detection::Timing;
+pub use history::{History, Position};
 pub use identity::LinkTraits;
 pub use leader::LearnerStatus;
-pub use liveness::Timing;
+pub use leader_change::{LeaderChange, LeaveLeader, Notice, RoleEnded, StepDown};
+pub use learner_sync::{LogOutcome, LogRead, Synchronised};
 pub use message::{Message, RoleStatus, Status, SyncStart, Voters};
 pub use output::{Effect, Output, RoleChange};
 pub use quorum::Quorum;
 pub use shared::ZabConfig;
-pub use sync::{LogOutcome, LogRead, Synchronised};
+pub use takeover::{Completion, CopyStatus, CopyStep};
+pub use transfer::NoSuccessor;
 
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
 use crate::voters::{ServerSet, VoterList};
 use backoff::Backoff;
-use copying::Copying;
 use core::time::Duration;
+use failure_detection::PeerLiveness;
 use follower::Following;
 use leader::Leading;
-use liveness::PeerLiveness;
+use learner_sync::{LeaderEpoch, LearnerSync};
 use shared::{Peer, Shared};
 use stall::Stalls;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use sync::{LeaderEpoch, Sync};
+use takeover::Copying;
 
 #[derive(Clone, Hash, Debug)]
 enum Role {
@@ -405,7 +405,7 @@ impl Zab {
         self.shared.drop_former_lists();
         self.shared.choose_voters();
         let now = self.shared.now;
-        let (own, peers) = (self.status(), self.shared.in_sight());
+        let (own, peers) = (self.status(), self.shared.reachable_peers());
         let avoided = |id: ServerId| self.avoided.get(&id).is_some_and(|until| now < *until);
         let Shared { quorum, replicated, reconfigurable, id, .. } = &self.shared;
         let may_be_replicated = *replicated || *reconfigurable;
@@ -581,7 +581,7 @@ impl Zab {
 
     /// Returns the synchronisation of `learner`, and the arguments that its methods need; `None` if it is no learner of this
     /// server.
-    fn sync_of(&mut self, learner: ServerId) -> Option<(&mut Sync, &mut Shared, LeaderEpoch)> {
+    fn sync_of(&mut self, learner: ServerId) -> Option<(&mut LearnerSync, &mut Shared, LeaderEpoch)> {
         self.unsettled.0 = true;
         let (sync, leader_epoch) = match &mut self.role {
             Role::Leading(leading) => {

@@ -37,7 +37,7 @@ impl Zab {
         let has_leader = self.role() != RoleChange::Looking;
         // Any other leader needs this server for every commit.
         let went_on_alone = |leader: ServerId| match self.shared.seen(leader).map(|status| status.voters) {
-            Some(Voters::Told { in_force, .. }) => in_force.iter().any(|list| !list.contains(self.shared.id)),
+            Some(Voters::Known { active, .. }) => active.iter().any(|list| !list.contains(self.shared.id)),
             _ => true,
         };
         match &self.role {
@@ -73,11 +73,11 @@ impl Zab {
         }
         let alone = VoterLists::only(shared.alone());
         shared.save(|epochs| epochs.lists = alone);
-        if shared.epochs != shared.asked {
+        if shared.epochs != shared.pending_epochs {
             return false;
         }
         shared.quorum = Quorum::of(shared.alone());
-        let electorate = Electorate::of(&shared.quorum, shared.id, shared.rights(), &shared.in_sight());
+        let electorate = Electorate::of(&shared.quorum, shared.id, shared.rights(), &shared.reachable_peers());
         self.role = Role::Leading(Box::new(Leading::begin(shared, electorate)));
         shared.next_quorum = Some(Quorum::of(both));
         true
@@ -138,7 +138,7 @@ impl Leading {
             leads && (status.current, *id) > own
         };
         match shared.oracle.permits {
-            Some(true) if !shared.in_sight().iter().any(is_newer) => Ok(()),
+            Some(true) if !shared.reachable_peers().iter().any(is_newer) => Ok(()),
             Some(true) => Err(StepDown::BothAlone),
             _ => Err(StepDown::Forbidden),
         }

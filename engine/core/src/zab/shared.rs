@@ -1,9 +1,9 @@
 //! State of a server that does not depend on its role: settings, durable promises, history, links.
 
+use super::failure_detection::PeerLiveness;
 use super::identity::{Identity, LinkTraits};
-use super::liveness::PeerLiveness;
 use super::oracle::Oracle;
-use super::status::Told;
+use super::status::LastSentStatus;
 use super::{
     Defect, Defects, Effect, History, Message, Output, Quorum, RoleStatus, Status, Timing, Voters, VotingRights,
 };
@@ -77,7 +77,7 @@ pub(super) struct Shared {
     /// Epochs on disk.
     pub(super) epochs: Epochs,
     /// Epochs that will be on disk when all requested saves are durable.
-    pub(super) asked: Epochs,
+    pub(super) pending_epochs: Epochs,
     pub(super) saving: VecDeque<Epochs>,
     pub(super) history: History,
     /// This server's disk has everything through this transaction, and nothing that was cut off.
@@ -87,7 +87,7 @@ pub(super) struct Shared {
     pub(super) committed: Zxid,
     pub(super) peers: BTreeMap<ServerId, Peer>,
     /// The news that all peers have; `None` if one of them may need another status.
-    pub(super) told: Option<Told>,
+    pub(super) told: Option<LastSentStatus>,
     /// Zxid of the state that is being received. This server keeps its own until the new one is in place.
     pub(super) installing: Option<Zxid>,
     /// Time since which the disk of the log is full; `None` if it has room.
@@ -132,7 +132,7 @@ impl Shared {
             defects: config.defects,
             now: Instant::default(),
             epochs,
-            asked: epochs,
+            pending_epochs: epochs,
             saving: VecDeque::new(),
             durable: history.last(),
             cutting: false,
@@ -181,15 +181,18 @@ impl Shared {
 
     /// Requests that the changed epochs be made durable, if anything changed.
     pub(super) fn save(&mut self, change: impl FnOnce(&mut Epochs)) {
-        let mut next = self.asked;
+        let mut next = self.pending_epochs;
         change(&mut next);
-        if next == self.asked {
+        if next == self.pending_epochs {
             return;
         }
         assert!(next.current <= next.accepted, "a server follows only whom it has accepted: {next:?}");
         assert!(!(next.member && next.lapsed), "a member has lost nothing: {next:?}");
-        assert!(next.accepted >= self.asked.accepted && next.current >= self.asked.current, "epochs never fall");
-        self.asked = next;
+        assert!(
+            next.accepted >= self.pending_epochs.accepted && next.current >= self.pending_epochs.current,
+            "epochs never fall"
+        );
+        self.pending_epochs = next;
         self.saving.push_back(next);
         self.emit(Effect::SaveEpochs(next));
     }
@@ -207,7 +210,7 @@ impl Shared {
 
     /// Returns what this server's disk has, if it lacks something that it was asked to store.
     pub(super) fn awaited_disk(&self) -> Option<(Epochs, Zxid)> {
-        let is_awaited = self.epochs != self.asked || !self.has_durable(self.history.last());
+        let is_awaited = self.epochs != self.pending_epochs || !self.has_durable(self.history.last());
         is_awaited.then_some((self.epochs, self.durable))
     }
 
@@ -243,14 +246,14 @@ impl Shared {
     }
 
     /// Returns the statuses of the reachable servers.
-    pub(super) fn in_sight(&self) -> BTreeMap<ServerId, Status> {
+    pub(super) fn reachable_peers(&self) -> BTreeMap<ServerId, Status> {
         self.peers.keys().filter_map(|id| Some((*id, self.with_effective_rights(*id, self.seen(*id)?)))).collect()
     }
 
     /// Returns the status of a server that is reachable: it was heard from lately, and has sent its complete status.
     pub(super) fn seen(&self, id: ServerId) -> Option<&Status> {
         let peer = self.peers.get(&id).filter(|peer| !peer.liveness.is_silent(self.now, &self.timing))?;
-        peer.status.as_ref().filter(|status| status.voters != Voters::Later)
+        peer.status.as_ref().filter(|status| status.voters != Voters::Pending)
     }
 
     pub(super) fn rights(&self) -> VotingRights {
@@ -315,7 +318,7 @@ impl Shared {
 
     /// Returns the voter sets, for peers that can read them.
     pub(super) fn voters(&self) -> Voters {
-        Voters::Told { configured: self.quorum.list(), in_force: self.lists_in_force() }
+        Voters::Known { configured: self.quorum.list(), active: self.lists_in_force() }
     }
 
     /// Returns true if this server belonged to an ensemble of several and is alone by its configuration now: it must found an

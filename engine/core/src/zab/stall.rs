@@ -5,7 +5,7 @@
 
 #[cfg(doc)]
 use super::Message;
-use super::liveness::PeerLiveness;
+use super::failure_detection::PeerLiveness;
 use super::{LeaderChange, Role, StepDown, Zab};
 use crate::ids::Instant;
 use core::time::Duration;
@@ -40,7 +40,7 @@ impl Zab {
         }
         let lost = now.since(previous).saturating_sub(self.usual_gap());
         if !lost.is_zero() {
-            self.shared.peers.values_mut().for_each(|peer| peer.liveness.excuse(now, lost));
+            self.shared.peers.values_mut().for_each(|peer| peer.liveness.discount_local_pause(now, lost));
         }
     }
 
@@ -70,7 +70,7 @@ impl Zab {
     /// no followers yet that could have declared it failed.
     fn sign_of_life(&mut self, at: Instant) {
         let own = &self.stalls.own;
-        let (gap, timeout) = (own.silence(at), own.patience(&self.shared.timing));
+        let (gap, timeout) = (own.silence(at), own.timeout(&self.shared.timing));
         if gap.is_zero() {
             return;
         }

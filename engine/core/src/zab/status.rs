@@ -1,12 +1,14 @@
 //! The status that this server tells its peers: they elect a leader by it, and notice when one leads no more.
 
-use super::{Defect, Effect, Message, Output, Role, RoleStatus, Shared, Status, Voters, Zab, handover, liveness};
+use super::{
+    Defect, Effect, Message, Output, Role, RoleStatus, Shared, Status, Voters, Zab, failure_detection, transfer,
+};
 use crate::ids::{ServerId, Zxid};
 use crate::voters::ServerSet;
 
 /// Everything of this server that decides which status each peer gets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Told {
+pub(super) struct LastSentStatus {
     status: Status,
     /// Successor that is told that this server leads no more.
     successor: Option<ServerId>,
@@ -38,7 +40,14 @@ impl Zab {
             counts_groups: true,
             voters: self.shared.voters(),
         };
-        if status.full && liveness::is_spared(&self.shared.quorum, self.shared.id, &status, &self.shared.in_sight()) {
+        if status.full
+            && failure_detection::is_spared(
+                &self.shared.quorum,
+                self.shared.id,
+                &status,
+                &self.shared.reachable_peers(),
+            )
+        {
             status.reaches = ServerSet::default();
         }
         status
@@ -51,7 +60,8 @@ impl Zab {
         let looking = matches!(self.role, Role::Looking(_));
         let successor = if let Role::Leading(leading) = &self.role { leading.told_successor() } else { None };
         // Most turns have no news: their cost does not grow with the number of observers.
-        let told = Told { status: Status { last: if looking { own.last } else { Zxid::ZERO }, ..own }, successor };
+        let told =
+            LastSentStatus { status: Status { last: if looking { own.last } else { Zxid::ZERO }, ..own }, successor };
         if self.shared.told.as_ref() == Some(&told) {
             return;
         }
@@ -59,11 +69,11 @@ impl Zab {
         let told_once = self.shared.has(Defect::ToldOnce);
         let Shared { peers, out, now, .. } = &mut self.shared;
         for (&to, peer) in peers {
-            let reads_voters = peer.status.is_some_and(|status| status.voters != Voters::Untold);
+            let reads_voters = peer.status.is_some_and(|status| status.voters != Voters::Unsupported);
             let status = Status {
                 last: peer.told.filter(|_| !looking).map_or(own.last, |told| told.last),
-                voters: if reads_voters { own.voters } else { Voters::Later },
-                ..if successor == Some(to) { handover::leave(own) } else { own }
+                voters: if reads_voters { own.voters } else { Voters::Pending },
+                ..if successor == Some(to) { transfer::leave(own) } else { own }
             };
             if peer.told != Some(status) && !(told_once && peer.told.is_some()) {
                 (peer.told, peer.sent) = (Some(status), *now);

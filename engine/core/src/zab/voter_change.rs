@@ -39,7 +39,7 @@ impl Zab {
         }
         Quorum::of(voters).is_reached_by(|id| match self.shared.seen(id).map(|status| status.voters) {
             _ if id == self.shared.id => self.shared.epochs.lists == only,
-            Some(Voters::Told { in_force, .. }) => in_force == only,
+            Some(Voters::Known { active, .. }) => active == only,
             _ => false,
         })
     }
@@ -101,14 +101,14 @@ impl Shared {
     /// established, and this server has not heard of it. Otherwise it could not lead without the former voters, which may be gone.
     pub(super) fn drop_former_lists(&mut self) {
         let Epochs { current, ensemble, lists, .. } = self.epochs;
-        if self.epochs != self.asked || lists.iter().count() < 2 || self.has(Defect::FormerVotersNeeded) {
+        if self.epochs != self.pending_epochs || lists.iter().count() < 2 || self.has(Defect::FormerVotersNeeded) {
             return;
         }
         let only = |id: &ServerId| {
             let status = self.seen(*id)?;
-            let Voters::Told { in_force, .. } = status.voters else { return None };
+            let Voters::Known { active, .. } = status.voters else { return None };
             let same_epoch = status.current == current && status.rights.ensemble == ensemble;
-            (same_epoch && in_force.iter().count() == 1).then_some(in_force)
+            (same_epoch && active.iter().count() == 1).then_some(active)
         };
         if let Some(lists) = self.peers.keys().find_map(only) {
             self.save(|epochs| epochs.lists = lists);
@@ -220,7 +220,7 @@ mod tests {
             full: false,
             applies_membership: true,
             counts_groups: true,
-            voters: Voters::Told { configured: new.into(), in_force: VoterLists::only(new) },
+            voters: Voters::Known { configured: new.into(), active: VoterLists::only(new) },
         };
         zab.link_up(OTHER);
         zab.message(OTHER, Message::Status(status.into()));
@@ -236,6 +236,6 @@ mod tests {
     #[test]
     fn former_voters_are_not_needed_once_another_server_goes_without_them() {
         assert_eq!(saved_lists(Defects::default()), Some(VoterLists::only(set(&[3, 4, 5]))));
-        assert_eq!(saved_lists(Defects::planted(Defect::FormerVotersNeeded)), None);
+        assert_eq!(saved_lists(Defects::injected(Defect::FormerVotersNeeded)), None);
     }
 }

@@ -1,15 +1,15 @@
 //! A client, as libraries are: it keeps its session over connections, asks for several things at a time, and holds every
 //! answer against the history. Some take a server that is read-only while they find no other.
 
-mod answers;
-mod ask;
+mod requests;
+mod responses;
 
 use crate::plan::Plan;
 use crate::trace::{MS, Time};
 use crate::world::{Carried, World};
-use answers::Watching;
-pub use ask::any_members;
-use ask::{Asked, Restoring};
+pub use requests::any_members;
+use requests::{Asked, Restoring};
+use responses::Watching;
 use ringkeeper_core::ids::{SessionId, Zxid};
 use ringkeeper_core::jute::{ConnectRequest, append_connect_request};
 use ringkeeper_txnlog::sim::Rng;

@@ -2,14 +2,14 @@
 //! disks and timeouts that bounds allow.
 //!
 //! ```text
-//!   clock   time that stands still, and fingerprints in which only distances of times count
-//!   server  one server: consensus, a disk, and the past that the rules depend on
-//!   store   each distinct server, message and line once, and the outcome of each input at a server
-//!   world   some numbers of these, and the actions that may come next
-//!   rules   rules that must hold
-//!   calm    the outcome of a world when faults stop
-//!   search  breadth first, so that the first violation has the shortest path
-//!   `planted` injected bugs that must be found
+//!   clock       time that stands still, and fingerprints in which only distances of times count
+//!   server      one server: consensus, a disk, and the past that the rules depend on
+//!   store       each distinct server, message and line once, and the outcome of each input at a server
+//!   world       some numbers of these, and the actions that may come next
+//!   rules       rules that must hold
+//!   fault_free  the outcome of a world when faults stop
+//!   search      breadth first, so that the first violation has the shortest path
+//!   injected    bugs that must be found
 //! ```
 //!
 //! The search is this project's own: `stateright` keeps complete states in its queue and runs a server again for each of them,
@@ -20,16 +20,16 @@
 //! links is not noticed; both ends of a new link are up at the same moment. Servers are not exchanged for each other:
 //! their numbers decide elections.
 
-mod calm;
 mod clock;
-mod planted;
+mod fault_free;
+mod injected;
 mod rules;
 mod search;
 mod server;
 mod store;
 mod world;
 
-pub use planted::{Planted, planted};
+pub use injected::{InjectedBug, injected_bugs};
 pub use rules::{Rule, Violation};
 pub use search::{End, Report, search};
 
@@ -94,13 +94,13 @@ pub struct Bounds {
     #[arg(long, default_value_t = 8 << 10)]
     pub memory: u64,
     /// Also check one in this many states for recovery after faults stop; 0 disables the check
-    #[arg(long, default_value_t = 1000)]
-    pub calm: u64,
+    #[arg(long, alias = "calm", default_value_t = 1000)]
+    pub recover_every: u64,
 }
 
 impl Bounds {
     /// No faults and no requests.
-    const CALM: Bounds = Bounds {
+    const FAULT_FREE: Bounds = Bounds {
         start: Start::Working,
         servers: 0,
         epochs: 0,
@@ -114,7 +114,7 @@ impl Bounds {
         only: None,
         states: 0,
         memory: 0,
-        calm: 0,
+        recover_every: 0,
     };
 }
 
@@ -126,8 +126,8 @@ pub fn small_worlds() -> Vec<Bounds> {
         epochs: 2,
         states: 50_000_000,
         memory: 4 << 10,
-        calm: 1000,
-        ..Bounds::CALM
+        recover_every: 1000,
+        ..Bounds::FAULT_FREE
     };
     vec![
         Bounds { transactions: 2, ..none.clone() },
@@ -148,15 +148,15 @@ pub struct Exhaustive {
     #[command(flatten)]
     bounds: Bounds,
     /// Instead, inject known bugs one by one and check that a rule detects each; with --only, the bugs of one rule
-    #[arg(long)]
-    planted: bool,
+    #[arg(long, alias = "planted")]
+    injected: bool,
 }
 
 impl Exhaustive {
     /// Returns true if nothing wrong was found, or all injected bugs were.
     pub fn run(&self) -> bool {
-        if self.planted {
-            return find_planted(self.bounds.only);
+        if self.injected {
+            return find_injected_bugs(self.bounds.only);
         }
         let progress = |line| {
             if std::io::stderr().is_terminal() {
@@ -169,20 +169,20 @@ impl Exhaustive {
     }
 }
 
-fn find_planted(only: Option<Rule>) -> bool {
+fn find_injected_bugs(only: Option<Rule>) -> bool {
     if !cfg!(debug_assertions) {
         eprintln!("bugs cannot be injected: this program was built without debug assertions");
         return false;
     }
     let mut well = true;
-    for planted in planted().iter().filter(|planted| only.is_none_or(|only| only == planted.rule)) {
-        let report = planted.search();
+    for bug in injected_bugs().iter().filter(|bug| only.is_none_or(|only| only == bug.rule)) {
+        let report = bug.search();
         let (states, depth, seconds) = (report.states, report.depth, report.took.as_secs_f64());
         let found = match &report.violation {
             Some((violation, _)) => violation.rule.text(),
             None => "NOT FOUND",
         };
-        let name = format!("{:?}", planted.defect);
+        let name = format!("{:?}", bug.defect);
         println!("{name:<24} depth {depth:>2}, {states:>8} states, {seconds:>5.1} s: {found}");
         well &= report.violation.is_some();
     }

@@ -4,7 +4,7 @@ use super::rules::Violation;
 use super::server::Setup;
 use super::store::Store;
 use super::world::{Action, World};
-use super::{Bounds, calm, clock::Mix};
+use super::{Bounds, clock::Mix, fault_free};
 use ringkeeper_core::zab::Defects;
 use std::collections::HashSet;
 use std::fmt;
@@ -33,7 +33,7 @@ pub struct Report {
     /// Distinct servers, and inputs that were tried on them.
     pub servers: (usize, usize),
     /// Worlds that were also checked for their outcome when faults stop.
-    pub calmed: u64,
+    pub recovered: u64,
     /// The violation, and the shortest way to it.
     pub violation: Option<(Violation, Vec<String>)>,
 }
@@ -46,7 +46,7 @@ impl fmt::Display for Report {
             }
             writeln!(f, "VIOLATED: {}\n  {}", violation.rule, violation.what)?;
         }
-        let Report { states, steps, depth, took, servers: (servers, inputs), calmed, .. } = self;
+        let Report { states, steps, depth, took, servers: (servers, inputs), recovered, .. } = self;
         let end = match self.end {
             End::Complete => "search complete",
             End::Violated => "stopped at the violation",
@@ -57,7 +57,7 @@ impl fmt::Display for Report {
         write!(
             f,
             "{states} states, {steps} steps, depth {depth}, {seconds:.1} s: {end}\n{servers} distinct server states \
-             processed {inputs} inputs; {calmed} states recovered after faults stopped"
+             processed {inputs} inputs; {recovered} states recovered after faults stopped"
         )
     }
 }
@@ -123,7 +123,7 @@ pub fn search(bounds: &Bounds, defects: Defects, progress: impl Fn(String)) -> R
         depth: 0,
         took: Duration::ZERO,
         servers: (0, 0),
-        calmed: 0,
+        recovered: 0,
         violation: None,
     };
     let begin = match World::begin(&mut store, bounds.start) {
@@ -196,10 +196,10 @@ impl Search<'_> {
         self.origins.parents.push(origin.0);
         self.origins.actions.push(origin.1);
         self.report.states += 1;
-        if self.bounds.calm > 0 && hash.is_multiple_of(self.bounds.calm) {
-            match calm::settle(&mut self.store, world, &mut None) {
+        if self.bounds.recover_every > 0 && hash.is_multiple_of(self.bounds.recover_every) {
+            match fault_free::settle(&mut self.store, world, &mut None) {
                 Err(why) if self.store.setup.minds(why.rule) => return Err((why, (number, None))),
-                _ => self.report.calmed += 1,
+                _ => self.report.recovered += 1,
             }
         }
         Ok(())
@@ -235,7 +235,7 @@ impl Search<'_> {
                 steps.push("faults stop, and delayed events resume".to_owned());
                 // It fails as it did before.
                 let mut told = Some(Vec::new());
-                let _ = calm::settle(&mut self.store, world, &mut told);
+                let _ = fault_free::settle(&mut self.store, world, &mut told);
                 steps.extend(told.into_iter().flatten());
             }
         }

@@ -137,7 +137,7 @@ impl World {
                 }
             }
         }
-        if start == Start::Working { super::calm::settle(store, world, &mut None) } else { Ok(world) }
+        if start == Start::Working { super::fault_free::settle(store, world, &mut None) } else { Ok(world) }
     }
 
     /// The words that a world is made of, without those of servers that it has not.

@@ -122,7 +122,7 @@ pub struct Bug {
 impl Bug {
     /// Returns the plan of a seed, with servers that make the mistake.
     pub fn plan(&self, seed: u64) -> Plan {
-        Plan { actions: vec![self.action], defects: Defects::planted(self.defect), ..Plan::of(seed) }
+        Plan { actions: vec![self.action], defects: Defects::injected(self.defect), ..Plan::of(seed) }
     }
 }
 

@@ -45,7 +45,7 @@ pub struct Plan {
     /// from nothing.
     pub late_blackout: Option<Time>,
     /// Time from which on there are no new faults.
-    pub calm: Time,
+    pub faults_end: Time,
     /// Founding with one server's data; `None` if all servers begin empty.
     pub founding: Option<Founding>,
     /// Number of voters at first. The others are added while clients go on: by edited lists and restarts.
@@ -104,8 +104,8 @@ impl Plan {
             (limits.voters, limits.observers) = ([5, 4][(seed / 4 % 2) as usize], 0);
         }
         // Most runs are short: that finds as many mistakes in the same time, in more worlds.
-        let calm = if rng.percent(25) { 400 + rng.below(1_800) } else { 300 + rng.below(500) } * MS;
-        let mut faults = draw(&mut rng, calm, limits.servers());
+        let faults_end = if rng.percent(25) { 400 + rng.below(1_800) } else { 300 + rng.below(500) } * MS;
+        let mut faults = draw(&mut rng, faults_end, limits.servers());
         let mut permanent = match mode {
             Mode::Safety | Mode::Membership => Vec::new(),
             Mode::Liveness => draw_permanent(&mut rng, limits.voters),
@@ -118,7 +118,7 @@ impl Plan {
         // Nor on this: most runs have near servers, quick disks, and begin with nothing.
         let mut rare = Rng::new(seed ^ 0x5EED_FA11);
         limits.stretch(&mut rare);
-        faults.append(&mut draw_rare(&mut rare, calm, &limits));
+        faults.append(&mut draw_rare(&mut rare, faults_end, &limits));
         if rare.percent(10)
             && let Some(one) = permanent.iter_mut().find(|one| !matches!(one, Permanent::OneWay(..)))
         {
@@ -127,8 +127,8 @@ impl Plan {
             limits.last_counter = u32::MAX;
         }
         // Nor on this, but they are more among the others' faults.
-        faults.append(&mut move_leadership(&mut Rng::new(seed ^ 0x1EAD), calm, limits.servers()));
-        faults.append(&mut slow_iterations(&mut Rng::new(seed ^ 0xB0_5E), calm, &limits));
+        faults.append(&mut move_leadership(&mut Rng::new(seed ^ 0x1EAD), faults_end, limits.servers()));
+        faults.append(&mut slow_iterations(&mut Rng::new(seed ^ 0xB0_5E), faults_end, &limits));
         let founding =
             (rare.percent(8) && members.is_none()).then(|| Founding::draw(&mut rare, limits.voters)).map(|founding| {
                 // An observer would keep the data of the ensemble that its last member founds again, and stay outside.
@@ -137,7 +137,7 @@ impl Plan {
         let grows_from =
             (limits.voters == 5 && founding.is_none() && members.is_none() && rare.percent(25)).then_some(3);
         if grows_from.is_some() {
-            faults.append(&mut grow(&mut rare, calm));
+            faults.append(&mut grow(&mut rare, faults_end));
         }
         let late_blackout = (mode == Mode::Liveness && rare.percent(15)).then(|| rare.below(100) * MS);
         Plan {
@@ -147,7 +147,7 @@ impl Plan {
             faults,
             permanent,
             late_blackout,
-            calm,
+            faults_end,
             founding,
             grows_from,
             members,
@@ -171,7 +171,7 @@ impl fmt::Display for Plan {
             self.seed,
             self.mode,
             self.clients,
-            self.calm / MS
+            self.faults_end / MS
         )?;
         writeln!(
             f,
@@ -304,7 +304,7 @@ impl Limits {
         self.far.filter(|(far, _)| [a, b].contains(far)).map_or(self.net_delay, |(_, delay)| delay)
     }
 
-    /// Returns true if founding an ensemble takes so long that faults strike before all servers have been taken up.
+    /// Returns true if founding an ensemble takes so long that faults occur before all servers have been taken up.
     pub fn is_slow(&self) -> bool {
         self.longest_message() > 10 * MS || self.sync_delay > 0
     }
@@ -365,13 +365,13 @@ impl Limits {
     }
 }
 
-// Faults, as data. The server that a fault strikes can depend on who leads at that moment; nothing else about it can.
+// Faults, as data. The server that a fault affects can depend on who leads at that moment; nothing else about it can.
 
-/// Server that a fault strikes.
+/// Server that a fault affects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Who {
     Server(usize),
-    /// The leader at that moment. Without a leader, the fault strikes no server.
+    /// The leader at that moment. Without a leader, the fault affects no server.
     Leader,
     /// A server that still leads although others have a leader of a newer epoch.
     Deposed,
@@ -482,13 +482,13 @@ pub struct Planned {
 /// Each seed has its own mixture: of the classes, some do not occur at all, others often.
 const CLASSES: u64 = 14;
 
-fn draw(rng: &mut Rng, calm: Time, servers: usize) -> Vec<Planned> {
+fn draw(rng: &mut Rng, faults_end: Time, servers: usize) -> Vec<Planned> {
     let weights: Vec<u64> = (0..CLASSES).map(|_| if rng.percent(45) { 1 + rng.below(4) } else { 0 }).collect();
     let total: u64 = weights.iter().sum();
     let pause = (60 + rng.below(300)) * MS;
     let mut faults = Vec::new();
     let mut at = 150 * MS;
-    while total > 0 && at < calm {
+    while total > 0 && at < faults_end {
         let mut choice = rng.below(total);
         let class = weights.iter().position(|weight| {
             let here = choice < *weight;
@@ -553,8 +553,8 @@ fn one(rng: &mut Rng, class: usize, servers: usize) -> Fault {
 const SLOW_SYNCS: [Time; 3] = [60 * MS, 250 * MS, 1_000 * MS];
 
 /// Faults that only some runs have, beside the others.
-fn draw_rare(rng: &mut Rng, calm: Time, limits: &Limits) -> Vec<Planned> {
-    let at = 150 * MS + rng.below(calm - 150 * MS);
+fn draw_rare(rng: &mut Rng, faults_end: Time, limits: &Limits) -> Vec<Planned> {
+    let at = 150 * MS + rng.below(faults_end - 150 * MS);
     let servers = limits.servers();
     let a_while = (200 + rng.below(1_000)) * MS;
     match rng.below(16) {
@@ -569,20 +569,20 @@ fn draw_rare(rng: &mut Rng, calm: Time, limits: &Limits) -> Vec<Planned> {
 }
 
 /// In some runs clients move the leadership, again and again.
-fn move_leadership(rng: &mut Rng, calm: Time, servers: usize) -> Vec<Planned> {
+fn move_leadership(rng: &mut Rng, faults_end: Time, servers: usize) -> Vec<Planned> {
     let moves = if rng.percent(20) { 1 + rng.below(8) } else { 0 };
     let one = |_| {
-        let at = 150 * MS + rng.below(calm - 150 * MS);
+        let at = 150 * MS + rng.below(faults_end - 150 * MS);
         Planned { at, fault: Fault::MoveLeadership(rng.below(8) as usize, other(rng, servers)) }
     };
     (0..moves).map(one).collect()
 }
 
 /// In some runs iterations are slow: most end before the event loop counts as hung.
-fn slow_iterations(rng: &mut Rng, calm: Time, limits: &Limits) -> Vec<Planned> {
+fn slow_iterations(rng: &mut Rng, faults_end: Time, limits: &Limits) -> Vec<Planned> {
     let count = if rng.percent(20) { 1 + rng.below(4) } else { 0 };
     let one = |_| {
-        let at = 150 * MS + rng.below(calm - 150 * MS);
+        let at = 150 * MS + rng.below(faults_end - 150 * MS);
         let longest = rng.pick(&[limits.silence * 2, limits.hung_after(), limits.hung_after() * 2]);
         Planned { at, fault: Fault::SlowIteration(who(rng, limits.servers()), rng.below(longest)) }
     };
@@ -590,10 +590,10 @@ fn slow_iterations(rng: &mut Rng, calm: Time, limits: &Limits) -> Vec<Planned> {
 }
 
 /// Three voters become five: the new ones are started, then the others again, one after the other.
-fn grow(rng: &mut Rng, calm: Time) -> Vec<Planned> {
+fn grow(rng: &mut Rng, faults_end: Time) -> Vec<Planned> {
     let first = rng.below(3) as usize;
     let order = [3, 4, first, (first + 1) % 3, (first + 2) % 3];
-    let step = (calm - 200 * MS) / 6;
+    let step = (faults_end - 200 * MS) / 6;
     let planned =
         |(n, server): (usize, usize)| Planned { at: 200 * MS + n as Time * step, fault: Fault::Reconfigure(server) };
     order.into_iter().enumerate().map(planned).collect()

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// A message between a client and its server takes about this.
 const DELAY: Time = 60 * US;
-/// Time between two actions of a client that was served since it is calm: from then on the run waits for something else.
-const CALM_PAUSE: Time = 150 * MS;
+/// Time between two actions of a client that was served since the faults stopped: from then on the run waits for something else.
+const FAULT_FREE_PAUSE: Time = 150 * MS;
 /// Factor by which clients pause longer while nothing happens between two faults. Mistakes hardly show then, and writes
 /// are most of a run's work.
 const QUIET_PAUSES: Time = 6;
@@ -120,8 +120,8 @@ impl World {
         self.with_client(name, |client, world| client.act(world));
         let usual = self.plan.limits.client_pause;
         let is_served = || self.clients[name].as_ref().is_some_and(|client| client.answered);
-        let pause = match self.calm {
-            true if is_served() => CALM_PAUSE.max(usual),
+        let pause = match self.fault_free {
+            true if is_served() => FAULT_FREE_PAUSE.max(usual),
             false if !self.is_eventful() => usual * QUIET_PAUSES,
             _ => usual,
         };

@@ -1,7 +1,7 @@
 //! Damage to the files of stopped servers, and the behaviour of their ensemble after that.
 
+use super::iterations::End;
 use super::server::Server;
-use super::turns::End;
 use super::{Event, World};
 use crate::trace::{MS, SECOND, Time};
 use ringkeeper_txnlog::format::BLOCK;
@@ -22,13 +22,13 @@ const PATIENCE: Time = 5 * SECOND;
 const MOST_PLACES: u64 = 3;
 
 impl World {
-    /// Lets the ensemble work until the plan becomes calm, stops it, damages the files of this many servers, and starts
+    /// Lets the ensemble work until the faults of the plan stop, stops it, damages the files of this many servers, and starts
     /// them again.
     ///
     /// # Panics
     /// If an acknowledged write is missing, or a refusal is not justified.
     pub fn run_damaged(&mut self, servers: usize) -> Outcome {
-        self.run_until(self.plan.calm);
+        self.run_until(self.plan.faults_end);
         self.mend();
         self.settle("before any file was corrupted");
         let count = self.servers.len();

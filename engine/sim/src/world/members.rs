@@ -1,7 +1,7 @@
 //! Members that clients change by requests, and what must hold then.
 
+use super::iterations::End;
 use super::server::{Server, id};
-use super::turns::End;
 use super::{Event, World};
 use crate::client::any_members;
 use crate::plan::Permanent;

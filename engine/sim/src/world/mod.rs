@@ -2,12 +2,12 @@
 
 mod clients;
 mod damage;
+mod inject;
+mod iterations;
 mod links;
 mod members;
 mod server;
 mod stalls;
-mod strike;
-mod turns;
 
 pub use clients::Carried;
 pub use damage::Outcome;
@@ -41,8 +41,8 @@ pub struct World {
     rng: Rng,
     /// The founder is standalone, and the others were never started.
     alone: bool,
-    /// No fault strikes any more.
-    calm: bool,
+    /// No fault is injected any more.
+    fault_free: bool,
     went_wrong: bool,
     /// A leader has been established since all servers have the list of all voters.
     grown: bool,
@@ -75,7 +75,7 @@ impl World {
             clients,
             rng,
             alone: plan.founding.is_some(),
-            calm: false,
+            fault_free: false,
             went_wrong: false,
             grown: false,
             successors: None,
@@ -99,7 +99,7 @@ impl World {
             self.queue.at(30 * MS + self.rng.below(20) * MS, Event::Client(client));
         }
         for (index, planned) in self.plan.faults.iter().enumerate() {
-            self.queue.at(planned.at, Event::Strike(index));
+            self.queue.at(planned.at, Event::Inject(index));
         }
         self.queue.at(DIAL, Event::Dial);
     }
@@ -126,10 +126,10 @@ impl World {
             Event::ToServer(wire) => self.reaches_server(wire),
             Event::ToClient(wire) => self.reaches_client(wire),
             Event::Client(client) => self.client_acts(client),
-            Event::Strike(index) => self.strike(index),
-            // From the calm on it has had room, or is to have none for good.
+            Event::Inject(index) => self.inject(index),
+            // Since the faults stopped, it has had room, or is to have none for good.
             Event::LateBlackout => self.black_out(CrashStyle::None, 40 * MS),
-            Event::Room(_) if self.calm => {}
+            Event::Room(_) if self.fault_free => {}
             Event::Room(at) => self.servers[at].disk.set_capacity(u64::MAX),
         }
     }
@@ -172,9 +172,9 @@ impl World {
         }
     }
 
-    /// Returns true if no fault strikes any more.
-    pub fn is_calm(&self) -> bool {
-        self.calm
+    /// Returns true if no fault is injected any more.
+    pub fn is_fault_free(&self) -> bool {
+        self.fault_free
     }
 
     /// Returns true if the server's process runs.
@@ -242,8 +242,8 @@ pub enum Event {
     /// Bytes of a server get to its client.
     ToClient(usize),
     Client(usize),
-    /// A fault of the plan strikes.
-    Strike(usize),
+    /// A fault of the plan is injected.
+    Inject(usize),
     /// All servers lose power once more, while some things stay wrong for good.
     LateBlackout,
     /// A full disk has room again.

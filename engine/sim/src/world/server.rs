@@ -1,7 +1,7 @@
 //! A server: its disk and clocks, which stay, and its process, which comes and goes.
 
+use super::iterations::TICK;
 use super::links::Cable;
-use super::turns::TICK;
 use crate::plan::Plan;
 use crate::trace::{MS, SECOND, Time};
 use core::time::Duration;

@@ -25,7 +25,7 @@ pub(super) fn tell_apart(defect: Defect, servers: usize, seeds: core::ops::Range
     for seed in seeds.clone() {
         run(seed, Defects::default());
     }
-    let wrong = seeds.clone().filter(|seed| catch_unwind(|| run(*seed, Defects::planted(defect))).is_err()).count();
+    let wrong = seeds.clone().filter(|seed| catch_unwind(|| run(*seed, Defects::injected(defect))).is_err()).count();
     println!("{defect:?} shows in {wrong} of {} runs", seeds.count());
     assert!(wrong > 0, "{defect:?} would not be noticed");
 }

@@ -79,7 +79,7 @@ fn a_server_says_who_it_is_before_it_asks_to_follow() {
     let sent = |wanted: fn(&Message) -> bool| {
         out.iter().position(|output| matches!(output, Output::Effect(Effect::Send(_, message)) if wanted(message)))
     };
-    let says = sent(|message| matches!(message, Message::Status(status) if status.voters != Voters::Later));
+    let says = sent(|message| matches!(message, Message::Status(status) if status.voters != Voters::Pending));
     let asks = sent(|message| matches!(message, Message::FollowerInfo { .. }));
     assert!(says.is_some() && asks.is_some() && says < asks, "{out:?}");
 }
@@ -112,7 +112,7 @@ fn meet_a_deposed_leader(seed: u64, defects: Defects) -> bool {
 fn a_server_that_has_lost_its_promise_does_not_help_a_deposed_leader() {
     let met = (0..40).filter(|seed| meet_a_deposed_leader(*seed, Defects::default())).count();
     assert!(met > 5, "only {met} have met one");
-    let defects = Defects::planted(Defect::LostPromiseIgnored);
+    let defects = Defects::injected(Defect::LostPromiseIgnored);
     let wrong = (0..40).filter(|seed| std::panic::catch_unwind(|| meet_a_deposed_leader(*seed, defects)).is_err());
     assert!(wrong.count() > 5, "it would not be noticed");
 }
@@ -147,7 +147,7 @@ fn status_of(role: RoleStatus, epochs: &Epochs, last: Zxid) -> Status {
         full: false,
         applies_membership: false,
         counts_groups: false,
-        voters: Voters::Untold,
+        voters: Voters::Unsupported,
     }
 }
 

@@ -509,7 +509,7 @@ impl World {
         }
         if [from, to].iter().any(|at| self.old.contains(at)) {
             if let Message::Status(status) = &mut message {
-                (status.voters, status.counts_groups) = (Voters::Untold, false);
+                (status.voters, status.counts_groups) = (Voters::Unsupported, false);
             }
             let up_to_date = matches!(self.zab(from).role(), RoleChange::Following { .. });
             if matches!(message, Message::Confirmed { .. }) && !up_to_date {

@@ -262,7 +262,7 @@ impl World {
     fn is_absent(&self, at: usize) -> bool {
         self.servers[at].voters == 0
             || self.plan.founding.is_some_and(|founding| {
-                self.alone && at != founding.founder || !self.calm && founding.absent == Some(at)
+                self.alone && at != founding.founder || !self.fault_free && founding.absent == Some(at)
             })
     }
 
@@ -394,7 +394,7 @@ impl World {
     }
 }
 
-// A run: faults until it becomes calm, then consensus within a bound.
+// A run: faults until they stop, then consensus within a bound.
 
 /// Once everything that can be healed is, a leader must be there, and every client must have had an answer to a write,
 /// within this time. It is much longer than usual, so that chance alone does not exceed it.
@@ -416,7 +416,7 @@ const LOOK: Time = 10 * MS;
 impl World {
     /// Runs the plan to its end.
     pub fn run(&mut self) {
-        self.run_until(self.plan.calm);
+        self.run_until(self.plan.faults_end);
         self.mend();
         if self.has_lost_a_voter_while_growing() {
             self.finish_growth();

@@ -136,7 +136,7 @@ impl Copying {
             epochs.adopt(epoch.max(epochs.current), ensemble, None);
             epochs.join(others_vote, reconfigurable, Some(list));
         });
-        shared.epochs == shared.asked
+        shared.epochs == shared.pending_epochs
     }
 }
 

@@ -4,9 +4,9 @@
 //! Source: ZAB (DSN'11) sections IV and V; ZooKeeper's `Leader` and `LearnerHandler`.
 
 use super::broadcast::Broadcast;
-use super::feeding::Source;
-use super::handover::Handover;
-use super::sync::{LeaderEpoch, Sync};
+use super::learner_sync::{LeaderEpoch, LearnerSync};
+use super::observer_master::Source;
+use super::transfer::Transfer;
 use super::{
     Defect, Effect, Electorate, Message, Notice, Output, Quorum, Role, RoleChange, RoleStatus, Shared, Status,
     StepDown, Voters, Zab,
@@ -51,7 +51,7 @@ pub(super) struct Leading {
     pub(super) log_waits: Option<(Instant, Zxid)>,
     /// Set while proposals wait for the disks of others: since when nothing was committed, and the last committed transaction.
     pub(super) commit_waits: Option<(Instant, Zxid)>,
-    pub(super) handover: Option<Handover>,
+    pub(super) handover: Option<Transfer>,
 }
 
 #[derive(Clone, Copy, Hash, Debug, Default)]
@@ -79,7 +79,7 @@ pub(super) struct Learner {
     taken_up_after: Option<u64>,
     asked_to_promise: bool,
     pub(super) promise: Option<Promise>,
-    pub(super) sync: Option<Sync>,
+    pub(super) sync: Option<LearnerSync>,
     /// Follower that synchronises the learner in this leader's place, once the learner has the history.
     pub(super) fed_by: Option<Source>,
     pub(super) acked: Zxid,
@@ -249,7 +249,7 @@ impl Leading {
         }
     }
 
-    pub(super) fn sync_of(&mut self, learner: ServerId) -> Option<&mut Sync> {
+    pub(super) fn sync_of(&mut self, learner: ServerId) -> Option<&mut LearnerSync> {
         self.learners.get_mut(&learner)?.sync.as_mut()
     }
 
@@ -360,7 +360,7 @@ impl Leading {
             return;
         }
         let promised = self.learners.values().map(|learner| learner.accepted);
-        let known = shared.newest_promise.max(shared.asked.accepted).max(self.start.epoch());
+        let known = shared.newest_promise.max(shared.pending_epochs.accepted).max(self.start.epoch());
         let newest = promised.max().unwrap_or_default().max(known);
         let Some(next) = newest.0.checked_add(1) else {
             shared.emit(Effect::Halt("the highest possible epoch (2^32 - 1) has been used".into()));
@@ -439,7 +439,7 @@ impl Leading {
             return true;
         }
         // Releases without voter sets answer only established leaders.
-        let cannot_say = |id: ServerId| shared.seen(id).is_some_and(|status| status.voters == Voters::Untold);
+        let cannot_say = |id: ServerId| shared.seen(id).is_some_and(|status| status.voters == Voters::Unsupported);
         (1..=self.rounds.sent).any(|round| {
             let stood = |learner: &Learner| (learner.asked.first..=learner.confirmed).contains(&round);
             let confirms = |id: ServerId| {
@@ -452,7 +452,7 @@ impl Leading {
     /// Establishes the leader once the history is durable on a quorum that includes this server's own disk.
     fn take_over(&mut self, shared: &mut Shared) {
         let epoch = self.epoch.expect("synchronisation follows the choice of an epoch");
-        if shared.has_durable(self.start) && shared.asked.current < epoch && shared.epochs.accepted >= epoch {
+        if shared.has_durable(self.start) && shared.pending_epochs.current < epoch && shared.epochs.accepted >= epoch {
             let (ensemble, lists) = (self.ensemble, shared.lists_to_lead());
             shared.save(|epochs| epochs.adopt(epoch, ensemble, lists));
         }
@@ -469,7 +469,7 @@ impl Leading {
         let (others_vote, reconfigurable, list) =
             (!shared.is_alone() || shared.leads_alone(), shared.reconfigurable, shared.quorum.list());
         shared.save(|epochs| epochs.join(others_vote, reconfigurable, Some(list)));
-        if shared.epochs != shared.asked {
+        if shared.epochs != shared.pending_epochs {
             return;
         }
         self.phase = Phase::Broadcast;
@@ -496,8 +496,8 @@ impl Leading {
             let status = shared.peers.get(id).and_then(|peer| peer.status.as_ref());
             let belongs = |status: &&Status| status.rights.member && status.rights.ensemble == self.ensemble;
             status.filter(belongs).is_some_and(|status| match status.voters {
-                Voters::Told { in_force, .. } => in_force == list || former_voters_count,
-                Voters::Untold | Voters::Later => true,
+                Voters::Known { active, .. } => active == list || former_voters_count,
+                Voters::Unsupported | Voters::Pending => true,
             })
         };
         for (id, learner) in &self.learners {

@@ -273,7 +273,7 @@ mod tests {
             full: false,
             applies_membership: false,
             counts_groups: false,
-            voters: Voters::Untold,
+            voters: Voters::Unsupported,
         }
     }
 
@@ -342,7 +342,7 @@ mod tests {
     fn vote_of_first(voters: &[u8], peers: &[(u8, VotingRights, &[u8])]) -> Option<ServerId> {
         let list = |ids: &[u8]| VoterList::from(ids.iter().copied().map(ServerId).collect::<ServerSet>());
         let told = |rights: VotingRights, last: u8, configured: &[u8]| {
-            let voters = Voters::Told { configured: list(configured), in_force: VoterLists::only(list(voters)) };
+            let voters = Voters::Known { configured: list(configured), active: VoterLists::only(list(voters)) };
             Status { rights, voters, ..status(1, last.into(), &[1, 2, 3, 4]) }
         };
         let quorum = Quorum::of(list(voters));

@@ -3,9 +3,9 @@
 //! The order of durable steps is history, then epoch, then the acknowledgement of NEWLEADER: a server that claims an
 //! epoch has everything that the epoch began with.
 
-use super::feeding::Feeding;
-use super::liveness::Lag;
-use super::sync::LeaderEpoch;
+use super::failure_detection::Lag;
+use super::learner_sync::LeaderEpoch;
+use super::observer_master::ObserverMaster;
 use super::{Defect, Effect, LeaveLeader, Message, Output, RoleChange, Shared, SyncStart, Voters};
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
@@ -23,7 +23,7 @@ pub(super) struct Following {
     /// Follower that should be the source instead, and since when.
     better_source: Option<(ServerId, Instant)>,
     /// Observers that get the leader's transactions from this server.
-    pub(super) feeding: Feeding,
+    pub(super) feeding: ObserverMaster,
     since: Instant,
     /// Time at which the last part of the history came.
     received: Instant,
@@ -63,7 +63,7 @@ struct Installing {
 impl Following {
     /// Asks `leader` to accept this server as a learner. Its transactions will come from `source`.
     pub(super) fn join(shared: &mut Shared, leader: ServerId, source: ServerId) -> Following {
-        let accepted = shared.asked.accepted;
+        let accepted = shared.pending_epochs.accepted;
         shared.send(leader, Message::FollowerInfo { accepted });
         let attempt = if source == leader { 0 } else { shared.next_attempt() };
         Following { leader, source, attempt, since: shared.now, received: shared.now, ..Following::default() }
@@ -210,10 +210,10 @@ impl Following {
         if self.epoch.is_some() {
             return Err(LeaveLeader::Protocol);
         }
-        if epoch < shared.asked.accepted {
+        if epoch < shared.pending_epochs.accepted {
             return Err(LeaveLeader::OldEpoch);
         }
-        self.fresh = epoch > shared.asked.accepted;
+        self.fresh = epoch > shared.pending_epochs.accepted;
         self.epoch = Some(epoch);
         shared.save(|epochs| epochs.accepted = epochs.accepted.max(epoch));
         Ok(())
@@ -223,7 +223,7 @@ impl Following {
         if self.synchronising || ensemble == 0 {
             return Err(LeaveLeader::Protocol);
         }
-        if shared.asked.member && shared.asked.ensemble != ensemble {
+        if shared.pending_epochs.member && shared.pending_epochs.ensemble != ensemble {
             return Err(LeaveLeader::OtherEnsemble);
         }
         let leads_without_ours =
@@ -363,8 +363,12 @@ impl Following {
         let ensemble = self.ensemble;
         // A server that has lapsed in this very epoch takes it over again, and so does one that was in an epoch of the same
         // number in another ensemble.
-        if durable && (shared.asked.current < epoch || shared.asked.lapsed || shared.asked.ensemble != ensemble) {
-            let lists = self.leaders_lists(shared).and_then(|(configured, in_force)| in_force.and(configured));
+        if durable
+            && (shared.pending_epochs.current < epoch
+                || shared.pending_epochs.lapsed
+                || shared.pending_epochs.ensemble != ensemble)
+        {
+            let lists = self.leaders_lists(shared).and_then(|(configured, active)| active.and(configured));
             shared.save(|epochs| epochs.adopt(epoch, ensemble, lists));
         }
         let taken_over = shared.epochs.current == epoch && !shared.epochs.lapsed;
@@ -387,8 +391,8 @@ impl Following {
     /// them.
     fn leaders_lists(&self, shared: &Shared) -> Option<(VoterList, VoterLists)> {
         match shared.peers.get(&self.leader)?.status.as_ref()?.voters {
-            Voters::Told { configured, in_force } => Some((configured, in_force)),
-            Voters::Untold | Voters::Later => None,
+            Voters::Known { configured, active } => Some((configured, active)),
+            Voters::Unsupported | Voters::Pending => None,
         }
     }
 }

@@ -11,7 +11,7 @@
 //! The leader's messages take the way of its proposals: its decision on a request must arrive before later transactions do.
 
 use super::leader::{Leading, Learner};
-use super::sync::{LeaderEpoch, LogOutcome, LogRead, Sync};
+use super::learner_sync::{LeaderEpoch, LearnerSync, LogOutcome, LogRead};
 use super::{Defect, Message, Role, RoleStatus, Shared, Status, Zab};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::shared_bytes::Payload;
@@ -26,7 +26,7 @@ pub(super) struct Source {
 
 /// The observers that a follower feeds.
 #[derive(Clone, Hash, Debug, Default)]
-pub(super) struct Feeding {
+pub(super) struct ObserverMaster {
     observers: BTreeMap<ServerId, Observer>,
     /// The log cannot be read after this transaction.
     unreadable: Option<Zxid>,
@@ -38,10 +38,10 @@ struct Observer {
     /// End of the history that the observer came with.
     last: Zxid,
     /// `None` until this server is up to date itself.
-    sync: Option<Sync>,
+    sync: Option<LearnerSync>,
 }
 
-impl Feeding {
+impl ObserverMaster {
     pub(super) fn message(&mut self, shared: &Shared, from: ServerId, message: Message) {
         if let Message::AckEpoch { epoch, last, .. } = message {
             self.observers.insert(from, Observer { epoch, last, sync: None });
@@ -80,15 +80,15 @@ impl Feeding {
             }
             // This server's history includes the one that the epoch began with.
             let through = shared.history.last();
-            let sync = observer
-                .sync
-                .get_or_insert_with(|| Sync::new(shared.now, *id, last, through).start(shared, leader, unreadable));
+            let sync = observer.sync.get_or_insert_with(|| {
+                LearnerSync::new(shared.now, *id, last, through).start(shared, leader, unreadable)
+            });
             sync.feed(shared, leader);
             sync.tell_committed(shared, leader, leader.committed, false);
         }
     }
 
-    pub(super) fn sync_of(&mut self, observer: ServerId) -> Option<&mut Sync> {
+    pub(super) fn sync_of(&mut self, observer: ServerId) -> Option<&mut LearnerSync> {
         self.observers.get_mut(&observer)?.sync.as_mut()
     }
 
@@ -103,7 +103,7 @@ impl Feeding {
 
     /// As [`Leading::log_read`].
     pub(super) fn log_read(&mut self, shared: &mut Shared, leader: LeaderEpoch, read: &LogRead, outcome: LogOutcome) {
-        let damaged = matches!(outcome, LogOutcome::Damaged);
+        let damaged = matches!(outcome, LogOutcome::Corrupt);
         let Some(sync) = self.sync_of(read.learner).filter(|sync| sync.awaits(read)) else { return };
         if sync.take_log(shared, leader, outcome) {
             return;

@@ -4,16 +4,16 @@ use super::{Bounds, Report, Rule, Start, search};
 use ringkeeper_core::zab::{Defect, Defects};
 
 /// A mistake, the rule that must find it, and where.
-pub struct Planted {
+pub struct InjectedBug {
     pub defect: Defect,
     pub rule: Rule,
     pub bounds: Bounds,
 }
 
-impl Planted {
+impl InjectedBug {
     /// Searches until the rule is violated. Needs debug assertions, without which nothing is injected.
     pub fn search(&self) -> Report {
-        search(&Bounds { only: Some(self.rule), ..self.bounds.clone() }, Defects::planted(self.defect), |_| {})
+        search(&Bounds { only: Some(self.rule), ..self.bounds.clone() }, Defects::injected(self.defect), |_| {})
     }
 }
 
@@ -26,12 +26,12 @@ const PROMPT: Bounds = Bounds {
     delays: Some(0),
     states: 20_000_000,
     memory: 4 << 10,
-    ..Bounds::CALM
+    ..Bounds::FAULT_FREE
 };
 
 /// At least one mistake for each rule.
-pub fn planted() -> Vec<Planted> {
-    let found = |rule: Rule, defect: Defect, bounds: Bounds| Planted { defect, rule, bounds };
+pub fn injected_bugs() -> Vec<InjectedBug> {
+    let found = |rule: Rule, defect: Defect, bounds: Bounds| InjectedBug { defect, rule, bounds };
     vec![
         found(Rule::OneLeader, Defect::PromiseForgotten, Bounds { transactions: 0, crashes: 2, cuts: 1, ..PROMPT }),
         found(Rule::OneTransaction, Defect::CommitWithoutQuorum, Bounds { transactions: 2, crashes: 1, ..PROMPT }),
@@ -56,13 +56,13 @@ pub fn planted() -> Vec<Planted> {
             Bounds { start: Start::Founder, transactions: 0, timeouts: 1, delays: Some(1), ..PROMPT },
         ),
         found(Rule::Confirmation, Defect::OldAnswerCounts, Bounds { questions: 2, cuts: 2, transactions: 0, ..PROMPT }),
-        found(Rule::LeaderInTheEnd, Defect::ToldOnce, Bounds { start: Start::Restarted, calm: 1, ..PROMPT }),
+        found(Rule::LeaderInTheEnd, Defect::ToldOnce, Bounds { start: Start::Restarted, recover_every: 1, ..PROMPT }),
         found(
             Rule::Answered,
             Defect::LateLearnersNotAsked,
-            Bounds { questions: 1, crashes: 1, cuts: 1, transactions: 0, calm: 1, ..PROMPT },
+            Bounds { questions: 1, crashes: 1, cuts: 1, transactions: 0, recover_every: 1, ..PROMPT },
         ),
         found(Rule::Assertion, Defect::CommitWithoutQuorum, Bounds { crashes: 1, ..PROMPT }),
-        found(Rule::UpToDate, Defect::StaleSupport, Bounds { cuts: 2, calm: 1, transactions: 0, ..PROMPT }),
+        found(Rule::UpToDate, Defect::StaleSupport, Bounds { cuts: 2, recover_every: 1, transactions: 0, ..PROMPT }),
     ]
 }

@@ -5,7 +5,7 @@
 //! neither the links nor a slow learner hold more than that.
 
 use super::leader::Leading;
-use super::{Effect, Message, Place, Shared, StateHead, SyncStart};
+use super::{Effect, Message, Position, Shared, StateHead, SyncStart};
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
 use core::time::Duration;
@@ -39,9 +39,9 @@ pub enum LogOutcome {
     Diverged(Zxid),
     /// The log does not reach back that far.
     Gone,
-    Damaged,
+    Corrupt,
     /// There is so much to read that a full snapshot is cheaper.
-    Dear,
+    TooExpensive,
 }
 
 /// Report on a learner that was brought up to date, for the operator.
@@ -61,7 +61,7 @@ pub struct Synchronised {
 
 /// A learner that is being synchronised, or has been.
 #[derive(Clone, Hash, Debug, Default)]
-pub(super) struct Sync {
+pub(super) struct LearnerSync {
     to: ServerId,
     /// First step of the synchronisation; `None` until the place of the learner's history in ours is known.
     start: Option<SyncStart>,
@@ -135,25 +135,25 @@ pub(super) struct LeaderEpoch {
     pub(super) committed: Zxid,
 }
 
-impl Sync {
+impl LearnerSync {
     /// Creates the synchronisation of a learner whose history ends with `last`. NEWLEADER is sent after `through`.
-    pub(super) fn new(now: Instant, to: ServerId, last: Zxid, through: Zxid) -> Sync {
-        Sync { to, sent: last, through, from: last, since: now, ..Sync::default() }
+    pub(super) fn new(now: Instant, to: ServerId, last: Zxid, through: Zxid) -> LearnerSync {
+        LearnerSync { to, sent: last, through, from: last, since: now, ..LearnerSync::default() }
     }
 
     /// Begins to synchronise a learner. The log cannot be read after `unreadable`: a learner that lacks more gets a full snapshot.
-    pub(super) fn start(mut self, shared: &mut Shared, leader: LeaderEpoch, unreadable: Option<Zxid>) -> Sync {
+    pub(super) fn start(mut self, shared: &mut Shared, leader: LeaderEpoch, unreadable: Option<Zxid>) -> LearnerSync {
         let last = self.sent;
         if is_foreign(shared, self.to, leader.ensemble) && last > Zxid::ZERO {
             self.send_state(shared);
             return self;
         }
-        match shared.history.place(last) {
-            Place::Ours => self.begin(shared, leader, SyncStart::Diff, last),
-            Place::After(to) => self.join_behind(shared, leader, to),
-            Place::TooOld if unreadable.is_some_and(|after| last <= after) => self.send_state(shared),
+        match shared.history.position(last) {
+            Position::Ours => self.begin(shared, leader, SyncStart::Diff, last),
+            Position::After(to) => self.join_behind(shared, leader, to),
+            Position::TooOld if unreadable.is_some_and(|after| last <= after) => self.send_state(shared),
             // The recent history does not show where the learner's history joins it: the log may.
-            Place::TooOld => self.source = Source::Log(None),
+            Position::TooOld => self.source = Source::Log(None),
         }
         self
     }
@@ -338,7 +338,7 @@ impl Sync {
     pub(super) fn is_told_up_to_date(&mut self, shared: &mut Shared, committed: Zxid) {
         let Some(start) = self.start.filter(|_| !self.up_to_date) else { return };
         (self.up_to_date, self.told_committed) = (true, committed);
-        let Sync { to: learner, from, sent: to, since, from_log, .. } = *self;
+        let LearnerSync { to: learner, from, sent: to, since, from_log, .. } = *self;
         let took = shared.now.since(since);
         shared.emit(Effect::Synchronised(Synchronised { learner, start, from_log, from, to, took }));
     }
@@ -359,7 +359,7 @@ impl Leading {
             // concludes that by itself, from its own disk and the leader's.
             let everything = !learner.counts && !shared.has(super::Defect::LapsedGetsCommitted);
             let through = if everything { shared.history.last() } else { through };
-            learner.sync = Some(Sync::new(shared.now, *id, last, through).start(shared, leader, unreadable));
+            learner.sync = Some(LearnerSync::new(shared.now, *id, last, through).start(shared, leader, unreadable));
         }
     }
 
@@ -385,7 +385,7 @@ impl Leading {
     /// learner that has already begun otherwise is disconnected, and gets the state when it comes again.
     pub(super) fn log_read(&mut self, shared: &mut Shared, read: &LogRead, outcome: LogOutcome) {
         let Some(leader) = self.leader_epoch(shared) else { return };
-        let damaged = matches!(outcome, LogOutcome::Damaged);
+        let damaged = matches!(outcome, LogOutcome::Corrupt);
         let Some(sync) = self.sync_of(read.learner).filter(|sync| sync.awaits(read)) else { return };
         if sync.take_log(shared, leader, outcome) {
             return;

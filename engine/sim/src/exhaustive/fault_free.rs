@@ -37,7 +37,7 @@ pub(super) fn settle(
 fn run(store: &mut Store, mut world: World, told: &mut Option<Vec<String>>) -> Result<World, Rc<Violation>> {
     let mut actions = Vec::new();
     for turn in 0.. {
-        world.actions(store, &Bounds::CALM, &mut actions);
+        world.actions(store, &Bounds::FAULT_FREE, &mut actions);
         // Each possible action has its turn.
         let Some(action) = actions.get(turn % actions.len().max(1)) else { break };
         tell(store, &world, *action, told);

@@ -1,6 +1,6 @@
 //! Answers and events that a client receives, compared with the history.
 
-use super::ask::{Asked, HEAP, PAIR, What};
+use super::requests::{Asked, HEAP, PAIR, What};
 use super::{Client, PREFIX, Phase, Session};
 use crate::check::{Check, View};
 use crate::trace::MS;

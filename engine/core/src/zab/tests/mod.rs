@@ -4,14 +4,14 @@
 
 #![allow(clippy::disallowed_methods, reason = "tests take their seeds from the environment")]
 
-mod copying;
-mod feeding;
-mod handover;
+mod observer_master;
 mod oracle;
 mod quorums;
 mod schedules;
 mod situations;
 mod stalls;
+mod takeover;
+mod transfer;
 mod world;
 
 use super::*;
@@ -80,7 +80,7 @@ const PLANTED: [(Defect, core::ops::Range<u64>); 7] = [
 #[test]
 fn every_planted_defect_is_noticed() {
     for (defect, seeds) in PLANTED {
-        let found = seeds.clone().find_map(|seed| Some((seed, run(seed, Defects::planted(defect)).err()?)));
+        let found = seeds.clone().find_map(|seed| Some((seed, run(seed, Defects::injected(defect)).err()?)));
         let (seed, why) = found.unwrap_or_else(|| panic!("{defect:?} goes unnoticed for the seeds {seeds:?}"));
         println!("{defect:?}: seed {seed}: {why}");
     }

@@ -1,7 +1,7 @@
-//! Faults strike.
+//! Injects the faults of a plan.
 
+use super::iterations::End;
 use super::server::Server;
-use super::turns::End;
 use super::{Event, World};
 use crate::plan::{Fault, Forgets, Permanent, Who};
 use crate::trace::{MS, Time};
@@ -20,15 +20,15 @@ const LATER: Time = 50 * MS;
 const STOP: Time = 120 * MS;
 
 impl World {
-    pub(super) fn strike(&mut self, index: usize) {
-        if self.calm {
+    pub(super) fn inject(&mut self, index: usize) {
+        if self.fault_free {
             return;
         }
         let fault = self.plan.faults[index].fault;
         if let Fault::Reconfigure(at) = fault
             && !self.is_ready_to_grow(at)
         {
-            return self.queue.at(self.now + LATER, Event::Strike(index));
+            return self.queue.at(self.now + LATER, Event::Inject(index));
         }
         self.trace.say(self.now, || format!("[{index}] {fault:?}"));
         self.trace.note(self.now, &[8, index as u64]);
@@ -62,11 +62,11 @@ impl World {
             Fault::Clog(a, b, longer, time) => self.between(a, b, "clog", |world, a, b| {
                 world.net.lane(a, b).clog = (longer, world.now + time);
             }),
-            _ => self.strike_disk(fault),
+            _ => self.inject_disk_fault(fault),
         }
     }
 
-    fn strike_disk(&mut self, fault: Fault) {
+    fn inject_disk_fault(&mut self, fault: Fault) {
         match fault {
             Fault::SlowDisk(who, factor, time) => self.on(who, |world, at| {
                 world.servers[at].slow = (factor, world.now + time);
@@ -323,7 +323,8 @@ impl World {
     /// it: of three voters one was never started.
     fn is_spared_by_founder(&self, at: usize) -> bool {
         let founding = self.plan.founding.filter(|founding| founding.absent.is_some() && self.plan.limits.voters == 3);
-        !self.calm && founding.is_some_and(|founding| at != founding.founder && self.servers[founding.founder].sound)
+        !self.fault_free
+            && founding.is_some_and(|founding| at != founding.founder && self.servers[founding.founder].sound)
     }
 
     /// Removes the server's newest log file that has transactions, and those behind it: as in a copy of the log that is
@@ -409,7 +410,7 @@ impl World {
 impl World {
     /// Heals all faults, and starts the servers that are down. Pauses run out by themselves.
     pub(super) fn mend(&mut self) {
-        self.calm = true;
+        self.fault_free = true;
         for at in 0..self.servers.len() {
             self.rejoin(at);
             let now = self.now;
@@ -466,10 +467,10 @@ impl World {
     }
 
     pub(super) fn is_down_for_good(&self, at: usize) -> bool {
-        self.calm && self.went_wrong && self.plan.permanent.contains(&Permanent::Down(at))
+        self.fault_free && self.went_wrong && self.plan.permanent.contains(&Permanent::Down(at))
     }
 
-    /// Returns true if no permanent fault strikes this server itself. (Its links may be cut.)
+    /// Returns true if no permanent fault affects this server itself. (Its links may be cut.)
     pub(super) fn is_well(&self, at: usize) -> bool {
         !self.went_wrong
             || !self.plan.permanent.iter().any(|permanent| match permanent {

@@ -69,7 +69,7 @@ impl PeerLiveness {
 
     /// Excludes the time `lost`, for which this server itself was away, from the peer's silence: it could not have heard
     /// anything.
-    pub(super) fn excuse(&mut self, now: Instant, lost: Duration) {
+    pub(super) fn discount_local_pause(&mut self, now: Instant, lost: Duration) {
         self.last = self.last.plus(lost).min(now);
     }
 
@@ -77,7 +77,7 @@ impl PeerLiveness {
     ///
     /// The shortest one grows with the distance. TCP needs more than a round trip to send a lost packet again, and some
     /// congestion controls, such as BBR, almost stop for a round trip every few seconds.
-    pub(super) fn patience(&self, timing: &Timing) -> Duration {
+    pub(super) fn timeout(&self, timing: &Timing) -> Duration {
         let least = timing.silence_min + self.round_trip * 2;
         (self.gap * timing.silence_factor).max(least).min(timing.silence_max)
     }
@@ -93,7 +93,7 @@ impl PeerLiveness {
 
     /// Returns true if the peer has been silent for too long.
     pub(super) fn is_silent(&self, now: Instant, timing: &Timing) -> bool {
-        self.silence(now) > self.patience(timing)
+        self.silence(now) > self.timeout(timing)
     }
 }
 
@@ -294,19 +294,19 @@ mod tests {
     fn patience_follows_the_gaps_within_bounds() {
         let timing = Timing::default();
         let mut liveness = PeerLiveness::new(ms(0));
-        assert_eq!(liveness.patience(&timing), timing.silence_min);
+        assert_eq!(liveness.timeout(&timing), timing.silence_min);
         liveness.heard(ms(200), &timing);
-        assert_eq!(liveness.patience(&timing), Duration::from_millis(600));
+        assert_eq!(liveness.timeout(&timing), Duration::from_millis(600));
         for n in 1..100 {
             liveness.heard(ms(200 + n * 40), &timing);
         }
-        assert!(liveness.patience(&timing) > timing.silence_min * 5 / 4, "a gap is remembered for seconds");
+        assert!(liveness.timeout(&timing) > timing.silence_min * 5 / 4, "a gap is remembered for seconds");
         for n in 100..1_000 {
             liveness.heard(ms(200 + n * 40), &timing);
         }
-        assert_eq!(liveness.patience(&timing), timing.silence_min);
+        assert_eq!(liveness.timeout(&timing), timing.silence_min);
         liveness.heard(ms(100_000), &timing);
-        assert_eq!(liveness.patience(&timing), timing.silence_max);
+        assert_eq!(liveness.timeout(&timing), timing.silence_max);
     }
 
     #[test]
@@ -318,7 +318,7 @@ mod tests {
             for n in (2_000..30_000).step_by(step) {
                 liveness.heard(ms(n), &timing);
             }
-            assert_eq!(liveness.patience(&timing), timing.silence_min, "a message every {step} ms");
+            assert_eq!(liveness.timeout(&timing), timing.silence_min, "a message every {step} ms");
         }
     }
 
@@ -328,7 +328,7 @@ mod tests {
         let mut liveness = PeerLiveness::new(ms(0));
         for (round_trip, borne) in [(80, 410), (400, 1_050), (2_000, 1_500), (0, 250)] {
             liveness.round_trip = Duration::from_millis(round_trip);
-            assert_eq!(liveness.patience(&timing), Duration::from_millis(borne));
+            assert_eq!(liveness.timeout(&timing), Duration::from_millis(borne));
         }
     }
 
@@ -351,7 +351,7 @@ mod tests {
         let timing = Timing::default();
         let mut liveness = PeerLiveness::new(ms(0));
         assert!(liveness.is_silent(ms(1000), &timing));
-        liveness.excuse(ms(1000), Duration::from_millis(900));
+        liveness.discount_local_pause(ms(1000), Duration::from_millis(900));
         assert!(!liveness.is_silent(ms(1000), &timing));
     }
 }

@@ -28,7 +28,7 @@ pub enum NoSuccessor {
 
 /// A move of the leadership that is under way.
 #[derive(Clone, Copy, Hash, Debug)]
-pub(super) struct Handover {
+pub(super) struct Transfer {
     to: ServerId,
     pub(super) since: Instant,
     /// Last transaction before the mark. Others than the successor get nothing after it.
@@ -37,7 +37,7 @@ pub(super) struct Handover {
     told: bool,
 }
 
-impl Handover {
+impl Transfer {
     /// Returns true if this learner must not get the next transaction, which is the mark for another one.
     pub(super) fn withholds_from(&self, learner: ServerId) -> bool {
         self.settled.is_some() && self.to != learner
@@ -52,7 +52,7 @@ impl Zab {
         if leading.handover.is_some() || self.shared.next_quorum.is_some() {
             return Err(NoSuccessor::Busy);
         }
-        leading.handover = Some(Handover { to, since: self.shared.now, settled: None, told: false });
+        leading.handover = Some(Transfer { to, since: self.shared.now, settled: None, told: false });
         self.unsettled.0 = true;
         Ok(())
     }
@@ -74,7 +74,7 @@ impl Zab {
     /// Returns true if the next proposal must be the mark: a transaction without effect, which only the successor gets.
     pub fn awaits_mark(&self) -> bool {
         let Role::Leading(leading) = &self.role else { return false };
-        let is_settled = |handover: Handover| handover.settled == Some(self.shared.history.last());
+        let is_settled = |handover: Transfer| handover.settled == Some(self.shared.history.last());
         leading.handover.is_some_and(is_settled) && self.next_zxid().is_some()
     }
 

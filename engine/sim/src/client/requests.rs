@@ -1,6 +1,6 @@
 //! Requests of a client: reads, watches and writes on a few nodes that all clients share.
 
-use super::answers::Kind;
+use super::responses::Kind;
 use super::{Client, PREFIX, Phase, Session};
 use crate::trace::Time;
 use crate::world::{Carried, World, lines};
@@ -105,7 +105,7 @@ impl Client {
     pub(super) fn follow_a_whim(&mut self, world: &mut World, wire: usize) {
         let is_in_flight = !self.waiting.is_empty() && !self.stopped;
         // While the run waits for it, it has to wait, too: disks may take seconds.
-        let may = is_in_flight && (self.answered || !world.is_calm());
+        let may = is_in_flight && (self.answered || !world.is_fault_free());
         match self.whims.as_mut().filter(|_| may).map(|whims| whims.below(1000)) {
             Some(0..LOGINS) => {
                 world.seen.note("authentication between requests");
@@ -142,7 +142,7 @@ impl Client {
         if let Some(members) = world.successors {
             return (!is_under_way && self.rng.percent(50)).then_some(What::Reconfigure(members));
         }
-        let begins = !is_under_way && !world.is_calm() && self.rng.percent(MEMBERS);
+        let begins = !is_under_way && !world.is_fault_free() && self.rng.percent(MEMBERS);
         begins.then(|| What::Reconfigure(any_members(&mut self.rng, world.servers())))
     }
 
