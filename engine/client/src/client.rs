@@ -4,14 +4,14 @@ use crate::address::HostList;
 use crate::connection::{Login, Tls};
 use crate::error::Error;
 use crate::event::{Event, State};
-use crate::session::{Promise, Registration, Reply, Session, Shared};
+use crate::session::{PendingReply, Registration, Reply, Session, Shared};
 use ringkeeper_core::jute::Request;
 use std::net::SocketAddr;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Time that a server has to confirm the end of a session before the connection is simply closed.
-const FAREWELL: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Settings of a session.
 #[derive(Clone, Debug)]
@@ -22,7 +22,8 @@ pub struct Options {
     pub timeout: Duration,
     /// True to accept a server that has lost the others and takes no writes.
     pub read_only: bool,
-    /// Time that a request waits for a connection. All servers are tried at least once.
+    /// The [connection timeout](Options::connection_timeout).
+    #[deprecated(since = "0.2.0", note = "use `connection_timeout` and `with_connection_timeout`")]
     pub patience: Duration,
     /// TLS settings; `None` for a plain connection.
     pub tls: Option<Tls>,
@@ -30,6 +31,7 @@ pub struct Options {
     pub login: Option<Login>,
 }
 
+#[allow(deprecated, reason = "a public field cannot have an alias, so `patience` still holds the connection timeout")]
 impl Options {
     /// Creates options with ZooKeeper's default session timeout (30 s), and a 1 s wait for a connection.
     pub const fn new(servers: HostList) -> Options {
@@ -41,6 +43,26 @@ impl Options {
             tls: None,
             login: None,
         }
+    }
+
+    /// Returns how long a request waits for a connection before it fails with [`Error::NoServer`]. All servers are tried at
+    /// least once, even if that takes longer.
+    pub const fn connection_timeout(&self) -> Duration {
+        self.patience
+    }
+
+    /// Sets the [connection timeout](Options::connection_timeout).
+    #[must_use]
+    pub const fn with_connection_timeout(mut self, timeout: Duration) -> Options {
+        self.patience = timeout;
+        self
+    }
+
+    /// Sets the session timeout to request.
+    #[must_use]
+    pub const fn with_session_timeout(mut self, timeout: Duration) -> Options {
+        self.timeout = timeout;
+        self
     }
 }
 
@@ -92,25 +114,25 @@ impl Client {
     /// Waits until a server is connected.
     ///
     /// # Errors
-    /// [`Error::NoServer`] if that takes longer than `patience` and every server was tried; otherwise the error that ended the
+    /// [`Error::NoServer`] if that takes longer than `timeout` and every server was tried; otherwise the error that ended the
     /// session.
-    pub fn wait_connected(&self, patience: Duration) -> Result<(), Error> {
-        self.connected(patience, None).map(drop)
+    pub fn wait_connected(&self, timeout: Duration) -> Result<(), Error> {
+        self.connected(timeout, None).map(drop)
     }
 
     /// Returns the shared state once there is a connection.
-    fn connected(&self, patience: Duration, path: Option<&str>) -> Result<MutexGuard<'_, Shared>, Error> {
+    fn connected(&self, timeout: Duration, path: Option<&str>) -> Result<MutexGuard<'_, Shared>, Error> {
         let since = Instant::now();
         let mut shared = self.session.lock();
         let rounds = shared.rounds;
         loop {
-            if let Some(error) = shared.verdict() {
+            if let Some(error) = shared.terminal_error() {
                 return Err(error);
             }
             if shared.state.is_connected() {
                 return Ok(shared);
             }
-            if shared.rounds > rounds && since.elapsed() >= patience {
+            if shared.rounds > rounds && since.elapsed() >= timeout {
                 return Err(Error::NoServer { path: path.map(str::to_owned), tried: shared.failure.clone() });
             }
             shared = self.session.wait(shared, Duration::from_millis(100));
@@ -123,8 +145,8 @@ impl Client {
         request: &Request<'_>,
         path: Option<&str>,
         registration: Option<Registration>,
-    ) -> Result<Promise, Error> {
-        let mut shared = self.connected(self.session.options.patience, path)?;
+    ) -> Result<PendingReply, Error> {
+        let mut shared = self.connected(self.session.options.connection_timeout(), path)?;
         Ok(shared.request(request, path, registration))
     }
 
@@ -143,8 +165,8 @@ impl Client {
     /// # Errors
     /// [`Error::AuthFailed`], which has ended the session.
     pub fn add_auth(&self, scheme: &str, auth: &[u8]) -> Result<(), Error> {
-        let answer = self.connected(self.session.options.patience, None)?.authenticate(scheme, auth);
-        match answer.recv() {
+        let reply = self.connected(self.session.options.connection_timeout(), None)?.authenticate(scheme, auth);
+        match reply.recv() {
             Ok(0) => Ok(()),
             Ok(_) => {
                 // The session's thread is about to end the session; wait, so that later calls find it ended.
@@ -154,19 +176,19 @@ impl Client {
                 }
                 Err(Error::AuthFailed)
             }
-            Err(_) => Err(self.session.lock().verdict().unwrap_or(Error::ConnectionLost { path: None })),
+            Err(_) => Err(self.session.lock().terminal_error().unwrap_or(Error::ConnectionLost { path: None })),
         }
     }
 
     /// Ends the session and deletes its ephemeral nodes. Every later request fails.
     pub fn close(&self) {
-        let promise = {
+        let pending_reply = {
             let mut shared = self.session.lock();
             shared.closing = true;
             shared.state.is_connected().then(|| shared.request(&Request::CloseSession, None, None))
         };
-        if let Some(promise) = promise {
-            promise.wait_at_most(FAREWELL);
+        if let Some(pending_reply) = pending_reply {
+            pending_reply.wait_timeout(CLOSE_TIMEOUT);
         }
         self.session.end(State::Closed);
     }

@@ -20,7 +20,7 @@ const MAX_PAYLOAD: usize = 512 << 20;
 
 /// Reading half of a connection.
 pub(crate) struct Connection {
-    wire: Wire,
+    stream: Stream,
     buffer: Vec<u8>,
 }
 
@@ -40,26 +40,26 @@ pub(crate) enum Opened {
 }
 
 impl Connection {
-    /// Connects and requests the session of `request`, all within `patience`.
+    /// Connects and requests the session of `request`, all within `timeout`.
     pub(crate) fn open(
         (host, address): (&str, SocketAddr),
         request: &ConnectRequest<'_>,
         options: &Options,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Opened> {
-        let deadline = Instant::now() + patience;
-        let stream = TcpStream::connect_timeout(&address, patience)?;
+        let deadline = Instant::now() + timeout;
+        let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
-        stream.set_write_timeout(Some(patience))?;
-        let wire = Wire::over(stream, options.tls.as_ref(), host, patience)?;
-        let mut connection = Connection { wire, buffer: Vec::new() };
+        stream.set_write_timeout(Some(timeout))?;
+        let stream = Stream::over(stream, options.tls.as_ref(), host, timeout)?;
+        let mut connection = Connection { stream, buffer: Vec::new() };
         let mut out = Vec::new();
         append_connect_request(&mut out, request);
-        connection.wire.write_all(&out)?;
+        connection.stream.write_all(&out)?;
         let frame = connection
             .frame_before(deadline)?
             .ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "server accepts connections but does not respond"))?;
-        let response = ConnectResponse::decode(&frame).map_err(foreign)?;
+        let response = ConnectResponse::decode(&frame).map_err(protocol_error)?;
         let Ok(timeout @ 1..) = u64::try_from(response.timeout_ms) else { return Ok(Opened::Expired) };
         let granted = Granted {
             timeout: Duration::from_millis(timeout),
@@ -74,60 +74,65 @@ impl Connection {
     ///
     /// # Errors
     /// The inner error: the server rejects the login, or could not prove its own identity.
-    pub(crate) fn log_in(&mut self, host: &str, login: &Login, patience: Duration) -> io::Result<Result<(), String>> {
-        let deadline = Instant::now() + patience;
+    pub(crate) fn authenticate_sasl(
+        &mut self,
+        host: &str,
+        login: &Login,
+        timeout: Duration,
+    ) -> io::Result<Result<(), String>> {
+        let deadline = Instant::now() + timeout;
         let mut initiator = match (login.0)(host) {
             Ok(initiator) => initiator,
-            Err(why) => return Ok(Err(why)),
+            Err(reason) => return Ok(Err(reason)),
         };
-        let mut heard = Vec::new();
+        let mut challenge = Vec::new();
         loop {
-            let said = match initiator.answer(&heard) {
-                Ok(said) => said,
-                Err(why) => return Ok(Err(why)),
+            let response = match initiator.answer(&challenge) {
+                Ok(response) => response,
+                Err(reason) => return Ok(Err(reason)),
             };
             let mut out = Vec::new();
-            append_request(&mut out, 0, &Request::Sasl { token: Some(&said) });
-            self.wire.write_all(&out)?;
+            append_request(&mut out, 0, &Request::Sasl { token: Some(&response) });
+            self.stream.write_all(&out)?;
             let frame = self.frame_before(deadline)?;
             let frame = frame
                 .ok_or_else(|| io::Error::new(ErrorKind::TimedOut, "server does not respond to SASL authentication"))?;
-            let (header, body) = ReplyHeader::decode(&frame).map_err(foreign)?;
+            let (header, body) = ReplyHeader::decode(&frame).map_err(protocol_error)?;
             if header.err != 0 {
                 return Ok(Err("wrong user name, password or ticket".to_owned()));
             }
-            let token = Reader::new(body).buffer().map_err(foreign)?;
+            let token = Reader::new(body).buffer().map_err(protocol_error)?;
             if initiator.has_said_all() {
                 return Ok(initiator.finish(token.unwrap_or_default()));
             }
             let Some(token) = token else {
                 return Ok(Err("SASL authentication is not enabled on the server".to_owned()));
             };
-            heard = token.to_vec();
+            challenge = token.to_vec();
         }
     }
 
     /// Returns a handle for writing.
-    pub(crate) fn writer(&self) -> Wire {
-        self.wire.clone()
+    pub(crate) fn writer(&self) -> Stream {
+        self.stream.clone()
     }
 
     /// Returns the next frame without its length, or `None` if there is none before the deadline.
     pub(crate) fn frame_before(&mut self, deadline: Instant) -> io::Result<Option<Vec<u8>>> {
         loop {
-            let payload = first_payload(&self.buffer, MAX_PAYLOAD).map_err(foreign)?;
+            let payload = first_payload(&self.buffer, MAX_PAYLOAD).map_err(protocol_error)?;
             if let Some(payload) = payload {
                 let frame = payload.to_vec();
                 self.buffer.drain(..frame.len() + ringkeeper_core::jute::PREFIX_LEN);
                 return Ok(Some(frame));
             }
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return Ok(None);
             }
-            self.wire.set_read_timeout(left)?;
+            self.stream.set_read_timeout(remaining)?;
             let mut chunk = [0; 64 << 10];
-            match self.wire.read(&mut chunk) {
+            match self.stream.read(&mut chunk) {
                 Ok(0) => return Err(io::Error::new(ErrorKind::UnexpectedEof, "the server closed the connection")),
                 Ok(n) => self.buffer.extend_from_slice(&chunk[..n]),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
@@ -138,15 +143,15 @@ impl Connection {
     }
 }
 
-fn foreign(error: impl fmt::Display) -> io::Error {
+fn protocol_error(error: impl fmt::Display) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, format!("not the ZooKeeper protocol: {error}"))
 }
 
-type Begin = dyn Fn(&str) -> Result<Box<dyn Initiator>, String> + Send + Sync;
+type InitiatorFactory = dyn Fn(&str) -> Result<Box<dyn Initiator>, String> + Send + Sync;
 
 /// SASL login of a client.
 #[derive(Clone)]
-pub struct Login(Arc<Begin>);
+pub struct Login(Arc<InitiatorFactory>);
 
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -182,7 +187,7 @@ impl Tls {
 
 /// Plain or TLS stream of a connection, shared by its reader and its writers.
 #[derive(Clone)]
-pub(crate) enum Wire {
+pub(crate) enum Stream {
     Plain(Arc<TcpStream>),
     Tls(Arc<TlsStream>),
 }
@@ -195,15 +200,15 @@ pub(crate) struct TlsStream {
     sending: Mutex<()>,
 }
 
-impl Wire {
+impl Stream {
     /// Prepares a connection to `host`, with a TLS handshake if TLS is set. The handshake has as much time as the connection's
     /// timeouts give it.
-    pub(crate) fn over(mut tcp: TcpStream, tls: Option<&Tls>, host: &str, patience: Duration) -> io::Result<Wire> {
-        let Some(Tls(config)) = tls else { return Ok(Wire::Plain(Arc::new(tcp))) };
+    pub(crate) fn over(mut tcp: TcpStream, tls: Option<&Tls>, host: &str, timeout: Duration) -> io::Result<Stream> {
+        let Some(Tls(config)) = tls else { return Ok(Stream::Plain(Arc::new(tcp))) };
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::new(ErrorKind::InvalidInput, format!("{host} is not a valid TLS server name")))?;
         let mut session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
-        tcp.set_read_timeout(Some(patience))?;
+        tcp.set_read_timeout(Some(timeout))?;
         session.complete_io(&mut tcp).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => io::Error::new(
                 ErrorKind::TimedOut,
@@ -213,7 +218,7 @@ impl Wire {
         })?;
         // No limit is needed: the amount of buffered data is bounded elsewhere.
         session.set_buffer_limit(None);
-        Ok(Wire::Tls(Arc::new(TlsStream { tcp, session: Mutex::new(session), sending: Mutex::new(()) })))
+        Ok(Stream::Tls(Arc::new(TlsStream { tcp, session: Mutex::new(session), sending: Mutex::new(()) })))
     }
 
     pub(crate) fn set_read_timeout(&self, time: Duration) -> io::Result<()> {
@@ -228,23 +233,23 @@ impl Wire {
 
     pub(crate) fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
         match self {
-            Wire::Plain(tcp) => (&**tcp).write_all(bytes),
-            Wire::Tls(stream) => stream.send(bytes),
+            Stream::Plain(tcp) => (&**tcp).write_all(bytes),
+            Stream::Tls(stream) => stream.send(bytes),
         }
     }
 
     /// As [`Read::read`]; a timeout may come early.
     pub(crate) fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
-            Wire::Plain(tcp) => (&**tcp).read(buffer),
-            Wire::Tls(stream) => stream.receive(buffer),
+            Stream::Plain(tcp) => (&**tcp).read(buffer),
+            Stream::Tls(stream) => stream.receive(buffer),
         }
     }
 
     fn tcp(&self) -> &TcpStream {
         match self {
-            Wire::Plain(tcp) => tcp,
-            Wire::Tls(stream) => &stream.tcp,
+            Stream::Plain(tcp) => tcp,
+            Stream::Tls(stream) => &stream.tcp,
         }
     }
 }
@@ -281,9 +286,9 @@ impl TlsStream {
                 .process_new_packets()
                 .map_err(|error| io::Error::new(ErrorKind::InvalidData, format!("TLS: {error}")))?;
         }
-        let (read, answers) = (session.reader().read(buffer), session.wants_write());
+        let (read, wants_write) = (session.reader().read(buffer), session.wants_write());
         drop(session);
-        if answers {
+        if wants_write {
             self.send(&[])?;
         }
         read

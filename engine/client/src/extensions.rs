@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::{Error, code};
-use crate::session::Promise;
+use crate::session::PendingReply;
 use crate::{operations, path};
 use ringkeeper_core::ids::Stat;
 use ringkeeper_core::jute::keeper::{FEATURE_FLAGS, Feature, Features, ListChildren, Wanted};
@@ -46,14 +46,14 @@ impl Client {
     pub fn children_with_data(&self, path: &str) -> Result<Vec<Child>, Error> {
         path::validate(path)?;
         let mut children = match self.features()?.has(Feature::ListWithStatsAndData) {
-            true => self.list_at_once(path)?,
+            true => self.list_atomically(path)?,
             false => self.list_one_by_one(path)?,
         };
         children.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Ok(children)
     }
 
-    fn list_at_once(&self, path: &str) -> Result<Vec<Child>, Error> {
+    fn list_atomically(&self, path: &str) -> Result<Vec<Child>, Error> {
         let with = Some(Wanted { stats: true, data: true });
         let list = ListChildren { path: self.to_server(path).into(), watch: false, filter: 0, with };
         let reply = self.call(&Request::ListChildren(list), Some(path), None)?;
@@ -69,17 +69,17 @@ impl Client {
 
     fn list_one_by_one(&self, path: &str) -> Result<Vec<Child>, Error> {
         let mut names = VecDeque::from(self.children(path, false)?.0);
-        let (mut asked, mut children) = (VecDeque::<(String, Promise)>::new(), Vec::new());
-        while !names.is_empty() || !asked.is_empty() {
-            while asked.len() < operations::WINDOW
+        let (mut in_flight, mut children) = (VecDeque::<(String, PendingReply)>::new(), Vec::new());
+        while !names.is_empty() || !in_flight.is_empty() {
+            while in_flight.len() < operations::WINDOW
                 && let Some(name) = names.pop_front()
             {
                 let child = path::child(path, &name);
                 let request = Request::GetData { path: self.to_server(&child).into(), watch: false };
-                asked.push_back((name, self.send(&request, Some(&child), None)?));
+                in_flight.push_back((name, self.send(&request, Some(&child), None)?));
             }
-            let Some((name, promise)) = asked.pop_front() else { continue };
-            match promise.wait() {
+            let Some((name, pending_reply)) = in_flight.pop_front() else { continue };
+            match pending_reply.wait() {
                 // It was deleted meanwhile.
                 Err(Error::Refused { code: code::NO_NODE, .. }) => {}
                 reply => {

@@ -10,7 +10,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-use crate::connection::{Tls, Wire};
+use crate::connection::{Stream, Tls};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::str::FromStr;
@@ -41,7 +41,7 @@ pub fn send_command_tls(
     let deadline = Instant::now() + timeout;
     let tcp = TcpStream::connect_timeout(&server, timeout)?;
     tcp.set_write_timeout(Some(timeout))?;
-    let mut stream = DeadlineStream { stream: Wire::over(tcp, tls, host, timeout)?, deadline, received: 0 };
+    let mut stream = DeadlineStream { stream: Stream::over(tcp, tls, host, timeout)?, deadline, received: 0 };
     send_command_on(&mut stream, command, u64::MAX)
 }
 
@@ -145,7 +145,7 @@ impl<'a> Fields<'a> {
 
 /// A stream with one deadline for all reads, so that a server cannot hold the caller by responding slowly or endlessly.
 struct DeadlineStream {
-    stream: Wire,
+    stream: Stream,
     deadline: Instant,
     received: u64,
 }

@@ -19,16 +19,23 @@ mod extensions;
 pub mod four_letter;
 mod operations;
 pub mod path;
+mod probe;
 mod session;
-mod trouble;
 pub mod watches;
 
 pub use address::{AddressError, HostList, name as address_name};
 pub use client::{Client, Options};
 pub use connection::{Login, Tls};
-pub use error::{Error, brief, code, code_message};
+pub use error::{Error, code, code_message, io_error_message};
 pub use event::{Event, EventKind, State};
 pub use extensions::Child;
 pub use operations::{Acl, Change, CreateMode, Deletion};
+pub use probe::ProbeError;
 pub use ringkeeper_core::ids::Stat;
-pub use trouble::Trouble;
+
+#[allow(deprecated, reason = "released name")]
+pub use error::brief;
+/// Former name of [`ProbeError`].
+// A type alias would break `use Trouble::*`.
+#[deprecated(since = "0.2.0", note = "renamed to `ProbeError`")]
+pub use probe::ProbeError as Trouble;

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::error::{Error, code};
 use crate::event::Event;
 use crate::path;
-use crate::session::{Promise, Registration, Reply};
+use crate::session::{PendingReply, Registration, Reply};
 use crate::watches::{Removal, Watch};
 use ringkeeper_core::ids::{ServerId, Stat, Zxid};
 use ringkeeper_core::jute::{
@@ -60,7 +60,7 @@ impl CreateMode {
     }
 
     /// Returns opcode, flags and time to live of the request.
-    fn wire(self) -> (OpCode, i32, Option<i64>) {
+    fn encoding(self) -> (OpCode, i32, Option<i64>) {
         let millis = |ttl: Duration| Some(i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX));
         match self {
             CreateMode::Persistent => (OpCode::Create, 0, None),
@@ -94,7 +94,7 @@ impl Client {
         } else {
             path::validate(path)?
         }
-        let (op, flags, ttl) = mode.wire();
+        let (op, flags, ttl) = mode.encoding();
         let items = items(acl);
         let acl = Some(AclList::new(&items));
         let server_path = Some(Cow::Owned(self.to_server(path)));
@@ -114,9 +114,9 @@ impl Client {
     /// Returns the stat of a node, or `None` if it does not exist. `watch` leaves a watch in either case.
     pub fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, Error> {
         path::validate(path)?;
-        let (server_path, left) = self.watching(path, Watch::Data, watch);
-        let left = left.map(|left| Registration { absent: true, ..left });
-        match self.call(&Request::Exists { path: server_path.into(), watch }, Some(path), left) {
+        let (server_path, registration) = self.watching(path, Watch::Data, watch);
+        let registration = registration.map(|registration| Registration { absent: true, ..registration });
+        match self.call(&Request::Exists { path: server_path.into(), watch }, Some(path), registration) {
             Ok(reply) => stat(&reply).map(Some),
             Err(Error::Refused { code: code::NO_NODE, .. }) => Ok(None),
             Err(error) => Err(error),
@@ -126,14 +126,14 @@ impl Client {
     /// Returns data and stat of a node.
     pub fn get_data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Error> {
         path::validate(path)?;
-        let (server_path, left) = self.watching(path, Watch::Data, watch);
-        data(&self.call(&Request::GetData { path: server_path.into(), watch }, Some(path), left)?)
+        let (server_path, registration) = self.watching(path, Watch::Data, watch);
+        data(&self.call(&Request::GetData { path: server_path.into(), watch }, Some(path), registration)?)
     }
 
     /// Returns the ensemble's configuration: text and stat of `/zookeeper/config`.
     pub fn config(&self, watch: bool) -> Result<(Option<Vec<u8>>, Stat), Error> {
-        let left = watch.then(|| Registration { path: CONFIG_NODE.into(), watch: Watch::Data, absent: false });
-        data(&self.call(&Request::GetData { path: CONFIG_NODE.into(), watch }, Some(CONFIG_NODE), left)?)
+        let registration = watch.then(|| Registration { path: CONFIG_NODE.into(), watch: Watch::Data, absent: false });
+        data(&self.call(&Request::GetData { path: CONFIG_NODE.into(), watch }, Some(CONFIG_NODE), registration)?)
     }
 
     /// Replaces the data of a node if it has this version; -1 for any.
@@ -146,8 +146,8 @@ impl Client {
     /// Returns the names of a node's children, sorted, and its stat.
     pub fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), Error> {
         path::validate(path)?;
-        let (server_path, left) = self.watching(path, Watch::Children, watch);
-        let reply = self.call(&Request::GetChildren2 { path: server_path.into(), watch }, Some(path), left)?;
+        let (server_path, registration) = self.watching(path, Watch::Children, watch);
+        let reply = self.call(&Request::GetChildren2 { path: server_path.into(), watch }, Some(path), registration)?;
         let Response::Children2 { children, stat } = reply.response()? else { return Err(Error::Mismatch) };
         let mut names: Vec<String> = children.iter().map(Cow::into_owned).collect();
         names.sort_unstable();
@@ -212,9 +212,9 @@ impl Client {
     pub fn add_watch(&self, path: &str, recursive: bool) -> Result<(), Error> {
         path::validate(path)?;
         let watch = if recursive { Watch::PersistentRecursive } else { Watch::Persistent };
-        let (server_path, left) = self.watching(path, watch, true);
+        let (server_path, registration) = self.watching(path, watch, true);
         let request = Request::AddWatch { path: server_path.into(), mode: i32::from(recursive) };
-        self.call(&request, Some(path), left).map(drop)
+        self.call(&request, Some(path), registration).map(drop)
     }
 
     /// Removes watches; with `local` also if no server confirms it. The listener receives an event for each kind that was
@@ -238,7 +238,7 @@ impl Client {
             (shared.watches.remove(removal, &server_path), shared.state)
         };
         for kind in kinds {
-            self.session.hear(Event { kind, state, path: Some(path.to_owned()), zxid: -1 });
+            self.session.notify(Event { kind, state, path: Some(path.to_owned()), zxid: -1 });
         }
         Ok(())
     }
@@ -257,7 +257,7 @@ impl Client {
 
     /// Moves the leadership to the server with this number, and returns when it leads. Only Ringkeeper's servers know the request. It is
     /// refused with `BadVersion` if the leader has changed since the last answer.
-    pub fn lead(&self, server: u8) -> Result<(), Error> {
+    pub fn transfer_leadership(&self, server: u8) -> Result<(), Error> {
         let seen = Zxid(self.last_zxid().cast_unsigned());
         self.call(&Request::Reconfig(Reconfig::to_lead(ServerId(server), seen)), None, None).map(drop)
     }
@@ -270,15 +270,27 @@ impl Client {
 
     /// Has the server of this session close the connections of idle clients, at most so many, so that they go to other servers. Only
     /// Ringkeeper's servers know the request.
-    pub fn send_away(&self, clients: u16) -> Result<(), Error> {
+    pub fn shed_clients(&self, clients: u16) -> Result<(), Error> {
         self.call(&Request::Reconfig(Reconfig::to_send_away(clients)), None, None).map(drop)
+    }
+
+    /// Former name of [`Client::transfer_leadership`].
+    #[deprecated(since = "0.2.0", note = "renamed to `transfer_leadership`")]
+    pub fn lead(&self, server: u8) -> Result<(), Error> {
+        self.transfer_leadership(server)
+    }
+
+    /// Former name of [`Client::shed_clients`].
+    #[deprecated(since = "0.2.0", note = "renamed to `shed_clients`")]
+    pub fn send_away(&self, clients: u16) -> Result<(), Error> {
+        self.shed_clients(clients)
     }
 
     /// Returns the server's path, and the watch to note if the request succeeds.
     fn watching(&self, path: &str, watch: Watch, wanted: bool) -> (String, Option<Registration>) {
         let path = self.to_server(path);
-        let left = wanted.then(|| Registration { path: path.clone(), watch, absent: false });
-        (path, left)
+        let registration = wanted.then(|| Registration { path: path.clone(), watch, absent: false });
+        (path, registration)
     }
 }
 
@@ -337,17 +349,17 @@ impl Client {
     /// [`Error`]; a node that is deleted while the tree is walked causes none.
     pub fn subtree(&self, root: &str) -> Result<Vec<String>, Error> {
         let mut found = vec![root.to_owned()];
-        let (mut asked, mut next) = (VecDeque::<(usize, Promise)>::new(), 0);
-        while next < found.len() || !asked.is_empty() {
-            while next < found.len() && asked.len() < WINDOW {
+        let (mut in_flight, mut next) = (VecDeque::<(usize, PendingReply)>::new(), 0);
+        while next < found.len() || !in_flight.is_empty() {
+            while next < found.len() && in_flight.len() < WINDOW {
                 let path = &found[next];
                 path::validate(path)?;
                 let request = Request::GetChildren { path: self.to_server(path).into(), watch: false };
-                asked.push_back((next, self.send(&request, Some(path), None)?));
+                in_flight.push_back((next, self.send(&request, Some(path), None)?));
                 next += 1;
             }
-            let Some((of, promise)) = asked.pop_front() else { continue };
-            let reply = match promise.wait() {
+            let Some((of, pending_reply)) = in_flight.pop_front() else { continue };
+            let reply = match pending_reply.wait() {
                 Err(Error::Refused { code: code::NO_NODE, .. }) if of > 0 => continue,
                 other => other?,
             };
@@ -364,7 +376,7 @@ impl Client {
     /// # Errors
     /// [`Error`] if the subtree cannot be listed, or the connection is lost.
     pub fn delete_subtree(&self, root: &str, batch: usize) -> Result<Deletion, Error> {
-        let mut left = match self.subtree(root) {
+        let mut remaining = match self.subtree(root) {
             // The server has too little memory for a listing, but may be able to delete the subtree itself.
             Err(unlisted @ Error::Refused { code: code::SYSTEM_ERROR, .. }) => {
                 let found = 1 + usize::try_from(self.all_children_number(root)?).unwrap_or(0);
@@ -375,21 +387,21 @@ impl Client {
             }
             listed => listed?,
         };
-        let (found, above) = (left.len(), self.to_server("/").len());
-        let (mut asked, mut refused) = (VecDeque::<Promise>::new(), None);
-        while !asked.is_empty() || (!left.is_empty() && refused.is_none()) {
-            while !left.is_empty() && refused.is_none() && asked.len() < WINDOW / 8 {
+        let (found, chroot_len) = (remaining.len(), self.to_server("/").len());
+        let (mut in_flight, mut refused) = (VecDeque::<PendingReply>::new(), None);
+        while !in_flight.is_empty() || (!remaining.is_empty() && refused.is_none()) {
+            while !remaining.is_empty() && refused.is_none() && in_flight.len() < WINDOW / 8 {
                 // The leaves are at the end.
-                let batch = left.split_off(left.len() - at_once(&left, above, batch));
+                let batch = remaining.split_off(remaining.len() - batch_len(&remaining, chroot_len, batch));
                 let operations: Vec<MultiOp<'_>> = batch
                     .iter()
                     .rev()
                     .map(|path| MultiOp::Delete { path: self.to_server(path).into(), version: -1 })
                     .collect();
-                asked.push_back(self.send(&Request::Multi(List::new(&operations)), Some(root), None)?);
+                in_flight.push_back(self.send(&Request::Multi(List::new(&operations)), Some(root), None)?);
             }
-            let Some(promise) = asked.pop_front() else { continue };
-            let reply = promise.wait()?;
+            let Some(pending_reply) = in_flight.pop_front() else { continue };
+            let reply = pending_reply.wait()?;
             let Response::Multi(results) = reply.response()? else { return Err(Error::Mismatch) };
             // The refused operation has a code of its own; the others have "not executed".
             let codes = results.iter().filter_map(|result| match result {
@@ -402,14 +414,14 @@ impl Client {
     }
 }
 
-/// Returns how many of the last paths fit into one multi, at least one. Each path is `above` bytes longer on the server.
-fn at_once(paths: &[String], above: usize, most: usize) -> usize {
+/// Returns how many of the last paths fit into one multi, at least one. Each path is `chroot_len` bytes longer on the server.
+fn batch_len(paths: &[String], chroot_len: usize, max_nodes: usize) -> usize {
     let mut bytes = 0;
     let fits = |path: &&String| {
-        bytes += path.len() + above + DELETION_BYTES;
+        bytes += path.len() + chroot_len + DELETION_BYTES;
         bytes <= MULTI_BYTES
     };
-    paths.iter().rev().take(most).take_while(fits).count().clamp(1, paths.len().max(1))
+    paths.iter().rev().take(max_nodes).take_while(fits).count().clamp(1, paths.len().max(1))
 }
 
 #[cfg(test)]
@@ -419,11 +431,11 @@ mod tests {
     #[test]
     fn a_multi_is_bounded_in_nodes_and_in_bytes() {
         let paths = |len: usize, count: usize| vec!["n".repeat(len); count];
-        assert_eq!(at_once(&paths(10, 5000), 1, 1000), 1000);
-        assert_eq!(at_once(&paths(10, 3), 1, 1000), 3);
-        assert_eq!(at_once(&paths(10, 3), 1, 0), 1);
-        let long = at_once(&paths(1200, 5000), 1, 1000);
+        assert_eq!(batch_len(&paths(10, 5000), 1, 1000), 1000);
+        assert_eq!(batch_len(&paths(10, 3), 1, 1000), 3);
+        assert_eq!(batch_len(&paths(10, 3), 1, 0), 1);
+        let long = batch_len(&paths(1200, 5000), 1, 1000);
         assert!(long * (1200 + 1 + DELETION_BYTES) <= MULTI_BYTES && long > 100, "{long}");
-        assert_eq!(at_once(&paths(MULTI_BYTES, 2), 1, 1000), 1, "a path that is longer than all of them goes alone");
+        assert_eq!(batch_len(&paths(MULTI_BYTES, 2), 1, 1000), 1, "a path that is longer than all of them goes alone");
     }
 }

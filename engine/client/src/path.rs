@@ -37,7 +37,7 @@ pub fn validate(path: &str) -> Result<(), PathError> {
         [.., last] if *last == u16::from(b'/') => return Err(PathError::Trailing),
         _ => {}
     }
-    match (1..units.len()).find_map(|at| fault(&units, at).map(|reason| (reason, at))) {
+    match (1..units.len()).find_map(|at| violation(&units, at).map(|reason| (reason, at))) {
         None => Ok(()),
         Some((reason, at)) => Err(PathError::Name { path: path.to_owned(), reason, at }),
     }
@@ -52,7 +52,7 @@ pub fn validate_sequential(path: &str) -> Result<(), PathError> {
 }
 
 /// Returns the fault of the unit at `at`, if it has one. `at` is not the first unit.
-fn fault(units: &[u16], at: usize) -> Option<&'static str> {
+fn violation(units: &[u16], at: usize) -> Option<&'static str> {
     const SLASH: u16 = b'/' as u16;
     const DOT: u16 = b'.' as u16;
     let name_ends = at + 1 == units.len() || units[at + 1] == SLASH;
@@ -95,23 +95,23 @@ pub fn to_client<'p>(chroot: &str, path: &'p str) -> &'p str {
 mod tests {
     use super::*;
 
-    fn words(path: &str) -> String {
+    fn message(path: &str) -> String {
         validate(path).map_or_else(|error| error.to_string(), |()| "ok".into())
     }
 
     #[test]
     fn paths_are_judged_in_zookeepers_words() {
         for good in ["/", "/a", "/a/b", "/.a", "/a.", "/a..", "/...", "/ü", "/a b"] {
-            assert_eq!(words(good), "ok", "{good}");
+            assert_eq!(message(good), "ok", "{good}");
         }
-        assert_eq!(words(""), "Path length must be > 0");
-        assert_eq!(words("a"), "Path must start with / character");
-        assert_eq!(words("/a/"), "Path must not end with / character");
-        assert_eq!(words("//x"), "Invalid path string \"//x\" caused by empty node name specified @1");
-        assert_eq!(words("/x/../y"), "Invalid path string \"/x/../y\" caused by relative paths not allowed @4");
-        assert_eq!(words("/./y"), "Invalid path string \"/./y\" caused by relative paths not allowed @1");
-        assert_eq!(words("/a\tb"), "Invalid path string \"/a\tb\" caused by invalid character @2");
-        assert_eq!(words("/a\0"), "Invalid path string \"/a\0\" caused by null character not allowed @2");
+        assert_eq!(message(""), "Path length must be > 0");
+        assert_eq!(message("a"), "Path must start with / character");
+        assert_eq!(message("/a/"), "Path must not end with / character");
+        assert_eq!(message("//x"), "Invalid path string \"//x\" caused by empty node name specified @1");
+        assert_eq!(message("/x/../y"), "Invalid path string \"/x/../y\" caused by relative paths not allowed @4");
+        assert_eq!(message("/./y"), "Invalid path string \"/./y\" caused by relative paths not allowed @1");
+        assert_eq!(message("/a\tb"), "Invalid path string \"/a\tb\" caused by invalid character @2");
+        assert_eq!(message("/a\0"), "Invalid path string \"/a\0\" caused by null character not allowed @2");
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! Thread of a session: finds a server, reads its messages, keeps the session alive, and reconnects.
 
 use crate::client::Options;
-use crate::connection::{Connection, Granted, Opened, Wire};
-use crate::error::{Error, brief};
+use crate::connection::{Connection, Granted, Opened, Stream};
+use crate::error::{Error, io_error_message};
 use crate::event::{Event, EventKind, State};
 use crate::four_letter::{self, Fields};
 use crate::path;
-use crate::trouble::Trouble;
+use crate::probe::ProbeError;
 use crate::watches::{Watch, Watches};
 use ringkeeper_core::jute::{
     AuthPacket, ConnectRequest, OpCode, ReadError, ReplyHeader, Request, Response, SetWatches, StrList, WatcherEvent,
@@ -23,9 +23,9 @@ use std::time::{Duration, Instant};
 /// Bytes of paths in one setWatches request.
 const SET_WATCHES_BYTES: usize = 128 << 10;
 /// Shortest and longest pause after all servers were tried in vain; it doubles each time.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// Shortest and longest time that one server has to answer before the next one is tried.
-const ATTEMPT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+const CONNECT_TIMEOUT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 
 /// Callback for the events of a session, called from its thread.
 pub(crate) type Listener = Box<dyn Fn(Event) + Send + Sync>;
@@ -54,7 +54,7 @@ pub(crate) struct Shared {
     pub closing: bool,
     passwd: Vec<u8>,
     pub last_zxid: i64,
-    writer: Option<Wire>,
+    writer: Option<Stream>,
     last_sent: Instant,
     next_xid: i32,
     pending: Pending,
@@ -99,7 +99,7 @@ impl Session {
 
     /// Body of the session's thread; returns when the session ends.
     pub(crate) fn run(&self) {
-        let (mut next, mut pause) = (0, PAUSE.0);
+        let (mut next, mut backoff) = (0, BACKOFF.0);
         while self.lock().state == State::Connecting {
             let (addresses, unresolved) = self.options.servers.resolve_named();
             if let Some(failure) = unresolved.filter(|_| addresses.is_empty()) {
@@ -110,10 +110,10 @@ impl Session {
                 // After a lost connection the next server is tried.
                 next = (next + 1) % addresses.len();
                 match self.attempt((host, address), addresses.len()) {
-                    Ok(()) => pause = PAUSE.0,
+                    Ok(()) => backoff = BACKOFF.0,
                     Err(error) => {
-                        let why = self.explain(address, &error);
-                        self.lock().failure = format!("{address}: {why}");
+                        let reason = self.explain(address, &error);
+                        self.lock().failure = format!("{address}: {reason}");
                     }
                 }
                 if self.lock().state != State::Connecting {
@@ -124,23 +124,23 @@ impl Session {
             shared.rounds += 1;
             self.changed.notify_all();
             if shared.state == State::Connecting {
-                drop(self.wait(shared, pause));
+                drop(self.wait(shared, backoff));
             }
-            pause = (pause * 2).min(PAUSE.1);
+            backoff = (backoff * 2).min(BACKOFF.1);
         }
     }
 
     /// Explains a failed attempt. A server that ends a connection without a session gives no reason there, but may do so in its
     /// answer to `srvr`.
     fn explain(&self, address: SocketAddr, error: &io::Error) -> String {
-        let is_silence = !matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable);
-        if self.options.tls.is_some() || !is_silence {
-            return brief(error);
+        let is_reachable = !matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable);
+        if self.options.tls.is_some() || !is_reachable {
+            return io_error_message(error);
         }
-        match Trouble::at(address, ATTEMPT.0) {
-            Some(trouble) => trouble.to_string(),
+        match ProbeError::probe(address, CONNECT_TIMEOUT.0) {
+            Some(reason) => reason.to_string(),
             None if error.kind() == ErrorKind::UnexpectedEof
-                && four_letter::send_command(address, "srvr", ATTEMPT.0)
+                && four_letter::send_command(address, "srvr", CONNECT_TIMEOUT.0)
                     .is_ok_and(|response| Fields::from_srvr(&response).mode() == Some("read-only")) =>
             {
                 "server has no leader and accepts only read-only clients (-r)".to_owned()
@@ -148,13 +148,13 @@ impl Session {
             None if error.kind() == ErrorKind::UnexpectedEof => {
                 "server is rejecting new sessions: it is under memory pressure or at its session limit".to_owned()
             }
-            None => brief(error),
+            None => io_error_message(error),
         }
     }
 
     /// Connects to one server, and returns when the connection is lost. An error means that there was no connection.
     fn attempt(&self, (host, address): (&str, SocketAddr), servers: usize) -> io::Result<()> {
-        let patience = (self.options.timeout / servers.max(1) as u32).clamp(ATTEMPT.0, ATTEMPT.1);
+        let timeout = (self.options.timeout / servers.max(1) as u32).clamp(CONNECT_TIMEOUT.0, CONNECT_TIMEOUT.1);
         let (session, passwd, last_zxid) = {
             let shared = self.lock();
             (shared.session, shared.passwd.clone(), shared.last_zxid)
@@ -167,26 +167,26 @@ impl Session {
             passwd: Some(&passwd),
             read_only: Some(self.options.read_only),
         };
-        match Connection::open((host, address), &request, &self.options, patience)? {
+        match Connection::open((host, address), &request, &self.options, timeout)? {
             Opened::Expired => self.end(State::Expired),
             Opened::Granted(mut connection, granted) => {
                 if let Some(login) = &self.options.login
-                    && let Err(why) = connection.log_in(host, login, patience)?
+                    && let Err(reason) = connection.authenticate_sasl(host, login, timeout)?
                 {
-                    self.lock().failure = format!("{address}: {why}");
+                    self.lock().failure = format!("{address}: {reason}");
                     self.end(State::AuthFailed);
                     return Ok(());
                 }
-                self.begin(address, granted, connection.writer())?;
+                self.on_connected(address, granted, connection.writer())?;
                 let lost = self.read_until_lost(&mut connection);
-                self.lose(&lost);
+                self.on_disconnected(&lost);
             }
         }
         Ok(())
     }
 
     /// Takes a connection into use: sends identities and watches first, then wakes the waiting callers.
-    fn begin(&self, address: SocketAddr, granted: Granted, writer: Wire) -> io::Result<()> {
+    fn on_connected(&self, address: SocketAddr, granted: Granted, writer: Stream) -> io::Result<()> {
         let mut shared = self.lock();
         if !shared.state.is_alive() {
             return Err(io::Error::new(io::ErrorKind::Interrupted, "closed"));
@@ -207,24 +207,24 @@ impl Session {
         shared.timeout = granted.timeout;
         shared.writer = Some(writer);
         shared.last_sent = Instant::now();
-        self.tell_state(shared);
+        self.notify_state(shared);
         Ok(())
     }
 
     /// Reads and pings until the connection is lost; returns the reason.
     fn read_until_lost(&self, connection: &mut Connection) -> io::Error {
-        let mut heard = Instant::now();
+        let mut last_received = Instant::now();
         loop {
             let (timeout, last_sent) = {
                 let shared = self.lock();
                 (shared.timeout, shared.last_sent)
             };
-            let (ping_at, dead_at) = (last_sent + timeout / 3, heard + timeout * 2 / 3);
+            let (ping_at, dead_at) = (last_sent + timeout / 3, last_received + timeout * 2 / 3);
             match connection.frame_before(ping_at.min(dead_at)) {
                 Err(error) => return error,
                 Ok(Some(frame)) => {
-                    heard = Instant::now();
-                    if let Err(error) = self.take(&frame) {
+                    last_received = Instant::now();
+                    if let Err(error) = self.handle_frame(&frame) {
                         return io::Error::new(io::ErrorKind::InvalidData, error);
                     }
                 }
@@ -243,7 +243,7 @@ impl Session {
     }
 
     /// Handles one frame.
-    fn take(&self, frame: &[u8]) -> Result<(), Error> {
+    fn handle_frame(&self, frame: &[u8]) -> Result<(), Error> {
         let (header, body) = ReplyHeader::decode(frame)?;
         let mut shared = self.lock();
         if header.zxid > shared.last_zxid {
@@ -259,7 +259,7 @@ impl Session {
                 let state = shared.state;
                 drop(shared);
                 let path = Some(path::to_client(self.options.servers.chroot(), &event.path).to_owned());
-                self.hear(Event { kind, state, path, zxid: header.zxid });
+                self.notify(Event { kind, state, path, zxid: header.zxid });
             }
             ReplyHeader::AUTH => {
                 if let Some(Some(waiter)) = shared.auths.pop_front() {
@@ -272,14 +272,14 @@ impl Session {
             }
             xid => {
                 let Shared { pending, watches, .. } = &mut *shared;
-                pending.answer(xid, header.err, body, watches)?;
+                pending.complete(xid, header.err, body, watches)?;
             }
         }
         Ok(())
     }
 
     /// Handles the loss of the connection: the session may continue on another server.
-    fn lose(&self, why: &io::Error) {
+    fn on_disconnected(&self, reason: &io::Error) {
         let mut shared = self.lock();
         if shared.closing {
             // The closing thread ends the session, so that the listener has heard of it when `close` returns.
@@ -290,13 +290,13 @@ impl Session {
             return;
         }
         if shared.state.is_alive() {
-            shared.failure = brief(why);
+            shared.failure = io_error_message(reason);
         }
         shared.drop_connection(&Error::ConnectionLost { path: None });
         let alive = shared.state.is_alive();
         if alive {
             shared.state = State::Connecting;
-            self.tell_state(shared);
+            self.notify_state(shared);
         }
     }
 
@@ -307,27 +307,27 @@ impl Session {
             return;
         }
         shared.state = state;
-        let error = shared.verdict().unwrap_or(Error::Closed);
+        let error = shared.terminal_error().unwrap_or(Error::Closed);
         shared.drop_connection(&error);
-        self.tell_state(shared);
+        self.notify_state(shared);
     }
 
     /// Wakes the callers that wait for another state, and notifies the listener.
-    fn tell_state(&self, shared: MutexGuard<'_, Shared>) {
+    fn notify_state(&self, shared: MutexGuard<'_, Shared>) {
         let state = shared.state;
         drop(shared);
         self.changed.notify_all();
-        self.hear(Event { kind: EventKind::None, state, path: None, zxid: -1 });
+        self.notify(Event { kind: EventKind::None, state, path: None, zxid: -1 });
     }
 
-    pub(crate) fn hear(&self, event: Event) {
+    pub(crate) fn notify(&self, event: Event) {
         (self.listener)(event);
     }
 }
 
 impl Shared {
     /// Returns the error of every further request, if the session has ended.
-    pub(crate) fn verdict(&self) -> Option<Error> {
+    pub(crate) fn terminal_error(&self) -> Option<Error> {
         match self.state {
             State::Connecting | State::Connected | State::ConnectedReadOnly => None,
             State::Closed => Some(Error::Closed),
@@ -342,21 +342,21 @@ impl Shared {
         request: &Request<'_>,
         path: Option<&str>,
         registration: Option<Registration>,
-    ) -> Promise {
+    ) -> PendingReply {
         // Numbers stay positive: negative ones have special meanings.
         self.next_xid = if self.next_xid == i32::MAX { 1 } else { self.next_xid + 1 };
-        let promise = self.pending.push(self.next_xid, request.op(), path, registration);
+        let pending_reply = self.pending.push(self.next_xid, request.op(), path, registration);
         let mut out = Vec::new();
         append_request(&mut out, self.next_xid, request);
         let _ = self.send(&out);
-        promise
+        pending_reply
     }
 
     /// Sends an identity, and keeps it for later servers.
     pub(crate) fn authenticate(&mut self, scheme: &str, auth: &[u8]) -> Receiver<i32> {
-        let (answer, receiver) = sync_channel(1);
+        let (reply, receiver) = sync_channel(1);
         self.identities.push((scheme.to_owned(), auth.to_vec()));
-        self.auths.push_back(Some(answer));
+        self.auths.push_back(Some(reply));
         let mut out = Vec::new();
         append_auth(&mut out, scheme, auth);
         let _ = self.send(&out);
@@ -434,24 +434,24 @@ struct Waiter {
     op: OpCode,
     path: Option<String>,
     registration: Option<Registration>,
-    answer: SyncSender<Result<Reply, Error>>,
+    reply: SyncSender<Result<Reply, Error>>,
 }
 
 /// The promise of an answer.
 #[derive(Debug)]
-pub(crate) struct Promise {
+pub(crate) struct PendingReply {
     receiver: Receiver<Result<Reply, Error>>,
     path: Option<String>,
 }
 
-impl Promise {
+impl PendingReply {
     /// Waits for the answer. There always is one, since a connection that is silent for too long is given up.
     pub(crate) fn wait(self) -> Result<Reply, Error> {
         self.receiver.recv().unwrap_or(Err(Error::ConnectionLost { path: self.path }))
     }
 
     /// Waits for at most `time` for an answer that does not matter.
-    pub(crate) fn wait_at_most(self, time: Duration) {
+    pub(crate) fn wait_timeout(self, time: Duration) {
         let _ = self.receiver.recv_timeout(time);
     }
 }
@@ -470,16 +470,16 @@ impl Pending {
         op: OpCode,
         path: Option<&str>,
         registration: Option<Registration>,
-    ) -> Promise {
-        let (answer, receiver) = sync_channel(1);
+    ) -> PendingReply {
+        let (reply, receiver) = sync_channel(1);
         let path = path.map(str::to_owned);
-        self.waiters.push_back(Waiter { xid, op, path: path.clone(), registration, answer });
-        Promise { receiver, path }
+        self.waiters.push_back(Waiter { xid, op, path: path.clone(), registration, reply });
+        PendingReply { receiver, path }
     }
 
     /// Passes an answer to the oldest request, and notes the watch that the request has left. Returns an error if the answer does
     /// not belong to that request.
-    pub(crate) fn answer(&mut self, xid: i32, code: i32, body: &[u8], watches: &mut Watches) -> Result<(), Error> {
+    pub(crate) fn complete(&mut self, xid: i32, code: i32, body: &[u8], watches: &mut Watches) -> Result<(), Error> {
         let waiter = self.waiters.pop_front().filter(|waiter| waiter.xid == xid).ok_or(Error::Mismatch)?;
         if let Some(Registration { path, watch, absent }) = &waiter.registration {
             match code {
@@ -488,12 +488,12 @@ impl Pending {
                 _ => {}
             }
         }
-        let answer = match code {
+        let reply = match code {
             0 => Ok(Reply { op: waiter.op, body: body.to_vec() }),
             code => Err(Error::Refused { code, path: waiter.path }),
         };
         // A caller that no longer waits does not need the answer.
-        let _ = waiter.answer.send(answer);
+        let _ = waiter.reply.send(reply);
         Ok(())
     }
 
@@ -504,7 +504,7 @@ impl Pending {
                 Error::ConnectionLost { .. } => Error::ConnectionLost { path: waiter.path },
                 other => other.clone(),
             };
-            let _ = waiter.answer.send(Err(error));
+            let _ = waiter.reply.send(Err(error));
         }
     }
 }
@@ -523,12 +523,12 @@ mod tests {
         let (mut pending, mut watches) = (Pending::default(), Watches::default());
         let first = pending.push(1, OpCode::Exists, Some("/a"), exists("/root/a"));
         let second = pending.push(2, OpCode::Exists, Some("/b"), exists("/root/b"));
-        pending.answer(1, 0, &[], &mut watches).unwrap();
-        pending.answer(2, -101, &[], &mut watches).unwrap();
+        pending.complete(1, 0, &[], &mut watches).unwrap();
+        pending.complete(2, -101, &[], &mut watches).unwrap();
         assert!(first.wait().is_ok());
         assert_eq!(second.wait().unwrap_err(), Error::refused(-101, Some("/b")));
         assert!(watches.has(Removal::Data, "/root/a") && watches.has(Removal::Data, "/root/b"));
-        assert_eq!(pending.answer(3, 0, &[], &mut watches), Err(Error::Mismatch));
+        assert_eq!(pending.complete(3, 0, &[], &mut watches), Err(Error::Mismatch));
     }
 
     #[test]
@@ -538,6 +538,6 @@ mod tests {
         pending.fail(&Error::ConnectionLost { path: None });
         assert_eq!(lost.wait().unwrap_err(), Error::ConnectionLost { path: Some("/a".into()) });
         let _ = pending.push(8, OpCode::Delete, Some("/a"), None);
-        assert_eq!(pending.answer(9, 0, &[], &mut Watches::default()), Err(Error::Mismatch));
+        assert_eq!(pending.complete(9, 0, &[], &mut Watches::default()), Err(Error::Mismatch));
     }
 }

@@ -51,7 +51,7 @@ impl Removal {
 /// The watches of a session.
 #[derive(Clone, Default, Debug)]
 pub struct Watches {
-    left: BTreeSet<(String, Watch)>,
+    registered: BTreeSet<(String, Watch)>,
 }
 
 /// Some of the watches, by kind, for one setWatches request.
@@ -68,7 +68,7 @@ pub struct Batch {
 impl Watches {
     /// Notes a watch that the server has accepted.
     pub fn add(&mut self, watch: Watch, path: &str) {
-        self.left.insert((path.to_owned(), watch));
+        self.registered.insert((path.to_owned(), watch));
     }
 
     /// Removes the watches that an event has used up.
@@ -80,42 +80,42 @@ impl Watches {
             _ => &[],
         };
         for watch in used {
-            self.left.remove(&(path.to_owned(), *watch));
+            self.registered.remove(&(path.to_owned(), *watch));
         }
     }
 
     /// Returns true if there is a watch to remove.
     pub fn has(&self, removal: Removal, path: &str) -> bool {
-        self.left.iter().any(|(at, watch)| at == path && removal.covers(*watch))
+        self.registered.iter().any(|(at, watch)| at == path && removal.covers(*watch))
     }
 
     /// Removes watches. Returns the events that the session receives for them, one of each kind.
     pub fn remove(&mut self, removal: Removal, path: &str) -> Vec<EventKind> {
         let mut events = Vec::new();
-        self.left.retain(|(at, watch)| {
-            let goes = at == path && removal.covers(*watch);
+        self.registered.retain(|(at, watch)| {
+            let is_removed = at == path && removal.covers(*watch);
             let event = match watch {
                 Watch::Data | Watch::Exist => EventKind::DataWatchRemoved,
                 Watch::Children => EventKind::ChildWatchRemoved,
                 Watch::Persistent | Watch::PersistentRecursive => EventKind::PersistentWatchRemoved,
             };
-            if goes && !events.contains(&event) {
+            if is_removed && !events.contains(&event) {
                 events.push(event);
             }
-            !goes
+            !is_removed
         });
         events
     }
 
     /// Returns all watches, in batches of about `max` bytes of paths: a server limits the length of a request.
     pub fn batches(&self, max: usize) -> Vec<Batch> {
-        let (mut batches, mut room) = (Vec::new(), 0);
-        for (path, watch) in &self.left {
-            if room < path.len() || batches.is_empty() {
+        let (mut batches, mut free) = (Vec::new(), 0);
+        for (path, watch) in &self.registered {
+            if free < path.len() || batches.is_empty() {
                 batches.push(Batch::default());
-                room = max;
+                free = max;
             }
-            room = room.saturating_sub(path.len() + 4);
+            free = free.saturating_sub(path.len() + 4);
             let Some(batch) = batches.last_mut() else { continue };
             let list = match watch {
                 Watch::Data => &mut batch.data,

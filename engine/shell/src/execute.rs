@@ -8,79 +8,79 @@ use ringkeeper_client::{Acl, Change, Client, Error, Stat, code, path};
 use std::collections::BTreeMap;
 
 /// Receives the output of a command. Returns an error if the output can no longer be written.
-pub type Tell<'t> = &'t mut dyn FnMut(Output) -> Result<(), Failure>;
+pub type Sink<'t> = &'t mut dyn FnMut(Output) -> Result<(), Failure>;
 
 /// Executes a command that needs a session; commands that concern the shell itself do nothing here.
-pub fn run(client: &Client, command: &Command, tell: Tell<'_>) -> Result<(), Failure> {
-    let explain = |error| failure::of_command(command, error);
+pub fn run(client: &Client, command: &Command, emit: Sink<'_>) -> Result<(), Failure> {
+    let explain = |error| failure::for_command(command, error);
     match command {
         Command::AddAuth { scheme, auth } => client.add_auth(scheme, auth.as_bytes()).map_err(explain),
         Command::AddWatch { path, recursive } => client.add_watch(path, *recursive).map_err(explain),
         Command::Config { client: as_connect_string, watch, stat } => {
             let (data, its_stat) = client.config(*watch)?;
-            config(data, its_stat, *as_connect_string, *stat, tell)
+            config(data, its_stat, *as_connect_string, *stat, emit)
         }
         Command::Create { path, data, acl, mode } => {
             let open = vec![Acl::open()];
             let path = client.create(path, data.as_deref(), acl.as_ref().unwrap_or(&open), *mode).map_err(explain)?;
-            tell(Output::Created { path })
+            emit(Output::Created { path })
         }
         Command::Delete { path, version } => client.delete(path, *version).map_err(explain),
-        Command::DeleteAll { path, batch } => delete_all(client, path, *batch, tell),
+        Command::DeleteAll { path, batch } => delete_all(client, path, *batch, emit),
         Command::DeleteAtOnce { path, limit } => {
             if client.exists(path, false)?.is_none() {
                 return Err(Error::refused(code::NO_NODE, Some(path)).into());
             }
             client.delete_recursive(path, *limit).map_err(explain)
         }
-        Command::DelQuota { path, limit } => quotas::delete(client, path, *limit, tell),
+        Command::DelQuota { path, limit } => quotas::delete(client, path, *limit, emit),
         Command::Get { path, watch, stat, form } => {
             let (data, its_stat) = client.get_data(path, *watch)?;
-            tell(Output::Data { path: path.clone(), data, form: *form, stat: stat.then_some(its_stat) })
+            emit(Output::Data { path: path.clone(), data, form: *form, stat: stat.then_some(its_stat) })
         }
         Command::GetAcl { path, stat } => {
             let (acl, its_stat) = client.acl(path)?;
-            tell(Output::Acl { path: path.clone(), acl, stat: stat.then_some(its_stat) })
+            emit(Output::Acl { path: path.clone(), acl, stat: stat.then_some(its_stat) })
         }
         Command::GetAllChildrenNumber { path } => {
             let count = client.all_children_number(path)?;
-            tell(Output::Count { path: path.clone(), count })
+            emit(Output::Count { path: path.clone(), count })
         }
-        Command::GetEphemerals { path } => tell(Output::Ephemerals { paths: client.ephemerals(path)? }),
-        Command::ListQuota { path } => quotas::list(client, path, tell),
+        Command::GetEphemerals { path } => emit(Output::Ephemerals { paths: client.ephemerals(path)? }),
+        Command::ListQuota { path } => quotas::list(client, path, emit),
         Command::Ls { path, watch, recursive: true, .. } => {
-            walk(client, path, *watch, &mut |path| tell(Output::Node { path: path.to_owned() }))
+            walk(client, path, *watch, &mut |path| emit(Output::Node { path: path.to_owned() }))
         }
         Command::Ls { path, watch, stat, recursive: false } => {
             let (names, its_stat) = client.children(path, *watch)?;
-            tell(Output::Children { path: path.clone(), names, stat: stat.then_some(its_stat) })
+            emit(Output::Children { path: path.clone(), names, stat: stat.then_some(its_stat) })
         }
         Command::LsLong { path } => {
-            tell(Output::Listing { path: path.clone(), children: client.children_with_data(path)? })
+            emit(Output::Listing { path: path.clone(), children: client.children_with_data(path)? })
         }
-        Command::Reconfig { change, version, stat } => reconfigure(client, change, *version, *stat, tell),
+        Command::Reconfig { change, version, stat } => reconfigure(client, change, *version, *stat, emit),
         Command::RemoveWatches { path, removal, local } => {
             client.remove_watches(path, *removal, *local).map_err(explain)
         }
         Command::Set { path, data, version, stat } => {
             let its_stat = client.set_data(path, data, *version)?;
-            if *stat { tell(Output::Stat { path: path.clone(), stat: its_stat }) } else { Ok(()) }
+            if *stat { emit(Output::Stat { path: path.clone(), stat: its_stat }) } else { Ok(()) }
         }
         Command::SetAcl { path, acl, version, recursive: true, .. } => set_acls(client, path, acl, *version),
         Command::SetAcl { path, acl, version, stat, recursive: false } => {
             let its_stat = client.set_acl(path, acl, *version)?;
-            if *stat { tell(Output::Stat { path: path.clone(), stat: its_stat }) } else { Ok(()) }
+            if *stat { emit(Output::Stat { path: path.clone(), stat: its_stat }) } else { Ok(()) }
         }
-        Command::SetQuota { path, limit, value } => quotas::set(client, path, *limit, *value, tell),
+        Command::SetQuota { path, limit, value } => quotas::set(client, path, *limit, *value, emit),
         Command::Stat { path, watch } => match client.exists(path, *watch)? {
-            Some(stat) => tell(Output::Stat { path: path.clone(), stat }),
+            Some(stat) => emit(Output::Stat { path: path.clone(), stat }),
             None => Err(Error::refused(code::NO_NODE, Some(path)).into()),
         },
         Command::Sync { path } => {
             client.sync(path)?;
-            tell(Output::Synced { path: path.clone() })
+            emit(Output::Synced { path: path.clone() })
         }
-        Command::WhoAmI => tell(Output::Identities { identities: client.who_am_i()? }),
+        Command::WhoAmI => emit(Output::Identities { identities: client.who_am_i()? }),
         Command::Close
         | Command::Connect { .. }
         | Command::Help { .. }
@@ -92,30 +92,30 @@ pub fn run(client: &Client, command: &Command, tell: Tell<'_>) -> Result<(), Fai
     }
 }
 
-fn config(data: Option<Vec<u8>>, stat: Stat, connect: bool, with_stat: bool, tell: Tell<'_>) -> Result<(), Failure> {
+fn config(data: Option<Vec<u8>>, stat: Stat, connect: bool, with_stat: bool, emit: Sink<'_>) -> Result<(), Failure> {
     let text = data.map_or_else(|| "null".to_owned(), |data| String::from_utf8_lossy(&data).into_owned());
     let stat = with_stat.then_some(stat);
     if !connect {
-        return tell(Output::Config { text, stat, committed: false });
+        return emit(Output::Config { text, stat, committed: false });
     }
     let (version, servers) = connect_string(&text);
-    tell(Output::Connect { version, servers })?;
+    emit(Output::Connect { version, servers })?;
     // With both flags zkCli.sh prints the stat, too.
-    stat.map_or(Ok(()), |stat| tell(Output::Stat { path: "/zookeeper/config".to_owned(), stat }))
+    stat.map_or(Ok(()), |stat| emit(Output::Stat { path: "/zookeeper/config".to_owned(), stat }))
 }
 
-fn delete_all(client: &Client, path: &str, batch: usize, tell: Tell<'_>) -> Result<(), Failure> {
+fn delete_all(client: &Client, path: &str, batch: usize, emit: Sink<'_>) -> Result<(), Failure> {
     path::validate(path).map_err(Error::from)?;
     let deletion = client.delete_subtree(path, batch)?;
     match deletion.refused {
-        None => tell(Output::Deleted { path: path.to_owned(), nodes: deletion.found }),
+        None => emit(Output::Deleted { path: path.to_owned(), nodes: deletion.found }),
         Some(error) => {
             let why = Failure::from(error);
             Err(Failure {
-                words: "Failed to delete some node(s) in the subtree!".to_owned(),
+                message: "Failed to delete some node(s) in the subtree!".to_owned(),
                 hint: Some(format!(
                     "{}: a znode was created concurrently or is protected; `ls -R {path}` shows what is left",
-                    why.words
+                    why.message
                 )),
                 ..why
             })
@@ -165,7 +165,7 @@ fn set_acls(client: &Client, root: &str, acl: &[Acl], version: i32) -> Result<()
     })?;
     let Some(error) = first else { return Ok(()) };
     let mut failure = Failure::from(error);
-    failure.words += &format!(" (ACL unchanged on {refused} znodes)");
+    failure.message += &format!(" (ACL unchanged on {refused} znodes)");
     Err(failure)
 }
 
@@ -174,7 +174,7 @@ fn reconfigure(
     change: &Membership,
     version: i64,
     with_stat: bool,
-    tell: Tell<'_>,
+    emit: Sink<'_>,
 ) -> Result<(), Failure> {
     let of_file = match change {
         Membership::File(file) => {
@@ -195,7 +195,7 @@ fn reconfigure(
     };
     let (data, stat) = client.reconfigure(&change, version)?;
     let text = String::from_utf8_lossy(&data.unwrap_or_default()).into_owned();
-    tell(Output::Config { text, stat: with_stat.then_some(stat), committed: true })
+    emit(Output::Config { text, stat: with_stat.then_some(stat), committed: true })
 }
 
 // The ensemble's configuration as text: read for `config -c`, written for `reconfig -file`.

@@ -31,13 +31,13 @@ Exit status (with several commands, that of the first failure):
     4  znode does not exist          127  unknown command";
 
 /// Converts an exit status to zkCli.sh's, which does not tell reasons apart.
-pub(crate) fn of_zkcli(status: u8) -> u8 {
+pub(crate) fn zkcli_status(status: u8) -> u8 {
     if status == status::UNKNOWN_COMMAND { status } else { status.min(1) }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
-    pub words: String,
+    pub message: String,
     pub hint: Option<String>,
     /// ZooKeeper's number of the error.
     pub code: Option<i32>,
@@ -47,8 +47,8 @@ pub struct Failure {
 
 impl Failure {
     /// Creates a failure without a number of ZooKeeper's.
-    pub fn new(status: u8, words: impl Into<String>, hint: Option<&str>) -> Failure {
-        Failure { words: words.into(), hint: hint.map(str::to_owned), code: None, status }
+    pub fn new(status: u8, message: impl Into<String>, hint: Option<&str>) -> Failure {
+        Failure { message: message.into(), hint: hint.map(str::to_owned), code: None, status }
     }
 }
 
@@ -58,7 +58,7 @@ impl From<ParseError> for Failure {
             ParseError::Unknown(_) => status::UNKNOWN_COMMAND,
             _ => status::USAGE,
         };
-        Failure { words: error.to_string(), hint: Some(error.hint()), code: None, status }
+        Failure { message: error.to_string(), hint: Some(error.hint()), code: None, status }
     }
 }
 
@@ -75,14 +75,14 @@ impl From<Error> for Failure {
             None if matches!(error, Error::Path(_) | Error::Address(_)) => status::USAGE,
             _ => status::FAILED,
         };
-        Failure { words: words(&error), hint: hint(&error), code: error.code(), status }
+        Failure { message: message(&error), hint: hint(&error), code: error.code(), status }
     }
 }
 
 /// Returns the text of the error in ZooKeeper's words.
 ///
 /// Source: `CliWrapperException`.
-fn words(error: &Error) -> String {
+fn message(error: &Error) -> String {
     let Error::Refused { code, path } = error else { return error.to_string() };
     let path = path.as_deref().unwrap_or("null");
     match *code {
@@ -132,12 +132,12 @@ fn hint(error: &Error) -> Option<String> {
         }
         Error::Closed => "`connect` opens a new session".to_owned(),
         Error::Path(_) => "a path must be absolute and have no trailing slash, as in /app/config".to_owned(),
-        Error::Refused { code, path } => return of_code(*code, path.as_deref().unwrap_or("/")),
+        Error::Refused { code, path } => return hint_for_code(*code, path.as_deref().unwrap_or("/")),
         Error::Address(_) | Error::Protocol(_) | Error::Mismatch => return None,
     })
 }
 
-fn of_code(code: i32, path: &str) -> Option<String> {
+fn hint_for_code(code: i32, path: &str) -> Option<String> {
     let parent = parent(path);
     Some(match code {
         code::NO_NODE => format!("`ls {parent}` shows which znodes exist"),
@@ -173,7 +173,7 @@ fn of_code(code: i32, path: &str) -> Option<String> {
 }
 
 /// Creates the failure of a command, with a better hint where the error code alone explains too little.
-pub fn of_command(command: &Command, error: Error) -> Failure {
+pub fn for_command(command: &Command, error: Error) -> Failure {
     let code = error.code();
     let mut failure = Failure::from(error);
     match (command, code) {
@@ -181,7 +181,7 @@ pub fn of_command(command: &Command, error: Error) -> Failure {
             failure.hint = Some(format!("its parent does not exist: `create {}` first", parent(path)));
         }
         (Command::DeleteAtOnce { path, .. }, Some(code::NOT_EMPTY)) => {
-            failure.words = format!("Too many znodes to delete in one request: {path}");
+            failure.message = format!("Too many znodes to delete in one request: {path}");
             failure.hint = Some(format!("nothing was deleted; without -n, `deleteall {path}` deletes them in batches"));
         }
         (Command::DeleteAtOnce { path, .. }, Some(code::UNIMPLEMENTED)) => {
@@ -236,9 +236,9 @@ mod tests {
             ),
             (code::NO_WATCHER, "KeeperErrorCode = No such watcher for /a/b", "no such watch", status::FAILED),
         ];
-        for (code, words, hint, status) in cases {
+        for (code, message, hint, status) in cases {
             let failure = of(code);
-            assert_eq!((failure.words.as_str(), failure.status), (words, status));
+            assert_eq!((failure.message.as_str(), failure.status), (message, status));
             assert!(failure.hint.as_deref().is_some_and(|text| text.contains(hint)), "{failure:?}");
         }
     }
@@ -247,7 +247,7 @@ mod tests {
     fn a_connection_that_is_not_there_says_what_was_tried() {
         let failure = Failure::from(Error::NoServer { path: None, tried: "127.0.0.1:1: refused".into() });
         assert_eq!(
-            (failure.words.as_str(), failure.status),
+            (failure.message.as_str(), failure.status),
             ("KeeperErrorCode = ConnectionLoss", status::NO_CONNECTION)
         );
         let hint = failure.hint.unwrap();
@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn a_create_without_a_parent_names_the_parent() {
         let command = Command::Create { path: "/a/b".into(), data: None, acl: None, mode: CreateMode::Persistent };
-        let failure = of_command(&command, Error::refused(code::NO_NODE, Some("/a/b")));
+        let failure = for_command(&command, Error::refused(code::NO_NODE, Some("/a/b")));
         assert_eq!(failure.hint.as_deref(), Some("its parent does not exist: `create /a` first"));
     }
 }

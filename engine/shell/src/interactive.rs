@@ -1,7 +1,7 @@
 //! Interactive shell at a terminal: line editing, a persistent history, completion, and events above the prompt.
 
 use crate::flags;
-use crate::shell::{self, Next, Sessions, Shell, Start};
+use crate::shell::{self, Next, Sessions, Settings, Shell};
 use crate::table::{self, COMMANDS};
 use crate::text::Screen;
 use rustyline::completion::{Completer, Pair};
@@ -14,12 +14,12 @@ use rustyline::{CompletionType, Config, Context, Editor, ExternalPrinter, Helper
 use std::path::PathBuf;
 
 /// Number of lines that the history file keeps.
-const KEPT: usize = 1000;
+const HISTORY_LEN: usize = 1000;
 
 type Lines = Editor<Completion, FileHistory>;
 
 /// Runs until the user leaves; returns the status of the last command.
-pub(crate) fn run(shell: &mut Shell, screen: &Screen, start: &Start) -> u8 {
+pub(crate) fn run(shell: &mut Shell, screen: &Screen, settings: &Settings) -> u8 {
     let mut editor = match editor(shell) {
         Ok(editor) => editor,
         Err(error) => {
@@ -30,12 +30,12 @@ pub(crate) fn run(shell: &mut Shell, screen: &Screen, start: &Start) -> u8 {
     if let Ok(mut printer) = editor.create_external_printer() {
         screen.print_above(Box::new(move |text| drop(printer.print(text))));
     }
-    println!("Connecting to {}", start.servers);
+    println!("Connecting to {}", settings.servers);
     if let Err(failure) = shell.connect() {
         screen.failure(&failure);
         return failure.status;
     }
-    shell.settle();
+    shell.try_connect();
     println!("`help` lists the commands, Tab completes commands and paths, Ctrl-D exits.");
     let file = history_file();
     if let Some(file) = &file {
@@ -53,11 +53,11 @@ pub(crate) fn run(shell: &mut Shell, screen: &Screen, start: &Start) -> u8 {
                 return crate::status::FAILED;
             }
         };
-        if shell::says_nothing(&line) {
+        if shell::is_blank_or_comment(&line) {
             continue;
         }
         remember(&mut editor, &line, file.as_ref());
-        let (next, status) = shell::ended(screen, shell.line(&line));
+        let (next, status) = shell::report_result(screen, shell.line(&line));
         last = status;
         if next == Next::Quit {
             break;
@@ -69,7 +69,7 @@ pub(crate) fn run(shell: &mut Shell, screen: &Screen, start: &Start) -> u8 {
 fn editor(shell: &Shell) -> rustyline::Result<Lines> {
     let config = Config::builder()
         .completion_type(CompletionType::List)
-        .max_history_size(KEPT)?
+        .max_history_size(HISTORY_LEN)?
         .history_ignore_space(true)
         .auto_add_history(false)
         .build();
@@ -114,7 +114,7 @@ impl Completer for Completion {
     type Candidate = Pair;
 
     fn complete(&self, line: &str, at: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
-        let (start, words) = fitting(&line[..at], |parent| self.children(parent));
+        let (start, words) = completions(&line[..at], |parent| self.children(parent));
         Ok((start, pairs(words)))
     }
 }
@@ -135,7 +135,7 @@ fn pairs(words: Vec<String>) -> Vec<Pair> {
 
 /// Returns the position in bytes of the word at the end of `line`, and its completions: commands, flags, or paths, each quoted if
 /// need be. `children` returns the names of a node's children.
-fn fitting(line: &str, children: impl FnOnce(&str) -> Vec<String>) -> (usize, Vec<String>) {
+fn completions(line: &str, children: impl FnOnce(&str) -> Vec<String>) -> (usize, Vec<String>) {
     let start =
         line.rfind(char::is_whitespace).map_or(0, |at| at + line[at..].chars().next().map_or(1, char::len_utf8));
     let (before, prefix) = line.split_at(start);
@@ -188,7 +188,7 @@ mod tests {
             };
             names.iter().map(|name| (*name).to_owned()).collect()
         };
-        fitting(line, children).1
+        completions(line, children).1
     }
 
     #[test]
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn the_word_at_the_cursor_is_what_is_replaced() {
-        assert_eq!(fitting("get -s /ü/x", |_| Vec::new()).0, 7);
+        assert_eq!(completions("get -s /ü/x", |_| Vec::new()).0, 7);
     }
 
     #[test]

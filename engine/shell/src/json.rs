@@ -5,20 +5,20 @@
 
 use crate::failure::Failure;
 use crate::quotas::Quota;
-use crate::table::{Form, Limit};
+use crate::table::{DataFormat, Limit};
 use crate::text::{self, Output};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ringkeeper_client::{Child, Event, Stat};
 use serde_json::{Value, json};
 
-pub fn of(output: &Output) -> Value {
+pub fn render(output: &Output) -> Value {
     match output {
         Output::Created { path } => json!({ "created": path }),
         Output::Children { path, names, stat } => with_stat(json!({ "path": path, "children": names }), stat.as_ref()),
         Output::Listing { path, children } => {
             let child = |child: &Child| {
-                let named = with_data(json!({ "name": child.name }), child.data.as_deref(), Form::Plain);
+                let named = with_data(json!({ "name": child.name }), child.data.as_deref(), DataFormat::Plain);
                 with_stat(named, Some(&child.stat))
             };
             json!({ "path": path, "children": children.iter().map(child).collect::<Vec<_>>() })
@@ -38,11 +38,11 @@ pub fn of(output: &Output) -> Value {
         Output::Count { path, count } => json!({ "path": path, "count": count }),
         Output::Ephemerals { paths } => json!({ "ephemerals": paths }),
         Output::Quota { path, limits, used } => {
-            json!({ "path": path, "limits": of_limits(limits), "used": of_use(used) })
+            json!({ "path": path, "limits": limits_json(limits), "used": usage_json(used) })
         }
         Output::NoQuota { path } => json!({ "path": path, "limits": null }),
         Output::QuotaExceeded { what, used } => {
-            json!({ "warning": format!("the {what} limit is exceeded"), "used": of_use(used) })
+            json!({ "warning": format!("the {what} limit is exceeded"), "used": usage_json(used) })
         }
         Output::Identities { identities } => {
             let identities: Vec<Value> =
@@ -57,18 +57,18 @@ pub fn of(output: &Output) -> Value {
     }
 }
 
-pub fn of_failure(failure: &Failure) -> Value {
-    json!({ "error": { "message": failure.words, "hint": failure.hint, "code": failure.code, "status": failure.status } })
+pub fn render_failure(failure: &Failure) -> Value {
+    json!({ "error": { "message": failure.message, "hint": failure.hint, "code": failure.code, "status": failure.status } })
 }
 
-pub fn of_event(event: &Event) -> Value {
+pub fn render_event(event: &Event) -> Value {
     json!({ "event": event.kind.to_string(), "state": event.state.event_name(), "path": event.path })
 }
 
-fn with_data(mut object: Value, data: Option<&[u8]>, form: Form) -> Value {
+fn with_data(mut object: Value, data: Option<&[u8]>, form: DataFormat) -> Value {
     match data.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => object["data"] = Value::Null,
-        Some((_, Ok(text))) if form == Form::Plain => object["data"] = text.into(),
+        Some((_, Ok(text))) if form == DataFormat::Plain => object["data"] = text.into(),
         Some((bytes, _)) => object["base64"] = STANDARD.encode(bytes).into(),
     }
     object
@@ -87,7 +87,7 @@ fn with_stat(mut object: Value, stat: Option<&Stat>) -> Value {
     object
 }
 
-fn of_limits(quota: &Quota) -> Value {
+fn limits_json(quota: &Quota) -> Value {
     let limit = |limit| match quota.get(limit) {
         -1 => Value::Null,
         value => value.into(),
@@ -100,7 +100,7 @@ fn of_limits(quota: &Quota) -> Value {
     })
 }
 
-fn of_use(quota: &Quota) -> Value {
+fn usage_json(quota: &Quota) -> Value {
     json!({ "count": quota.get(Limit::Count), "bytes": quota.get(Limit::Bytes) })
 }
 
@@ -108,22 +108,22 @@ fn of_use(quota: &Quota) -> Value {
 mod tests {
     use super::*;
 
-    fn data(data: Option<&[u8]>, form: Form) -> Value {
-        of(&Output::Data { path: "/a".into(), data: data.map(<[u8]>::to_vec), form, stat: None })
+    fn data(data: Option<&[u8]>, form: DataFormat) -> Value {
+        render(&Output::Data { path: "/a".into(), data: data.map(<[u8]>::to_vec), form, stat: None })
     }
 
     #[test]
     fn data_is_text_where_it_can_be() {
-        assert_eq!(data(Some(b"x\n"), Form::Plain), json!({"data":"x\n","path":"/a"}));
-        assert_eq!(data(Some(b"\xff"), Form::Plain), json!({"base64":"/w==","path":"/a"}));
-        assert_eq!(data(Some(b"x"), Form::Base64), json!({"base64":"eA==","path":"/a"}));
-        assert_eq!(data(None, Form::Plain), json!({"data":null,"path":"/a"}));
+        assert_eq!(data(Some(b"x\n"), DataFormat::Plain), json!({"data":"x\n","path":"/a"}));
+        assert_eq!(data(Some(b"\xff"), DataFormat::Plain), json!({"base64":"/w==","path":"/a"}));
+        assert_eq!(data(Some(b"x"), DataFormat::Base64), json!({"base64":"eA==","path":"/a"}));
+        assert_eq!(data(None, DataFormat::Plain), json!({"data":null,"path":"/a"}));
     }
 
     #[test]
     fn numbers_that_may_be_large_are_strings() {
         let stat = Stat { ephemeral_owner: i64::MIN, czxid: 0x27, ..Stat::default() };
-        let object = of(&Output::Stat { path: "/a".into(), stat });
+        let object = render(&Output::Stat { path: "/a".into(), stat });
         assert_eq!(object["stat"]["ephemeralOwner"], "0x8000000000000000");
         assert_eq!(object["stat"]["czxid"], "0x27");
     }
@@ -132,7 +132,7 @@ mod tests {
     fn limits_that_are_none_are_null() {
         let mut limits = Quota::unlimited();
         limits.set(Limit::CountHard, 5);
-        let object = of(&Output::Quota { path: "/a".into(), limits, used: Quota::new(1, 2) });
+        let object = render(&Output::Quota { path: "/a".into(), limits, used: Quota::new(1, 2) });
         assert_eq!(object["limits"]["count"], Value::Null);
         assert_eq!(object["limits"]["countHardLimit"], 5);
         assert_eq!(object["used"]["bytes"], 2);

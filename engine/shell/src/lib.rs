@@ -19,5 +19,5 @@ pub mod table;
 pub mod text;
 
 pub use failure::{EXIT_STATUSES, status};
-pub use shell::{Source, Start, run};
-pub use text::Manner;
+pub use shell::{Settings, Source, run};
+pub use text::Format;

@@ -5,7 +5,7 @@ mod tests;
 
 use crate::flags::{self, FlagError, Parsed, quoted};
 use crate::table::{self, COMMANDS, Spec};
-use crate::table::{Command, Form, Limit, Membership};
+use crate::table::{Command, DataFormat, Limit, Membership};
 use crate::text::AclError;
 use crate::{interactive, text};
 use base64::Engine as _;
@@ -21,7 +21,7 @@ const BATCH: usize = 1000;
 
 /// A parsed command, and advice on the way it was written.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Given {
+pub struct ParsedCommand {
     pub command: Command,
     /// Advice, in zkCli.sh's words.
     pub notice: Option<&'static str>,
@@ -29,34 +29,36 @@ pub struct Given {
 
 /// Handling of words after the last one that a command takes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Surplus {
-    Refused,
+pub enum ExtraArguments {
+    Reject,
     /// Ignored, as by zkCli.sh.
-    PassedOver,
+    Ignore,
 }
 
 /// Parses a command with its flags and operands. The first word is the command.
-pub fn parse(words: &[String], surplus: Surplus) -> Result<Given, ParseError> {
+pub fn parse(words: &[String], extra: ExtraArguments) -> Result<ParsedCommand, ParseError> {
     let Some((name, rest)) = words.split_first() else {
         return Err(ParseError::Unknown(String::new()));
     };
     let spec = table::find(name).ok_or_else(|| ParseError::Unknown(name.clone()))?;
     let mut parsed = flags::parse(spec.flags, rest).map_err(|error| ParseError::Flag(spec.name, error))?;
-    let places = places(spec.name);
-    match surplus {
-        Surplus::Refused if parsed.operands.len() > places => return Err(behind(spec, &parsed.operands, places)),
-        Surplus::Refused => {}
-        Surplus::PassedOver => parsed.operands.truncate(places),
+    let max_operands = max_operands(spec.name);
+    match extra {
+        ExtraArguments::Reject if parsed.operands.len() > max_operands => {
+            return Err(extra_arguments_error(spec, &parsed.operands, max_operands));
+        }
+        ExtraArguments::Reject => {}
+        ExtraArguments::Ignore => parsed.operands.truncate(max_operands),
     }
-    let arguments = Arguments { spec, parsed, surplus };
+    let arguments = Arguments { spec, parsed, extra };
     let notice = arguments.outdated().or_else(|| arguments.without_effect());
-    Ok(Given { command: arguments.command()?, notice })
+    Ok(ParsedCommand { command: arguments.command()?, notice })
 }
 
 struct Arguments {
     spec: &'static Spec,
     parsed: Parsed,
-    surplus: Surplus,
+    extra: ExtraArguments,
 }
 
 impl Arguments {
@@ -87,9 +89,9 @@ impl Arguments {
             None => Ok(self.has("w")),
             Some("watch" | "w" | "true" | "t" | "yes" | "y" | "on" | "1") => Ok(true),
             // zkCli.sh takes any word as a request for a watch.
-            Some(_) if self.surplus == Surplus::PassedOver => Ok(true),
+            Some(_) if self.extra == ExtraArguments::Ignore => Ok(true),
             Some("false" | "f" | "no" | "n" | "off" | "0") => Ok(self.has("w")),
-            Some(_) => Err(behind(self.spec, &self.parsed.operands, 1)),
+            Some(_) => Err(extra_arguments_error(self.spec, &self.parsed.operands, 1)),
         }
     }
 
@@ -269,14 +271,14 @@ impl Arguments {
         }
     }
 
-    fn form(&self) -> Form {
+    fn form(&self) -> DataFormat {
         // If both are given, zkCli.sh takes the latter.
         if self.has("x") {
-            Form::Hex
+            DataFormat::Hex
         } else if self.has("b") {
-            Form::Base64
+            DataFormat::Base64
         } else {
-            Form::Plain
+            DataFormat::Plain
         }
     }
 
@@ -359,7 +361,7 @@ impl Arguments {
 // Errors of the parser, each with a hint.
 
 /// Flags of the program, which users often write after the command.
-const OF_THE_PROGRAM: &str =
+const PROGRAM_FLAG_HINT: &str =
     "server timeout read-only waitforconnection client-configuration file stop json tls-ca tls-cert";
 
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -389,12 +391,12 @@ impl ParseError {
             ParseError::Unknown(word) if word == "ls2" => "use `ls -s` instead".to_owned(),
             ParseError::Unknown(word) => {
                 let nearest = || interactive::nearest(word, COMMANDS.iter().map(|spec| spec.name));
-                match elsewhere(word).or_else(nearest) {
+                match equivalent_command(word).or_else(nearest) {
                     Some(name) => format!("did you mean `{name}`? `help` lists the commands"),
                     None => "`help` lists the commands".to_owned(),
                 }
             }
-            ParseError::Flag(_, FlagError::Unknown(flag)) if is_of_the_program(flag) => {
+            ParseError::Flag(_, FlagError::Unknown(flag)) if is_program_flag(flag) => {
                 format!("{flag} goes before the command, as in `ringkeeper cli {flag} ...`")
             }
             ParseError::Flag(name, FlagError::Unknown(flag)) if flag.trim_start_matches('-').len() == 1 => {
@@ -418,7 +420,7 @@ impl ParseError {
 }
 
 /// Returns the command that does what this name does in other shells.
-fn elsewhere(name: &str) -> Option<&'static str> {
+fn equivalent_command(name: &str) -> Option<&'static str> {
     Some(match name {
         "cat" | "read" => "get",
         "rm" | "del" | "rmdir" | "unlink" => "delete",
@@ -437,28 +439,28 @@ fn is_whole_command(text: &str) -> bool {
     text.split_once(char::is_whitespace).is_some_and(|(name, _)| table::find(name).is_some())
 }
 
-fn is_of_the_program(flag: &str) -> bool {
+fn is_program_flag(flag: &str) -> bool {
     let name = flag.trim_start_matches('-').split('=').next();
-    name.is_some_and(|name| OF_THE_PROGRAM.split(' ').any(|known| known == name))
+    name.is_some_and(|name| PROGRAM_FLAG_HINT.split(' ').any(|known| known == name))
 }
 
 // Surplus words of a command. zkCli.sh ignores them; this shell refuses the command, and names the form that was probably meant.
 
 /// Creates the error for surplus words: `taken` is the number of operands that the command takes.
-fn behind(spec: &Spec, operands: &[String], taken: usize) -> ParseError {
-    let (taken, surplus) = operands.split_at(taken);
-    let what = match (spec.name, surplus) {
+fn extra_arguments_error(spec: &Spec, operands: &[String], taken: usize) -> ParseError {
+    let (taken, extra) = operands.split_at(taken);
+    let what = match (spec.name, extra) {
         // The words may be parts of a password.
         ("addauth", _) => "unexpected arguments after the credentials".to_owned(),
         (_, [word]) => format!("unexpected argument: {word}"),
         (_, words) => format!("{} unexpected arguments: {}", words.len(), words.join(" ")),
     };
-    let instead = instead(spec.name, taken, surplus).map_or_else(String::new, |instead| format!("; {instead}"));
+    let instead = instead(spec.name, taken, extra).map_or_else(String::new, |instead| format!("; {instead}"));
     ParseError::Usage(spec.name, what + &instead)
 }
 
 /// Returns the number of operands that a command takes, those of old forms included.
-fn places(name: &str) -> usize {
+fn max_operands(name: &str) -> usize {
     match name {
         "close" | "config" | "exit" | "history" | "quit" | "reconfig" | "version" | "whoami" => 0,
         "addauth" | "delete" | "get" | "ls" | "set" | "setAcl" | "stat" => 2,
@@ -468,14 +470,14 @@ fn places(name: &str) -> usize {
 }
 
 /// Names the form that was probably meant.
-fn instead(name: &str, taken: &[String], surplus: &[String]) -> Option<String> {
+fn instead(name: &str, taken: &[String], extra: &[String]) -> Option<String> {
     let joined = |words: &[String], more: &[String]| quoted(&[words, more].concat().join(" "));
     match (name, taken) {
         ("addauth", _) => Some("quote credentials that contain spaces".to_owned()),
         ("set", [path, data]) => {
             let path = quoted(path);
-            let whole = format!("quote data that contains spaces: set {path} {}", joined(&taken[1..], surplus));
-            Some(match surplus {
+            let whole = format!("quote data that contains spaces: set {path} {}", joined(&taken[1..], extra));
+            Some(match extra {
                 [version] if version.parse::<i32>().is_ok() => {
                     format!("{whole}; to specify a version, use -v: set {path} {} -v {version}", quoted(data))
                 }
@@ -486,13 +488,13 @@ fn instead(name: &str, taken: &[String], surplus: &[String]) -> Option<String> {
             Some("ACL entries are separated by commas".to_owned())
         }
         ("create", [path, ..]) => {
-            Some(format!("quote data that contains spaces: create {} {}", quoted(path), joined(&taken[1..], surplus)))
+            Some(format!("quote data that contains spaces: create {} {}", quoted(path), joined(&taken[1..], extra)))
         }
         ("setAcl", _) => Some("ACL entries are separated by commas; to specify a version, use -v".to_owned()),
         ("connect", _) => Some("servers are separated by commas".to_owned()),
-        (_, [path, ..]) if path.starts_with('/') => Some(match surplus.iter().any(|word| word.starts_with('/')) {
+        (_, [path, ..]) if path.starts_with('/') => Some(match extra.iter().any(|word| word.starts_with('/')) {
             true => "the command takes only one path".to_owned(),
-            false => format!("quote a path that contains spaces: {name} {}", joined(taken, surplus)),
+            false => format!("quote a path that contains spaces: {name} {}", joined(taken, extra)),
         }),
         _ => None,
     }

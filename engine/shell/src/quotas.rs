@@ -2,7 +2,7 @@
 //!
 //! Source: `SetQuotaCommand`, `ListQuotaCommand`, `DelQuotaCommand`.
 
-use crate::execute::Tell;
+use crate::execute::Sink;
 use crate::failure::{Failure, status};
 use crate::table::Limit;
 use crate::text::Output;
@@ -10,16 +10,16 @@ use ringkeeper_client::{Acl, Client, CreateMode, Error, code, path};
 use std::collections::BTreeMap;
 use std::fmt;
 
-pub(crate) fn list(client: &Client, path: &str, tell: Tell<'_>) -> Result<(), Failure> {
+pub(crate) fn list(client: &Client, path: &str, emit: Sink<'_>) -> Result<(), Failure> {
     path::validate(path).map_err(Error::from)?;
     let node = node(path);
-    tell(Output::Notice(format!("absolute path is {}", path::child(&node, LIMITS))))?;
+    emit(Output::Notice(format!("absolute path is {}", path::child(&node, LIMITS))))?;
     let limits = read(client, &path::child(&node, LIMITS)).map_err(|error| none(path, error))?;
     let used = read(client, &path::child(&node, STATS)).map_err(|error| none(path, error))?;
-    tell(Output::Quota { path: path.to_owned(), limits, used })
+    emit(Output::Quota { path: path.to_owned(), limits, used })
 }
 
-pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, tell: Tell<'_>) -> Result<(), Failure> {
+pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, emit: Sink<'_>) -> Result<(), Failure> {
     let refuse = |words: String| Failure::new(status::FAILED, words, None);
     if path == ROOT || path.starts_with(&format!("{ROOT}/")) {
         return Err(refuse(format!("cannot set a quota under the path: {ROOT}")));
@@ -46,16 +46,16 @@ pub(crate) fn set(client: &Client, path: &str, limit: Limit, value: i64, tell: T
         client.create(&stats_at, Some(Quota::new(0, 0).to_string().as_bytes()), &open(), CreateMode::Persistent)?;
     }
     let used = read(client, &stats_at)?;
-    limits.exceeded(&used).into_iter().try_for_each(|what| tell(Output::QuotaExceeded { what, used: used.clone() }))
+    limits.exceeded(&used).into_iter().try_for_each(|what| emit(Output::QuotaExceeded { what, used: used.clone() }))
 }
 
 /// Removes one limit, or the whole quota.
-pub(crate) fn delete(client: &Client, path: &str, limit: Option<Limit>, tell: Tell<'_>) -> Result<(), Failure> {
+pub(crate) fn delete(client: &Client, path: &str, limit: Option<Limit>, emit: Sink<'_>) -> Result<(), Failure> {
     path::validate(path).map_err(Error::from)?;
     let node = node(path);
     let limits_at = path::child(&node, LIMITS);
     if client.exists(&limits_at, false)?.is_none() {
-        return tell(Output::NoQuota { path: path.to_owned() });
+        return emit(Output::NoQuota { path: path.to_owned() });
     }
     if let Some(limit) = limit {
         let mut limits = read(client, &limits_at)?;

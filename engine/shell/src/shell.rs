@@ -1,9 +1,9 @@
 //! State of one shell: a session, the commands given so far, and the commands on the shell itself.
 
 use crate::failure::{Failure, status};
-use crate::parse::{self, Given, ParseError, Surplus};
+use crate::parse::{self, ExtraArguments, ParseError, ParsedCommand};
 use crate::table::Command;
-use crate::text::{Manner, Output, Screen};
+use crate::text::{Format, Output, Screen};
 use crate::{execute, failure, flags, interactive, table};
 use ringkeeper_client::{Client, CreateMode, Error, EventKind, HostList, Login, Options, Tls};
 use std::cell::{Ref, RefCell};
@@ -14,21 +14,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Number of commands that `history` lists before the present one.
-const LISTED: usize = 10;
+const HISTORY_LISTED: usize = 10;
 /// Longest time that a command waits for a server, unless a longer one is requested.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The present session, shared with the completion of paths.
 pub(crate) type Sessions = Rc<RefCell<Option<Client>>>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
-    Go,
+    Continue,
     Quit,
 }
 
 pub(crate) struct Shell {
-    start: Start,
+    settings: Settings,
     screen: Arc<Screen>,
     sessions: Sessions,
     servers: HostList,
@@ -41,15 +41,15 @@ pub(crate) struct Shell {
 }
 
 impl Shell {
-    pub(crate) fn new(start: &Start, screen: &Arc<Screen>, interactive: bool) -> Shell {
+    pub(crate) fn new(settings: &Settings, screen: &Arc<Screen>, interactive: bool) -> Shell {
         Shell {
-            start: start.clone(),
+            settings: settings.clone(),
             screen: Arc::clone(screen),
             sessions: Rc::new(RefCell::new(None)),
-            servers: start.servers.clone(),
+            servers: settings.servers.clone(),
             history: Vec::new(),
             print_watches: Arc::new(AtomicBool::new(true)),
-            session_events: interactive || start.manner == Manner::ZkCli,
+            session_events: interactive || settings.format == Format::ZkCli,
             ephemerals: false,
         }
     }
@@ -58,12 +58,12 @@ impl Shell {
     pub(crate) fn connect(&self) -> Result<(), Failure> {
         // There is only one session at a time: the former one closes first.
         self.sessions.replace(None);
-        let mut options = Options::new(self.servers.clone());
-        options.timeout = self.start.timeout;
-        options.tls.clone_from(&self.start.tls);
-        options.login.clone_from(&self.start.login);
-        options.read_only = self.start.read_only;
-        options.patience = PATIENCE.min(self.start.timeout);
+        let mut options = Options::new(self.servers.clone())
+            .with_session_timeout(self.settings.timeout)
+            .with_connection_timeout(CONNECTION_TIMEOUT.min(self.settings.timeout));
+        options.tls.clone_from(&self.settings.tls);
+        options.login.clone_from(&self.settings.login);
+        options.read_only = self.settings.read_only;
         let (screen, print, session_too) =
             (Arc::clone(&self.screen), Arc::clone(&self.print_watches), self.session_events);
         let client = Client::open(options, move |event| {
@@ -71,13 +71,13 @@ impl Shell {
                 screen.event(&event);
             }
         });
-        let waited = if self.start.wait { client.wait_connected(self.start.timeout) } else { Ok(()) };
+        let waited = if self.settings.wait { client.wait_connected(self.settings.timeout) } else { Ok(()) };
         self.sessions.replace(Some(client));
         waited.map_err(Failure::from)
     }
 
     /// Tries all servers once, so that the first prompt shows whether there is a connection.
-    pub(crate) fn settle(&self) {
+    pub(crate) fn try_connect(&self) {
         if let Some(client) = &*self.session() {
             // If there is none, the first command reports it.
             let _ = client.wait_connected(Duration::ZERO);
@@ -126,28 +126,28 @@ impl Shell {
                 }
                 self.line_at(&again, number)
             }
-            Command::History => self.tell(Output::Text(self.listing(line))),
+            Command::History => self.emit(Output::Text(self.listing(line))),
             command => self.command(&command),
         }
     }
 
     fn listing(&self, present: &str) -> String {
         let all: Vec<&str> = self.history.iter().map(String::as_str).chain([present]).collect();
-        let first = all.len().saturating_sub(LISTED + 1);
+        let first = all.len().saturating_sub(HISTORY_LISTED + 1);
         let lines: Vec<String> =
             all[first..].iter().enumerate().map(|(at, line)| format!("{} - {line}", first + at)).collect();
         lines.join("\n")
     }
 
-    pub(crate) fn words(&mut self, words: &[String]) -> Result<Next, Failure> {
+    pub(crate) fn run_words(&mut self, words: &[String]) -> Result<Next, Failure> {
         let command = self.read(words)?;
         self.command(&command)
     }
 
     fn read(&self, words: &[String]) -> Result<Command, Failure> {
-        let zkcli = self.start.manner == Manner::ZkCli;
-        let surplus = if zkcli { Surplus::PassedOver } else { Surplus::Refused };
-        let Given { command, notice } = parse::parse(words, surplus).map_err(|error| match error {
+        let zkcli = self.settings.format == Format::ZkCli;
+        let extra = if zkcli { ExtraArguments::Ignore } else { ExtraArguments::Reject };
+        let ParsedCommand { command, notice } = parse::parse(words, extra).map_err(|error| match error {
             // zkCli.sh prints only the usage.
             ParseError::Usage(name, _) if zkcli => {
                 Failure::new(status::USAGE, table::find(name).map_or_else(String::new, table::Spec::usage), None)
@@ -159,10 +159,10 @@ impl Shell {
     }
 
     fn command(&mut self, command: &Command) -> Result<Next, Failure> {
-        let ends_or_asks_nobody = matches!(command, Command::Quit | Command::Close | Command::RemoveWatches { .. });
-        if self.start.manner == Manner::ZkCli && ends_or_asks_nobody {
+        let needs_no_server = matches!(command, Command::Quit | Command::Close | Command::RemoveWatches { .. });
+        if self.settings.format == Format::ZkCli && needs_no_server {
             // These commands do not wait for a server here, but the event of the connection is part of the output.
-            self.settle();
+            self.try_connect();
         }
         match command {
             Command::Quit => {
@@ -180,10 +180,10 @@ impl Shell {
             Command::PrintWatches { on: Some(on) } => self.print_watches.store(*on, Ordering::Relaxed),
             Command::PrintWatches { on: None } => {
                 let state = if self.print_watches.load(Ordering::Relaxed) { "on" } else { "off" };
-                return self.tell(Output::Text(format!("printwatches is {state}")));
+                return self.emit(Output::Text(format!("printwatches is {state}")));
             }
             Command::Version => {
-                return self.tell(Output::Text(self.start.version.clone()));
+                return self.emit(Output::Text(self.settings.version.clone()));
             }
             Command::Redo { .. } | Command::History => {
                 let hint = Some("there is no history when the command is given on the command line");
@@ -192,33 +192,33 @@ impl Shell {
             other => {
                 let done = self.on_session(other);
                 self.ephemerals |= done.is_ok() && is_ephemeral(other);
-                return self.judged(other, done);
+                return self.apply_zkcli_leniency(other, done);
             }
         }
-        Ok(Next::Go)
+        Ok(Next::Continue)
     }
 
     fn on_session(&self, command: &Command) -> Result<(), Failure> {
         let session = self.session();
         // zkCli.sh prints the same for every session that has ended; this shell gives the reason.
-        let is_usable = |client: &&Client| self.start.manner != Manner::ZkCli || client.state().is_alive();
+        let is_usable = |client: &&Client| self.settings.format != Format::ZkCli || client.state().is_alive();
         let client = session.as_ref().filter(is_usable).ok_or(Error::Closed)?;
         execute::run(client, command, &mut |output| self.screen.result(&output))
     }
 
     /// Handles results that are failures here but answers in zkCli.sh: scripts that end at the first failure depend on that.
-    fn judged(&self, command: &Command, done: Result<(), Failure>) -> Result<Next, Failure> {
+    fn apply_zkcli_leniency(&self, command: &Command, done: Result<(), Failure>) -> Result<Next, Failure> {
         match done {
-            Err(failure) if self.start.manner == Manner::ZkCli => {
+            Err(failure) if self.settings.format == Format::ZkCli => {
                 if failure == Error::Closed.into() {
-                    return self.tell(Output::Text(failure.words));
+                    return self.emit(Output::Text(failure.message));
                 }
                 if matches!(command, Command::ListQuota { .. }) && failure.status == status::NO_NODE {
-                    return self.tell(Output::Notice(failure.words));
+                    return self.emit(Output::Notice(failure.message));
                 }
                 Err(failure)
             }
-            done => done.map(|()| Next::Go),
+            done => done.map(|()| Next::Continue),
         }
     }
 
@@ -236,11 +236,11 @@ impl Shell {
             None => None,
             Some(name) => Some(table::find(name).ok_or_else(|| parse::ParseError::Unknown(name.to_owned()))?),
         };
-        self.tell(Output::Text(table::help(spec)))
+        self.emit(Output::Text(table::help(spec)))
     }
 
-    fn tell(&self, output: Output) -> Result<Next, Failure> {
-        self.screen.result(&output).map(|()| Next::Go)
+    fn emit(&self, output: Output) -> Result<Next, Failure> {
+        self.screen.result(&output).map(|()| Next::Continue)
     }
 }
 
@@ -256,7 +256,7 @@ fn is_redo(line: &str) -> bool {
 
 /// Settings of a shell.
 #[derive(Clone, Debug)]
-pub struct Start {
+pub struct Settings {
     /// The servers and the root of all paths.
     pub servers: HostList,
     /// Session timeout to request.
@@ -266,7 +266,7 @@ pub struct Start {
     /// True to wait for a server, for at most the session timeout, before the first command.
     pub wait: bool,
     /// Format of results and failures.
-    pub manner: Manner,
+    pub format: Format,
     /// True if commands from a file or a pipe end at the first failure.
     pub stop: bool,
     pub tls: Option<Tls>,
@@ -284,38 +284,44 @@ pub enum Source {
 }
 
 /// Runs a shell and returns its exit status.
-pub fn run(start: &Start, source: Source) -> u8 {
+pub fn run(settings: &Settings, source: Source) -> u8 {
     match source {
         Source::Terminal => {
             // Remedies help a user at a terminal more than zkCli.sh's exact output.
-            let manner = if start.manner == Manner::ZkCli { Manner::Own } else { start.manner };
-            let start = Start { manner, ..start.clone() };
-            let screen = Arc::new(Screen::new(manner));
-            interactive::run(&mut Shell::new(&start, &screen, true), &screen, &start)
+            let format = if settings.format == Format::ZkCli { Format::Text } else { settings.format };
+            let settings = Settings { format, ..settings.clone() };
+            let screen = Arc::new(Screen::new(format));
+            interactive::run(&mut Shell::new(&settings, &screen, true), &screen, &settings)
         }
-        Source::Words(words) => unattended(start, None, |shell, screen| ended(screen, shell.words(&words)).1),
-        Source::Lines(lines) => {
-            unattended(start, Some("Welcome to ZooKeeper!\n"), |shell, screen| script(shell, screen, lines, start.stop))
+        Source::Words(words) => {
+            run_noninteractive(settings, None, |shell, screen| report_result(screen, shell.run_words(&words)).1)
         }
+        Source::Lines(lines) => run_noninteractive(settings, Some("Welcome to ZooKeeper!\n"), |shell, screen| {
+            script(shell, screen, lines, settings.stop)
+        }),
     }
 }
 
 /// Executes commands that no user types. `welcome` is the greeting that zkCli.sh prints before the commands of a pipe.
-fn unattended(start: &Start, welcome: Option<&str>, commands: impl FnOnce(&mut Shell, &Screen) -> u8) -> u8 {
-    let screen = Arc::new(Screen::new(start.manner));
-    let mut shell = Shell::new(start, &screen, false);
-    let zkcli = start.manner == Manner::ZkCli;
+fn run_noninteractive(
+    settings: &Settings,
+    welcome: Option<&str>,
+    commands: impl FnOnce(&mut Shell, &Screen) -> u8,
+) -> u8 {
+    let screen = Arc::new(Screen::new(settings.format));
+    let mut shell = Shell::new(settings, &screen, false);
+    let zkcli = settings.format == Format::ZkCli;
     if zkcli {
         // If the output has no reader, the first result will show it.
-        let _ = screen.say(format!("Connecting to {}\n{}", start.servers, welcome.unwrap_or_default()).as_bytes());
+        let _ = screen.print(format!("Connecting to {}\n{}", settings.servers, welcome.unwrap_or_default()).as_bytes());
     }
     if let Err(failure) = shell.connect() {
-        return ended(&screen, Err(failure)).1;
+        return report_result(&screen, Err(failure)).1;
     }
     let status = commands(&mut shell, &screen);
     if zkcli {
         shell.leave();
-        return failure::of_zkcli(status);
+        return failure::zkcli_status(status);
     }
     status
 }
@@ -323,15 +329,15 @@ fn unattended(start: &Start, welcome: Option<&str>, commands: impl FnOnce(&mut S
 /// Executes a script. Returns the status of the first command that failed, so that no failure goes unnoticed; in the manner of
 /// zkCli.sh, that of the last command.
 fn script(shell: &mut Shell, screen: &Screen, lines: Box<dyn BufRead>, stop: bool) -> u8 {
-    let zkcli = shell.start.manner == Manner::ZkCli;
+    let zkcli = shell.settings.format == Format::ZkCli;
     let echo = |shell: &Shell, line: &str| {
         if zkcli {
-            let _ = screen.say(format!("{}{line}", shell.prompt()).as_bytes());
+            let _ = screen.print(format!("{}{line}", shell.prompt()).as_bytes());
         }
     };
     if zkcli {
-        shell.settle();
-        let _ = screen.say(b"JLine support is enabled\n");
+        shell.try_connect();
+        let _ = screen.print(b"JLine support is enabled\n");
     }
     let mut status = 0;
     for (number, line) in lines.lines().enumerate() {
@@ -346,10 +352,10 @@ fn script(shell: &mut Shell, screen: &Screen, lines: Box<dyn BufRead>, stop: boo
             }
         };
         echo(shell, &format!("{line}\n"));
-        if says_nothing(&line) {
+        if is_blank_or_comment(&line) {
             continue;
         }
-        let (next, its_status) = ended(screen, shell.line(&line));
+        let (next, its_status) = report_result(screen, shell.line(&line));
         if next == Next::Quit {
             return status;
         }
@@ -365,19 +371,19 @@ fn script(shell: &mut Shell, screen: &Screen, lines: Box<dyn BufRead>, stop: boo
 }
 
 /// Returns true if a line is empty or a comment.
-pub(crate) fn says_nothing(line: &str) -> bool {
+pub(crate) fn is_blank_or_comment(line: &str) -> bool {
     line.trim().is_empty() || line.trim_start().starts_with('#')
 }
 
 /// Prints a failure; returns whether to go on, and the status.
-pub(crate) fn ended(screen: &Screen, result: Result<Next, Failure>) -> (Next, u8) {
+pub(crate) fn report_result(screen: &Screen, result: Result<Next, Failure>) -> (Next, u8) {
     match result {
         Ok(next) => (next, 0),
         // A reader that has gone away, such as `| head`, is no failure.
         Err(_) if screen.is_closed() => (Next::Quit, 0),
         Err(failure) => {
             screen.failure(&failure);
-            (Next::Go, failure.status)
+            (Next::Continue, failure.status)
         }
     }
 }

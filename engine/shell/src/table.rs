@@ -262,7 +262,7 @@ pub enum Command {
     DeleteAtOnce { path: String, limit: u32 },
     // `None`: all limits.
     DelQuota { path: String, limit: Option<Limit> },
-    Get { path: String, watch: bool, stat: bool, form: Form },
+    Get { path: String, watch: bool, stat: bool, form: DataFormat },
     GetAcl { path: String, stat: bool },
     GetAllChildrenNumber { path: String },
     GetEphemerals { path: String },
@@ -288,7 +288,7 @@ pub enum Command {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Form {
+pub enum DataFormat {
     Plain,
     Base64,
     /// As a table of bytes in hexadecimal.

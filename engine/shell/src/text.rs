@@ -2,7 +2,7 @@
 
 use crate::failure::{Failure, status};
 use crate::quotas::Quota;
-use crate::table::Form;
+use crate::table::DataFormat;
 use crate::{json, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,7 +23,7 @@ pub struct Style {
 }
 
 /// Returns the text of an output, each line with its end. The text need not be UTF-8: data is passed on unchanged.
-pub fn of(output: &Output, style: &Style) -> Vec<u8> {
+pub fn render(output: &Output, style: &Style) -> Vec<u8> {
     let mut text = String::new();
     match output {
         Output::Data { data, form, stat, .. } => {
@@ -76,7 +76,7 @@ pub fn of(output: &Output, style: &Style) -> Vec<u8> {
     text.into_bytes()
 }
 
-pub fn of_event(event: &Event) -> String {
+pub fn render_event(event: &Event) -> String {
     format!("\nWATCHER::\n\n{event}\n")
 }
 
@@ -125,17 +125,17 @@ fn date(millis: i64, zone: &TimeZone) -> String {
     }
 }
 
-fn data_as(data: &[u8], form: Form, style: &Style) -> Vec<u8> {
+fn data_as(data: &[u8], form: DataFormat, style: &Style) -> Vec<u8> {
     match form {
-        Form::Base64 => STANDARD.encode(data).into_bytes(),
-        Form::Hex => hex_dump(data).into_bytes(),
-        Form::Plain if style.terminal => harmless(&String::from_utf8_lossy(data)).into_bytes(),
-        Form::Plain => data.to_vec(),
+        DataFormat::Base64 => STANDARD.encode(data).into_bytes(),
+        DataFormat::Hex => hex_dump(data).into_bytes(),
+        DataFormat::Plain if style.terminal => escape_control_characters(&String::from_utf8_lossy(data)).into_bytes(),
+        DataFormat::Plain => data.to_vec(),
     }
 }
 
 /// Escapes the characters that would control a terminal.
-fn harmless(text: &str) -> String {
+fn escape_control_characters(text: &str) -> String {
     let keep = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
     text.chars().map(|c| if keep(c) { c.to_string() } else { c.escape_unicode().to_string() }).collect()
 }
@@ -181,7 +181,7 @@ pub enum Output {
     // Children with their stats and data.
     Listing { path: String, children: Vec<Child> },
     Node { path: String },
-    Data { path: String, data: Option<Vec<u8>>, form: Form, stat: Option<Stat> },
+    Data { path: String, data: Option<Vec<u8>>, form: DataFormat, stat: Option<Stat> },
     // Stat of a node, when it was asked for.
     Stat { path: String, stat: Stat },
     Acl { path: String, acl: Vec<Acl>, stat: Option<Stat> },
@@ -214,9 +214,9 @@ pub(crate) type AbovePrompt = Box<dyn FnMut(String) + Send>;
 
 /// Format of a shell's output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Manner {
+pub enum Format {
     /// zkCli.sh's words, with remedies; for scripts only the results.
-    Own,
+    Text,
     /// One JSON object a line.
     Json,
     /// Line for line the output that zkCli.sh has for scripts, on the same channels: with its greeting, events of the session,
@@ -226,16 +226,16 @@ pub enum Manner {
 
 /// The output of a shell; shared with the session's thread, which prints events.
 pub(crate) struct Screen {
-    manner: Manner,
+    format: Format,
     style: Style,
     above: Mutex<Option<AbovePrompt>>,
     closed: AtomicBool,
 }
 
 impl Screen {
-    pub(crate) fn new(manner: Manner) -> Screen {
+    pub(crate) fn new(format: Format) -> Screen {
         let style = Style { zone: TimeZone::system(), terminal: io::stdout().is_terminal() };
-        Screen { manner, style, above: Mutex::new(None), closed: AtomicBool::new(false) }
+        Screen { format, style, above: Mutex::new(None), closed: AtomicBool::new(false) }
     }
 
     /// Prints later events with `above`, since a line is being edited at the terminal.
@@ -251,37 +251,37 @@ impl Screen {
     pub(crate) fn result(&self, output: &Output) -> Result<(), Failure> {
         if let Output::Notice(words) = output {
             // Programs have no use for notices.
-            if self.manner != Manner::Json {
+            if self.format != Format::Json {
                 self.notice(words);
             }
             return Ok(());
         }
-        let bytes = match (self.manner, output) {
-            (Manner::Json, _) => format!("{}\n", json::of(output)).into_bytes(),
-            (Manner::ZkCli, Output::Created { path }) => {
+        let bytes = match (self.format, output) {
+            (Format::Json, _) => format!("{}\n", json::render(output)).into_bytes(),
+            (Format::ZkCli, Output::Created { path }) => {
                 self.notice(&format!("Created {path}"));
                 return Ok(());
             }
-            _ => text::of(output, &self.style),
+            _ => text::render(output, &self.style),
         };
-        self.say(&bytes)
+        self.print(&bytes)
     }
 
     /// Prints bytes to standard output.
-    pub(crate) fn say(&self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn print(&self, bytes: &[u8]) -> Result<(), Failure> {
         self.write(bytes)
             .map_err(|error| Failure::new(status::FAILED, format!("cannot write the output: {error}"), None))
     }
 
     pub(crate) fn failure(&self, failure: &Failure) {
-        if self.manner == Manner::Json {
+        if self.format == Format::Json {
             // If this fails, too, the failure cannot be reported.
-            let _ = self.write(format!("{}\n", json::of_failure(failure)).as_bytes());
+            let _ = self.write(format!("{}\n", json::render_failure(failure)).as_bytes());
             return;
         }
-        let hint = failure.hint.as_ref().filter(|_| self.manner == Manner::Own);
+        let hint = failure.hint.as_ref().filter(|_| self.format == Format::Text);
         let hint = hint.map_or_else(String::new, |hint| format!("\n  hint: {hint}"));
-        let _ = writeln!(io::stderr(), "{}{hint}", failure.words);
+        let _ = writeln!(io::stderr(), "{}{hint}", failure.message);
     }
 
     pub(crate) fn notice(&self, words: &str) {
@@ -289,10 +289,10 @@ impl Screen {
     }
 
     pub(crate) fn event(&self, event: &Event) {
-        let text = match self.manner {
-            Manner::Own => text::of_event(event),
-            Manner::Json => format!("{}\n", json::of_event(event)),
-            Manner::ZkCli => format!("{} zxid: {}\n", text::of_event(event).trim_end(), event.zxid),
+        let text = match self.format {
+            Format::Text => text::render_event(event),
+            Format::Json => format!("{}\n", json::render_event(event)),
+            Format::ZkCli => format!("{} zxid: {}\n", text::render_event(event).trim_end(), event.zxid),
         };
         let mut above = self.above.lock().unwrap_or_else(PoisonError::into_inner);
         match above.as_mut() {
@@ -321,7 +321,7 @@ const PERMS: [(char, i32); 5] = [('c', 4), ('d', 8), ('r', 1), ('w', 2), ('a', 1
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum AclError {
     #[error("{0} does not have the form scheme:id:perm")]
-    Form(String),
+    Syntax(String),
     #[error("Unknown perm type: {0}")]
     Perm(char),
 }
@@ -332,7 +332,7 @@ pub fn parse(text: &str) -> Result<Vec<Acl>, AclError> {
 }
 
 fn entry(text: &str) -> Result<Acl, AclError> {
-    let bad = || AclError::Form(text.to_owned());
+    let bad = || AclError::Syntax(text.to_owned());
     let (scheme, rest) = text.split_once(':').ok_or_else(bad)?;
     let (id, perms) = rest.rsplit_once(':').ok_or_else(bad)?;
     let bit =
@@ -357,7 +357,7 @@ mod tests {
     }
 
     fn text(output: &Output) -> String {
-        String::from_utf8(of(output, &style())).unwrap()
+        String::from_utf8(render(output, &style())).unwrap()
     }
 
     /// Output of `zkCli.sh` 3.8, but for `get -x`, which is of 3.9.
@@ -394,13 +394,13 @@ mod tests {
             ("create", Output::Created { path: path() }),
             ("ls", Output::Children { path: path(), names: names(), stat: None }),
             ("ls of nothing", Output::Children { path: path(), names: Vec::new(), stat: None }),
-            ("get", data(Form::Plain)),
-            ("get -b", data(Form::Base64)),
-            ("get -x", data(Form::Hex)),
-            ("get of null", Output::Data { path: path(), data: None, form: Form::Plain, stat: None }),
+            ("get", data(DataFormat::Plain)),
+            ("get -b", data(DataFormat::Base64)),
+            ("get -x", data(DataFormat::Hex)),
+            ("get of null", Output::Data { path: path(), data: None, form: DataFormat::Plain, stat: None }),
             (
                 "get -s",
-                Output::Data { path: path(), data: Some(b"x y".to_vec()), form: Form::Plain, stat: Some(stat()) },
+                Output::Data { path: path(), data: Some(b"x y".to_vec()), form: DataFormat::Plain, stat: Some(stat()) },
             ),
             ("getAcl", Output::Acl { path: path(), acl, stat: None }),
             ("getEphemerals", Output::Ephemerals { paths: vec!["/a/eph".into(), "/a/e-0000000002".into()] }),
@@ -418,11 +418,15 @@ mod tests {
 
     #[test]
     fn data_is_passed_on_as_it_is_but_does_not_command_a_terminal() {
-        let output =
-            Output::Data { path: "/a".into(), data: Some(b"\xff\x1b[2J".to_vec()), form: Form::Plain, stat: None };
-        assert_eq!(of(&output, &style()), b"\xff\x1b[2J\n");
+        let output = Output::Data {
+            path: "/a".into(),
+            data: Some(b"\xff\x1b[2J".to_vec()),
+            form: DataFormat::Plain,
+            stat: None,
+        };
+        assert_eq!(render(&output, &style()), b"\xff\x1b[2J\n");
         let terminal = Style { terminal: true, ..style() };
-        assert_eq!(String::from_utf8(of(&output, &terminal)).unwrap(), "\u{fffd}\\u{1b}[2J\n");
+        assert_eq!(String::from_utf8(render(&output, &terminal)).unwrap(), "\u{fffd}\\u{1b}[2J\n");
     }
 
     #[test]
@@ -453,7 +457,7 @@ mod tests {
     #[test]
     fn what_is_no_acl() {
         for bad in ["bogus", "world:anyone", "", "world:anyone:r,"] {
-            assert!(matches!(parse(bad), Err(AclError::Form(_))), "{bad}");
+            assert!(matches!(parse(bad), Err(AclError::Syntax(_))), "{bad}");
         }
         assert_eq!(parse("world:anyone:rz"), Err(AclError::Perm('z')));
     }

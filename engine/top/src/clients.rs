@@ -42,7 +42,7 @@ impl Clients {
     }
 
     /// Sums the addresses of all servers that rank theirs.
-    pub(crate) fn together<'a>(servers: impl Iterator<Item = &'a Clients>) -> Clients {
+    pub(crate) fn merge<'a>(servers: impl Iterator<Item = &'a Clients>) -> Clients {
         servers.fold(Clients::Unknown, |sum, clients| match (sum, clients) {
             (Clients::Ranked(mut sum), Clients::Ranked(more)) => {
                 for client in more {
@@ -62,8 +62,8 @@ impl Clients {
         })
     }
 
-    /// Returns a title and at most `most` addresses, or one line with the reason for having none.
-    pub(crate) fn lines(&self, most: usize) -> Vec<String> {
+    /// Returns a title and at most `limit` addresses, or one line with the reason for having none.
+    pub(crate) fn lines(&self, limit: usize) -> Vec<String> {
         match self {
             Clients::Unknown => Vec::new(),
             Clients::NotAllowed => {
@@ -76,7 +76,7 @@ impl Clients {
                 };
                 let title =
                     format!("{:>7} {:>8}  BUSIEST CLIENT (estimated server time; 100% is one core)", "LOAD", "CONN");
-                std::iter::once(title).chain(clients.iter().take(most).map(line)).collect()
+                std::iter::once(title).chain(clients.iter().take(limit).map(line)).collect()
             }
         }
     }
@@ -87,10 +87,10 @@ impl Clients {
     }
 
     /// Returns `null` if no server ranks its clients.
-    pub(crate) fn json(&self, most: usize) -> Value {
+    pub(crate) fn json(&self, limit: usize) -> Value {
         let Clients::Ranked(clients) = self else { return Value::Null };
         let fields = |client: &ClientLoad| json!({"address": client.address, "connections": client.connections, "estimatedLoad": client.load});
-        clients.iter().take(most).map(fields).collect()
+        clients.iter().take(limit).map(fields).collect()
     }
 }
 
@@ -109,8 +109,8 @@ mod tests {
             format!("{HEAD}0.25\t4\tfd00::2\n"),
         ];
         let servers = servers.map(|response| Clients::parse(&response));
-        let lines = Clients::together(servers.iter()).lines(5);
+        let lines = Clients::merge(servers.iter()).lines(5);
         assert_eq!(lines[1..], ["  50.0%        5  fd00::2", "  37.5%        2  10.0.0.1"]);
-        assert_eq!(Clients::together([&servers[0], &servers[2]].into_iter()), Clients::NotAllowed);
+        assert_eq!(Clients::merge([&servers[0], &servers[2]].into_iter()), Clients::NotAllowed);
     }
 }

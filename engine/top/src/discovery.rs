@@ -19,12 +19,12 @@ pub(crate) struct Discovery {
 }
 
 impl Discovery {
-    pub(crate) fn of(known: &HostList) -> Discovery {
+    pub(crate) fn run(known: &HostList) -> Discovery {
         let names = known.names();
         let confs: Vec<String> = thread::scope(|scope| {
-            let asked: Vec<_> =
-                names.iter().map(|name| scope.spawn(|| sample::word(name, None, "conf", TIMEOUT))).collect();
-            asked.into_iter().map(|thread| thread.join().ok().and_then(Result::ok).unwrap_or_default()).collect()
+            let threads: Vec<_> =
+                names.iter().map(|name| scope.spawn(|| sample::send_command(name, None, "conf", TIMEOUT))).collect();
+            threads.into_iter().map(|thread| thread.join().ok().and_then(Result::ok).unwrap_or_default()).collect()
         });
         let ports = || known.hosts().map(|(_, port)| port);
         let mut listed = confs.iter().zip(ports()).map(|(conf, port)| clients_by_id(conf, port));
@@ -79,12 +79,11 @@ impl Discovery {
 
 /// Returns the ID of the server at an address, if it allows the four-letter word `conf`.
 pub fn id_in_conf(server: &str, tls: Option<&Tls>, timeout: Duration) -> Option<u64> {
-    id_in(&sample::word(server, tls, "conf", timeout).ok()?)
+    id_in(&sample::send_command(server, tls, "conf", timeout).ok()?)
 }
 
 fn open(servers: HostList) -> Client {
-    let mut options = Options::new(servers);
-    (options.timeout, options.patience) = (Duration::from_secs(5), TIMEOUT);
+    let options = Options::new(servers).with_session_timeout(Duration::from_secs(5)).with_connection_timeout(TIMEOUT);
     Client::open(options, |_| ())
 }
 

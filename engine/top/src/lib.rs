@@ -11,10 +11,10 @@
 
 pub mod clients;
 pub mod discovery;
+pub mod health;
 pub mod model;
 mod run;
 pub mod sample;
 mod screen;
-pub mod verdict;
 
-pub use run::{Form, Start, run};
+pub use run::{Format, Options, run};

@@ -2,19 +2,19 @@
 
 use crate::clients::Clients;
 use crate::sample::Sample;
-use ringkeeper_client::{Trouble, four_letter};
+use ringkeeper_client::{ProbeError, four_letter};
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Intervals whose rate of transactions is kept.
-const KEPT: usize = 400;
+const HISTORY_LEN: usize = 400;
 
 /// Outcome of polling a server.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Answer {
-    Told(Box<Sample>),
+pub enum PollResult {
+    Serving(Box<Sample>),
     /// The server was reached, but gave no sample.
-    Silent(Trouble),
+    Unavailable(ProbeError),
     /// The server could not be reached; holds the reason.
     Unreachable(String),
 }
@@ -29,7 +29,7 @@ pub struct Model {
 #[derive(Clone, Debug)]
 struct Server {
     name: String,
-    last: Option<(Duration, Answer)>,
+    last: Option<(Duration, PollResult)>,
     before: Option<(Duration, Sample)>,
     /// The ensemble has removed it.
     removed: bool,
@@ -53,7 +53,7 @@ pub struct Row {
     /// Number of other servers that are known.
     pub others: u64,
     /// Transactions that the leader has applied and this server has not yet.
-    pub behind: Option<Behind>,
+    pub behind: Option<Lag>,
     /// Requests per second since the previous response.
     pub requests: Option<f64>,
     /// Replies and events a second.
@@ -74,7 +74,7 @@ impl Row {
 
 /// Lag of a server behind the leader. Servers are polled at slightly different times: a few transactions under load are no lag.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Behind {
+pub enum Lag {
     Transactions(u64),
     /// Number of epochs by which the server's newest transaction is older than the leader's.
     Epochs(u64),
@@ -108,7 +108,7 @@ impl Model {
     }
 
     /// Shows the servers in this list, and no others. Returns those that are new, with their numbers.
-    pub fn follow(&mut self, servers: &[String]) -> Vec<(usize, String)> {
+    pub fn set_servers(&mut self, servers: &[String]) -> Vec<(usize, String)> {
         for server in &mut self.servers {
             server.removed = !servers.contains(&server.name);
         }
@@ -124,20 +124,20 @@ impl Model {
     }
 
     /// Stores a server's answer; `at` is the time since the view was started.
-    pub fn take(&mut self, server: usize, at: Duration, answer: Answer) {
+    pub fn record(&mut self, server: usize, at: Duration, result: PollResult) {
         let Some(server) = self.servers.get_mut(server) else { return };
         server.before = match server.last.take() {
-            Some((at, Answer::Told(sample))) => Some((at, *sample)),
+            Some((at, PollResult::Serving(sample))) => Some((at, *sample)),
             _ => None,
         };
-        server.last = Some((at, answer));
+        server.last = Some((at, result));
     }
 
     /// Ends an interval: records its rate of transactions.
     pub fn end_interval(&mut self) {
         let rate = self.summary().transactions.unwrap_or(0.0);
         self.transactions.push_back(rate);
-        if self.transactions.len() > KEPT {
+        if self.transactions.len() > HISTORY_LEN {
             self.transactions.pop_front();
         }
     }
@@ -177,14 +177,14 @@ impl Model {
     }
 
     /// Returns the hottest paths of all servers together; `None` if no server is serving.
-    pub fn hot(&self) -> Option<Hot> {
-        let mut told = self.shown().filter_map(|server| Some(&server.sample()?.hot)).peekable();
-        told.peek().is_some().then(|| Hot::together(told))
+    pub fn hot(&self) -> Option<HotPaths> {
+        let mut serving = self.shown().filter_map(|server| Some(&server.sample()?.hot)).peekable();
+        serving.peek().is_some().then(|| HotPaths::merge(serving))
     }
 
     /// Returns the busiest client addresses of all servers together.
     pub fn clients(&self) -> Clients {
-        Clients::together(self.shown().filter_map(|server| Some(&server.sample()?.clients)))
+        Clients::merge(self.shown().filter_map(|server| Some(&server.sample()?.clients)))
     }
 
     /// Returns the leader or standalone server; if several claim to lead, the one with the newest transaction.
@@ -199,7 +199,7 @@ impl Model {
 impl Server {
     fn sample(&self) -> Option<&Sample> {
         match &self.last {
-            Some((_, Answer::Told(sample))) => Some(sample),
+            Some((_, PollResult::Serving(sample))) => Some(sample),
             _ => None,
         }
     }
@@ -227,9 +227,9 @@ impl Server {
         let sample = self.sample().cloned();
         let state = match &self.last {
             None => "asking".to_owned(),
-            Some((_, Answer::Unreachable(why))) => format!("down: {why}"),
-            Some((_, Answer::Silent(trouble))) => trouble.brief().to_owned(),
-            Some((_, Answer::Told(sample))) => sample.role.clone().unwrap_or_else(|| "serves".to_owned()),
+            Some((_, PollResult::Unreachable(why))) => format!("down: {why}"),
+            Some((_, PollResult::Unavailable(reason))) => reason.summary().to_owned(),
+            Some((_, PollResult::Serving(sample))) => sample.role.clone().unwrap_or_else(|| "serves".to_owned()),
         };
         Row {
             others: 0,
@@ -238,7 +238,7 @@ impl Server {
             state,
             behind: match self.sample().and_then(|sample| sample.role.as_deref()) {
                 // A standalone server is never behind, even if it was named beside an ensemble.
-                Some("standalone") => Some(Behind::Transactions(0)),
+                Some("standalone") => Some(Lag::Transactions(0)),
                 _ => newest.zip(self.zxid()).map(|(newest, own)| behind(newest, own)),
             },
             requests: self.rate(|sample| sample.received),
@@ -257,11 +257,11 @@ pub const fn counter(zxid: u64) -> u64 {
     zxid & 0xffff_ffff
 }
 
-fn behind(newest: u64, own: u64) -> Behind {
+fn behind(newest: u64, own: u64) -> Lag {
     if epoch(own) < epoch(newest) {
-        Behind::Epochs(epoch(newest) - epoch(own))
+        Lag::Epochs(epoch(newest) - epoch(own))
     } else {
-        Behind::Transactions(newest.saturating_sub(own))
+        Lag::Transactions(newest.saturating_sub(own))
     }
 }
 
@@ -269,14 +269,14 @@ fn behind(newest: u64, own: u64) -> Behind {
 
 /// A server's answer to `hotp`.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub enum Hot {
+pub enum HotPaths {
     /// The server does not know the word.
     #[default]
     Unknown,
     /// The server's whitelist does not have the word.
     NotAllowed,
     /// Paths, the hottest first.
-    Told(Vec<HotPath>),
+    Ranked(Vec<HotPath>),
 }
 
 /// A path with its reads and writes per second.
@@ -287,14 +287,14 @@ pub struct HotPath {
     pub writes: f64,
 }
 
-impl Hot {
-    pub(crate) fn parse(answer: &str) -> Hot {
-        if four_letter::is_not_allowed(answer) {
-            return Hot::NotAllowed;
+impl HotPaths {
+    pub(crate) fn parse(response: &str) -> HotPaths {
+        if four_letter::is_not_allowed(response) {
+            return HotPaths::NotAllowed;
         }
-        let mut lines = answer.lines();
+        let mut lines = response.lines();
         if lines.next().is_none_or(|names| !names.starts_with("reads_per_second\t")) {
-            return Hot::Unknown;
+            return HotPaths::Unknown;
         }
         let of_line = |line: &str| {
             let mut fields = line.splitn(3, '\t');
@@ -302,21 +302,21 @@ impl Hot {
             let (reads, writes) = (rate()?, rate()?);
             Some(HotPath { reads, writes, path: fields.next()?.to_owned() })
         };
-        Hot::Told(lines.filter_map(of_line).collect())
+        HotPaths::Ranked(lines.filter_map(of_line).collect())
     }
 
     /// Sums the paths of all servers. If only some servers refuse `hotp`, the requests of their clients are missing.
-    pub(crate) fn together<'a>(servers: impl Iterator<Item = &'a Hot>) -> Hot {
-        servers.fold(Hot::Unknown, |sum, hot| match (sum, hot) {
-            (Hot::Told(mut sum), Hot::Told(more)) => {
+    pub(crate) fn merge<'a>(servers: impl Iterator<Item = &'a HotPaths>) -> HotPaths {
+        servers.fold(HotPaths::Unknown, |sum, hot| match (sum, hot) {
+            (HotPaths::Ranked(mut sum), HotPaths::Ranked(more)) => {
                 more.iter().for_each(|path| add(&mut sum, path));
                 sum.sort_by(|a, b| b.rate().total_cmp(&a.rate()).then_with(|| a.path.cmp(&b.path)));
-                Hot::Told(sum)
+                HotPaths::Ranked(sum)
             }
-            (Hot::Told(told), _) => Hot::Told(told),
-            (_, Hot::Told(told)) => Hot::Told(told.clone()),
-            (Hot::NotAllowed, _) | (_, Hot::NotAllowed) => Hot::NotAllowed,
-            (Hot::Unknown, Hot::Unknown) => Hot::Unknown,
+            (HotPaths::Ranked(paths), _) => HotPaths::Ranked(paths),
+            (_, HotPaths::Ranked(paths)) => HotPaths::Ranked(paths.clone()),
+            (HotPaths::NotAllowed, _) | (_, HotPaths::NotAllowed) => HotPaths::NotAllowed,
+            (HotPaths::Unknown, HotPaths::Unknown) => HotPaths::Unknown,
         })
     }
 }
@@ -345,17 +345,17 @@ mod tests {
     fn the_view_follows_the_members() {
         let names = |servers: &[&str]| servers.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
         let mut model = Model::new(&names(&["a", "b"]));
-        assert_eq!(model.follow(&names(&["a", "c"])), [(2, "c".to_owned())]);
+        assert_eq!(model.set_servers(&names(&["a", "c"])), [(2, "c".to_owned())]);
         let shown = |model: &Model| model.rows().into_iter().map(|row| row.server).collect::<Vec<String>>();
         assert_eq!(shown(&model), ["a", "c"]);
-        model.take(2, Duration::from_secs(1), told("leader", 1, 1));
+        model.record(2, Duration::from_secs(1), serving("leader", 1, 1));
         assert_eq!(model.summary().leader.as_deref(), Some("c"));
-        assert_eq!(model.follow(&names(&["a", "b"])), []);
+        assert_eq!(model.set_servers(&names(&["a", "b"])), []);
         assert_eq!((shown(&model), model.summary().leader), (names(&["a", "b"]), None));
     }
 
-    fn told(role: &str, zxid: u64, received: u64) -> Answer {
-        Answer::Told(Box::new(Sample {
+    fn serving(role: &str, zxid: u64, received: u64) -> PollResult {
+        PollResult::Serving(Box::new(Sample {
             role: Some(role.into()),
             zxid: Some(zxid),
             received: Some(received),
@@ -373,40 +373,40 @@ mod tests {
     #[test]
     fn rates_come_of_two_answers() {
         let mut model = model();
-        model.take(0, SECOND, told("leader", 0x1_0000_0010, 100));
+        model.record(0, SECOND, serving("leader", 0x1_0000_0010, 100));
         assert_eq!(model.rows()[0].requests, None);
-        model.take(0, SECOND * 3, told("leader", 0x1_0000_0030, 300));
+        model.record(0, SECOND * 3, serving("leader", 0x1_0000_0030, 300));
         assert_eq!(model.rows()[0].requests, Some(100.0));
         assert_eq!(model.summary().transactions, Some(16.0));
         // Statistics that were reset, and a new epoch, give no rate.
-        model.take(0, SECOND * 4, told("leader", 0x2_0000_0001, 5));
+        model.record(0, SECOND * 4, serving("leader", 0x2_0000_0001, 5));
         assert_eq!((model.rows()[0].requests, model.summary().transactions), (None, None));
         // Nor does the first answer after a failed poll.
-        model.take(0, SECOND * 5, Answer::Unreachable("refused".into()));
-        model.take(0, SECOND * 6, told("leader", 0x2_0000_0002, 50));
+        model.record(0, SECOND * 5, PollResult::Unreachable("refused".into()));
+        model.record(0, SECOND * 6, serving("leader", 0x2_0000_0002, 50));
         assert_eq!(model.rows()[0].requests, None);
     }
 
     #[test]
     fn lags_come_of_the_leader() {
         let mut model = model();
-        model.take(0, SECOND, told("follower", 0x2_0000_0005, 0));
+        model.record(0, SECOND, serving("follower", 0x2_0000_0005, 0));
         assert_eq!(model.rows()[0].behind, None);
-        model.take(1, SECOND, told("leader", 0x2_0000_0007, 0));
-        model.take(2, SECOND, told("follower", 0x1_0000_0ff0, 0));
+        model.record(1, SECOND, serving("leader", 0x2_0000_0007, 0));
+        model.record(2, SECOND, serving("follower", 0x1_0000_0ff0, 0));
         let behind: Vec<_> = model.rows().iter().map(|row| row.behind).collect();
-        let expected = [Behind::Transactions(2), Behind::Transactions(0), Behind::Epochs(1)];
+        let expected = [Lag::Transactions(2), Lag::Transactions(0), Lag::Epochs(1)];
         assert_eq!(behind, expected.map(Some));
         // A follower that was asked later may be ahead.
-        model.take(0, SECOND, told("follower", 0x2_0000_0009, 0));
-        assert_eq!(model.rows()[0].behind, Some(Behind::Transactions(0)));
+        model.record(0, SECOND, serving("follower", 0x2_0000_0009, 0));
+        assert_eq!(model.rows()[0].behind, Some(Lag::Transactions(0)));
     }
 
     #[test]
     fn a_deposed_leader_that_still_answers_is_not_the_leader() {
         let mut model = model();
-        model.take(0, SECOND, told("leader", 0x1_0000_0005, 0));
-        model.take(1, SECOND, told("leader", 0x2_0000_0001, 0));
+        model.record(0, SECOND, serving("leader", 0x1_0000_0005, 0));
+        model.record(1, SECOND, serving("leader", 0x2_0000_0001, 0));
         assert_eq!(model.summary().leader.as_deref(), Some("b:1"));
         assert_eq!(model.summary().epoch, Some(2));
     }
@@ -414,8 +414,8 @@ mod tests {
     #[test]
     fn servers_that_do_not_serve_say_why() {
         let mut model = model();
-        model.take(0, SECOND, Answer::Unreachable("Connection refused".into()));
-        model.take(1, SECOND, Answer::Silent(Trouble::NotServing(String::new())));
+        model.record(0, SECOND, PollResult::Unreachable("Connection refused".into()));
+        model.record(1, SECOND, PollResult::Unavailable(ProbeError::NotServing(String::new())));
         let states: Vec<_> = model.rows().into_iter().map(|row| row.state).collect();
         assert_eq!(states, ["down: Connection refused", "no leader", "asking"]);
         assert_eq!(model.rows()[2].state_label(), "connecting");
@@ -429,19 +429,25 @@ mod tests {
 
     #[test]
     fn answers_are_read() {
-        let answer = "reads_per_second\twrites_per_second\tpath\n12.5\t0\t/a b\nNaN\t0\t/x\nnonsense\n0\t3\t/\n";
-        assert_eq!(Hot::parse(answer), Hot::Told(vec![path("/a b", 12.5, 0.0), path("/", 0.0, 3.0)]));
-        assert_eq!(Hot::parse("hotp is not executed because it is not in the whitelist.\n"), Hot::NotAllowed);
-        assert_eq!([Hot::parse(""), Hot::parse("HTTP/1.1 400 Bad Request")], [Hot::Unknown, Hot::Unknown]);
+        let response = "reads_per_second\twrites_per_second\tpath\n12.5\t0\t/a b\nNaN\t0\t/x\nnonsense\n0\t3\t/\n";
+        assert_eq!(HotPaths::parse(response), HotPaths::Ranked(vec![path("/a b", 12.5, 0.0), path("/", 0.0, 3.0)]));
+        assert_eq!(HotPaths::parse("hotp is not executed because it is not in the whitelist.\n"), HotPaths::NotAllowed);
+        assert_eq!(
+            [HotPaths::parse(""), HotPaths::parse("HTTP/1.1 400 Bad Request")],
+            [HotPaths::Unknown, HotPaths::Unknown]
+        );
     }
 
     #[test]
     fn requests_at_all_servers_are_summed_up() {
-        let told = [Hot::Told(vec![path("/a", 5.0, 0.0), path("/b", 4.0, 0.0)]), Hot::Told(vec![path("/b", 1.0, 2.0)])];
-        let sum = Hot::Told(vec![path("/b", 5.0, 2.0), path("/a", 5.0, 0.0)]);
-        assert_eq!(Hot::together(told.iter()), sum);
-        assert_eq!(Hot::together([Hot::NotAllowed].iter().chain(&told).chain([&Hot::Unknown])), sum);
-        assert_eq!(Hot::together([Hot::Unknown, Hot::NotAllowed].iter()), Hot::NotAllowed);
-        assert_eq!(Hot::together([].iter()), Hot::Unknown);
+        let serving = [
+            HotPaths::Ranked(vec![path("/a", 5.0, 0.0), path("/b", 4.0, 0.0)]),
+            HotPaths::Ranked(vec![path("/b", 1.0, 2.0)]),
+        ];
+        let sum = HotPaths::Ranked(vec![path("/b", 5.0, 2.0), path("/a", 5.0, 0.0)]);
+        assert_eq!(HotPaths::merge(serving.iter()), sum);
+        assert_eq!(HotPaths::merge([HotPaths::NotAllowed].iter().chain(&serving).chain([&HotPaths::Unknown])), sum);
+        assert_eq!(HotPaths::merge([HotPaths::Unknown, HotPaths::NotAllowed].iter()), HotPaths::NotAllowed);
+        assert_eq!(HotPaths::merge([].iter()), HotPaths::Unknown);
     }
 }

@@ -1,9 +1,9 @@
 //! A run of the view: live on the terminal, or printed.
 
 use crate::discovery::Discovery;
-use crate::model::{Behind, Hot, HotPath, Model, Row, Summary};
-use crate::sample::{Heard, News, Polling};
-use crate::screen::{self, Choice};
+use crate::model::{HotPath, HotPaths, Lag, Model, Row, Summary};
+use crate::sample::{Polled, Poller, Update};
+use crate::screen::{self, ViewState};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use ringkeeper_client::{HostList, Tls};
@@ -13,15 +13,15 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 /// Longest wait for a key before the view is drawn again.
-const KEYS: Duration = Duration::from_millis(100);
+const KEY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug)]
-pub struct Start {
+pub struct Options {
     pub servers: HostList,
     /// True if the other servers of the ensemble are looked up in its configuration.
     pub discover: bool,
     pub interval: Duration,
-    pub form: Form,
+    pub format: Format,
     pub once: bool,
     /// TLS settings, if any. With TLS, only the named servers are polled.
     pub tls: Option<Tls>,
@@ -29,7 +29,7 @@ pub struct Start {
 
 /// Output format of the view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Form {
+pub enum Format {
     /// On the terminal; as text where there is none.
     Screen,
     /// One JSON object a line.
@@ -40,38 +40,39 @@ pub enum Form {
 ///
 /// # Errors
 /// Those of the terminal, and of the output.
-pub fn run(start: &Start) -> io::Result<bool> {
-    let discover = start.discover && start.tls.is_none();
-    let servers = if discover { Discovery::of(&start.servers).names() } else { start.servers.names() };
-    let (news, answers) = channel();
-    let polling = Polling { tls: start.tls.clone(), begun: Instant::now(), interval: start.interval, news };
-    servers.iter().enumerate().for_each(|(number, server)| polling.start(number, server));
+pub fn run(options: &Options) -> io::Result<bool> {
+    let discover = options.discover && options.tls.is_none();
+    let servers = if discover { Discovery::run(&options.servers).names() } else { options.servers.names() };
+    let (sender, updates) = channel();
+    let poller =
+        Poller { tls: options.tls.clone(), started: Instant::now(), interval: options.interval, updates: sender };
+    servers.iter().enumerate().for_each(|(number, server)| poller.start(number, server));
     if discover {
-        polling.follow_members(&start.servers);
+        poller.follow_members(&options.servers);
     }
-    let view = View { model: Model::new(&servers), answers, polling };
-    if start.form == Form::Screen && !start.once && io::stdout().is_terminal() {
-        return live(view, start);
+    let view = View { model: Model::new(&servers), updates, poller };
+    if options.format == Format::Screen && !options.once && io::stdout().is_terminal() {
+        return live(view, options);
     }
-    printed(view, start)
+    print_loop(view, options)
 }
 
 /// The servers of the view, and what their threads send.
 struct View {
     model: Model,
-    answers: Receiver<News>,
-    polling: Polling,
+    updates: Receiver<Update>,
+    poller: Poller,
 }
 
 impl View {
     /// Takes the news until the deadline.
     fn collect(&mut self, deadline: Instant) {
-        while let Ok(news) = self.answers.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-            match news {
-                News::Heard(Heard { server, at, answer }) => self.model.take(server, at, answer),
-                News::Servers(servers) => {
-                    for (number, server) in self.model.follow(&servers) {
-                        self.polling.start(number, &server);
+        while let Ok(update) = self.updates.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+            match update {
+                Update::Polled(Polled { server, at, result }) => self.model.record(server, at, result),
+                Update::Servers(servers) => {
+                    for (number, server) in self.model.set_servers(&servers) {
+                        self.poller.start(number, &server);
                     }
                 }
             }
@@ -80,14 +81,14 @@ impl View {
 }
 
 /// Prints the view after each interval. Rates need two answers, so the first one comes after one interval.
-fn printed(mut view: View, start: &Start) -> io::Result<bool> {
-    let mut next = view.polling.begun + start.interval + start.interval / 2;
+fn print_loop(mut view: View, options: &Options) -> io::Result<bool> {
+    let mut next = view.poller.started + options.interval + options.interval / 2;
     loop {
         view.collect(next);
         view.model.end_interval();
-        let text = match start.form {
-            Form::Screen => text(&view.model),
-            Form::Json => format!("{}\n", json(&view.model)),
+        let text = match options.format {
+            Format::Screen => text(&view.model),
+            Format::Json => format!("{}\n", json(&view.model)),
         };
         let serves = view.model.summary().serving > 0;
         match io::stdout().write_all(text.as_bytes()) {
@@ -95,43 +96,43 @@ fn printed(mut view: View, start: &Start) -> io::Result<bool> {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(serves),
             other => other?,
         }
-        if start.once {
+        if options.once {
             return Ok(serves);
         }
-        next += start.interval;
+        next += options.interval;
     }
 }
 
-fn live(view: View, start: &Start) -> io::Result<bool> {
+fn live(view: View, options: &Options) -> io::Result<bool> {
     let mut terminal = ratatui::try_init()?;
-    let result = until_left(&mut terminal, view, start);
+    let result = event_loop(&mut terminal, view, options);
     ratatui::restore();
     result
 }
 
-fn until_left(terminal: &mut DefaultTerminal, mut view: View, start: &Start) -> io::Result<bool> {
+fn event_loop(terminal: &mut DefaultTerminal, mut view: View, options: &Options) -> io::Result<bool> {
     let colours = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let mut choice = Choice { colours, ..Choice::default() };
+    let mut view_state = ViewState { colours, ..ViewState::default() };
     let mut shown = view.model.clone();
-    let mut next = view.polling.begun + start.interval + start.interval / 2;
+    let mut next = view.poller.started + options.interval + options.interval / 2;
     loop {
         view.collect(Instant::now());
         if Instant::now() >= next {
             view.model.end_interval();
-            next += start.interval;
+            next += options.interval;
         }
-        if !choice.paused {
+        if !view_state.paused {
             shown = view.model.clone();
         }
-        terminal.draw(|frame| screen::draw(frame, &shown, &choice))?;
-        if event::poll(KEYS)? && leaves(&event::read()?, &mut choice, shown.rows().len()) {
+        terminal.draw(|frame| screen::draw(frame, &shown, &view_state))?;
+        if event::poll(KEY_POLL_INTERVAL)? && handle_key(&event::read()?, &mut view_state, shown.rows().len()) {
             return Ok(shown.summary().serving > 0);
         }
     }
 }
 
 /// Handles a key. Returns true if it leaves the view.
-fn leaves(event: &Event, choice: &mut Choice, servers: usize) -> bool {
+fn handle_key(event: &Event, view_state: &mut ViewState, servers: usize) -> bool {
     let Event::Key(key) = event else { return false };
     if key.kind == KeyEventKind::Release {
         return false;
@@ -139,9 +140,11 @@ fn leaves(event: &Event, choice: &mut Choice, servers: usize) -> bool {
     match key.code {
         KeyCode::Char('q') | KeyCode::Esc => return true,
         KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return true,
-        KeyCode::Char(' ') => choice.paused = !choice.paused,
-        KeyCode::Up | KeyCode::Char('k') => choice.selected = choice.selected.saturating_sub(1),
-        KeyCode::Down | KeyCode::Char('j') => choice.selected = (choice.selected + 1).min(servers.saturating_sub(1)),
+        KeyCode::Char(' ') => view_state.paused = !view_state.paused,
+        KeyCode::Up | KeyCode::Char('k') => view_state.selected = view_state.selected.saturating_sub(1),
+        KeyCode::Down | KeyCode::Char('j') => {
+            view_state.selected = (view_state.selected + 1).min(servers.saturating_sub(1))
+        }
         _ => {}
     }
     false
@@ -180,28 +183,28 @@ pub(crate) fn headlines(summary: &Summary) -> [String; 2] {
     ]
 }
 
-/// Returns a title and at most `most` of the hottest paths, or one line with the reason for having none.
-pub(crate) fn hottest(hot: Option<&Hot>, most: usize) -> Vec<String> {
+/// Returns a title and at most `limit` of the hottest paths, or one line with the reason for having none.
+pub(crate) fn hottest(hot: Option<&HotPaths>, limit: usize) -> Vec<String> {
     match hot {
         None => Vec::new(),
-        Some(Hot::Unknown) => vec!["hottest paths: only Ringkeeper servers report them".to_owned()],
-        Some(Hot::NotAllowed) => {
+        Some(HotPaths::Unknown) => vec!["hottest paths: only Ringkeeper servers report them".to_owned()],
+        Some(HotPaths::NotAllowed) => {
             vec![
                 "hottest paths: unavailable; add hotp to 4lw.commands.whitelist on each server \
                  (and mntr and conf to fill the empty columns)"
                     .to_owned(),
             ]
         }
-        Some(Hot::Told(paths)) if paths.is_empty() => {
+        Some(HotPaths::Ranked(paths)) if paths.is_empty() => {
             vec!["hottest paths: none yet (1 in 32 requests is sampled)".to_owned()]
         }
-        Some(Hot::Told(paths)) => {
+        Some(HotPaths::Ranked(paths)) => {
             let line = |path: &HotPath| {
                 let [reads, writes] = [path.reads, path.writes].map(screen::rate);
                 format!("{reads:>7} {writes:>8}  {}", path.path)
             };
             let title = format!("{:>7} {:>8}  HOTTEST PATH", "READS/S", "WRITES/S");
-            std::iter::once(title).chain(paths.iter().take(most).map(line)).collect()
+            std::iter::once(title).chain(paths.iter().take(limit).map(line)).collect()
         }
     }
 }
@@ -235,8 +238,8 @@ pub(crate) fn json(model: &Model) -> Value {
 }
 
 /// `null` if no server tells them.
-fn hottest_paths(hot: Option<&Hot>) -> Value {
-    let Some(Hot::Told(paths)) = hot else { return Value::Null };
+fn hottest_paths(hot: Option<&HotPaths>) -> Value {
+    let Some(HotPaths::Ranked(paths)) = hot else { return Value::Null };
     let path =
         |path: &HotPath| json!({"path": path.path, "readsPerSecond": path.reads, "writesPerSecond": path.writes});
     paths.iter().take(PATHS).map(path).collect()
@@ -245,8 +248,8 @@ fn hottest_paths(hot: Option<&Hot>) -> Value {
 fn server(row: &Row) -> Value {
     let (transactions, epochs) = match row.behind {
         None => (None, None),
-        Some(Behind::Transactions(n)) => (Some(n), Some(0)),
-        Some(Behind::Epochs(n)) => (None, Some(n)),
+        Some(Lag::Transactions(n)) => (Some(n), Some(0)),
+        Some(Lag::Epochs(n)) => (None, Some(n)),
     };
     let mut object = json!({
         "server": row.server, "serves": row.serves, "state": row.state,
@@ -254,7 +257,7 @@ fn server(row: &Row) -> Value {
         "requestsPerSecond": row.requests, "repliesPerSecond": row.replies,
     });
     if let (Some(sample), Value::Object(fields)) = (&row.sample, &mut object) {
-        let told = json!({
+        let reported = json!({
             "version": sample.version, "zxid": sample.zxid.map(|zxid| format!("{zxid:#x}")),
             "received": sample.received, "sent": sample.sent,
             "latencyAvgMs": sample.latency.avg, "latencyMaxMs": sample.latency.max,
@@ -262,16 +265,16 @@ fn server(row: &Row) -> Value {
             "nodes": sample.nodes, "watches": sample.watches,
             "ephemerals": sample.ephemerals, "sessions": sample.sessions,
             "dataBytes": sample.data_bytes, "memoryBytes": sample.memory_bytes,
-            "memoryUsedBytes": sample.allowance.map(|allowance| allowance.used),
-            "memoryLimitBytes": sample.allowance.map(|allowance| allowance.limit),
-            "memoryShort": sample.allowance.map(|allowance| allowance.short),
+            "memoryUsedBytes": sample.memory_usage.map(|memory_usage| memory_usage.used),
+            "memoryLimitBytes": sample.memory_usage.map(|memory_usage| memory_usage.limit),
+            "memoryShort": sample.memory_usage.map(|memory_usage| memory_usage.short),
             "openFileDescriptors": sample.descriptors, "uptimeMs": sample.uptime_ms,
             "clockDifferenceMs": sample.clock_ms,
             "learners": sample.followers.map(|followers| followers.learners),
             "syncedFollowers": sample.followers.map(|followers| followers.synced),
         });
-        if let Value::Object(told) = told {
-            fields.extend(told);
+        if let Value::Object(reported) = reported {
+            fields.extend(reported);
         }
     }
     object
@@ -289,16 +292,16 @@ mod tests {
 
     #[test]
     fn keys_choose_and_leave() {
-        let mut choice = Choice::default();
-        let mut press = |code| leaves(&key(code, KeyModifiers::NONE), &mut choice, 2);
+        let mut view_state = ViewState::default();
+        let mut press = |code| handle_key(&key(code, KeyModifiers::NONE), &mut view_state, 2);
         assert!(!press(KeyCode::Down) && !press(KeyCode::Down) && !press(KeyCode::Char(' ')));
         assert!(press(KeyCode::Char('q')) && press(KeyCode::Esc) && !press(KeyCode::Char('c')));
-        assert_eq!((choice.selected, choice.paused), (1, true));
-        assert!(leaves(&key(KeyCode::Char('c'), KeyModifiers::CONTROL), &mut choice, 2));
-        leaves(&key(KeyCode::Up, KeyModifiers::NONE), &mut choice, 2);
-        assert_eq!(choice.selected, 0);
-        leaves(&key(KeyCode::Down, KeyModifiers::NONE), &mut choice, 0);
-        assert_eq!(choice.selected, 0);
+        assert_eq!((view_state.selected, view_state.paused), (1, true));
+        assert!(handle_key(&key(KeyCode::Char('c'), KeyModifiers::CONTROL), &mut view_state, 2));
+        handle_key(&key(KeyCode::Up, KeyModifiers::NONE), &mut view_state, 2);
+        assert_eq!(view_state.selected, 0);
+        handle_key(&key(KeyCode::Down, KeyModifiers::NONE), &mut view_state, 0);
+        assert_eq!(view_state.selected, 0);
     }
 
     #[test]

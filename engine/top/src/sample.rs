@@ -2,9 +2,9 @@
 
 use crate::clients::Clients;
 use crate::discovery::Discovery;
-use crate::model::{Answer, Hot};
+use crate::model::{HotPaths, PollResult};
 use ringkeeper_client::four_letter::{self, Fields};
-use ringkeeper_client::{HostList, Tls, Trouble, address_name, brief};
+use ringkeeper_client::{HostList, ProbeError, Tls, address_name, io_error_message};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::mpsc::Sender;
@@ -36,8 +36,8 @@ pub struct Sample {
     /// Memory in use: of the process, or of the virtual machine's heap.
     pub memory_bytes: Option<u64>,
     /// Memory against a limit above which nothing may grow.
-    pub allowance: Option<Allowance>,
-    pub hot: Hot,
+    pub memory_usage: Option<MemoryUsage>,
+    pub hot: HotPaths,
     pub clients: Clients,
     pub descriptors: Option<u64>,
     pub uptime_ms: Option<u64>,
@@ -46,7 +46,7 @@ pub struct Sample {
     /// Of a leader: servers that follow it, and those of them that are up to date and vote.
     pub followers: Option<Followers>,
     /// Of a leader: servers that follow it without being members, and are up to date.
-    pub guests: Option<u64>,
+    pub non_voting_followers: Option<u64>,
     /// Problems of a server that serves, each with its remedy; only Ringkeeper's servers report them.
     pub warnings: Vec<String>,
     /// True if the ensemble can still be downgraded; only Ringkeeper's servers report it.
@@ -72,7 +72,7 @@ pub struct Followers {
 
 /// Memory that counts against a limit, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Allowance {
+pub struct MemoryUsage {
     pub used: u64,
     pub limit: u64,
     /// True if memory is so short that the server refuses requests that need more.
@@ -81,7 +81,7 @@ pub struct Allowance {
 
 /// Answers of a server to four-letter words; empty for a word that was not asked.
 #[derive(Clone, Default, Debug)]
-pub struct Words {
+pub struct Responses {
     pub srvr: String,
     pub mntr: String,
     pub envi: String,
@@ -90,22 +90,22 @@ pub struct Words {
 }
 
 impl Sample {
-    pub fn parse(words: &Words) -> Result<Sample, Trouble> {
-        let Words { srvr, mntr, envi, hotp, hotc } = words;
-        match Trouble::of(srvr) {
+    pub fn parse(responses: &Responses) -> Result<Sample, ProbeError> {
+        let Responses { srvr, mntr, envi, hotp, hotc } = responses;
+        match ProbeError::from_srvr(srvr) {
             // `mntr` alone has enough.
-            Some(Trouble::NotAllowed | Trouble::Foreign) if mntr.starts_with("zk_") => {}
-            Some(trouble) => return Err(trouble),
+            Some(ProbeError::NotAllowed | ProbeError::Foreign) if mntr.starts_with("zk_") => {}
+            Some(reason) => return Err(reason),
             None => {}
         }
         let server = Fields::from_srvr(srvr);
         let monitor = Fields::from_mntr(mntr);
-        let told = |name: &str| monitor.number::<f64>(name);
-        let number = |name: &str| told(name).map(|number| number as u64);
+        let decimal = |name: &str| monitor.number::<f64>(name);
+        let number = |name: &str| decimal(name).map(|number| number as u64);
         let served = |name: &str| server.number::<u64>(name);
         let role = monitor.mode().or_else(|| server.mode());
         if role.is_none() && server.get("Zookeeper version").is_none() {
-            return Err(Trouble::Foreign);
+            return Err(ProbeError::Foreign);
         }
         let version = monitor.get("zk_version").or_else(|| server.get("Zookeeper version"));
         let latency = server.get("Latency min/avg/max").map(|text| text.split('/').collect::<Vec<_>>());
@@ -121,8 +121,8 @@ impl Sample {
             received: number("zk_packets_received").or_else(|| served("Received")),
             sent: number("zk_packets_sent").or_else(|| served("Sent")),
             latency: Latency {
-                avg: told("zk_avg_latency").or_else(|| of_latency(1)),
-                max: told("zk_max_latency").or_else(|| of_latency(2)),
+                avg: decimal("zk_avg_latency").or_else(|| of_latency(1)),
+                max: decimal("zk_max_latency").or_else(|| of_latency(2)),
             },
             connections: number("zk_num_alive_connections").or_else(|| served("Connections")),
             outstanding: number("zk_outstanding_requests").or_else(|| served("Outstanding")),
@@ -132,17 +132,17 @@ impl Sample {
             sessions: number("zk_global_sessions"),
             data_bytes: number("zk_approximate_data_size"),
             memory_bytes: number("zk_process_resident_memory_bytes").or_else(|| heap(envi)),
-            allowance: number("zk_memory_used").zip(number("zk_memory_limit")).map(|(used, limit)| Allowance {
+            memory_usage: number("zk_memory_used").zip(number("zk_memory_limit")).map(|(used, limit)| MemoryUsage {
                 used,
                 limit,
                 short: number("zk_memory_short") == Some(1),
             }),
-            hot: Hot::parse(hotp),
+            hot: HotPaths::parse(hotp),
             clients: Clients::parse(hotc),
             descriptors: number("zk_open_file_descriptor_count"),
             uptime_ms: number("zk_uptime"),
-            clock_ms: told("zk_clock_difference_ms").map(|ms| ms as i64),
-            guests: number("zk_synced_non_voting_followers"),
+            clock_ms: decimal("zk_clock_difference_ms").map(|ms| ms as i64),
+            non_voting_followers: number("zk_synced_non_voting_followers"),
             followers: number("zk_learners")
                 .or_else(|| number("zk_followers"))
                 .zip(number("zk_synced_followers"))
@@ -207,37 +207,38 @@ fn host(address: &str) -> &str {
 // Polling: one thread per server, so that a server that hangs delays no other.
 
 /// Answer of the server at index `server`.
-pub(crate) enum News {
-    Heard(Heard),
+pub(crate) enum Update {
+    Polled(Polled),
     /// The known servers, and the present members of the ensemble.
     Servers(Vec<String>),
 }
 
 /// Answer of a server.
-pub(crate) struct Heard {
+pub(crate) struct Polled {
     pub server: usize,
     pub at: Duration,
-    pub answer: Answer,
+    pub result: PollResult,
 }
 
 /// Polls servers on threads of their own, until the receiver of the news is dropped.
-pub(crate) struct Polling {
+pub(crate) struct Poller {
     pub(crate) tls: Option<Tls>,
-    pub(crate) begun: Instant,
+    pub(crate) started: Instant,
     pub(crate) interval: Duration,
-    pub(crate) news: Sender<News>,
+    pub(crate) updates: Sender<Update>,
 }
 
-impl Polling {
+impl Poller {
     /// Starts to poll a server, which has this number in the view.
     pub(crate) fn start(&self, number: usize, address: &str) {
-        let Polling { tls, begun, interval, news } = self;
-        let (address, tls, begun, interval, news) = (address.to_owned(), tls.clone(), *begun, *interval, news.clone());
-        let ask_again_and_again = move || {
-            let mut next = begun;
+        let Poller { tls, started, interval, updates } = self;
+        let (address, tls, started, interval, updates) =
+            (address.to_owned(), tls.clone(), *started, *interval, updates.clone());
+        let poll_loop = move || {
+            let mut next = started;
             loop {
-                let answer = ask(&address, tls.as_ref(), interval.max(Duration::from_secs(1)));
-                if news.send(News::Heard(Heard { server: number, at: begun.elapsed(), answer })).is_err() {
+                let result = poll(&address, tls.as_ref(), interval.max(Duration::from_secs(1)));
+                if updates.send(Update::Polled(Polled { server: number, at: started.elapsed(), result })).is_err() {
                     return;
                 }
                 // A slow server is polled at the next full interval, not at once.
@@ -248,33 +249,33 @@ impl Polling {
             }
         };
         // Without a thread the server stays "asking".
-        let _ = std::thread::Builder::new().name("poll".into()).spawn(ask_again_and_again);
+        let _ = std::thread::Builder::new().name("poll".into()).spawn(poll_loop);
     }
 
     /// Starts to look for changes of the ensemble's members, which are found through the known servers.
     pub(crate) fn follow_members(&self, known: &HostList) {
-        let (known, news) = (known.clone(), self.news.clone());
-        let look_again_and_again = move || {
+        let (known, updates) = (known.clone(), self.updates.clone());
+        let discovery_loop = move || {
             loop {
-                std::thread::sleep(LOOK);
-                let found = Discovery::of(&known);
+                std::thread::sleep(DISCOVERY_INTERVAL);
+                let found = Discovery::run(&known);
                 // While no server tells them, the view keeps those that it has.
-                if found.has_members() && news.send(News::Servers(found.names())).is_err() {
+                if found.has_members() && updates.send(Update::Servers(found.names())).is_err() {
                     return;
                 }
             }
         };
         // Without a thread the view keeps the servers that it has.
-        let _ = std::thread::Builder::new().name("members".into()).spawn(look_again_and_again);
+        let _ = std::thread::Builder::new().name("members".into()).spawn(discovery_loop);
     }
 }
 
 /// Time between two looks at the members of the ensemble.
-const LOOK: Duration = Duration::from_secs(5);
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Asks a server, named as `host:port`, one four-letter word.
-pub fn word(server: &str, tls: Option<&Tls>, word: &str, patience: Duration) -> std::io::Result<String> {
-    four_letter::send_command_tls(tls, (host_of(server), resolve(server)?), word, patience)
+pub fn send_command(server: &str, tls: Option<&Tls>, command: &str, timeout: Duration) -> std::io::Result<String> {
+    four_letter::send_command_tls(tls, (host_of(server), resolve(server)?), command, timeout)
 }
 
 fn host_of(server: &str) -> &str {
@@ -282,36 +283,37 @@ fn host_of(server: &str) -> &str {
 }
 
 /// Asks a server, named as `host:port`, for a sample.
-pub fn ask(server: &str, tls: Option<&Tls>, patience: Duration) -> Answer {
-    match resolve(server).and_then(|address| words(tls, (host_of(server), address), patience)) {
-        Ok(words) => match Sample::parse(&words) {
-            Ok(sample) => Answer::Told(Box::new(sample)),
-            Err(Trouble::Foreign) if words.srvr.is_empty() && tls.is_none() => Answer::Silent(
-                resolve(server).map_or(Trouble::Foreign, |address| Trouble::of_silence(address, patience)),
+pub fn poll(server: &str, tls: Option<&Tls>, timeout: Duration) -> PollResult {
+    match resolve(server).and_then(|address| fetch_responses(tls, (host_of(server), address), timeout)) {
+        Ok(responses) => match Sample::parse(&responses) {
+            Ok(sample) => PollResult::Serving(Box::new(sample)),
+            Err(ProbeError::Foreign) if responses.srvr.is_empty() && tls.is_none() => PollResult::Unavailable(
+                resolve(server)
+                    .map_or(ProbeError::Foreign, |address| ProbeError::from_empty_response(address, timeout)),
             ),
-            Err(trouble) => Answer::Silent(trouble),
+            Err(reason) => PollResult::Unavailable(reason),
         },
         Err(error) => {
-            let trouble = || Trouble::of_failure(&error, resolve(server).ok()?, patience);
+            let reason = || ProbeError::from_io_error(&error, resolve(server).ok()?, timeout);
             // Over TLS, a reset may have other causes.
-            let known = trouble().filter(|trouble| tls.is_none() || *trouble == Trouble::TooManyConnections);
-            known.map_or_else(|| Answer::Unreachable(brief(&error)), Answer::Silent)
+            let known = reason().filter(|reason| tls.is_none() || *reason == ProbeError::TooManyConnections);
+            known.map_or_else(|| PollResult::Unreachable(io_error_message(&error)), PollResult::Unavailable)
         }
     }
 }
 
-fn words(tls: Option<&Tls>, server: (&str, SocketAddr), patience: Duration) -> std::io::Result<Words> {
-    let ask = |word| four_letter::send_command_tls(tls, server, word, patience);
-    let srvr = ask("srvr")?;
-    let mntr = ask("mntr")?;
+fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Duration) -> std::io::Result<Responses> {
+    let send = |command| four_letter::send_command_tls(tls, server, command, timeout);
+    let srvr = send("srvr")?;
+    let mntr = send("mntr")?;
     // Each kind of server has something that the other one does not have; without it the sample has gaps.
     let (envi, hotp) = match srvr.contains("ringkeeper") {
-        true => (String::new(), ask("hotp").unwrap_or_default()),
-        false => (ask("envi").unwrap_or_default(), String::new()),
+        true => (String::new(), send("hotp").unwrap_or_default()),
+        false => (send("envi").unwrap_or_default(), String::new()),
     };
     // A server that does not know a word counts it as a protocol error. This line of mntr is as old as hotc.
-    let hotc = if mntr.contains("\nzk_long_iterations\t") { ask("hotc").unwrap_or_default() } else { String::new() };
-    Ok(Words { srvr, mntr, envi, hotp, hotc })
+    let hotc = if mntr.contains("\nzk_long_iterations\t") { send("hotc").unwrap_or_default() } else { String::new() };
+    Ok(Responses { srvr, mntr, envi, hotp, hotc })
 }
 
 fn resolve(server: &str) -> std::io::Result<SocketAddr> {
@@ -346,12 +348,12 @@ mod tests {
                 let _ = stream.peek(&mut [0]);
             }
         });
-        let answer = ask(&server, None, Duration::from_secs(5));
-        assert!(matches!(answer, Answer::Silent(Trouble::TooManyConnections)), "{answer:?}");
+        let result = poll(&server, None, Duration::from_secs(5));
+        assert!(matches!(result, PollResult::Unavailable(ProbeError::TooManyConnections)), "{result:?}");
     }
 
-    fn parse(srvr: &str, mntr: &str, envi: &str) -> Result<Sample, Trouble> {
-        Sample::parse(&Words { srvr: srvr.into(), mntr: mntr.into(), envi: envi.into(), ..Words::default() })
+    fn parse(srvr: &str, mntr: &str, envi: &str) -> Result<Sample, ProbeError> {
+        Sample::parse(&Responses { srvr: srvr.into(), mntr: mntr.into(), envi: envi.into(), ..Responses::default() })
     }
 
     #[test]
@@ -381,12 +383,12 @@ mod tests {
     fn answers_that_are_none() {
         let none = |srvr, mntr| parse(srvr, mntr, "").unwrap_err();
         let serving = "This ZooKeeper instance is not currently serving requests\n";
-        assert_eq!(none(serving, serving), Trouble::NotServing(String::new()));
+        assert_eq!(none(serving, serving), ProbeError::NotServing(String::new()));
         let refused = "srvr is not executed because it is not in the whitelist.\n";
-        assert_eq!(none(refused, refused), Trouble::NotAllowed);
-        assert_eq!(none("HTTP/1.1 400 Bad Request\r\n", ""), Trouble::Foreign);
-        assert_eq!(none("", ""), Trouble::Foreign);
-        assert_eq!(none("Zxid: 0xffffffffffffffffffff\nMode\n", "zk_uptime\t-1e99\n"), Trouble::Foreign);
+        assert_eq!(none(refused, refused), ProbeError::NotAllowed);
+        assert_eq!(none("HTTP/1.1 400 Bad Request\r\n", ""), ProbeError::Foreign);
+        assert_eq!(none("", ""), ProbeError::Foreign);
+        assert_eq!(none("Zxid: 0xffffffffffffffffffff\nMode\n", "zk_uptime\t-1e99\n"), ProbeError::Foreign);
     }
 
     #[test]
@@ -402,8 +404,8 @@ mod tests {
         );
         let sample = parse(SRVR, &mntr, "").unwrap();
         assert_eq!(sample.memory_bytes, Some(9_000));
-        assert_eq!(sample.allowance, Some(Allowance { used: 70, limit: 100, short: false }));
-        assert_eq!(parse(SRVR, MNTR, ENVI).unwrap().allowance, None);
+        assert_eq!(sample.memory_usage, Some(MemoryUsage { used: 70, limit: 100, short: false }));
+        assert_eq!(parse(SRVR, MNTR, ENVI).unwrap().memory_usage, None);
     }
 
     #[test]

@@ -2,9 +2,9 @@
 //! busiest clients, and transactions per second over time.
 
 use crate::clients::Clients;
-use crate::model::{Behind, Hot, Model, Row, counter, epoch};
+use crate::model::{HotPaths, Lag, Model, Row, counter, epoch};
 use crate::run;
-use crate::sample::{Allowance, Sample};
+use crate::sample::{MemoryUsage, Sample};
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -13,7 +13,7 @@ use ratatui::widgets::{Paragraph, Sparkline};
 
 /// The user's choices in the view.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Choice {
+pub(crate) struct ViewState {
     pub selected: usize,
     pub paused: bool,
     /// True if colours may be used. Colour alone never carries information.
@@ -28,7 +28,7 @@ const PATHS: usize = 10;
 /// Largest number of busiest clients shown.
 const CLIENTS: usize = 5;
 
-pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, choice: &Choice) {
+pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, view_state: &ViewState) {
     let rows = model.rows();
     let paths = hottest(model.hot().as_ref());
     let clients = busiest(&model.clients());
@@ -50,22 +50,22 @@ pub(crate) fn draw(frame: &mut Frame<'_>, model: &Model, choice: &Choice) {
         Constraint::Length(keys),
     ];
     let [head, servers, detail, hot, busy, history, _, keys] = Layout::vertical(constraints).areas(frame.area());
-    frame.render_widget(headline(model, choice), head);
-    frame.render_widget(table_of(&rows, servers, choice), servers);
-    if let Some(row) = rows.get(choice.selected) {
+    frame.render_widget(headline(model, view_state), head);
+    frame.render_widget(table_of(&rows, servers, view_state), servers);
+    if let Some(row) = rows.get(view_state.selected) {
         frame.render_widget(Paragraph::new(details(row)), detail);
     }
     // The last line stays empty.
     frame.render_widget(Paragraph::new(paths), Rect { height: hot.height.saturating_sub(1), ..hot });
     frame.render_widget(Paragraph::new(clients), Rect { height: busy.height.saturating_sub(1), ..busy });
-    draw_history(frame, model, history, choice);
+    draw_history(frame, model, history, view_state);
     frame.render_widget(Paragraph::new("q quit   ↑ ↓ select server   space pause"), keys);
 }
 
 /// Returns the hottest paths under a title, or the reason for having none.
-fn hottest(hot: Option<&Hot>) -> Vec<Line<'static>> {
+fn hottest(hot: Option<&HotPaths>) -> Vec<Line<'static>> {
     let mut lines: Vec<Line<'_>> = run::hottest(hot, PATHS).into_iter().map(Line::from).collect();
-    if let (Some(Hot::Told(paths)), Some(title)) = (hot, lines.first_mut())
+    if let (Some(HotPaths::Ranked(paths)), Some(title)) = (hot, lines.first_mut())
         && !paths.is_empty()
     {
         *title = std::mem::take(title).style(Style::new().add_modifier(Modifier::UNDERLINED));
@@ -82,17 +82,17 @@ fn busiest(clients: &Clients) -> Vec<Line<'static>> {
     lines
 }
 
-fn headline(model: &Model, choice: &Choice) -> Paragraph<'static> {
+fn headline(model: &Model, view_state: &ViewState) -> Paragraph<'static> {
     let summary = model.summary();
-    let title = if choice.paused { "ringkeeper top (paused)" } else { "ringkeeper top" };
+    let title = if view_state.paused { "ringkeeper top (paused)" } else { "ringkeeper top" };
     let whole = summary.serving == summary.servers && summary.leader.is_some();
-    let style = if whole { Style::new() } else { alarm(choice) };
+    let style = if whole { Style::new() } else { alarm(view_state) };
     let [who, what] = run::headlines(&summary);
     let title = Span::styled(title, Style::new().add_modifier(Modifier::BOLD));
     Paragraph::new(vec![Line::from(title), Line::from(Span::styled(who, style)), Line::from(what)])
 }
 
-fn table_of(rows: &[Row], area: Rect, choice: &Choice) -> Paragraph<'static> {
+fn table_of(rows: &[Row], area: Rect, view_state: &ViewState) -> Paragraph<'static> {
     // Two characters in front mark the selected one.
     let width = usize::from(area.width).saturating_sub(2);
     let lines = table(rows, Some(width));
@@ -102,9 +102,9 @@ fn table_of(rows: &[Row], area: Rect, choice: &Choice) -> Paragraph<'static> {
             return Line::from(Span::styled(titles, Style::new().add_modifier(Modifier::UNDERLINED)));
         };
         let row = rows.get(at);
-        let mark = if at == choice.selected { "> " } else { "  " };
+        let mark = if at == view_state.selected { "> " } else { "  " };
         let style = match row {
-            Some(row) if !row.serves => alarm(choice),
+            Some(row) if !row.serves => alarm(view_state),
             Some(row) if row.state == "leader" => Style::new().add_modifier(Modifier::BOLD),
             _ => Style::new(),
         };
@@ -113,9 +113,9 @@ fn table_of(rows: &[Row], area: Rect, choice: &Choice) -> Paragraph<'static> {
     Paragraph::new(lines.collect::<Vec<_>>())
 }
 
-fn alarm(choice: &Choice) -> Style {
+fn alarm(view_state: &ViewState) -> Style {
     let style = Style::new().add_modifier(Modifier::BOLD);
-    if choice.colours { style.fg(Color::Red) } else { style }
+    if view_state.colours { style.fg(Color::Red) } else { style }
 }
 
 /// Returns the details of a server; they do not depend on the table's width.
@@ -155,12 +155,12 @@ fn details(row: &Row) -> Vec<Line<'static>> {
 /// Returns the resident memory, then the memory that counts against the limit. The two differ: the limit ignores memory
 /// that the system could reclaim.
 fn memory(resident: &str, sample: &Sample) -> String {
-    let Some(Allowance { used, limit, short }) = sample.allowance else { return resident.to_owned() };
+    let Some(MemoryUsage { used, limit, short }) = sample.memory_usage else { return resident.to_owned() };
     let short = if short { " (memory pressure)" } else { "" };
     format!("{resident}, {} of {} allowed{short}", bytes(used), bytes(limit))
 }
 
-fn draw_history(frame: &mut Frame<'_>, model: &Model, area: Rect, choice: &Choice) {
+fn draw_history(frame: &mut Frame<'_>, model: &Model, area: Rect, view_state: &ViewState) {
     if area.height < 3 {
         return;
     }
@@ -168,14 +168,14 @@ fn draw_history(frame: &mut Frame<'_>, model: &Model, area: Rect, choice: &Choic
     let shown = usize::from(graph.width).min(model.transactions().len());
     let rates: Vec<u64> = model.transactions().rev().take(shown).map(|rate| rate as u64).collect();
     let rates: Vec<u64> = rates.into_iter().rev().collect();
-    let most = rates.iter().copied().max().unwrap_or(0);
+    let limit = rates.iter().copied().max().unwrap_or(0);
     frame.render_widget(
-        Paragraph::new(format!("transactions per second (newest on the right), peak {}", rate(most as f64))),
+        Paragraph::new(format!("transactions per second (newest on the right), peak {}", rate(limit as f64))),
         title,
     );
-    let style = if choice.colours { Style::new().fg(Color::Cyan) } else { Style::new() };
+    let style = if view_state.colours { Style::new().fg(Color::Cyan) } else { Style::new() };
     let right = Rect { x: graph.right().saturating_sub(shown as u16), width: shown as u16, ..graph };
-    frame.render_widget(Sparkline::default().data(&rates).max(most.max(1)).style(style), right);
+    frame.render_widget(Sparkline::default().data(&rates).max(limit.max(1)).style(style), right);
 }
 
 // The columns of the table of servers: titles, values as text, and which of them fit into a width.
@@ -211,7 +211,7 @@ pub const COLUMNS: [Column; 19] = [
     column("EPHEM", 6, false, |row| row.sample.as_ref()?.ephemerals.map(count)),
     column("DATA", 6, false, |row| row.sample.as_ref()?.data_bytes.map(bytes)),
     column("MEMORY", 6, false, |row| row.sample.as_ref()?.memory_bytes.map(bytes)),
-    column("MEM%", 5, false, |row| row.sample.as_ref()?.allowance.map(share)),
+    column("MEM%", 5, false, |row| row.sample.as_ref()?.memory_usage.map(share)),
     column("SYNC", 12, true, |row| row.sample.as_ref().map(|_| sync(row))),
     column("UP", 6, false, |row| row.sample.as_ref()?.uptime_ms.map(uptime)),
     column("CLOCK s", 7, false, |row| row.sample.as_ref()?.clock_ms.map(|ms| format!("{:+.1}", ms as f64 / 1_000.0))),
@@ -264,11 +264,11 @@ fn aligned(text: &str, left: bool, width: usize) -> String {
 }
 
 /// A lag: transactions, or epochs if it is of an older one.
-fn lag(behind: Behind) -> String {
+fn lag(behind: Lag) -> String {
     match behind {
-        Behind::Transactions(0) => "0".to_owned(),
-        Behind::Transactions(n) => count(n),
-        Behind::Epochs(n) => format!("{n} ep."),
+        Lag::Transactions(0) => "0".to_owned(),
+        Lag::Transactions(n) => count(n),
+        Lag::Epochs(n) => format!("{n} ep."),
     }
 }
 
@@ -277,7 +277,7 @@ fn sync(row: &Row) -> String {
     match (sample.followers, row.behind) {
         // The leader reports only connected learners.
         (Some(followers), _) => format!("{} of {} synced", followers.synced, followers.learners.max(row.others)),
-        (None, Some(Behind::Epochs(_))) => "old epoch".to_owned(),
+        (None, Some(Lag::Epochs(_))) => "old epoch".to_owned(),
         (None, _) if sample.role.as_deref() == Some("read-only") => "no quorum".to_owned(),
         (None, _) => "serving".to_owned(),
     }
@@ -318,9 +318,9 @@ pub(crate) fn bytes(n: u64) -> String {
 }
 
 /// Returns the used share of the memory limit; `!` marks a server that refuses requests that need more.
-fn share(allowance: Allowance) -> String {
-    let percent = allowance.used.saturating_mul(100).checked_div(allowance.limit).unwrap_or(0);
-    format!("{}{percent}%", if allowance.short { "!" } else { "" })
+fn share(memory_usage: MemoryUsage) -> String {
+    let percent = memory_usage.used.saturating_mul(100).checked_div(memory_usage.limit).unwrap_or(0);
+    format!("{}{percent}%", if memory_usage.short { "!" } else { "" })
 }
 
 fn uptime(ms: u64) -> String {
@@ -336,8 +336,8 @@ fn uptime(ms: u64) -> String {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::model::{Answer, Model};
-    use crate::model::{Hot, HotPath};
+    use crate::model::{HotPath, HotPaths};
+    use crate::model::{Model, PollResult};
     use crate::sample::{Followers, Latency, Sample};
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
@@ -361,10 +361,10 @@ pub(crate) mod tests {
             ephemerals: Some(48),
             sessions: Some(240),
             data_bytes: Some(48_000_000),
-            guests: None,
+            non_voting_followers: None,
             memory_bytes: None,
-            allowance: Some(Allowance { used: 230 << 20, limit: 1 << 30, short: role == "leader" }),
-            hot: Hot::Told(vec![HotPath { path: "/app/config".into(), reads: 1_250.0, writes: 0.4 }]),
+            memory_usage: Some(MemoryUsage { used: 230 << 20, limit: 1 << 30, short: role == "leader" }),
+            hot: HotPaths::Ranked(vec![HotPath { path: "/app/config".into(), reads: 1_250.0, writes: 0.4 }]),
             clients: Clients::parse("estimated_load\tconnections\taddress\n0.25\t3\t10.0.0.7\n"),
             descriptors: Some(200),
             uptime_ms: Some(3_600_000),
@@ -376,9 +376,17 @@ pub(crate) mod tests {
             Model::new(&["zk1.example.com:2181", "zk2.example.com:2181", "10.0.0.3:2181"].map(str::to_owned));
         for at in 1..=2 {
             let time = Duration::from_secs(at);
-            model.take(0, time, Answer::Told(Box::new(sample("leader", 0x5_0001_0000 + at * 4096, at * 40_000))));
-            model.take(1, time, Answer::Told(Box::new(sample("follower", 0x5_0001_0000 + at * 4095, at * 20_000))));
-            model.take(2, time, Answer::Unreachable("Connection refused".into()));
+            model.record(
+                0,
+                time,
+                PollResult::Serving(Box::new(sample("leader", 0x5_0001_0000 + at * 4096, at * 40_000))),
+            );
+            model.record(
+                1,
+                time,
+                PollResult::Serving(Box::new(sample("follower", 0x5_0001_0000 + at * 4095, at * 20_000))),
+            );
+            model.record(2, time, PollResult::Unreachable("Connection refused".into()));
             model.end_interval();
         }
         model
@@ -421,7 +429,7 @@ pub(crate) mod tests {
 
     fn drawn(width: u16, height: u16) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
-        terminal.draw(|frame| draw(frame, &ensemble(), &Choice { selected: 1, ..Choice::default() })).unwrap();
+        terminal.draw(|frame| draw(frame, &ensemble(), &ViewState { selected: 1, ..ViewState::default() })).unwrap();
         let buffer = terminal.backend().buffer();
         let row = |y: u16| (0..width).map(|x| buffer[(x, y)].symbol()).collect::<String>().trim_end().to_owned();
         (0..height).map(|y| row(y) + "\n").collect()

@@ -14,9 +14,9 @@ use clap::{ArgMatches, Command, value_parser};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use regex::Regex;
-use ringkeeper_client::{Tls, address_name, brief, four_letter};
+use ringkeeper_client::{Tls, address_name, four_letter, io_error_message};
 use ringkeeper_core::ids::WallMs;
-use ringkeeper_top::{sample, verdict};
+use ringkeeper_top::{health, sample};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -91,14 +91,11 @@ fn report(targets: &Targets, arguments: &ArgMatches) -> anyhow::Result<String> {
     };
     // Check the form of the credentials before asking any server.
     Address::parse("localhost", auth, None)?;
-    let verdict = verdict::ask(&targets.servers, targets.discover, targets.tls.as_ref(), patience);
+    let health = health::check(&targets.servers, targets.discover, targets.tls.as_ref(), patience);
     let (tls, admin) = (targets.tls.as_ref(), &admin);
     let collected = thread::scope(|scope| {
-        let asked: Vec<_> = verdict
-            .servers
-            .iter()
-            .map(|(name, _)| scope.spawn(move || of_server(name, tls, admin, patience)))
-            .collect();
+        let asked: Vec<_> =
+            health.servers.iter().map(|(name, _)| scope.spawn(move || of_server(name, tls, admin, patience))).collect();
         asked.into_iter().map(|thread| thread.join().expect("a question does not panic")).collect::<Vec<_>>()
     });
     let mut all = Collected::default();
@@ -106,7 +103,7 @@ fn report(targets: &Targets, arguments: &ArgMatches) -> anyhow::Result<String> {
     all.append(of_this_machine(targets.file.as_deref()));
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let name = format!("ringkeeper-report-{}", date::compact(WallMs(now.as_millis() as i64)));
-    let mut summary = verdict.text();
+    let mut summary = health.text();
     for (reason, what) in &all.missing {
         let _ = writeln!(summary, "missing: {}: {reason}", what.join(", "));
     }
@@ -197,7 +194,7 @@ fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts, patience: Durati
     let mut is_reachable = false;
     let folder = name.replace(['[', ']'], "").replace(':', "_");
     for word in WORDS {
-        let answer = sample::word(name, tls, word, patience);
+        let answer = sample::send_command(name, tls, word, patience);
         is_reachable |= answer.is_ok();
         match answer {
             Ok(answer) if four_letter::is_not_allowed(&answer) => refused.push(word),
@@ -208,7 +205,7 @@ fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts, patience: Durati
                 collected.add(&format!("{folder}/{word}.txt"), answer);
             }
             Err(error) => {
-                collected.lacks(format!("all four-letter words of {name}"), brief(&error));
+                collected.lacks(format!("all four-letter words of {name}"), io_error_message(&error));
                 break;
             }
         }

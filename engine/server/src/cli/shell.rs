@@ -5,7 +5,7 @@ use crate::tls::ClientTls;
 use crate::{sasl, version};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use ringkeeper_client::{HostList, Login, Tls};
-use ringkeeper_shell::{EXIT_STATUSES, Manner, Source, Start, status};
+use ringkeeper_shell::{EXIT_STATUSES, Format, Settings, Source, status};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{BufReader, IsTerminal};
@@ -119,27 +119,27 @@ pub fn run(arguments: &ArgMatches) -> ExitCode {
     else {
         unreachable!("both have defaults");
     };
-    let manner = match (arguments.get_flag("json"), arguments.get_flag("zkcli")) {
-        (true, _) => Manner::Json,
-        (_, true) => Manner::ZkCli,
-        _ => Manner::Own,
+    let format = match (arguments.get_flag("json"), arguments.get_flag("zkcli")) {
+        (true, _) => Format::Json,
+        (_, true) => Format::ZkCli,
+        _ => Format::Text,
     };
-    let start = Start {
+    let settings = Settings {
         servers: servers.clone(),
         timeout: Duration::from_millis(u64::from(*timeout)),
         read_only: arguments.get_flag("read-only"),
         wait: arguments.get_flag("waitforconnection"),
-        manner,
+        format,
         tls,
         login,
         stop: arguments.get_flag("stop"),
-        version: match manner {
-            Manner::ZkCli => format!("ZooKeeper CLI version: {}", version::zookeeper()),
-            Manner::Own | Manner::Json => format!("Ringkeeper CLI version: {}", version::long()),
+        version: match format {
+            Format::ZkCli => format!("ZooKeeper CLI version: {}", version::zookeeper()),
+            Format::Text | Format::Json => format!("Ringkeeper CLI version: {}", version::long()),
         },
     };
     match source(arguments) {
-        Ok(source) => ExitCode::from(ringkeeper_shell::run(&start, source)),
+        Ok(source) => ExitCode::from(ringkeeper_shell::run(&settings, source)),
         Err(error) => {
             eprintln!("error: {error}");
             ExitCode::from(status::USAGE)

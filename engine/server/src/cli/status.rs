@@ -3,7 +3,7 @@
 use super::ensemble::{self, Targets};
 use super::switch;
 use clap::{ArgMatches, Command};
-use ringkeeper_top::verdict::{self, Health};
+use ringkeeper_top::health::{self, HealthStatus};
 use std::process::ExitCode;
 
 /// Exit status if no server is serving.
@@ -42,12 +42,12 @@ pub fn run(arguments: &ArgMatches) -> ExitCode {
         Ok(targets) => targets,
         Err(code) => return code,
     };
-    let verdict = verdict::ask(&servers, discover, tls.as_ref(), ensemble::seconds(arguments, "timeout"));
-    let text = if arguments.get_flag("json") { format!("{}\n", verdict.json()) } else { verdict.text() };
+    let health = health::check(&servers, discover, tls.as_ref(), ensemble::seconds(arguments, "timeout"));
+    let text = if arguments.get_flag("json") { format!("{}\n", health.json()) } else { health.text() };
     let printed = super::print(&text);
-    match verdict.health {
-        Health::Well => printed,
-        Health::Impaired => ExitCode::from(IMPAIRED),
-        Health::Down => ExitCode::from(NONE_SERVES),
+    match health.status {
+        HealthStatus::Healthy => printed,
+        HealthStatus::Impaired => ExitCode::from(IMPAIRED),
+        HealthStatus::Down => ExitCode::from(NONE_SERVES),
     }
 }

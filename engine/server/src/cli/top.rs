@@ -4,7 +4,7 @@ use super::ensemble::{self, Targets};
 use super::switch;
 use crate::exit::Status;
 use clap::{ArgMatches, Command};
-use ringkeeper_top::{Form, Start};
+use ringkeeper_top::{Format, Options};
 use std::process::ExitCode;
 
 /// Exit status if no server is serving.
@@ -51,15 +51,15 @@ pub fn run(arguments: &ArgMatches) -> ExitCode {
         Ok(targets) => targets,
         Err(code) => return code,
     };
-    let start = Start {
+    let options = Options {
         servers,
         discover,
         interval: ensemble::seconds(arguments, "interval"),
-        form: if arguments.get_flag("json") { Form::Json } else { Form::Screen },
+        format: if arguments.get_flag("json") { Format::Json } else { Format::Screen },
         once: arguments.get_flag("once"),
         tls,
     };
-    match ringkeeper_top::run(&start) {
+    match ringkeeper_top::run(&options) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(NONE_SERVES),
         Err(error) => {

@@ -5,8 +5,8 @@ use crate::flags;
 use crate::table::COMMANDS;
 use ringkeeper_client::Acl;
 
-fn given(line: &str) -> Result<Given, ParseError> {
-    parse(&flags::split(line).unwrap(), Surplus::Refused)
+fn given(line: &str) -> Result<ParsedCommand, ParseError> {
+    parse(&flags::split(line).unwrap(), ExtraArguments::Reject)
 }
 
 fn command(line: &str) -> Command {
@@ -33,12 +33,12 @@ fn commands_that_read() {
     let get = |watch, stat, form| Command::Get { path: path(), watch, stat, form };
     let ls = |watch, stat, recursive| Command::Ls { path: path(), watch, stat, recursive };
     let cases = [
-        ("get /a", get(false, false, Form::Plain)),
-        ("get -s -w /a", get(true, true, Form::Plain)),
-        ("get -sw /a", get(true, true, Form::Plain)),
-        ("get /a -b", get(false, false, Form::Base64)),
-        ("get -x /a", get(false, false, Form::Hex)),
-        ("get -b -x /a", get(false, false, Form::Hex)),
+        ("get /a", get(false, false, DataFormat::Plain)),
+        ("get -s -w /a", get(true, true, DataFormat::Plain)),
+        ("get -sw /a", get(true, true, DataFormat::Plain)),
+        ("get /a -b", get(false, false, DataFormat::Base64)),
+        ("get -x /a", get(false, false, DataFormat::Hex)),
+        ("get -b -x /a", get(false, false, DataFormat::Hex)),
         ("ls /a", ls(false, false, false)),
         ("ls -s -w /a", ls(true, true, false)),
         ("ls -R /a", ls(false, false, true)),
@@ -210,7 +210,7 @@ fn no_word_is_left_out() {
     // A command that accepts any word would do so in silence.
     for spec in COMMANDS {
         let words: Vec<String> = [spec.name, "/a", "/b", "/c", "/d"].map(str::to_owned).to_vec();
-        assert!(parse(&words, Surplus::Refused).is_err(), "{}", spec.name);
+        assert!(parse(&words, ExtraArguments::Reject).is_err(), "{}", spec.name);
     }
     assert!(!refusal("addauth digest user:pass word").contains("word;"), "a password is not shown");
     assert_eq!(command("set -v 1 /a x -v 1"), command("set /a x -v 1"));
@@ -220,7 +220,7 @@ fn no_word_is_left_out() {
 
 #[test]
 fn as_zkcli_surplus_words_are_passed_over() {
-    let given = |line: &str| parse(&flags::split(line).unwrap(), Surplus::PassedOver).unwrap().command;
+    let given = |line: &str| parse(&flags::split(line).unwrap(), ExtraArguments::Ignore).unwrap().command;
     assert_eq!(given("set /a hello world"), command("set /a hello"));
     assert_eq!(given("set /a new 7 -v 3"), command("set /a new -v 3"));
     assert_eq!(given("deleteall /a /b"), command("deleteall /a"));

@@ -4,7 +4,7 @@ use crate::secret::Secret;
 use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::Membership;
-use ringkeeper_top::model::Answer;
+use ringkeeper_top::model::PollResult;
 use ringkeeper_top::{discovery, sample};
 use std::time::Duration;
 
@@ -51,8 +51,9 @@ impl Access {
     }
 
     fn open(&self, servers: &HostList, tls: Option<Tls>, read_only: bool) -> Result<Client, Error> {
-        let mut options = Options::new(servers.clone());
-        (options.timeout, options.patience, options.read_only) = (SESSION, self.patience, read_only);
+        let mut options =
+            Options::new(servers.clone()).with_session_timeout(SESSION).with_connection_timeout(self.patience);
+        options.read_only = read_only;
         // A login that is meant for TLS does not go without it.
         options.login = self.login.clone().filter(|_| tls.is_some() == self.tls.is_some());
         options.tls = tls;
@@ -69,10 +70,10 @@ impl Access {
     }
 
     /// Asks a server for its state, first with TLS if there is any.
-    pub(super) fn ask(&self, address: &str) -> Answer {
-        match sample::ask(address, self.tls.as_ref(), self.patience) {
-            answer @ Answer::Told(_) => answer,
-            _ if self.tls.is_some() => sample::ask(address, None, self.patience),
+    pub(super) fn ask(&self, address: &str) -> PollResult {
+        match sample::poll(address, self.tls.as_ref(), self.patience) {
+            answer @ PollResult::Serving(_) => answer,
+            _ if self.tls.is_some() => sample::poll(address, None, self.patience),
             answer => answer,
         }
     }

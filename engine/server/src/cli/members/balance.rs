@@ -62,5 +62,5 @@ fn surplus(survey: &Survey) -> Result<Vec<(&Server, u64)>, String> {
 fn send_away(access: &Access, server: &Server, clients: u16) -> Result<(), Error> {
     let address: &str = server.address.as_deref().expect("a server that has answered has an address");
     let session: Client = access.authorised_session_at(address)?;
-    session.send_away(clients)
+    session.shed_clients(clients)
 }

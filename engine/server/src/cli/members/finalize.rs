@@ -4,7 +4,7 @@ use super::access::Access;
 use super::survey::Survey;
 use super::{Report, current, refusal};
 use ringkeeper_client::{Client, Error, code};
-use ringkeeper_top::model::Answer;
+use ringkeeper_top::model::PollResult;
 use ringkeeper_top::sample::Sample;
 
 pub(super) fn finalize(access: &Access) -> Result<Report, String> {
@@ -32,5 +32,5 @@ pub(super) fn finalize(access: &Access) -> Result<Report, String> {
 
 fn any_server(access: &Access, holds: impl Fn(&Sample) -> bool) -> bool {
     let names = access.servers.names();
-    names.iter().any(|name| matches!(access.ask(name), Answer::Told(sample) if holds(&sample)))
+    names.iter().any(|name| matches!(access.ask(name), PollResult::Serving(sample) if holds(&sample)))
 }

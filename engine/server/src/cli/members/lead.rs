@@ -33,7 +33,7 @@ fn request(access: &Access, id: u8) -> Result<(), Error> {
     loop {
         let answer: Result<(), Error> = access.session().and_then(|client: Client| {
             client.sync("/")?;
-            client.lead(id)
+            client.transfer_leadership(id)
         });
         match answer {
             Err(Error::Refused { code: code::BAD_VERSION, .. } | Error::ConnectionLost { .. })

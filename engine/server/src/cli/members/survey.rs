@@ -2,12 +2,12 @@
 
 use super::access::{Access, Current, server_of};
 use super::change::{Lines, present};
-use ringkeeper_client::{HostList, Trouble, address_name};
+use ringkeeper_client::{HostList, ProbeError, address_name};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::{ClientAddress, Member};
-use ringkeeper_top::model::Answer;
+use ringkeeper_top::health;
+use ringkeeper_top::model::PollResult;
 use ringkeeper_top::sample::Sample;
-use ringkeeper_top::verdict;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
@@ -30,7 +30,7 @@ pub(super) struct Server {
     /// Address for clients, as far as it is known.
     pub(super) address: Option<String>,
     /// `None` if the address is unknown.
-    answer: Option<Answer>,
+    answer: Option<PollResult>,
     /// Another server that has answered at this one's client address.
     answered_by: Option<u8>,
 }
@@ -44,10 +44,10 @@ impl Survey {
         // A server with another address, for TLS or outside the list, says in a session which one it is.
         let unknown = |name: &String| !resolved(name).iter().any(|address| known.contains(address));
         let others: Vec<String> = access.servers.names().into_iter().filter(unknown).collect();
-        let answers: Vec<(u8, Answer)> = together(&addresses, |(id, address)| (*id, access.ask(address)));
-        let mut answers: BTreeMap<u8, Answer> = answers.into_iter().collect();
+        let answers: Vec<(u8, PollResult)> = together(&addresses, |(id, address)| (*id, access.ask(address)));
+        let mut answers: BTreeMap<u8, PollResult> = answers.into_iter().collect();
         // An address such as 127.0.0.1 or 0.0.0.0 leads to whichever server runs here.
-        let serving = addresses.iter().filter(|(id, _)| matches!(answers.get(id), Some(Answer::Told(_))));
+        let serving = addresses.iter().filter(|(id, _)| matches!(answers.get(id), Some(PollResult::Serving(_))));
         let answered: Vec<(u8, Option<u8>)> = together(serving, |(id, address)| (*id, access.id_at(address)));
         let misled =
             answered.into_iter().filter_map(|(id, other)| Some((id, other.filter(|other| other % 255 != id % 255)?)));
@@ -139,7 +139,7 @@ impl Survey {
 
     /// Returns how many servers follow the leader that are neither members nor listed here.
     fn unseen(&self) -> u64 {
-        let told = self.servers.iter().filter_map(Server::told).find_map(|sample| sample.guests);
+        let told = self.servers.iter().filter_map(Server::told).find_map(|sample| sample.non_voting_followers);
         told.unwrap_or(0).saturating_sub(self.servers.iter().filter(|server| server.member.is_none()).count() as u64)
     }
 
@@ -178,7 +178,7 @@ impl Survey {
 impl Server {
     fn told(&self) -> Option<&Sample> {
         match &self.answer {
-            Some(Answer::Told(sample)) => Some(sample),
+            Some(PollResult::Serving(sample)) => Some(sample),
             _ => None,
         }
     }
@@ -197,7 +197,7 @@ impl Server {
     fn leads(&self) -> bool {
         let says_so = |reason: &str| reason.contains("this server leads");
         self.role() == Some("leader")
-            || matches!(&self.answer, Some(Answer::Silent(Trouble::NotServing(reason))) if says_so(reason))
+            || matches!(&self.answer, Some(PollResult::Unavailable(ProbeError::NotServing(reason))) if says_so(reason))
     }
 
     /// Returns true if the server is serving and has a leader. One that could not be asked gets the benefit of the
@@ -216,9 +216,9 @@ impl Server {
                 Some(other) => format!("unknown: from this machine, its client address reaches server {other}"),
                 None => "unknown: its entry has no client port".to_owned(),
             },
-            Some(Answer::Told(_)) if self.member.is_none() => "follows without being a member".to_owned(),
-            Some(Answer::Told(_)) => "serves".to_owned(),
-            Some(answer) => verdict::state(answer),
+            Some(PollResult::Serving(_)) if self.member.is_none() => "follows without being a member".to_owned(),
+            Some(PollResult::Serving(_)) => "serves".to_owned(),
+            Some(answer) => health::state(answer),
         }
     }
 

@@ -1,9 +1,9 @@
 //! The state of an ensemble in a sentence, and the next steps if something is wrong.
 
 use crate::discovery::{Discovery, id_in_conf};
-use crate::model::Answer;
+use crate::model::PollResult;
 use crate::sample::{self, Sample};
-use ringkeeper_client::{HostList, Tls, Trouble};
+use ringkeeper_client::{HostList, ProbeError, Tls};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::thread;
@@ -11,9 +11,9 @@ use std::time::Duration;
 
 /// Health of an ensemble.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Health {
+pub enum HealthStatus {
     /// All servers are serving, and none needs attention.
-    Well,
+    Healthy,
     /// The ensemble serves, but something is wrong.
     Impaired,
     /// No server is serving.
@@ -22,45 +22,45 @@ pub enum Health {
 
 /// An ensemble at one moment.
 #[derive(Clone, Debug)]
-pub struct Verdict {
-    pub health: Health,
+pub struct Health {
+    pub status: HealthStatus,
     /// The state in a sentence.
     pub summary: String,
     /// Each server with its state.
-    pub servers: Vec<(String, Answer)>,
+    pub servers: Vec<(String, PollResult)>,
     /// Next steps, the most urgent first.
     pub next: Vec<String>,
 }
 
 /// Polls all servers in parallel.
-pub fn ask(servers: &HostList, discover: bool, tls: Option<&Tls>, patience: Duration) -> Verdict {
+pub fn check(servers: &HostList, discover: bool, tls: Option<&Tls>, timeout: Duration) -> Health {
     let named = || servers.names().into_iter().map(|name| (name, None)).collect();
     let names: Vec<(String, Option<u64>)> =
-        if discover && tls.is_none() { Discovery::of(servers).servers() } else { named() };
-    let ask = |(name, id): &(String, Option<u64>)| {
-        let answer = sample::ask(name, tls, patience);
-        let id = id.filter(|_| matches!(answer, Answer::Told(_)));
-        match id.and_then(|id| Some((id, id_in_conf(name, tls, patience)?))) {
+        if discover && tls.is_none() { Discovery::run(servers).servers() } else { named() };
+    let poll = |(name, id): &(String, Option<u64>)| {
+        let result = sample::poll(name, tls, timeout);
+        let id = id.filter(|_| matches!(result, PollResult::Serving(_)));
+        match id.and_then(|id| Some((id, id_in_conf(name, tls, timeout)?))) {
             Some((id, other)) if id != other => {
-                Answer::Unreachable(format!("this address belongs to server {other}, not server {id}"))
+                PollResult::Unreachable(format!("this address belongs to server {other}, not server {id}"))
             }
-            _ => answer,
+            _ => result,
         }
     };
-    let answers = thread::scope(|scope| {
-        let asked: Vec<_> = names.iter().map(|server| scope.spawn(|| ask(server))).collect();
-        let failed = || Answer::Unreachable("the query failed".to_owned());
-        asked.into_iter().map(|thread| thread.join().unwrap_or_else(|_| failed())).collect::<Vec<_>>()
+    let results = thread::scope(|scope| {
+        let threads: Vec<_> = names.iter().map(|server| scope.spawn(|| poll(server))).collect();
+        let failed = || PollResult::Unreachable("the query failed".to_owned());
+        threads.into_iter().map(|thread| thread.join().unwrap_or_else(|_| failed())).collect::<Vec<_>>()
     });
-    Verdict::of(names.into_iter().map(|(name, _)| name).zip(answers).collect())
+    Health::from_results(names.into_iter().map(|(name, _)| name).zip(results).collect())
 }
 
-impl Verdict {
-    pub fn of(servers: Vec<(String, Answer)>) -> Verdict {
+impl Health {
+    pub fn from_results(servers: Vec<(String, PollResult)>) -> Health {
         let serving: Vec<(&str, &Sample)> = servers
             .iter()
-            .filter_map(|(name, answer)| match answer {
-                Answer::Told(sample) => Some((&**name, &**sample)),
+            .filter_map(|(name, result)| match result {
+                PollResult::Serving(sample) => Some((&**name, &**sample)),
                 _ => None,
             })
             .collect();
@@ -69,11 +69,11 @@ impl Verdict {
             serving.iter().find(|(_, sample)| has(sample)).map(|(name, _)| *name)
         };
         let leader = role(&["leader", "standalone"]);
-        let is_quorum_lost = serving.is_empty() && servers.iter().any(|(_, answer)| has_no_leader(answer));
+        let is_quorum_lost = serving.is_empty() && servers.iter().any(|(_, result)| has_no_leader(result));
         let mut next: Vec<String> = if is_quorum_lost {
             quorum_recovery_steps(&servers)
         } else {
-            servers.iter().filter_map(|(name, answer)| remedy(name, answer)).collect()
+            servers.iter().filter_map(|(name, result)| next_step(name, result)).collect()
         };
         let is_unnamed = leader.is_none() && role(&["follower", "observer"]).is_some();
         if is_unnamed || servers.len() == 1 && role(&["leader"]).is_some() {
@@ -91,42 +91,46 @@ impl Verdict {
             );
         }
         let of = format!("{} of {} servers serving", serving.len(), servers.len());
-        let (health, summary) = match (leader, servers.len()) {
-            (_, 1) if is_quorum_lost => (Health::Down, format!("{} is running but has no leader", servers[0].0)),
+        let (status, summary) = match (leader, servers.len()) {
+            (_, 1) if is_quorum_lost => (HealthStatus::Down, format!("{} is running but has no leader", servers[0].0)),
             (_, listed) if is_quorum_lost => {
                 let what =
                     if is_bootstrapping(&servers) { "a new ensemble needs all its voters" } else { "quorum lost" };
-                (Health::Down, format!("{what}, {} of {listed} servers running", running(&servers)))
+                (HealthStatus::Down, format!("{what}, {} of {listed} servers running", running(&servers)))
             }
-            _ if serving.is_empty() => (Health::Down, "no server is serving".to_owned()),
-            (Some(alone), 1) => (Health::Well, format!("{alone} is serving")),
-            (Some(leader), _) => (Health::Well, format!("{of}; leader is {leader}")),
-            (None, _) if is_unnamed => (Health::Well, format!("{of}; the leader is not listed")),
-            (None, _) => (Health::Impaired, format!("{of}, in read-only mode: there is no leader")),
+            _ if serving.is_empty() => (HealthStatus::Down, "no server is serving".to_owned()),
+            (Some(alone), 1) => (HealthStatus::Healthy, format!("{alone} is serving")),
+            (Some(leader), _) => (HealthStatus::Healthy, format!("{of}; leader is {leader}")),
+            (None, _) if is_unnamed => (HealthStatus::Healthy, format!("{of}; the leader is not listed")),
+            (None, _) => (HealthStatus::Impaired, format!("{of}, in read-only mode: there is no leader")),
         };
-        let health = if health == Health::Well && !next.is_empty() { Health::Impaired } else { health };
-        Verdict { health, summary, next, servers }
+        let status = if status == HealthStatus::Healthy && !next.is_empty() { HealthStatus::Impaired } else { status };
+        Health { status, summary, next, servers }
     }
 
     fn is_upgrade_pending(&self) -> bool {
-        self.servers.iter().any(|(_, answer)| matches!(answer, Answer::Told(sample) if sample.is_upgrade_pending))
+        self.servers
+            .iter()
+            .any(|(_, result)| matches!(result, PollResult::Serving(sample) if sample.is_upgrade_pending))
     }
 
     fn is_takeover_pending(&self) -> bool {
-        self.servers.iter().any(|(_, answer)| matches!(answer, Answer::Told(sample) if sample.is_takeover_pending))
+        self.servers
+            .iter()
+            .any(|(_, result)| matches!(result, PollResult::Serving(sample) if sample.is_takeover_pending))
     }
 
     /// Returns the verdict as text for people.
     pub fn text(&self) -> String {
-        let word = match self.health {
-            Health::Well => "healthy",
-            Health::Impaired => "impaired",
-            Health::Down => "down",
+        let word = match self.status {
+            HealthStatus::Healthy => "healthy",
+            HealthStatus::Impaired => "impaired",
+            HealthStatus::Down => "down",
         };
         let width = self.servers.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
         let mut text = format!("{word}: {}\n", self.summary);
-        for (name, answer) in &self.servers {
-            let _ = writeln!(text, "  {name:width$}  {}", state(answer));
+        for (name, result) in &self.servers {
+            let _ = writeln!(text, "  {name:width$}  {}", state(result));
         }
         if self.is_takeover_pending() {
             text += "takeover: not finalized, so a rollback keeps every session; `ringkeeper members finalize` ends that, and \
@@ -141,21 +145,21 @@ impl Verdict {
     }
 
     pub fn json(&self) -> Value {
-        let server = |(name, answer): &(String, Answer)| {
-            let (serves, zxid) = match answer {
-                Answer::Told(sample) => (true, sample.zxid.map(|zxid| format!("{zxid:#x}"))),
+        let server = |(name, result): &(String, PollResult)| {
+            let (serves, zxid) = match result {
+                PollResult::Serving(sample) => (true, sample.zxid.map(|zxid| format!("{zxid:#x}"))),
                 _ => (false, None),
             };
             // The JSON value of a server without a known role differs from the displayed one.
-            let has_no_role = matches!(answer, Answer::Told(sample) if sample.role.is_none());
-            let state = if has_no_role { "serves".to_owned() } else { state(answer) };
+            let has_no_role = matches!(result, PollResult::Serving(sample) if sample.role.is_none());
+            let state = if has_no_role { "serves".to_owned() } else { state(result) };
             json!({"server": name, "serves": serves, "state": state, "zxid": zxid})
         };
         json!({
-            "health": match self.health {
-                Health::Well => "well",
-                Health::Impaired => "impaired",
-                Health::Down => "down",
+            "health": match self.status {
+                HealthStatus::Healthy => "well",
+                HealthStatus::Impaired => "impaired",
+                HealthStatus::Down => "down",
             },
             "summary": self.summary,
             "servers": self.servers.iter().map(server).collect::<Vec<_>>(),
@@ -167,47 +171,50 @@ impl Verdict {
 }
 
 /// Returns the role of a server, or the reason why it does not serve.
-pub fn state(answer: &Answer) -> String {
-    match answer {
-        Answer::Told(sample) => sample.role.clone().unwrap_or_else(|| "serving".to_owned()),
-        Answer::Silent(trouble) => trouble.to_string(),
-        Answer::Unreachable(why) => format!("unreachable: {why}"),
+pub fn state(result: &PollResult) -> String {
+    match result {
+        PollResult::Serving(sample) => sample.role.clone().unwrap_or_else(|| "serving".to_owned()),
+        PollResult::Unavailable(reason) => reason.to_string(),
+        PollResult::Unreachable(why) => format!("unreachable: {why}"),
     }
 }
 
 /// Returns true if a server is running without a leader. With `leaderServes=no`, the leader does not serve either, nor does
 /// a server during a takeover.
-fn has_no_leader(answer: &Answer) -> bool {
-    let Answer::Silent(Trouble::NotServing(reason)) = answer else { return false };
+fn has_no_leader(result: &PollResult) -> bool {
+    let PollResult::Unavailable(ProbeError::NotServing(reason)) = result else { return false };
     let has_other_cause = ["leaderServes=no", "(takeover"].iter().any(|cause| reason.contains(cause));
     reason.is_empty() || reason.starts_with("no leader") && !has_other_cause
 }
 
 /// Returns true if the servers have never had a leader. Their first one needs all voters, not only a majority.
-fn is_bootstrapping(servers: &[(String, Answer)]) -> bool {
+fn is_bootstrapping(servers: &[(String, PollResult)]) -> bool {
     // The second text is that of version 0.1.0.
     const REASONS: [&str; 2] = ["requires all of its voters", "when all its voters are there"];
-    servers.iter().any(|(_, answer)| {
-        matches!(answer, Answer::Silent(Trouble::NotServing(reason)) if REASONS.iter().any(|text| reason.contains(text)))
+    servers.iter().any(|(_, result)| {
+        matches!(result, PollResult::Unavailable(ProbeError::NotServing(reason)) if REASONS.iter().any(|text| reason.contains(text)))
     })
 }
 
 /// Counts the servers that are running, whether or not they are serving.
-fn running(servers: &[(String, Answer)]) -> usize {
-    let is_running = |answer: &Answer| !matches!(answer, Answer::Unreachable(_) | Answer::Silent(Trouble::Foreign));
-    servers.iter().filter(|(_, answer)| is_running(answer)).count()
+fn running(servers: &[(String, PollResult)]) -> usize {
+    let is_running = |result: &PollResult| {
+        !matches!(result, PollResult::Unreachable(_) | PollResult::Unavailable(ProbeError::Foreign))
+    };
+    servers.iter().filter(|(_, result)| is_running(result)).count()
 }
 
 /// Returns the next steps after quorum loss. A server without a leader does not report which members vote, so the
 /// number of servers to start assumes that the listed servers are the voters.
-fn quorum_recovery_steps(servers: &[(String, Answer)]) -> Vec<String> {
+fn quorum_recovery_steps(servers: &[(String, PollResult)]) -> Vec<String> {
     const NETWORK: &str = "check the network between the quorum ports (server.N in zoo.cfg)";
     let (mut steps, mut stopped) = (Vec::new(), Vec::new());
-    for (name, answer) in servers {
-        match answer {
-            Answer::Unreachable(_) => stopped.push(name.as_str()),
-            Answer::Silent(Trouble::NotServing(reason)) if has_no_leader(answer) && !reason.contains("--leave ") => {}
-            _ => steps.extend(remedy(name, answer)),
+    for (name, result) in servers {
+        match result {
+            PollResult::Unreachable(_) => stopped.push(name.as_str()),
+            PollResult::Unavailable(ProbeError::NotServing(reason))
+                if has_no_leader(result) && !reason.contains("--leave ") => {}
+            _ => steps.extend(next_step(name, result)),
         }
     }
     let needs_all = is_bootstrapping(servers);
@@ -231,12 +238,12 @@ fn quorum_recovery_steps(servers: &[(String, Answer)]) -> Vec<String> {
 }
 
 /// Returns the next step for one server, if anything is wrong with it.
-fn remedy(name: &str, answer: &Answer) -> Option<String> {
-    Some(match answer {
-        Answer::Told(sample) if !sample.warnings.is_empty() => format!("{name}: {}", sample.warnings.join("; ")),
+fn next_step(name: &str, result: &PollResult) -> Option<String> {
+    Some(match result {
+        PollResult::Serving(sample) if !sample.warnings.is_empty() => format!("{name}: {}", sample.warnings.join("; ")),
         // Servers of earlier releases report figures without warnings.
-        Answer::Told(sample) => {
-            if sample.allowance.is_some_and(|allowance| allowance.short) {
+        PollResult::Serving(sample) => {
+            if sample.memory_usage.is_some_and(|memory_usage| memory_usage.short) {
                 format!("{name} is under memory pressure: delete znodes, or give it more memory (memory.limit.bytes)")
             } else if let Some(ms) = sample.clock_ms.filter(|ms| ms.abs() > 1_000) {
                 format!("synchronize the clock of {name}: it differs from most other servers by {ms} ms")
@@ -244,86 +251,101 @@ fn remedy(name: &str, answer: &Answer) -> Option<String> {
                 return None;
             }
         }
-        Answer::Silent(Trouble::NotServing(reason)) if reason.starts_with("disk full") => {
+        PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.starts_with("disk full") => {
             format!("free up disk space on {name}; the server then resumes automatically")
         }
-        Answer::Silent(Trouble::NotServing(reason)) if reason.contains("--leave ") => {
+        PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.contains("--leave ") => {
             format!("{name} suggests a recovery command above; see docs/disaster-recovery.md before you run it")
         }
-        Answer::Silent(Trouble::NotServing(reason)) if reason.contains("(takeover.from)") => {
+        PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.contains("(takeover.from)") => {
             format!("check that {name} can reach the ZooKeeper servers in takeover.from; see its log")
         }
-        Answer::Silent(Trouble::NotServing(reason)) if reason.contains("(takeover back)") => {
+        PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.contains("(takeover back)") => {
             format!("stop {name}: its data was handed back to ZooKeeper")
         }
-        Answer::Silent(Trouble::NotServing(_)) => {
+        PollResult::Unavailable(ProbeError::NotServing(_)) => {
             format!(
                 "check that {name} can reach a majority of the voters (counting itself) on the quorum ports \
                  (server.N in zoo.cfg); its log lists the unreachable servers"
             )
         }
-        Answer::Silent(Trouble::TooManyConnections) => {
+        PollResult::Unavailable(ProbeError::TooManyConnections) => {
             format!("close connections to {name}, or raise maxClientCnxns")
         }
-        Answer::Silent(Trouble::Tls) => format!("pass --tls-ca FILE to connect to {name}"),
-        Answer::Silent(Trouble::NotAllowed) => format!("add srvr to 4lw.commands.whitelist on {name}"),
-        Answer::Silent(Trouble::Foreign) => format!("check that {name} is the client port"),
-        Answer::Unreachable(_) => format!("start {name}; if it exits, check its log"),
+        PollResult::Unavailable(ProbeError::Tls) => format!("pass --tls-ca FILE to connect to {name}"),
+        PollResult::Unavailable(ProbeError::NotAllowed) => format!("add srvr to 4lw.commands.whitelist on {name}"),
+        PollResult::Unavailable(ProbeError::Foreign) => format!("check that {name} is the client port"),
+        PollResult::Unreachable(_) => format!("start {name}; if it exits, check its log"),
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sample::Allowance;
+    use crate::sample::MemoryUsage;
 
-    fn told(role: &str) -> Answer {
-        Answer::Told(Box::new(Sample { role: Some(role.to_owned()), zxid: Some(0x10), ..Sample::default() }))
+    fn serving_as(role: &str) -> PollResult {
+        PollResult::Serving(Box::new(Sample { role: Some(role.to_owned()), zxid: Some(0x10), ..Sample::default() }))
     }
 
-    fn verdict(answers: &[Answer]) -> Verdict {
-        Verdict::of(answers.iter().enumerate().map(|(at, answer)| (format!("zk{at}:2181"), answer.clone())).collect())
+    fn health_of(results: &[PollResult]) -> Health {
+        Health::from_results(
+            results.iter().enumerate().map(|(at, result)| (format!("zk{at}:2181"), result.clone())).collect(),
+        )
     }
 
     #[test]
     fn an_ensemble_is_as_well_as_its_servers() {
-        let down = || Answer::Unreachable("Connection refused".to_owned());
-        let full = || Answer::Silent(Trouble::NotServing("disk full: no room".to_owned()));
-        let short = Some(Allowance { used: 9, limit: 10, short: true });
-        let short =
-            Answer::Told(Box::new(Sample { role: Some("leader".to_owned()), allowance: short, ..Sample::default() }));
-        for (answers, health, summary, next) in [
-            (vec![told("follower"), told("leader")], Health::Well, "2 of 2 servers serving; leader is zk1:2181", ""),
-            (vec![told("leader"), told("leader")], Health::Impaired, "2 of 2 servers serving", "different ensembles"),
-            (vec![told("standalone")], Health::Well, "zk0:2181 is serving", ""),
+        let down = || PollResult::Unreachable("Connection refused".to_owned());
+        let full = || PollResult::Unavailable(ProbeError::NotServing("disk full: no room".to_owned()));
+        let short = Some(MemoryUsage { used: 9, limit: 10, short: true });
+        let short = PollResult::Serving(Box::new(Sample {
+            role: Some("leader".to_owned()),
+            memory_usage: short,
+            ..Sample::default()
+        }));
+        for (results, status, summary, next) in [
             (
-                vec![told("leader"), down()],
-                Health::Impaired,
+                vec![serving_as("follower"), serving_as("leader")],
+                HealthStatus::Healthy,
+                "2 of 2 servers serving; leader is zk1:2181",
+                "",
+            ),
+            (
+                vec![serving_as("leader"), serving_as("leader")],
+                HealthStatus::Impaired,
+                "2 of 2 servers serving",
+                "different ensembles",
+            ),
+            (vec![serving_as("standalone")], HealthStatus::Healthy, "zk0:2181 is serving", ""),
+            (
+                vec![serving_as("leader"), down()],
+                HealthStatus::Impaired,
                 "1 of 2 servers serving; leader is zk0:2181",
                 "start zk1:2181;",
             ),
             (
-                vec![told("leader"), full()],
-                Health::Impaired,
+                vec![serving_as("leader"), full()],
+                HealthStatus::Impaired,
                 "1 of 2 servers serving; leader is zk0:2181",
                 "free up disk space",
             ),
-            (vec![short], Health::Impaired, "zk0:2181 is serving", "memory pressure"),
-            (vec![down(), full()], Health::Down, "no server is serving", "start zk0:2181;"),
-            (vec![told("read-only")], Health::Impaired, "1 of 1 servers serving, in read-only mode", ""),
+            (vec![short], HealthStatus::Impaired, "zk0:2181 is serving", "memory pressure"),
+            (vec![down(), full()], HealthStatus::Down, "no server is serving", "start zk0:2181;"),
+            (vec![serving_as("read-only")], HealthStatus::Impaired, "1 of 1 servers serving, in read-only mode", ""),
             (
-                vec![told("follower")],
-                Health::Impaired,
+                vec![serving_as("follower")],
+                HealthStatus::Impaired,
                 "1 of 1 servers serving; the leader is not listed",
                 "specify the other",
             ),
-            (vec![told("leader")], Health::Impaired, "zk0:2181 is serving", "specify the other"),
+            (vec![serving_as("leader")], HealthStatus::Impaired, "zk0:2181 is serving", "specify the other"),
         ] {
-            let found = verdict(&answers);
-            assert!(found.health == health && found.summary.starts_with(summary), "{found:?}");
+            let found = health_of(&results);
+            assert!(found.status == status && found.summary.starts_with(summary), "{found:?}");
             assert!(found.next.first().map_or(next.is_empty(), |step| step.contains(next)), "{found:?}");
         }
-        let text = verdict(&[told("leader"), full()]).text();
+        let text = health_of(&[serving_as("leader"), full()]).text();
         assert!(
             text.starts_with("impaired: ") && text.contains("  zk1:2181  server is running but not serving: disk full"),
             "{text}"
@@ -332,24 +354,24 @@ mod tests {
 
     #[test]
     fn text_says_healthy_and_json_says_well() {
-        let found = verdict(&[told("standalone")]);
+        let found = health_of(&[serving_as("standalone")]);
         assert!(found.text().starts_with("healthy: zk0:2181 is serving\n"), "{found:?}");
         assert_eq!(found.json()["health"], "well");
     }
 
-    fn not_serving(reason: &str) -> Answer {
-        Answer::Silent(Trouble::NotServing(reason.to_owned()))
+    fn not_serving(reason: &str) -> PollResult {
+        PollResult::Unavailable(ProbeError::NotServing(reason.to_owned()))
     }
 
-    fn stopped() -> Answer {
-        Answer::Unreachable("Connection refused".to_owned())
+    fn stopped() -> PollResult {
+        PollResult::Unreachable("Connection refused".to_owned())
     }
 
     #[test]
     fn one_more_server_restores_the_quorum_of_three() {
         // ZooKeeper gives no reason.
         for reason in ["", "no leader: no quorum"] {
-            let found = verdict(&[not_serving(reason), stopped(), stopped()]);
+            let found = health_of(&[not_serving(reason), stopped(), stopped()]);
             assert!(found.text().starts_with("down: quorum lost, 1 of 3 servers running\n"), "{found:?}");
             assert_eq!(
                 found.next,
@@ -364,7 +386,7 @@ mod tests {
     #[test]
     fn the_first_step_after_quorum_loss_depends_on_the_running_servers() {
         let up = || not_serving("");
-        for (answers, step) in [
+        for (results, step) in [
             (
                 vec![up(), stopped(), stopped(), stopped(), stopped()],
                 "start 2 of zk1:2181, zk2:2181, zk3:2181, zk4:2181 (",
@@ -375,7 +397,7 @@ mod tests {
             (vec![up(), not_serving("disk full"), stopped()], "free up disk space on zk1:2181"),
             (vec![not_serving("no leader: restart with --leave 1"), stopped()], "zk0:2181 suggests a recovery command"),
         ] {
-            let found = verdict(&answers);
+            let found = health_of(&results);
             assert!(found.summary.starts_with("quorum lost") && found.next[0].starts_with(step), "{found:?}");
         }
     }
@@ -385,22 +407,22 @@ mod tests {
         let new =
             || not_serving("no leader: bootstrapping a new ensemble requires all of its voters: start the others");
         let copying = || not_serving("no leader: this server is copying a ZooKeeper ensemble (takeover.from)");
-        for (answers, summary, step) in [
+        for (results, summary, step) in [
             (vec![not_serving("")], "zk0:2181 is running but has no leader", "check that a majority of the voters"),
             (vec![new(), stopped(), stopped()], "a new ensemble needs all", "start zk1:2181 and zk2:2181; if one"),
             (vec![new(), new(), new()], "a new ensemble needs all", "check that all voters are running"),
             (vec![copying(), copying()], "no server is serving", "check that zk0:2181 can reach the ZooKeeper"),
             (vec![not_serving("no leader: (takeover back)")], "no server is serving", "stop zk0:2181"),
         ] {
-            let found = verdict(&answers);
+            let found = health_of(&results);
             assert!(found.summary.starts_with(summary) && found.next[0].starts_with(step), "{found:?}");
         }
     }
 
     #[test]
     fn quorum_loss_is_reported_only_if_a_server_has_no_leader() {
-        for answer in [stopped(), not_serving("disk full"), not_serving("no leader: leaderServes=no")] {
-            assert_eq!(verdict(&[answer]).summary, "no server is serving");
+        for result in [stopped(), not_serving("disk full"), not_serving("no leader: leaderServes=no")] {
+            assert_eq!(health_of(&[result]).summary, "no server is serving");
         }
     }
 }

@@ -1,0 +1,179 @@
+//! Reasons why a reachable server does not serve, as far as a client can find them out.
+
+use crate::four_letter::{self, Fields};
+use std::fmt;
+use std::io::{ErrorKind, Read};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+/// Time within which a server that has enough connections closes a new one.
+const CLOSES_WITHIN: Duration = Duration::from_millis(300);
+
+/// Reason why a reachable server does not serve.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ProbeError {
+    /// The server runs and has no leader, or is still starting. The text is its own reason; empty if it gives none.
+    NotServing(String),
+    /// The server closes each connection at once.
+    TooManyConnections,
+    /// The server speaks TLS on this port.
+    Tls,
+    /// The server does not allow `srvr`.
+    NotAllowed,
+    /// Another program listens on this port.
+    Foreign,
+}
+
+impl ProbeError {
+    /// Evaluates the answer to `srvr`. `None`: the server is serving.
+    pub fn from_srvr(srvr: &str) -> Option<ProbeError> {
+        if four_letter::is_not_serving(srvr) {
+            let reason = Fields::from_srvr(srvr).get("Reason");
+            return Some(ProbeError::NotServing(reason.unwrap_or_default().to_owned()));
+        }
+        match srvr.chars().next() {
+            // First byte of a TLS alert.
+            Some('\u{15}') => Some(ProbeError::Tls),
+            _ if four_letter::is_not_allowed(srvr) => Some(ProbeError::NotAllowed),
+            _ if srvr.starts_with("Zookeeper version") => None,
+            _ => Some(ProbeError::Foreign),
+        }
+    }
+
+    /// Asks a server for the reason why it does not serve. `None`: it serves, or cannot be reached.
+    pub fn probe(server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
+        match four_letter::send_command(server, "srvr", timeout) {
+            Ok(response) if response.is_empty() => Some(ProbeError::from_empty_response(server, timeout)),
+            Ok(response) => ProbeError::from_srvr(&response),
+            Err(error) => ProbeError::from_io_error(&error, server, timeout),
+        }
+    }
+
+    /// Evaluates a failed question. `None`: the server cannot be reached.
+    pub fn from_io_error(error: &std::io::Error, server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
+        // A connection that is closed with an unread question is reset.
+        matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
+            .then(|| ProbeError::from_empty_response(server, timeout))
+    }
+
+    /// Evaluates a connection without an answer. A server with too many connections closes a new one before any request; other
+    /// programs wait for one.
+    pub fn from_empty_response(server: SocketAddr, timeout: Duration) -> ProbeError {
+        let closes = || {
+            let mut stream = TcpStream::connect_timeout(&server, timeout)?;
+            stream.set_read_timeout(Some(CLOSES_WITHIN))?;
+            stream.read(&mut [0])
+        };
+        match closes() {
+            Ok(0) => ProbeError::TooManyConnections,
+            Err(error) if error.kind() == ErrorKind::ConnectionReset => ProbeError::TooManyConnections,
+            _ => ProbeError::Foreign,
+        }
+    }
+
+    /// Returns a short text.
+    pub fn summary(&self) -> &str {
+        match self {
+            ProbeError::NotServing(reason) if reason.is_empty() => "no leader",
+            ProbeError::NotServing(reason) => reason.split(':').next().unwrap_or(reason),
+            ProbeError::TooManyConnections => "too many connections",
+            ProbeError::Tls => "speaks TLS",
+            ProbeError::NotAllowed => "srvr is not allowed (4lw.commands.whitelist)",
+            ProbeError::Foreign => "not a ZooKeeper port",
+        }
+    }
+}
+
+impl ProbeError {
+    /// Former name of [`ProbeError::from_srvr`].
+    #[deprecated(since = "0.2.0", note = "renamed to `from_srvr`")]
+    pub fn of(srvr: &str) -> Option<ProbeError> {
+        ProbeError::from_srvr(srvr)
+    }
+
+    /// Former name of [`ProbeError::probe`].
+    #[deprecated(since = "0.2.0", note = "renamed to `probe`")]
+    pub fn at(server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
+        ProbeError::probe(server, timeout)
+    }
+
+    /// Former name of [`ProbeError::from_io_error`].
+    #[deprecated(since = "0.2.0", note = "renamed to `from_io_error`")]
+    pub fn of_failure(error: &std::io::Error, server: SocketAddr, timeout: Duration) -> Option<ProbeError> {
+        ProbeError::from_io_error(error, server, timeout)
+    }
+
+    /// Former name of [`ProbeError::from_empty_response`].
+    #[deprecated(since = "0.2.0", note = "renamed to `from_empty_response`")]
+    pub fn of_silence(server: SocketAddr, timeout: Duration) -> ProbeError {
+        ProbeError::from_empty_response(server, timeout)
+    }
+
+    /// Former name of [`ProbeError::summary`].
+    #[deprecated(since = "0.2.0", note = "renamed to `summary`")]
+    pub fn brief(&self) -> &str {
+        self.summary()
+    }
+}
+
+impl std::error::Error for ProbeError {}
+
+impl fmt::Display for ProbeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ProbeError::NotServing(reason) if reason.is_empty() => {
+                "server has no leader or is still starting: a majority of the voters must be running and connected"
+            }
+            ProbeError::NotServing(reason) => return write!(f, "server is running but not serving: {reason}"),
+            ProbeError::TooManyConnections => {
+                "server closes new connections: too many connections from this address (maxClientCnxns) or in total"
+            }
+            ProbeError::Tls => "server requires TLS on this port",
+            ProbeError::NotAllowed => "server does not report its status: srvr is not in 4lw.commands.whitelist",
+            ProbeError::Foreign => "not a plaintext ZooKeeper client port",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+    use std::net::{Ipv4Addr, TcpListener};
+    use std::thread;
+
+    #[test]
+    fn answers_tell_what_is_wrong() {
+        let not_serving = "This ZooKeeper instance is not currently serving requests\n";
+        let reason = "disk full: the log takes no more";
+        for (response, expected) in [
+            (not_serving.to_owned(), Some(ProbeError::NotServing(String::new()))),
+            (format!("{not_serving}Reason: {reason}\n"), Some(ProbeError::NotServing(reason.to_owned()))),
+            ("srvr is not executed because it is not in the whitelist.\n".to_owned(), Some(ProbeError::NotAllowed)),
+            ("\u{15}\u{3}\u{3}".to_owned(), Some(ProbeError::Tls)),
+            ("HTTP/1.1 400 Bad Request\r\n".to_owned(), Some(ProbeError::Foreign)),
+            ("Zookeeper version: 3.9.5\n".to_owned(), None),
+        ] {
+            assert_eq!(ProbeError::from_srvr(&response), expected, "{response}");
+        }
+        assert_eq!(ProbeError::NotServing(reason.to_owned()).summary(), "disk full");
+    }
+
+    #[test]
+    fn whoever_closes_at_once_has_too_many_connections() {
+        let of = |greets: bool| {
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+            let server = listener.local_addr().unwrap();
+            thread::spawn(move || {
+                for stream in listener.incoming() {
+                    if greets {
+                        let _ = stream.unwrap().write_all(b"220 hello\r\n");
+                    }
+                }
+            });
+            ProbeError::probe(server, Duration::from_secs(5))
+        };
+        assert_eq!(of(false), Some(ProbeError::TooManyConnections));
+        assert_eq!(of(true), Some(ProbeError::Foreign));
+    }
+}
