@@ -4,10 +4,12 @@ use crate::address::HostList;
 use crate::connection::{Login, Tls};
 use crate::error::Error;
 use crate::event::{Event, State};
-use crate::session::{PendingReply, Registration, Reply, Session, Shared};
+use crate::session::{Listener, PendingReply, Registration, Reply, Session, Shared};
 use ringkeeper_core::jute::Request;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, MutexGuard};
+use std::thread::Builder;
 use std::time::{Duration, Instant};
 
 /// Time that a server has to confirm the end of a session before the connection is simply closed.
@@ -75,15 +77,34 @@ impl Client {
     /// Begins a session. Does not wait for a connection: see [`Client::wait_connected`].
     ///
     /// `listener` receives the events of watches and of the session's state. It is called from the session's thread before any
-    /// later answer is returned, so it must not call the client, nor take long.
+    /// later response is returned, so it must not call the client, nor take long.
+    ///
+    /// # Errors
+    /// The session's thread cannot be started.
+    pub fn try_open(options: Options, listener: impl Fn(Event) + Send + Sync + 'static) -> io::Result<Client> {
+        let client = Client { session: Arc::new(Session::new(options, Box::new(listener))) };
+        client.spawn(Builder::new())?;
+        Ok(client)
+    }
+
+    /// Like [`Client::try_open`], but if the thread cannot be started, the session is closed and every request fails with an
+    /// [`Error::NoServer`] that gives the cause.
     pub fn open(options: Options, listener: impl Fn(Event) + Send + Sync + 'static) -> Client {
-        let session = Arc::new(Session::new(options, Box::new(listener)));
-        let of_thread = Arc::clone(&session);
-        let thread = std::thread::Builder::new().name("session".into()).spawn(move || of_thread.run());
-        if thread.is_err() {
-            session.end(State::Closed);
+        Client::open_on(Builder::new(), options, Box::new(listener))
+    }
+
+    fn open_on(thread: Builder, options: Options, listener: Listener) -> Client {
+        let client = Client { session: Arc::new(Session::new(options, listener)) };
+        if let Err(error) = client.spawn(thread) {
+            client.session.lock().spawn_error = Some(format!("cannot start the session's thread: {error}"));
+            client.session.end(State::Closed);
         }
-        Client { session }
+        client
+    }
+
+    fn spawn(&self, thread: Builder) -> io::Result<()> {
+        let session = Arc::clone(&self.session);
+        thread.name("session".into()).spawn(move || session.run()).map(drop)
     }
 
     /// State of the session.
@@ -101,7 +122,7 @@ impl Client {
         self.session.lock().session
     }
 
-    /// Newest transaction that an answer has named; 0 before the first answer.
+    /// Newest transaction that a response has named; 0 before the first response.
     pub(crate) fn last_zxid(&self) -> i64 {
         self.session.lock().last_zxid
     }
@@ -150,7 +171,7 @@ impl Client {
         Ok(shared.request(request, path, registration))
     }
 
-    /// Sends a request and waits for the answer.
+    /// Sends a request and waits for the response.
     pub(crate) fn call(
         &self,
         request: &Request<'_>,
@@ -194,9 +215,24 @@ impl Client {
     }
 }
 
-/// Ends the session. Its thread may still be about to give up a server that does not answer; this does not wait for it.
+/// Ends the session. Its thread may still be about to give up a server that does not respond; this does not wait for it.
 impl Drop for Client {
     fn drop(&mut self) {
         self.close();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_report_that_the_thread_did_not_start() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let options = Options::new(HostList::parse(&listener.local_addr().unwrap().to_string()).unwrap());
+        let client = Client::open_on(Builder::new().stack_size(1 << 60), options, Box::new(|_| ()));
+        let error = client.sync("/").unwrap_err();
+        assert!(matches!(&error, Error::NoServer { tried, .. } if tried.starts_with("cannot start")), "{error:?}");
+        assert_eq!(client.state(), State::Closed);
     }
 }

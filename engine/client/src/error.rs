@@ -24,7 +24,7 @@ pub enum Error {
         /// The last attempt, and how it failed.
         tried: String,
     },
-    /// The connection was lost before the answer came: the request may have been executed, or not.
+    /// The connection was lost before the response came: the request may have been executed, or not.
     #[error("KeeperErrorCode = ConnectionLoss{}", for_path(path.as_deref()))]
     ConnectionLost {
         /// Path of the request, if it had one.
@@ -45,10 +45,10 @@ pub enum Error {
     /// The connect string is not valid.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// The server's answer cannot be decoded.
+    /// The server's response cannot be decoded.
     #[error("cannot decode the server's response: {0}")]
     Protocol(#[from] ReadError),
-    /// The answer does not belong to the request: the server speaks another protocol.
+    /// The response does not belong to the request: the server speaks another protocol.
     #[error("the server's response does not match the request")]
     Mismatch,
 }
@@ -57,6 +57,11 @@ impl Error {
     /// Creates a refusal that concerns a path.
     pub fn refused(code: i32, path: Option<&str>) -> Error {
         Error::Refused { code, path: path.map(str::to_owned) }
+    }
+
+    /// Returns true for [`Error::NoServer`] and [`Error::ConnectionLost`]: the session may still be alive.
+    pub fn is_connection_loss(&self) -> bool {
+        self.code() == Some(code::CONNECTION_LOSS)
     }
 
     /// Returns ZooKeeper's number of this error, if it has one.

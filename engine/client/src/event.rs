@@ -8,9 +8,9 @@ use std::fmt;
 pub enum State {
     /// No server is connected; the client looks for one.
     Connecting,
-    /// A server answers.
+    /// A server is connected.
     Connected,
-    /// A server answers, but takes no writes because it has lost the others.
+    /// A server is connected, but takes no writes because it has lost the others.
     ConnectedReadOnly,
     /// This side has closed the session.
     Closed,

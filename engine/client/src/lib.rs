@@ -1,14 +1,26 @@
-//! A blocking client of ZooKeeper's protocol, for tools: one session, its watches, reconnection.
+//! A blocking client for Ringkeeper and ZooKeeper, with sessions, watches and transactions. It needs no async runtime.
 //!
-//! A [`Client`] is a session. A thread of its own holds the connection: it reads, sends pings, and connects to the next server
-//! when one is lost. Callers write their requests themselves. Requests that were in flight on a lost connection fail with
-//! [`Error::ConnectionLost`], because the client cannot know whether they were executed; later requests wait for the next
-//! connection, for a while ([`Options::patience`]). After a reconnection the session has its identities and watches again.
+//! ```no_run
+//! use ringkeeper_client::{Acl, Client, CreateMode, HostList, Options};
 //!
-//! The client is made for tools that send one request after another. A program that wants thousands of requests in flight is
-//! better served by another client.
+//! fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let options = Options::new(HostList::parse("127.0.0.1:2181")?);
+//!     let client = Client::try_open(options, |event| println!("{event}"))?;
+//!     client.create("/greeting", Some(b"hello"), &[Acl::open()], CreateMode::Ephemeral)?;
+//!     let (_data, stat) = client.get_data("/greeting", true)?;
+//!     client.set_data("/greeting", b"goodbye", stat.version)?; // fires the watch
+//!     Ok(())
+//! }
+//! ```
+//!
+//! A [`Client`] is one session. A background thread sends heartbeats and reconnects, and then restores the watches and
+//! credentials. Requests in flight on a lost connection fail with [`Error::ConnectionLost`]: they may or may not have been
+//! applied. Later requests wait for the next connection, up to the [connection timeout](Options::connection_timeout).
+//!
+//! [`Client::multi`] applies several operations atomically, and [`four_letter`] queries a server without a session. The
+//! crate's README says which errors are safe to retry, and its `examples` directory has a lock and a leader election.
 
-#![warn(missing_docs)]
+#![deny(missing_docs)]
 
 mod address;
 mod client;
@@ -17,21 +29,26 @@ mod error;
 mod event;
 mod extensions;
 pub mod four_letter;
+mod multi;
 mod operations;
 pub mod path;
 mod probe;
 mod session;
 pub mod watches;
 
-pub use address::{AddressError, HostList, name as address_name};
+pub use address::{AddressError, DEFAULT_PORT, HostList, name as address_name};
 pub use client::{Client, Options};
 pub use connection::{Login, Tls};
 pub use error::{Error, code, code_message, io_error_message};
 pub use event::{Event, EventKind, State};
 pub use extensions::Child;
+pub use multi::{MultiError, Op, OpResult};
 pub use operations::{Acl, Change, CreateMode, Deletion};
 pub use probe::ProbeError;
 pub use ringkeeper_core::ids::Stat;
+pub use ringkeeper_core::jute::ReadError;
+pub use ringkeeper_core::sasl::{Initiator, digest_md5::DigestMd5Login};
+pub use rustls;
 
 #[allow(deprecated, reason = "released name")]
 pub use error::brief;
@@ -39,3 +56,8 @@ pub use error::brief;
 // A type alias would break `use Trouble::*`.
 #[deprecated(since = "0.2.0", note = "renamed to `ProbeError`")]
 pub use probe::ProbeError as Trouble;
+
+/// Compiles the example in the README.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

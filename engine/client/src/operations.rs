@@ -52,7 +52,7 @@ pub enum CreateMode {
 }
 
 impl CreateMode {
-    const fn is_sequential(self) -> bool {
+    pub(crate) const fn is_sequential(self) -> bool {
         matches!(
             self,
             CreateMode::PersistentSequential | CreateMode::EphemeralSequential | CreateMode::SequentialTtl(_)
@@ -60,7 +60,7 @@ impl CreateMode {
     }
 
     /// Returns opcode, flags and time to live of the request.
-    fn encoding(self) -> (OpCode, i32, Option<i64>) {
+    pub(crate) fn encoding(self) -> (OpCode, i32, Option<i64>) {
         let millis = |ttl: Duration| Some(i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX));
         match self {
             CreateMode::Persistent => (OpCode::Create, 0, None),
@@ -95,7 +95,7 @@ impl Client {
             path::validate(path)?
         }
         let (op, flags, ttl) = mode.encoding();
-        let items = items(acl);
+        let items = acl_items(acl);
         let acl = Some(AclList::new(&items));
         let server_path = Some(Cow::Owned(self.to_server(path)));
         let request = Request::Create(Create { op, path: server_path, data, acl, flags, ttl });
@@ -167,7 +167,7 @@ impl Client {
     /// Replaces the ACL of a node if the ACL has this version; -1 for any.
     pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Result<Stat, Error> {
         path::validate(path)?;
-        let items = items(acl);
+        let items = acl_items(acl);
         let request = Request::SetAcl { path: self.to_server(path).into(), acl: Some(AclList::new(&items)), version };
         stat(&self.call(&request, Some(path), None)?)
     }
@@ -256,7 +256,7 @@ impl Client {
     }
 
     /// Moves the leadership to the server with this number, and returns when it leads. Only Ringkeeper's servers know the request. It is
-    /// refused with `BadVersion` if the leader has changed since the last answer.
+    /// refused with `BadVersion` if the leader has changed since the last response.
     pub fn transfer_leadership(&self, server: u8) -> Result<(), Error> {
         let seen = Zxid(self.last_zxid().cast_unsigned());
         self.call(&Request::Reconfig(Reconfig::to_lead(ServerId(server), seen)), None, None).map(drop)
@@ -305,7 +305,7 @@ pub struct Change<'a> {
     pub members: Option<&'a str>,
 }
 
-fn items(acl: &[Acl]) -> Vec<AclItem<'_>> {
+pub(crate) fn acl_items(acl: &[Acl]) -> Vec<AclItem<'_>> {
     acl.iter().map(|acl| AclItem::new(acl.perms, &acl.scheme, &acl.id)).collect()
 }
 

@@ -25,7 +25,7 @@ pub enum ProbeError {
 }
 
 impl ProbeError {
-    /// Evaluates the answer to `srvr`. `None`: the server is serving.
+    /// Evaluates the response to `srvr`. `None`: the server is serving.
     pub fn from_srvr(srvr: &str) -> Option<ProbeError> {
         if four_letter::is_not_serving(srvr) {
             let reason = Fields::from_srvr(srvr).get("Reason");
@@ -56,7 +56,7 @@ impl ProbeError {
             .then(|| ProbeError::from_empty_response(server, timeout))
     }
 
-    /// Evaluates a connection without an answer. A server with too many connections closes a new one before any request; other
+    /// Evaluates a connection without a response. A server with too many connections closes a new one before any request; other
     /// programs wait for one.
     pub fn from_empty_response(server: SocketAddr, timeout: Duration) -> ProbeError {
         let closes = || {

@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 const SET_WATCHES_BYTES: usize = 128 << 10;
 /// Shortest and longest pause after all servers were tried in vain; it doubles each time.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
-/// Shortest and longest time that one server has to answer before the next one is tried.
+/// Shortest and longest time that one server has to respond before the next one is tried.
 const CONNECT_TIMEOUT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 
 /// Callback for the events of a session, called from its thread.
@@ -48,6 +48,8 @@ pub(crate) struct Shared {
     pub watches: Watches,
     /// Failure of the last attempt to reach a server.
     pub failure: String,
+    /// Reason why the session's thread could not be started.
+    pub spawn_error: Option<String>,
     /// Number of rounds in which all servers were tried in vain.
     pub rounds: u64,
     /// True if this side has requested the end of the session: then the loss of the connection completes it.
@@ -58,7 +60,7 @@ pub(crate) struct Shared {
     last_sent: Instant,
     next_xid: i32,
     pending: Pending,
-    /// Pending answers to identities, in order; `None` if no caller waits.
+    /// Pending responses to identities, in order; `None` if no caller waits.
     auths: VecDeque<Option<SyncSender<i32>>>,
     /// Identities of the session, which every new server gets.
     identities: Vec<(String, Vec<u8>)>,
@@ -73,6 +75,7 @@ impl Session {
             timeout: options.timeout,
             watches: Watches::default(),
             failure: String::new(),
+            spawn_error: None,
             rounds: 0,
             closing: false,
             passwd: vec![0; 16],
@@ -131,7 +134,7 @@ impl Session {
     }
 
     /// Explains a failed attempt. A server that ends a connection without a session gives no reason there, but may do so in its
-    /// answer to `srvr`.
+    /// response to `srvr`.
     fn explain(&self, address: SocketAddr, error: &io::Error) -> String {
         let is_reachable = !matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::HostUnreachable);
         if self.options.tls.is_some() || !is_reachable {
@@ -330,13 +333,15 @@ impl Shared {
     pub(crate) fn terminal_error(&self) -> Option<Error> {
         match self.state {
             State::Connecting | State::Connected | State::ConnectedReadOnly => None,
-            State::Closed => Some(Error::Closed),
+            State::Closed => {
+                Some(self.spawn_error.clone().map_or(Error::Closed, |tried| Error::NoServer { path: None, tried }))
+            }
             State::Expired => Some(Error::SessionExpired),
             State::AuthFailed => Some(Error::AuthFailed),
         }
     }
 
-    /// Sends a request. A failure to send is not reported here: the reader will notice it and fail the promise.
+    /// Sends a request. A failure to send is not reported here: the reader will notice it and fail the request.
     pub(crate) fn request(
         &mut self,
         request: &Request<'_>,
@@ -400,9 +405,9 @@ fn append_watches(out: &mut Vec<u8>, watches: &Watches, last_zxid: i64) {
     }
 }
 
-// Pending requests; answers come in the order of the requests.
+// Pending requests; responses come in the order of the requests.
 
-/// An answer without error.
+/// A response without error.
 #[derive(Debug)]
 pub(crate) struct Reply {
     op: OpCode,
@@ -410,7 +415,7 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    /// Decodes the body as the answer to the request.
+    /// Decodes the body as the response to the request.
     pub(crate) fn response(&self) -> Result<Response<'_>, ReadError> {
         Response::decode(self.op, &self.body)
     }
@@ -437,7 +442,7 @@ struct Waiter {
     reply: SyncSender<Result<Reply, Error>>,
 }
 
-/// The promise of an answer.
+/// A response that has not arrived yet.
 #[derive(Debug)]
 pub(crate) struct PendingReply {
     receiver: Receiver<Result<Reply, Error>>,
@@ -445,12 +450,12 @@ pub(crate) struct PendingReply {
 }
 
 impl PendingReply {
-    /// Waits for the answer. There always is one, since a connection that is silent for too long is given up.
+    /// Waits for the response. There always is one, since a connection that is silent for too long is given up.
     pub(crate) fn wait(self) -> Result<Reply, Error> {
         self.receiver.recv().unwrap_or(Err(Error::ConnectionLost { path: self.path }))
     }
 
-    /// Waits for at most `time` for an answer that does not matter.
+    /// Waits for at most `time` for a response that does not matter.
     pub(crate) fn wait_timeout(self, time: Duration) {
         let _ = self.receiver.recv_timeout(time);
     }
@@ -477,7 +482,7 @@ impl Pending {
         PendingReply { receiver, path }
     }
 
-    /// Passes an answer to the oldest request, and notes the watch that the request has left. Returns an error if the answer does
+    /// Passes a response to the oldest request, and notes the watch that the request has left. Returns an error if the response does
     /// not belong to that request.
     pub(crate) fn complete(&mut self, xid: i32, code: i32, body: &[u8], watches: &mut Watches) -> Result<(), Error> {
         let waiter = self.waiters.pop_front().filter(|waiter| waiter.xid == xid).ok_or(Error::Mismatch)?;
@@ -492,7 +497,7 @@ impl Pending {
             0 => Ok(Reply { op: waiter.op, body: body.to_vec() }),
             code => Err(Error::Refused { code, path: waiter.path }),
         };
-        // A caller that no longer waits does not need the answer.
+        // A caller that no longer waits does not need the response.
         let _ = waiter.reply.send(reply);
         Ok(())
     }
