@@ -5,6 +5,7 @@
 mod audit;
 mod backup;
 mod cli;
+mod client_library;
 mod clients;
 mod clocks;
 mod commands;
