@@ -2,11 +2,11 @@
 //! the same session.
 //!
 //! A [`ReconnectingSession`] is such a session; its [`SessionHandler`] makes the requests and handles the replies. A
-//! [`SessionPool`] has all sessions of a thread.
+//! [`SessionPool`] has all sessions of a thread. [`Reconnector`] decides where and when they reconnect.
 
 use crate::engine::{
-    Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, Identity, Nanos, RETRY_DELAY, Result, Route,
-    SECOND, State, Stop, Timer,
+    Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, Identity, Nanos, ReconnectPolicy, Reconnector,
+    Result, SECOND, State, Stop, Timer,
 };
 use crate::keyspace::Random;
 use mio::{Events, Poll, Registry, Token};
@@ -36,41 +36,26 @@ pub trait SessionHandler {
 pub struct ReconnectingSession<T> {
     pub handler: T,
     home: usize,
-    /// Server to which the session is connected, or which it tries next.
-    at: usize,
-    /// The session tries no server but its own.
-    homing: bool,
     connection: Option<Connection>,
-    identity: Identity,
+    reconnector: Reconnector,
     /// Failed attempts to connect. The loss of a connection does not count, nor does the first failure of a new session.
     pub failed_attempts: u64,
-    route: Route,
     random: Random,
-    next_attempt: Nanos,
     last_error: String,
 }
 
 impl<T: SessionHandler> ReconnectingSession<T> {
     /// Makes a session that is pinned to the server `home`. `random` selects among the others later.
     pub fn new(handler: T, home: usize, random: Random) -> ReconnectingSession<T> {
-        ReconnectingSession {
-            handler,
-            home,
-            at: home,
-            homing: true,
-            connection: None,
-            identity: Identity::default(),
-            failed_attempts: 0,
-            route: Route::default(),
-            random,
-            next_attempt: 0,
-            last_error: String::new(),
-        }
+        let mut reconnector = Reconnector::new(ReconnectPolicy::FAULT_TOLERANT, home);
+        reconnector.pin(Some(home));
+        let last_error = String::new();
+        ReconnectingSession { handler, home, connection: None, reconnector, failed_attempts: 0, random, last_error }
     }
 
     /// Returns the server to which the session is connected, or which it tries next.
     pub fn at(&self) -> usize {
-        self.at
+        self.reconnector.server()
     }
 
     pub fn last_error(&self) -> &str {
@@ -79,7 +64,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
 
     /// Returns the number of failures since the session was connected, including the loss of that connection.
     pub fn attempts(&self) -> usize {
-        self.route.attempts()
+        self.reconnector.failures()
     }
 
     fn is(&self, states: &[State]) -> bool {
@@ -91,7 +76,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
     }
 
     pub fn is_at_home(&self) -> bool {
-        self.is_connected() && self.at == self.home
+        self.is_connected() && self.at() == self.home
     }
 
     /// Returns true while the close of the session awaits its answer.
@@ -101,7 +86,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
 
     /// Returns true if the session was closed, or given up while it was being closed.
     pub fn is_over(&self) -> bool {
-        self.is(&[State::Closed]) || self.connection.is_none() && self.next_attempt == Nanos::MAX
+        self.is(&[State::Closed]) || self.connection.is_none() && self.reconnector.next_attempt() == Nanos::MAX
     }
 
     /// Returns the number of operations that await an answer.
@@ -109,27 +94,28 @@ impl<T: SessionHandler> ReconnectingSession<T> {
         self.connection.as_ref().map_or(0, |connection| connection.in_flight.len())
     }
 
-    /// Moves the session to its own server, and pins it there until [`unpin`](Self::may_leave). No operation may be in
+    /// Moves the session to its own server, and pins it there until [`unpin`](Self::unpin). No operation may be in
     /// flight.
     pub fn pin_to_home(&mut self) {
-        self.homing = true;
+        self.reconnector.pin(Some(self.home));
         if !self.is_at_home() {
             debug_assert_eq!(self.in_flight(), 0, "a client moves when it has all answers");
             if let Some(connection) = self.connection.take_if(|connection| connection.state == State::Ready) {
-                self.identity = connection.identity().clone();
+                self.reconnector.resume(connection.identity().clone());
             }
-            (self.connection, self.at, self.route, self.next_attempt) = (None, self.home, Route::default(), 0);
+            self.connection = None;
+            self.reconnector.restart_at(self.home);
         }
     }
 
     /// Lets the session move to another server when it loses its own.
     pub fn unpin(&mut self) {
-        self.homing = false;
+        self.reconnector.pin(None);
     }
 
     /// Returns the time of the next attempt to connect; `Nanos::MAX` while there is a connection.
     fn wake(&self) -> Nanos {
-        if self.connection.is_some() { Nanos::MAX } else { self.next_attempt }
+        if self.connection.is_some() { Nanos::MAX } else { self.reconnector.next_attempt() }
     }
 
     /// Connects, sends waiting requests, and keeps the session alive.
@@ -141,27 +127,22 @@ impl<T: SessionHandler> ReconnectingSession<T> {
         observations: &mut T::Observations,
     ) -> Result<()> {
         let Some(mut connection) = self.connection.take() else {
-            return if now < self.next_attempt { Ok(()) } else { self.dial(connect_options, at, now) };
+            let is_due = self.reconnector.next_attempt() <= now;
+            return if is_due { self.connect(connect_options, at, now) } else { Ok(()) };
         };
-        let failure = match connection.state {
-            State::Connecting | State::Handshaking => connection.late(now, connect_options.connect_timeout),
-            State::Ready => {
-                self.handler.send_requests(&mut connection, now, observations);
-                match connection.flush().and_then(|()| connection.keep_alive(now)) {
-                    Ok(()) => connection.silent(now),
-                    Err(cause) => Some(connection.ended(Some(cause))),
-                }
-            }
-            State::Closing | State::Closed => None,
-        };
-        self.keep(connection, failure.map_or(Ok(()), Err), connect_options, now, observations)
+        let mut sent = Ok(());
+        if connection.state == State::Ready {
+            self.handler.send_requests(&mut connection, now, observations);
+            sent = connection.flush().map_err(|cause| connection.ended(Some(cause)));
+        }
+        let outcome = sent.and_then(|()| connection.check_liveness(now, connect_options.connect_timeout, true));
+        self.keep(connection, outcome, connect_options, now, observations)
     }
 
-    fn dial(&mut self, connect_options: &ConnectOptions, at: (&Registry, Token), now: Nanos) -> Result<()> {
-        match Connection::begin(connect_options.servers[self.at], connect_options, self.identity.clone(), at, now) {
+    fn connect(&mut self, connect_options: &ConnectOptions, at: (&Registry, Token), now: Nanos) -> Result<()> {
+        match self.reconnector.connect(connect_options, at, now) {
             Ok(connection) => self.connection = Some(connection),
-            Err(failure @ Failure::Connect { .. }) => self.try_elsewhere(&failure, connect_options, now),
-            Err(failure) => return Err(failure),
+            Err(failure) => self.retry(failure, connect_options, now)?,
         }
         Ok(())
     }
@@ -178,7 +159,7 @@ impl<T: SessionHandler> ReconnectingSession<T> {
         let handled = connection.handle_io(scratch, clock, ended, |connection, arrived, now| {
             let Some(arrived) = arrived else { return Ok(()) };
             match arrived {
-                Arrived::Session => self.route = Route::default(),
+                Arrived::Session => self.reconnector.on_connected(),
                 Arrived::SessionClosed { .. } => connection.state = State::Closed,
                 _ => {}
             }
@@ -207,41 +188,35 @@ impl<T: SessionHandler> ReconnectingSession<T> {
             if connection.state == State::Closing {
                 self.handler.lost(&connection, &failure, now, observations);
             }
-            self.next_attempt = Nanos::MAX;
+            self.reconnector.stop();
             return Ok(());
         }
         if connection.state == State::Ready {
-            self.identity = connection.identity().clone();
+            self.reconnector.resume(connection.identity().clone());
             self.handler.lost(&connection, &failure, now, observations);
-        }
-        match failure {
-            Failure::Protocol { .. } | Failure::Local { .. } => return Err(failure),
-            _ if connection.state == State::Ready && !T::SURVIVES => return Err(failure),
-            Failure::SessionExpired { .. } => {
-                self.identity = Identity::default();
-                self.handler.expired(now, observations);
+            if !T::SURVIVES {
+                return Err(failure);
             }
-            _ => {}
         }
-        self.try_elsewhere(&failure, connect_options, now);
-        Ok(())
+        if matches!(failure, Failure::SessionExpired { .. }) {
+            self.handler.expired(now, observations);
+        }
+        self.retry(failure, connect_options, now)
     }
 
-    fn try_elsewhere(&mut self, failure: &Failure, connect_options: &ConnectOptions, now: Nanos) {
-        self.last_error = failure.to_string();
-        if self.route.attempts() == 0 {
-            self.route = Route::new(self.at, connect_options.servers.len(), &mut self.random);
-        } else {
-            self.failed_attempts += 1;
-        }
-        let next = self.route.next(now);
-        (self.at, self.next_attempt) = if self.homing { (self.home, now + RETRY_DELAY) } else { next };
+    /// Schedules the next attempt to connect. Returns the failure if it is fatal.
+    fn retry(&mut self, failure: Failure, connect_options: &ConnectOptions, now: Nanos) -> Result<()> {
+        let message = failure.to_string();
+        self.reconnector.on_failure(failure, connect_options, &mut self.random, now)?;
+        self.last_error = message;
+        self.failed_attempts += u64::from(self.reconnector.failures() > 1);
+        Ok(())
     }
 
     /// Gives up operations without an answer; their outcome stays unknown.
     pub fn abandon_in_flight(&mut self, now: Nanos, observations: &mut T::Observations) {
         if let Some(connection) = self.connection.take_if(|connection| !connection.in_flight.is_empty()) {
-            self.identity = connection.identity().clone();
+            self.reconnector.resume(connection.identity().clone());
             self.handler.lost(&connection, &Failure::Abandoned, now, observations);
         }
     }
@@ -255,8 +230,9 @@ impl<T: SessionHandler> ReconnectingSession<T> {
 
     /// Starts a new session, after the former one was closed.
     pub fn reset(&mut self) {
-        (self.connection, self.identity, self.route, self.next_attempt) =
-            (None, Identity::default(), Route::default(), 0);
+        self.connection = None;
+        self.reconnector.resume(Identity::default());
+        self.reconnector.restart_at(self.at());
     }
 }
 
@@ -317,13 +293,13 @@ impl<T: SessionHandler> SessionPool<T> {
     /// Runs one pass: does all due work, waits for events until `until` at the latest, and handles them.
     pub fn pass(&mut self, until: Nanos) -> Result<()> {
         let (now, mut wake) = (self.clock.now(), until);
-        let mut dialled = self.clients.iter().filter(|c| c.is(&[State::Connecting, State::Handshaking])).count();
+        let mut connecting = self.clients.iter().filter(|c| c.is(&[State::Connecting, State::Handshaking])).count();
         for (number, client) in self.clients.iter_mut().enumerate() {
             if client.wake() <= now {
-                if dialled >= self.handshakes {
+                if connecting >= self.handshakes {
                     continue;
                 }
-                dialled += 1;
+                connecting += 1;
             }
             client.drive(&self.connect_options, (self.poll.registry(), Token(number)), now, &mut self.observations)?;
             wake = wake.min(client.wake());

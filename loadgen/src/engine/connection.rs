@@ -49,12 +49,12 @@ pub enum Arrived<'a> {
 }
 
 /// Identity with which a client continues its session on another connection. The default is that of a client without a session.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
-    session: i64,
-    passwd: Vec<u8>,
+    pub(super) session: i64,
+    pub(super) passwd: Vec<u8>,
     /// Newest zxid that the client has seen: a server that is behind it must not serve the client.
-    last_zxid: i64,
+    pub(super) last_zxid: i64,
 }
 
 /// Servers, limits and TLS of new connections.
@@ -164,11 +164,6 @@ impl Connection {
     /// Returns the identity that continues this session on another connection.
     pub fn identity(&self) -> &Identity {
         &self.identity
-    }
-
-    /// Drops the expired session: the next connection asks for a new one.
-    pub fn forget_session(&mut self) {
-        self.identity = Identity { last_zxid: self.identity.last_zxid, ..Identity::default() };
     }
 
     /// Returns the buffer to which the next request is to be appended, and its xid. Follow up with [`Connection::sent`].
@@ -352,8 +347,23 @@ impl Connection {
         Ok(Arrived::Session)
     }
 
+    /// Pings if the session is idle, and fails if the handshake or the server has timed out. `all_read` is false if
+    /// replies may be waiting unread: then the server is not to blame for the time without them.
+    pub fn check_liveness(&mut self, now: Nanos, connect_timeout: Nanos, all_read: bool) -> Result<()> {
+        let failure = match self.state {
+            State::Connecting | State::Handshaking => self.handshake_timeout(now, connect_timeout),
+            State::Ready => match self.keep_alive(now) {
+                Err(cause) => Some(self.ended(Some(cause))),
+                Ok(()) if all_read => self.read_timeout(now),
+                Ok(()) => None,
+            },
+            State::Closing | State::Closed => None,
+        };
+        failure.map_or(Ok(()), Err)
+    }
+
     /// Sends a ping if nothing was sent for a third of the session timeout, as client libraries do.
-    pub fn keep_alive(&mut self, now: Nanos) -> io::Result<()> {
+    fn keep_alive(&mut self, now: Nanos) -> io::Result<()> {
         if self.ping_sent.is_some() || now.saturating_sub(self.last_sent) < self.timeout / 3 {
             return Ok(());
         }
@@ -364,7 +374,7 @@ impl Connection {
     }
 
     /// Returns a failure if nothing was received for two thirds of the session timeout.
-    pub fn silent(&self, now: Nanos) -> Option<Failure> {
+    fn read_timeout(&self, now: Nanos) -> Option<Failure> {
         let silence = now.saturating_sub(self.last_heard);
         (silence > self.timeout / 3 * 2).then(|| Failure::Unresponsive {
             server: self.server.to_string(),
@@ -407,7 +417,7 @@ impl Connection {
     }
 
     /// Returns the failure of a handshake that has lasted longer than `limit`.
-    pub fn late(&self, now: Nanos, limit: Nanos) -> Option<Failure> {
+    fn handshake_timeout(&self, now: Nanos, limit: Nanos) -> Option<Failure> {
         (now.saturating_sub(self.began) > limit)
             .then(|| Failure::ConnectTimeout { server: self.server.to_string(), seconds: limit.div_ceil(SECOND) })
     }

@@ -13,14 +13,13 @@ mod stream;
 pub use crate::results::OpKind;
 pub use connection::{Arrived, ConnectOptions, Connection, Identity, InFlight, State};
 pub use drive::{Arrival, Clock, Drive, Length, Nanos, Pacer, SECOND, Timer, nanos};
-pub use reconnect_policy::{RETRY_DELAY, Route};
+pub use reconnect_policy::{ReconnectPolicy, Reconnector};
 
 use crate::keyspace::Random;
 use crate::stats::Recorder;
 use drive::Gate;
 use mio::event::Event;
 use mio::{Events, Poll, Token};
-use reconnect::Away;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -130,7 +129,7 @@ pub struct Engine {
     /// All sessions have been established.
     is_open: bool,
     /// Sessions that lost their connection and have no other one yet, by their index among the connections.
-    away: BTreeMap<usize, Away>,
+    disconnected: BTreeMap<usize, Reconnector>,
     random: Random,
 }
 
@@ -172,7 +171,7 @@ impl Engine {
             next_check: 0,
             check_from: 0,
             is_open: false,
-            away: BTreeMap::new(),
+            disconnected: BTreeMap::new(),
             random: Random::new(u64::from(std::process::id())),
         };
         let mut reported = 0;
@@ -232,14 +231,14 @@ impl Engine {
         gate: &mut Option<&mut Gate>,
     ) -> Result<()> {
         let index = event.token().0;
-        let (connection, tally, away) = (&mut self.connections[index], &mut self.tally, &mut self.away);
+        let (connection, tally, disconnected) = (&mut self.connections[index], &mut self.tally, &mut self.disconnected);
         if connection.state == State::Closed {
             return Ok(());
         }
         let ended = event.is_read_closed();
         let handled = connection.handle_io(&mut self.scratch, self.clock, ended, |connection, arrived, now| {
             if let Some(arrived) = arrived {
-                if matches!(arrived, Arrived::Session) && away.remove(&index).is_some() {
+                if matches!(arrived, Arrived::Session) && disconnected.remove(&index).is_some() {
                     tally.reconnected += 1;
                     return Ok(());
                 }
@@ -257,7 +256,7 @@ impl Engine {
 
     /// Pings idle sessions, and detects silent servers.
     fn check_sessions(&mut self) -> Result<()> {
-        if !self.away.is_empty() {
+        if !self.disconnected.is_empty() {
             self.reconnect()?;
         }
         let now = self.clock.now();
@@ -267,25 +266,13 @@ impl Engine {
         let count = self.connections.len();
         let slices = (count / MIN_CHECK_BATCH).clamp(1, MAX_CHECK_BATCHES);
         self.next_check = now + CHECK_INTERVAL.min(self.options.connect_options.session_timeout / 8) / slices as Nanos;
-        // A full pass may have left replies unread: then silence means nothing.
         let all_read = self.events.iter().count() < EVENTS;
         let from = if self.check_from < count { self.check_from } else { 0 };
         let to = (from + count.div_ceil(slices)).min(count);
         self.check_from = to;
         for index in from..to {
-            let connection = &mut self.connections[index];
-            let failure = match connection.state {
-                State::Connecting | State::Handshaking => {
-                    connection.late(now, self.options.connect_options.connect_timeout)
-                }
-                State::Ready => match connection.keep_alive(now) {
-                    Err(cause) => Some(connection.ended(Some(cause))),
-                    Ok(()) if all_read => connection.silent(now),
-                    Ok(()) => None,
-                },
-                State::Closing | State::Closed => None,
-            };
-            if let Some(failure) = failure {
+            let connect_timeout = self.options.connect_options.connect_timeout;
+            if let Err(failure) = self.connections[index].check_liveness(now, connect_timeout, all_read) {
                 self.lose(index, failure)?;
             }
         }
@@ -404,20 +391,6 @@ impl Failure {
             Failure::Interrupted => "interrupted",
             Failure::Local { .. } => "local",
         }
-    }
-
-    /// Returns true if a client library would continue at another server.
-    fn passes(&self) -> bool {
-        !matches!(
-            self,
-            Failure::Protocol { .. }
-                | Failure::Skipped { .. }
-                | Failure::ErrorReply { .. }
-                | Failure::Generator { .. }
-                | Failure::Abandoned
-                | Failure::Interrupted
-                | Failure::Local { .. }
-        )
     }
 
     /// Returns the number of operations in flight at the failure: sent, with unknown outcome.

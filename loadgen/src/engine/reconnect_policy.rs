@@ -1,61 +1,276 @@
-//! Order in which a session tries the servers after it has lost its connection.
+//! Reconnect policy of all sessions: which failures are retried, at which server, when, and as which session.
+//!
+//! It runs only when a connection fails or is established, never for a request.
 
-use super::Nanos;
+use super::connection::{ConnectOptions, Connection, Identity};
+use super::{Failure, Nanos, Result};
 use crate::keyspace::Random;
+use mio::{Registry, Token};
 
-/// Time between attempts to connect, once every server was tried. Client libraries wait longer (Java's up to a second); loadgen
-/// measures the servers.
-pub const RETRY_DELAY: Nanos = 20_000_000;
+/// Backoff between attempts to connect, once every server was tried. Client libraries wait longer (Java's up to a
+/// second); loadgen measures the servers.
+const BACKOFF: Nanos = 20_000_000;
 
-#[derive(Clone, Debug, Default)]
-pub struct Route {
-    /// Servers by their index in the list of all.
-    order: Vec<usize>,
-    attempts: usize,
+/// The rules that depend on the purpose of a session.
+#[derive(Clone, Copy, Debug)]
+pub struct ReconnectPolicy {
+    /// A reply that the server skipped only ends the connection, as in client libraries.
+    retries_skipped_reply: bool,
+    /// The session that replaces an expired one also requires a server that has the newest zxid seen.
+    keeps_zxid_after_expiry: bool,
+    /// Attempts end after the session timeout plus the connect timeout.
+    has_deadline: bool,
 }
 
-impl Route {
-    /// Returns all servers in random order, as client libraries try them, so that clients do not all go to the same one. The
-    /// lost server is the last.
-    pub fn new(lost: usize, servers: usize, random: &mut Random) -> Route {
-        let mut order: Vec<usize> = (0..servers).filter(|server| *server != lost).collect();
-        for last in (1..order.len()).rev() {
-            order.swap(last, random.below(last as u64 + 1) as usize);
+impl ReconnectPolicy {
+    /// For the sessions of a throughput benchmark, which fails if the servers misbehave or stay down.
+    pub const BENCHMARK: ReconnectPolicy =
+        ReconnectPolicy { retries_skipped_reply: false, keeps_zxid_after_expiry: true, has_deadline: true };
+    /// For sessions that observe faults. Their command decides how long to wait.
+    pub const FAULT_TOLERANT: ReconnectPolicy =
+        ReconnectPolicy { retries_skipped_reply: true, keeps_zxid_after_expiry: false, has_deadline: false };
+
+    /// Returns true if a session reconnects after this failure.
+    pub fn retries(self, failure: &Failure) -> bool {
+        match failure {
+            Failure::Connect { .. }
+            | Failure::ConnectTimeout { .. }
+            | Failure::Rejected { .. }
+            | Failure::SessionExpired { .. }
+            | Failure::Lost { .. }
+            | Failure::Unresponsive { .. } => true,
+            Failure::Skipped { .. } => self.retries_skipped_reply,
+            Failure::Protocol { .. }
+            | Failure::ErrorReply { .. }
+            | Failure::Generator { .. }
+            | Failure::Abandoned
+            | Failure::Interrupted
+            | Failure::Local { .. } => false,
         }
-        order.push(lost);
-        Route { order, attempts: 0 }
+    }
+}
+
+/// Applies a [`ReconnectPolicy`] to one session. Servers are indices into [`ConnectOptions::servers`].
+#[derive(Debug)]
+pub struct Reconnector {
+    policy: ReconnectPolicy,
+    /// Session that the next connection resumes.
+    identity: Identity,
+    server: usize,
+    /// The only server to try, if there is one.
+    pinned_to: Option<usize>,
+    /// Order in which the servers are tried during this outage.
+    rotation: Vec<usize>,
+    failures: usize,
+    first_failure: Nanos,
+    next_attempt: Nanos,
+}
+
+impl Reconnector {
+    /// Starts without a session. The first attempt is due at once, at `server`.
+    pub fn new(policy: ReconnectPolicy, server: usize) -> Reconnector {
+        Reconnector {
+            policy,
+            identity: Identity::default(),
+            server,
+            pinned_to: None,
+            rotation: Vec::new(),
+            failures: 0,
+            first_failure: 0,
+            next_attempt: 0,
+        }
     }
 
-    /// Returns the number of attempts since the connection was lost.
-    pub fn attempts(&self) -> usize {
-        self.attempts
+    /// Returns the server of the current connection, or of the next attempt.
+    pub fn server(&self) -> usize {
+        self.server
     }
 
-    /// Returns the next server to try, and the time to do it.
-    pub fn next(&mut self, now: Nanos) -> (usize, Nanos) {
-        let server = self.order[self.attempts % self.order.len()];
-        self.attempts += 1;
-        (server, if self.attempts > self.order.len() { now + RETRY_DELAY } else { now })
+    /// Returns the number of failures since the session was connected, including the loss of that connection.
+    pub fn failures(&self) -> usize {
+        self.failures
     }
+
+    /// Returns the time from which the next attempt is due; `Nanos::MAX` after [`Reconnector::stop`].
+    pub fn next_attempt(&self) -> Nanos {
+        self.next_attempt
+    }
+
+    /// Sets the session that the next connection resumes.
+    pub fn resume(&mut self, identity: Identity) {
+        self.identity = identity;
+    }
+
+    /// Restricts the attempts after later failures to one server; `None` allows all.
+    pub fn pin(&mut self, server: Option<usize>) {
+        self.pinned_to = server;
+    }
+
+    /// Forgets earlier failures, and makes an attempt at `server` due at once.
+    pub fn restart_at(&mut self, server: usize) {
+        (self.server, self.failures, self.next_attempt) = (server, 0, 0);
+    }
+
+    /// Makes no further attempt due.
+    pub fn stop(&mut self) {
+        self.next_attempt = Nanos::MAX;
+    }
+
+    /// Starts the next attempt. The connection's events come with the token of `registration`.
+    pub fn connect(
+        &self,
+        options: &ConnectOptions,
+        registration: (&Registry, Token),
+        now: Nanos,
+    ) -> Result<Connection> {
+        Connection::begin(options.servers[self.server], options, self.identity.clone(), registration, now)
+    }
+
+    /// Ends the outage: the next failure starts a new rotation, without backoff.
+    pub fn on_connected(&mut self) {
+        self.failures = 0;
+    }
+
+    /// Schedules the attempt that follows a failed connection or attempt. Returns the failure if there is none.
+    pub fn on_failure(
+        &mut self,
+        failure: Failure,
+        options: &ConnectOptions,
+        random: &mut Random,
+        now: Nanos,
+    ) -> Result<()> {
+        if !self.policy.retries(&failure) {
+            return Err(failure);
+        }
+        if self.failures == 0 {
+            self.first_failure = now;
+            self.rotation = rotation(self.server, options.servers.len(), random);
+        }
+        if self.policy.has_deadline && now - self.first_failure > options.session_timeout + options.connect_timeout {
+            self.stop();
+            return Err(failure);
+        }
+        if matches!(failure, Failure::SessionExpired { .. }) {
+            let last_zxid = if self.policy.keeps_zxid_after_expiry { self.identity.last_zxid } else { 0 };
+            self.identity = Identity { last_zxid, ..Identity::default() };
+        }
+        let has_untried_server = self.pinned_to.is_none() && self.failures < self.rotation.len();
+        self.server = self.pinned_to.unwrap_or(self.rotation[self.failures % self.rotation.len()]);
+        self.next_attempt = if has_untried_server { now } else { now + BACKOFF };
+        self.failures += 1;
+        Ok(())
+    }
+}
+
+/// Returns all servers in random order, as client libraries try them, so that clients do not all go to the same one.
+/// The lost server is the last.
+fn rotation(lost: usize, servers: usize, random: &mut Random) -> Vec<usize> {
+    let mut order: Vec<usize> = (0..servers).filter(|server| *server != lost).collect();
+    for last in (1..order.len()).rev() {
+        order.swap(last, random.below(last as u64 + 1) as usize);
+    }
+    order.push(lost);
+    order
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{RETRY_DELAY, Random, Route};
+    use super::*;
     use std::collections::BTreeSet;
+    use std::net::SocketAddr;
 
-    #[test]
-    fn every_server_is_tried_once_and_the_lost_one_last() {
-        let mut random = Random::new(1);
-        let orders: BTreeSet<Vec<usize>> = (0..100).map(|_| Route::new(1, 4, &mut random).order).collect();
-        assert_eq!(orders.len(), 6, "all orders of the three others: {orders:?}");
-        assert!(orders.iter().all(|order| order[3] == 1 && order.iter().collect::<BTreeSet<_>>().len() == 4));
+    const BENCHMARK: ReconnectPolicy = ReconnectPolicy::BENCHMARK;
+    const FAULT_TOLERANT: ReconnectPolicy = ReconnectPolicy::FAULT_TOLERANT;
+
+    /// Returns options for this many servers, to which no test connects.
+    fn options(servers: usize) -> ConnectOptions {
+        let servers = vec![SocketAddr::from(([127, 0, 0, 1], 0)); servers];
+        ConnectOptions { servers, session_timeout: 100, connect_timeout: 10, tls: None }
+    }
+
+    fn lost() -> Failure {
+        Failure::Lost { server: String::new(), in_flight: 0, cause: String::new() }
+    }
+
+    fn fail(session: &mut Reconnector, failure: Failure, now: Nanos) -> Result<(usize, Nanos)> {
+        session.on_failure(failure, &options(2), &mut Random::new(1), now)?;
+        Ok((session.server(), session.next_attempt()))
+    }
+
+    /// Returns the server and the time of the attempts after `count` failures at `now`, with two servers.
+    fn attempts(session: &mut Reconnector, count: usize, now: Nanos) -> Vec<(usize, Nanos)> {
+        (0..count).map(|_| fail(session, lost(), now).unwrap()).collect()
     }
 
     #[test]
-    fn attempts_pause_once_every_server_was_tried() {
-        let mut route = Route::new(0, 2, &mut Random::new(1));
-        let tried: Vec<_> = (0..4).map(|_| route.next(5)).collect();
-        assert_eq!(tried, [(1, 5), (0, 5), (1, 5 + RETRY_DELAY), (0, 5 + RETRY_DELAY)]);
+    fn every_server_is_tried_once_in_random_order_and_the_lost_one_last() {
+        let mut random = Random::new(1);
+        let mut outage = || {
+            let mut session = Reconnector::new(FAULT_TOLERANT, 1);
+            [(); 4].map(|()| {
+                session.on_failure(lost(), &options(4), &mut random, 0).unwrap();
+                session.server()
+            })
+        };
+        let orders: BTreeSet<[usize; 4]> = (0..100).map(|_| outage()).collect();
+        assert_eq!(orders.len(), 6, "seed 1: all orders of the three others: {orders:?}");
+        assert!(orders.iter().all(|order| order[3] == 1 && BTreeSet::from(*order).len() == 4), "{orders:?}");
+    }
+
+    #[test]
+    fn attempts_back_off_once_every_server_was_tried() {
+        let mut session = Reconnector::new(BENCHMARK, 0);
+        assert_eq!(attempts(&mut session, 4, 5), [(1, 5), (0, 5), (1, 5 + BACKOFF), (0, 5 + BACKOFF)]);
+        assert_eq!(session.failures(), 4);
+    }
+
+    #[test]
+    fn a_connection_resets_the_rotation_the_backoff_and_the_deadline() {
+        let mut session = Reconnector::new(BENCHMARK, 0);
+        assert_eq!(attempts(&mut session, 3, 5)[2], (1, 5 + BACKOFF));
+        session.on_connected();
+        assert_eq!(attempts(&mut session, 2, 1_000), [(0, 1_000), (1, 1_000)]);
+    }
+
+    #[test]
+    fn a_pinned_session_tries_only_its_server_and_always_backs_off() {
+        let mut session = Reconnector::new(FAULT_TOLERANT, 0);
+        session.pin(Some(0));
+        assert_eq!(attempts(&mut session, 2, 5), [(0, 5 + BACKOFF); 2]);
+        session.pin(None);
+        assert_eq!(attempts(&mut session, 1, 5), [(1, 5 + BACKOFF)]);
+    }
+
+    #[test]
+    fn only_a_benchmark_stops_after_the_session_and_connect_timeouts() {
+        for (policy, stops) in [(BENCHMARK, true), (FAULT_TOLERANT, false)] {
+            let mut session = Reconnector::new(policy, 0);
+            fail(&mut session, lost(), 1_000).unwrap();
+            fail(&mut session, lost(), 1_110).unwrap();
+            assert_eq!(fail(&mut session, lost(), 1_111).is_err(), stops, "{policy:?}");
+            assert_eq!(session.next_attempt() == Nanos::MAX, stops, "{policy:?}");
+        }
+    }
+
+    #[test]
+    fn a_session_is_resumed_until_it_expires() {
+        for (policy, zxid_after_expiry) in [(BENCHMARK, 9), (FAULT_TOLERANT, 0)] {
+            let identity = Identity { session: 7, passwd: vec![1; 16], last_zxid: 9 };
+            let mut session = Reconnector::new(policy, 0);
+            session.resume(identity.clone());
+            fail(&mut session, lost(), 0).unwrap();
+            assert_eq!(session.identity, identity, "{policy:?}");
+            fail(&mut session, Failure::SessionExpired { server: String::new(), session: 7 }, 0).unwrap();
+            assert_eq!(session.identity, Identity { last_zxid: zxid_after_expiry, ..Identity::default() });
+        }
+    }
+
+    #[test]
+    fn a_protocol_violation_is_fatal_and_a_skipped_reply_only_for_a_benchmark() {
+        for (policy, survives_skipped_reply) in [(BENCHMARK, false), (FAULT_TOLERANT, true)] {
+            let retries = |failure| fail(&mut Reconnector::new(policy, 0), failure, 0).is_ok();
+            assert!(!retries(Failure::Protocol { server: String::new(), what: String::new() }), "{policy:?}");
+            assert_eq!(retries(Failure::Skipped { server: String::new(), got: 2, due: 1 }), survives_skipped_reply);
+        }
     }
 }
