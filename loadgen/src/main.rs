@@ -30,6 +30,7 @@ mod run;
 mod self_test;
 mod server_metrics;
 mod sessions;
+mod spread;
 mod stats;
 mod summary;
 mod threshold;

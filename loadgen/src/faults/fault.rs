@@ -2,6 +2,7 @@
 
 use super::Server;
 use super::process::{self, LaunchCommand};
+use super::role::role;
 use crate::cli::seconds;
 use crate::engine::Stop;
 use crate::keyspace::Random;
@@ -9,9 +10,6 @@ use crate::units::parse_duration;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use serde::Serialize;
-use std::fmt;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::thread::{JoinHandle, spawn};
@@ -315,135 +313,4 @@ pub type Task<T> = JoinHandle<Result<T>>;
 /// Waits for the end of a task, and returns its result.
 pub fn outcome<T>(task: Task<T>) -> Result<T> {
     task.join().unwrap_or_else(|_| Err(anyhow!("a background task exited without a result")))
-}
-
-// Four-letter words. The leader is found with `srvr`, the only one that ZooKeeper allows by default.
-
-/// Time for a server to answer. A paused one accepts connections and does not answer.
-const COMMAND_TIMEOUT: Duration = Duration::from_millis(1000);
-/// Time before all servers are asked again.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum length of an answer.
-const ANSWER: u64 = 64 << 10;
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Role {
-    Leader,
-    /// Follows a leader (as voter or observer).
-    Follower,
-    Standalone,
-    /// Answers, but serves no clients.
-    NotServing,
-    /// The server does not allow the word.
-    Forbidden,
-    Unresponsive(String),
-    Unclear(String),
-}
-
-impl Role {
-    pub(super) fn parse(answer: &str) -> Role {
-        let mode = answer.lines().find_map(|line| line.strip_prefix("Mode: "));
-        match mode.map(str::trim) {
-            Some("leader") => Role::Leader,
-            Some("follower" | "observer") => Role::Follower,
-            Some("standalone") => Role::Standalone,
-            Some(mode) => Role::Unclear(format!("mode {mode:?}")),
-            None if answer.is_empty() || answer.contains("not currently serving") => Role::NotServing,
-            None if answer.contains("whitelist") => Role::Forbidden,
-            None => Role::Unclear(answer.chars().take(60).collect()),
-        }
-    }
-
-    pub fn serves(&self) -> bool {
-        matches!(self, Role::Leader | Role::Follower | Role::Standalone)
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Role::Leader => f.write_str("is the leader"),
-            Role::Follower => f.write_str("is a follower"),
-            Role::Standalone => f.write_str("is a standalone server, so there is nothing to fail over to"),
-            Role::NotServing => f.write_str("is not serving clients"),
-            Role::Forbidden => f.write_str("does not allow srvr (add it to 4lw.commands.whitelist)"),
-            Role::Unresponsive(why) => write!(f, "does not respond: {why}"),
-            Role::Unclear(what) => write!(f, "responds to srvr with {what}"),
-        }
-    }
-}
-
-pub fn role(server: SocketAddr) -> Role {
-    match send_command(server, "srvr") {
-        Ok(answer) => Role::parse(&answer),
-        Err(e) => Role::Unresponsive(e.to_string()),
-    }
-}
-
-pub fn send_command(server: SocketAddr, word: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&server, COMMAND_TIMEOUT)?;
-    stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
-    stream.write_all(word.as_bytes())?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER).read_to_end(&mut answer)?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
-}
-
-/// Waits until one server leads and all others follow. Returns the index of the leader.
-pub fn await_leader(servers: &[Server], timeout: Duration, stop: &Stop) -> Result<usize> {
-    let began = Instant::now();
-    loop {
-        let roles: Vec<Role> = servers.iter().map(|server| role(server.address)).collect();
-        match leader_of(servers, &roles) {
-            Ok(leader) => return Ok(leader),
-            Err(said) if began.elapsed() > timeout || stop.is_set() => bail!("no healthy ensemble: {said}"),
-            Err(_) => std::thread::sleep(RETRY_INTERVAL),
-        }
-    }
-}
-
-/// Returns the index of the leader, if one of the servers leads and all others follow.
-fn leader_of(servers: &[Server], roles: &[Role]) -> Result<usize, String> {
-    let leaders: Vec<usize> = (0..roles.len()).filter(|&at| roles[at] == Role::Leader).collect();
-    match leaders[..] {
-        [leader] if roles.iter().all(Role::serves) => Ok(leader),
-        _ => {
-            let said: Vec<String> =
-                servers.iter().zip(roles).map(|(server, role)| format!("{server} {role}")).collect();
-            Err(said.join("; "))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_answers_of_servers_are_understood() {
-        for (answer, role) in [
-            ("Zookeeper version: 3.8\nMode: leader\nNode count: 5\n", Role::Leader),
-            ("Mode: follower\n", Role::Follower),
-            ("Mode: observer\n", Role::Follower),
-            ("Mode: standalone\n", Role::Standalone),
-            ("This ZooKeeper instance is not currently serving requests\n", Role::NotServing),
-            ("", Role::NotServing),
-            ("srvr is not executed because it is not in the whitelist.\n", Role::Forbidden),
-            ("Mode: read-only\n", Role::Unclear("mode \"read-only\"".into())),
-            ("HTTP/1.1 400 Bad Request", Role::Unclear("HTTP/1.1 400 Bad Request".into())),
-        ] {
-            assert_eq!(Role::parse(answer), role, "{answer:?}");
-        }
-    }
-
-    #[test]
-    fn one_leads_and_all_others_follow_or_each_servers_word_is_told() {
-        let servers = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"].map(|text| text.parse::<Server>().unwrap());
-        use Role::{Follower, Leader, NotServing};
-        assert_eq!(leader_of(&servers, &[Follower, Leader, Follower]), Ok(1));
-        let two = leader_of(&servers, &[Leader, Leader, Follower]).unwrap_err();
-        assert_eq!(two, "127.0.0.1:1 is the leader; 127.0.0.1:2 is the leader; 127.0.0.1:3 is a follower");
-        assert!(leader_of(&servers, &[Leader, NotServing, Follower]).is_err());
-        assert!(leader_of(&servers, &[Follower, Follower, Follower]).is_err());
-    }
 }

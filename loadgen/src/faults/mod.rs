@@ -1,15 +1,18 @@
 //! Faults: damage to a server that is undone again. `failover` measures their effect; other commands have them beside their
 //! load.
 //!
-//! [`fault`] reads the user's choice, finds the leader and injects the fault; [`effect`] checks that it did something; [`process`] finds servers and starts them again.
+//! [`fault`] reads the user's choice and injects the fault; [`mod@role`] finds the leader; [`effect`] checks that the
+//! fault did something; [`process`] finds servers and starts them again.
 
 mod effect;
 mod fault;
 mod process;
+mod role;
 
 pub use effect::{EffectWatch, StateBeforeFault};
-pub use fault::{FaultArgs, Kind, POLL_INTERVAL, Role, Task, await_leader, outcome, role, send_command};
+pub use fault::{FaultArgs, Kind, POLL_INTERVAL, Task, outcome};
 pub use process::{is_gone, listening_on, signal};
+pub use role::{Role, await_leader, role, send_command};
 
 use crate::cli::resolve_one;
 use crate::engine::{Clock, Nanos, Stop, nanos};

@@ -3,7 +3,8 @@
 use super::draw::{Anchor, Axis, Canvas, Chart, Panel, Svg, WIDTH, fill, fitted, width_of};
 use super::page::{Section, System};
 use super::report_data::{Curve, Measurement, RoundTimeline, TimePoint};
-use super::subject::{Better, Metric, Spread, Unit};
+use super::subject::{Better, Metric, Unit};
+use crate::spread::Spread;
 
 /// Returns all charts for which a section has the data.
 pub fn charts(section: &Section, number: usize) -> Vec<Chart> {

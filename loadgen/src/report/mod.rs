@@ -13,7 +13,6 @@ mod subject;
 mod table;
 mod throughput;
 
-pub use subject::Spread;
 pub use throughput::CurvePosition;
 
 use crate::run::Exit;

@@ -2,9 +2,10 @@
 
 use super::draw::{CHARTS, Chart, DARK_VARIABLES, VARIABLES, escape, series};
 use super::report_data::{Conclusions, Measurement};
-use super::subject::{self, Document, Metric, Spread, value};
+use super::subject::{self, Document, Metric, value};
 use super::table::{self, Contrast};
 use crate::noise;
+use crate::spread::Spread;
 use serde_json::{Map, Value};
 use std::fmt::Write as _;
 use std::path::PathBuf;

@@ -1,9 +1,10 @@
 //! Extracts the data for a report from a document of any command.
 
-use super::subject::{Better, Document, Metric, Spread, Unit, malformed};
+use super::subject::{Better, Document, Metric, Unit, malformed};
 use super::throughput::CurvePosition;
 use crate::failover::{Phases, phases_of};
 use crate::results::Percentiles;
+use crate::spread::Spread;
 use crate::verify::with_display_names;
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;

@@ -2,9 +2,10 @@
 
 use super::draw::escape;
 use super::page::{Section, Source, System};
-use super::subject::{Better, INCIDENTAL, Metric, Spread, Unit, value};
+use super::subject::{Better, INCIDENTAL, Metric, Unit, value};
 use crate::failover::{PARTS, Phases};
 use crate::noise::{Difference, Volatility};
+use crate::spread::Spread;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -3,7 +3,8 @@
 use super::draw::{Axis, Chart, Svg};
 use super::page::Section;
 use super::report_data::{LoadPoint, Measurement};
-use super::subject::{self, Spread, Unit};
+use super::subject::{self, Unit};
+use crate::spread::Spread;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;

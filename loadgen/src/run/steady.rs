@@ -5,8 +5,8 @@
 use super::Run;
 use crate::engine::Failure;
 use crate::keyspace::KeySpace;
-use crate::report::Spread;
 use crate::results::{Measured, OpKind, Status};
+use crate::spread::Spread;
 use crate::workers::Span;
 use anyhow::{Result, bail};
 use serde::Serialize;
