@@ -7,6 +7,7 @@ use crate::engine::{Failure, Stop};
 use crate::faults::{Role, is_gone, listening_on, role, send_command, signal};
 use crate::server_metrics::{Source, scrape_all};
 use anyhow::{Context, Result, bail};
+use ringkeeper_client::four_letter::Fields;
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
@@ -144,8 +145,9 @@ impl<'a> Ensemble<'a> {
     pub fn hosts(&self) -> Vec<String> {
         let describe = |server: &SocketAddr| {
             let envi = send_command(*server, "envi").ok()?;
-            let field = |name: &str| envi.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-            Some(format!("{} ({}, kernel {})", field("host.name")?, field("os.arch")?, field("os.version")?))
+            let fields = Fields::from_envi(&envi);
+            let [host, arch, kernel] = ["host.name", "os.arch", "os.version"].map(|name| fields.get(name));
+            Some(format!("{} ({}, kernel {})", host?, arch?, kernel?))
         };
         self.servers.iter().filter_map(describe).collect()
     }
@@ -225,9 +227,8 @@ pub fn check_vacant(variant: &Variant) -> Result<()> {
 
 /// Returns the version that a server reports.
 pub fn version(address: &str) -> Option<String> {
-    let answer = send_command(resolve_one(address).ok()?, "srvr").ok()?;
-    let line = answer.lines().find(|line| line.to_ascii_lowercase().contains("version"))?;
-    Some(line.split_once(':').map_or(line, |(_, version)| version).trim().to_owned())
+    let srvr = send_command(resolve_one(address).ok()?, "srvr").ok()?;
+    Fields::from_srvr(&srvr).version().map(str::to_owned)
 }
 
 fn spawn(line: &[String], log: &Path) -> Result<Child> {

@@ -14,9 +14,9 @@ use super::results::Quantiles;
 use super::round::Record;
 use crate::engine::Nanos;
 use crate::faults::{self, Server};
+use ringkeeper_client::four_letter::Fields;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
-use std::collections::HashMap;
 use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -246,12 +246,12 @@ pub fn query_all(servers: &[Server]) -> Vec<Reading> {
 impl Reading {
     /// Reads the answer to `mntr`, which was requested at `sent_us` and received at `heard_us` by our clock.
     fn parse(mntr: &str, sent_us: f64, heard_us: f64) -> Reading {
-        let lines: HashMap<&str, &str> = mntr.lines().filter_map(|line| line.split_once('\t')).collect();
-        let number = |name: &str| lines.get(name)?.trim().parse::<f64>().ok();
+        let fields = Fields::from_mntr(mntr);
+        let number = |name: &str| fields.number::<f64>(name);
         let millis = |name: &str| number(name).map(|us| us / 1e3);
         let ahead = number("zk_clock_us").map_or(0.0, |theirs| ahead(theirs, sent_us, heard_us));
         Reading {
-            leads: lines.get("zk_server_state").is_some_and(|state| state.trim() == "leader"),
+            leads: fields.mode() == Some("leader"),
             elections: number("zk_cnt_election_time").zip(number("zk_sum_election_time")),
             noticed_us: number("zk_leader_change_noticed_us").map(|us| us - ahead),
             elect: millis("zk_leader_change_elect_us"),

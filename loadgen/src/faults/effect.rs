@@ -2,6 +2,7 @@
 
 use super::{Role, Server, send_command};
 use anyhow::{Result, bail};
+use ringkeeper_client::four_letter::Fields;
 use std::net::SocketAddr;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -27,12 +28,8 @@ impl State {
     }
 
     fn parse(srvr: &str) -> State {
-        let field = |name: &str| srvr.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-        State {
-            role: Role::parse(srvr),
-            zxid: field("Zxid: 0x").and_then(|hex| u64::from_str_radix(hex, 16).ok()),
-            received: field("Received: ").and_then(|count| count.parse().ok()),
-        }
+        let fields = Fields::from_srvr(srvr);
+        State { role: Role::parse(srvr), zxid: fields.zxid(), received: fields.number("Received") }
     }
 
     fn epoch(&self) -> Option<u64> {

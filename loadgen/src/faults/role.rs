@@ -3,17 +3,17 @@
 use super::Server;
 use crate::engine::Stop;
 use anyhow::{Result, bail};
+use ringkeeper_client::four_letter::{self, Fields};
 use std::fmt;
-use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// Time for a server to answer. A paused one accepts connections and does not answer.
+/// Time for a server to respond. A paused one accepts connections and does not respond.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Time before all servers are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum length of an answer.
-const ANSWER: u64 = 64 << 10;
+/// Maximum length of a response.
+const MAX_RESPONSE: u64 = 64 << 10;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Role {
@@ -21,7 +21,7 @@ pub enum Role {
     /// Follows a leader (as voter or observer).
     Follower,
     Standalone,
-    /// Answers, but serves no clients.
+    /// Responds, but serves no clients.
     NotServing,
     /// The server does not allow the word.
     Forbidden,
@@ -30,16 +30,15 @@ pub enum Role {
 }
 
 impl Role {
-    pub(super) fn parse(answer: &str) -> Role {
-        let mode = answer.lines().find_map(|line| line.strip_prefix("Mode: "));
-        match mode.map(str::trim) {
+    pub(super) fn parse(response: &str) -> Role {
+        match Fields::from_srvr(response).mode() {
             Some("leader") => Role::Leader,
             Some("follower" | "observer") => Role::Follower,
             Some("standalone") => Role::Standalone,
             Some(mode) => Role::Unclear(format!("mode {mode:?}")),
-            None if answer.is_empty() || answer.contains("not currently serving") => Role::NotServing,
-            None if answer.contains("whitelist") => Role::Forbidden,
-            None => Role::Unclear(answer.chars().take(60).collect()),
+            None if response.is_empty() || four_letter::is_not_serving(response) => Role::NotServing,
+            None if four_letter::is_not_allowed(response) => Role::Forbidden,
+            None => Role::Unclear(response.chars().take(60).collect()),
         }
     }
 
@@ -64,18 +63,16 @@ impl fmt::Display for Role {
 
 pub fn role(server: SocketAddr) -> Role {
     match send_command(server, "srvr") {
-        Ok(answer) => Role::parse(&answer),
+        Ok(response) => Role::parse(&response),
         Err(e) => Role::Unresponsive(e.to_string()),
     }
 }
 
-pub fn send_command(server: SocketAddr, word: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&server, COMMAND_TIMEOUT)?;
+/// Sends a four-letter word, with loadgen's limits on the time and the length of the response.
+pub fn send_command(server: SocketAddr, command: &str) -> std::io::Result<String> {
+    let stream = TcpStream::connect_timeout(&server, COMMAND_TIMEOUT)?;
     stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
-    stream.write_all(word.as_bytes())?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER).read_to_end(&mut answer)?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    four_letter::send_command_on(stream, command, MAX_RESPONSE)
 }
 
 /// Waits until one server leads and all others follow. Returns the index of the leader.
@@ -110,7 +107,7 @@ mod tests {
 
     #[test]
     fn the_answers_of_servers_are_understood() {
-        for (answer, role) in [
+        for (response, role) in [
             ("Zookeeper version: 3.8\nMode: leader\nNode count: 5\n", Role::Leader),
             ("Mode: follower\n", Role::Follower),
             ("Mode: observer\n", Role::Follower),
@@ -121,7 +118,7 @@ mod tests {
             ("Mode: read-only\n", Role::Unclear("mode \"read-only\"".into())),
             ("HTTP/1.1 400 Bad Request", Role::Unclear("HTTP/1.1 400 Bad Request".into())),
         ] {
-            assert_eq!(Role::parse(answer), role, "{answer:?}");
+            assert_eq!(Role::parse(response), role, "{response:?}");
         }
     }
 
