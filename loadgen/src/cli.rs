@@ -227,6 +227,16 @@ pub struct FileArgs {
     pub hdr_log: Option<PathBuf>,
 }
 
+/// Output of a command that has no periodic progress report.
+#[derive(Clone, Debug, Args)]
+pub struct SummaryArgs {
+    #[command(flatten)]
+    pub files: FileArgs,
+    /// Print only the summary, without progress.
+    #[arg(short, long)]
+    pub quiet: bool,
+}
+
 /// Reports and their files.
 #[derive(Clone, Debug, Args, Serialize)]
 pub struct OutputArgs {

@@ -30,17 +30,17 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 #[derive(Debug, Serialize)]
-pub struct Document<Settings, Findings> {
+pub struct Document<Settings, Results> {
     schema: u32,
     command: &'static str,
     started_ms: u64,
     settings: Settings,
     environment: Environment,
-    pub result: Findings,
+    pub result: Results,
 }
 
-impl<Settings: Serialize, Findings: Serialize> Document<Settings, Findings> {
-    pub fn new(command: &'static str, started: SystemTime, settings: Settings, result: Findings) -> Self {
+impl<Settings: Serialize, Results: Serialize> Document<Settings, Results> {
+    pub fn new(command: &'static str, started: SystemTime, settings: Settings, result: Results) -> Self {
         let started_ms = started.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64);
         Document { schema: 1, command, started_ms, settings, environment: Environment::probe(None), result }
     }

@@ -3,7 +3,7 @@
 //! The null server answers at once, from a process of its own, so that the kernel counts the CPU time of both apart. The
 //! remaining latency is that of the kernel, there and back, and loadgen's own lateness.
 
-use crate::cli::{self, FileArgs, TargetArgs, seconds};
+use crate::cli::{self, SummaryArgs, TargetArgs, seconds};
 use crate::engine::{Arrival, Clock, Stop};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::LiveLine;
@@ -82,11 +82,7 @@ pub struct SelfTestArgs {
     pub limits: Limits<SelfTestResults>,
     #[command(flatten)]
     #[serde(skip)]
-    pub files: FileArgs,
-    /// Print only the summary, without progress.
-    #[arg(short, long)]
-    #[serde(skip)]
-    pub quiet: bool,
+    pub output: SummaryArgs,
     /// Run as the null server until standard input is closed.
     #[arg(long, hide = true)]
     #[serde(skip)]
@@ -123,7 +119,7 @@ pub fn self_test(args: &SelfTestArgs, stop: &Stop) -> Result<Exit> {
     let each = ["maximum", "half"].into_iter().zip(&totals);
     let named =
         each.flat_map(|(when, of)| of.named().into_iter().map(move |(n, times)| (format!("{when}.{n}"), times)));
-    document.publish(&args.files, &summary(found), started, &named.collect::<Vec<_>>())?;
+    document.publish(&args.output.files, &summary(found), started, &named.collect::<Vec<_>>())?;
     Ok(args.limits.check(found.half.as_ref().unwrap_or(&found.maximum).status, found))
 }
 
@@ -190,7 +186,7 @@ impl Server {
             clock: Clock::start(),
             stop: stop.clone(),
         };
-        let mut live = LiveLine::new(args.quiet, None);
+        let mut live = LiveLine::new(args.output.quiet, None);
         let outcome = load_spec.execute(&mut live, |_, mine| {
             let nodes = mine.map(|connection| Nodes::new("/loadgen", 0, connection)).collect();
             Workload::new(&mix, keys.clone(), (Distribution::Uniform, &sizes), Random::new(1), nodes)

@@ -15,6 +15,11 @@ pub fn duration(ns: f64) -> String {
     format!("{} {unit}", three_digits(value))
 }
 
+/// Formats a time in milliseconds, like [`duration`].
+pub fn duration_ms(ms: f64) -> String {
+    duration(ms * 1e6)
+}
+
 fn three_digits(value: f64) -> String {
     match value {
         v if v < 9.995 => format!("{v:.2}"),

@@ -11,7 +11,7 @@ mod results;
 mod run;
 mod topology;
 
-use crate::cli::{FileArgs, rate, seconds};
+use crate::cli::{SummaryArgs, rate, seconds};
 use crate::compare::{Settings, Variant, VariantFile, check_settings, expand, rotation};
 use crate::engine::{Failure, Stop};
 use crate::results::Document;
@@ -41,7 +41,7 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
     'all: for repetition in 1..=args.repetitions {
         for at in rotation(variants.len(), repetition, args.repetitions) {
             let (variant, system) = (&variants[at], &mut systems[at]);
-            if !args.quiet {
+            if !args.output.quiet {
                 eprintln!("run {repetition}/{} of {}", args.repetitions, variant.name);
             }
             match run::run(args, &topology, variant, repetition, stop) {
@@ -69,7 +69,7 @@ pub fn distance(args: &DistanceArgs, stop: &Stop) -> Result<Exit> {
     let found = &document.result;
     let latencies = found.latencies();
     let latencies: Vec<_> = latencies.iter().map(|(name, times)| (name.clone(), times)).collect();
-    document.publish(&args.files, &results::summary(args, found), started, &latencies)?;
+    document.publish(&args.output.files, &results::summary(args, found), started, &latencies)?;
     Ok(args.limits.check(found.status, found))
 }
 
@@ -192,11 +192,7 @@ pub struct DistanceArgs {
     pub limits: Limits<DistanceResults>,
     #[command(flatten)]
     #[serde(skip)]
-    pub files: FileArgs,
-    /// Print only the summary, without progress.
-    #[arg(short, long)]
-    #[serde(skip)]
-    pub quiet: bool,
+    pub output: SummaryArgs,
 }
 
 impl DistanceArgs {

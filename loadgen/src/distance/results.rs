@@ -3,29 +3,26 @@
 use super::DistanceArgs;
 use super::run::{Partition, RegionResult, RunResult};
 use crate::results::{Percentiles, Status};
+use crate::spread::Spread;
 use crate::stats::Times;
 use crate::summary::{ending, errors};
 use crate::threshold::Metrics;
-use crate::units::{count, duration, exact};
+use crate::units::{count, duration_ms, exact};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Median and range of a metric over several runs.
+/// A [`Spread`] over several runs, as the JSON document has it: without the count.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Spread {
+pub struct MedianRange {
     pub median: f64,
     pub min: f64,
     pub max: f64,
 }
 
-impl Spread {
-    fn of(values: impl Iterator<Item = f64>) -> Option<Spread> {
-        let mut values: Vec<f64> = values.collect();
-        values.sort_by(f64::total_cmp);
-        let (min, max) = (*values.first()?, *values.last()?);
-        let median = (values[(values.len() - 1) / 2] + values[values.len() / 2]) / 2.0;
-        Some(Spread { median, min, max })
+impl MedianRange {
+    fn of(values: impl Iterator<Item = f64>) -> Option<MedianRange> {
+        Spread::of(values).map(|Spread { median, min, max, .. }| MedianRange { median, min, max })
     }
 }
 
@@ -45,12 +42,12 @@ pub struct RegionSpread {
     pub region: String,
     /// Runs in which this region had the leader.
     pub led: usize,
-    pub round_trip_ms: Option<Spread>,
-    pub writes_p50_ms: Option<Spread>,
-    pub writes_p99_ms: Option<Spread>,
-    pub write_round_trips: Option<Spread>,
-    pub reads_p50_ms: Option<Spread>,
-    pub reads_p99_ms: Option<Spread>,
+    pub round_trip_ms: Option<MedianRange>,
+    pub writes_p50_ms: Option<MedianRange>,
+    pub writes_p99_ms: Option<MedianRange>,
+    pub write_round_trips: Option<MedianRange>,
+    pub reads_p50_ms: Option<MedianRange>,
+    pub reads_p99_ms: Option<MedianRange>,
 }
 
 impl System {
@@ -71,7 +68,7 @@ impl System {
 
     fn region(&self, at: usize, name: &str) -> RegionSpread {
         let regions = || self.runs.iter().map(|run| &run.regions[at]);
-        let of = |metric: fn(&RegionResult) -> Option<f64>| Spread::of(regions().filter_map(metric));
+        let of = |metric: fn(&RegionResult) -> Option<f64>| MedianRange::of(regions().filter_map(metric));
         RegionSpread {
             region: name.to_owned(),
             led: self.runs.iter().filter(|run| run.leader == name).count(),
@@ -143,7 +140,7 @@ fn reads(region: &RegionResult) -> &Times {
 
 fn ratios(first: &System, other: &System) -> Vec<Ratio> {
     let pairs = first.regions.iter().zip(&other.regions);
-    let ratio = |one: Option<Spread>, to: Option<Spread>| Some(one?.median / to?.median);
+    let ratio = |one: Option<MedianRange>, to: Option<MedianRange>| Some(one?.median / to?.median);
     let of = |(one, to): (&RegionSpread, &RegionSpread)| {
         Some(Ratio {
             system: first.name.clone(),
@@ -196,16 +193,12 @@ fn greatest(values: impl Iterator<Item = f64>) -> Option<f64> {
 
 // Summary for people.
 
-fn ms(value: f64) -> String {
-    duration(value * 1e6)
-}
-
 /// Formats the median, and the range if the runs differ.
-fn told(spread: Option<Spread>, show: impl Fn(f64) -> String) -> String {
+fn told(spread: Option<MedianRange>, show: impl Fn(f64) -> String) -> String {
     match spread {
         None => "-".into(),
-        Some(Spread { median, min, max }) if min == max => show(median),
-        Some(Spread { median, min, max }) => format!("{} ({} to {})", show(median), show(min), show(max)),
+        Some(MedianRange { median, min, max }) if min == max => show(median),
+        Some(MedianRange { median, min, max }) => format!("{} ({} to {})", show(median), show(min), show(max)),
     }
 }
 
@@ -250,12 +243,12 @@ fn table(text: &mut String, system: &System) {
         let quorum = if region.led > 0 { " (quorum)" } else { "" };
         rows.push([
             format!("{}{leads}", region.region),
-            told(region.round_trip_ms, ms) + quorum,
-            told(region.writes_p50_ms, ms),
-            told(region.writes_p99_ms, ms),
+            told(region.round_trip_ms, duration_ms) + quorum,
+            told(region.writes_p50_ms, duration_ms),
+            told(region.writes_p99_ms, duration_ms),
             told(region.write_round_trips, |times| format!("{times:.2}")),
-            told(region.reads_p50_ms, ms),
-            told(region.reads_p99_ms, ms),
+            told(region.reads_p50_ms, duration_ms),
+            told(region.reads_p99_ms, duration_ms),
         ]);
     }
     for row in &rows {
@@ -276,19 +269,19 @@ fn push_cuts(text: &mut String, system: &System, of_leader: bool) {
     if cuts.is_empty() {
         return;
     }
-    let of = |metric: fn(&Partition) -> f64| Spread::of(cuts.iter().map(|cut| metric(cut)));
+    let of = |metric: fn(&Partition) -> f64| MedianRange::of(cuts.iter().map(|cut| metric(cut)));
     let sum = |metric: fn(&Partition) -> usize| count(cuts.iter().map(|cut| metric(cut)).sum::<usize>() as f64);
     let _ = writeln!(
         text,
         "  {} partitioned for {}: write downtime in other regions {}; its own clients could read for {}, lost {} \
          connections, {} sessions expired; recovery time {}",
         if of_leader { "the leader's region" } else { "a follower's region" },
-        told(of(|cut| cut.lasted_ms), ms),
-        told(of(|cut| cut.others_without_write_ms), ms),
-        told(of(|cut| cut.reads_for_ms), ms),
+        told(of(|cut| cut.lasted_ms), duration_ms),
+        told(of(|cut| cut.others_without_write_ms), duration_ms),
+        told(of(|cut| cut.reads_for_ms), duration_ms),
         sum(|cut| cut.connections_lost),
         sum(|cut| cut.sessions_expired),
-        told(of(|cut| cut.back_ms), ms),
+        told(of(|cut| cut.back_ms), duration_ms),
     );
 }
 

@@ -7,7 +7,7 @@ use super::packets::{self, Device};
 use super::topology::Topology;
 use crate::cli::TargetArgs;
 use crate::compare::{Ensemble, Plan, Variant, file_name, fresh_dir, version};
-use crate::engine::{Clock, Failure, Nanos, SECOND, Stop, nanos};
+use crate::engine::{Clock, Failure, Nanos, SECOND, Stop, millis, nanos};
 use crate::faults::{Server, await_leader, number, outcome};
 use crate::keyspace::KeySpace;
 use crate::prepare::Bench;
@@ -235,7 +235,7 @@ impl Experiment<'_> {
             writes_us.percentiles().filter(|_| round_trip > 0).map(|found| found.p50 * 1e3 / round_trip as f64);
         RegionResult {
             region: self.name(region),
-            round_trip_ms: ms(round_trip),
+            round_trip_ms: millis(round_trip),
             writes_us,
             write_round_trips,
             reads_us,
@@ -298,12 +298,12 @@ impl Experiment<'_> {
         Ok(Partition {
             region: name,
             led: of_leader,
-            lasted_ms: ms(healed - at),
-            others_without_write_ms: ms(longest_gap(&observations.samples, region, at, healed)),
-            reads_for_ms: ms(last_read.map_or(0, |sample| sample.answered - at)),
+            lasted_ms: millis(healed - at),
+            others_without_write_ms: millis(longest_gap(&observations.samples, region, at, healed)),
+            reads_for_ms: millis(last_read.map_or(0, |sample| sample.answered - at)),
             connections_lost: there(&observations.losses),
             sessions_expired: there(&observations.expired),
-            back_ms: ms(back - healed),
+            back_ms: millis(back - healed),
             leader_afterwards: self.name(leader_afterwards),
         })
     }
@@ -330,10 +330,6 @@ fn longest_gap(samples: &[Sample], cut_off: usize, at: Nanos, healed: Nanos) -> 
     let answers: Vec<Nanos> = writes.map(|sample| sample.answered).collect();
     let gaps = answers.windows(2).filter(|pair| (at..=healed).contains(&pair[1]));
     gaps.map(|pair| pair[1] - pair[0]).max().unwrap_or(healed - at)
-}
-
-fn ms(time: Nanos) -> f64 {
-    time as f64 / 1e6
 }
 
 #[cfg(test)]

@@ -380,6 +380,11 @@ pub fn nanos(d: Duration) -> Nanos {
     u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// Converts nanoseconds to milliseconds.
+pub fn millis(time: Nanos) -> f64 {
+    time as f64 / 1e6
+}
+
 // Kernel timer that wakes the event loop: epoll's own timeout counts whole milliseconds.
 
 /// A timerfd. Its expiry is an event; it needs no read, because it is registered edge-triggered.

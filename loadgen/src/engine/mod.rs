@@ -12,7 +12,7 @@ mod stream;
 
 pub use crate::results::OpKind;
 pub use connection::{Arrived, ConnectOptions, Connection, Identity, InFlight, State};
-pub use drive::{Arrival, Clock, Drive, Length, Nanos, Pacer, SECOND, Timer, nanos};
+pub use drive::{Arrival, Clock, Drive, Length, Nanos, Pacer, SECOND, Timer, millis, nanos};
 pub use reconnect_policy::{ReconnectPolicy, Reconnector};
 
 use crate::keyspace::Random;

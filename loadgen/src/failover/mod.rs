@@ -14,7 +14,7 @@ mod verify;
 pub use phases::{PARTS, Phases, of_result as phases_of};
 pub use results::{FailoverResults, Quantiles};
 
-use crate::cli::{FileArgs, TargetArgs, prefix, rate, seconds, value_size, within};
+use crate::cli::{SummaryArgs, TargetArgs, prefix, rate, seconds, value_size, within};
 use crate::cpu;
 use crate::engine::{Clock, ConnectOptions, Failure, Stop};
 use crate::faults::{self, FaultArgs, Server};
@@ -56,7 +56,7 @@ pub fn failover(args: &FailoverArgs, stop: &Stop) -> Result<Exit> {
     let found = run.end(failures);
     let document = Document::new("failover", started, Settings { args, fault: args.faults.kind(), seed }, found);
     let found = &document.result;
-    document.publish_log(&args.files, &report::summary(args, found), began, &found.log)?;
+    document.publish_log(&args.output.files, &report::summary(args, found), began, &found.log)?;
     Ok(args.limits.check(found.status, found))
 }
 
@@ -94,7 +94,7 @@ impl<'a> FailoverRun<'a> {
             tls: TlsArgs::default(),
         };
         let leader = &[servers[leader].address];
-        let bench = Bench { target: &plain, servers: leader, keys: &keys, clock, quiet: args.quiet };
+        let bench = Bench { target: &plain, servers: leader, keys: &keys, clock, quiet: args.output.quiet };
         bench.prepare(&Stop::default(), |tree| {
             tree.make_prefix()?;
             tree.make(&[history.root().to_owned()])?;
@@ -125,7 +125,7 @@ impl<'a> FailoverRun<'a> {
                 Err(error) => return Err(error.context(format!("round {number}"))),
             };
             let line = report::line(number, self.args.rounds, self.accumulator.add(&record, &self.servers));
-            if !self.args.quiet {
+            if !self.args.output.quiet {
                 eprintln!("{line}");
             }
             if let Some(failure) = failure {
@@ -169,7 +169,7 @@ impl<'a> FailoverRun<'a> {
 
     /// Removes all writes and their parents, and the prefix if nothing else is under it.
     fn clear(&self, history: &WriteHistory) -> Result<(), Failure> {
-        let (servers, quiet) = ([self.servers[0].address], self.args.quiet);
+        let (servers, quiet) = ([self.servers[0].address], self.args.output.quiet);
         let bench = Bench { target: &self.plain, servers: &servers, keys: &self.keys, clock: self.clock, quiet };
         let writes: Vec<String> = history.writes().map(|(id, _)| history.path(id)).collect();
         // An interrupt that ended the load must not stop the cleanup.
@@ -306,11 +306,7 @@ pub struct FailoverArgs {
     pub limits: Limits<FailoverResults>,
     #[command(flatten)]
     #[serde(skip)]
-    pub files: FileArgs,
-    /// Print only the summary, without progress.
-    #[arg(short, long)]
-    #[serde(skip)]
-    pub quiet: bool,
+    pub output: SummaryArgs,
 }
 
 fn rate_or_none(text: &str) -> Result<f64, String> {

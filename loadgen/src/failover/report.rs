@@ -6,23 +6,20 @@ use super::results::{ClientErrors, FailoverResults, Quantiles, RoundResults};
 use crate::faults::names;
 use crate::summary::ending;
 use crate::threshold::Metrics;
-use crate::units::{count, duration};
+use crate::units::{count, duration, duration_ms};
 use std::fmt::Write as _;
-
-fn ms(value: f64) -> String {
-    duration(value * 1e6)
-}
 
 pub fn line(number: u32, of: u32, round: &RoundResults) -> String {
     let led = if round.led { "leader" } else { "follower" };
-    let worst = |gaps: &[f64]| ms(gaps.iter().copied().fold(0.0, f64::max));
+    let worst = |gaps: &[f64]| duration_ms(gaps.iter().copied().fold(0.0, f64::max));
     let gap = if round.write_gap_open {
-        format!("write downtime {}, until the round ended", ms(round.write_gap_ms))
+        format!("write downtime {}, until the round ended", duration_ms(round.write_gap_ms))
     } else {
-        format!("write downtime {}", ms(round.write_gap_ms))
+        format!("write downtime {}", duration_ms(round.write_gap_ms))
     };
-    let back =
-        round.back_ms.map_or("server not recovered".into(), |back| format!("server recovered after {}", ms(back)));
+    let back = round
+        .back_ms
+        .map_or("server not recovered".into(), |back| format!("server recovered after {}", duration_ms(back)));
     format!(
         "round {number:>3}/{of}  {} ({led}): {gap}; clients of surviving servers: max {}, {}; clients of the \
          failed server: max {}; {back}",
@@ -63,7 +60,7 @@ pub fn summary(args: &FailoverArgs, found: &FailoverResults) -> String {
         let _ = writeln!(text, "between rounds: {} connections lost", count(found.lost_between as f64));
     }
     verification(&mut text, found);
-    let late = ms(found.late_ms);
+    let late = duration_ms(found.late_ms);
     let _ = writeln!(text, "loadgen issued operations at most {late} late; it used {:.2} cores", found.own_cores);
     text + &ending(found.status, &found.failures)
 }
@@ -111,7 +108,7 @@ fn phases(text: &mut String, found: &FailoverResults) {
 }
 
 fn quantiles(q: &Quantiles) -> [String; 5] {
-    [count(q.count as f64), ms(q.p50), ms(q.p90), ms(q.p99), ms(q.max)]
+    [count(q.count as f64), duration_ms(q.p50), duration_ms(q.p90), duration_ms(q.p99), duration_ms(q.max)]
 }
 
 fn latencies(text: &mut String, found: &FailoverResults) {

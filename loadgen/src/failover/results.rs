@@ -6,7 +6,7 @@ use super::client::Sample;
 use super::phases::{Gap, Phases, Timeline, longest};
 use super::round::Record;
 use super::verify::Verification;
-use crate::engine::{Nanos, SECOND};
+use crate::engine::{Nanos, SECOND, millis};
 use crate::faults::Server;
 use crate::latency_log::LatencyLog;
 use crate::results::{OpKind, Status, error_name};
@@ -151,10 +151,6 @@ impl Quantiles {
     }
 }
 
-fn ms(ns: Nanos) -> f64 {
-    ns as f64 / 1e6
-}
-
 impl RoundResults {
     pub fn of(record: &Record, servers: &[Server]) -> RoundResults {
         let acks = |client| record.acknowledged(client);
@@ -163,29 +159,29 @@ impl RoundResults {
         let before = record.began..record.fault;
         let after = record.undone..record.ended;
         let steady = longest(acks(None), &before, &before);
-        let back = record.returned.map(|at| ms(at - record.undone));
+        let back = record.returned.map(|at| millis(at - record.undone));
         let gaps_of = |survivors: bool| -> Vec<f64> {
             let clients = (0..record.placed.len()).filter(|&client| record.survives(client) == survivors);
-            clients.filter_map(|client| Some(ms(longest(acks(Some(client)), &span, &window)?.length()))).collect()
+            clients.filter_map(|client| Some(millis(longest(acks(Some(client)), &span, &window)?.length()))).collect()
         };
         RoundResults {
             server: servers[record.target].to_string(),
             led: record.target == record.leader,
-            lead_ms: ms(record.fault - record.began),
-            effect_ms: ms(record.effective.saturating_sub(record.fault)),
-            write_gap_ms: gap.map_or(0.0, |gap| ms(gap.length())),
+            lead_ms: millis(record.fault - record.began),
+            effect_ms: millis(record.effective.saturating_sub(record.fault)),
+            write_gap_ms: gap.map_or(0.0, |gap| millis(gap.length())),
             write_gap_open: gap.is_some_and(|gap| gap.open),
             phases_ms: record.phases(),
-            first_write_after_ms: gap.map_or(0.0, |gap| ms(gap.to.saturating_sub(record.fault))),
-            steady_gap_ms: steady.as_ref().map_or(0.0, |gap| ms(gap.length())),
-            return_gap_ms: back.and_then(|_| longest(acks(None), &after, &after)).map(|gap: Gap| ms(gap.length())),
+            first_write_after_ms: gap.map_or(0.0, |gap| millis(gap.to.saturating_sub(record.fault))),
+            steady_gap_ms: steady.as_ref().map_or(0.0, |gap| millis(gap.length())),
+            return_gap_ms: back.and_then(|_| longest(acks(None), &after, &after)).map(|gap: Gap| millis(gap.length())),
             back_ms: back,
             survivor_gap_ms: gaps_of(true),
             displaced_gap_ms: gaps_of(false),
             survivors: record.client_errors(true),
             displaced: record.client_errors(false),
             lost_between: record.lost_between,
-            late_ms: ms(record.recording.late),
+            late_ms: millis(record.recording.late),
             timeline: Timeline::of(record),
         }
     }

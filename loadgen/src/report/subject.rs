@@ -4,7 +4,7 @@ use crate::noise::Volatility;
 use crate::spread::Spread;
 use crate::units::{bytes, count, duration};
 use anyhow::{Context, Result, ensure};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::fmt::Write as _;
 use std::path::Path;

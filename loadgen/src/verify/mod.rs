@@ -10,7 +10,7 @@ mod script;
 
 pub use check::with_display_names;
 
-use crate::cli::{FileArgs, prefix, rate, seconds, within};
+use crate::cli::{SummaryArgs, prefix, rate, seconds, within};
 use crate::engine::{Clock, ConnectOptions, Nanos, SECOND, Stop, nanos};
 use crate::faults::{self, FaultArgs, FaultInjector, HEALTH_CHECK_TIMEOUT, Server};
 use crate::keyspace::{KeySpace, Random};
@@ -81,7 +81,7 @@ pub fn verify(args: &VerifyArgs, stop: &Stop) -> Result<Exit> {
     let (mut total, mut log) = (Times::default(), LatencyLog::default());
     latencies.iter().for_each(|(_, times)| total.add(times));
     log.add_interval(Duration::ZERO, started.elapsed().unwrap_or_default(), &total, &latencies);
-    document.publish_log(&args.files, &summary(args, found), started, &log)?;
+    document.publish_log(&args.output.files, &summary(args, found), started, &log)?;
     Ok(Exit::of(found.status, false))
 }
 
@@ -387,11 +387,7 @@ pub struct VerifyArgs {
     pub seed: Option<u64>,
     #[command(flatten)]
     #[serde(skip)]
-    pub files: FileArgs,
-    /// Print only the summary, without progress.
-    #[arg(short, long)]
-    #[serde(skip)]
-    pub quiet: bool,
+    pub output: SummaryArgs,
 }
 
 #[cfg(test)]
