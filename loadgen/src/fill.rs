@@ -11,7 +11,7 @@ use crate::units::count;
 use crate::workers::{LoadSpec, Span};
 use crate::workload::{Sizes, Values, check_body, create};
 use anyhow::Result;
-use ringkeeper_core::jute::append_request;
+use ringkeeper_protocol::jute::append_request;
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
 

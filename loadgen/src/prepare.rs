@@ -6,7 +6,7 @@ use crate::keyspace::{KeySpace, Random};
 use crate::live::Progress;
 use crate::results::{OpKind, error_name};
 use crate::workload::{Sizes, Values, check_body, create};
-use ringkeeper_core::jute::{OpCode, Request, Response, SetData, append_request};
+use ringkeeper_protocol::jute::{OpCode, Request, Response, SetData, append_request};
 use std::borrow::Cow;
 use std::net::SocketAddr;
 

@@ -20,7 +20,7 @@ use crate::units::{count, duration, exact};
 use crate::workers::{LoadSpec, Outcome};
 use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
-use ringkeeper_core::jute::OpCode;
+use ringkeeper_protocol::jute::OpCode;
 use serde::ser::Error as _;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;

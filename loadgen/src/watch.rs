@@ -15,7 +15,7 @@ use crate::threshold::{Limits, Metrics};
 use crate::units::count;
 use anyhow::{Result, bail};
 use clap::Args;
-use ringkeeper_core::jute::{Request, SetData, append_request};
+use ringkeeper_protocol::jute::{Request, SetData, append_request};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::time::SystemTime;

@@ -6,10 +6,10 @@
 //!
 //! `cargo run --release -p ringkeeper-net --example link_cost` runs it on io_uring; ` -- epoll` behind that, on epoll.
 
-use ringkeeper_core::frame::{self, FrameBatch, FrameBuf, FrameHeader};
-use ringkeeper_core::ids::{ServerId, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_net::Signal;
 use ringkeeper_net::links::{LinkDown, LinkLimits, LinkService, Links, LinksConfig, PeerAddress, Tail};
+use ringkeeper_protocol::frame::{self, FrameBatch, FrameBuf, FrameHeader};
+use ringkeeper_protocol::ids::{ServerId, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_runtime::{Executor, Runtime};
 use std::cell::Cell;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

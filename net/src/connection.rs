@@ -6,7 +6,7 @@ use crate::links::as_uninit;
 use crate::output::{Size, Unsent};
 use crate::readiness::Event;
 use crate::transport::Transport;
-use ringkeeper_core::ids::ConnId;
+use ringkeeper_protocol::ids::ConnId;
 use ringkeeper_runtime::RingSocket;
 use socket2::SockRef;
 use std::cell::{Cell, RefCell};

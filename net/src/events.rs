@@ -13,7 +13,7 @@ use crate::input::Read;
 use crate::readiness::Event;
 use crate::sockets::{HANDOVER_TOKEN, LISTENER_TOKEN, Listening, Sockets};
 use crate::transport::{Received, Speaks, Transport};
-use ringkeeper_core::work::{self, Work};
+use ringkeeper_base::work::{self, Work};
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::rc::Rc;

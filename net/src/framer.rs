@@ -10,7 +10,7 @@
 //! ClickHouse's client can add bytes that no length counts: a few in its first frame, and behind each later one the trace
 //! that the request belongs to. The former are handed out with the frame, the latter are dropped.
 
-use ringkeeper_core::jute::keeper;
+use ringkeeper_protocol::jute::keeper;
 use thiserror::Error;
 
 /// Bytes of the length prefix.

@@ -2,7 +2,7 @@
 
 use crate::connection::{Connection, Phase};
 use crate::sockets::Sockets;
-use ringkeeper_core::ids::ConnId;
+use ringkeeper_protocol::ids::ConnId;
 use std::collections::VecDeque;
 use std::rc::Rc;
 

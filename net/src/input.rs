@@ -6,9 +6,9 @@
 
 use crate::connection::{Connection, Phase};
 use crate::sockets::{MemoryLimits, SCRATCH_BYTES, Sockets};
-use ringkeeper_core::fair_queue::FairQueue;
-use ringkeeper_core::ids::ConnId;
-use ringkeeper_core::work::Work;
+use ringkeeper_base::fair_queue::FairQueue;
+use ringkeeper_base::work::Work;
+use ringkeeper_protocol::ids::ConnId;
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::rc::Rc;

@@ -3,7 +3,7 @@
 use crate::connection::Connection;
 use crate::sockets::Sockets;
 use crate::transport::Transport;
-use ringkeeper_core::work::{self, Work};
+use ringkeeper_base::work::{self, Work};
 use std::io;
 
 /// Maximum bytes of one system call; the kernel copies them in about a millisecond.

@@ -1,10 +1,10 @@
 //! A service that sends every frame back, on an executor of its own: the server of net's tests and of its benchmark.
 
-use ringkeeper_core::ids::ConnId;
 use ringkeeper_net::{
     Door, Frames, Listening, MemoryLimits, Rules, Service, Signal, SocketOptions, SocketStats, Sockets, SocketsConfig,
     Speaks, Word, listen,
 };
+use ringkeeper_protocol::ids::ConnId;
 use ringkeeper_runtime::{Executor, Runtime};
 use std::cell::{Cell, RefCell};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -3,8 +3,8 @@
 use crate::peers::{
     Seen, Server, blocking, config, greet, greeting, incarnation, on_executor, port, read_rest, start, wait_until,
 };
-use ringkeeper_core::ids::ServerId;
 use ringkeeper_net::links::LinksConfig;
+use ringkeeper_protocol::ids::ServerId;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;

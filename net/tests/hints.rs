@@ -3,8 +3,8 @@
 use crate::peers::{
     Seen, Server, blocking, config, greeting, incarnation, on_executor, port, read_rest, start, wait_until,
 };
-use ringkeeper_core::ids::ServerId;
 use ringkeeper_net::links::{LinkDown, LinkFault, LinksConfig};
+use ringkeeper_protocol::ids::ServerId;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;

@@ -3,9 +3,9 @@
 use crate::peers::{
     Seen, batch, blocking, config, greet, incarnation, listen_again, message, on_executor, port, start, start_with,
 };
-use ringkeeper_core::frame::{FrameBatch, FrameBuf};
-use ringkeeper_core::ids::ServerId;
 use ringkeeper_net::links::{LinkDown, LinkFault, MAX_HEAD, MAX_TAIL, Tail};
+use ringkeeper_protocol::frame::{FrameBatch, FrameBuf};
+use ringkeeper_protocol::ids::ServerId;
 use std::io::{Read, Write};
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};

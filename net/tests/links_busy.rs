@@ -1,9 +1,9 @@
 //! Links whose executor is blocked: another thread sends heartbeats, and input is read afterwards.
 
 use crate::peers::{Authority, Seen, Server, config, incarnation, on_executor, port, start};
-use ringkeeper_core::ids::ServerId;
 use ringkeeper_net::links::{LinkTls, LinksConfig, Tail};
 use ringkeeper_net::{Speaks, TlsEndpoint};
+use ringkeeper_protocol::ids::ServerId;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};

@@ -3,9 +3,9 @@
 use crate::peers::{
     Seen, Server, blocking, config, greeting, incarnation, on_executor, port, read_rest, start_logging_in,
 };
-use ringkeeper_core::sasl::scram::{Scram, ScramLogin};
-use ringkeeper_core::sasl::{Exchange, Initiator, Mechanism};
 use ringkeeper_net::links::{LinkLogin, LinkSasl, LinksConfig, Tail};
+use ringkeeper_protocol::sasl::scram::{Scram, ScramLogin};
+use ringkeeper_protocol::sasl::{Exchange, Initiator, Mechanism};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -61,7 +61,7 @@ fn servers_are_linked_once_one_has_logged_in() {
             let (one, two) = two(accepts, connects);
             one.expect(Seen::Up(2, incarnation(2))).await;
             two.expect(Seen::Up(1, incarnation(1))).await;
-            two.links.send(ringkeeper_core::ids::ServerId(1), b"hello", Tail::Bytes(vec![7; 100_000]));
+            two.links.send(ringkeeper_protocol::ids::ServerId(1), b"hello", Tail::Bytes(vec![7; 100_000]));
             two.links.flush();
             assert_eq!(one.message(2).await, (b"hello".to_vec(), Some(vec![7; 100_000])));
         }

@@ -2,9 +2,9 @@
 
 use crate::peers::Authority;
 use crate::peers::{Seen, Server, batch, blocking, config, greeting, incarnation, on_executor, port, start};
-use ringkeeper_core::ids::ServerId;
 use ringkeeper_net::links::{LinkDown, LinkTls, LinksConfig, Tail};
 use ringkeeper_net::{Speaks, TlsEndpoint, TlsTerms};
+use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::io::{self, Read, Write};

@@ -3,9 +3,9 @@
 use crate::peers::{
     Authority, Seen, Server, blocking, config, greet, greeting, incarnation, on_executor, port, start, wait_until,
 };
-use ringkeeper_core::ids::ServerId;
 use ringkeeper_net::links::{LinkDown, LinkTls, LinksConfig, PeerAddress, Tail};
 use ringkeeper_net::{Speaks, TlsEndpoint};
+use ringkeeper_protocol::ids::ServerId;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 

@@ -2,11 +2,11 @@
 
 use crate::echo::{CLOSE, HOLD, LONG, LONG_REPLY, Server, config, start_limited, start_speaking};
 use crate::peers::Authority;
-use ringkeeper_core::ids::ConnId;
 use ringkeeper_net::{
     ConnectionLimits, Door, Frames, Listening, MemoryLimits, Service, Signal, SocketStats, Sockets, SocketsConfig,
     Speaks, TlsEndpoint, TlsTerms,
 };
+use ringkeeper_protocol::ids::ConnId;
 use ringkeeper_runtime::{Arrivals, Executor, Runtime, spawn_local};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};

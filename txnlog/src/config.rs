@@ -2,7 +2,7 @@
 
 use crate::format::BLOCK;
 use crate::planted::Defects;
-use ringkeeper_core::settings;
+use ringkeeper_base::settings;
 use std::time::Duration;
 
 /// When an appended transaction counts as durable.

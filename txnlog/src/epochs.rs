@@ -6,9 +6,9 @@ use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BlockBuf, check_head, head_block, u32_at, u64_at, zeros};
 use crate::planted::{Defects, Planted};
 use crate::segment::{sync_dir, sync_file};
-use ringkeeper_core::ids::Epoch;
-pub use ringkeeper_core::ids::Epochs;
-use ringkeeper_core::voters::VoterLists;
+use ringkeeper_protocol::ids::Epoch;
+pub use ringkeeper_protocol::ids::Epochs;
+use ringkeeper_protocol::voters::VoterLists;
 use std::io;
 
 pub const EPOCHS: &str = "epochs";
@@ -184,8 +184,8 @@ fn read(disk: &dyn Disk, name: &str) -> Result<Option<Epochs>, OpenError> {
 mod tests {
     use super::*;
     use crate::disk::sim::{CrashStyle, SimDisk};
-    use ringkeeper_core::ids::ServerId;
-    use ringkeeper_core::voters::VoterList;
+    use ringkeeper_protocol::ids::ServerId;
+    use ringkeeper_protocol::voters::VoterList;
 
     fn epochs(n: u32) -> Epochs {
         let (accepted, current) = (Epoch(n + 1), Epoch(n));

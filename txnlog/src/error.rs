@@ -1,6 +1,6 @@
 //! Errors of stored data, and of the disk.
 
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_protocol::ids::Zxid;
 use std::{fmt, io};
 use thiserror::Error;
 

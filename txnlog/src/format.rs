@@ -1,9 +1,9 @@
 //! Bytes of segments: names, the segment header, the batch header. `docs/formats.md` is the reference.
 
 use crate::error::{Corruption, OpenError};
-use ringkeeper_core::frame::{ALIGN as FRAME_ALIGN, HEADER_LEN as FRAME_HEADER};
-pub(crate) use ringkeeper_core::frame::{u32_at, u64_at};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_protocol::frame::{ALIGN as FRAME_ALIGN, HEADER_LEN as FRAME_HEADER};
+pub(crate) use ringkeeper_protocol::frame::{u32_at, u64_at};
+use ringkeeper_protocol::ids::Zxid;
 
 /// Unit of all offsets and lengths in segments. A block that holds an acknowledged record is never rewritten.
 pub const BLOCK: usize = 4096;

@@ -4,8 +4,8 @@
 use crate::epochs::{self, Epochs};
 use crate::format::{BATCH_HEADER, BatchHeader, BatchKind, SegmentHeader};
 use crate::snapshot::{BlockHeader, Codec, FileHead, Origin, SnapshotHead, Totals};
-use ringkeeper_core::ids::{Epoch, ServerId, WallMs, Zxid};
-use ringkeeper_core::voters::{ServerSet, VoterList, VoterLists};
+use ringkeeper_protocol::ids::{Epoch, ServerId, WallMs, Zxid};
+use ringkeeper_protocol::voters::{ServerSet, VoterList, VoterLists};
 
 /// In hexadecimal, without the zeros at the end.
 fn hex(name: &str, bytes: &[u8]) -> String {

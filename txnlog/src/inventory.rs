@@ -6,7 +6,7 @@ use crate::epochs::EPOCHS;
 use crate::error::{Attempt, OpenError};
 use crate::format::{BLOCK, segment_name, segment_sequence, zeros};
 use crate::snapshot::snapshot_zxid;
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_protocol::ids::Zxid;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io;

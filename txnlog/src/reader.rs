@@ -13,8 +13,8 @@ use crate::planted::Defects;
 use crate::recovery::BatchFrames;
 use crate::recovery::scan::{Expected, Found, Scanner, Segment};
 use crate::writer::Stretch;
-use ringkeeper_core::frame::{Frame, FrameBatch, FrameBuf};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf};
+use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,7 +1,7 @@
 //! Helpers for several tests of this crate.
 
-use ringkeeper_core::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
-use ringkeeper_core::ids::{SessionId, Tag, WallMs, Zxid};
+use ringkeeper_protocol::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
+use ringkeeper_protocol::ids::{SessionId, Tag, WallMs, Zxid};
 
 /// A batch of frames with bodies of these lengths, following `prev`.
 pub(crate) fn batch(prev: u64, lens: &[usize]) -> FrameBatch {

@@ -5,7 +5,7 @@ use crate::connection::{Login, Tls};
 use crate::error::Error;
 use crate::event::{Event, State};
 use crate::session::{Listener, PendingReply, Registration, Reply, Session, Shared};
-use ringkeeper_core::jute::Request;
+use ringkeeper_protocol::jute::Request;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, MutexGuard};

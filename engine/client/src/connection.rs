@@ -1,11 +1,11 @@
 //! One connection to one server: splits the stream into frames, and does the handshake of the session.
 
 use crate::client::Options;
-use ringkeeper_core::jute::{
+use ringkeeper_protocol::jute::{
     ConnectRequest, ConnectResponse, Reader, ReplyHeader, Request, append_connect_request, append_request,
     first_payload,
 };
-use ringkeeper_core::sasl::Initiator;
+use ringkeeper_protocol::sasl::Initiator;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 use std::fmt;
@@ -123,7 +123,7 @@ impl Connection {
             let payload = first_payload(&self.buffer, MAX_PAYLOAD).map_err(protocol_error)?;
             if let Some(payload) = payload {
                 let frame = payload.to_vec();
-                self.buffer.drain(..frame.len() + ringkeeper_core::jute::PREFIX_LEN);
+                self.buffer.drain(..frame.len() + ringkeeper_protocol::jute::PREFIX_LEN);
                 return Ok(Some(frame));
             }
             let remaining = deadline.saturating_duration_since(Instant::now());

@@ -2,7 +2,7 @@
 
 use crate::address::AddressError;
 use crate::path::PathError;
-use ringkeeper_core::jute::ReadError;
+use ringkeeper_protocol::jute::ReadError;
 use thiserror::Error;
 
 /// Reason why an operation failed.

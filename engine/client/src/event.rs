@@ -1,6 +1,6 @@
 //! Events of a session: changes of watched nodes, and of the session's own state.
 
-use ringkeeper_core::jute::WatcherEvent;
+use ringkeeper_protocol::jute::WatcherEvent;
 use std::fmt;
 
 /// State of a session, by ZooKeeper's names (`ZooKeeper.States`).

@@ -4,9 +4,9 @@ use crate::client::Client;
 use crate::error::{Error, code};
 use crate::session::PendingReply;
 use crate::{operations, path};
-use ringkeeper_core::ids::Stat;
-use ringkeeper_core::jute::keeper::{FEATURE_FLAGS, Feature, Features, ListChildren, Wanted};
-use ringkeeper_core::jute::{Request, Response};
+use ringkeeper_protocol::ids::Stat;
+use ringkeeper_protocol::jute::keeper::{FEATURE_FLAGS, Feature, Features, ListChildren, Wanted};
+use ringkeeper_protocol::jute::{Request, Response};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 

@@ -45,9 +45,9 @@ pub use extensions::Child;
 pub use multi::{MultiError, Op, OpResult};
 pub use operations::{Acl, Change, CreateMode, Deletion};
 pub use probe::ProbeError;
-pub use ringkeeper_core::ids::Stat;
-pub use ringkeeper_core::jute::ReadError;
-pub use ringkeeper_core::sasl::{Initiator, digest_md5::DigestMd5Login};
+pub use ringkeeper_protocol::ids::Stat;
+pub use ringkeeper_protocol::jute::ReadError;
+pub use ringkeeper_protocol::sasl::{Initiator, digest_md5::DigestMd5Login};
 pub use rustls;
 
 #[allow(deprecated, reason = "released name")]

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::operations::{Acl, CreateMode, acl_items};
 use crate::{Stat, path};
-use ringkeeper_core::jute::{AclItem, AclList, Create, List, MultiOp, MultiResult, Request, Response, SetData};
+use ringkeeper_protocol::jute::{AclItem, AclList, Create, List, MultiOp, MultiResult, Request, Response, SetData};
 
 /// One operation of a [`Client::multi`]. A `version` of -1 matches any version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

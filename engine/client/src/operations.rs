@@ -6,8 +6,8 @@ use crate::event::Event;
 use crate::path;
 use crate::session::{PendingReply, Registration, Reply};
 use crate::watches::{Removal, Watch};
-use ringkeeper_core::ids::{ServerId, Stat, Zxid};
-use ringkeeper_core::jute::{
+use ringkeeper_protocol::ids::{ServerId, Stat, Zxid};
+use ringkeeper_protocol::jute::{
     AclItem, AclList, Create, List, MultiOp, MultiResult, OpCode, Reconfig, Request, Response, SetData,
 };
 use std::borrow::Cow;

@@ -8,7 +8,7 @@ use crate::four_letter::{self, Fields};
 use crate::path;
 use crate::probe::ProbeError;
 use crate::watches::{Watch, Watches};
-use ringkeeper_core::jute::{
+use ringkeeper_protocol::jute::{
     AuthPacket, ConnectRequest, OpCode, ReadError, ReplyHeader, Request, Response, SetWatches, StrList, WatcherEvent,
     append_request,
 };

@@ -10,6 +10,7 @@ mod checker;
 mod index;
 
 pub(crate) use checker::Checker;
+pub use ringkeeper_protocol::identity::Id;
 
 use crate::distinguished_name;
 use crate::error_code::ErrorCode;
@@ -65,19 +66,6 @@ pub type AclRef = Option<Arc<[Acl]>>;
 /// Scheme of a name that stands for every user of SASL (`letAnySaslUserDoX`). Each client that has logged in by SASL holds it
 /// beside its own identity; no client sees it.
 pub(crate) const ANY_SASL_USER: &str = "sasl*";
-
-/// An identity that a connection has proved.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
-pub struct Id {
-    pub scheme: Box<str>,
-    pub id: Box<str>,
-}
-
-impl Id {
-    pub fn new(scheme: &str, id: &str) -> Id {
-        Id { scheme: scheme.into(), id: id.into() }
-    }
-}
 
 impl Acl {
     pub fn new(perms: i32, scheme: &str, id: &str) -> Acl {

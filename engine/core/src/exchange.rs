@@ -13,17 +13,7 @@ use core::ops::Range;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Opcode of a request to replace the tree by the snapshot in the children of a node; its body is the node's path. ZooKeeper has
-/// no such opcode. Only connections that the server makes to itself may use it; other clients are told that it does not exist.
-pub const RESTORE: i32 = -13;
-
-/// Opcode of a request to end the ensemble's service for good, as a ZooKeeper ensemble goes on with its state. Without a body; as
-/// [`RESTORE`] otherwise.
-pub const END_SERVICE: i32 = -14;
-
-/// Opcode of a request to act for somebody else on this connection from now on. Its body is that one's address, and the number of
-/// identities with their schemes and names. As [`RESTORE`] otherwise.
-pub const ACT_FOR: i32 = -15;
+pub use crate::jute::{ACT_FOR, END_SERVICE, RESTORE};
 
 /// Request of a frontend to the replica.
 #[derive(Clone, Debug)]

@@ -3,6 +3,8 @@
 
 mod keeper;
 
+pub(crate) use keeper::has_keeper_form;
+
 use crate::error_code::ErrorCode;
 use crate::ids::{ServerId, Zxid};
 use crate::voters::{ServerSet, VoterList};
@@ -657,5 +659,15 @@ mod tests {
             grouped += 1;
         }
         assert!(grouped > 250, "only {grouped} memberships were built");
+    }
+
+    #[test]
+    fn servers_that_do_not_know_an_operator_request_reject_it_as_a_change() {
+        use crate::jute::Reconfig;
+        let (members, _) = Membership::read("server.1=a:1:2;3\nserver.2=b:1:2;3").unwrap();
+        for request in [Reconfig::to_lead(ServerId(2), Zxid(7)), Reconfig::to_send_away(300), Reconfig::to_finalize()] {
+            let changed = members.changed(request.joining.as_deref(), request.leaving.as_deref());
+            assert_eq!(changed.unwrap_err(), ErrorCode::MarshallingError);
+        }
     }
 }

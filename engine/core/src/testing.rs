@@ -24,10 +24,6 @@ impl Rng {
     pub(crate) fn permille(&mut self, n: u64) -> bool {
         self.below(1000) < n
     }
-
-    pub(crate) fn bytes(&mut self, len: usize) -> Vec<u8> {
-        (0..len).map(|_| self.next() as u8).collect()
-    }
 }
 
 /// Returns the header of a setData.

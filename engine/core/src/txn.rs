@@ -6,8 +6,8 @@
 //!
 //! A frame's `txn_type`, ZooKeeper's opcode, names the type of its body: see [`TxnType`].
 
-use crate::declare::numbered;
 use crate::frame::FrameBuf;
+use ringkeeper_base::numbered;
 use rkyv::api::high::to_bytes_in;
 use rkyv::rancor::Error as RkyvError;
 use thiserror::Error;

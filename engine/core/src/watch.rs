@@ -11,9 +11,9 @@ pub use fanout::{Cursor, Delivery, Event, FiredWatches, Notifications};
 pub use filter::WatchFilter;
 pub use listing::WatchCursor;
 
-use crate::declare::numbered;
 use core::hash::BuildHasher;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
+use ringkeeper_base::numbered;
 use std::sync::Arc;
 
 numbered! {

@@ -1,37 +1,8 @@
-//! Work units and budgets, which bound what an event loop does in one iteration.
-//!
-//! Work is counted, not timed: the core has no clock, and a count is the same in a test, in the simulator and on an
-//! overloaded machine. The prices are estimates, chosen so that a unit is roughly a nanosecond of CPU time.
+//! Budgets, which bound the [`Work`] that an event loop does in one iteration.
 
 use crate::ids::SessionId;
 use core::net::SocketAddr;
-
-/// An amount of work, in units of roughly a nanosecond of CPU time.
-pub type Work = u64;
-
-/// Budget of a frontend, and of each stage of the replica, for one iteration.
-pub const ITERATION: Work = 1_000_000;
-
-/// Decoding a request, looking up one path, and encoding a short reply.
-pub const REQUEST: Work = 600;
-/// Visiting one znode during a walk.
-pub const NODE: Work = 30;
-/// Validating, or applying, the change of one znode.
-pub const CHANGE: Work = 1_000;
-/// Registering, matching or encoding one watch event.
-pub const EVENT: Work = 100;
-/// The system call that sends a connection's output.
-pub const SEND: Work = 5_000;
-
-/// Returns the price of producing `count` bytes of a reply, and of sending them.
-pub const fn reply(count: usize) -> Work {
-    count as Work
-}
-
-/// Returns the price of copying `count` bytes.
-pub const fn bytes(count: usize) -> Work {
-    count as Work / 2
-}
+pub use ringkeeper_base::work::*;
 
 /// The most expensive single piece of work of an iteration, for the log of long iterations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -33,8 +33,15 @@ fn unfold(text: &str) -> String {
 
 #[test]
 fn what_the_runbook_quotes_is_what_the_program_says() {
-    let sources =
-        ["engine/core/src", "engine/node/src", "engine/runtime/src", "engine/server/src", "net/src", "txnlog/src"];
+    let sources = [
+        "engine/core/src",
+        "engine/protocol/src",
+        "engine/node/src",
+        "engine/runtime/src",
+        "engine/server/src",
+        "net/src",
+        "txnlog/src",
+    ];
     let program = unfold(&text_of(&sources, &["rs"]));
     let runbook = fs::read_to_string(root().join("docs/runbook.md")).unwrap();
     let quotes: Vec<&str> = runbook.lines().flat_map(|line| line.split('"').skip(1).step_by(2)).collect();

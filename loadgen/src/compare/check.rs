@@ -4,7 +4,7 @@
 
 use super::variant::{Settings, Software, System, Variant, find, own_build};
 use anyhow::{Context, Result, bail};
-use ringkeeper_core::zookeeper_settings::{self, Place, Takes};
+use ringkeeper_protocol::zookeeper_settings::{self, Place, Takes};
 use std::io::Write;
 use std::process::{Command, Stdio};
 

@@ -8,7 +8,7 @@ use crate::keyspace::Random;
 use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::{OpKind, error_name};
 use crate::workload::check_body;
-use ringkeeper_core::jute::{Request, SetData, append_request};
+use ringkeeper_protocol::jute::{Request, SetData, append_request};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

@@ -9,7 +9,7 @@ use crate::keyspace::Random;
 use crate::reconnect::{SessionHandler, SessionPool};
 use crate::results::{OpKind, error_name};
 use crate::workload::{check_body, create};
-use ringkeeper_core::jute::{Request, append_request};
+use ringkeeper_protocol::jute::{Request, append_request};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 

@@ -3,7 +3,7 @@
 use crate::engine::{CheckResult, Clock, Drive, Engine, Job, Next, Options, Result, Stop};
 use crate::results::{OpKind, error_name};
 use crate::workload::check_body;
-use ringkeeper_core::jute::{OpCode, Request, Response, append_request};
+use ringkeeper_protocol::jute::{OpCode, Request, Response, append_request};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -305,11 +305,11 @@ mod tests {
 
     #[test]
     fn a_value_that_is_not_what_was_written_is_no_find() {
-        use ringkeeper_core::jute::{Response, Writer};
+        use ringkeeper_protocol::jute::{Response, Writer};
         let (history, ids) = history();
         let body = |id: WriteId| {
             let (value, mut body) = (history.value(id), Vec::new());
-            let stat = ringkeeper_core::ids::Stat::default();
+            let stat = ringkeeper_protocol::ids::Stat::default();
             Response::Data { data: Some(&value), stat }.encode(&mut Writer::new(&mut body));
             body
         };

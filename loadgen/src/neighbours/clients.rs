@@ -12,7 +12,7 @@ use crate::results::error_name;
 use crate::stats::Times;
 use crate::workload::create;
 use anyhow::{Result, bail};
-use ringkeeper_core::jute::{
+use ringkeeper_protocol::jute::{
     Create, List, MultiOp, MultiResult, OPEN_ACL, OpCode, Request, Response, SetData, append_request,
 };
 use std::borrow::Cow;

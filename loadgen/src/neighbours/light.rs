@@ -8,7 +8,7 @@ use crate::reconnect::{SessionHandler, SessionPool};
 use crate::stats::Times;
 use crate::workload::check_body;
 use anyhow::Result;
-use ringkeeper_core::jute::{Request, SetData, append_request};
+use ringkeeper_protocol::jute::{Request, SetData, append_request};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::thread::JoinHandle;

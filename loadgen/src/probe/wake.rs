@@ -4,7 +4,7 @@ use super::disk;
 use crate::engine::{Stop, nanos};
 use crate::stats::Times;
 use anyhow::{Context, Result, bail};
-use ringkeeper_core::jute::{
+use ringkeeper_protocol::jute::{
     ConnectRequest, ConnectResponse, ReplyHeader, Request, append_connect_request, append_request,
 };
 use serde::Serialize;

@@ -12,7 +12,7 @@ use crate::keyspace::Random;
 use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::OpKind;
 use anyhow::{Result, bail};
-use ringkeeper_core::jute::WatcherEvent;
+use ringkeeper_protocol::jute::WatcherEvent;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Time to wait for the last responses after the load.

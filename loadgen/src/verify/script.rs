@@ -16,7 +16,7 @@
 use super::history::{OpRequest, OpResponse, Stat};
 use crate::engine::{Nanos, SECOND};
 use crate::keyspace::Random;
-use ringkeeper_core::jute::{
+use ringkeeper_protocol::jute::{
     Create, List, MultiOp, MultiResult, OPEN_ACL, OpCode, ReadError, Request, Response, SetData, SetWatches,
     append_request,
 };
@@ -317,7 +317,7 @@ fn result(result: MultiResult<'_>) -> OpResponse {
     }
 }
 
-fn told(stat: &ringkeeper_core::ids::Stat) -> Stat {
+fn told(stat: &ringkeeper_protocol::ids::Stat) -> Stat {
     Stat {
         czxid: stat.czxid,
         mzxid: stat.mzxid,

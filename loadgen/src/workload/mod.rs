@@ -7,7 +7,7 @@ pub use choice::{Choice, Distribution, Sizes, Values};
 use crate::engine::{CheckResult, Job, Next};
 use crate::keyspace::{CreatedNodes, EphemeralNodes, KeySpace, Random};
 use crate::results::OpKind;
-use ringkeeper_core::jute::{Create, List, MultiOp, OPEN_ACL, OpCode, Request, Response, SetData, append_request};
+use ringkeeper_protocol::jute::{Create, List, MultiOp, OPEN_ACL, OpCode, Request, Response, SetData, append_request};
 use serde::Deserialize;
 use std::borrow::Cow;
 use std::fmt;
@@ -312,7 +312,7 @@ impl TryFrom<toml::Value> for Mix {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringkeeper_core::jute::RequestHeader;
+    use ringkeeper_protocol::jute::RequestHeader;
 
     fn workload(mix: &Mix) -> Workload {
         let keys = KeySpace::new("/p", 10, 3).unwrap();

@@ -7,7 +7,7 @@ use crate::links::identity::{Greeted, Mismatch, Origin};
 use crate::links::link::{End, Link, Stage};
 use crate::links::lookups::Lookup;
 use crate::tls::{TlsEndpoint, TlsTerms};
-use ringkeeper_core::ids::ServerId;
+use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};

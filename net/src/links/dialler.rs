@@ -13,7 +13,7 @@ use crate::links::identity::Origin;
 use crate::links::link::{End, Link, Stage};
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
-use ringkeeper_core::ids::ServerId;
+use ringkeeper_protocol::ids::ServerId;
 use ringkeeper_runtime::RingSocket;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::VecDeque;

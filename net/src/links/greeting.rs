@@ -21,8 +21,8 @@
 //! checked that greeting.
 
 use crc32c::{crc32c, crc32c_append};
-use ringkeeper_core::frame;
-use ringkeeper_core::ids::ServerId;
+use ringkeeper_protocol::frame;
+use ringkeeper_protocol::ids::ServerId;
 use std::io;
 use std::ops::RangeInclusive;
 use thiserror::Error;

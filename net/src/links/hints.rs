@@ -13,7 +13,7 @@
 //! ```
 
 use crate::links::config::{LinkLimits, PeerAddress};
-use ringkeeper_core::ids::ServerId;
+use ringkeeper_protocol::ids::ServerId;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::{Duration, Instant};
 

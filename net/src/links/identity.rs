@@ -5,7 +5,7 @@ use crate::links::Links;
 use crate::links::config::Entry;
 use crate::links::greeting::{Ensemble, GREETING_BYTES, Greeting, NoGreeting, VERSIONS};
 use crate::links::link::Link;
-use ringkeeper_core::ids::ServerId;
+use ringkeeper_protocol::ids::ServerId;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};

@@ -14,7 +14,7 @@ use crate::links::receiving::Transport;
 use crate::readiness::Readiness;
 use crate::transport::Speaks;
 use crc32c::crc32c_append;
-use ringkeeper_core::frame::FrameBuf;
+use ringkeeper_protocol::frame::FrameBuf;
 use std::cell::Cell;
 use std::io;
 use std::mem::MaybeUninit;

@@ -9,7 +9,7 @@ use crate::links::login::Login;
 use crate::links::outbound::{Sender, send_output};
 use crate::links::receiving::Transport;
 use crate::links::stream::{Sent, Stream};
-use ringkeeper_core::ids::ServerId;
+use ringkeeper_protocol::ids::ServerId;
 use ringkeeper_runtime::RingSocket;
 use socket2::{SockRef, Socket};
 use std::cell::{Cell, RefCell};

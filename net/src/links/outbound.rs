@@ -3,8 +3,8 @@
 use crate::links::greeting::{ENVELOPE_BYTES, Envelope};
 use crate::tls::Session;
 use crc32c::crc32c_append;
-use ringkeeper_core::frame::FrameBatch;
-use ringkeeper_core::shared_bytes::{Payload, SharedBytes};
+use ringkeeper_protocol::frame::FrameBatch;
+use ringkeeper_protocol::shared_bytes::{Payload, SharedBytes};
 use ringkeeper_runtime::RingSocket;
 use socket2::SockRef;
 use std::collections::VecDeque;

@@ -9,7 +9,7 @@ use crate::links::link::{End, Link, Stage};
 use crate::sockets::SCRATCH_BYTES;
 use crate::tls::{RECORD_BYTES, Session, TlsEndpoint, TlsRefusal, begins_tls, refused};
 use crate::transport::Speaks;
-use ringkeeper_core::ids::ServerId;
+use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
 use std::io;
 use std::mem::MaybeUninit;

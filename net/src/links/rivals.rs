@@ -6,7 +6,7 @@ use crate::links::Links;
 use crate::links::config::Peer;
 use crate::links::identity::{Greeted, Mismatch, Origin};
 use crate::links::link::Link;
-use ringkeeper_core::ids::ServerId;
+use ringkeeper_protocol::ids::ServerId;
 use std::net::SocketAddr;
 use std::time::Duration;
 

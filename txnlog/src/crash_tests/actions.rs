@@ -7,8 +7,8 @@ use crate::format::{BATCH_HEADER, BLOCK, BatchHeader, BatchKind, SegmentHeader, 
 use crate::sim::{Rng, SimDisk, Waiting};
 use crate::snapshot::{Origin, SnapshotHead};
 use crate::testing;
-use ringkeeper_core::frame::{FrameBatch, FrameBuf};
-use ringkeeper_core::ids::{Epoch, WallMs, Zxid};
+use ringkeeper_protocol::frame::{FrameBatch, FrameBuf};
+use ringkeeper_protocol::ids::{Epoch, WallMs, Zxid};
 use std::sync::Arc;
 use std::time::Duration;
 

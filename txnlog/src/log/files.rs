@@ -4,7 +4,7 @@ use super::{Log, LogEvent};
 use crate::background::Job;
 use crate::driver::Completion;
 use crate::inventory::{self, Entered, Found};
-use ringkeeper_core::ids::{Instant, Zxid};
+use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

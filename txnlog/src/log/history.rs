@@ -8,7 +8,7 @@ use crate::error::{Attempt, LogFailed, OpenError};
 use crate::segment::sync_dir;
 use crate::snapshot::task::{self, Making, SnapshotEnd, SnapshotTask};
 use crate::snapshot::{Origin, SnapshotHead, snapshot_name};
-use ringkeeper_core::ids::{Instant, Zxid};
+use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

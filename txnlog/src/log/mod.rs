@@ -4,7 +4,7 @@
 //! # use ringkeeper_txnlog::{Log, LogEvent, config::*, recovery::*, disk::FsDisk};
 //! # async fn server(
 //! #     state: &mut impl Rebuild,
-//! #     now: impl Fn() -> ringkeeper_core::ids::Instant,
+//! #     now: impl Fn() -> ringkeeper_protocol::ids::Instant,
 //! # ) -> Result<(), Box<dyn std::error::Error>> {
 //! let disk = FsDisk::open("/var/lib/ringkeeper")?;
 //! let dirs = Dirs { log: disk.clone(), data: disk.clone() };
@@ -39,8 +39,8 @@ use crate::recovery::{Dirs, Recovery, Repaired};
 use crate::writer::{Done, LogMeasures, LogWriter, WriteError};
 use files::Files;
 use history::Snapshot;
-use ringkeeper_core::frame::FrameBatch;
-use ringkeeper_core::ids::{Instant, Zxid};
+use ringkeeper_protocol::frame::FrameBatch;
+use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::task::{Context, Poll};

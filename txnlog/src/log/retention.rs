@@ -1,7 +1,7 @@
 //! Decides when old snapshots and their log are removed. Copies of a running server's files need them to stay for a while.
 
 use crate::config::SnapshotConfig;
-use ringkeeper_core::ids::Instant;
+use ringkeeper_protocol::ids::Instant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 

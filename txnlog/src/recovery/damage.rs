@@ -19,7 +19,7 @@ use crate::planted::{Defects, Planted};
 use crate::segment::{self, sync_dir, sync_file, write_zeros};
 use crate::snapshot::{self, snapshot_zxid, task};
 use crate::writer::{Chain, CurrentSegment, FirstBatch, PrepareOp, SegmentStart, Tail};
-use ringkeeper_core::ids::{Epoch, Zxid};
+use ringkeeper_protocol::ids::{Epoch, Zxid};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Damage in the middle of the log.

@@ -9,7 +9,7 @@ use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
 use crate::inventory::{self, Entered};
 use crate::snapshot::{snapshot_name, task};
-use ringkeeper_core::ids::{Epoch, Zxid};
+use ringkeeper_protocol::ids::{Epoch, Zxid};
 use std::fmt;
 
 /// Losses beside a state that is good.

@@ -5,8 +5,8 @@ use super::{BatchFrames, Purpose, Rebuild, Recovery};
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader, BatchKind};
 use crate::planted::Planted;
-use ringkeeper_core::frame::{Frame, FrameBatch, FrameBuf};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf};
+use ringkeeper_protocol::ids::Zxid;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -10,8 +10,8 @@ use crate::format::{
 };
 use crate::planted::{Defects, Planted};
 use crate::snapshot::Origin;
-use ringkeeper_core::frame::{Frame, FrameError};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_protocol::frame::{Frame, FrameError};
+use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::Arc;
 

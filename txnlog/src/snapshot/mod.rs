@@ -9,7 +9,7 @@ pub use task::SnapshotWriter;
 
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BlockBuf, check_head, head_block, numbered, seed, u32_at, u64_at};
-use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_protocol::ids::{WallMs, Zxid};
 
 /// Most bytes of state in one block. A file that claims more is damaged.
 pub const MAX_BLOCK: usize = 16 << 20;

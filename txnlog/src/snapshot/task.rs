@@ -12,7 +12,7 @@ use crate::error::{Attempt, OpenError};
 use crate::format::{BLOCK, BlockBuf, padded, zeros};
 use crate::planted::{Defects, Planted};
 use crate::segment::{sync_dir, sync_file};
-use ringkeeper_core::ids::Zxid;
+use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_channel};

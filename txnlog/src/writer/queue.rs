@@ -2,9 +2,9 @@
 
 use crate::disk::is_full;
 use crate::format::{self, BATCH_HEADER, BLOCK, BatchHeader, padded};
-use ringkeeper_core::frame::{FrameBatch, Frames};
-use ringkeeper_core::histogram::Histogram;
-use ringkeeper_core::ids::{Instant, Zxid};
+use ringkeeper_base::histogram::Histogram;
+use ringkeeper_protocol::frame::{FrameBatch, Frames};
+use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
@@ -111,7 +111,7 @@ impl Queue {
                 break;
             }
             let bytes = &next.parts[0].batch.as_bytes()[next.parts[0].range.clone()];
-            let mut buf = ringkeeper_core::frame::FrameBuf::new();
+            let mut buf = ringkeeper_protocol::frame::FrameBuf::new();
             buf.extend_from_slice(bytes);
             kept.push(Arc::new(FrameBatch::new(buf)));
         }

@@ -5,7 +5,7 @@ use super::queue::{LogOp, PrepareOp, WriteError};
 use crate::config::LogConfig;
 use crate::format::{BLOCK, SegmentHeader};
 use crate::inventory::Entered;
-use ringkeeper_core::ids::{Instant, Zxid};
+use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::VecDeque;
 use std::time::Duration;
 

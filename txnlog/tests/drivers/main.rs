@@ -4,8 +4,8 @@
 
 mod forgetful;
 
-use ringkeeper_core::frame::{Frame, FrameBatch, FrameBuf, FrameHeader, encode};
-use ringkeeper_core::ids::{Epoch, Instant, SessionId, Tag, WallMs, Zxid};
+use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf, FrameHeader, encode};
+use ringkeeper_protocol::ids::{Epoch, Instant, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_runtime::{Executor, Runtime};
 use ringkeeper_txnlog::config::{DriverKind, Durability, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::FsDisk;

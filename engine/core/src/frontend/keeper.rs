@@ -8,6 +8,7 @@ use crate::frame::MAX_LEN;
 use crate::ids::Stat;
 use crate::jute::keeper::{CheckStat, Feature, Features};
 use crate::jute::{self, MultiOp, MultiResult, OpCode, PREFIX_LEN, ReplyFrame, Request, RequestHeader};
+use crate::membership::has_keeper_form;
 use crate::tree::{Applied, OpResult};
 use std::borrow::Cow;
 
@@ -82,7 +83,7 @@ impl Frontend {
             Some(Ok(Request::Multi(ops))) if is_keeper || ops.iter().any(|op| op.op().is_keepers()) => {
                 Operation::Keepers(op, ops.iter().map(|op| Expected::of(&op)).collect())
             }
-            Some(Ok(Request::Reconfig(change))) if is_keeper || change.has_keeper_form() => {
+            Some(Ok(Request::Reconfig(change))) if is_keeper || has_keeper_form(&change) => {
                 Operation::Keepers(op, Box::default())
             }
             _ => Operation::Write(op),

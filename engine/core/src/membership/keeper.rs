@@ -38,16 +38,14 @@ impl<'a> Line<'a> {
     }
 }
 
-impl Reconfig<'_> {
-    /// Returns true if this is an incremental change as Keeper's clients send it: with Keeper's lines, or only with servers to
-    /// remove and an empty string where ZooKeeper's clients send null.
-    pub(crate) fn has_keeper_form(&self) -> bool {
-        let mut joining = fields(self.joining.as_deref().unwrap_or_default(), ',').peekable();
-        match (joining.peek(), self.new_members.as_deref()) {
-            (Some(_), None | Some("")) => joining.all(|line| Line::parse(line).is_some()),
-            (None, Some("")) => fields(self.leaving.as_deref().unwrap_or_default(), ',').next().is_some(),
-            _ => false,
-        }
+/// Returns true if `request` is an incremental change as Keeper's clients send it: with Keeper's lines, or only with servers to
+/// remove and an empty string where ZooKeeper's clients send null.
+pub(crate) fn has_keeper_form(request: &Reconfig<'_>) -> bool {
+    let mut joining = fields(request.joining.as_deref().unwrap_or_default(), ',').peekable();
+    match (joining.peek(), request.new_members.as_deref()) {
+        (Some(_), None | Some("")) => joining.all(|line| Line::parse(line).is_some()),
+        (None, Some("")) => fields(request.leaving.as_deref().unwrap_or_default(), ',').next().is_some(),
+        _ => false,
     }
 }
 
@@ -162,7 +160,7 @@ mod tests {
         ] {
             let [joining, leaving, new_members] = [joining, leaving, new_members].map(|text| text.map(Into::into));
             let request = Reconfig { joining, leaving, new_members, config_id: -1 };
-            assert_eq!(request.has_keeper_form(), is_keepers, "{request:?}");
+            assert_eq!(has_keeper_form(&request), is_keepers, "{request:?}");
         }
     }
 }

@@ -12,10 +12,9 @@ use crate::jute::Refusal;
 use crate::session::Password;
 use crate::shared_bytes::{Payload, SharedBytes};
 use rkyv::api::high::to_bytes_in;
-use rkyv::rancor::{Error as RkyvError, Fallible};
+use rkyv::rancor::Error as RkyvError;
 use rkyv::ser::{Positional, Writer};
-use rkyv::vec::{ArchivedVec, VecResolver};
-use rkyv::{Archive, Deserialize, Place, Serialize, deserialize};
+use rkyv::{Archive, Deserialize, Serialize, deserialize};
 use std::sync::Arc;
 
 /// Bytes of request bodies and identities at which a message to the leader is full.
@@ -167,24 +166,6 @@ impl ReplicaMessage {
             confirmed: archived.confirmed.to_native(),
             touched: deserialize::<_, RkyvError>(&archived.touched).ok()?,
         })
-    }
-}
-
-/// A payload is archived like a `Vec<u8>`.
-impl Archive for Payload {
-    type Archived = ArchivedVec<u8>;
-    type Resolver = VecResolver;
-
-    fn resolve(&self, resolver: VecResolver, out: Place<ArchivedVec<u8>>) {
-        ArchivedVec::resolve_from_len(self.len(), resolver, out);
-    }
-}
-
-impl<S: Fallible + Writer + ?Sized> Serialize<S> for Payload {
-    fn serialize(&self, serializer: &mut S) -> Result<VecResolver, S::Error> {
-        let start = serializer.pos();
-        self.parts().iter().try_for_each(|part| serializer.write(part))?;
-        Ok(VecResolver::from_pos(start))
     }
 }
 

@@ -1,9 +1,9 @@
 //! Session passwords, and the key from which a server makes unpredictable ones.
 
 use crate::ids::SessionId;
-use crate::sasl::is_same;
 use core::fmt::{self, Debug, Formatter};
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use ringkeeper_protocol::sasl::is_same;
 use sha2::Sha256;
 
 /// The secret with which a client resumes its session. It cannot be printed, or compared with `==`.

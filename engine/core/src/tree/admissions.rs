@@ -3,13 +3,10 @@
 
 use super::Tree;
 use super::apply::ApplyError;
-use crate::frame::Frame;
+use crate::frame::{FORMAT_LEVEL, Frame};
 use crate::ids::{ServerId, Zxid};
 use crate::txn::{self, TxnType};
 use std::collections::BTreeMap;
-
-/// Newest level of stored formats that this release reads. Commit dc3f096 and its predecessors have level 0.
-pub const FORMAT_LEVEL: u32 = 1;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Admissions {

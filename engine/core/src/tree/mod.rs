@@ -36,8 +36,9 @@ mod twin;
 mod view;
 pub mod zookeeper_digest;
 
+pub use crate::frame::FORMAT_LEVEL;
 pub use crate::ids::{Stat, StateHead};
-pub use admissions::{Admissions, FORMAT_LEVEL};
+pub use admissions::Admissions;
 use apply::MEMBERSHIP;
 pub use apply::{Applied, ApplyError, Change, OpResult, Restored};
 pub use history::{History, Image, Pin};

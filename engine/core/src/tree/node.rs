@@ -5,6 +5,7 @@ use super::digest;
 use crate::acl::{Acl, AclRef, perms};
 use crate::ids::{SessionId, Stat};
 use hashbrown::HashTable;
+use ringkeeper_protocol::checksum::crc32c;
 use std::sync::Arc;
 
 /// Number of a record in the slab.
@@ -174,7 +175,7 @@ impl NodeRecord {
             short_name,
             bits: name.len() as u32 | null | (kind.tag() << TAG_SHIFT),
             parent: NONE,
-            data_checksum: crate::checksum::crc32c(data.unwrap_or_default()),
+            data_checksum: crc32c(data.unwrap_or_default()),
             content: Content::Own([long_name, data.unwrap_or_default()].concat().into()),
             czxid: 0,
             mzxid: 0,
@@ -256,11 +257,11 @@ impl NodeRecord {
 
     /// Returns true if the checksum matches the data.
     pub fn keeps_its_checksum(&self) -> bool {
-        self.data_checksum == crate::checksum::crc32c(self.data().unwrap_or_default())
+        self.data_checksum == crc32c(self.data().unwrap_or_default())
     }
 
     pub fn set_data(&mut self, data: Option<&[u8]>) {
-        self.set_known_data(data, crate::checksum::crc32c(data.unwrap_or_default()), None);
+        self.set_known_data(data, crc32c(data.unwrap_or_default()), None);
     }
 
     /// Sets data whose checksum is known, as is the whole content if the other copy of the tree shares it.

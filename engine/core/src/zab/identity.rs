@@ -245,11 +245,3 @@ impl Leading {
         }
     }
 }
-
-impl Epochs {
-    /// Returns true if the history belongs to no set of voters: it was restored, has left an ensemble, or is a standalone server's.
-    /// Replicated members in it are those of another ensemble.
-    pub fn has_no_voters(&self) -> bool {
-        self.member && !self.shared && self.lists.is_empty()
-    }
-}

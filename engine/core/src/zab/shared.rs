@@ -9,7 +9,7 @@ use super::{
 };
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Epochs, Instant, ServerId, Zxid};
-use crate::voters::{ServerSet, VoterList, VoterLists};
+use crate::voters::{ServerSet, VoterLists};
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -346,28 +346,5 @@ impl Shared {
         let others_blank = || self.quorum.voters().all(|id| id == self.id || self.seen(id).is_some_and(is_blank));
         let by_operator = self.bootstrap && !(self.replicated && self.has(Defect::BootstrapIgnored));
         by_operator && self.epochs.member && self.epochs.shared && !self.is_alone() && others_blank()
-    }
-}
-
-impl Epochs {
-    /// Notes that this server has the whole history with which `epoch` of `ensemble` began. A server that was a member of another
-    /// ensemble is no member of this one yet. `lists` are active until the leader is known to be established.
-    pub(super) fn adopt(&mut self, epoch: Epoch, ensemble: u64, lists: Option<VoterLists>) {
-        self.current = epoch;
-        self.lists = lists.unwrap_or(self.lists);
-        if self.ensemble != ensemble {
-            self.ensemble = ensemble;
-            self.member = false;
-        }
-        (self.lapsed, self.lost_tail) = (false, false);
-    }
-
-    /// Notes that an established leader has taken this server up: its voter set is the only active one. `list` is `None`
-    /// if the leader sends no lists. A standalone server keeps none, unless it is an ensemble that can grow: its number may
-    /// change when it founds one.
-    pub(super) fn join(&mut self, others_vote: bool, reconfigurable: bool, list: Option<VoterList>) {
-        (self.member, self.shared) = (true, others_vote);
-        let keeps_list = others_vote || reconfigurable;
-        self.lists = if keeps_list { list.map_or(self.lists, VoterLists::only) } else { VoterLists::default() };
     }
 }

@@ -2,7 +2,7 @@
 
 use super::super::history::{Entry, Op, OpRequest, OpResponse, Stat};
 use super::CheckReport;
-use ringkeeper_core::jute::WatcherEvent;
+use ringkeeper_protocol::jute::WatcherEvent;
 
 const GOOD: &str = include_str!("good.jsonl");
 const FITS: &str = "every write fits what was there";

@@ -3,7 +3,7 @@
 use super::super::history::{Entry, Op, OpRequest};
 use super::model::Model;
 use super::{Case, CheckReport};
-use ringkeeper_core::jute::WatcherEvent;
+use ringkeeper_protocol::jute::WatcherEvent;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 

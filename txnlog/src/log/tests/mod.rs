@@ -13,8 +13,8 @@ use crate::recovery::{Dirs, Rebuild, Summary};
 use crate::sim::{CrashStyle, Fault, SimDevice, SimDisk, Waiting};
 use crate::snapshot::{Origin, SnapshotHead, snapshot_name};
 use crate::testing::batch;
-use ringkeeper_core::frame::Frame;
-use ringkeeper_core::ids::{Epoch, WallMs};
+use ringkeeper_protocol::frame::Frame;
+use ringkeeper_protocol::ids::{Epoch, WallMs};
 
 #[derive(Default)]
 struct Count {
@@ -117,7 +117,7 @@ impl Bench {
 
     /// Appends one transaction that leaves out zxids.
     fn append_after(&mut self, prev: u64, zxid: u64) {
-        let mut frame = ringkeeper_core::frame::FrameBuf::new();
+        let mut frame = ringkeeper_protocol::frame::FrameBuf::new();
         crate::testing::frame(&mut frame, prev, zxid, 0, 10);
         self.log.append(Arc::new(FrameBatch::new(frame)));
         self.settle();

@@ -29,6 +29,9 @@ use rkyv::util::AlignedVec;
 use std::sync::Arc;
 use thiserror::Error;
 
+/// Newest level of stored formats that this release reads. Commit dc3f096 and its predecessors have level 0.
+pub const FORMAT_LEVEL: u32 = 1;
+
 /// Buffer that frames are built in and read from: 16-aligned.
 pub type FrameBuf = AlignedVec<16>;
 

@@ -2,7 +2,7 @@ mod golden;
 
 use crate::jute::arbitrary::{Parts, Source, fuzz_one};
 use crate::jute::*;
-use crate::testing::Rng;
+use ringkeeper_base::rng::SplitMix64;
 use std::borrow::Cow;
 
 /// Returns the bytes of hexadecimal text; anything but digits separates.
@@ -108,7 +108,7 @@ fn payload_lengths() {
 fn every_overwritten_int() {
     for (index, op) in OpCode::ALL.into_iter().enumerate() {
         for seed in 0..20 {
-            let bytes = Rng(seed << 8 | op.wire() as u64 & 0xFF).bytes(1500);
+            let bytes = SplitMix64::new(seed << 8 | op.wire() as u64 & 0xFF).bytes(1500);
             Parts::take(&mut Source::new(&bytes)).with_request(op, |request| {
                 let body = encoded(|w| request.encode(w));
                 for at in 0..body.len().saturating_sub(3) {
@@ -131,7 +131,7 @@ const RECORDS_PER_OP: u64 = 300;
 fn for_each(mut f: impl FnMut(OpCode, &Parts)) {
     for op in OpCode::ALL {
         for seed in 0..RECORDS_PER_OP {
-            let bytes = Rng(seed << 8 | op.wire() as u64 & 0xFF).bytes(1500);
+            let bytes = SplitMix64::new(seed << 8 | op.wire() as u64 & 0xFF).bytes(1500);
             f(op, &Parts::take(&mut Source::new(&bytes)));
         }
     }

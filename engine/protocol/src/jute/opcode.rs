@@ -1,6 +1,6 @@
 //! Opcodes.
 
-use crate::declare::numbered;
+use ringkeeper_base::numbered;
 
 numbered! {
     /// Operation that a request asks for. Source: `ZooDefs.OpCode`.
@@ -57,7 +57,7 @@ numbered! {
 
 impl OpCode {
     /// Returns true if the request, once granted, becomes a transaction that changes nodes.
-    pub(crate) const fn is_write(self) -> bool {
+    pub const fn is_write(self) -> bool {
         use OpCode::{
             Create, Create2, CreateContainer, CreateIfNotExists, CreateTtl, Delete, Multi, Reconfig, RemoveRecursive,
             SetAcl, SetData, TryRemove,

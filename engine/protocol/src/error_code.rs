@@ -1,6 +1,6 @@
 //! The error codes that clients know (`KeeperException.Code`).
 
-use crate::declare::numbered;
+use ringkeeper_base::numbered;
 
 numbered! {
     pub enum ErrorCode {

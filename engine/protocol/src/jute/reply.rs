@@ -6,11 +6,8 @@ use super::multi::{self, AclList, ClientInfo, Item, List, MultiResult, StrList};
 use super::opcode::OpCode;
 use super::primitive::{ReadError, Reader, Writer};
 use super::request::{DecodeError, Request};
-use crate::acl::Id;
 use crate::error_code::ErrorCode;
-use crate::exchange::{ACT_FOR, END_SERVICE, RESTORE};
 use crate::ids::Stat;
-use core::net::SocketAddr;
 use std::borrow::Cow;
 
 /// Size of most results of a multi: a header, and a stat or a path.
@@ -19,7 +16,7 @@ const MULTI_RESULT: usize = 9 + 68;
 /// One reply under construction at the end of a connection's output. Dropped unfinished, it leaves no trace.
 ///
 /// ```
-/// # use ringkeeper_core::{error_code::ErrorCode, jute::{ReplyFrame, Response}, ids::Stat};
+/// # use ringkeeper_protocol::{error_code::ErrorCode, jute::{ReplyFrame, Response}, ids::Stat};
 /// let mut out = Vec::new();
 /// let mut reply = ReplyFrame::begin(&mut out, 7);
 /// reply.body(&Response::Stat(Stat::default()));
@@ -409,32 +406,6 @@ pub fn append_request(out: &mut Vec<u8>, xid: i32, request: &Request<'_>) {
     append_payload(out, |w| {
         RequestHeader { xid, op: request.op().wire() }.encode(w);
         request.encode(w);
-    });
-}
-
-/// Appends the request to end the ensemble's service, see [`END_SERVICE`].
-pub fn append_end_request(out: &mut Vec<u8>, xid: i32) {
-    append_payload(out, |w| RequestHeader { xid, op: END_SERVICE }.encode(w));
-}
-
-/// Appends the request to act for the client at this address with these identities, see [`ACT_FOR`].
-pub fn append_act_for_request(out: &mut Vec<u8>, xid: i32, peer: SocketAddr, who: &[Id]) {
-    append_payload(out, |w| {
-        RequestHeader { xid, op: ACT_FOR }.encode(w);
-        w.string(&peer.to_string());
-        w.len(who.len());
-        for id in who {
-            w.string(&id.scheme);
-            w.string(&id.id);
-        }
-    });
-}
-
-/// Appends the request to replace the tree by the snapshot stored in the children of a node, see [`RESTORE`].
-pub fn append_restore_request(out: &mut Vec<u8>, xid: i32, path: &str) {
-    append_payload(out, |w| {
-        RequestHeader { xid, op: RESTORE }.encode(w);
-        w.string(path);
     });
 }
 

@@ -2,6 +2,10 @@
 
 use crate::frame::FrameBuf;
 use core::ops::{Deref, Range};
+use rkyv::rancor::Fallible;
+use rkyv::ser::Writer;
+use rkyv::vec::{ArchivedVec, VecResolver};
+use rkyv::{Archive, Place, Serialize};
 use std::sync::Arc;
 
 /// A range of a shared buffer. It keeps the whole buffer allocated.
@@ -118,6 +122,24 @@ impl Eq for Payload {}
 impl core::hash::Hash for Payload {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (*self.joined()).hash(state);
+    }
+}
+
+/// A payload is archived like a `Vec<u8>`.
+impl Archive for Payload {
+    type Archived = ArchivedVec<u8>;
+    type Resolver = VecResolver;
+
+    fn resolve(&self, resolver: VecResolver, out: Place<ArchivedVec<u8>>) {
+        ArchivedVec::resolve_from_len(self.len(), resolver, out);
+    }
+}
+
+impl<S: Fallible + Writer + ?Sized> Serialize<S> for Payload {
+    fn serialize(&self, serializer: &mut S) -> Result<VecResolver, S::Error> {
+        let start = serializer.pos();
+        self.parts().iter().try_for_each(|part| serializer.write(part))?;
+        Ok(VecResolver::from_pos(start))
     }
 }
 

@@ -12,6 +12,7 @@
 
 pub mod arbitrary;
 mod connect;
+mod internal;
 pub mod keeper;
 mod multi;
 mod opcode;
@@ -21,13 +22,13 @@ mod reply;
 mod request;
 
 pub use connect::{AuthPacket, ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, WatcherEvent};
+pub use internal::{ACT_FOR, END_SERVICE, RESTORE, append_act_for_request, append_end_request, append_restore_request};
 pub use multi::{AclItem, AclList, ClientInfo, Item, List, MultiOp, MultiRead, MultiResult, OPEN_ACL, StrList};
 pub use opcode::OpCode;
 pub use primitive::{ReadError, Reader, STAT_LEN, Writer};
 pub use reply::{
-    PREFIX_LEN, Part as ReplyPart, Refusal, ReplyFrame, Response, Vector, append_act_for_request,
-    append_connect_request, append_connect_response, append_end_request, append_notification, append_payload,
-    append_request, append_restore_request, first_payload,
+    PREFIX_LEN, Part as ReplyPart, Refusal, ReplyFrame, Response, Vector, append_connect_request,
+    append_connect_response, append_notification, append_payload, append_request, first_payload,
 };
 pub use request::{Create, DecodeError, Reconfig, Request, SetData, SetWatches};
 

@@ -27,8 +27,8 @@ fn short(bytes: &[u8]) -> u32 {
 mod tests {
     #[test]
     fn every_length_and_alignment_gives_the_sum_of_the_crate() {
-        let mut rng = crate::testing::Rng(53);
-        let bytes: Vec<u8> = (0..800).map(|_| rng.next() as u8).collect();
+        let mut rng = ringkeeper_base::rng::SplitMix64::new(53);
+        let bytes = rng.bytes(800);
         for (start, end) in (0..8).flat_map(|start| (start..bytes.len()).map(move |end| (start, end))) {
             assert_eq!(super::crc32c(&bytes[start..end]), crc32c::crc32c(&bytes[start..end]), "{start}..{end}");
         }

@@ -18,6 +18,7 @@ macro_rules! settings {
 }
 
 /// Declares an enum with its numbers, and the conversion from a number.
+#[macro_export]
 macro_rules! numbered {
     ($(#[$about_all:meta])* pub enum $name:ident { $($(#[$about:meta])* $variant:ident = $number:literal,)* }) => {
         $(#[$about_all])*
@@ -52,5 +53,3 @@ macro_rules! numbered {
         }
     };
 }
-
-pub(crate) use numbered;

@@ -1,6 +1,6 @@
 //! Numbers that several modules share, each of its own type so that they cannot be mixed up.
 
-use crate::voters::VoterLists;
+use crate::voters::{VoterList, VoterLists};
 use core::fmt;
 use core::time::Duration;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -89,6 +89,33 @@ impl Epochs {
     pub fn stands_alone(&self) -> bool {
         !self.shared && !self.lapsed && (self.member || self.ensemble == 0)
     }
+
+    /// Returns true if the history belongs to no set of voters: it was restored, has left an ensemble, or is a standalone server's.
+    /// Replicated members in it are those of another ensemble.
+    pub fn has_no_voters(&self) -> bool {
+        self.member && !self.shared && self.lists.is_empty()
+    }
+
+    /// Notes that this server has the whole history with which `epoch` of `ensemble` began. A server that was a member of another
+    /// ensemble is no member of this one yet. `lists` are active until the leader is known to be established.
+    pub fn adopt(&mut self, epoch: Epoch, ensemble: u64, lists: Option<VoterLists>) {
+        self.current = epoch;
+        self.lists = lists.unwrap_or(self.lists);
+        if self.ensemble != ensemble {
+            self.ensemble = ensemble;
+            self.member = false;
+        }
+        (self.lapsed, self.lost_tail) = (false, false);
+    }
+
+    /// Notes that an established leader has admitted this server: its voter set is the only active one. `list` is `None`
+    /// if the leader sends no lists. A standalone server keeps none, unless it is an ensemble that can grow: its number may
+    /// change when it bootstraps one.
+    pub fn join(&mut self, others_vote: bool, reconfigurable: bool, list: Option<VoterList>) {
+        (self.member, self.shared) = (true, others_vote);
+        let keeps_list = others_vote || reconfigurable;
+        self.lists = if keeps_list { list.map_or(self.lists, VoterLists::only) } else { VoterLists::default() };
+    }
 }
 
 /// Head of a full snapshot: its last transaction, and the numbers that its content must match.
@@ -102,7 +129,7 @@ pub struct StateHead {
 }
 
 /// Number of a server in its ensemble (`myid`). It is the top byte of the session ids that the server makes, except for
-/// server 255, see [`crate::session`].
+/// server 255, see the core's `session` module.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub struct ServerId(pub u8);
 

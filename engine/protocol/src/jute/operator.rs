@@ -3,8 +3,8 @@
 //! that text and change nothing.
 
 use super::Reconfig;
+use crate::frame::FORMAT_LEVEL;
 use crate::ids::{ServerId, Zxid};
-use crate::tree::FORMAT_LEVEL;
 use core::str::FromStr;
 
 /// Text before the number of the next leader, among the servers to remove.
@@ -63,21 +63,14 @@ impl Reconfig<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error_code::ErrorCode;
-    use crate::membership::Membership;
 
     #[test]
-    fn servers_that_do_not_know_the_request_refuse_it_as_a_change() {
+    fn each_request_is_recognized_and_other_changes_are_not() {
         let request = Reconfig::to_lead(ServerId(2), Zxid(7));
         assert_eq!((request.next_leader(), request.departures(), request.config_id), (Some(ServerId(2)), None, 7));
         let departures = Reconfig::to_send_away(300);
         assert_eq!((departures.next_leader(), departures.departures()), (None, Some(300)));
-        let (members, _) = Membership::read("server.1=a:1:2;3\nserver.2=b:1:2;3").unwrap();
         assert!(Reconfig::to_finalize().finalizes() && !request.finalizes());
-        for request in [&request, &departures, &Reconfig::to_finalize()] {
-            let changed = members.changed(request.joining.as_deref(), request.leaving.as_deref());
-            assert_eq!(changed.unwrap_err(), ErrorCode::MarshallingError);
-        }
         for other in ["2", "leader=", "leader=x", "leader=300", "2,leader=2"] {
             let change = Reconfig { leaving: Some(other.into()), ..request.clone() };
             assert_eq!(change.next_leader(), None, "{other}");

@@ -1,0 +1,16 @@
+//! What goes over a connection or into the transaction log: ZooKeeper's client protocol, IDs, error codes, transaction
+//! frames and the SASL mechanisms. This crate encodes and decodes; `ringkeeper-core` decides what the messages do.
+//!
+//! This crate is internal: its API may change in any release. Like `ringkeeper-core`, it uses no I/O, clock, randomness
+//! or threads, which `.ci/purity` checks.
+
+pub mod checksum;
+pub mod error_code;
+pub mod frame;
+pub mod identity;
+pub mod ids;
+pub mod jute;
+pub mod sasl;
+pub mod shared_bytes;
+pub mod voters;
+pub mod zookeeper_settings;

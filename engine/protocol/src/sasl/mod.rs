@@ -1,0 +1,59 @@
+//! SASL mechanisms, for both ends of an exchange. Tokens come with a client's requests, or before a link between servers.
+
+pub mod digest_md5;
+pub mod scram;
+
+use std::fmt::Debug;
+
+/// A SASL mechanism.
+pub trait Mechanism: Debug + Send + Sync {
+    /// Begins the exchange with a client that has sent its first token. `nonce` must be unpredictable, and different
+    /// for each client.
+    fn begin(&self, nonce: String) -> Box<dyn Exchange>;
+
+    /// Returns true if this is the user's password. Mechanisms that know no passwords accept none.
+    fn accepts(&self, _user: &str, _password: &str) -> bool {
+        false
+    }
+}
+
+/// Tokens that go back and forth until the client has proved its identity, or failed.
+pub trait Exchange: Debug + Send {
+    /// Takes the client's next token.
+    ///
+    /// # Errors
+    /// The client has not proved its identity, and cannot any more in this exchange. The text is for the log: it
+    /// contains no secret.
+    fn take(&mut self, token: &[u8]) -> Result<Answer, String>;
+}
+
+/// The other end of an [`Exchange`]: a client, or server, that proves its identity.
+pub trait Initiator: Debug + Send {
+    /// Answers the other side's token. The first one is empty: the initiator begins.
+    ///
+    /// # Errors
+    /// The other side has not proved its identity, or the initiator lacks credentials.
+    fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String>;
+
+    /// Returns true if no answer is left to send: the next token is the other side's last one.
+    fn has_said_all(&self) -> bool;
+
+    /// Checks the last token, by which the other side accepts the proof and proves its own identity.
+    ///
+    /// # Errors
+    /// The other side has not proved its identity.
+    fn finish(&mut self, token: &[u8]) -> Result<(), String>;
+}
+
+/// Returns true if both are the same, in a time that does not reveal where they differ.
+pub fn is_same(expected: &[u8], given: &[u8]) -> bool {
+    expected.len() == given.len() && expected.iter().zip(given).fold(0, |all, (a, b)| all | (a ^ b)) == 0
+}
+
+/// Server's answer to a token.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Answer {
+    pub token: Option<Vec<u8>>,
+    /// Principal of the client, once it has proved its identity.
+    pub principal: Option<String>,
+}
