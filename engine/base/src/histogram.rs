@@ -21,12 +21,14 @@ pub struct Histogram {
 }
 
 impl Default for Histogram {
+    #[inline]
     fn default() -> Histogram {
         Histogram { buckets: [0; BUCKETS], count: 0, sum: 0, min: 0, max: 0 }
     }
 }
 
 /// Returns the bucket of a value: below 4 each value has its own, above each power of two has four.
+#[inline]
 const fn bucket(value: u64) -> usize {
     if value < PARTS as u64 {
         return value as usize;
@@ -37,6 +39,7 @@ const fn bucket(value: u64) -> usize {
     if at < BUCKETS { at } else { BUCKETS - 1 }
 }
 
+#[inline]
 const fn bound(bucket: usize) -> u64 {
     if bucket < PARTS {
         return bucket as u64;
@@ -46,14 +49,17 @@ const fn bound(bucket: usize) -> u64 {
 }
 
 impl Histogram {
+    #[inline]
     pub fn record(&mut self, value: u64) {
         self.record_many(value, 1);
     }
 
+    #[inline]
     pub fn record_time(&mut self, time: Duration) {
         self.record(nanos(time));
     }
 
+    #[inline]
     pub fn record_many(&mut self, value: u64, times: u64) {
         if times == 0 {
             return;
@@ -65,6 +71,7 @@ impl Histogram {
         self.buckets[bucket(value)] += times;
     }
 
+    #[inline]
     pub fn merge(&mut self, other: &Histogram) {
         if other.count == 0 {
             return;
@@ -80,6 +87,7 @@ impl Histogram {
 
     /// Returns the values that were recorded since this histogram was as `before`; all if it was reset since. The
     /// extremes are still those of all values.
+    #[inline]
     pub fn since(&self, before: &Histogram) -> Histogram {
         if before.count > self.count || before.buckets.iter().zip(&self.buckets).any(|(then, now)| then > now) {
             return self.clone();
@@ -91,30 +99,36 @@ impl Histogram {
         }
     }
 
+    #[inline]
     pub fn count(&self) -> u64 {
         self.count
     }
 
+    #[inline]
     pub fn sum(&self) -> u64 {
         self.sum
     }
 
     /// Returns the smallest value; 0 if there is none.
+    #[inline]
     pub fn min(&self) -> u64 {
         self.min
     }
 
     /// Returns the largest value; 0 if there is none.
+    #[inline]
     pub fn max(&self) -> u64 {
         self.max
     }
 
     /// Returns the mean; 0 if there is no value.
+    #[inline]
     pub fn mean(&self) -> f64 {
         if self.count == 0 { 0.0 } else { self.sum as f64 / self.count as f64 }
     }
 
     /// Returns the exact number of values below 2^`power`.
+    #[inline]
     pub fn below_power(&self, power: u32) -> u64 {
         let end = if power as usize >= POWERS { BUCKETS } else { bucket(1 << power) };
         self.buckets[..end].iter().sum()
@@ -122,6 +136,7 @@ impl Histogram {
 
     /// Returns the number of values in the buckets below that of `value`. It is the exact number of smaller values if
     /// `value` is 1, 1.25, 1.5 or 1.75 times a power of two.
+    #[inline]
     pub fn below(&self, value: u64) -> u64 {
         self.buckets[..bucket(value)].iter().sum()
     }
@@ -140,6 +155,7 @@ impl Histogram {
     }
 }
 
+#[inline]
 pub fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

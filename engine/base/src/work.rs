@@ -21,11 +21,13 @@ pub const EVENT: Work = 100;
 pub const SEND: Work = 5_000;
 
 /// Returns the price of producing `count` bytes of a reply, and of sending them.
+#[inline]
 pub const fn reply(count: usize) -> Work {
     count as Work
 }
 
 /// Returns the price of copying `count` bytes.
+#[inline]
 pub const fn bytes(count: usize) -> Work {
     count as Work / 2
 }

@@ -33,6 +33,7 @@ numbered! {
 }
 
 impl From<ErrorCode> for i32 {
+    #[inline]
     fn from(error: ErrorCode) -> i32 {
         error.wire()
     }

@@ -208,6 +208,7 @@ pub struct FrameBatch {
 
 impl FrameBatch {
     /// Takes a buffer of whole frames.
+    #[inline]
     pub fn new(bytes: FrameBuf) -> FrameBatch {
         assert!(!bytes.is_empty(), "a batch holds at least one frame");
         let begin = Frame::trusted(&bytes);
@@ -243,32 +244,39 @@ impl FrameBatch {
         Ok(FrameBatch::new(bytes))
     }
 
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
+    #[inline]
     pub fn count(&self) -> u32 {
         self.count
     }
 
+    #[inline]
     pub fn first(&self) -> Zxid {
         self.first
     }
 
+    #[inline]
     pub fn last(&self) -> Zxid {
         self.last
     }
 
+    #[inline]
     pub fn prev(&self) -> Zxid {
         self.prev
     }
 
     /// Returns the frames whose zxid is not above `to`; `None` if there is none.
+    #[inline]
     pub fn through(&self, to: Zxid) -> Option<Arc<FrameBatch>> {
         self.part(|zxid| zxid <= to)
     }
 
     /// Returns the frames whose zxid is above `after`; `None` if there is none.
+    #[inline]
     pub fn behind(&self, after: Zxid) -> Option<Arc<FrameBatch>> {
         self.part(|zxid| zxid > after)
     }
@@ -281,6 +289,7 @@ impl FrameBatch {
         (!bytes.is_empty()).then(|| Arc::new(FrameBatch::new(bytes)))
     }
 
+    #[inline]
     pub fn frames(&self) -> Frames<'_> {
         Frames { rest: &self.bytes }
     }
@@ -293,6 +302,7 @@ impl core::fmt::Debug for FrameBatch {
 }
 
 impl PartialEq for FrameBatch {
+    #[inline]
     fn eq(&self, other: &FrameBatch) -> bool {
         self.as_bytes() == other.as_bytes()
     }
@@ -326,6 +336,7 @@ impl<'a> Iterator for Frames<'a> {
     }
 }
 
+#[inline]
 fn read_u16(b: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([b[at], b[at + 1]])
 }

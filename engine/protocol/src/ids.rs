@@ -15,26 +15,31 @@ impl Zxid {
     /// Before the first transaction.
     pub const ZERO: Zxid = Zxid(0);
 
+    #[inline]
     pub const fn new(epoch: Epoch, counter: u32) -> Zxid {
         Zxid(((epoch.0 as u64) << 32) | counter as u64)
     }
 
     /// Returns the leader's epoch in which the transaction was proposed.
+    #[inline]
     pub const fn epoch(self) -> Epoch {
         Epoch((self.0 >> 32) as u32)
     }
 
     /// Returns the transaction's number within its epoch, from 1.
+    #[inline]
     pub const fn counter(self) -> u32 {
         self.0 as u32
     }
 
     /// Returns the next zxid of the same epoch; `None` when the counter is exhausted and a new epoch is needed.
+    #[inline]
     pub const fn next(self) -> Option<Zxid> {
         if self.counter() == u32::MAX { None } else { Some(Zxid(self.0 + 1)) }
     }
 
     /// Returns the number that clients see.
+    #[inline]
     pub const fn wire(self) -> i64 {
         self.0 as i64
     }
@@ -86,18 +91,21 @@ pub struct Epochs {
 impl Epochs {
     /// Returns true for a server whose own disk is the majority. One that has an ensemble, but is no member of it,
     /// needs others.
+    #[inline]
     pub fn stands_alone(&self) -> bool {
         !self.shared && !self.lapsed && (self.member || self.ensemble == 0)
     }
 
     /// Returns true if the history belongs to no set of voters: it was restored, has left an ensemble, or is a standalone server's.
     /// Replicated members in it are those of another ensemble.
+    #[inline]
     pub fn has_no_voters(&self) -> bool {
         self.member && !self.shared && self.lists.is_empty()
     }
 
     /// Notes that this server has the whole history with which `epoch` of `ensemble` began. A server that was a member of another
     /// ensemble is no member of this one yet. `lists` are active until the leader is known to be established.
+    #[inline]
     pub fn adopt(&mut self, epoch: Epoch, ensemble: u64, lists: Option<VoterLists>) {
         self.current = epoch;
         self.lists = lists.unwrap_or(self.lists);
@@ -111,6 +119,7 @@ impl Epochs {
     /// Notes that an established leader has admitted this server: its voter set is the only active one. `list` is `None`
     /// if the leader sends no lists. A standalone server keeps none, unless it is an ensemble that can grow: its number may
     /// change when it bootstraps one.
+    #[inline]
     pub fn join(&mut self, others_vote: bool, reconfigurable: bool, list: Option<VoterList>) {
         (self.member, self.shared) = (true, others_vote);
         let keeps_list = others_vote || reconfigurable;
@@ -176,17 +185,20 @@ impl Tag {
     const NUMBER: u64 = (1 << 56) - 1;
 
     /// Returns the first tag after a start of `server`. `seed` is random.
+    #[inline]
     pub const fn first(server: ServerId, seed: u64) -> Tag {
         // Half of the numbers lie ahead, so that tags do not wrap around before the next start.
         Tag((server.0 as u64) << 56 | (seed & (Tag::NUMBER >> 1)) | 1)
     }
 
     /// Returns the server that received the request from its client.
+    #[inline]
     pub const fn server(self) -> ServerId {
         ServerId((self.0 >> 56) as u8)
     }
 
     /// Returns the next tag of the same server.
+    #[inline]
     pub const fn next(self) -> Tag {
         Tag(self.0 + 1)
     }
@@ -211,15 +223,18 @@ pub struct Instant(pub u64);
 
 impl Instant {
     /// Returns this instant plus `d`; saturates at the end of time.
+    #[inline]
     pub fn plus(self, d: Duration) -> Instant {
         Instant(self.0.saturating_add(u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)))
     }
 
     /// Returns the time passed since `earlier`; zero if `earlier` is later.
+    #[inline]
     pub fn since(self, earlier: Instant) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
+    #[inline]
     pub fn millis(self) -> u64 {
         self.0 / 1_000_000
     }

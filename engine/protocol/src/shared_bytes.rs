@@ -21,6 +21,7 @@ impl SharedBytes {
     /// # Panics
     /// If the range reaches beyond them.
     #[must_use]
+    #[inline]
     pub fn slice(&self, range: Range<usize>) -> SharedBytes {
         assert!(range.start <= range.end && range.end <= self.range.len(), "{range:?} of {} bytes", self.range.len());
         let start = self.range.start;
@@ -38,12 +39,14 @@ impl Deref for SharedBytes {
 }
 
 impl From<FrameBuf> for SharedBytes {
+    #[inline]
     fn from(buffer: FrameBuf) -> SharedBytes {
         SharedBytes { range: 0..buffer.len(), buffer: Arc::new(buffer) }
     }
 }
 
 impl From<&[u8]> for SharedBytes {
+    #[inline]
     fn from(bytes: &[u8]) -> SharedBytes {
         let mut buffer = FrameBuf::with_capacity(bytes.len());
         buffer.extend_from_slice(bytes);
@@ -66,6 +69,7 @@ pub struct Payload {
 
 impl Payload {
     /// Appends bytes without copying them.
+    #[inline]
     pub fn push(&mut self, bytes: &SharedBytes) {
         match self.parts.last_mut() {
             _ if bytes.range.is_empty() => {}
@@ -76,19 +80,23 @@ impl Payload {
         }
     }
 
+    #[inline]
     pub fn parts(&self) -> &[SharedBytes] {
         &self.parts
     }
 
+    #[inline]
     pub fn len(&self) -> usize {
         self.parts.iter().map(|part| part.len()).sum()
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
     /// Returns the bytes in one piece. They are copied only if there are several parts.
+    #[inline]
     pub fn joined(&self) -> SharedBytes {
         if let [only] = &self.parts[..] {
             return only.clone();
@@ -100,18 +108,21 @@ impl Payload {
 }
 
 impl From<SharedBytes> for Payload {
+    #[inline]
     fn from(bytes: SharedBytes) -> Payload {
         Payload { parts: if bytes.is_empty() { Vec::new() } else { vec![bytes] } }
     }
 }
 
 impl From<&[u8]> for Payload {
+    #[inline]
     fn from(bytes: &[u8]) -> Payload {
         SharedBytes::from(bytes).into()
     }
 }
 
 impl PartialEq for Payload {
+    #[inline]
     fn eq(&self, other: &Payload) -> bool {
         *self.joined() == *other.joined()
     }
@@ -130,6 +141,7 @@ impl Archive for Payload {
     type Archived = ArchivedVec<u8>;
     type Resolver = VecResolver;
 
+    #[inline]
     fn resolve(&self, resolver: VecResolver, out: Place<ArchivedVec<u8>>) {
         ArchivedVec::resolve_from_len(self.len(), resolver, out);
     }

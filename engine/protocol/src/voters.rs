@@ -10,34 +10,41 @@ pub struct ServerSet([u64; 4]);
 impl ServerSet {
     pub const BYTES: usize = 32;
 
+    #[inline]
     pub fn all() -> ServerSet {
         (0..=u8::MAX).map(ServerId).collect()
     }
 
+    #[inline]
     pub fn insert(&mut self, id: ServerId) {
         self.0[usize::from(id.0) / 64] |= 1 << (id.0 % 64);
     }
 
     /// Returns the other servers of the set.
+    #[inline]
     pub fn without(mut self, id: ServerId) -> ServerSet {
         self.0[usize::from(id.0) / 64] &= !(1 << (id.0 % 64));
         self
     }
 
     /// Returns the servers that are in either set.
+    #[inline]
     pub fn union(self, other: ServerSet) -> ServerSet {
         ServerSet(core::array::from_fn(|at| self.0[at] | other.0[at]))
     }
 
+    #[inline]
     pub fn contains(&self, id: ServerId) -> bool {
         self.0[usize::from(id.0) / 64] >> (id.0 % 64) & 1 != 0
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.0 == [0; 4]
     }
 
     /// Number of servers in the set.
+    #[inline]
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
@@ -53,6 +60,7 @@ impl ServerSet {
         })
     }
 
+    #[inline]
     pub fn to_bytes(self) -> [u8; ServerSet::BYTES] {
         let mut bytes = [0; ServerSet::BYTES];
         for (chunk, word) in bytes.chunks_exact_mut(8).zip(self.0) {
@@ -61,6 +69,7 @@ impl ServerSet {
         bytes
     }
 
+    #[inline]
     pub fn from_bytes(bytes: [u8; ServerSet::BYTES]) -> ServerSet {
         let mut words = [0; 4];
         for (word, chunk) in words.iter_mut().zip(bytes.as_chunks::<8>().0) {
@@ -136,6 +145,7 @@ impl VoterList {
     }
 
     /// Returns true if voters have groups or different weights.
+    #[inline]
     pub fn is_weighed(&self) -> bool {
         self.weights != [0; VoterList::WEIGHED]
     }
@@ -150,11 +160,13 @@ impl VoterList {
     }
 
     /// Returns true for a voter that counts. One without weight is never elected.
+    #[inline]
     pub fn has_weight(&self, id: ServerId) -> bool {
         self.shares().any(|(voter, _, weight)| voter == id && weight > 0)
     }
 
     /// Returns groups and weights as bytes; all 0 if there are none.
+    #[inline]
     pub fn rule_to_bytes(self) -> [u8; VoterList::RULE_BYTES] {
         let mut bytes = [0; VoterList::RULE_BYTES];
         bytes[..VoterList::WEIGHED].copy_from_slice(&self.groups);
@@ -163,6 +175,7 @@ impl VoterList {
     }
 
     /// Returns the list of these voters with groups and weights from [`VoterList::rule_to_bytes`]; `None` if no list has them.
+    #[inline]
     pub fn with_rule(voters: ServerSet, bytes: [u8; VoterList::RULE_BYTES]) -> Option<VoterList> {
         if bytes == [0; VoterList::RULE_BYTES] {
             return Some(VoterList::from(voters));
@@ -175,11 +188,13 @@ impl VoterList {
     }
 }
 
+#[inline]
 fn greatest_common_divisor(a: u32, b: u32) -> u32 {
     if b == 0 { a } else { greatest_common_divisor(b, a % b) }
 }
 
 impl From<ServerSet> for VoterList {
+    #[inline]
     fn from(voters: ServerSet) -> VoterList {
         VoterList { voters, ..VoterList::default() }
     }
@@ -194,6 +209,7 @@ impl FromIterator<ServerId> for VoterList {
 impl core::ops::Deref for VoterList {
     type Target = ServerSet;
 
+    #[inline]
     fn deref(&self) -> &ServerSet {
         &self.voters
     }
@@ -248,25 +264,30 @@ impl VoterLists {
     }
 
     /// Returns the voters of all lists.
+    #[inline]
     pub fn voters(&self) -> ServerSet {
         self.0.iter().fold(ServerSet::default(), |voters, list| voters.union(**list))
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()
     }
 
     /// Returns the same voters without groups and weights.
+    #[inline]
     pub fn without_groups(self) -> VoterLists {
         let plain = self.iter().map(|list| VoterList::from(*list));
         plain.fold(VoterLists::default(), |lists, list| lists.and(list).expect("these are no more lists"))
     }
 
     /// Returns true if one of the lists has groups or weights.
+    #[inline]
     pub fn are_weighed(&self) -> bool {
         self.iter().any(|list| list.is_weighed())
     }
 
+    #[inline]
     pub fn to_bytes(self) -> [u8; VoterLists::BYTES] {
         let mut bytes = [0; VoterLists::BYTES];
         for (chunk, list) in bytes.chunks_exact_mut(ServerSet::BYTES).zip(self.0) {
@@ -276,6 +297,7 @@ impl VoterLists {
     }
 
     /// Returns the groups and weights of the lists; all 0 if there are none.
+    #[inline]
     pub fn rules_to_bytes(self) -> [u8; VoterLists::RULE_BYTES] {
         let mut bytes = [0; VoterLists::RULE_BYTES];
         for (chunk, list) in bytes.chunks_exact_mut(VoterList::RULE_BYTES).zip(self.0) {
@@ -285,6 +307,7 @@ impl VoterLists {
     }
 
     /// Returns the lists with these groups and weights; `None` if they do not fit the lists.
+    #[inline]
     pub fn from_bytes(lists: &[u8; VoterLists::BYTES], rules: &[u8; VoterLists::RULE_BYTES]) -> Option<VoterLists> {
         let sets = lists.as_chunks::<{ ServerSet::BYTES }>().0.iter().map(|bytes| ServerSet::from_bytes(*bytes));
         let rules = rules.as_chunks::<{ VoterList::RULE_BYTES }>().0;

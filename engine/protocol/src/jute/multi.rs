@@ -43,6 +43,7 @@ pub(super) fn write<'a, T: Item<'a>>(items: &List<'a, T>, w: &mut Writer<'_>) {
     write_end(w);
 }
 
+#[inline]
 pub(super) fn write_end(w: &mut Writer<'_>) {
     w.i32(-1);
     w.bool(true);
@@ -50,10 +51,12 @@ pub(super) fn write_end(w: &mut Writer<'_>) {
 }
 
 /// Returns the type, true if this is the closing header, and the error, which has a meaning only in replies.
+#[inline]
 pub(super) fn read_header(r: &mut Reader<'_>) -> Result<(i32, bool, i32), ReadError> {
     Ok((r.i32()?, r.bool()?, r.i32()?))
 }
 
+#[inline]
 pub(super) fn write_header(w: &mut Writer<'_>, op: OpCode, err: i32) {
     w.i32(op.wire());
     w.bool(false);
@@ -96,6 +99,7 @@ pub enum MultiOp<'a> {
 
 impl MultiOp<'_> {
     /// Returns the opcode in the operation's header.
+    #[inline]
     pub const fn op(&self) -> OpCode {
         match self {
             MultiOp::Create(create) => create.op,
@@ -194,6 +198,7 @@ impl<'a> Item<'a> for MultiRead<'a> {
         })
     }
 
+    #[inline]
     fn write(&self, w: &mut Writer<'_>) {
         let (op, path, watch) = match self {
             MultiRead::GetData { path, watch } => (OpCode::GetData, path, watch),
@@ -304,6 +309,7 @@ pub trait Item<'a>: Clone + PartialEq + fmt::Debug {
     fn read(reader: &mut Reader<'a>) -> Result<Self, ReadError>;
 
     /// Passes over one element, refusing what [`Item::read`] would refuse.
+    #[inline]
     fn skip(reader: &mut Reader<'a>) -> Result<(), ReadError> {
         Self::read(reader).map(drop)
     }
@@ -441,14 +447,17 @@ impl<'a, T: Item<'a>> ExactSizeIterator for Iter<'a, T> {}
 impl<'a> Item<'a> for Cow<'a, str> {
     const MIN_LEN: usize = 4;
 
+    #[inline]
     fn read(reader: &mut Reader<'a>) -> Result<Self, ReadError> {
         reader.required_string()
     }
 
+    #[inline]
     fn skip(reader: &mut Reader<'a>) -> Result<(), ReadError> {
         if reader.skip_buffer()? { Ok(()) } else { Err(ReadError::Null) }
     }
 
+    #[inline]
     fn write(&self, writer: &mut Writer<'_>) {
         writer.string(self);
     }
@@ -464,6 +473,7 @@ pub struct AclItem<'a> {
 }
 
 impl<'a> AclItem<'a> {
+    #[inline]
     pub const fn new(perms: i32, scheme: &'a str, id: &'a str) -> AclItem<'a> {
         AclItem { perms, scheme: Some(Cow::Borrowed(scheme)), id: Some(Cow::Borrowed(id)) }
     }
@@ -472,10 +482,12 @@ impl<'a> AclItem<'a> {
 impl<'a> Item<'a> for AclItem<'a> {
     const MIN_LEN: usize = 12;
 
+    #[inline]
     fn read(reader: &mut Reader<'a>) -> Result<Self, ReadError> {
         Ok(AclItem { perms: reader.i32()?, scheme: reader.string()?, id: reader.string()? })
     }
 
+    #[inline]
     fn skip(reader: &mut Reader<'a>) -> Result<(), ReadError> {
         reader.i32()?;
         reader.skip_buffer()?;
@@ -483,6 +495,7 @@ impl<'a> Item<'a> for AclItem<'a> {
         Ok(())
     }
 
+    #[inline]
     fn write(&self, writer: &mut Writer<'_>) {
         writer.i32(self.perms);
         writer.nullable_string(self.scheme.as_deref());
@@ -501,15 +514,18 @@ pub struct ClientInfo<'a> {
 impl<'a> Item<'a> for ClientInfo<'a> {
     const MIN_LEN: usize = 8;
 
+    #[inline]
     fn read(reader: &mut Reader<'a>) -> Result<Self, ReadError> {
         Ok(ClientInfo { scheme: reader.required_string()?, user: reader.required_string()? })
     }
 
+    #[inline]
     fn skip(reader: &mut Reader<'a>) -> Result<(), ReadError> {
         <Cow<'a, str>>::skip(reader)?;
         <Cow<'a, str>>::skip(reader)
     }
 
+    #[inline]
     fn write(&self, writer: &mut Writer<'_>) {
         writer.string(&self.scheme);
         writer.string(&self.user);

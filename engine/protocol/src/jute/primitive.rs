@@ -247,21 +247,25 @@ impl<'o> Writer<'o> {
     }
 
     /// Overwrites the long at `position` of the vector.
+    #[inline]
     pub fn patch_i64(&mut self, position: usize, value: i64) {
         self.out[position..position + 8].copy_from_slice(&value.to_be_bytes());
     }
 
     /// Returns the bytes in the vector, those before this writer included.
+    #[inline]
     pub fn written(&self) -> &[u8] {
         self.out
     }
 
     /// Removes everything written from `position` on.
+    #[inline]
     pub fn truncate(&mut self, position: usize) {
         self.out.truncate(position);
     }
 
     /// Overwrites the int at `position` of the vector.
+    #[inline]
     pub fn patch_i32(&mut self, position: usize, value: i32) {
         self.out[position..position + 4].copy_from_slice(&value.to_be_bytes());
     }
@@ -274,6 +278,7 @@ impl<'o> Writer<'o> {
 /// ZooKeeper echoes such text (sync) and compares it (ACLs), so the number matters.
 ///
 /// Source: `new String(bytes, UTF_8)` of OpenJDK 17, compared on all strings of up to 4 out of 25 telling bytes.
+#[inline]
 pub(super) fn decode(bytes: &[u8]) -> Cow<'_, str> {
     // For a string as short as a path, this is several times faster than the general check.
     if bytes.is_ascii() {
@@ -308,6 +313,7 @@ fn replace_invalid(bytes: &[u8]) -> String {
 }
 
 /// Returns the length of the surrogate at the start of `bytes`, which may lack its third byte.
+#[inline]
 fn surrogate_len(bytes: &[u8]) -> Option<usize> {
     match bytes {
         [0xED, 0xA0..=0xBF, 0x80..=0xBF, ..] => Some(3),

@@ -45,6 +45,7 @@ pub struct Vector {
 }
 
 impl<'o> ReplyFrame<'o> {
+    #[inline]
     pub fn begin(out: &'o mut Vec<u8>, xid: i32) -> ReplyFrame<'o> {
         let start = out.len();
         let mut writer = Writer::new(out);
@@ -54,30 +55,36 @@ impl<'o> ReplyFrame<'o> {
     }
 
     /// Continues a suspended reply, which is all that `out` holds.
+    #[inline]
     pub fn resume(out: &'o mut Vec<u8>) -> ReplyFrame<'o> {
         ReplyFrame { writer: Writer::new(out), start: 0, finished: false }
     }
 
     /// Leaves the unfinished reply in its buffer. Offsets within it stay valid if it is moved to another one.
+    #[inline]
     pub fn suspend(mut self) {
         self.finished = true;
     }
 
     /// Returns bytes of the reply, by their offsets.
+    #[inline]
     pub fn written(&self, range: core::ops::Range<usize>) -> &[u8] {
         &self.writer.written()[self.start..][range]
     }
 
     /// Removes everything behind the first `len` bytes of the reply.
+    #[inline]
     pub fn truncate(&mut self, len: usize) {
         self.writer.truncate(self.start + len);
     }
 
     /// Appends bytes that are encoded already.
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.writer.raw(bytes);
     }
 
+    #[inline]
     pub fn begin_vector(&mut self) -> Vector {
         let at = self.len();
         self.writer.i32(0);
@@ -90,29 +97,35 @@ impl<'o> ReplyFrame<'o> {
     }
 
     /// Writes the vector's count.
+    #[inline]
     pub fn end_vector(&mut self, vector: Vector) {
         self.writer.patch_i32(self.start + vector.at, vector.len as i32);
     }
 
     /// Returns the bytes of the reply so far, with the length before it.
     #[allow(clippy::len_without_is_empty, reason = "a reply is never empty")]
+    #[inline]
     pub fn len(&self) -> usize {
         self.writer.position() - self.start
     }
 
+    #[inline]
     pub fn body(&mut self, body: &Response<'_>) {
         body.encode(&mut self.writer);
     }
 
+    #[inline]
     pub fn string(&mut self, value: &str) {
         self.writer.string(value);
     }
 
+    #[inline]
     pub fn stat(&mut self, stat: &Stat) {
         self.writer.stat(stat);
     }
 
     /// Appends data and stat: the body of getData.
+    #[inline]
     pub fn data(&mut self, data: Option<&[u8]>, stat: &Stat) {
         self.writer.buffer(data);
         self.writer.stat(stat);
@@ -133,16 +146,19 @@ impl<'o> ReplyFrame<'o> {
     }
 
     /// Makes room for the results of a multi of `count` operations.
+    #[inline]
     pub fn reserve_results(&mut self, count: usize) {
         self.writer.reserve(count * MULTI_RESULT);
     }
 
     /// Appends one result of a multi; after the last one comes [`ReplyFrame::multi_end`].
+    #[inline]
     pub fn multi_result(&mut self, result: &MultiResult<'_>) {
         result.write(&mut self.writer);
     }
 
     /// Begins a part of the dialect's multiRead; its body follows.
+    #[inline]
     pub fn begin_part(&mut self, op: OpCode) -> Part {
         multi::write_header(&mut self.writer, op, 0);
         Part { body: self.len() }
@@ -155,10 +171,12 @@ impl<'o> ReplyFrame<'o> {
     }
 
     /// Removes the last part, with its header.
+    #[inline]
     pub fn remove_part(&mut self, part: Part) {
         self.truncate(part.body - multi::HEADER_LEN);
     }
 
+    #[inline]
     pub fn multi_end(&mut self) {
         multi::write_end(&mut self.writer);
     }
@@ -202,6 +220,7 @@ impl<'o> ReplyFrame<'o> {
 }
 
 impl Drop for ReplyFrame<'_> {
+    #[inline]
     fn drop(&mut self) {
         if !self.finished {
             self.writer.truncate(self.start);
@@ -211,6 +230,7 @@ impl Drop for ReplyFrame<'_> {
 
 /// Appends a notification. `kind` is a constant of [`WatcherEvent`]; `zxid` that of the transaction that caused it, or
 /// -1 for an event that answers setWatches.
+#[inline]
 pub fn append_notification(out: &mut Vec<u8>, zxid: i64, kind: i32, path: &str) {
     append_payload(out, |w| {
         ReplyHeader { xid: ReplyHeader::NOTIFICATION, zxid, err: 0 }.encode(w);
@@ -218,6 +238,7 @@ pub fn append_notification(out: &mut Vec<u8>, zxid: i64, kind: i32, path: &str) 
     });
 }
 
+#[inline]
 pub fn append_connect_response(out: &mut Vec<u8>, response: &ConnectResponse<'_>) {
     append_payload(out, |w| response.encode(w));
 }
@@ -385,6 +406,7 @@ pub fn append_payload(out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>)) {
 ///
 /// # Errors
 /// [`ReadError::BadLength`] if the payload's length is negative or above `max`: the connection is to be closed.
+#[inline]
 pub fn first_payload(bytes: &[u8], max: usize) -> Result<Option<&[u8]>, ReadError> {
     let Some((prefix, rest)) = bytes.split_first_chunk::<PREFIX_LEN>() else {
         return Ok(None);
@@ -398,10 +420,12 @@ pub fn first_payload(bytes: &[u8], max: usize) -> Result<Option<&[u8]>, ReadErro
 
 // Requests that a client appends to its output.
 
+#[inline]
 pub fn append_connect_request(out: &mut Vec<u8>, request: &ConnectRequest<'_>) {
     append_payload(out, |w| request.encode(w));
 }
 
+#[inline]
 pub fn append_request(out: &mut Vec<u8>, xid: i32, request: &Request<'_>) {
     append_payload(out, |w| {
         RequestHeader { xid, op: request.op().wire() }.encode(w);

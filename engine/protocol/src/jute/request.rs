@@ -126,6 +126,7 @@ pub enum Request<'a> {
 
 impl Request<'_> {
     /// Returns true if the request would create an ephemeral node, alone or among others.
+    #[inline]
     pub fn creates_ephemeral(&self) -> bool {
         match self {
             Request::Create(create) => create.is_ephemeral(),
@@ -153,18 +154,21 @@ pub struct Create<'a> {
 }
 
 impl Create<'_> {
+    #[inline]
     fn is_ephemeral(&self) -> bool {
         self.op != OpCode::CreateContainer && matches!(self.flags, 1 | 3)
     }
 }
 
 impl<'a> Create<'a> {
+    #[inline]
     pub(super) fn read(op: OpCode, r: &mut Reader<'a>) -> Result<Create<'a>, ReadError> {
         let (path, data, acl, flags) = (r.string()?, r.buffer()?, List::read(r)?, r.i32()?);
         let ttl = if op == OpCode::CreateTtl { Some(r.i64()?) } else { None };
         Ok(Create { op, path, data, acl, flags, ttl })
     }
 
+    #[inline]
     pub(super) fn write(&self, w: &mut Writer<'_>) {
         w.nullable_string(self.path.as_deref());
         w.buffer(self.data);
@@ -185,12 +189,14 @@ pub struct SetData<'a> {
 }
 
 impl<'a> SetData<'a> {
+    #[inline]
     pub(super) fn read(r: &mut Reader<'a>) -> Result<SetData<'a>, ReadError> {
         // A body that ends too early is reported as such, whatever else is wrong with it.
         let (path, data, version) = (r.string()?, r.buffer()?, r.i32()?);
         Ok(SetData { path: path.ok_or(ReadError::Null)?, data, version })
     }
 
+    #[inline]
     pub(super) fn write(&self, w: &mut Writer<'_>) {
         w.string(&self.path);
         w.buffer(self.data);
@@ -228,6 +234,7 @@ impl<'a> SetWatches<'a> {
         Ok(watches)
     }
 
+    #[inline]
     fn write(&self, w: &mut Writer<'_>, persistent: bool) {
         w.i64(self.relative_zxid);
         self.data.write(w);
@@ -255,6 +262,7 @@ pub struct Reconfig<'a> {
 
 impl<'a> Request<'a> {
     /// Reads the body of a request of this opcode. Bytes behind the last field are ignored.
+    #[inline]
     pub fn decode(op: i32, body: &'a [u8]) -> Result<Request<'a>, DecodeError> {
         let op = OpCode::from_wire(op).ok_or(DecodeError::Unimplemented(op))?;
         Request::read(op, &mut Reader::new(body))
