@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use ringkeeper_base::units::bytes_precise as bytes;
+
 /// Formats a time in nanoseconds, with three digits.
 pub fn duration(ns: f64) -> String {
     if ns < 0.0 {
@@ -47,16 +49,6 @@ pub fn exact(value: f64) -> String {
     let (_, fraction) = digits.split_once('.').unwrap_or((&digits, ""));
     let whole = count(value.trunc());
     if fraction.is_empty() { whole } else { format!("{whole}.{fraction}") }
-}
-
-/// Formats a number of bytes, with three digits.
-pub fn bytes(value: f64) -> String {
-    match value.abs() {
-        b if b < 1024.0 => format!("{value:.0} B"),
-        b if b < 1024.0 * 1024.0 => format!("{:.1} KiB", value / 1024.0),
-        b if b < 1024.0 * 1024.0 * 1024.0 => format!("{:.1} MiB", value / 1024.0 / 1024.0),
-        _ => format!("{:.2} GiB", value / 1024.0 / 1024.0 / 1024.0),
-    }
 }
 
 /// Reads `500us`, `250ms`, `10s`, `2m`, `1h`; a bare number is seconds.

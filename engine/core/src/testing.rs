@@ -2,19 +2,18 @@
 
 use crate::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
+use ringkeeper_base::rng::SplitMix64;
 use std::sync::Arc;
 
-/// A small generator (SplitMix64).
+/// [`SplitMix64`] with a visible state, from which some tests derive their parameters.
 #[derive(Default)]
 pub(crate) struct Rng(pub(crate) u64);
 
 impl Rng {
     pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
+        let value = SplitMix64::new(self.0).next_u64();
+        self.0 = self.0.wrapping_add(SplitMix64::GAMMA);
+        value
     }
 
     pub(crate) fn below(&mut self, n: u64) -> u64 {

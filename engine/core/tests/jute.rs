@@ -3,6 +3,7 @@
 //! The corpus is generated, except for inputs that a fuzzer has found: those are in `jute-corpus.txt`, a line of
 //! hexadecimal digits for each.
 
+use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frame::{FrameBuf, FrameHeader, encode};
 use ringkeeper_core::ids::Stat;
@@ -31,16 +32,12 @@ fn corpus() -> Vec<(String, Vec<u8>)> {
     all
 }
 
-/// SplitMix64.
-struct Rng(u64);
+/// Draws indices and bytes.
+struct Rng(SplitMix64);
 
 impl Rng {
     fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     fn below(&mut self, n: usize) -> usize {
@@ -48,7 +45,7 @@ impl Rng {
     }
 
     fn bytes(&mut self, len: usize) -> Vec<u8> {
-        (0..len).map(|_| self.next() as u8).collect()
+        self.0.bytes(len)
     }
 }
 
@@ -63,7 +60,7 @@ fn the_corpus_holds() {
 fn mutations_of_the_corpus_hold() {
     for (name, bytes) in corpus() {
         for seed in 0..MUTATIONS_PER_FILE {
-            let mutated = mutate(&bytes, &mut Rng(seed));
+            let mutated = mutate(&bytes, &mut Rng(SplitMix64::new(seed)));
             assert!(catch_unwind(|| fuzz_one(&mutated)).is_ok(), "seed {seed} of {name}: {mutated:02x?}");
         }
     }
@@ -111,7 +108,7 @@ fn encoded(first: u8, write: impl FnOnce(&mut Writer<'_>)) -> Vec<u8> {
 
 /// Returns bytes that make records with a few entries in every list.
 fn parts(op: OpCode, salt: u64) -> Vec<u8> {
-    let mut bytes = Rng(salt << 32 | op.wire() as u32 as u64).bytes(400);
+    let mut bytes = SplitMix64::new(salt << 32 | op.wire() as u32 as u64).bytes(400);
     bytes[0] = OpCode::ALL.iter().position(|&o| o == op).expect("ALL has every opcode") as u8;
     bytes
 }

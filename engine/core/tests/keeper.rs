@@ -475,7 +475,7 @@ fn some_write(rng: &mut Rng) -> (Request<'static>, MultiOp<'static>) {
 fn a_multi_does_what_its_operations_do_one_after_the_other() {
     let (mut done, mut refused) = (0, 0);
     for seed in 0..600 {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let first: Vec<&str> = NAMES.into_iter().filter(|_| rng.below(3) > 0).collect();
         let there = |path: &&str| path[1..].match_indices('/').all(|(at, _)| first.contains(&&path[..=at]));
         let first: Vec<&str> = first.iter().copied().filter(there).collect();

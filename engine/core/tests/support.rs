@@ -1,6 +1,7 @@
 //! A whole server without a machine: replica, tree and frontend driven by hand. The test decides when the log is
 //! durable and when time passes.
 
+use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_core::exchange::Inbox;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::{ConnId, Instant, ServerId, WallMs, Zxid};
@@ -359,13 +360,15 @@ pub fn list<'a, T>(items: &'a [T]) -> List<'a, T> {
     List::new(items)
 }
 
-/// SplitMix64.
-pub struct Rng(pub u64);
+/// Draws numbers from the high bits of [`SplitMix64`].
+pub struct Rng(SplitMix64);
 
 impl Rng {
+    pub fn new(seed: u64) -> Rng {
+        Rng(SplitMix64::new(seed))
+    }
+
     pub fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        ((z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB) >> 33) % n
+        (self.0.next_u64() >> 33) % n
     }
 }

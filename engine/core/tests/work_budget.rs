@@ -150,7 +150,7 @@ fn no_iteration_exceeds_the_budget_whatever_is_requested() {
     let types = all_types();
     let mut sent = BTreeSet::new();
     for seed in 0..4 {
-        let rng = &mut Rng(seed);
+        let rng = &mut Rng::new(seed);
         let (mut server, clients) = loaded_server();
         for _ in 0..200 {
             let op = types[rng.below(types.len() as u64) as usize];
@@ -220,7 +220,7 @@ fn reply_at_once(tree: &Tree, session: (i64, Vec<u8>), request: &[u8]) -> Read {
 fn a_paused_read_shows_the_state_of_its_zxid_while_writes_continue() {
     let mut overlapped = 0;
     for seed in 0..30 {
-        let rng = &mut Rng(seed);
+        let rng = &mut Rng::new(seed);
         let frontend = FrontendConfig { iteration_work: 12_000, ..FrontendConfig::default() };
         let mut server = Server::start_with(ReplicaConfig::default(), frontend);
         let (writer, reader) = (server.client(), server.open());

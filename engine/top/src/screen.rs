@@ -11,6 +11,8 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Sparkline};
 
+pub(crate) use ringkeeper_base::units::bytes_compact as bytes;
+
 /// The user's choices in the view.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ViewState {
@@ -304,16 +306,6 @@ fn count(n: u64) -> String {
         100_000..=9_999_999 => format!("{}k", n / 1000),
         10_000_000..=9_999_999_999 => format!("{}M", n / 1_000_000),
         _ => format!("{}G", n / 1_000_000_000),
-    }
-}
-
-/// Bytes in at most six characters.
-pub(crate) fn bytes(n: u64) -> String {
-    match n {
-        0..=9_999 => format!("{n}B"),
-        10_000..=10_239_999 => format!("{}K", n >> 10),
-        10_240_000..=10_485_759_999 => format!("{}M", n >> 20),
-        _ => format!("{}G", n >> 30),
     }
 }
 

@@ -13,6 +13,7 @@ use crate::links::identity::Origin;
 use crate::links::link::{End, Link, Stage};
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
+use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_protocol::ids::ServerId;
 use ringkeeper_runtime::RingSocket;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -79,7 +80,7 @@ impl Dialler {
             retry_min: limits.retry_min,
             retry_max: limits.retry_max,
             patience: None,
-            jitter: Jitter(seed),
+            jitter: Jitter(SplitMix64::new(seed)),
         }
     }
 
@@ -188,8 +189,8 @@ impl Dialler {
     }
 }
 
-/// Pseudo-random durations (SplitMix64).
-struct Jitter(u64);
+/// Pseudo-random durations.
+struct Jitter(SplitMix64);
 
 impl Jitter {
     /// Returns a random time from half of `full` to all of it.
@@ -198,11 +199,7 @@ impl Jitter {
     }
 
     fn below(&mut self, limit: Duration) -> Duration {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        limit.mul_f64(((z ^ (z >> 31)) >> 11) as f64 / (1u64 << 53) as f64)
+        limit.mul_f64(self.0.unit())
     }
 }
 

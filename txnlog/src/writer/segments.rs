@@ -336,7 +336,7 @@ impl Segments {
 
 /// A number that no client can guess and that no segment has had before: SplitMix64's finaliser over a random salt.
 fn generation(salt: u64, count: u64) -> u64 {
-    crate::rng::Rng::new(salt.wrapping_add(count.wrapping_mul(0x9e37_79b9_7f4a_7c15))).next_u64()
+    crate::rng::Rng::new(salt.wrapping_add(count.wrapping_mul(crate::rng::Rng::GAMMA))).next_u64()
 }
 
 // The newest committed transaction, as the writer knows it and as the log states it.

@@ -4,6 +4,7 @@ use crate::load::Files;
 use crate::log::TxnHeader;
 use crate::writer::Output;
 use crate::{DataTree, DigestCheck, FileError, Loaded, into_tree, load, write_snapshot};
+use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_core::acl::{Acl, perms};
 use ringkeeper_core::frame::MAX_LEN;
 use ringkeeper_core::ids::{SessionId, Tag, Zxid};
@@ -36,26 +37,9 @@ impl Files for Memory {
     }
 }
 
-/// splitmix64
-pub struct Rng(pub u64);
-
-impl Rng {
-    pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
-    }
-
-    pub fn below(&mut self, n: u64) -> u64 {
-        self.next() % n
-    }
-}
-
 /// A tree with nodes of all kinds, lists, sessions, quotas, null and empty data, and stats that are all different.
 pub fn tree(seed: u64, nodes: u64) -> Tree {
-    let mut rng = Rng(seed);
+    let mut rng = SplitMix64::new(seed);
     let mut builder = Builder::default();
     let lists: Vec<u32> = (0..5)
         .map(|n| builder.list(&[Acl::new(1 + n, "digest", &format!("user{n}:hash")), Acl::new(31, "ip", "10.0.0.1")]))
@@ -101,7 +85,7 @@ fn add(
     kind: Kind,
     list: u32,
     data: Option<&[u8]>,
-    rng: &mut Rng,
+    rng: &mut SplitMix64,
 ) {
     let (parent, name) = path.rsplit_once('/').unwrap();
     let above = numbers.iter().find(|(path, _)| path == parent).unwrap().1;
@@ -109,7 +93,7 @@ fn add(
     numbers.push((path.to_owned(), number));
 }
 
-fn state<'a>(name: &'a str, acl: u32, owner: i64, data: Option<&'a [u8]>, rng: &mut Rng) -> NodeState<'a> {
+fn state<'a>(name: &'a str, acl: u32, owner: i64, data: Option<&'a [u8]>, rng: &mut SplitMix64) -> NodeState<'a> {
     NodeState {
         name,
         data,
@@ -119,9 +103,9 @@ fn state<'a>(name: &'a str, acl: u32, owner: i64, data: Option<&'a [u8]>, rng: &
         pzxid: rng.below(1 << 40),
         ctime: rng.below(1 << 40) as i64,
         mtime: rng.below(1 << 40) as i64,
-        version: rng.next() as i32,
+        version: rng.next_u64() as i32,
         create_count: rng.below(1 << 30) as i32,
-        aversion: rng.next() as i32,
+        aversion: rng.next_u64() as i32,
         owner,
     }
 }
@@ -291,7 +275,7 @@ fn compressed_snapshots_are_read() {
             let result = Memory::with(&[(name, &bytes[..cut])]).load();
             assert!(matches!(result, Err(FileError::Incomplete(_))), "{name} cut to {cut}");
         }
-        let mut rng = Rng(7);
+        let mut rng = SplitMix64::new(7);
         for _ in 0..200 {
             let mut bad = bytes.clone();
             let at = rng.below(bad.len() as u64) as usize;
@@ -420,13 +404,13 @@ fn flipped_bits_of_a_log_are_noticed_or_look_like_a_torn_end() {
 fn random_bytes_are_no_files() {
     for seed in 0..2000 {
         eprintln!("seed {seed}");
-        let mut rng = Rng(seed);
+        let mut rng = SplitMix64::new(seed);
         let mut good = snapshot(&tree(6, 20));
         let mut log = log(&[payload(0x3_0000_0124, 1, &create("/new", true, 7))]);
         let bytes = if rng.below(2) == 0 { &mut good } else { &mut log };
         for _ in 0..1 + rng.below(20) {
             let at = rng.below(bytes.len() as u64) as usize;
-            bytes[at] = rng.next() as u8;
+            bytes[at] = rng.next_u64() as u8;
         }
         // Must not panic: a state that loads becomes a tree or is refused.
         let files = Memory::with(&[("snapshot.300000123", &good), ("log.300000124", &log)]);
@@ -440,7 +424,7 @@ fn random_bytes_are_no_files() {
 fn lies_with_a_valid_checksum_are_refused() {
     for seed in 0..3000 {
         eprintln!("seed {seed}");
-        let mut rng = Rng(seed);
+        let mut rng = SplitMix64::new(seed);
         let mut body = payload(0x3_0000_0124, [1, 2, 5, 7, 14, 15, 19, 20, 21, -1, -10, -11][seed as usize % 12], &{
             let mut body = create("/new", true, 7);
             body.extend(set_data("/other", "data", 3));
@@ -448,7 +432,7 @@ fn lies_with_a_valid_checksum_are_refused() {
         });
         for _ in 0..1 + rng.below(8) {
             let at = 32 + rng.below(body.len() as u64 - 32) as usize;
-            body[at] = if rng.below(2) == 0 { 0 } else { rng.next() as u8 };
+            body[at] = if rng.below(2) == 0 { 0 } else { rng.next_u64() as u8 };
         }
         body.truncate(32 + rng.below(body.len() as u64 - 31) as usize);
         let files = Memory::with(&[("snapshot.300000123", &snapshot(&tree(6, 20))), ("log.300000124", &log(&[body]))]);

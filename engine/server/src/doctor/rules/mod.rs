@@ -15,6 +15,8 @@ pub(super) use storage::best;
 use super::facts::Facts;
 use super::{Finding, Verdict};
 
+pub(super) use ringkeeper_base::units::bytes;
+
 /// Area, name and function. A rule returns nothing if the host does not tell the facts, or the server does not need them.
 type Rule = (&'static str, &'static str, fn(&Facts) -> Vec<Verdict>);
 
@@ -67,19 +69,6 @@ fn configuration(facts: &Facts) -> Vec<Verdict> {
     let warned = wanted.warned.iter().map(|problem| Verdict::note(problem.as_str()));
     let verdicts: Vec<_> = refused.chain(warned).collect();
     if verdicts.is_empty() { vec![Verdict::ok("valid")] } else { verdicts }
-}
-
-/// Formats a number of bytes for people.
-pub(super) fn bytes(n: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut value = n as f64;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    let digits = usize::from(value < 10.0 && unit > 0 && value.fract() > 0.04);
-    format!("{value:.digits$} {}", UNITS[unit])
 }
 
 /// Formats microseconds for people.
