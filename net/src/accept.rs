@@ -1,6 +1,6 @@
 //! Accepts connections: limits, socket options, and a pause when file descriptors run out.
 
-use crate::transport::Speaks;
+use crate::transport::ListenerProtocol;
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
@@ -97,12 +97,12 @@ pub enum Refusal {
 
 /// Counts the open connections of a server against its limits, over all its executors.
 #[derive(Clone, Debug, Default)]
-pub struct Door(Arc<Mutex<Admission>>);
+pub struct ConnectionLimiter(Arc<Mutex<Admission>>);
 
-impl Door {
+impl ConnectionLimiter {
     /// Creates the count, without connections.
-    pub fn new(limits: ConnectionLimits) -> Door {
-        Door(Arc::new(Mutex::new(Admission::new(limits))))
+    pub fn new(limits: ConnectionLimits) -> ConnectionLimiter {
+        ConnectionLimiter(Arc::new(Mutex::new(Admission::new(limits))))
     }
 
     /// Replaces the limits. Open connections may exceed them.
@@ -161,7 +161,7 @@ impl Admission {
 // Accepted sockets on their way to the executor that will own them. One executor accepts and deals them out in turn.
 
 /// An accepted socket: the peer's address (`None` if it is this process), the descriptor, and the protocol.
-pub(crate) type Admitted = (Option<SocketAddr>, OwnedFd, Speaks);
+pub(crate) type Admitted = (Option<SocketAddr>, OwnedFd, ListenerProtocol);
 
 /// Queue of accepted sockets for one executor, which has the waker in its readiness set. The executor that accepts
 /// connections fills the queue.
@@ -190,7 +190,7 @@ impl Handover {
 
     /// Hands over one end of a pair of sockets whose other end is in this process. It counts towards no limit.
     pub fn give_own(&self, fd: OwnedFd) {
-        self.waiting.push((None, fd, Speaks::Plain));
+        self.waiting.push((None, fd, ListenerProtocol::Plain));
         self.waker.wake();
     }
 
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn limits_that_change_hold_for_whoever_comes_next() {
-        let door = Door::new(ConnectionLimits { per_address: 1, total: 0 });
+        let door = ConnectionLimiter::new(ConnectionLimits { per_address: 1, total: 0 });
         assert_eq!([door.enter(A), door.enter(A)], [Ok(()), Err(Refusal::PerAddress)]);
         door.set_limits(ConnectionLimits { per_address: 2, total: 0 });
         assert_eq!(door.enter(A), Ok(()));

@@ -12,7 +12,7 @@ use crate::framer::{Framer, Outcome};
 use crate::input::Read;
 use crate::readiness::Event;
 use crate::sockets::{HANDOVER_TOKEN, LISTENER_TOKEN, Listening, Sockets};
-use crate::transport::{Received, Speaks, Transport};
+use crate::transport::{ListenerProtocol, Received, Transport};
 use ringkeeper_base::work::{self, Work};
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -246,7 +246,7 @@ impl Sockets {
     }
 
     /// Counts an accepted socket, and gives it to the next executor in turn.
-    fn admit(&self, peer: SocketAddr, fd: OwnedFd, speaks: Speaks) {
+    fn admit(&self, peer: SocketAddr, fd: OwnedFd, speaks: ListenerProtocol) {
         self.count(|stats| stats.accepted += 1);
         let entered = self.config.door.enter(peer.ip());
         if let Err(refusal) = entered {
@@ -273,7 +273,7 @@ impl Sockets {
         let id = peer.map_or_else(|| self.service.opened_own(), |peer| self.service.opened(peer));
         let counted = peer.is_some();
         let peer = peer.unwrap_or(SocketAddr::from((std::net::Ipv6Addr::UNSPECIFIED, 0)));
-        let transport = if speaks == Speaks::Either { Transport::Undecided } else { Transport::Plain };
+        let transport = if speaks == ListenerProtocol::Either { Transport::Undecided } else { Transport::Plain };
         let conn = self.table.borrow_mut().insert(|token| {
             let mut conn = Connection::new(id, peer, token, fd, transport);
             conn.ring = self.readiness.ring_socket(conn.fd(), token);
@@ -285,9 +285,9 @@ impl Sockets {
             return self.lose(&conn);
         }
         match speaks {
-            Speaks::Tls => _ = self.begin_tls(&conn),
-            Speaks::Plain if counted => self.count_plain(&conn),
-            Speaks::Plain | Speaks::Either => {}
+            ListenerProtocol::Tls => _ = self.begin_tls(&conn),
+            ListenerProtocol::Plain if counted => self.count_plain(&conn),
+            ListenerProtocol::Plain | ListenerProtocol::Either => {}
         }
     }
 }

@@ -20,12 +20,12 @@ mod transport;
 mod wake;
 
 pub use accept::Handover;
-pub use accept::{ConnectionLimits, Door};
+pub use accept::{ConnectionLimiter, ConnectionLimits};
 pub use accept::{DEFAULT_BACKLOG, SocketOptions, first_that_listens, listen, raise_fd_limit};
 pub use framer::{Fault, Foreign, Framer, Frames, Outcome, Rules, Word};
 pub use sockets::Service;
 pub use sockets::{Listening, MemoryLimits, SocketStats, Sockets, SocketsConfig};
-pub use tls::{BadRevocationList, Inquiry, RevocationList, Revocations};
-pub use tls::{TlsEndpoint, TlsTerms, Trust, authority_verifier, begins_tls, certificate_is_for, crypto_provider};
-pub use transport::Speaks;
+pub use tls::{BadRevocationList, OcspRequest, RevocationList, Revocations};
+pub use tls::{TlsConfig, TlsEndpoint, Trust, authority_verifier, begins_tls, certificate_is_for, crypto_provider};
+pub use transport::ListenerProtocol;
 pub use wake::Signal;

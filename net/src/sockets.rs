@@ -1,6 +1,6 @@
 //! All client connections of one executor, as the turn sees them: send, resume, tick, stop.
 
-use crate::accept::{Door, EXHAUSTED_PAUSE, Handover, SocketOptions, Warnings};
+use crate::accept::{ConnectionLimiter, EXHAUSTED_PAUSE, Handover, SocketOptions, Warnings};
 use crate::connection::{Connection, Phase, Table};
 use crate::framer::{Frames, Rules};
 use crate::held_back::HeldBack;
@@ -9,7 +9,7 @@ use crate::output::Backlog;
 use crate::readiness::Readiness;
 use crate::sending::NOT_READING;
 use crate::tls::TlsEndpoint;
-use crate::transport::{Handshakes, Scratch, Speaks};
+use crate::transport::{Handshakes, ListenerProtocol, Scratch};
 use ringkeeper_base::work::Work;
 use ringkeeper_protocol::ids::ConnId;
 use std::cell::{Cell, RefCell};
@@ -43,7 +43,7 @@ pub struct SocketsConfig {
     /// Framing.
     pub rules: Rules,
     /// Counts and limits connections; shared by all executors of a server.
-    pub door: Door,
+    pub door: ConnectionLimiter,
     /// Options of accepted sockets.
     pub options: SocketOptions,
     /// Makes TLS connections; shared by all executors of a server. `None` if no port speaks TLS.
@@ -124,7 +124,7 @@ impl SocketStats {
 pub struct Listening {
     pub socket: TcpListener,
     /// Protocol of its connections.
-    pub speaks: Speaks,
+    pub speaks: ListenerProtocol,
 }
 
 /// The connections of one executor. Its calls never call the [`Service`]; only the task of [`Sockets::run`] does.
@@ -215,7 +215,7 @@ impl Sockets {
     /// Returns the port on which connections without TLS are accepted.
     pub fn plain_port(&self) -> Option<u16> {
         let listeners = self.listeners.borrow();
-        let plain = listeners.iter().find(|listening| listening.speaks != Speaks::Tls)?;
+        let plain = listeners.iter().find(|listening| listening.speaks != ListenerProtocol::Tls)?;
         plain.socket.local_addr().ok().map(|address| address.port())
     }
 
@@ -229,7 +229,7 @@ impl Sockets {
         socket.set_nonblocking(true)?;
         let mut listeners = self.listeners.borrow_mut();
         let mut all = (LISTENER_TOKEN..).zip(&mut *listeners);
-        let found = all.find(|(_, listening)| (listening.speaks == Speaks::Tls) == is_secure);
+        let found = all.find(|(_, listening)| (listening.speaks == ListenerProtocol::Tls) == is_secure);
         let Some((token, listening)) = found else { return Ok(()) };
         self.readiness.add_listener(socket.as_raw_fd(), token)?;
         listening.socket = socket;

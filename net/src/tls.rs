@@ -24,7 +24,7 @@ pub use crl::{BadRevocationList, RevocationList};
 pub use ecdsa::crypto_provider;
 pub use names::certificate_is_for;
 pub(crate) use names::is_for_one_of;
-pub use ocsp::Inquiry;
+pub use ocsp::OcspRequest;
 pub(crate) use rejection::refused;
 pub use revocation::Revocations;
 pub use trust::{Trust, authority_verifier};
@@ -59,7 +59,7 @@ pub fn begins_tls(first: u8) -> bool {
 
 /// Terms of new TLS connections.
 #[derive(Clone, Debug)]
-pub struct TlsTerms {
+pub struct TlsConfig {
     /// Settings of accepted connections: certificate, key, trust, protocols, cipher suites.
     pub accept: Arc<rustls::ServerConfig>,
     /// Settings of connections to other servers; `None` if there are only clients.
@@ -80,7 +80,7 @@ pub struct TlsTerms {
 pub struct TlsEndpoint(Arc<Shared>);
 
 struct Shared {
-    terms: Mutex<TlsTerms>,
+    terms: Mutex<TlsConfig>,
     under_way: AtomicU32,
 }
 
@@ -92,12 +92,12 @@ impl fmt::Debug for TlsEndpoint {
 
 impl TlsEndpoint {
     /// Creates an endpoint with these terms.
-    pub fn new(terms: TlsTerms) -> TlsEndpoint {
+    pub fn new(terms: TlsConfig) -> TlsEndpoint {
         TlsEndpoint(Arc::new(Shared { terms: Mutex::new(terms), under_way: AtomicU32::new(0) }))
     }
 
     /// Replaces the terms of connections that are made from now on.
-    pub fn replace(&self, terms: TlsTerms) {
+    pub fn replace(&self, terms: TlsConfig) {
         *self.0.terms.lock().unwrap_or_else(PoisonError::into_inner) = terms;
     }
 
@@ -111,7 +111,7 @@ impl TlsEndpoint {
         self.0.terms.lock().unwrap_or_else(PoisonError::into_inner).handshake_timeout
     }
 
-    fn terms(&self) -> TlsTerms {
+    fn terms(&self) -> TlsConfig {
         self.0.terms.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -212,7 +212,7 @@ fn explain(error: &rustls::Error) -> String {
 pub(crate) struct Session {
     conn: Connection,
     handshake: Option<UnderWay>,
-    terms: TlsTerms,
+    terms: TlsConfig,
 }
 
 impl fmt::Debug for Session {
@@ -231,7 +231,7 @@ pub(crate) struct Opened {
 }
 
 impl Session {
-    fn new(mut conn: Connection, place: UnderWay, terms: TlsTerms) -> Session {
+    fn new(mut conn: Connection, place: UnderWay, terms: TlsConfig) -> Session {
         // Unsent output is counted and limited where it waits for the socket.
         conn.set_buffer_limit(None);
         Session { conn, handshake: Some(place), terms }
@@ -396,7 +396,7 @@ mod tests {
             Arc::new(roots)
         }
 
-        fn terms(&self) -> TlsTerms {
+        fn terms(&self) -> TlsConfig {
             let provider = Arc::new(rustls::crypto::ring::default_provider());
             let verifier = WebPkiClientVerifier::builder_with_provider(self.roots(), Arc::clone(&provider));
             let (chain, key) = self.identity("localhost");
@@ -407,7 +407,7 @@ mod tests {
                 .with_single_cert(chain, key)
                 .unwrap();
             let handshake_timeout = Duration::from_secs(10);
-            TlsTerms {
+            TlsConfig {
                 accept: Arc::new(config),
                 handshake_timeout,
                 max_handshakes: 0,
@@ -507,7 +507,7 @@ mod tests {
     #[test]
     fn places_for_handshakes_are_given_back() {
         let pki = Pki::new();
-        let acceptor = TlsEndpoint::new(TlsTerms { max_handshakes: 1, ..pki.terms() });
+        let acceptor = TlsEndpoint::new(TlsConfig { max_handshakes: 1, ..pki.terms() });
         let mut one = acceptor.accept().unwrap();
         assert!(matches!(acceptor.accept(), Err(TlsRefusal::TooMany(1))));
         assert_eq!(acceptor.handshakes_under_way(), 1, "whoever is refused takes no place");
@@ -521,7 +521,7 @@ mod tests {
     #[test]
     fn certificates_may_have_to_be_for_the_address() {
         let pki = Pki::new();
-        let acceptor = TlsEndpoint::new(TlsTerms { verify_accepted: true, ..pki.terms() });
+        let acceptor = TlsEndpoint::new(TlsConfig { verify_accepted: true, ..pki.terms() });
         let verdict = |name| {
             let mut server = acceptor.accept().unwrap();
             exchange(&mut server, &mut pki.client(name), 1000).unwrap();

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 /// Protocol of a listening socket's connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Speaks {
+pub enum ListenerProtocol {
     /// ZooKeeper's protocol without TLS.
     Plain,
     Tls,

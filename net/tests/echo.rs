@@ -1,8 +1,8 @@
 //! A service that sends every frame back, on an executor of its own: the server of net's tests and of its benchmark.
 
 use ringkeeper_net::{
-    Door, Frames, Listening, MemoryLimits, Rules, Service, Signal, SocketOptions, SocketStats, Sockets, SocketsConfig,
-    Speaks, Word, listen,
+    ConnectionLimiter, Frames, ListenerProtocol, Listening, MemoryLimits, Rules, Service, Signal, SocketOptions,
+    SocketStats, Sockets, SocketsConfig, Word, listen,
 };
 use ringkeeper_protocol::ids::ConnId;
 use ringkeeper_runtime::{Executor, Runtime};
@@ -50,7 +50,7 @@ impl Server {
 pub fn config() -> SocketsConfig {
     SocketsConfig {
         rules: Rules { max_frame: 0xFFFFF, words: Box::new([Word { name: *b"ruok", argument_bytes: 0 }]) },
-        door: Door::default(),
+        door: ConnectionLimiter::default(),
         options: SocketOptions::default(),
         tls: None,
         max_unsent: 32 << 20,
@@ -60,21 +60,21 @@ pub fn config() -> SocketsConfig {
 /// Starts a server on a free port.
 #[allow(dead_code, reason = "not for those who speak TLS")]
 pub fn start(config: SocketsConfig) -> Server {
-    start_speaking(config, Speaks::Plain)
+    start_speaking(config, ListenerProtocol::Plain)
 }
 
 /// Starts a server on a free port, whose connections speak `speaks`.
-pub fn start_speaking(config: SocketsConfig, speaks: Speaks) -> Server {
+pub fn start_speaking(config: SocketsConfig, speaks: ListenerProtocol) -> Server {
     start_limited(config, speaks, MemoryLimits::NONE)
 }
 
 /// As [`start_speaking`], with little memory.
-pub fn start_limited(config: SocketsConfig, speaks: Speaks, limits: MemoryLimits) -> Server {
+pub fn start_limited(config: SocketsConfig, speaks: ListenerProtocol, limits: MemoryLimits) -> Server {
     // The tests of whole servers run on epoll.
     start_on(Runtime::Uring, config, speaks, limits)
 }
 
-pub fn start_on(runtime: Runtime, config: SocketsConfig, speaks: Speaks, limits: MemoryLimits) -> Server {
+pub fn start_on(runtime: Runtime, config: SocketsConfig, speaks: ListenerProtocol, limits: MemoryLimits) -> Server {
     let listener = listen((Ipv4Addr::LOCALHOST, 0).into(), 1024).expect("a free port");
     let addr = listener.local_addr().expect("a bound socket");
     let (tell, told) = mpsc::channel();

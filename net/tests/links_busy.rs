@@ -2,7 +2,7 @@
 
 use crate::peers::{Authority, Seen, Server, config, incarnation, on_executor, port, start};
 use ringkeeper_net::links::{LinkTls, LinksConfig, Tail};
-use ringkeeper_net::{Speaks, TlsEndpoint};
+use ringkeeper_net::{ListenerProtocol, TlsEndpoint};
 use ringkeeper_protocol::ids::ServerId;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -17,7 +17,7 @@ fn configs(encrypted: bool) -> [LinksConfig; 2] {
     let (all, authority) = ([(1, addr1), (2, addr2)], Authority::new());
     [(1, listen1), (2, listen2)].map(|(own, listen)| {
         let endpoint = TlsEndpoint::new(authority.terms("127.0.0.1", &authority, true));
-        let tls = encrypted.then_some(LinkTls { endpoint, dial: true, accept: Speaks::Tls });
+        let tls = encrypted.then_some(LinkTls { endpoint, dial: true, accept: ListenerProtocol::Tls });
         LinksConfig { tls, ..config(own, listen, &all) }
     })
 }

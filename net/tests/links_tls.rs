@@ -3,7 +3,7 @@
 use crate::peers::Authority;
 use crate::peers::{Seen, Server, batch, blocking, config, greeting, incarnation, on_executor, port, start};
 use ringkeeper_net::links::{LinkDown, LinkTls, LinksConfig, Tail};
-use ringkeeper_net::{Speaks, TlsEndpoint, TlsTerms};
+use ringkeeper_net::{ListenerProtocol, TlsConfig, TlsEndpoint};
 use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -22,9 +22,9 @@ const NEVER: Duration = Duration::from_secs(3600);
 
 /// TLS settings of the server that is connected to, and of the one that connects.
 struct Sides {
-    accept: (TlsTerms, Speaks),
+    accept: (TlsConfig, ListenerProtocol),
     /// Terms, and true if it speaks TLS to the other one.
-    dial: (TlsTerms, bool),
+    dial: (TlsConfig, bool),
 }
 
 impl Sides {
@@ -32,7 +32,7 @@ impl Sides {
     fn trusting() -> Sides {
         let authority = Authority::new();
         let terms = || authority.terms(HOST, &authority, true);
-        Sides { accept: (terms(), Speaks::Tls), dial: (terms(), true) }
+        Sides { accept: (terms(), ListenerProtocol::Tls), dial: (terms(), true) }
     }
 
     fn start(self) -> (Server, Server) {
@@ -40,7 +40,7 @@ impl Sides {
         let all = [(1, addr1), (2, addr2)];
         let side = |own, listen, terms, dial, accept| with_tls(own, listen, &all, terms, dial, accept);
         let one = side(1, listen1, self.accept.0, true, self.accept.1);
-        let two = side(2, listen2, self.dial.0, self.dial.1, Speaks::Tls);
+        let two = side(2, listen2, self.dial.0, self.dial.1, ListenerProtocol::Tls);
         (start(one), start(two))
     }
 
@@ -64,9 +64,9 @@ fn with_tls(
     own: u8,
     listen: TcpListener,
     all: &[(u8, SocketAddr)],
-    terms: TlsTerms,
+    terms: TlsConfig,
     dial: bool,
-    accept: Speaks,
+    accept: ListenerProtocol,
 ) -> LinksConfig {
     let tls = Some(LinkTls { endpoint: TlsEndpoint::new(terms), dial, accept });
     LinksConfig { tls, ..config(own, listen, all) }
@@ -115,7 +115,7 @@ fn one_port_takes_both() {
     on_executor(|| async {
         for dial in [false, true] {
             let mut sides = Sides::trusting();
-            (sides.accept.1, sides.dial.1) = (Speaks::Either, dial);
+            (sides.accept.1, sides.dial.1) = (ListenerProtocol::Either, dial);
             let (one, two) = sides.linked().await;
             two.links.send(ONE, b"with or without", Tail::None);
             two.links.flush();
@@ -131,7 +131,7 @@ fn who_has_no_tls_and_who_must_have_it_are_told() {
         sides.dial.1 = false;
         sides.apart("it requires TLS").await;
         let mut sides = Sides::trusting();
-        sides.accept.1 = Speaks::Plain;
+        sides.accept.1 = ListenerProtocol::Plain;
         sides.apart("check that it has sslQuorum=true or portUnification=true").await;
     });
 }
@@ -141,8 +141,9 @@ fn strangers_do_not_come_in() {
     on_executor(|| async {
         let (ours, foreign) = (Authority::new(), Authority::new());
         let good = || ours.terms(HOST, &ours, true);
-        let apart =
-            |accept, dial, why: &'static str| Sides { accept: (accept, Speaks::Tls), dial: (dial, true) }.apart(why);
+        let apart = |accept, dial, why: &'static str| {
+            Sides { accept: (accept, ListenerProtocol::Tls), dial: (dial, true) }.apart(why)
+        };
         apart(good(), ours.terms(HOST, &ours, false), "rejected this server's certificate").await;
         apart(good(), foreign.terms(HOST, &ours, true), "rejected this server's certificate").await;
         apart(foreign.terms(HOST, &ours, true), good(), "issued by an untrusted CA").await;
@@ -156,12 +157,12 @@ fn strangers_do_not_come_in() {
 fn names_need_not_fit_if_they_are_not_looked_at() {
     on_executor(|| async {
         let ours = Authority::new();
-        let terms = |host, verify_accepted, verify_connected| TlsTerms {
+        let terms = |host, verify_accepted, verify_connected| TlsConfig {
             verify_accepted,
             verify_connected,
             ..ours.terms(host, &ours, true)
         };
-        let sides = |accept, dial| Sides { accept: (accept, Speaks::Tls), dial: (dial, true) };
+        let sides = |accept, dial| Sides { accept: (accept, ListenerProtocol::Tls), dial: (dial, true) };
         sides(terms(HOST, false, true), terms("somewhere", true, true)).linked().await;
         sides(terms("somewhere", true, true), terms(HOST, true, false)).linked().await;
     });
@@ -175,9 +176,9 @@ fn what_is_renewed_holds_for_the_next_link() {
         let all = [(1, addr1), (2, addr2)];
         let good = || ours.terms(HOST, &ours, true);
         let endpoint = TlsEndpoint::new(good());
-        let tls = Some(LinkTls { endpoint: endpoint.clone(), dial: true, accept: Speaks::Tls });
+        let tls = Some(LinkTls { endpoint: endpoint.clone(), dial: true, accept: ListenerProtocol::Tls });
         let one = start(LinksConfig { tls, ..config(1, listen1, &all) });
-        let two = start(with_tls(2, listen2, &all, good(), true, Speaks::Tls));
+        let two = start(with_tls(2, listen2, &all, good(), true, ListenerProtocol::Tls));
         one.expect(Seen::Up(2, incarnation(2))).await;
         two.expect(Seen::Up(1, incarnation(1))).await;
         endpoint.replace(foreign.terms(HOST, &ours, true));
@@ -219,10 +220,10 @@ fn handshakes_that_stall_hold_nobody_up_and_are_ended() {
         let authority = Authority::new();
         let ((listen1, addr1), (listen2, addr2)) = (port(), port());
         let all = [(1, addr1), (2, addr2)];
-        let terms = |handshake_timeout| TlsTerms { handshake_timeout, ..authority.terms(HOST, &authority, true) };
-        let one = start(with_tls(1, listen1, &all, terms(NEVER), true, Speaks::Either));
+        let terms = |handshake_timeout| TlsConfig { handshake_timeout, ..authority.terms(HOST, &authority, true) };
+        let one = start(with_tls(1, listen1, &all, terms(NEVER), true, ListenerProtocol::Either));
         let mut stalled = blocking(move || (0..100).map(|_| stall(addr1)).collect::<Vec<_>>()).await;
-        let two = start(with_tls(2, listen2, &all, terms(Duration::from_secs(1)), true, Speaks::Tls));
+        let two = start(with_tls(2, listen2, &all, terms(Duration::from_secs(1)), true, ListenerProtocol::Tls));
         one.expect(Seen::Up(2, incarnation(2))).await;
         two.expect(Seen::Up(1, incarnation(1))).await;
         // Server 1 has too many stalled handshakes, and ends the oldest. Server 2 ends each at its deadline.
@@ -236,9 +237,9 @@ fn who_says_nothing_behind_the_handshake_is_ended() {
     on_executor(|| async {
         let authority = Authority::new();
         let (listen, addr) = port();
-        let terms = TlsTerms { handshake_timeout: NEVER, ..authority.terms(HOST, &authority, true) };
+        let terms = TlsConfig { handshake_timeout: NEVER, ..authority.terms(HOST, &authority, true) };
         let connect = terms.connect.clone().unwrap();
-        let mut settings = with_tls(1, listen, &[(9, addr)], terms, true, Speaks::Tls);
+        let mut settings = with_tls(1, listen, &[(9, addr)], terms, true, ListenerProtocol::Tls);
         settings.limits.greeting_timeout = Duration::from_secs(1);
         let _server = start(settings);
         let stream = blocking(move || {
@@ -260,11 +261,11 @@ fn the_one_who_connects_says_how_the_handshake_ended() {
             let authority = Authority::new();
             let ((listen1, addr1), (listen2, addr2)) = (port(), port());
             let all = [(1, addr1), (2, addr2)];
-            let terms = TlsTerms {
+            let terms = TlsConfig {
                 handshake_timeout: if ends { PATIENCE } else { Duration::from_millis(50) },
                 ..authority.terms(HOST, &authority, true)
             };
-            let two = start(with_tls(2, listen2, &all, terms, true, Speaks::Tls));
+            let two = start(with_tls(2, listen2, &all, terms, true, ListenerProtocol::Tls));
             let held = blocking(move || {
                 let (mut stream, _) = listen1.accept().unwrap();
                 let mut first = [0; 1];
@@ -286,7 +287,7 @@ fn a_record_that_was_changed_ends_the_link_and_nothing_else() {
         let (listen, addr) = port();
         let terms = authority.terms(HOST, &authority, true);
         let connect = terms.connect.clone().unwrap();
-        let server = start(with_tls(1, listen, &[(9, addr)], terms, true, Speaks::Tls));
+        let server = start(with_tls(1, listen, &[(9, addr)], terms, true, ListenerProtocol::Tls));
         let mut peer = blocking(move || {
             let mut stream = connected(connect, addr);
             stream.write_all(&greeting(9, 1, |_| {})).unwrap();

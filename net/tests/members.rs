@@ -4,7 +4,7 @@ use crate::peers::{
     Authority, Seen, Server, blocking, config, greet, greeting, incarnation, on_executor, port, start, wait_until,
 };
 use ringkeeper_net::links::{LinkDown, LinkTls, LinksConfig, PeerAddress, Tail};
-use ringkeeper_net::{Speaks, TlsEndpoint};
+use ringkeeper_net::{ListenerProtocol, TlsEndpoint};
 use ringkeeper_protocol::ids::ServerId;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -346,7 +346,7 @@ fn the_name_in_a_certificate_counts_only_for_listed_servers() {
         let ((listen1, addr1), (listen2, addr2), (listen3, _)) = (port(), port(), port());
         let with_tls = |settings: LinksConfig, host: &str, authority: &Authority| {
             let endpoint = TlsEndpoint::new(authority.terms(host, &ours, true));
-            LinksConfig { tls: Some(LinkTls { endpoint, dial: true, accept: Speaks::Tls }), ..settings }
+            LinksConfig { tls: Some(LinkTls { endpoint, dial: true, accept: ListenerProtocol::Tls }), ..settings }
         };
         let one = start(with_tls(open(1, listen1, &[]), "127.0.0.1", &ours));
         let two = start(with_tls(open(2, listen2, &[(1, addr1)]), "elsewhere", &ours));

@@ -2,7 +2,7 @@
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use ringkeeper_net::links::{LinkDown, LinkLimits, LinkSasl, LinkService, Links, LinksConfig, PeerAddress};
-use ringkeeper_net::{Signal, TlsTerms, authority_verifier};
+use ringkeeper_net::{Signal, TlsConfig, authority_verifier};
 use ringkeeper_protocol::frame::{self, FrameBatch, FrameBuf, FrameHeader};
 use ringkeeper_protocol::ids::{ServerId, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_runtime::{Executor, Runtime};
@@ -362,7 +362,7 @@ impl Authority {
 
     /// Returns the terms of a server that has a certificate of this authority for `host`, and trusts the authority
     /// `trusted`. `shows`: it sends its certificate when it connects.
-    pub fn terms(&self, host: &str, trusted: &Authority, shows: bool) -> TlsTerms {
+    pub fn terms(&self, host: &str, trusted: &Authority, shows: bool) -> TlsConfig {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let (chain, key) = self.issue(host);
         let verifier = WebPkiClientVerifier::builder_with_provider(trusted.roots(), Arc::clone(&provider));
@@ -381,7 +381,7 @@ impl Authority {
             true => connect.with_client_auth_cert(chain, key).unwrap(),
             false => connect.with_no_client_auth(),
         };
-        TlsTerms {
+        TlsConfig {
             accept: Arc::new(accept),
             connect: Some(Arc::new(connect)),
             handshake_timeout: Duration::from_secs(60),

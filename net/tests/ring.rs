@@ -1,7 +1,7 @@
 //! Sockets that move between the epoll set and the ring lose no byte and no event.
 
 use crate::echo::{CLOSE, HOLD, LONG_REPLY, Server, config, start_on};
-use ringkeeper_net::{MemoryLimits, SocketsConfig, Speaks};
+use ringkeeper_net::{ListenerProtocol, MemoryLimits, SocketsConfig};
 use ringkeeper_runtime::Runtime;
 use socket2::SockRef;
 use std::io::{Read, Write};
@@ -16,7 +16,12 @@ fn server() -> Option<Server> {
         eprintln!("SKIPPED: {cause}");
         return None;
     }
-    Some(start_on(Runtime::Ring, SocketsConfig { max_unsent: 64 << 20, ..config() }, Speaks::Plain, MemoryLimits::NONE))
+    Some(start_on(
+        Runtime::Ring,
+        SocketsConfig { max_unsent: 64 << 20, ..config() },
+        ListenerProtocol::Plain,
+        MemoryLimits::NONE,
+    ))
 }
 
 fn frame(payload: &[u8]) -> Vec<u8> {

@@ -3,8 +3,8 @@
 use crate::echo::{CLOSE, HOLD, LONG, LONG_REPLY, Server, config, start_limited, start_speaking};
 use crate::peers::Authority;
 use ringkeeper_net::{
-    ConnectionLimits, Door, Frames, Listening, MemoryLimits, Service, Signal, SocketStats, Sockets, SocketsConfig,
-    Speaks, TlsEndpoint, TlsTerms,
+    ConnectionLimiter, ConnectionLimits, Frames, ListenerProtocol, Listening, MemoryLimits, Service, Signal,
+    SocketStats, Sockets, SocketsConfig, TlsConfig, TlsEndpoint,
 };
 use ringkeeper_protocol::ids::ConnId;
 use ringkeeper_runtime::{Arrivals, Executor, Runtime, spawn_local};
@@ -27,18 +27,18 @@ impl<T: Read + Write> Stream for T {}
 struct Place {
     server: Server,
     client: Arc<ClientConfig>,
-    speaks: Speaks,
+    speaks: ListenerProtocol,
 }
 
 impl Place {
-    fn new(speaks: Speaks, change: impl FnOnce(TlsTerms) -> TlsTerms) -> Place {
+    fn new(speaks: ListenerProtocol, change: impl FnOnce(TlsConfig) -> TlsConfig) -> Place {
         Place::limited(speaks, MemoryLimits::NONE, change)
     }
 
-    fn limited(speaks: Speaks, limits: MemoryLimits, change: impl FnOnce(TlsTerms) -> TlsTerms) -> Place {
+    fn limited(speaks: ListenerProtocol, limits: MemoryLimits, change: impl FnOnce(TlsConfig) -> TlsConfig) -> Place {
         let authority = Authority::new();
         // Clients are no servers: their names are not checked.
-        let terms = change(TlsTerms { verify_accepted: false, ..authority.terms("localhost", &authority, true) });
+        let terms = change(TlsConfig { verify_accepted: false, ..authority.terms("localhost", &authority, true) });
         let client = terms.connect.clone().unwrap();
         let tls = Some(TlsEndpoint::new(terms));
         Place { server: start_limited(SocketsConfig { tls, ..config() }, speaks, limits), client, speaks }
@@ -46,7 +46,7 @@ impl Place {
 
     /// One in the clear, and one with TLS.
     fn both() -> [Place; 2] {
-        [Speaks::Plain, Speaks::Tls].map(|speaks| Place::new(speaks, |terms| terms))
+        [ListenerProtocol::Plain, ListenerProtocol::Tls].map(|speaks| Place::new(speaks, |terms| terms))
     }
 
     fn plain(&self) -> TcpStream {
@@ -64,7 +64,7 @@ impl Place {
 
     fn connect(&self) -> Box<dyn Stream> {
         match self.speaks {
-            Speaks::Plain => Box::new(self.plain()),
+            ListenerProtocol::Plain => Box::new(self.plain()),
             _ => Box::new(self.secure().unwrap()),
         }
     }
@@ -126,7 +126,7 @@ fn what_is_long_or_held_back_arrives_whole_before_the_close() {
         }
         stream.write_all(&[frame(LONG), frame(CLOSE), frame(b"ignored")].concat()).unwrap();
         assert_eq!([(); 2].map(|()| read_frame(&mut *stream).unwrap().len()), [LONG_REPLY; 2]);
-        if place.speaks == Speaks::Tls {
+        if place.speaks == ListenerProtocol::Tls {
             assert_eq!(stream.read(&mut [0]).unwrap(), 0, "the end of TLS, and not only of the connection");
         }
         assert_eq!(read_rest(&mut *stream), b"");
@@ -149,8 +149,8 @@ fn a_client_that_does_not_read_is_closed_and_others_live() {
 #[test]
 fn clients_that_never_read_are_let_go() {
     for asked in [LONG, CLOSE] {
-        let door = Door::new(ConnectionLimits { per_address: 1, total: 0 });
-        let server = start_speaking(SocketsConfig { door, ..config() }, Speaks::Plain);
+        let door = ConnectionLimiter::new(ConnectionLimits { per_address: 1, total: 0 });
+        let server = start_speaking(SocketsConfig { door, ..config() }, ListenerProtocol::Plain);
         let mut silent = TcpStream::connect(server.addr).unwrap();
         (0..6).for_each(|_| drop(silent.write_all(&frame(asked))));
         wait_until_counted(&server, |stats| stats.too_slow == 1);
@@ -166,7 +166,7 @@ fn clients_that_never_read_are_let_go() {
 
 #[test]
 fn impossible_lengths_close_without_a_reply() {
-    let place = Place::new(Speaks::Plain, |terms| terms);
+    let place = Place::new(ListenerProtocol::Plain, |terms| terms);
     for prefix in [0x10_0000i32, -1, i32::MIN, i32::MAX] {
         let mut stream = place.plain();
         stream.write_all(&prefix.to_be_bytes()).unwrap();
@@ -177,8 +177,8 @@ fn impossible_lengths_close_without_a_reply() {
 
 #[test]
 fn connections_over_the_limit_are_closed_and_room_returns() {
-    let door = Door::new(ConnectionLimits { per_address: 2, total: 0 });
-    let server = start_speaking(SocketsConfig { door, ..config() }, Speaks::Plain);
+    let door = ConnectionLimiter::new(ConnectionLimits { per_address: 2, total: 0 });
+    let server = start_speaking(SocketsConfig { door, ..config() }, ListenerProtocol::Plain);
     let connect = || TcpStream::connect(server.addr).unwrap();
     let [mut first, mut second] = [connect(), connect()];
     for stream in [&mut first, &mut second] {
@@ -192,7 +192,7 @@ fn connections_over_the_limit_are_closed_and_room_returns() {
 
 #[test]
 fn one_port_for_both_tells_them_apart() {
-    let place = Place::new(Speaks::Either, |terms| terms);
+    let place = Place::new(ListenerProtocol::Either, |terms| terms);
     echoes(&mut place.plain(), b"clear");
     echoes(&mut place.secure().unwrap(), b"secret");
     // Words are answered, and the connection is closed.
@@ -204,7 +204,7 @@ fn one_port_for_both_tells_them_apart() {
 #[test]
 fn whoever_does_not_speak_tls_or_stalls_is_ended() {
     let brief = Duration::from_millis(50);
-    let place = Place::new(Speaks::Tls, |terms| TlsTerms { handshake_timeout: brief, ..terms });
+    let place = Place::new(ListenerProtocol::Tls, |terms| TlsConfig { handshake_timeout: brief, ..terms });
     for said in [frame(b"clear"), Vec::new(), vec![0x16, 3, 1, 0, 200, 1]] {
         let mut stream = place.plain();
         stream.write_all(&said).unwrap();
@@ -214,7 +214,7 @@ fn whoever_does_not_speak_tls_or_stalls_is_ended() {
 
 #[test]
 fn there_are_no_more_handshakes_than_allowed() {
-    let place = Place::new(Speaks::Tls, |terms| TlsTerms { max_handshakes: 1, ..terms });
+    let place = Place::new(ListenerProtocol::Tls, |terms| TlsConfig { max_handshakes: 1, ..terms });
     let first = place.plain();
     // The first connection has the only place.
     read_rest(&mut place.plain());
@@ -228,7 +228,7 @@ const LITTLE: MemoryLimits = MemoryLimits { input: 256 << 10, input_per_tick: 64
 
 #[test]
 fn frames_that_do_not_fit_together_arrive_one_after_the_other() {
-    for speaks in [Speaks::Plain, Speaks::Tls] {
+    for speaks in [ListenerProtocol::Plain, ListenerProtocol::Tls] {
         let place = Place::limited(speaks, LITTLE, |terms| terms);
         std::thread::scope(|scope| {
             for _ in 0..12 {
@@ -246,7 +246,7 @@ fn frames_that_do_not_fit_together_arrive_one_after_the_other() {
 
 #[test]
 fn a_client_that_stalls_within_a_frame_delays_only_long_frames_and_not_for_ever() {
-    let place = Place::limited(Speaks::Plain, LITTLE, |terms| terms);
+    let place = Place::limited(ListenerProtocol::Plain, LITTLE, |terms| terms);
     let long = frame(&[7; 200_000]);
     let mut stalling = [place.plain(), place.plain()];
     stalling.iter_mut().for_each(|stream| stream.write_all(&long[..50_000]).unwrap());
@@ -260,7 +260,7 @@ fn a_client_that_stalls_within_a_frame_delays_only_long_frames_and_not_for_ever(
 
 #[test]
 fn a_frame_that_can_never_fit_closes_its_connection() {
-    let place = Place::limited(Speaks::Plain, LITTLE, |terms| terms);
+    let place = Place::limited(ListenerProtocol::Plain, LITTLE, |terms| terms);
     let mut stream = place.plain();
     stream.write_all(&frame(&[7; 300_000])).unwrap();
     assert_eq!(read_rest(&mut stream), b"");
@@ -269,7 +269,7 @@ fn a_frame_that_can_never_fit_closes_its_connection() {
 
 #[test]
 fn unsent_output_of_all_connections_is_limited() {
-    for speaks in [Speaks::Plain, Speaks::Tls] {
+    for speaks in [ListenerProtocol::Plain, ListenerProtocol::Tls] {
         let limits = MemoryLimits { unsent: LONG_REPLY * 5 / 2, ..MemoryLimits::NONE };
         let place = Place::limited(speaks, limits, |terms| terms);
         let mut streams = [(); 5].map(|()| place.connect());
@@ -281,7 +281,7 @@ fn unsent_output_of_all_connections_is_limited() {
 
 #[test]
 fn more_connections_are_resumed_than_one_iteration_checks() {
-    let place = Place::new(Speaks::Plain, |terms| terms);
+    let place = Place::new(ListenerProtocol::Plain, |terms| terms);
     let mut streams: Vec<TcpStream> = (0..400).map(|_| place.plain()).collect();
     streams.iter_mut().for_each(|stream| stream.write_all(&[frame(HOLD), frame(b"next")].concat()).unwrap());
     for stream in &mut streams {
@@ -332,7 +332,7 @@ fn what_came_before_a_request_is_known_when_it_is_answered() {
         let sockets = Sockets::new(config(), Rc::clone(&reader) as Rc<dyn Service>).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        sockets.accept_from(vec![Listening { socket: listener, speaks: Speaks::Plain }], Vec::new()).unwrap();
+        sockets.accept_from(vec![Listening { socket: listener, speaks: ListenerProtocol::Plain }], Vec::new()).unwrap();
         spawn_local(sockets.run()).detach();
         let (mut teller, told) = UnixStream::pair().unwrap();
         let (hears, learns) = (Rc::clone(&reader), Rc::clone(&reader));
@@ -372,7 +372,9 @@ fn other_descriptors_are_polled_while_many_connections_have_input() {
             let listener = ringkeeper_net::listen(([127, 0, 0, 1], 0).into(), 1024).unwrap();
             let connect = |_| TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let mut clients: Vec<TcpStream> = (0..CLIENTS).map(connect).collect();
-            sockets.accept_from(vec![Listening { socket: listener, speaks: Speaks::Plain }], Vec::new()).unwrap();
+            sockets
+                .accept_from(vec![Listening { socket: listener, speaks: ListenerProtocol::Plain }], Vec::new())
+                .unwrap();
             spawn_local(sockets.run()).detach();
             let received = async |frames: usize| {
                 while reader.frames.get() < frames {

@@ -27,8 +27,8 @@ use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::zab::{Quorum, Timing};
 use ringkeeper_net::links::{Admission, LinkLimits, LinkLogin, LinkSasl, LinkTls, LinksConfig, PeerAddress};
 use ringkeeper_net::{
-    DEFAULT_BACKLOG, Door, Listening, Rules, SocketOptions, SocketsConfig, Speaks, TlsEndpoint, first_that_listens,
-    raise_fd_limit,
+    ConnectionLimiter, DEFAULT_BACKLOG, ListenerProtocol, Listening, Rules, SocketOptions, SocketsConfig, TlsEndpoint,
+    first_that_listens, raise_fd_limit,
 };
 use ringkeeper_node::Clock as _;
 use rustix::fs::statvfs;
@@ -91,7 +91,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
     let members = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.members.len() as u64);
     let reserved = RESERVED_DESCRIPTORS + members * LINK_DESCRIPTORS;
     let room = u32::try_from(descriptors.saturating_sub(reserved)).unwrap_or(u32::MAX).max(1);
-    let door = Door::new(connection_limits(&config.limits, room));
+    let door = ConnectionLimiter::new(connection_limits(&config.limits, room));
     let live = Arc::new(Live::new(Current { sasl: sasl.clone(), ..Current::of(&config) }));
     let Operating { reload, logging } = operating;
     let oracle = config.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone());
@@ -160,11 +160,11 @@ impl Ports {
         for Listening { socket, speaks } in listeners {
             let port = socket.local_addr()?.port();
             match speaks {
-                Speaks::Tls => {
+                ListenerProtocol::Tls => {
                     tracing::info!(port, "listening for TLS");
                     ports.secure = Some(port);
                 }
-                Speaks::Plain | Speaks::Either => {
+                ListenerProtocol::Plain | ListenerProtocol::Either => {
                     tracing::info!(port, "listening");
                     if io::stderr().is_terminal() {
                         tracing::info!("to open a shell, run: ringkeeper cli -s localhost:{port}");
@@ -269,7 +269,8 @@ fn bind(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>,
             }
             bound => bound.transpose()?,
         };
-        let port = Port { address: address.clone(), is_secure: speaks == Speaks::Tls, is_open: bound.is_some() };
+        let port =
+            Port { address: address.clone(), is_secure: speaks == ListenerProtocol::Tls, is_open: bound.is_some() };
         if !port.is_open {
             tracing::info!(wanted = address.port, "ZooKeeper uses the client port: it will be opened at the takeover");
             shared.share([address.port]);
@@ -278,11 +279,11 @@ fn bind(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>,
         Ok((Listening { socket, speaks }, port))
     };
     let plain = clients.plain.then(|| {
-        let speaks = if clients.unified { Speaks::Either } else { Speaks::Plain };
+        let speaks = if clients.unified { ListenerProtocol::Either } else { ListenerProtocol::Plain };
         open((&keys::CLIENT_PORT, &keys::CLIENT_PORT_ADDRESS), "clients", &clients.address, speaks)
     });
     let rows = (&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS);
-    let secure = clients.secure.as_ref().map(|address| open(rows, "TLS clients", address, Speaks::Tls));
+    let secure = clients.secure.as_ref().map(|address| open(rows, "TLS clients", address, ListenerProtocol::Tls));
     plain.into_iter().chain(secure).collect()
 }
 
@@ -357,7 +358,11 @@ fn link_silence(ensemble: &Ensemble) -> Duration {
 }
 
 fn link_tls(tls: &PeerTls, endpoint: TlsEndpoint) -> LinkTls {
-    LinkTls { endpoint, dial: tls.dial, accept: if tls.or_plain { Speaks::Either } else { Speaks::Tls } }
+    LinkTls {
+        endpoint,
+        dial: tls.dial,
+        accept: if tls.or_plain { ListenerProtocol::Either } else { ListenerProtocol::Tls },
+    }
 }
 
 /// Returns the defect that the environment plants, for tests which prove that real processes reveal it.
@@ -487,7 +492,7 @@ fn frontend(config: &Config) -> FrontendConfig {
     }
 }
 
-fn sockets(config: &Config, door: Door, tls: Option<TlsEndpoint>) -> SocketsConfig {
+fn sockets(config: &Config, door: ConnectionLimiter, tls: Option<TlsEndpoint>) -> SocketsConfig {
     let clients = &config.clients;
     let words = Word::ALL.into_iter();
     SocketsConfig {

@@ -6,7 +6,7 @@ use crate::links::credentials::{AddressCheck, AdmissionRules, Credentials};
 use crate::links::identity::{Greeted, Mismatch, Origin};
 use crate::links::link::{End, Link, Stage};
 use crate::links::lookups::Lookup;
-use crate::tls::{TlsEndpoint, TlsTerms};
+use crate::tls::{TlsConfig, TlsEndpoint};
 use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
 use std::rc::Rc;
@@ -40,7 +40,7 @@ fn texts(names: &[ServerName<'_>]) -> Vec<String> {
 }
 
 impl Links {
-    /// Checks the credentials of peers by these rules, which replace the host name settings in [`TlsTerms`]. Without
+    /// Checks the credentials of peers by these rules, which replace the host name settings in [`TlsConfig`]. Without
     /// rules, every trusted certificate is accepted from an unlisted server. Call it before [`Links::run`].
     pub fn set_admission(&self, admission: Admission) {
         *self.admission.borrow_mut() = Some(admission);
@@ -57,7 +57,7 @@ impl Links {
             return endpoint.clone();
         }
         let (accept, handshake_timeout) = endpoint.accepting();
-        TlsEndpoint::new(TlsTerms {
+        TlsEndpoint::new(TlsConfig {
             accept,
             connect: endpoint.connecting().map(|(connect, _)| connect),
             handshake_timeout,

@@ -12,7 +12,7 @@ use crate::links::identity::{Mismatch, Origin};
 use crate::links::link::{End, Link, Stage};
 use crate::links::receiving::Transport;
 use crate::readiness::Readiness;
-use crate::transport::Speaks;
+use crate::transport::ListenerProtocol;
 use crc32c::crc32c_append;
 use ringkeeper_protocol::frame::FrameBuf;
 use std::cell::Cell;
@@ -291,13 +291,13 @@ impl Links {
         }
         self.make_room();
         let within = match &self.tls {
-            Some(tls) if tls.accept != Speaks::Plain => tls.endpoint.handshake_timeout(),
+            Some(tls) if tls.accept != ListenerProtocol::Plain => tls.endpoint.handshake_timeout(),
             _ => self.limits.greeting_timeout,
         };
         let link = self.watch(socket, remote, Origin::Accepted, Instant::now() + within);
         match self.accepts() {
-            Speaks::Plain => link.advance(Stage::Greeting),
-            Speaks::Tls | Speaks::Either => link.set_transport(Transport::Undecided),
+            ListenerProtocol::Plain => link.advance(Stage::Greeting),
+            ListenerProtocol::Tls | ListenerProtocol::Either => link.set_transport(Transport::Undecided),
         }
     }
 

@@ -8,7 +8,7 @@ use crate::links::identity::{Greeted, Mismatch, Origin, stranger};
 use crate::links::link::{End, Link, Stage};
 use crate::sockets::SCRATCH_BYTES;
 use crate::tls::{RECORD_BYTES, Session, TlsEndpoint, TlsRefusal, begins_tls, refused};
-use crate::transport::Speaks;
+use crate::transport::ListenerProtocol;
 use ringkeeper_protocol::ids::ServerId;
 use rustls::pki_types::ServerName;
 use std::io;
@@ -300,7 +300,7 @@ pub struct LinkTls {
     /// This server speaks TLS on the connections that it makes.
     pub dial: bool,
     /// Protocol of the connections that other servers make to this one.
-    pub accept: Speaks,
+    pub accept: ListenerProtocol,
 }
 
 /// Transport of one connection.
@@ -313,8 +313,8 @@ pub(crate) enum Transport {
 
 impl Links {
     /// Returns the protocol of the connections that other servers make to this one.
-    pub(crate) fn accepts(&self) -> Speaks {
-        self.tls.as_ref().map_or(Speaks::Plain, |tls| tls.accept)
+    pub(crate) fn accepts(&self) -> ListenerProtocol {
+        self.tls.as_ref().map_or(ListenerProtocol::Plain, |tls| tls.accept)
     }
 
     /// Begins TLS on a connection that this server has made. Returns false if such connections have none.
@@ -355,7 +355,9 @@ impl Links {
                 let verified = session.verify_names(&entry.known_as());
                 verified.map_err(|is_for| Mismatch::certificate(id, &entry, is_for, link.origin))
             }
-            _ if link.origin == Origin::Accepted && self.accepts() == Speaks::Tls => Err(Mismatch::WithoutTls),
+            _ if link.origin == Origin::Accepted && self.accepts() == ListenerProtocol::Tls => {
+                Err(Mismatch::WithoutTls)
+            }
             _ => Ok(()),
         }
     }

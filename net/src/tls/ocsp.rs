@@ -16,7 +16,8 @@ use x509_cert::der::{Decode, Encode};
 use x509_cert::serial_number::SerialNumber;
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_ocsp::{
-    BasicOcspResponse, CertId, CertStatus, OcspRequest, OcspResponse, OcspResponseStatus, Request, TbsRequest, Version,
+    BasicOcspResponse, CertId, CertStatus, OcspRequest as DerRequest, OcspResponse, OcspResponseStatus, Request,
+    TbsRequest, Version,
 };
 use x509_parser::extensions::KeyUsage;
 
@@ -28,7 +29,7 @@ const MAX_CERTIFICATES: usize = 16;
 
 /// A question about one certificate, to be put to its authority's responder.
 #[derive(Clone, Debug)]
-pub struct Inquiry {
+pub struct OcspRequest {
     /// HTTP URL of the responder.
     pub place: String,
     /// Request to send, in DER.
@@ -54,9 +55,9 @@ impl Status {
     }
 }
 
-impl Inquiry {
-    /// Creates the inquiry about a certificate; `None` if it names no responder.
-    pub(super) fn about(x509: &X509<'_>, authority: &[u8]) -> Option<Inquiry> {
+impl OcspRequest {
+    /// Creates the request about a certificate; `None` if it names no responder.
+    pub(super) fn about(x509: &X509<'_>, authority: &[u8]) -> Option<OcspRequest> {
         let place = x509.responder()?;
         let hash = |bytes: &[u8]| OctetString::new(Sha1::digest(bytes).to_vec()).ok();
         let id = CertId {
@@ -72,8 +73,8 @@ impl Inquiry {
             request_list: vec![request],
             request_extensions: None,
         };
-        let request = OcspRequest { tbs_request: request, optional_signature: None }.to_der().ok()?;
-        Some(Inquiry { place, request, id, authority: authority.to_vec() })
+        let request = DerRequest { tbs_request: request, optional_signature: None }.to_der().ok()?;
+        Some(OcspRequest { place, request, id, authority: authority.to_vec() })
     }
 
     /// Returns the key that identifies the certificate.

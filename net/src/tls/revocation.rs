@@ -8,7 +8,7 @@
 
 use super::crl::RevocationList;
 use super::crl_store::CrlStore;
-use super::ocsp::{Inquiry, Status};
+use super::ocsp::{OcspRequest, Status};
 use super::rejection::Rejection;
 use super::x509::{Issuer, X509};
 use rustls::CertificateError;
@@ -40,7 +40,7 @@ pub struct Revocations {
 /// A certificate that a responder is, or was, asked about.
 #[derive(Clone)]
 struct AskedAbout {
-    inquiry: Inquiry,
+    inquiry: OcspRequest,
     /// `None` until a responder has answered.
     status: Option<Status>,
     /// Time at which the certificate was last shown, in seconds since 1970.
@@ -65,7 +65,7 @@ impl Revocations {
 
     /// Returns the inquiries that have no answer, or one that ends in less than `soon` seconds, about certificates that
     /// were shown lately.
-    pub fn inquiries(&self, now: u64, soon: u64) -> Vec<Inquiry> {
+    pub fn inquiries(&self, now: u64, soon: u64) -> Vec<OcspRequest> {
         let is_due = |one: &&AskedAbout| {
             one.status.is_none_or(|status| status.until <= now + soon) && now.saturating_sub(one.shown) < LATELY
         };
@@ -78,7 +78,7 @@ impl Revocations {
     /// The reason why the answer cannot be used.
     pub fn answered(
         &self,
-        inquiry: &Inquiry,
+        inquiry: &OcspRequest,
         answer: &[u8],
         now: u64,
         provider: &CryptoProvider,
@@ -99,7 +99,7 @@ impl Revocations {
         if !self.with_responders {
             return None;
         }
-        let inquiry = Inquiry::about(x509, &issuer.key)?;
+        let inquiry = OcspRequest::about(x509, &issuer.key)?;
         let name = inquiry.name();
         let mut all = self.asked_about();
         if all.len() >= MAX_ASKED_ABOUT && !all.contains_key(&name) {

@@ -12,7 +12,7 @@ pub(crate) mod scan;
 
 pub use damage::{Damage, Repaired, start_over};
 pub use loss::{Loss, ShortLog};
-pub use run::{Behind, Slot, Verdict, decide};
+pub use run::{Behind, RecoveryDecision, Slot, decide};
 pub(crate) use scan::BatchFrames;
 
 use crate::config::{LogConfig, SnapshotConfig};

@@ -80,13 +80,13 @@ impl<'a, S: Rebuild> Run<'a, S> {
             };
             let evidence = self.behind(index, &mut scanner);
             match decide(slot, evidence.behind) {
-                Verdict::NextSegment => {
+                RecoveryDecision::NextSegment => {
                     self.expected.offset = BLOCK as u64;
                     return Ok(SegmentEnd::Next(evidence.index));
                 }
-                Verdict::End => return Ok(SegmentEnd::Log { torn: false }),
-                Verdict::CutAndWipe => return Ok(SegmentEnd::Log { torn: true }),
-                Verdict::Corrupt(why) => {
+                RecoveryDecision::End => return Ok(SegmentEnd::Log { torn: false }),
+                RecoveryDecision::CutAndWipe => return Ok(SegmentEnd::Log { torn: true }),
+                RecoveryDecision::Corrupt(why) => {
                     let corruption = self.corruption(index, slot, &evidence, why, &detail);
                     match self.next_covered(index, &mut scanner) {
                         None if self.recovery.purpose == Purpose::Save => {
@@ -306,7 +306,7 @@ impl Pending {
     }
 }
 
-// Verdict at the place where the next batch of the log should stand. PURE, and small enough to be tested in all its
+// Decides at the place where the next batch of the log should stand. PURE, and small enough to be tested in all its
 // cases.
 
 /// Content at the place of the next batch, if that batch is not there.
@@ -339,7 +339,7 @@ pub enum Behind {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum RecoveryDecision {
     /// The log goes on in the next segment.
     NextSegment,
     End,
@@ -349,24 +349,30 @@ pub enum Verdict {
     Corrupt(&'static str),
 }
 
-pub fn decide(slot: Slot, behind: Behind) -> Verdict {
+pub fn decide(slot: Slot, behind: Behind) -> RecoveryDecision {
     match (slot, behind) {
         // Nothing is missing: this is the unused end of a segment, with any content.
-        (Slot::Blank | Slot::Foreign | Slot::Unreadable | Slot::End, Behind::Continues) => Verdict::NextSegment,
+        (Slot::Blank | Slot::Foreign | Slot::Unreadable | Slot::End, Behind::Continues) => {
+            RecoveryDecision::NextSegment
+        }
         // A torn tail is wiped before anything else is written: the log never goes on behind one.
-        (Slot::Torn, Behind::Continues) => Verdict::Corrupt("a torn batch before a segment that continues the log"),
-        (Slot::Stray, _) => Verdict::Corrupt("a batch is out of sequence"),
-        (Slot::Unreadable, _) => Verdict::Corrupt("unreadable"),
-        (_, Behind::Unreadable) => Verdict::Corrupt("the log may end here, but what follows is unreadable"),
-        (_, Behind::Stray) => Verdict::Corrupt("a batch is missing, and a later one is out of sequence"),
-        (Slot::Torn, Behind::Proven) => Verdict::Corrupt("the payload of a durable batch fails its checksum"),
-        (Slot::Blank, Behind::Proven) => Verdict::Corrupt("a durable batch is missing: its position contains zeros"),
-        (Slot::Foreign, Behind::Proven) => Verdict::Corrupt("the header of a durable batch is corrupt"),
-        (Slot::End, Behind::Proven) => Verdict::Corrupt("the batches at the end of the segment are missing"),
-        (Slot::Blank | Slot::Foreign | Slot::End, Behind::Nothing) => Verdict::End,
-        (Slot::Torn, Behind::Nothing) => Verdict::CutAndWipe,
+        (Slot::Torn, Behind::Continues) => {
+            RecoveryDecision::Corrupt("a torn batch before a segment that continues the log")
+        }
+        (Slot::Stray, _) => RecoveryDecision::Corrupt("a batch is out of sequence"),
+        (Slot::Unreadable, _) => RecoveryDecision::Corrupt("unreadable"),
+        (_, Behind::Unreadable) => RecoveryDecision::Corrupt("the log may end here, but what follows is unreadable"),
+        (_, Behind::Stray) => RecoveryDecision::Corrupt("a batch is missing, and a later one is out of sequence"),
+        (Slot::Torn, Behind::Proven) => RecoveryDecision::Corrupt("the payload of a durable batch fails its checksum"),
+        (Slot::Blank, Behind::Proven) => {
+            RecoveryDecision::Corrupt("a durable batch is missing: its position contains zeros")
+        }
+        (Slot::Foreign, Behind::Proven) => RecoveryDecision::Corrupt("the header of a durable batch is corrupt"),
+        (Slot::End, Behind::Proven) => RecoveryDecision::Corrupt("the batches at the end of the segment are missing"),
+        (Slot::Blank | Slot::Foreign | Slot::End, Behind::Nothing) => RecoveryDecision::End,
+        (Slot::Torn, Behind::Nothing) => RecoveryDecision::CutAndWipe,
         // At the end of a segment they stand in the next one, whose first batch did not make it.
-        (Slot::Torn | Slot::Blank | Slot::Foreign | Slot::End, Behind::Unproven) => Verdict::CutAndWipe,
+        (Slot::Torn | Slot::Blank | Slot::Foreign | Slot::End, Behind::Unproven) => RecoveryDecision::CutAndWipe,
     }
 }
 
@@ -447,10 +453,10 @@ mod tests {
             let verdicts: String = BEHIND
                 .into_iter()
                 .map(|behind| match decide(slot, behind) {
-                    Verdict::NextSegment => 'N',
-                    Verdict::End => 'E',
-                    Verdict::CutAndWipe => 'W',
-                    Verdict::Corrupt(_) => 'C',
+                    RecoveryDecision::NextSegment => 'N',
+                    RecoveryDecision::End => 'E',
+                    RecoveryDecision::CutAndWipe => 'W',
+                    RecoveryDecision::Corrupt(_) => 'C',
                 })
                 .collect();
             assert_eq!(verdicts, row, "{name}");

@@ -202,7 +202,7 @@ impl Replica {
         if let Some(leader) = &mut self.leader {
             leader.sessions.forget(session);
         }
-        self.departures.ended(session);
+        self.rebalance.ended(session);
         if let Some(attached) = self.attached.remove(&session)
             && origin.is_none_or(|origin| origin.conn != attached.conn)
         {

@@ -8,7 +8,6 @@ mod backlog;
 mod config;
 mod copying;
 mod deletions;
-mod departures;
 mod identity;
 mod leader;
 mod leadership;
@@ -20,6 +19,7 @@ mod messages;
 mod parked;
 mod passwords;
 mod read_only;
+mod rebalance;
 mod reconfiguration;
 mod requests;
 mod roles;
@@ -48,12 +48,12 @@ pub use config::ReplicaConfig;
 use copying::Comparison;
 pub use copying::CopyReport;
 use core::time::Duration;
-use departures::Departures;
 use leader::LeaderState;
 pub use lent_tree::LentTree;
 pub use listing::{DeadlineCursor, ListedDeadline};
 use local_sessions::{Local, LocalSessions};
 use messages::ReplicaMessage;
+use rebalance::Rebalance;
 pub use reconfiguration::{CurrentMembership, ReconfigConfig};
 use scheduling::Stages;
 use startup::Startup;
@@ -218,7 +218,7 @@ pub struct Replica {
     known_as: Option<Member>,
     /// Changes of the members by this server's clients, which wait for the new voters.
     applied_changes: Vec<Tag>,
-    departures: Departures,
+    rebalance: Rebalance,
     /// Time of the last turn.
     turned: Instant,
     measures: ReplicaMeasures,
@@ -271,7 +271,7 @@ impl Replica {
             members_dropped,
             known_as: None,
             applied_changes: Vec::new(),
-            departures: Departures::default(),
+            rebalance: Rebalance::default(),
             turned: Instant::default(),
             measures: ReplicaMeasures::default(),
             stages: Stages::new(config.work_budget),

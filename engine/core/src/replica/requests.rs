@@ -66,7 +66,7 @@ impl Replica {
                 }
                 if self.attached.get(&session).is_some_and(|attached| attached.conn == conn) {
                     self.attached.remove(&session);
-                    self.departures.disconnected(session);
+                    self.rebalance.disconnected(session);
                 }
             }
             FrontendRequest::Touch { session } => self.touch(turn, session),

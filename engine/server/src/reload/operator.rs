@@ -10,7 +10,7 @@ use crate::logging;
 use crate::sasl::Users;
 use crate::tls::Renewals;
 use ringkeeper_core::memory::MemoryBound;
-use ringkeeper_net::{ConnectionLimits, Door};
+use ringkeeper_net::{ConnectionLimiter, ConnectionLimits};
 use signal_hook::consts::SIGHUP;
 use signal_hook::flag;
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ pub(crate) type Reload = Box<dyn Fn() -> Result<(Config, Problems), Vec<String>>
 /// State of the operator's thread.
 pub(crate) struct Operator {
     pub(crate) live: Arc<Live>,
-    pub(crate) door: Door,
+    pub(crate) door: ConnectionLimiter,
     /// Number of connections for which there are file descriptors.
     pub(crate) descriptors: u32,
     pub(crate) reload: Reload,

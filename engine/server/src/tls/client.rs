@@ -7,7 +7,7 @@ use crate::config::{ClientAuth, Password, Store, Tls, Whom, properties};
 use crate::date;
 use crate::exit::Unusable;
 use ringkeeper_core::ids::WallMs;
-use ringkeeper_net::{Revocations, TlsTerms, Trust, crypto_provider};
+use ringkeeper_net::{Revocations, TlsConfig, Trust, crypto_provider};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
@@ -151,7 +151,7 @@ pub(crate) fn load(tls: &Tls, now: WallMs) -> Result<Loaded, Unusable> {
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     });
-    let terms = TlsTerms {
+    let terms = TlsConfig {
         accept: Arc::new(accept),
         connect: connect.transpose()?,
         handshake_timeout: tls.handshake_timeout,

@@ -17,7 +17,7 @@ use crate::config::{Config, Password, Tls, Whom};
 use crate::exit::Unusable;
 use revocation::Fetching;
 use ringkeeper_core::ids::WallMs;
-use ringkeeper_net::{Revocations, TlsEndpoint, TlsTerms};
+use ringkeeper_net::{Revocations, TlsConfig, TlsEndpoint};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use std::{fmt, fs};
@@ -25,7 +25,7 @@ use std::{fmt, fs};
 /// Content of the files.
 #[derive(Debug)]
 pub(crate) struct Loaded {
-    pub(crate) terms: TlsTerms,
+    pub(crate) terms: TlsConfig,
     pub(crate) served: Served,
     /// Lists of revoked certificates, if the configuration asks for them.
     pub(crate) revocations: Option<Arc<Revocations>>,

@@ -2,7 +2,7 @@
 
 use crate::config::{Revocation, properties};
 use crate::exit::Unusable;
-use ringkeeper_net::{BadRevocationList, Inquiry, RevocationList, Revocations, crypto_provider};
+use ringkeeper_net::{BadRevocationList, OcspRequest, RevocationList, Revocations, crypto_provider};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,13 +107,13 @@ impl Schedule {
     }
 
     /// Returns those of the requests that may be sent now.
-    fn due_requests(&mut self, mut inquiries: Vec<Inquiry>, now: Instant) -> Vec<Inquiry> {
+    fn due_requests(&mut self, mut inquiries: Vec<OcspRequest>, now: Instant) -> Vec<OcspRequest> {
         self.requests.retain(|_, next| *next > now);
         inquiries.retain(|inquiry| !self.requests.contains_key(&inquiry.request));
         inquiries
     }
 
-    fn requested(&mut self, inquiry: Inquiry, succeeded: bool, now: Instant) {
+    fn requested(&mut self, inquiry: OcspRequest, succeeded: bool, now: Instant) {
         self.requests.insert(inquiry.request, now + if succeeded { RENEW / 4 } else { PAUSE });
     }
 }
@@ -171,7 +171,7 @@ fn seconds() -> u64 {
     u64::try_from(super::now().0 / 1000).unwrap_or(0)
 }
 
-fn send_requests(inquiries: Vec<Inquiry>, revocations: &Revocations, schedule: &Mutex<Schedule>, now: Instant) {
+fn send_requests(inquiries: Vec<OcspRequest>, revocations: &Revocations, schedule: &Mutex<Schedule>, now: Instant) {
     // A responder that is down costs one timeout per round, not one per certificate.
     let mut down = BTreeSet::new();
     for inquiry in inquiries {
@@ -196,7 +196,7 @@ fn agent() -> Agent {
     Agent::config_builder().timeout_global(Some(TIMEOUT)).build().into()
 }
 
-fn post(inquiry: &Inquiry) -> Result<Vec<u8>, ureq::Error> {
+fn post(inquiry: &OcspRequest) -> Result<Vec<u8>, ureq::Error> {
     let mut response =
         agent().post(&inquiry.place).content_type("application/ocsp-request").send(&inquiry.request[..])?;
     response.body_mut().with_config().limit(MAX_ANSWER).read_to_vec()

@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 
 /// Sessions whose clients were asked to go to another server.
 #[derive(Debug, Default)]
-pub(super) struct Departures {
+pub(super) struct Rebalance {
     /// Asked, and still connected when last heard of: there was a request in flight.
     asked: BTreeSet<SessionId>,
     /// Their connections were closed for this.
     gone: BTreeSet<SessionId>,
 }
 
-impl Departures {
+impl Rebalance {
     /// Notes that the connection of a session is gone.
     pub(super) fn disconnected(&mut self, session: SessionId) {
         if self.asked.remove(&session) {
@@ -52,7 +52,7 @@ impl Replica {
 
     /// Asks clients of this server to go to another one.
     pub(super) fn send_away(&mut self, turn: &mut Turn<'_>, count: usize) {
-        for session in self.departures.choose(count, self.attached.keys().copied()) {
+        for session in self.rebalance.choose(count, self.attached.keys().copied()) {
             let conn = self.attached[&session].conn;
             turn.answer(Answer::Leave { conn });
         }
@@ -65,16 +65,16 @@ mod tests {
 
     #[test]
     fn each_client_is_sent_away_once_and_busy_ones_are_asked_again() {
-        let mut departures = Departures::default();
+        let mut rebalance = Rebalance::default();
         let all = || (1..=5).map(SessionId);
-        assert_eq!(departures.choose(2, all()), [1, 2].map(SessionId));
-        departures.disconnected(SessionId(1));
-        departures.disconnected(SessionId(3));
-        assert_eq!(departures.choose(2, all()), [3, 4].map(SessionId), "the second was busy, the third left by itself");
-        assert_eq!(departures.choose(3, all()), [5, 2, 3].map(SessionId));
-        all().for_each(|session| departures.disconnected(session));
-        assert_eq!(departures.choose(3, all()), [SessionId(4)], "the others have left for this");
-        departures.ended(SessionId(5));
-        assert_eq!(departures.choose(3, all()), [5, 4].map(SessionId));
+        assert_eq!(rebalance.choose(2, all()), [1, 2].map(SessionId));
+        rebalance.disconnected(SessionId(1));
+        rebalance.disconnected(SessionId(3));
+        assert_eq!(rebalance.choose(2, all()), [3, 4].map(SessionId), "the second was busy, the third left by itself");
+        assert_eq!(rebalance.choose(3, all()), [5, 2, 3].map(SessionId));
+        all().for_each(|session| rebalance.disconnected(session));
+        assert_eq!(rebalance.choose(3, all()), [SessionId(4)], "the others have left for this");
+        rebalance.ended(SessionId(5));
+        assert_eq!(rebalance.choose(3, all()), [5, 4].map(SessionId));
     }
 }
