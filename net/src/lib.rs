@@ -1,5 +1,7 @@
 //! Sockets: client connections, links between servers, TLS, framing, buffers, back-pressure.
 //!
+//! This crate is internal: its API may change in any release.
+//!
 //! This crate handles the kernel's sockets, and does not interpret frames. One task reads all connections of an
 //! executor and hands complete frames to a [`Service`]. The executor's turn writes with [`Sockets::send`], with one
 //! system call for all output of a connection in a turn.

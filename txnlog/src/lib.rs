@@ -1,5 +1,7 @@
 //! Ringkeeper's disk: the transaction log, snapshots and the epoch record.
 //!
+//! This crate is internal: its API may change in any release.
+//!
 //! Acknowledged transactions survive. Writes torn by a crash are truncated. Any other corruption is reported: a standalone
 //! server then does not start, and a member of an ensemble discards the corrupt part and gets it from the leader.
 //!
@@ -29,6 +31,7 @@ pub mod format;
 mod golden;
 pub mod inventory;
 pub mod log;
+#[doc(hidden)]
 pub mod planted;
 pub mod reader;
 pub mod recovery;
@@ -40,6 +43,7 @@ mod testing;
 pub mod writer;
 
 /// A simulated disk and a log device that is driven by hand, for tests and for simulations of whole ensembles.
+#[doc(hidden)]
 pub mod sim {
     pub use crate::disk::sim::*;
     pub use crate::driver::{SimDevice, Waiting};

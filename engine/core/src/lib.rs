@@ -1,5 +1,7 @@
 //! Everything that Ringkeeper decides: request handling, tree, sessions, watches, consensus.
 //!
+//! This crate is internal: its API may change in any release.
+//!
 //! PURE: no I/O, clock, randomness, thread or async in this crate; its dependencies have none either. Time and seeds
 //! are arguments. An error that an operator, a client or a peer can cause is a value; one that only a bug can cause is
 //! a panic that names the broken invariant.

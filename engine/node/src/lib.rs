@@ -1,6 +1,8 @@
 //! One server without its sockets, threads and clocks: connects the pure state machines of `ringkeeper-core` to the log
 //! of `ringkeeper-txnlog`, and does all that they need in a turn.
 //!
+//! This crate is internal: its API may change in any release.
+//!
 //! There are two loops. [`ReplicaLoop`] does the ordered work: the replica, its log, the tree that it writes, the links
 //! to other servers. [`ClientLoop`] does the rest: connections, reads, watches, replies. An executor drives an
 //! [`EventLoop`]: both loops, or one of them, with [`Queues`] between the two; a [`LinkLoop`] can take the

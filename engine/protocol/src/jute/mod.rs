@@ -10,6 +10,7 @@
 //!
 //! This module knows layouts only. The server judges whether flags, modes and watch types make sense.
 
+#[doc(hidden)]
 pub mod arbitrary;
 mod connect;
 mod internal;
