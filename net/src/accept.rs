@@ -309,15 +309,15 @@ mod tests {
 
     #[test]
     fn limits_that_change_hold_for_whoever_comes_next() {
-        let door = ConnectionLimiter::new(ConnectionLimits { per_address: 1, total: 0 });
-        assert_eq!([door.enter(A), door.enter(A)], [Ok(()), Err(Refusal::PerAddress)]);
-        door.set_limits(ConnectionLimits { per_address: 2, total: 0 });
-        assert_eq!(door.enter(A), Ok(()));
-        door.set_limits(ConnectionLimits { per_address: 0, total: 1 });
-        assert_eq!(door.enter(B), Err(Refusal::Total));
-        door.leave(A);
-        door.leave(A);
-        assert_eq!(door.enter(B), Ok(()));
+        let limiter = ConnectionLimiter::new(ConnectionLimits { per_address: 1, total: 0 });
+        assert_eq!([limiter.enter(A), limiter.enter(A)], [Ok(()), Err(Refusal::PerAddress)]);
+        limiter.set_limits(ConnectionLimits { per_address: 2, total: 0 });
+        assert_eq!(limiter.enter(A), Ok(()));
+        limiter.set_limits(ConnectionLimits { per_address: 0, total: 1 });
+        assert_eq!(limiter.enter(B), Err(Refusal::Total));
+        limiter.leave(A);
+        limiter.leave(A);
+        assert_eq!(limiter.enter(B), Ok(()));
     }
 
     #[test]

@@ -224,13 +224,13 @@ impl Sockets {
     fn accept_waiting(&self, token: u64) {
         let listeners = self.listeners.borrow();
         let place = usize::try_from(token - LISTENER_TOKEN).unwrap_or(usize::MAX);
-        let Some(Listening { socket: listener, speaks }) = listeners.get(place) else {
+        let Some(Listening { socket: listener, protocol }) = listeners.get(place) else {
             return;
         };
         for _ in 0..ACCEPTS {
             let accepted = accept(listener, self.config.options, &mut self.warnings.borrow_mut());
             match accepted {
-                Accepted::Connection(peer, fd) => self.admit(peer, fd, *speaks),
+                Accepted::Connection(peer, fd) => self.admit(peer, fd, *protocol),
                 Accepted::Failed => {}
                 Accepted::Nobody => return,
                 Accepted::Exhausted => {
@@ -246,9 +246,9 @@ impl Sockets {
     }
 
     /// Counts an accepted socket, and gives it to the next executor in turn.
-    fn admit(&self, peer: SocketAddr, fd: OwnedFd, speaks: ListenerProtocol) {
+    fn admit(&self, peer: SocketAddr, fd: OwnedFd, protocol: ListenerProtocol) {
         self.count(|stats| stats.accepted += 1);
-        let entered = self.config.door.enter(peer.ip());
+        let entered = self.config.limiter.enter(peer.ip());
         if let Err(refusal) = entered {
             self.count(|stats| stats.refused += 1);
             return self.warnings.borrow_mut().refused(peer, refusal);
@@ -256,7 +256,7 @@ impl Sockets {
         let others = self.others.borrow();
         let next = self.next_other.get();
         self.next_other.set(if next == others.len() { 0 } else { next + 1 });
-        let admitted = (Some(peer), fd, speaks);
+        let admitted = (Some(peer), fd, protocol);
         match others.get(next) {
             Some(other) => other.give(admitted),
             None => self.adopt(admitted),
@@ -269,11 +269,11 @@ impl Sockets {
         self.handover.wake_if_any();
     }
 
-    fn adopt(&self, (peer, fd, speaks): Admitted) {
+    fn adopt(&self, (peer, fd, protocol): Admitted) {
         let id = peer.map_or_else(|| self.service.opened_own(), |peer| self.service.opened(peer));
         let counted = peer.is_some();
         let peer = peer.unwrap_or(SocketAddr::from((std::net::Ipv6Addr::UNSPECIFIED, 0)));
-        let transport = if speaks == ListenerProtocol::Either { Transport::Undecided } else { Transport::Plain };
+        let transport = if protocol == ListenerProtocol::Either { Transport::Undecided } else { Transport::Plain };
         let conn = self.table.borrow_mut().insert(|token| {
             let mut conn = Connection::new(id, peer, token, fd, transport);
             conn.ring = self.readiness.ring_socket(conn.fd(), token);
@@ -284,7 +284,7 @@ impl Sockets {
             tracing::warn!(%peer, %error, "cannot register a connection with epoll: closing it");
             return self.lose(&conn);
         }
-        match speaks {
+        match protocol {
             ListenerProtocol::Tls => _ = self.begin_tls(&conn),
             ListenerProtocol::Plain if counted => self.count_plain(&conn),
             ListenerProtocol::Plain | ListenerProtocol::Either => {}

@@ -43,7 +43,7 @@ pub struct SocketsConfig {
     /// Framing.
     pub rules: Rules,
     /// Counts and limits connections; shared by all executors of a server.
-    pub door: ConnectionLimiter,
+    pub limiter: ConnectionLimiter,
     /// Options of accepted sockets.
     pub options: SocketOptions,
     /// Makes TLS connections; shared by all executors of a server. `None` if no port speaks TLS.
@@ -124,7 +124,7 @@ impl SocketStats {
 pub struct Listening {
     pub socket: TcpListener,
     /// Protocol of its connections.
-    pub speaks: ListenerProtocol,
+    pub protocol: ListenerProtocol,
 }
 
 /// The connections of one executor. Its calls never call the [`Service`]; only the task of [`Sockets::run`] does.
@@ -215,7 +215,7 @@ impl Sockets {
     /// Returns the port on which connections without TLS are accepted.
     pub fn plain_port(&self) -> Option<u16> {
         let listeners = self.listeners.borrow();
-        let plain = listeners.iter().find(|listening| listening.speaks != ListenerProtocol::Tls)?;
+        let plain = listeners.iter().find(|listening| listening.protocol != ListenerProtocol::Tls)?;
         plain.socket.local_addr().ok().map(|address| address.port())
     }
 
@@ -229,7 +229,7 @@ impl Sockets {
         socket.set_nonblocking(true)?;
         let mut listeners = self.listeners.borrow_mut();
         let mut all = (LISTENER_TOKEN..).zip(&mut *listeners);
-        let found = all.find(|(_, listening)| (listening.speaks == ListenerProtocol::Tls) == is_secure);
+        let found = all.find(|(_, listening)| (listening.protocol == ListenerProtocol::Tls) == is_secure);
         let Some((token, listening)) = found else { return Ok(()) };
         self.readiness.add_listener(socket.as_raw_fd(), token)?;
         listening.socket = socket;
@@ -371,7 +371,7 @@ impl Sockets {
 
     pub(crate) fn uncount(&self, conn: &Connection) {
         if conn.counted.replace(false) {
-            self.config.door.leave(conn.peer.ip());
+            self.config.limiter.leave(conn.peer.ip());
         }
     }
 

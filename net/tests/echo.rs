@@ -50,7 +50,7 @@ impl Server {
 pub fn config() -> SocketsConfig {
     SocketsConfig {
         rules: Rules { max_frame: 0xFFFFF, words: Box::new([Word { name: *b"ruok", argument_bytes: 0 }]) },
-        door: ConnectionLimiter::default(),
+        limiter: ConnectionLimiter::default(),
         options: SocketOptions::default(),
         tls: None,
         max_unsent: 32 << 20,
@@ -64,17 +64,17 @@ pub fn start(config: SocketsConfig) -> Server {
 }
 
 /// Starts a server on a free port, whose connections speak `speaks`.
-pub fn start_speaking(config: SocketsConfig, speaks: ListenerProtocol) -> Server {
-    start_limited(config, speaks, MemoryLimits::NONE)
+pub fn start_speaking(config: SocketsConfig, protocol: ListenerProtocol) -> Server {
+    start_limited(config, protocol, MemoryLimits::NONE)
 }
 
 /// As [`start_speaking`], with little memory.
-pub fn start_limited(config: SocketsConfig, speaks: ListenerProtocol, limits: MemoryLimits) -> Server {
+pub fn start_limited(config: SocketsConfig, protocol: ListenerProtocol, limits: MemoryLimits) -> Server {
     // The tests of whole servers run on epoll.
-    start_on(Runtime::Uring, config, speaks, limits)
+    start_on(Runtime::Uring, config, protocol, limits)
 }
 
-pub fn start_on(runtime: Runtime, config: SocketsConfig, speaks: ListenerProtocol, limits: MemoryLimits) -> Server {
+pub fn start_on(runtime: Runtime, config: SocketsConfig, protocol: ListenerProtocol, limits: MemoryLimits) -> Server {
     let listener = listen((Ipv4Addr::LOCALHOST, 0).into(), 1024).expect("a free port");
     let addr = listener.local_addr().expect("a bound socket");
     let (tell, told) = mpsc::channel();
@@ -88,7 +88,7 @@ pub fn start_on(runtime: Runtime, config: SocketsConfig, speaks: ListenerProtoco
             clock
         };
         tell.send(clock).expect("the starter waits");
-        run(config, Listening { socket: listener, speaks }, limits, counted).await;
+        run(config, Listening { socket: listener, protocol }, limits, counted).await;
     };
     let _ = Executor::start(runtime, "echo", body).expect("an executor");
     Server { addr, clock: told.recv().expect("the executor starts"), stats }

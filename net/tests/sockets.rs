@@ -27,26 +27,26 @@ impl<T: Read + Write> Stream for T {}
 struct Place {
     server: Server,
     client: Arc<ClientConfig>,
-    speaks: ListenerProtocol,
+    protocol: ListenerProtocol,
 }
 
 impl Place {
-    fn new(speaks: ListenerProtocol, change: impl FnOnce(TlsConfig) -> TlsConfig) -> Place {
-        Place::limited(speaks, MemoryLimits::NONE, change)
+    fn new(protocol: ListenerProtocol, change: impl FnOnce(TlsConfig) -> TlsConfig) -> Place {
+        Place::limited(protocol, MemoryLimits::NONE, change)
     }
 
-    fn limited(speaks: ListenerProtocol, limits: MemoryLimits, change: impl FnOnce(TlsConfig) -> TlsConfig) -> Place {
+    fn limited(protocol: ListenerProtocol, limits: MemoryLimits, change: impl FnOnce(TlsConfig) -> TlsConfig) -> Place {
         let authority = Authority::new();
         // Clients are no servers: their names are not checked.
         let terms = change(TlsConfig { verify_accepted: false, ..authority.terms("localhost", &authority, true) });
         let client = terms.connect.clone().unwrap();
         let tls = Some(TlsEndpoint::new(terms));
-        Place { server: start_limited(SocketsConfig { tls, ..config() }, speaks, limits), client, speaks }
+        Place { server: start_limited(SocketsConfig { tls, ..config() }, protocol, limits), client, protocol }
     }
 
     /// One in the clear, and one with TLS.
     fn both() -> [Place; 2] {
-        [ListenerProtocol::Plain, ListenerProtocol::Tls].map(|speaks| Place::new(speaks, |terms| terms))
+        [ListenerProtocol::Plain, ListenerProtocol::Tls].map(|protocol| Place::new(protocol, |terms| terms))
     }
 
     fn plain(&self) -> TcpStream {
@@ -63,7 +63,7 @@ impl Place {
     }
 
     fn connect(&self) -> Box<dyn Stream> {
-        match self.speaks {
+        match self.protocol {
             ListenerProtocol::Plain => Box::new(self.plain()),
             _ => Box::new(self.secure().unwrap()),
         }
@@ -126,7 +126,7 @@ fn what_is_long_or_held_back_arrives_whole_before_the_close() {
         }
         stream.write_all(&[frame(LONG), frame(CLOSE), frame(b"ignored")].concat()).unwrap();
         assert_eq!([(); 2].map(|()| read_frame(&mut *stream).unwrap().len()), [LONG_REPLY; 2]);
-        if place.speaks == ListenerProtocol::Tls {
+        if place.protocol == ListenerProtocol::Tls {
             assert_eq!(stream.read(&mut [0]).unwrap(), 0, "the end of TLS, and not only of the connection");
         }
         assert_eq!(read_rest(&mut *stream), b"");
@@ -149,8 +149,8 @@ fn a_client_that_does_not_read_is_closed_and_others_live() {
 #[test]
 fn clients_that_never_read_are_let_go() {
     for asked in [LONG, CLOSE] {
-        let door = ConnectionLimiter::new(ConnectionLimits { per_address: 1, total: 0 });
-        let server = start_speaking(SocketsConfig { door, ..config() }, ListenerProtocol::Plain);
+        let limiter = ConnectionLimiter::new(ConnectionLimits { per_address: 1, total: 0 });
+        let server = start_speaking(SocketsConfig { limiter, ..config() }, ListenerProtocol::Plain);
         let mut silent = TcpStream::connect(server.addr).unwrap();
         (0..6).for_each(|_| drop(silent.write_all(&frame(asked))));
         wait_until_counted(&server, |stats| stats.too_slow == 1);
@@ -177,8 +177,8 @@ fn impossible_lengths_close_without_a_reply() {
 
 #[test]
 fn connections_over_the_limit_are_closed_and_room_returns() {
-    let door = ConnectionLimiter::new(ConnectionLimits { per_address: 2, total: 0 });
-    let server = start_speaking(SocketsConfig { door, ..config() }, ListenerProtocol::Plain);
+    let limiter = ConnectionLimiter::new(ConnectionLimits { per_address: 2, total: 0 });
+    let server = start_speaking(SocketsConfig { limiter, ..config() }, ListenerProtocol::Plain);
     let connect = || TcpStream::connect(server.addr).unwrap();
     let [mut first, mut second] = [connect(), connect()];
     for stream in [&mut first, &mut second] {
@@ -228,8 +228,8 @@ const LITTLE: MemoryLimits = MemoryLimits { input: 256 << 10, input_per_tick: 64
 
 #[test]
 fn frames_that_do_not_fit_together_arrive_one_after_the_other() {
-    for speaks in [ListenerProtocol::Plain, ListenerProtocol::Tls] {
-        let place = Place::limited(speaks, LITTLE, |terms| terms);
+    for protocol in [ListenerProtocol::Plain, ListenerProtocol::Tls] {
+        let place = Place::limited(protocol, LITTLE, |terms| terms);
         std::thread::scope(|scope| {
             for _ in 0..12 {
                 scope.spawn(|| {
@@ -269,9 +269,9 @@ fn a_frame_that_can_never_fit_closes_its_connection() {
 
 #[test]
 fn unsent_output_of_all_connections_is_limited() {
-    for speaks in [ListenerProtocol::Plain, ListenerProtocol::Tls] {
+    for protocol in [ListenerProtocol::Plain, ListenerProtocol::Tls] {
         let limits = MemoryLimits { unsent: LONG_REPLY * 5 / 2, ..MemoryLimits::NONE };
-        let place = Place::limited(speaks, limits, |terms| terms);
+        let place = Place::limited(protocol, limits, |terms| terms);
         let mut streams = [(); 5].map(|()| place.connect());
         streams.iter_mut().for_each(|stream| stream.write_all(&frame(LONG)).unwrap());
         wait_until_counted(&place.server, |stats| stats.too_slow == 3);
@@ -332,7 +332,9 @@ fn what_came_before_a_request_is_known_when_it_is_answered() {
         let sockets = Sockets::new(config(), Rc::clone(&reader) as Rc<dyn Service>).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        sockets.accept_from(vec![Listening { socket: listener, speaks: ListenerProtocol::Plain }], Vec::new()).unwrap();
+        sockets
+            .accept_from(vec![Listening { socket: listener, protocol: ListenerProtocol::Plain }], Vec::new())
+            .unwrap();
         spawn_local(sockets.run()).detach();
         let (mut teller, told) = UnixStream::pair().unwrap();
         let (hears, learns) = (Rc::clone(&reader), Rc::clone(&reader));
@@ -373,7 +375,7 @@ fn other_descriptors_are_polled_while_many_connections_have_input() {
             let connect = |_| TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let mut clients: Vec<TcpStream> = (0..CLIENTS).map(connect).collect();
             sockets
-                .accept_from(vec![Listening { socket: listener, speaks: ListenerProtocol::Plain }], Vec::new())
+                .accept_from(vec![Listening { socket: listener, protocol: ListenerProtocol::Plain }], Vec::new())
                 .unwrap();
             spawn_local(sockets.run()).detach();
             let received = async |frames: usize| {

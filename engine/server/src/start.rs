@@ -91,13 +91,13 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
     let members = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.members.len() as u64);
     let reserved = RESERVED_DESCRIPTORS + members * LINK_DESCRIPTORS;
     let room = u32::try_from(descriptors.saturating_sub(reserved)).unwrap_or(u32::MAX).max(1);
-    let door = ConnectionLimiter::new(connection_limits(&config.limits, room));
+    let limiter = ConnectionLimiter::new(connection_limits(&config.limits, room));
     let live = Arc::new(Live::new(Current { sasl: sasl.clone(), ..Current::of(&config) }));
     let Operating { reload, logging } = operating;
     let oracle = config.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone());
     let operator = Operator {
         live: Arc::clone(&live),
-        door: door.clone(),
+        limiter: limiter.clone(),
         descriptors: room,
         reload,
         logging,
@@ -120,7 +120,7 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
     if config.ensemble.is_some() || config.admin.listen.is_some() {
         reports::start(Arc::clone(&status), executors.clone()).map_err(start("the status reporting thread"))?;
     }
-    let sockets = sockets(&config, door, endpoint);
+    let sockets = sockets(&config, limiter, endpoint);
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(std::io::Error::other).map_err(start("the key for session passwords"))?;
     let ended = executor::run(Plan {
@@ -157,9 +157,9 @@ struct Ports {
 impl Ports {
     fn of(listeners: &[Listening]) -> io::Result<Ports> {
         let mut ports = Ports { plain: None, secure: None };
-        for Listening { socket, speaks } in listeners {
+        for Listening { socket, protocol } in listeners {
             let port = socket.local_addr()?.port();
-            match speaks {
+            match protocol {
                 ListenerProtocol::Tls => {
                     tracing::info!(port, "listening for TLS");
                     ports.secure = Some(port);
@@ -259,7 +259,7 @@ fn serve_http(
 /// Opens the sockets for clients. During a takeover, a port that ZooKeeper uses on this machine stays closed for now.
 fn bind(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>, ServerFailed> {
     let (clients, takes_over) = (&config.clients, !config.takeover.is_empty());
-    let open = |rows, whom, address: &Address, speaks| {
+    let open = |rows, whom, address: &Address, protocol| {
         let is_shared = takes_over && shared.shared().contains(&address.port);
         let bound = match (!is_shared).then(|| bind_one(config, rows, whom, address)) {
             Some(Err(ServerFailed::Listen { source, .. }))
@@ -270,17 +270,17 @@ fn bind(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>,
             bound => bound.transpose()?,
         };
         let port =
-            Port { address: address.clone(), is_secure: speaks == ListenerProtocol::Tls, is_open: bound.is_some() };
+            Port { address: address.clone(), is_secure: protocol == ListenerProtocol::Tls, is_open: bound.is_some() };
         if !port.is_open {
             tracing::info!(wanted = address.port, "ZooKeeper uses the client port: it will be opened at the takeover");
             shared.share([address.port]);
         }
         let socket = bound.map_or_else(|| bind_one(config, rows, whom, &Address { port: 0, ..address.clone() }), Ok)?;
-        Ok((Listening { socket, speaks }, port))
+        Ok((Listening { socket, protocol }, port))
     };
     let plain = clients.plain.then(|| {
-        let speaks = if clients.unified { ListenerProtocol::Either } else { ListenerProtocol::Plain };
-        open((&keys::CLIENT_PORT, &keys::CLIENT_PORT_ADDRESS), "clients", &clients.address, speaks)
+        let protocol = if clients.unified { ListenerProtocol::Either } else { ListenerProtocol::Plain };
+        open((&keys::CLIENT_PORT, &keys::CLIENT_PORT_ADDRESS), "clients", &clients.address, protocol)
     });
     let rows = (&keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS);
     let secure = clients.secure.as_ref().map(|address| open(rows, "TLS clients", address, ListenerProtocol::Tls));
@@ -492,7 +492,7 @@ fn frontend(config: &Config) -> FrontendConfig {
     }
 }
 
-fn sockets(config: &Config, door: ConnectionLimiter, tls: Option<TlsEndpoint>) -> SocketsConfig {
+fn sockets(config: &Config, limiter: ConnectionLimiter, tls: Option<TlsEndpoint>) -> SocketsConfig {
     let clients = &config.clients;
     let words = Word::ALL.into_iter();
     SocketsConfig {
@@ -502,7 +502,7 @@ fn sockets(config: &Config, door: ConnectionLimiter, tls: Option<TlsEndpoint>) -
                 .map(|word| ringkeeper_net::Word { name: word.bytes(), argument_bytes: word.argument_bytes() })
                 .collect(),
         },
-        door,
+        limiter,
         options: SocketOptions { keepalive: clients.keepalive },
         tls,
         max_unsent: clients.max_unsent,

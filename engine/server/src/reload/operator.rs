@@ -35,7 +35,7 @@ pub(crate) type Reload = Box<dyn Fn() -> Result<(Config, Problems), Vec<String>>
 /// State of the operator's thread.
 pub(crate) struct Operator {
     pub(crate) live: Arc<Live>,
-    pub(crate) door: ConnectionLimiter,
+    pub(crate) limiter: ConnectionLimiter,
     /// Number of connections for which there are file descriptors.
     pub(crate) descriptors: u32,
     pub(crate) reload: Reload,
@@ -113,7 +113,7 @@ impl Operator {
     }
 
     fn take_over(&self, running: &Current, config: Config, waiting: &[Group]) {
-        self.door.set_limits(connection_limits(&config.limits, self.descriptors));
+        self.limiter.set_limits(connection_limits(&config.limits, self.descriptors));
         if let Err(error) = self.logging.set_filter(&config.logging.filter) {
             tracing::error!("cannot apply logging.level, keeping the previous value: {error}");
         }
