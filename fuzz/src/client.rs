@@ -187,7 +187,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let in_session = |options, step: (u8, &[u8])| {
         script::build(options, &[&session[..], &[step, (FRAME, &write), (SYNC, b".")]].concat())
     };
-    let (mut seeds, mut rng) = (Vec::new(), Rng(1));
+    let (mut seeds, mut rng) = (Vec::new(), Rng::new(1));
     for op in (0..OpCode::ALL.len() as u8).flat_map(|op| [op; 3]) {
         let choices: Vec<u8> = [op].into_iter().chain((0..200).map(|_| rng.below(256) as u8)).collect();
         let options = rng.below(256) as u8;

@@ -13,7 +13,7 @@ fn check(run: fn(&[u8]) -> usize, seeds: &[Vec<u8>], successes: usize) {
     let succeeded = seeds.iter().filter(|seed| (0..20).any(|_| run(seed) > 0)).count();
     assert!(succeeded >= successes, "only {succeeded} of {} seeds succeed", seeds.len());
     let seed = std::env::var("FUZZ_SEED").map_or(1, |seed| seed.parse().expect("FUZZ_SEED is a number"));
-    let mut rng = Rng(seed);
+    let mut rng = Rng::new(seed);
     for original in seeds.iter().cycle().take(MUTATIONS) {
         let mut input = original.clone();
         for _ in 0..=rng.below(3) {
