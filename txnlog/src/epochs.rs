@@ -7,7 +7,7 @@ use crate::format::{BLOCK, BlockBuf, check_head, head_block, u32_at, u64_at, zer
 use crate::planted::{Defects, Planted};
 use crate::segment::{sync_dir, sync_file};
 use ringkeeper_protocol::ids::Epoch;
-pub use ringkeeper_protocol::ids::Epochs;
+pub use ringkeeper_protocol::ids::{Epochs, Standing};
 use ringkeeper_protocol::voters::VoterLists;
 use std::io;
 
@@ -37,13 +37,7 @@ fn flaw(epochs: &Epochs) -> Option<&'static str> {
     if epochs.current > epochs.accepted {
         return Some("the current epoch is greater than the accepted epoch");
     }
-    if epochs.member && epochs.lapsed {
-        return Some("the server is marked both as a member and as recovering from data loss");
-    }
-    if epochs.lost_tail && !epochs.lapsed {
-        return Some("the end of the log is marked as lost, but the server is not marked as recovering from data loss");
-    }
-    (epochs.member && epochs.ensemble == 0).then_some("the server is marked as a member, but has no ensemble ID")
+    (epochs.is_member() && epochs.ensemble == 0).then_some("the server is marked as a member, but has no ensemble ID")
 }
 
 /// Returns the flaw of a record, by itself or as the successor of `before`, if it has one.
@@ -56,9 +50,9 @@ fn flaw_after(epochs: &Epochs, before: &Epochs) -> Option<&'static str> {
     }
     // Leaving is a different matter: it makes no data of one ensemble pass for that of another. Neither does a server
     // that goes on alone, as an ensemble of its own.
-    let founds = epochs.member && !epochs.shared;
+    let founds = epochs.is_member() && !epochs.shared;
     let moves = epochs.ensemble != before.ensemble && epochs.ensemble != 0;
-    (before.member && moves && !founds).then_some("a member's data belongs to one ensemble")
+    (before.is_member() && moves && !founds).then_some("a member's data belongs to one ensemble")
 }
 
 pub(crate) fn assert_follows(epochs: &Epochs, before: &Epochs) {
@@ -71,11 +65,25 @@ pub(crate) fn encode(epochs: Epochs) -> BlockBuf {
         block[16..20].copy_from_slice(&epochs.accepted.0.to_le_bytes());
         block[20..24].copy_from_slice(&epochs.current.0.to_le_bytes());
         block[24..32].copy_from_slice(&epochs.ensemble.to_le_bytes());
-        let flags = [epochs.member, epochs.lapsed, epochs.shared, epochs.lost_tail];
+        let flags = [epochs.is_member(), epochs.has_lost_data(), epochs.shared, epochs.standing == Standing::LostTail];
         block[32..36].copy_from_slice(&flags.map(u8::from));
         block[LISTS].copy_from_slice(&epochs.lists.to_bytes());
         block[RULES].copy_from_slice(&epochs.lists.rules_to_bytes());
     })
+}
+
+/// Returns the standing that the flags of a record stand for, or their flaw.
+fn standing(member: bool, lost_data: bool, lost_tail: bool) -> Result<Standing, &'static str> {
+    match (member, lost_data, lost_tail) {
+        (false, false, false) => Ok(Standing::Joining),
+        (true, false, false) => Ok(Standing::Member),
+        (false, true, true) => Ok(Standing::LostTail),
+        (false, true, false) => Ok(Standing::LostData),
+        (true, true, _) => Err("the server is marked both as a member and as recovering from data loss"),
+        (_, false, true) => {
+            Err("the end of the log is marked as lost, but the server is not marked as recovering from data loss")
+        }
+    }
 }
 
 fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
@@ -90,10 +98,8 @@ fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
         accepted: Epoch(u32_at(block, 16)),
         current: Epoch(u32_at(block, 20)),
         ensemble: u64_at(block, 24),
-        member: block[32] != 0,
-        lapsed: block[33] != 0,
+        standing: standing(block[32] != 0, block[33] != 0, block[35] != 0).map_err(bad)?,
         shared: block[34] != 0,
-        lost_tail: block[35] != 0,
         lists: VoterLists::from_bytes(lists.0, lists.1).ok_or_else(|| bad("the groups do not match the voter set"))?,
     };
     flaw(&epochs).map_or(Ok(epochs), |flaw| Err(bad(flaw)))
@@ -190,16 +196,7 @@ mod tests {
     fn epochs(n: u32) -> Epochs {
         let (accepted, current) = (Epoch(n + 1), Epoch(n));
         let lists = VoterLists::only([1, 2, 3].map(ServerId).into_iter().collect::<VoterList>());
-        Epochs {
-            accepted,
-            current,
-            ensemble: 0x1234_5678_9abc,
-            member: true,
-            lapsed: false,
-            lost_tail: false,
-            shared: true,
-            lists,
-        }
+        Epochs { accepted, current, ensemble: 0x1234_5678_9abc, standing: Standing::Member, shared: true, lists }
     }
 
     #[test]
@@ -240,7 +237,7 @@ mod tests {
     fn every_flipped_bit_is_noticed() {
         let block = encode(epochs(7));
         assert_eq!(decode(&block).unwrap(), epochs(7));
-        let lapsed = Epochs { member: false, lapsed: true, ..epochs(7) };
+        let lapsed = Epochs { standing: Standing::LostData, ..epochs(7) };
         assert_eq!(decode(&encode(lapsed)).unwrap(), lapsed);
         for bit in 0..BLOCK * 8 {
             let mut bad = block.clone();
@@ -265,7 +262,7 @@ mod tests {
     fn what_may_follow_what() {
         let flaw = |before: Epochs, after: Epochs| flaw_after(&after, &before).is_some();
         let member = epochs(5);
-        let guest = Epochs { member: false, ..member };
+        let guest = Epochs { standing: Standing::Joining, ..member };
         assert!(!flaw(Epochs::default(), guest) && !flaw(guest, member) && !flaw(member, epochs(6)));
         assert!(!flaw(member, guest), "a member can be put back");
         assert!(flaw(member, Epochs { accepted: Epoch(5), ..member }), "accepted falls");
@@ -276,12 +273,25 @@ mod tests {
         assert!(!flaw(member, alone) && !flaw(alone, Epochs { ensemble: 10, ..alone }), "it leaves its ensemble");
         assert!(!flaw(guest, Epochs { ensemble: 9, ..guest }), "a guest may");
         assert!(flaw(guest, Epochs { ensemble: 0, ..member }), "a member of nothing");
-        let lapsed = Epochs { lapsed: true, ..guest };
+        let lapsed = Epochs { standing: Standing::LostData, ..guest };
         assert!(
             !flaw(member, lapsed) && !flaw(lapsed, guest) && !flaw(lapsed, member),
             "until it is brought up to date"
         );
-        assert!(flaw(member, Epochs { lapsed: true, ..member }), "a member that has lapsed");
+    }
+
+    #[test]
+    fn a_record_with_contradictory_flags_is_corrupt() {
+        for flags in 0..8_u8 {
+            let mut block = encode(epochs(7));
+            (block[32], block[33], block[35]) = (flags & 1, flags >> 1 & 1, flags >> 2);
+            let crc = crate::format::head_crc(&block, BLOCK);
+            block[12..16].copy_from_slice(&crc.to_le_bytes());
+            match decode(&block) {
+                Ok(epochs) => assert_eq!(encode(epochs)[..], block[..], "flags {flags:03b}"),
+                Err(_) => assert!(![0b000, 0b001, 0b010, 0b110].contains(&flags), "flags {flags:03b}"),
+            }
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use crate::epochs::{self, Epochs};
 use crate::format::{BATCH_HEADER, BatchHeader, BatchKind, SegmentHeader};
 use crate::snapshot::{BlockHeader, Codec, FileHead, Origin, SnapshotHead, Totals};
+use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, ServerId, WallMs, Zxid};
 use ringkeeper_protocol::voters::{ServerSet, VoterList, VoterLists};
 
@@ -46,8 +47,8 @@ fn headers_are_frozen() {
     }
     now += &hex("totals", &Totals { blocks: 3, raw: 12, raw_crc: 0x99aa }.encode());
     let (accepted, current) = (Epoch(6), Epoch(5));
-    for (member, lapsed, shared) in [(false, false, false), (true, false, true), (false, true, false)] {
-        let record = Epochs { ensemble: 0xabcd, member, lapsed, shared, accepted, current, ..Epochs::default() };
+    for (standing, shared) in [(Standing::Joining, false), (Standing::Member, true), (Standing::LostData, false)] {
+        let record = Epochs { ensemble: 0xabcd, standing, shared, accepted, current, ..Epochs::default() };
         now += &hex("epochs", &epochs::encode(record));
     }
     let list = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
@@ -56,7 +57,7 @@ fn headers_are_frozen() {
     let grouped = VoterList::weighed(list(&[1, 2, 3]), |id| (i64::from(id.0) / 2, id.0.into())).expect("few voters");
     let lists = lists.and(grouped).expect("there is room for three");
     now += &hex("epochs, with groups", &epochs::encode(Epochs { accepted, current, lists, ..Epochs::default() }));
-    let lapsed = Epochs { accepted, current, lapsed: true, lost_tail: true, ..Epochs::default() };
+    let lapsed = Epochs { accepted, current, standing: Standing::LostTail, ..Epochs::default() };
     now += &hex("epochs, without the end of the history", &epochs::encode(lapsed));
     assert_eq!(now, include_str!("golden.txt"), "the bytes of a header have changed:\n{now}");
 }

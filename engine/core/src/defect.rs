@@ -1,5 +1,5 @@
-//! Deliberate defects, which the simulator must find. In builds without debug assertions, such as releases, [`Defects::has`]
-//! always returns false.
+//! Bugs that tests inject on purpose, to show that the simulator finds them. Each is a statement `inject_bug!` in the
+//! function whose rule it breaks. Builds without debug assertions, such as releases, contain none.
 
 /// A mistake that the implementation could have.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -119,7 +119,19 @@ impl Defects {
         Defects(Some(defect))
     }
 
-    pub fn has(self, defect: Defect) -> bool {
+    /// Only for `inject_bug!`: a defect must not be a term of a real condition.
+    pub(crate) fn is_injected(self, defect: Defect) -> bool {
         cfg!(any(test, debug_assertions)) && self.0 == Some(defect)
     }
 }
+
+/// Runs the code after the arrow if this [`Defect`] is injected. It is a statement of its own, so the code around it reads
+/// as it runs in a release.
+macro_rules! inject_bug {
+    ($defects:expr, $defect:ident => $wrong:expr) => {
+        if $defects.is_injected($crate::defect::Defect::$defect) {
+            $wrong;
+        }
+    };
+}
+pub(crate) use inject_bug;

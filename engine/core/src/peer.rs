@@ -8,7 +8,7 @@ use crate::frame::{FrameBatch, FrameBuf};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::shared_bytes::{Payload, SharedBytes};
 use crate::voters::{ServerSet, VoterList, VoterLists};
-use crate::zab::{Message, RoleStatus, StateHead, Status, SyncStart, Voters, VotingRights};
+use crate::zab::{Candidacy, Features, Message, RoleStatus, StateHead, Status, SyncStart, Voters, VotingRights};
 use rkyv::rancor::Error as RkyvError;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -84,9 +84,12 @@ pub fn encode(message: &Message) -> (AlignedVec<16>, Tail) {
         Message::Payload { bytes, .. } | Message::PayloadFor { bytes, .. } => Tail::Payload(bytes.clone()),
         _ => Tail::None,
     };
-    let (head, buf) = (head(message), AlignedVec::<16>::with_capacity(size_of::<ArchivedHead>()));
-    let head = rkyv::api::high::to_bytes_in::<_, RkyvError>(&head, buf).expect("archiving into memory cannot fail");
-    (head, tail)
+    (archive(&head(message)), tail)
+}
+
+fn archive(head: &Head) -> AlignedVec<16> {
+    let buf = AlignedVec::<16>::with_capacity(size_of::<ArchivedHead>());
+    rkyv::api::high::to_bytes_in::<_, RkyvError>(head, buf).expect("archiving into memory cannot fail")
 }
 
 fn head(message: &Message) -> Head {
@@ -129,18 +132,20 @@ fn status_head(status: &Status) -> Head {
         RoleStatus::Looking { vote: Some(vote) } => (1, vote.0),
         RoleStatus::Following { leader } => (2, leader.0),
         // Releases that do not know this number ignore it.
-        RoleStatus::Leading => (3, u8::from(status.takes_local_sessions) | u8::from(status.knows_keeper) << 1),
+        RoleStatus::Leading => {
+            (3, u8::from(status.features.local_sessions) | u8::from(status.features.keeper_dialect) << 1)
+        }
     };
-    let (current, last, ensemble) = (status.current, status.last, status.rights.ensemble);
+    let (current, last, ensemble) = (status.current, status.last, status.rights.ensemble());
     let reads_voters = status.voters != Voters::Unsupported;
     let facts = [
         (status.full, FULL),
         (reads_voters, READS_VOTERS),
-        (status.applies_membership, APPLIES_MEMBERSHIP),
-        (status.counts_groups, COUNTS_GROUPS),
+        (status.features.membership_changes, APPLIES_MEMBERSHIP),
+        (status.features.groups, COUNTS_GROUPS),
     ];
-    let membership = facts.iter().fold(membership(status.rights), |bits, (holds, bit)| bits | u8::from(*holds) << bit);
-    let reaches = status.reaches.iter().map(|id| id.0).collect();
+    let membership = facts.iter().fold(rights_bits(status.rights), |bits, (holds, bit)| bits | u8::from(*holds) << bit);
+    let reaches = status.candidacy.reached_voters().iter().map(|id| id.0).collect();
     match status.voters {
         Voters::Unsupported | Voters::Pending => {
             Head::Status { role, of, current, last, ensemble, membership, reaches }
@@ -173,12 +178,14 @@ fn status(fields: StatusFields, voters: Option<Voters>) -> Result<Message, BadMe
         current,
         last,
         rights: rights(ensemble, membership),
-        reaches: reaches.into_iter().map(ServerId).collect(),
+        candidacy: Candidacy::reaching(reaches.into_iter().map(ServerId).collect()),
         full: has(FULL),
-        applies_membership: has(APPLIES_MEMBERSHIP),
-        counts_groups: has(COUNTS_GROUPS),
-        takes_local_sessions: role == RoleStatus::Leading && of & 1 != 0,
-        knows_keeper: role == RoleStatus::Leading && of & 2 != 0,
+        features: Features {
+            local_sessions: role == RoleStatus::Leading && of & 1 != 0,
+            keeper_dialect: role == RoleStatus::Leading && of & 2 != 0,
+            membership_changes: has(APPLIES_MEMBERSHIP),
+            groups: has(COUNTS_GROUPS),
+        },
         voters,
     })))
 }
@@ -194,27 +201,42 @@ fn told_voters(lists: impl Iterator<Item = VoterBytes>) -> Option<Voters> {
     Some(Voters::Known { configured, active })
 }
 
-// Bits beside those of the membership. Releases that do not know them ignore them.
+// Bits of a status's field `membership`. Releases that do not know one ignore it.
 
+const MEMBER: u8 = 0;
+/// The server may lack transactions that it has acknowledged.
+const LOST_DATA: u8 = 1;
+const SEED: u8 = 2;
 /// The server's disk is full.
 const FULL: u8 = 3;
 /// The server can read [`Head::StatusWithVoters`].
 const READS_VOTERS: u8 = 4;
-/// The server has lapsed, and lacks only the end of its history.
+/// Set with [`LOST_DATA`] if the server lacks only the end of its history.
 const LOST_TAIL: u8 = 5;
 /// The server can apply [`crate::txn::v1::Reconfig`].
 const APPLIES_MEMBERSHIP: u8 = 6;
 /// The server can read [`Head::StatusWithGroups`].
 const COUNTS_GROUPS: u8 = 7;
 
-fn membership(rights: VotingRights) -> u8 {
-    let VotingRights { member, lapsed, lost_tail, founder, .. } = rights;
-    u8::from(member) | u8::from(lapsed) << 1 | u8::from(founder) << 2 | u8::from(lost_tail) << LOST_TAIL
+fn rights_bits(rights: VotingRights) -> u8 {
+    match rights {
+        VotingRights::Joining { .. } => 0,
+        VotingRights::Member { .. } => 1 << MEMBER,
+        VotingRights::Seed { .. } => 1 << MEMBER | 1 << SEED,
+        VotingRights::LostTail { .. } => 1 << LOST_DATA | 1 << LOST_TAIL,
+        VotingRights::LostData { .. } => 1 << LOST_DATA,
+    }
 }
 
-fn rights(ensemble: u64, membership: u8) -> VotingRights {
-    let has = |bit: u8| membership >> bit & 1 != 0;
-    VotingRights { ensemble, member: has(0), lapsed: has(1), lost_tail: has(LOST_TAIL), founder: has(2) }
+/// No server sends contradictory bits. If they arrive, those that take a right away count.
+fn rights(ensemble: u64, bits: u8) -> VotingRights {
+    match [LOST_DATA, LOST_TAIL, MEMBER, SEED].map(|bit| bits >> bit & 1 != 0) {
+        [true, true, _, _] => VotingRights::LostTail { ensemble },
+        [true, false, _, _] => VotingRights::LostData { ensemble },
+        [false, _, true, true] => VotingRights::Seed { ensemble },
+        [false, _, true, false] => VotingRights::Member { ensemble },
+        [false, _, false, _] => VotingRights::Joining { ensemble },
+    }
 }
 
 pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage> {
@@ -294,45 +316,22 @@ mod tests {
 
     fn all() -> Vec<Message> {
         let (epoch, through, committed) = (Epoch(7), Zxid(8), Zxid(9));
-        let told = |role, voters| {
-            let rights = VotingRights { ensemble: 5, member: false, lapsed: true, lost_tail: false, founder: true };
-            let (current, last, reaches) = (Epoch(1), Zxid(2), [ServerId(3)].into_iter().collect());
-            let (applies_membership, counts_groups, takes_local_sessions) = (false, false, false);
-            Message::Status(Box::new(Status {
-                role,
-                current,
-                last,
-                rights,
-                reaches,
-                full: true,
-                applies_membership,
-                counts_groups,
-                takes_local_sessions,
-                knows_keeper: false,
-                voters,
-            }))
+        let with = |role, voters, features| {
+            let rights = VotingRights::LostData { ensemble: 5 };
+            let (current, last) = (Epoch(1), Zxid(2));
+            let candidacy = Candidacy::reaching([ServerId(3)].into_iter().collect());
+            Message::Status(Box::new(Status { role, current, last, rights, candidacy, full: true, features, voters }))
         };
+        let (leading, none) = (RoleStatus::Leading, Features::default());
+        let told = |role, voters| with(role, voters, none);
         let status = |role| told(role, Voters::Unsupported);
-        let newest = match told(RoleStatus::Leading, Voters::Pending) {
-            Message::Status(status) => Message::Status(Box::new(Status { applies_membership: true, ..*status })),
-            other => other,
-        };
+        let newest = with(leading, Voters::Pending, Features { membership_changes: true, ..none });
         let list = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<VoterList>();
         let grouped = VoterList::weighed(*list(&[1, 2, 3, 4]), |id| (i64::from(id.0) / 3, id.0.into())).unwrap();
-        let counts_groups = match told(RoleStatus::Leading, Voters::Pending) {
-            Message::Status(status) => Message::Status(Box::new(Status { counts_groups: true, ..*status })),
-            other => other,
-        };
-        let takes_local_sessions = match status(RoleStatus::Leading) {
-            Message::Status(status) => Message::Status(Box::new(Status { takes_local_sessions: true, ..*status })),
-            other => other,
-        };
-        let knows_keeper = match status(RoleStatus::Leading) {
-            Message::Status(status) => {
-                Message::Status(Box::new(Status { takes_local_sessions: true, knows_keeper: true, ..*status }))
-            }
-            other => other,
-        };
+        let counts_groups = with(leading, Voters::Pending, Features { groups: true, ..none });
+        let takes_local_sessions = with(leading, Voters::Unsupported, Features { local_sessions: true, ..none });
+        let knows_keeper =
+            with(leading, Voters::Unsupported, Features { local_sessions: true, keeper_dialect: true, ..none });
         let sync = |start| Message::Sync { epoch, ensemble: 4, start };
         vec![
             status(RoleStatus::Looking { vote: None }),
@@ -403,7 +402,15 @@ mod tests {
     fn the_bytes_of_messages_are_frozen() {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let lines = all().into_iter().map(|message| {
-            let (head, tail) = encode(&message);
+            // The recorded statuses also have the seed bit, which no server sends together with lost data.
+            let mut recorded = head(&message);
+            match &mut recorded {
+                Head::Status { membership, .. }
+                | Head::StatusWithVoters { status: StatusFields { membership, .. }, .. }
+                | Head::StatusWithGroups { status: StatusFields { membership, .. }, .. } => *membership |= 0b100,
+                _ => {}
+            }
+            let (head, (_, tail)) = (archive(&recorded), encode(&message));
             let name = format!("{message:?}").split([' ', '(']).next().unwrap_or_default().to_owned();
             format!("{name} {} {}", hex(&head), received(&tail).map_or(String::new(), |tail| hex(&tail)))
                 .trim_end()
@@ -411,6 +418,20 @@ mod tests {
         });
         let now = lines.collect::<Vec<_>>().join("\n") + "\n";
         assert_eq!(now, include_str!("../tests/golden_messages.txt"), "the bytes of a message have changed:\n{now}");
+    }
+
+    #[test]
+    fn the_bits_of_voting_rights_are_frozen() {
+        for (bits, expected) in [
+            (0b00_0000, VotingRights::Joining { ensemble: 5 }),
+            (0b00_0001, VotingRights::Member { ensemble: 5 }),
+            (0b00_0101, VotingRights::Seed { ensemble: 5 }),
+            (0b10_0010, VotingRights::LostTail { ensemble: 5 }),
+            (0b00_0010, VotingRights::LostData { ensemble: 5 }),
+        ] {
+            assert_eq!((rights(5, bits), rights_bits(expected)), (expected, bits));
+        }
+        assert_eq!(rights(5, 0b111), VotingRights::LostData { ensemble: 5 }, "a contradiction gives no vote");
     }
 
     #[test]

@@ -4,6 +4,7 @@ use crate::support::{Read, Server, create, exchange, exchange_with, exists, get,
 use core::time::Duration;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::FrontendConfig;
+use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{ConnId, Epoch, ServerId, SessionId};
 use ringkeeper_core::jute::{Create, MultiOp, MultiResult, OPEN_ACL, OpCode, Request, Response};
 use ringkeeper_core::replica::{Input, ReplicaConfig};
@@ -227,7 +228,8 @@ fn of_two(id: u8, read_only_after: Option<Duration>) -> Server {
         read_only_after,
         ..config()
     };
-    let epochs = Epochs { accepted: Epoch(1), current: Epoch(1), ensemble: 7, member: true, ..Epochs::default() };
+    let epochs =
+        Epochs { accepted: Epoch(1), current: Epoch(1), ensemble: 7, standing: Standing::Member, ..Epochs::default() };
     Server::recover(config, FrontendConfig { upgrade_sessions: true, ..FrontendConfig::default() }, epochs, Tree::new())
 }
 
@@ -395,7 +397,7 @@ fn sessions_are_the_ensembles_while_an_older_release_leads() {
     let mut age = |pair: &mut [Server; 2]| {
         for (_, message) in &mut pair[leader].outbox {
             if let Message::Status(status) = message {
-                (status.takes_local_sessions, status.knows_keeper) = (false, false);
+                (status.features.local_sessions, status.features.keeper_dialect) = (false, false);
             }
         }
     };

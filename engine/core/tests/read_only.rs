@@ -4,6 +4,7 @@ use crate::support::{MAX_FRAME, Read, Server, create, data_of, delete, exists, g
 use core::time::Duration;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::FrontendConfig;
+use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{ConnId, Epoch, ServerId};
 use ringkeeper_core::jute::{
     ConnectResponse, MultiOp, MultiRead, OPEN_ACL, PREFIX_LEN, Request, SetData, SetWatches, append_restore_request,
@@ -31,7 +32,8 @@ fn cut_off(id: u8, tree: Tree) -> Server {
         ..ReplicaConfig::default()
     };
     let epoch = Epoch(tree.last_zxid().epoch().0.max(1));
-    let epochs = Epochs { accepted: epoch, current: epoch, ensemble: 7, member: true, ..Epochs::default() };
+    let epochs =
+        Epochs { accepted: epoch, current: epoch, ensemble: 7, standing: Standing::Member, ..Epochs::default() };
     Server::recover(config, FrontendConfig::default(), epochs, tree)
 }
 

@@ -3,6 +3,7 @@
 use crate::support::{Server, create, exchange, exists, unite};
 use core::time::Duration;
 use ringkeeper_core::frontend::FrontendConfig;
+use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{ConnId, Epoch, ServerId, SessionId};
 use ringkeeper_core::replica::{Input, ReplicaConfig};
 use ringkeeper_core::session::{PasswordKey, password};
@@ -32,7 +33,8 @@ fn connect(server: &mut Server, session: i64, passwd: &[u8]) -> (ConnId, i64, Ve
 
 fn member(config: ReplicaConfig, ensemble: u64) -> Server {
     let config = ReplicaConfig { quorum: Quorum::majority([1, 2, 3].map(ServerId)), ..config };
-    let epochs = Epochs { accepted: Epoch(1), current: Epoch(1), ensemble, member: true, ..Epochs::default() };
+    let epochs =
+        Epochs { accepted: Epoch(1), current: Epoch(1), ensemble, standing: Standing::Member, ..Epochs::default() };
     Server::recover(config, FrontendConfig { upgrade_sessions: true, ..FrontendConfig::default() }, epochs, Tree::new())
 }
 
@@ -208,7 +210,8 @@ fn an_upgrade_that_waits_for_an_election_is_not_sent_to_an_old_leader() {
 #[test]
 fn an_ensemble_that_grows_from_a_standalone_takeover_does_not_finalize_itself() {
     for (ensemble, finalizes) in [(7, true), (successor_id(7), false)] {
-        let seed = Epochs { accepted: Epoch(1), current: Epoch(1), ensemble, member: true, ..Epochs::default() };
+        let seed =
+            Epochs { accepted: Epoch(1), current: Epoch(1), ensemble, standing: Standing::Member, ..Epochs::default() };
         let mut servers = [(1, seed), (2, Epochs::default())].map(|(id, epochs)| {
             let config =
                 ReplicaConfig { quorum: Quorum::majority([1, 2].map(ServerId)), bootstrap: id == 1, ..config(id) };

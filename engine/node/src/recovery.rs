@@ -123,7 +123,7 @@ fn go_on_without(recovery: Recovery, recovered: &Recovered, on_damage: OnDamage)
     }
     let (loss, through) = (loss.to_string(), recovered.summary.last);
     let epochs = recovery.go_on_without()?;
-    match epochs.lapsed {
+    match epochs.has_lost_data() {
         true => tracing::error!(
             loss, %through,
             "all earlier transactions are intact; this server cannot vote until it has caught up with a leader, or \
@@ -248,6 +248,7 @@ pub(crate) fn input(event: LogEvent) -> Result<Input, String> {
 mod tests {
     use super::*;
     use ringkeeper_core::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
+    use ringkeeper_core::ids::Standing;
     use ringkeeper_core::ids::{Epoch, Instant, SessionId, Tag, WallMs, Zxid};
     use ringkeeper_txnlog::Log;
     use ringkeeper_txnlog::epochs;
@@ -270,7 +271,8 @@ mod tests {
     fn member() -> SimDisk {
         let disk = SimDisk::new(1);
         let epoch = Epoch(1);
-        let member = Epochs { accepted: epoch, current: epoch, ensemble: 7, member: true, ..Epochs::default() };
+        let member =
+            Epochs { accepted: epoch, current: epoch, ensemble: 7, standing: Standing::Member, ..Epochs::default() };
         epochs::save(&disk, Epochs::default(), Defects::default()).unwrap();
         let mut recovery = Recovery::open(dirs(&disk), config(), SnapshotConfig::default()).unwrap();
         recovery.replay(&mut Ignore).unwrap();
@@ -298,7 +300,7 @@ mod tests {
         let started = recover_or_give_up(&dirs(disk), &config(), &SnapshotConfig::default(), OnDamage::GiveUp);
         let (recovery, recovered) = started?;
         let tail: u64 = recovered.tail.iter().map(|batch| u64::from(batch.count())).sum();
-        Ok((recovered.summary.frames + tail, recovery.epochs().member))
+        Ok((recovered.summary.frames + tail, recovery.epochs().is_member()))
     }
 
     #[test]

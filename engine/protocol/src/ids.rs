@@ -1,6 +1,6 @@
 //! Numbers that several modules share, each of its own type so that they cannot be mixed up.
 
-use crate::voters::{VoterList, VoterLists};
+use crate::voters::VoterLists;
 use core::fmt;
 use core::time::Duration;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -65,7 +65,7 @@ pub struct Epoch(pub u32);
 /// `current <= accepted` always; a member has an ensemble and has not lapsed.
 ///
 /// Source: ZAB (DSN'11) section IV; ZooKeeper's `acceptedEpoch` and `currentEpoch` files.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Epochs {
     /// Newest epoch that the server has promised to follow.
     pub accepted: Epoch,
@@ -73,14 +73,7 @@ pub struct Epochs {
     pub current: Epoch,
     /// Identity of the ensemble that the history belongs to; 0: none yet.
     pub ensemble: u64,
-    /// An established leader of that ensemble has accepted this server. Only a member may vote: a server with a blank
-    /// or replaced disk does not know what it has promised and acknowledged before.
-    pub member: bool,
-    /// The server has given up a part of what it had acknowledged, and may take part in nothing until a leader has sent
-    /// it again: not even in founding an ensemble, which requires that no server has data to lose.
-    pub lapsed: bool,
-    /// The server has lost only the end of its history; everything before it is there. Never set without `lapsed`.
-    pub lost_tail: bool,
+    pub standing: Standing,
     /// Other servers vote in the ensemble: committed transactions may be on their disks alone.
     pub shared: bool,
     /// Voter sets that were active when the server took over the history of `current`. The next leader needs a
@@ -88,42 +81,62 @@ pub struct Epochs {
     pub lists: VoterLists,
 }
 
+/// Whether a server's disk can be trusted to have what the server has accepted and acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
+pub enum Standing {
+    /// No established leader has synchronised this disk yet. If it is empty or was replaced, the server does not know
+    /// what it has accepted and acknowledged before.
+    #[default]
+    Joining,
+    /// An established leader has synchronised the server, which may vote.
+    Member,
+    /// The server has lost the end of its history; everything before that is there.
+    LostTail,
+    /// The server has discarded a part of what it had acknowledged. It takes part in nothing until a leader has sent that
+    /// again: not even in a bootstrap, which requires that no server has data to lose.
+    LostData,
+}
+
+/// Shows the standing as the three flags that the record has on disk.
+impl core::fmt::Debug for Epochs {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Epochs")
+            .field("accepted", &self.accepted)
+            .field("current", &self.current)
+            .field("ensemble", &self.ensemble)
+            .field("member", &self.is_member())
+            .field("lapsed", &self.has_lost_data())
+            .field("lost_tail", &(self.standing == Standing::LostTail))
+            .field("shared", &self.shared)
+            .field("lists", &self.lists)
+            .finish()
+    }
+}
+
 impl Epochs {
+    #[inline]
+    pub fn is_member(&self) -> bool {
+        self.standing == Standing::Member
+    }
+
+    /// Returns true if the server may lack transactions that it has acknowledged.
+    #[inline]
+    pub fn has_lost_data(&self) -> bool {
+        matches!(self.standing, Standing::LostTail | Standing::LostData)
+    }
+
     /// Returns true for a server whose own disk is the majority. One that has an ensemble, but is no member of it,
     /// needs others.
     #[inline]
     pub fn stands_alone(&self) -> bool {
-        !self.shared && !self.lapsed && (self.member || self.ensemble == 0)
+        !self.shared && !self.has_lost_data() && (self.is_member() || self.ensemble == 0)
     }
 
     /// Returns true if the history belongs to no set of voters: it was restored, has left an ensemble, or is a standalone server's.
     /// Replicated members in it are those of another ensemble.
     #[inline]
     pub fn has_no_voters(&self) -> bool {
-        self.member && !self.shared && self.lists.is_empty()
-    }
-
-    /// Notes that this server has the whole history with which `epoch` of `ensemble` began. A server that was a member of another
-    /// ensemble is no member of this one yet. `lists` are active until the leader is known to be established.
-    #[inline]
-    pub fn adopt(&mut self, epoch: Epoch, ensemble: u64, lists: Option<VoterLists>) {
-        self.current = epoch;
-        self.lists = lists.unwrap_or(self.lists);
-        if self.ensemble != ensemble {
-            self.ensemble = ensemble;
-            self.member = false;
-        }
-        (self.lapsed, self.lost_tail) = (false, false);
-    }
-
-    /// Notes that an established leader has admitted this server: its voter set is the only active one. `list` is `None`
-    /// if the leader sends no lists. A standalone server keeps none, unless it is an ensemble that can grow: its number may
-    /// change when it bootstraps one.
-    #[inline]
-    pub fn join(&mut self, others_vote: bool, reconfigurable: bool, list: Option<VoterList>) {
-        (self.member, self.shared) = (true, others_vote);
-        let keeps_list = others_vote || reconfigurable;
-        self.lists = if keeps_list { list.map_or(self.lists, VoterLists::only) } else { VoterLists::default() };
+        self.is_member() && !self.shared && self.lists.is_empty()
     }
 }
 

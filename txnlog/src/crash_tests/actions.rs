@@ -8,6 +8,7 @@ use crate::sim::{Rng, SimDisk, Waiting};
 use crate::snapshot::{Origin, SnapshotHead};
 use crate::testing;
 use ringkeeper_protocol::frame::{FrameBatch, FrameBuf};
+use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, WallMs, Zxid};
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,7 +153,7 @@ impl World {
             accepted,
             current: accepted,
             ensemble,
-            member: ensemble != 0 && self.rng.percent(70),
+            standing: if ensemble != 0 && self.rng.percent(70) { Standing::Member } else { Standing::Joining },
             ..Epochs::default()
         };
         self.model.saving = Some(epochs);

@@ -19,6 +19,7 @@ use crate::snapshot::snapshot_zxid;
 use crate::writer::LogWriter;
 use actions::batches;
 use ringkeeper_protocol::frame::{Frame, FrameBatch};
+use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::Zxid;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -252,7 +253,7 @@ fn is_stored(name: &str) -> bool {
 fn member(seed: u64) -> Option<(World, SimDisk, Epochs)> {
     let mut world = World::new(seed, Defects::default());
     world.run();
-    let epochs = Epochs { ensemble: 7, member: true, ..world.model.epochs };
+    let epochs = Epochs { ensemble: 7, standing: Standing::Member, ..world.model.epochs };
     if epochs.accepted.0 == 0 || world.model.now.entries.is_empty() {
         return None;
     }
@@ -294,10 +295,10 @@ impl World {
         match self.read(disk) {
             Ok((mut recovery, state, _)) => {
                 let found = recovery.epochs();
-                let nothing = Epochs { lapsed: true, ..Epochs::default() };
-                assert!(found.lapsed || !done, "{found:?}");
+                let nothing = Epochs { standing: Standing::LostData, ..Epochs::default() };
+                assert!(found.has_lost_data() || !done, "{found:?}");
                 let whole = state.entries == self.model.now.entries;
-                assert!(!found.member || whole && !done, "a member has {} transactions left", state.entries.len());
+                assert!(!found.is_member() || whole && !done, "a member has {} transactions left", state.entries.len());
                 assert!(found.accepted == before.accepted || found == nothing, "{found:?} after {before:?}");
                 let expected = self.model.now.entries.get(..state.entries.len());
                 assert!(expected == Some(&state.entries[..]), "another history: {:?}", state.entries.last());
@@ -338,7 +339,7 @@ impl World {
                 self.give_up_again(&trial, damage);
             }
             if let Ok(epochs) = result {
-                assert_eq!(epochs, Epochs { member: false, lapsed: true, ..before });
+                assert_eq!(epochs, Epochs { standing: Standing::LostData, ..before });
                 assert_eq!(epochs::load(&trial).unwrap(), Some(epochs));
                 assert_eq!(found, good, "nothing behind the damage is taken for a part of the log");
                 return;
@@ -503,7 +504,7 @@ fn a_start_goes_on_with_what_is_there() {
             let found = recovery.epochs();
             assert!(found.accepted >= summary.last.epoch());
             if summary.loss.is_none() && !is_alone {
-                assert!(found.lapsed && found.lost_tail && !found.member, "it may have acknowledged more: {found:?}");
+                assert!(found.standing == Standing::LostTail, "it may have acknowledged more: {found:?}");
             }
             if done {
                 recovery.repair(1).unwrap();
@@ -524,7 +525,7 @@ fn a_server_that_stands_alone_gives_nothing_up() {
     let mut refused = 0;
     for seed in 0..50 {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };
-        let alone = Epochs { ensemble: 0, member: false, ..epochs };
+        let alone = Epochs { ensemble: 0, standing: Standing::Joining, ..epochs };
         epochs::save(&disk, alone, Defects::default()).unwrap();
         let Some(Some(damage)) = damage_a_batch(&mut world, &disk) else { continue };
         let names = disk.names();

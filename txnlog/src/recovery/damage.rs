@@ -19,6 +19,7 @@ use crate::planted::{Defects, Planted};
 use crate::segment::{self, sync_dir, sync_file, write_zeros};
 use crate::snapshot::{self, snapshot_zxid, task};
 use crate::writer::{Chain, CurrentSegment, FirstBatch, PrepareOp, SegmentStart, Tail};
+use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, Zxid};
 use std::collections::{BTreeSet, VecDeque};
 
@@ -82,7 +83,7 @@ impl Recovery {
             return Err(OpenError::Refused(format!("no known corruption begins after {good_through}")));
         };
         let epochs = self.epochs();
-        if epochs.ensemble == 0 && !epochs.lapsed {
+        if epochs.ensemble == 0 && !epochs.has_lost_data() {
             return Err(OpenError::Refused("a standalone server has no peer from which to fetch the lost data".into()));
         }
         self.check_that_a_start_is_left(&damage)?;
@@ -94,9 +95,9 @@ impl Recovery {
             "the transaction log is corrupt: discarding everything after the last valid transaction, to fetch it \
              again from the other servers"
         );
-        let epochs = Epochs { member: false, lapsed: true, lost_tail: false, ..epochs };
+        let epochs = Epochs { standing: Standing::LostData, ..epochs };
         let (data, defects) = (&*self.dirs.data, self.log_config.defects);
-        if self.epochs().member {
+        if self.epochs().is_member() {
             forget_former(&self.dirs)?;
         }
         epochs::save(data, epochs, defects).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
@@ -172,15 +173,15 @@ pub fn start_over(dirs: &Dirs, defects: Defects) -> Result<Epochs, OpenError> {
         }
         Err(e) => return Err(e),
     };
-    if before.is_some_and(|before| before.ensemble == 0 && !before.lapsed) {
+    if before.is_some_and(|before| before.ensemble == 0 && !before.has_lost_data()) {
         return Err(OpenError::Refused("a standalone server would lose all its data".into()));
     }
     // Without a history there is no epoch whose history this is.
     let before = before.unwrap_or_default();
-    if before.member {
+    if before.is_member() {
         forget_former(dirs)?;
     }
-    let epochs = Epochs { current: Epoch(0), member: false, lapsed: true, lost_tail: false, ..before };
+    let epochs = Epochs { current: Epoch(0), standing: Standing::LostData, ..before };
     epochs::save(&**data, epochs, defects).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
     inventory::forget(&**data)?;
     put_all_aside(&**data, |name| snapshot_zxid(name).is_some(), defects)?;

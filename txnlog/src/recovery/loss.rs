@@ -9,6 +9,7 @@ use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
 use crate::inventory::{self, Entered};
 use crate::snapshot::{snapshot_name, task};
+use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, Zxid};
 use std::fmt;
 
@@ -115,13 +116,13 @@ impl Recovery {
             epochs.current = known.current.max(newest);
         }
         // A copy from before the server joined an ensemble says nothing of the history that has come since.
-        let unaware = loss.epochs.is_some() && !known.member && known.current < newest;
+        let unaware = loss.epochs.is_some() && !known.is_member() && known.current < newest;
         if unaware || !known.stands_alone() {
             // The last transaction alone tells which history is the longest.
             epochs.current = epochs.current.min(newest);
             // Without the ensemble's identity it is unknown whose history this is.
-            epochs.lost_tail = known.ensemble != 0 && (!known.lapsed || known.lost_tail);
-            (epochs.member, epochs.lapsed) = (false, true);
+            let lacks_only_the_end = known.ensemble != 0 && known.standing != Standing::LostData;
+            epochs.standing = if lacks_only_the_end { Standing::LostTail } else { Standing::LostData };
         }
         epochs
     }

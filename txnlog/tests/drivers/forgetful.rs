@@ -7,6 +7,7 @@ use fuser::{
     LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
     ReplyEntry, ReplyOpen, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
+use ringkeeper_protocol::ids::Standing;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::sync::{Mutex, MutexGuard};
@@ -259,7 +260,13 @@ fn a_synchronous_write_is_synced_on_every_file_system() {
             let (recovery, disk, ..) = recover(&dir, config());
             let mut log = Log::go_live(recovery, &disk, kind, now()).await.unwrap();
             drop(disk);
-            let epochs = Epochs { accepted: EPOCH, current: EPOCH, ensemble: 9, member: true, ..Epochs::default() };
+            let epochs = Epochs {
+                accepted: EPOCH,
+                current: EPOCH,
+                ensemble: 9,
+                standing: Standing::Member,
+                ..Epochs::default()
+            };
             log.save_epochs(epochs);
             wait(&mut log, |event| *event == LogEvent::EpochsSaved(epochs)).await;
             for last in (10..=100).step_by(10) {

@@ -5,6 +5,7 @@
 mod forgetful;
 
 use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf, FrameHeader, encode};
+use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, Instant, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_runtime::{Executor, Runtime};
 use ringkeeper_txnlog::config::{DriverKind, Durability, LogConfig, SnapshotConfig};
@@ -160,7 +161,8 @@ fn write_restart_read(runtime: Runtime, kind: DriverKind, log_config: LogConfig)
         assert_eq!(record, Record::default());
         let mut log = Log::go_live(recovery, &disk, kind, now()).await.unwrap();
         drop(disk);
-        let epochs = Epochs { accepted: EPOCH, current: EPOCH, ensemble: 99, member: true, ..Epochs::default() };
+        let epochs =
+            Epochs { accepted: EPOCH, current: EPOCH, ensemble: 99, standing: Standing::Member, ..Epochs::default() };
         log.save_epochs(epochs);
         wait(&mut log, |e| *e == LogEvent::EpochsSaved(epochs)).await;
         let mut last = 0;
@@ -286,7 +288,8 @@ fn a_directory_that_is_removed_under_a_running_log_is_made_again() {
         let (recovery, disk, ..) = recover(&dir, log_config.clone());
         let mut log = Log::go_live(recovery, &disk, DriverKind::Thread, now()).await.unwrap();
         drop(disk);
-        let epochs = Epochs { accepted: EPOCH, current: EPOCH, ensemble: 99, member: true, ..Epochs::default() };
+        let epochs =
+            Epochs { accepted: EPOCH, current: EPOCH, ensemble: 99, standing: Standing::Member, ..Epochs::default() };
         log.save_epochs(epochs);
         wait(&mut log, |e| *e == LogEvent::EpochsSaved(epochs)).await;
         log.append(frames(1, 9));

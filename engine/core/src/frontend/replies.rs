@@ -4,7 +4,7 @@
 use super::connection::{Operation, Pending, Phase};
 use super::dialect::{Dialect, FailedStep};
 use super::{Frontend, keeper, keeper_nodes};
-use crate::defect::Defect;
+use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
 use crate::exchange::{Answer, ClientSink, Committed, Origin, Outcome};
 use crate::ids::{ConnId, Instant, SessionId, Stat, Tag, Zxid};
@@ -25,7 +25,8 @@ impl ClientSink for Frontend {
     fn committed(&mut self, tree: &Tree, committed: &Committed<'_>) {
         let spent = self.budget.spent();
         let mut work = self.long_reads.record(committed.applied, self.buffer_limit());
-        let late = self.config.defects.has(Defect::WatchAfterData);
+        let mut late = false;
+        inject_bug!(self.config.defects, WatchAfterData => late = true);
         if !late {
             work += self.fire(committed);
         }

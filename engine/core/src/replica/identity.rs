@@ -3,7 +3,7 @@
 
 use super::{Replica, Turn};
 use crate::acl::Id;
-use crate::defect::Defect;
+use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
 use crate::exchange::Outcome;
 use crate::frame::{Frame, FrameBatch, FrameBuf, FrameHeader, encode};
@@ -51,7 +51,8 @@ impl Replica {
     /// ran.
     pub fn peers_to_await(&self, configured: &Membership, recorded: Option<&Membership>) -> ServerSet {
         let epochs = self.zab.epochs();
-        if epochs.ensemble == 0 || epochs.has_no_voters() || self.config.defects.has(Defect::CopyDialsOriginal) {
+        inject_bug!(self.config.defects, CopyDialsOriginal => return ServerSet::default());
+        if epochs.ensemble == 0 || epochs.has_no_voters() {
             return ServerSet::default();
         }
         // The first members may be at the end of the log, where they are not known to be committed.
@@ -84,8 +85,8 @@ impl Replica {
 
     /// Returns the ensemble that this server would leave without having been told to: its configuration has no other voter.
     pub fn would_leave(&self) -> Option<u64> {
-        let would_leave = self.zab.would_leave() && !self.config.defects.has(Defect::LeavesUnasked);
-        would_leave.then(|| self.zab.epochs().ensemble)
+        inject_bug!(self.config.defects, LeavesUnasked => return None);
+        self.zab.would_leave().then(|| self.zab.epochs().ensemble)
     }
 
     /// Tells consensus what the history says about the servers. It needs that in elections, and as the leader.

@@ -564,6 +564,11 @@ impl Replica {
         self.zab.leader_knows_keeper()
     }
 
+    /// Checks the [invariants of consensus](Zab::invariants).
+    pub fn invariants(&self) -> Result<(), crate::zab::Violation> {
+        self.zab.invariants()
+    }
+
     /// Returns true if this server accepts read-only clients, since it has found no leader.
     pub fn is_read_only(&self) -> bool {
         self.read_only.is_some()

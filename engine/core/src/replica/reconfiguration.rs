@@ -7,7 +7,7 @@
 use super::tree_replacement::TreeReplacement;
 use super::{Replica, Turn};
 use crate::acl::{Id, allows, perms};
-use crate::defect::Defect;
+use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
 use crate::frame::{FrameBatch, FrameHeader, encode};
 use crate::ids::{Epoch, Epochs, ServerId, SessionId, Tag, Zxid};
@@ -99,7 +99,8 @@ impl Replica {
             None => members.changed(request.joining.as_deref(), request.leaving.as_deref())?,
         };
         next.check_voters(standalone)?;
-        let reads_back = next.reads_back() || self.config.defects.has(Defect::UnreadableMembers);
+        let mut reads_back = next.reads_back();
+        inject_bug!(self.config.defects, UnreadableMembers => reads_back = true);
         let voters = next.voter_list().filter(|_| reads_back).ok_or(beyond_own_limit)?;
         // As in ZooKeeper, observers do not count, not even for their own promotion.
         let followed = self.zab.is_followed_by(voters, members.observers());
@@ -139,8 +140,9 @@ impl Replica {
         }
         let mut members = config.members.clone();
         let learners = self.zab.learners();
-        let is_wildcard = members.get(self.config.id).is_some_and(Member::is_wildcard);
-        if is_wildcard && !self.config.defects.has(Defect::WildcardReplicated) {
+        let mut is_wildcard = members.get(self.config.id).is_some_and(Member::is_wildcard);
+        inject_bug!(self.config.defects, WildcardReplicated => is_wildcard = false);
+        if is_wildcard {
             match &self.known_as {
                 Some(known) => members = members.with_peers(self.config.id, &known.peers),
                 // Older releases do not tell it.
@@ -168,7 +170,7 @@ impl Replica {
         self.check_own_entry();
         // A server that catches up applies former memberships. It takes the voters when it has a role.
         match &self.membership {
-            Some(current) if self.zab.epochs().member => self.zab.set_voters(current.voters()),
+            Some(current) if self.zab.epochs().is_member() => self.zab.set_voters(current.voters()),
             None if former.is_some() => self.zab.use_configured_voters(),
             _ => {}
         }
@@ -211,8 +213,8 @@ impl Replica {
     /// `committed` is committed.
     pub(super) fn members_decide(&self, committed: Epoch) -> bool {
         let voters = self.membership.as_ref().map(CurrentMembership::voters).unwrap_or_default();
-        let early = self.config.defects.has(Defect::MembersAnsweredEarly);
-        early || self.role() != RoleChange::Looking && self.zab.is_decided_by(voters, committed)
+        inject_bug!(self.config.defects, MembersAnsweredEarly => return true);
+        self.role() != RoleChange::Looking && self.zab.is_decided_by(voters, committed)
     }
 }
 

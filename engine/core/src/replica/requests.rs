@@ -9,7 +9,7 @@ use super::passwords::WantedPassword;
 use super::submitted::{Decision, RequestKind, SubmittedRequest};
 use super::tree_replacement::{TreeReplacement, Wanted};
 use super::{Attached, Replica, Turn};
-use crate::defect::Defect;
+use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
 use crate::exchange::{END_SERVICE, FrontendRequest, Inbox, Outcome, RESTORE, Request};
 use crate::frame::FrameHeader;
@@ -226,7 +226,8 @@ impl Replica {
         attached: Tag,
         op: i32,
     ) -> Result<bool, Outcome> {
-        let fenced = !self.config.defects.has(Defect::MovedWithoutFencing);
+        let mut fenced = true;
+        inject_bug!(self.config.defects, MovedWithoutFencing => fenced = false);
         let sessions = &mut self.leader().sessions;
         // The client's server vouches for a session that only it knows, and has ended no such session before this request.
         let is_local = attached == Tag::NONE && !sessions.knows(session) && op != OpCode::CloseSession.wire();

@@ -3,7 +3,7 @@
 use super::identity::HistorySummary;
 use super::reconfiguration::are_recorded;
 use super::{CurrentMembership, ReplicaConfig};
-use crate::defect::Defect;
+use crate::defect::inject_bug;
 use crate::frame::FrameBatch;
 use crate::ids::{Epochs, Zxid};
 use crate::tree::Tree;
@@ -21,7 +21,8 @@ impl Startup {
     pub(super) fn of(config: &ReplicaConfig, epochs: Epochs, tree: &Tree, tail: &[Arc<FrameBatch>]) -> Startup {
         let HistorySummary { admissions, has_members, members_dropped } =
             HistorySummary::of(tree, tail.iter().flat_map(|batch| batch.frames()));
-        let keeps_foreign = config.defects.has(Defect::ForeignMembersKept);
+        let mut keeps_foreign = false;
+        inject_bug!(config.defects, ForeignMembersKept => keeps_foreign = true);
         // Without an ensemble, the data is the beginning of a history, and its members are former ones.
         let has_own_members = has_members
             && config.reconfig.is_some()

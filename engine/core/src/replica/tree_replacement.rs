@@ -4,7 +4,7 @@
 
 use super::submitted::Decision;
 use super::{Replica, Turn};
-use crate::defect::Defect;
+use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
 use crate::frame::{FrameHeader, encode};
 use crate::ids::{ServerId, SessionId, Tag, Zxid};
@@ -43,7 +43,8 @@ impl TreeReplacement {
 impl Replica {
     /// Proposes the replacement if the tree includes all proposals, or refuses the request if the tree cannot be replaced.
     pub(super) fn replace_tree_if_ready(&mut self, turn: &Turn<'_>) {
-        let early = self.config.defects.has(Defect::RestoreWithoutBarrier);
+        let mut early = false;
+        inject_bug!(self.config.defects, RestoreWithoutBarrier => early = true);
         let Some(leader) = &mut self.leader else { return };
         // If the epoch has no zxid left, the request is submitted again in the next one.
         let ready = self.zab.next_zxid().is_some()

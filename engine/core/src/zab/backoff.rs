@@ -1,6 +1,6 @@
 //! Raises the failure-detection timeout while elections repeat that a longer one would have avoided.
 //!
-//! The timeout of a single peer adapts to its gaps (`liveness.rs`), but each new leader is another peer. So a server counts
+//! The timeout of a single peer adapts to its gaps (`failure_detection.rs`), but each new leader is another peer. So a server counts
 //! *false alarms*: it has lost its role by a timeout, and either the silence ended within half of `silence_max`, or it began
 //! within a second of the previous such timeout. From the second false alarm on, each doubles `silence_min`. Crashes and
 //! long pauses that are seconds apart do not count, so their failover stays fast.
@@ -57,18 +57,15 @@ impl Zab {
         }
         let suspects: ServerSet = match ended {
             RoleEnded::Following { leader, why: LeaveLeader::Silent } => [leader].into_iter().collect(),
-            RoleEnded::Leading(StepDown::Paused) => [self.shared.id].into_iter().collect(),
+            RoleEnded::Leading(StepDown::Paused) => [self.shared.id()].into_iter().collect(),
             RoleEnded::Leading(StepDown::QuorumLost) => {
-                let silent = self.shared.peers.iter().filter(|(_, peer)| peer.liveness.is_silent(now, &timing));
-                silent.map(|(id, _)| *id).filter(|id| self.shared.quorum.is_voter(*id)).collect()
+                let silent = self.shared.peers.ids().filter(|id| !self.shared.is_alive(*id));
+                silent.filter(|id| self.shared.voters.quorum().is_voter(*id)).collect()
             }
             _ => return,
         };
-        let last_heard = |id: ServerId| match self.shared.peers.get(&id) {
-            Some(peer) => peer.liveness.last_heard(),
-            None => self.stalls.own.last_heard(),
-        };
-        let Some(began) = suspects.iter().map(last_heard).max() else { return };
+        let livenesses = suspects.iter().map(|id| self.shared.peers.liveness(id).unwrap_or(&self.stalls.own));
+        let Some(began) = livenesses.map(|liveness| liveness.last_heard()).max() else { return };
         self.backoff.suspects = suspects;
         if self.backoff.timed_out.replace(now).is_some_and(|before| began.since(before) <= timing.join * 2) {
             self.false_alarm();

@@ -1,7 +1,7 @@
 //! Explanations for the operator of a server that does not serve, each with a remedy.
 
-use super::election::sign_of_an_ensemble;
-use super::{Electorate, Quorum, Role, RoleStatus, Status, VotingRights, Zab};
+use super::election::{Electorate, Statuses};
+use super::{Quorum, Role, RoleStatus, VotingRights, Zab};
 use crate::ids::ServerId;
 use crate::relocation::HAS_MOVED;
 use crate::voters::VoterLists;
@@ -22,33 +22,28 @@ impl Zab {
         if self.is_late() {
             return self.lateness();
         }
-        let peers = self.shared.reachable_peers();
-        let own = self.shared.rights();
-        let electorate = Electorate::of(&self.shared.quorum, self.shared.id, own, &peers);
-        let mut seen: BTreeMap<ServerId, VotingRights> =
-            peers.iter().map(|(id, status)| (*id, status.rights)).collect();
-        seen.insert(self.shared.id, own);
-        let stood_alone = self.shared.stood_alone();
-        let foreign = |status: &Status| status.role == RoleStatus::Leading && own.is_stranger_to(status.rights);
-        let foreign_leader = peers.iter().find(|(_, status)| foreign(status)).map(|(id, _)| *id);
-        // A leader gives way to a voter that has promised a newer epoch, but not to other servers.
-        let is_left_out = !own.member && !self.shared.quorum.is_voter(self.shared.id);
-        let promised = self.shared.epochs.accepted;
-        let older = |status: &Status| status.role == RoleStatus::Leading && status.current < promised;
-        let older_leader = peers.iter().find(|(_, status)| is_left_out && older(status)).map(|(id, _)| *id);
-        if !self.shared.identity.awaited.is_empty() {
+        if !self.awaited_peers().is_empty() {
             return self.relocation();
         }
-        let (quorum, own) = (&self.shared.quorum, self.shared.id);
-        let sign =
-            sign_of_an_ensemble(quorum, own, &self.status(), &peers).filter(|_| electorate == Electorate::Founding);
-        let contradictions: Vec<String> = contradictions.iter().cloned().chain(sign.map(no_bootstrap)).collect();
+        let (quorum, own) = (self.shared.voters.quorum(), self.shared.id());
+        let statuses = Statuses::new(&self.shared, self.status());
+        let (peers, rights, electorate) = (&statuses.peers, statuses.own.rights, Electorate::of(quorum, &statuses));
+        let seen = peers.iter().map(|(id, status)| (*id, status.rights)).chain([(own, rights)]).collect();
+        let mut leaders = peers.iter().filter(|(_, status)| status.role == RoleStatus::Leading);
+        let foreign_leader =
+            leaders.clone().find(|(_, leader)| rights.conflicts_with(leader.rights)).map(|(id, _)| *id);
+        // A leader steps down for a voter that has accepted a newer epoch, but not for other servers.
+        let is_left_out = !rights.is_member() && !quorum.is_voter(own);
+        let accepted = self.shared.storage.epochs().accepted;
+        let older_leader = leaders.find(|(_, leader)| is_left_out && leader.current < accepted).map(|(id, _)| *id);
+        let witness = statuses.witness_of_an_ensemble(quorum).filter(|_| electorate == Electorate::Bootstrap);
+        let contradictions: Vec<String> = contradictions.iter().cloned().chain(witness.map(no_bootstrap)).collect();
         let contradictions = &contradictions[..];
-        let lists = self.shared.lists_to_lead();
+        let (lists, was_standalone) = (self.shared.lists_to_lead(), self.shared.was_standalone());
         let view =
-            View { quorum, own, stood_alone, seen, electorate, foreign_leader, older_leader, lists, contradictions };
+            View { quorum, own, was_standalone, seen, electorate, foreign_leader, older_leader, lists, contradictions };
         let mut said = view.say();
-        if self.shared.full_since.is_some() {
+        if self.shared.storage.is_full() {
             said = format!("{said}; {FULL}");
         }
         if self.shared.is_permitted_in_vain() {
@@ -69,8 +64,8 @@ impl Zab {
 
     /// Returns the way to begin a new ensemble with this server's data.
     fn way_out(&self) -> String {
-        let (ensemble, last) = (self.shared.epochs.ensemble, self.shared.history.last());
-        if self.shared.epochs.lapsed {
+        let (ensemble, last) = (self.shared.storage.epochs().ensemble, self.shared.storage.last());
+        if self.shared.storage.epochs().has_lost_data() {
             return "recover what is left of this server's data with `ringkeeper restore DATA_DIR NEW_DIR`, start this \
                     server once on NEW_DIR with --bootstrap true, and start the others with empty data directories"
                 .to_owned();
@@ -84,7 +79,7 @@ impl Zab {
     /// Returns a warning for a server that serves although it has moved or is a copy.
     pub fn copy_warning(&self) -> Option<String> {
         self.shared.may_be_a_copy().then(|| {
-            let ensemble = self.shared.epochs.ensemble;
+            let ensemble = self.shared.storage.epochs().ensemble;
             format!(
                 "its {HAS_MOVED}, so it may be a copy, and accepts no new members: restart it once with --leave \
                  {ensemble:016x} to make it an ensemble of its own"
@@ -94,7 +89,7 @@ impl Zab {
 
     /// Explains why a server at another address has no links.
     fn relocation(&self) -> String {
-        let how = match self.shared.replicated {
+        let how = match self.shared.voters.are_replicated() {
             true => "`ringkeeper members add`",
             false => {
                 "their server.N entries; if they are also waiting, remove the file `addresses` from dataDir and \
@@ -112,13 +107,13 @@ impl Zab {
     /// Explains why editing the voters in the configuration has not restored a quorum.
     fn edited_voters(&self) -> Option<String> {
         let shared = &self.shared;
-        let (configured, recorded) = (shared.configured.list(), shared.epochs.lists);
+        let (configured, recorded) = (shared.voters.configured(), shared.storage.epochs().lists);
         let is_edited = !recorded.is_empty() && !recorded.iter().any(|voters| *voters == *configured);
-        let (peers, electorate) = (shared.reachable_peers(), Electorate::Of(shared.epochs.ensemble));
-        let may_vote =
-            |id: ServerId| id == shared.id || peers.get(&id).is_some_and(|peer| electorate.admits(peer.rights));
-        let has_quorum = shared.quorum_to_lead().is_reached_by(may_vote);
-        (shared.epochs.member && is_edited && !has_quorum && !shared.went_on_alone()).then(|| {
+        let (peers, electorate) = (shared.reachable_peers(), Electorate::Members(shared.storage.epochs().ensemble));
+        let has_quorum = shared
+            .quorum_to_lead()
+            .is_reached_by(|id| id == shared.id() || peers.get(&id).is_some_and(|peer| electorate.admits(peer.rights)));
+        (shared.storage.epochs().is_member() && is_edited && !has_quorum && !shared.has_continued_alone()).then(|| {
             format!(
                 "the configuration has the voters {}, but the data has {}, whose majority is still needed. If the \
                  missing servers are permanently lost, {}",
@@ -136,10 +131,10 @@ impl Zab {
             return format!(
                 "this server receives messages from the leader, server {}, but the leader receives none from this \
                  server: check the network path to the leader",
-                following.leader.0
+                following.leader().0
             );
         }
-        let why = match self.shared.full_since {
+        let why = match self.shared.storage.full_since() {
             Some(_) => FULL,
             None => "its transaction log disk is slow or stalled, or it is still catching up",
         };
@@ -154,12 +149,12 @@ impl Zab {
 struct View<'a> {
     quorum: &'a Quorum,
     own: ServerId,
-    stood_alone: bool,
+    was_standalone: bool,
     seen: BTreeMap<ServerId, VotingRights>,
     electorate: Electorate,
     /// A member of another ensemble that leads.
     foreign_leader: Option<ServerId>,
-    /// A leader whose epoch is older than one that this server has promised.
+    /// A leader whose epoch is older than one that this server has accepted.
     older_leader: Option<ServerId>,
     /// The voter sets that are active; `None` if there are too many.
     lists: Option<VoterLists>,
@@ -185,14 +180,14 @@ impl View<'_> {
     }
 
     fn reason(&self) -> String {
-        let lapsed = self.of(|rights| rights.lapsed && !rights.lost_tail);
-        let short = self.of(|rights| rights.lost_tail);
+        let lost = self.of(|rights| matches!(rights, VotingRights::LostData { .. }));
+        let short = self.of(|rights| matches!(rights, VotingRights::LostTail { .. }));
         let reasons = [
-            lapse(&lapsed),
-            shortness(&short),
-            self.estranged(),
-            self.outrun(),
-            self.founding(),
+            lost_data(&lost),
+            lost_tail(&short),
+            self.foreign_leader(),
+            self.older_leader(),
+            self.seed_conflict(),
             self.barred(),
             self.changing(),
         ];
@@ -202,7 +197,7 @@ impl View<'_> {
             return reasons.join("; ");
         }
         match self.electorate {
-            Electorate::Unknown => {
+            Electorate::Nobody => {
                 "bootstrapping a new ensemble requires all of its voters: start the others".to_owned()
             }
             _ => "no quorum: a majority of the voters must be running and able to reach each other".to_owned(),
@@ -210,7 +205,7 @@ impl View<'_> {
     }
 
     /// Names the leader of another ensemble, which this server does not follow.
-    fn estranged(&self) -> Option<String> {
+    fn foreign_leader(&self) -> Option<String> {
         let leader = self.foreign_leader?.0;
         Some(format!(
             "server {leader} is the leader of a different ensemble than the one this server's data belongs to: to \
@@ -218,8 +213,8 @@ impl View<'_> {
         ))
     }
 
-    /// Names the leader that this server cannot follow because it has promised a newer epoch.
-    fn outrun(&self) -> Option<String> {
+    /// Names the leader that this server cannot follow because it has accepted a newer epoch.
+    fn older_leader(&self) -> Option<String> {
         let leader = self.older_leader?.0;
         Some(format!(
             "this server cannot follow server {leader}, the leader, because this server has accepted a newer epoch, \
@@ -246,31 +241,31 @@ impl View<'_> {
         ))
     }
 
-    /// Names the data that keeps a server from founding the ensemble with its own.
-    fn founding(&self) -> Option<String> {
-        let founders = self.of(|rights| rights.founder);
-        let founder = self.seen[founders.first()?];
-        if founders.len() > 1 {
-            let founders = list(&founders);
+    /// Names the data that keeps a server from bootstrapping the ensemble from its own.
+    fn seed_conflict(&self) -> Option<String> {
+        let seeds = self.of(VotingRights::is_seed);
+        let seed = self.seen[seeds.first()?];
+        if seeds.len() > 1 {
+            let seeds = list(&seeds);
             return Some(format!(
-                "ensemble.bootstrap (or --leave) is set on {founders}, but is only for the one server whose data is \
+                "ensemble.bootstrap (or --leave) is set on {seeds}, but is only for the one server whose data is \
                  to be kept: stop the others, and start them with empty data directories"
             ));
         }
-        let strangers = self.of(|rights| ![0, founder.ensemble].contains(&rights.ensemble));
-        (!strangers.is_empty()).then(|| {
-            let (founder, strangers) = (list(&founders), list(&strangers));
+        let foreign = self.of(|rights| rights.has_data_of_other_than(seed.ensemble()));
+        (!foreign.is_empty()).then(|| {
+            let (seed, foreign) = (list(&seeds), list(&foreign));
             format!(
-                "{founder} is set to bootstrap the ensemble from its data (ensemble.bootstrap), but there is data of \
-                 another ensemble on {strangers}: move those data directories away, or unset ensemble.bootstrap"
+                "{seed} is set to bootstrap the ensemble from its data (ensemble.bootstrap), but there is data of \
+                 another ensemble on {foreign}: move those data directories away, or unset ensemble.bootstrap"
             )
         })
     }
 
     /// Names the servers that may not vote because their disk is empty or was replaced, or has data of another ensemble.
     fn barred(&self) -> Option<String> {
-        let Electorate::Of(_) = self.electorate else { return None };
-        let barred = self.of(|rights| !rights.lapsed && !self.electorate.admits(rights));
+        let Electorate::Members(_) = self.electorate else { return None };
+        let barred = self.of(|rights| !rights.has_lost_data() && !self.electorate.admits(rights));
         if barred.is_empty() {
             return None;
         }
@@ -280,9 +275,9 @@ impl View<'_> {
             list(&barred)
         );
         let own = self.own.0;
-        let blank = |id: ServerId| self.seen.get(&id).is_some_and(|rights| *rights == VotingRights::default());
-        let is_last = self.seen[&self.own].member && self.quorum.voters().all(|id| id == self.own || blank(id));
-        Some(match (self.stood_alone, is_last) {
+        let is_last = self.seen[&self.own].is_member()
+            && self.quorum.voters().all(|id| id == self.own || self.seen.get(&id) == Some(&VotingRights::EMPTY));
+        Some(match (self.was_standalone, is_last) {
             (true, _) => format!(
                 "{why}; server {own} has been standalone until now: to bootstrap the ensemble from its data, start it \
                  once with --bootstrap true"
@@ -306,20 +301,20 @@ fn no_bootstrap(server: ServerId) -> String {
     )
 }
 
-/// Explains that these servers have given up damaged data.
-fn lapse(lapsed: &[ServerId]) -> Option<String> {
-    (!lapsed.is_empty()).then(|| {
+/// Explains that these servers have discarded corrupt data.
+fn lost_data(lost: &[ServerId]) -> Option<String> {
+    (!lost.is_empty()).then(|| {
         format!(
             "corrupt data was discarded on {}: such a server cannot vote until it has caught up with a leader, and \
              electing one requires a majority of servers with intact data: start the others. If too few are intact, \
              restore a backup, or recover what is left of their data with `ringkeeper restore DATA_DIR NEW_DIR`",
-            list(lapsed)
+            list(lost)
         )
     })
 }
 
 /// Explains that these servers lack the end of their history.
-fn shortness(short: &[ServerId]) -> Option<String> {
+fn lost_tail(short: &[ServerId]) -> Option<String> {
     (!short.is_empty()).then(|| {
         format!(
             "the end of the transaction log is missing on {}: such a server cannot vote until it has caught up with a \

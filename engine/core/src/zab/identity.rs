@@ -1,12 +1,14 @@
 //! Identity of disks and ensembles: superseded disks do not vote, and a server leaves its ensemble only on request. The design is in
 //! docs/identity.md.
 
-use super::leader::Leading;
-use super::{Defect, Effect, Notice, Quorum, Role, RoleStatus, Shared, Status, VotingRights, Zab};
+use super::storage::record_membership;
+use super::{Effect, Notice, Quorum, RoleStatus, Shared, Status, VotingRights, Zab};
+use crate::defect::inject_bug;
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Epochs, Instant, ServerId, Zxid};
 use crate::tree::Admissions;
 use crate::voters::{ServerSet, VoterLists};
+use core::ops::ControlFlow;
 use std::sync::Arc;
 
 /// Ensemble ID that stands in for the real one of a superseded disk. No ensemble has it: their IDs are odd.
@@ -32,7 +34,7 @@ pub(super) struct Identity {
     /// True if the data belonged to that ensemble at the start. A server that has joined it since stays.
     began_in_it: bool,
     /// Servers that this one must not dial: see [`crate::relocation`].
-    pub(super) awaited: ServerSet,
+    awaited: ServerSet,
     /// Epoch that this server has begun by itself, to drop the members of another ensemble.
     own_epoch: Option<Epoch>,
     /// Time of the first election.
@@ -43,9 +45,9 @@ impl Zab {
     /// Takes the settings that concern identity: the voters of the configuration, the ensemble to leave, and the servers that must
     /// not be dialled.
     pub fn identify(&mut self, configured: Quorum, to_leave: Option<u64>, awaited: ServerSet) {
-        self.shared.configured = configured;
+        self.shared.voters.set_configured(configured);
         self.shared.identity.to_leave = to_leave;
-        self.shared.identity.began_in_it = to_leave == Some(self.shared.epochs.ensemble);
+        self.shared.identity.began_in_it = to_leave == Some(self.shared.storage.epochs().ensemble);
         // Until it has left, its status would make other copies believe that their ensemble has accepted them.
         self.shared.identity.awaited = if self.shared.is_told_to_leave() { ServerSet::all() } else { awaited };
     }
@@ -57,9 +59,7 @@ impl Zab {
 
     /// Takes the result of a link's handshake. Call it before the first message of that link.
     pub fn link_traits(&mut self, peer: ServerId, traits: LinkTraits) {
-        if let Some(peer) = self.shared.peers.get_mut(&peer) {
-            peer.traits = Some(traits);
-        }
+        self.shared.peers.set_traits(peer, traits);
     }
 
     /// Returns the servers that this one must not dial, because it has moved or is a copy.
@@ -74,19 +74,19 @@ impl Zab {
 
     /// Returns true if there is a link to this server, and it reads the formats of a finalized ensemble.
     pub fn can_finalize(&self, peer: ServerId) -> bool {
-        self.shared.peers.get(&peer).is_some_and(|peer| peer.traits.is_some_and(|traits| traits.can_finalize))
+        self.shared.peers.traits(peer).is_some_and(|traits| traits.can_finalize)
     }
 
     /// Returns true if all servers with a link read the formats of a finalized ensemble.
     pub fn all_can_finalize(&self) -> bool {
-        self.shared.peers.keys().all(|peer| self.can_finalize(*peer))
+        self.shared.peers.ids().all(|peer| self.can_finalize(peer))
     }
 
     /// Returns true if this server leads the first epoch of a new ensemble, other than that of a standalone server.
     pub fn has_bootstrapped(&self) -> bool {
-        let Role::Leading(leading) = &self.role else { return false };
+        let Some(leading) = self.leading() else { return false };
         // A single voter that still has `ensemble.bootstrap` begins every epoch as a seed.
-        let is_first = !self.shared.is_alone() || self.shared.reconfigurable && leading.began_empty();
+        let is_first = !self.shared.is_only_voter() || (self.shared.settings().reconfigurable && leading.began_empty());
         is_first && leading.has_bootstrapped()
     }
 
@@ -102,29 +102,28 @@ impl Zab {
 
     /// Returns a learner with a new disk for which this leader must propose an admission.
     pub fn next_admission(&self) -> Option<ServerId> {
-        let Role::Leading(leading) = &self.role else { return None };
-        leading.admissions.iter().find(|(_, proposed)| proposed.is_none()).map(|(id, _)| *id)
+        self.leading()?.next_admission()
     }
 
     pub fn proposed_admission(&mut self, server: ServerId, zxid: Zxid) {
         self.shared.identity.admissions.admit(server, zxid);
-        if let Role::Leading(leading) = &mut self.role {
-            leading.admissions.insert(server, Some(zxid));
+        if let Some(leading) = self.role.leading_mut() {
+            leading.proposed_admission(server, zxid);
         }
     }
 
     /// Returns true if this server would leave its ensemble without having been told to: its configuration has no other voter.
     pub fn would_leave(&self) -> bool {
         // A standalone server is no member yet if its first start was interrupted.
-        let Epochs { shared, lists, .. } = self.shared.epochs;
-        let had_peers = shared || !lists.voters().without(self.shared.id).is_empty();
+        let Epochs { shared, lists, .. } = *self.shared.storage.epochs();
+        let had_peers = shared || !lists.voters().without(self.shared.id()).is_empty();
         had_peers && self.shared.must_leave() && !self.shared.is_told_to_leave()
     }
 
     /// Returns the zxid for a transaction that drops the members of another ensemble from the history, if one is needed now.
     pub fn zxid_to_drop_members(&self) -> Option<Zxid> {
         let epoch = self.shared.identity.own_epoch?;
-        (self.shared.epochs.current == epoch).then(|| Zxid::new(epoch, 1))
+        (self.shared.storage.epochs().current == epoch).then(|| Zxid::new(epoch, 1))
     }
 
     /// Appends that transaction. No leader is needed: nobody else has this ensemble's history.
@@ -136,112 +135,148 @@ impl Zab {
 
     /// Returns to the voters of the configuration: the history has no members any more.
     pub fn use_configured_voters(&mut self) {
-        self.set_voters(self.shared.configured.list());
-        self.shared.replicated = false;
+        self.set_voters(self.shared.voters.configured());
+        self.shared.voters.set_replicated(false);
     }
+}
 
-    /// Takes the steps by which this server's data begins a new ensemble. Returns true while it must not take part in an election.
-    pub(super) fn prepares_new_ensemble(&mut self) -> bool {
-        let shared = &mut self.shared;
-        let is_saved = shared.epochs == shared.pending_epochs;
-        if shared.must_leave() || shared.is_last_member() || shared.is_told_to_leave() {
-            if is_saved {
-                let last = shared.history.last();
-                shared.leave_ensemble();
-                shared.emit(Effect::Notice(Notice::FoundsAnew { last }));
-            }
-            return true;
-        }
-        if shared.epochs.has_no_voters() {
-            shared.identity.awaited = ServerSet::default();
-        }
-        if shared.identity.has_members && shared.epochs.has_no_voters() {
-            if is_saved && shared.identity.own_epoch.is_none() {
-                let epoch = Epoch(shared.epochs.accepted.max(shared.history.last().epoch()).0.saturating_add(1));
-                shared.identity.own_epoch = Some(epoch);
-                shared.save(|epochs| (epochs.accepted, epochs.current) = (epoch, epoch));
-            }
-            return true;
-        }
-        // An ensemble that has grown from this server may be running. Its members dial this one in less time.
-        let started = *shared.identity.started.get_or_insert(shared.now);
-        let may_have_grown = shared.reconfigurable && shared.is_alone() && shared.epochs.ensemble == 0;
-        let may_have_grown = may_have_grown && !shared.has(Defect::NewDiskBootstraps);
-        let has_leader = || shared.reachable_peers().values().any(|status| status.role == RoleStatus::Leading);
-        may_have_grown && shared.now.since(started) < shared.timing.join * 2 && !has_leader()
-    }
-
-    /// Checks the identity in a peer's new status.
-    pub(super) fn check_identity(&mut self, from: ServerId, status: &Status) {
-        let shared = &mut self.shared;
-        if !status.rights.member || status.rights.ensemble != shared.epochs.ensemble {
-            return;
-        }
-        // This server has not dialled that one, so its ensemble knows it at this address.
-        let is_leaving = shared.is_told_to_leave() || shared.pending_epochs.ensemble != shared.epochs.ensemble;
-        if shared.identity.awaited.contains(from) && !is_leaving {
-            shared.identity.awaited = ServerSet::default();
-        }
-        let traits = shared.peers.get(&from).and_then(|peer| peer.traits);
-        let is_elsewhere = traits.is_some_and(|traits| !traits.is_at_listed_address);
-        if is_elsewhere && shared.quorum.is_voter(from) && shared.is_superseded_candidate(from, status) {
-            shared.emit(Effect::Notice(Notice::Superseded { peer: from }));
-        }
+impl Identity {
+    pub(super) fn is_finalized(&self) -> bool {
+        self.admissions.is_finalized()
     }
 }
 
 impl Shared {
+    /// Takes the steps by which this server's data begins a new ensemble. Breaks while it must not take part in an election.
+    pub(super) fn prepare_new_ensemble(&mut self) -> ControlFlow<()> {
+        let (epochs, is_saved) = (*self.storage.epochs(), self.storage.epochs_are_durable());
+        if self.must_leave() || self.is_last_member() || self.is_told_to_leave() {
+            if is_saved {
+                self.leave_ensemble();
+                self.emit(Effect::Notice(Notice::FoundsAnew { last: self.storage.last() }));
+            }
+            return ControlFlow::Break(());
+        }
+        if epochs.has_no_voters() {
+            self.identity.awaited = ServerSet::default();
+        }
+        if self.identity.has_members && epochs.has_no_voters() {
+            if is_saved && self.identity.own_epoch.is_none() {
+                let epoch = Epoch(epochs.accepted.max(self.storage.last().epoch()).0.saturating_add(1));
+                self.identity.own_epoch = Some(epoch);
+                self.save_epochs(|epochs| (epochs.accepted, epochs.current) = (epoch, epoch));
+            }
+            return ControlFlow::Break(());
+        }
+        let started = *self.identity.started.get_or_insert(self.now);
+        if self.waits_for_grown_ensemble(started) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    /// Returns true just after the start of a single voter with an empty disk. An ensemble that has grown from this
+    /// server may be running, and its members need a moment to connect.
+    fn waits_for_grown_ensemble(&self, started: Instant) -> bool {
+        inject_bug!(self.defects(), NewDiskBootstraps => return false);
+        let may_have_grown =
+            self.settings().reconfigurable && self.is_only_voter() && self.storage.epochs().ensemble == 0;
+        may_have_grown
+            && self.elapsed(started) < self.timing.join * 2
+            && !self.reachable_peers().values().any(|status| status.role == RoleStatus::Leading)
+    }
+
+    /// Returns true if this server belonged to an ensemble of several, and is the only voter in its configuration now. It
+    /// must take a new ensemble ID: the others may continue, too, and neither history may pass for the other. Where
+    /// members can change, one entry may be all that a server's configuration has ever had.
+    fn must_leave(&self) -> bool {
+        inject_bug!(self.defects(), AloneInOldEnsemble => return false);
+        let epochs = self.storage.epochs();
+        let has_fixed_voters = !self.voters.are_replicated() && !self.settings().reconfigurable;
+        let has_shared_history = epochs.ensemble != 0 && !epochs.has_lost_data() && !self.was_standalone();
+        has_fixed_voters && self.is_only_voter() && has_shared_history
+    }
+
+    /// Returns true for the last server that has the ensemble's data, if it is to bootstrap the ensemble again
+    /// (`ensemble.bootstrap`): all other voters are reachable, and have no data.
+    fn is_last_member(&self) -> bool {
+        inject_bug!(self.defects(), BootstrapIgnored => if self.voters.are_replicated() { return false });
+        let epochs = self.storage.epochs();
+        self.settings().bootstrap
+            && epochs.is_member()
+            && epochs.shared
+            && !self.is_only_voter()
+            && self.voters.list().iter().all(|id| id == self.id() || self.reachable(id).is_some_and(has_no_data))
+    }
+
     fn is_told_to_leave(&self) -> bool {
-        self.identity.began_in_it && self.identity.to_leave == Some(self.epochs.ensemble) && !self.epochs.lapsed
+        let epochs = self.storage.epochs();
+        self.identity.began_in_it && self.identity.to_leave == Some(epochs.ensemble) && !epochs.has_lost_data()
+    }
+
+    /// Returns true if no other server has had a part in this server's data.
+    pub(super) fn was_standalone(&self) -> bool {
+        self.storage.epochs().is_member() && !self.storage.epochs().shared
     }
 
     /// Returns true if the operator wants this server's data to begin an ensemble, once the server has it to itself.
     pub(super) fn is_seed(&self) -> bool {
-        self.stood_alone() && (self.bootstrap || self.identity.to_leave.is_some())
+        self.was_standalone() && (self.settings().bootstrap || self.identity.to_leave.is_some())
     }
 
     /// Begins a new ensemble with the data that this server has, and the voters of its configuration.
     fn leave_ensemble(&mut self) {
-        let seed = self.ensemble_seed;
-        self.save(|epochs| {
-            *epochs = Epochs { ensemble: seed, member: true, shared: false, lists: VoterLists::default(), ..*epochs };
+        let ensemble = self.settings().ensemble_seed;
+        self.save_epochs(|epochs| {
+            epochs.ensemble = ensemble;
+            record_membership(epochs, false, VoterLists::default());
         });
-        (self.quorum, self.next_quorum, self.replicated) = (self.configured.clone(), None, false);
+        self.voters.reset();
     }
 
-    /// Returns true if this server must take no new members: they would dial the replicated addresses, which are the original's.
+    /// Checks the identity in a peer's new status.
+    pub(super) fn check_identity(&mut self, from: ServerId, status: &Status) {
+        let ensemble = self.storage.epochs().ensemble;
+        if !status.rights.is_member_of(ensemble) {
+            return;
+        }
+        // This server has not dialled that one, so its ensemble knows it at this address.
+        let is_leaving = self.is_told_to_leave() || self.storage.pending_epochs().ensemble != ensemble;
+        if self.identity.awaited.contains(from) && !is_leaving {
+            self.identity.awaited = ServerSet::default();
+        }
+        let is_elsewhere = self.peers.traits(from).is_some_and(|traits| !traits.is_at_listed_address);
+        if is_elsewhere && self.voters.quorum().is_voter(from) && self.is_superseded_candidate(from, status) {
+            self.emit(Effect::Notice(Notice::Superseded { peer: from }));
+        }
+    }
+
+    /// Returns true if this server must take no new members: they would dial the replicated addresses, which are the
+    /// original's.
     pub(super) fn may_be_a_copy(&self) -> bool {
-        self.replicated && !self.identity.awaited.is_empty()
+        self.voters.are_replicated() && !self.identity.awaited.is_empty()
     }
 
-    /// Returns true if another disk has been admitted under the number of this peer, which is about to vote or to follow. At other
-    /// times, its status does not have the end of its history. A lapsed server does not vote anyway.
+    /// Returns true if another disk has been admitted under the ID of this peer, which is about to vote or to follow. At
+    /// other times, its status does not have the end of its history. A server that has lost data does not vote anyway.
     pub(super) fn is_superseded(&self, peer: ServerId, status: &Status) -> bool {
-        let VotingRights { ensemble, lapsed, .. } = status.rights;
-        ensemble != 0
-            && !lapsed
+        inject_bug!(self.defects(), SupersededDiskVotes => return false);
+        status.rights.ensemble() != 0
+            && !status.rights.has_lost_data()
             && self.identity.admissions.is_superseded(peer, status.last)
-            && !self.has(Defect::SupersededDiskVotes)
     }
 
     pub(super) fn is_superseded_candidate(&self, peer: ServerId, status: &Status) -> bool {
-        matches!(status.role, RoleStatus::Looking { .. }) && self.is_superseded(peer, status)
+        status.is_looking() && self.is_superseded(peer, status)
     }
 
-    /// Returns a peer's status as elections see it: a superseded disk has no rights in this ensemble.
-    pub(super) fn with_effective_rights(&self, peer: ServerId, status: &Status) -> Status {
+    /// Returns a peer's rights as elections see them: a superseded disk has none in this ensemble.
+    pub(super) fn effective_rights(&self, peer: ServerId, status: &Status) -> VotingRights {
         match self.is_superseded_candidate(peer, status) {
-            true => Status { rights: VotingRights { ensemble: SUPERSEDED, ..VotingRights::default() }, ..*status },
-            false => *status,
+            true => VotingRights::Joining { ensemble: SUPERSEDED },
+            false => status.rights,
         }
     }
 }
 
-impl Leading {
-    /// Notes that a learner has a new disk. An admission that no disk has used yet serves for it, too.
-    pub(super) fn require_admission(&mut self, shared: &Shared, learner: ServerId) {
-        if shared.identity.admissions.is_finalized() {
-            self.admissions.entry(learner).or_default();
-        }
-    }
+/// Servers report their data only while they look for a leader. A follower may have received everything since.
+fn has_no_data(status: &Status) -> bool {
+    status.is_looking() && status.rights == VotingRights::EMPTY && status.last == Zxid::ZERO
 }

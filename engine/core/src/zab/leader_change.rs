@@ -7,7 +7,7 @@ use crate::voters::VoterList;
 use core::time::Duration;
 use thiserror::Error;
 
-/// Timestamps of the last change of leaders, as one server saw it. Each is the time of the turn in which the step happened.
+/// Timestamps of the last change of leaders, as one server saw it. Each is the time of the iteration in which the step happened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaderChange {
     /// The server began to look for a leader: the former one was gone, or the server had started.
@@ -70,7 +70,7 @@ pub enum RoleEnded {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Error)]
 pub enum StepDown {
     #[error("timed out waiting for a quorum of voters to join and catch up")]
-    NotSupported,
+    NotEstablished,
     #[error("quorum lost: missed heartbeats from a majority of the voters")]
     QuorumLost,
     #[error("this server was paused for so long that the others may have elected another leader")]
@@ -92,7 +92,7 @@ pub enum StepDown {
     #[error("split brain: the other voter is also a leader. Both continued alone, and only one history can be kept")]
     BothAlone,
     #[error("shutdown was requested")]
-    Asked,
+    Shutdown,
     #[error("a client requested a leadership transfer")]
     HandedOver,
 }
@@ -110,17 +110,17 @@ pub enum LeaveLeader {
     #[error("it no longer follows the leader")]
     FollowsNoMore,
     #[error("it lags behind the leader")]
-    Lags,
+    SourceLags,
     #[error("another follower is available again, and replicates to this observer from now on")]
-    Spreads,
+    BetterSource,
     #[error("this server is now a voter, and follows the leader directly")]
-    Votes,
+    BecameVoter,
     #[error("this server has already accepted a newer epoch from another leader")]
     OldEpoch,
     #[error("it is the leader of a different ensemble")]
     OtherEnsemble,
     #[error("the snapshot that it sent could not be installed")]
-    StateFailed,
+    SnapshotFailed,
     #[error("protocol violation: it sent an unexpected message")]
     Protocol,
 }

@@ -3,81 +3,11 @@
 //! A link keeps order and loses nothing while it is up. Messages between a leader and its learners carry the leader's epoch, so
 //! that late messages of an earlier epoch are ignored.
 
-use super::{Quorum, VotingRights};
+use super::Status;
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Instant, ServerId, StateHead, Zxid};
 use crate::shared_bytes::Payload;
-use crate::voters::{ServerSet, VoterList, VoterLists};
 use std::sync::Arc;
-
-/// State of a server, sent to every peer when a link comes up and whenever the state changes.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Status {
-    pub role: RoleStatus,
-    /// True if the server leads and takes writes of sessions that only a follower knows. Releases without local sessions refuse
-    /// them.
-    pub takes_local_sessions: bool,
-    /// The server leads, and can order the requests of ClickHouse Keeper's dialect.
-    pub knows_keeper: bool,
-    /// Epoch whose history the server has.
-    pub current: Epoch,
-    /// Last transaction of that history.
-    pub last: Zxid,
-    /// Facts on the server's disk that decide whether it may vote.
-    pub rights: VotingRights,
-    /// Voters that the server has links to, itself included; empty if it is no candidate.
-    pub reaches: ServerSet,
-    /// True if the disk of its log is full.
-    pub full: bool,
-    /// True if the server can apply changes of the ensemble's membership. Releases up to commit 4a73f03 cannot.
-    pub applies_membership: bool,
-    /// True if the server can count voters by groups and weights, and can feed observers. Releases up to commit 62e1dfd can do
-    /// neither.
-    pub counts_groups: bool,
-    pub voters: Voters,
-}
-
-impl Status {
-    /// Quorum that the server needs in order to lead; `own` if it does not send its voter sets.
-    pub fn quorum(&self, own: &Quorum) -> Quorum {
-        match self.voters {
-            Voters::Known { configured, active } => Quorum::of(configured).and_of(active),
-            Voters::Unsupported | Voters::Pending => own.clone(),
-        }
-    }
-
-    /// Voters in the server's configuration, if it sends them.
-    pub fn configured(&self) -> Option<VoterList> {
-        if let Voters::Known { configured, .. } = self.voters { Some(configured) } else { None }
-    }
-}
-
-/// Voter sets of the sender. Releases up to commit 81a87b3 neither send nor read them: the first status over a link leaves
-/// them out, and shows the peer that they can be sent.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly every status has lists")]
-pub enum Voters {
-    /// The server is of a release without lists.
-    Unsupported,
-    /// The lists follow when the peer has shown that it can read them. Until then the server counts as unreachable.
-    Pending,
-    Known {
-        /// The voters in the server's configuration.
-        configured: VoterList,
-        /// The lists that were active in the epoch whose history the server has.
-        active: VoterLists,
-    },
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum RoleStatus {
-    /// Has no leader; `vote` is its candidate, if any server is fit.
-    Looking { vote: Option<ServerId> },
-    /// Follows a leader, or tries to.
-    Following { leader: ServerId },
-    /// Leads, or tries to, with the votes of a quorum.
-    Leading,
-}
 
 /// First step of a learner's synchronisation, which makes its history a prefix of the leader's.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -141,4 +71,30 @@ pub enum Message {
     /// From a server's watchdog to its own event loop, before all other input of an iteration: the peers got a
     /// [`Message::Ping`] at this time, while the loop was busy. No link delivers this message.
     HeartbeatSent { at: Instant },
+}
+
+impl Message {
+    /// Returns the leader's epoch, for the messages that carry it.
+    pub(super) fn epoch(&self) -> Option<Epoch> {
+        match *self {
+            Message::Status(_) | Message::FollowerInfo { .. } | Message::Ping | Message::HeartbeatSent { .. } => None,
+            Message::LeaderInfo { epoch }
+            | Message::AckEpoch { epoch, .. }
+            | Message::Sync { epoch, .. }
+            | Message::SnapChunk { epoch, .. }
+            | Message::SnapTaken { epoch, .. }
+            | Message::NewLeader { epoch, .. }
+            | Message::AckNewLeader { epoch }
+            | Message::UpToDate { epoch, .. }
+            | Message::Propose { epoch, .. }
+            | Message::Ack { epoch, .. }
+            | Message::Commit { epoch, .. }
+            | Message::Confirm { epoch, .. }
+            | Message::Confirmed { epoch, .. }
+            | Message::Payload { epoch, .. }
+            | Message::FedBy { epoch, .. }
+            | Message::UpToDateFor { epoch, .. }
+            | Message::PayloadFor { epoch, .. } => Some(epoch),
+        }
+    }
 }

@@ -1,30 +1,23 @@
-//! Observers that get their transactions from a follower, so that the leader's work does not grow with their number.
+//! Observer masters: followers that pass the leader's transactions on to observers, so that the leader's work does not
+//! grow with the number of observers.
 //!
 //! ```text
-//!   observer ── FollowerInfo ──► leader       is admitted as by any leader, and promises the epoch
+//!   observer ── FollowerInfo ──► leader       is admitted as by any leader, and accepts the epoch
 //!   observer ── AckEpoch ──────► follower     gets what it lacks, then every proposal
 //!   observer ── FedBy ─────────► leader       has the history
 //!   leader ── UpToDateFor, PayloadFor ──► follower ──► observer
 //!   observer ── Payload ───────► leader
 //! ```
 //!
-//! The leader's messages take the way of its proposals: its decision on a request must arrive before later transactions do.
+//! The leader's messages take the path of its proposals: its decision on a request must arrive before later transactions.
 
-use super::leader::{Leading, Learner};
-use super::learner_sync::{LeaderEpoch, LearnerSync, LogOutcome, LogRead};
-use super::{Defect, Message, Role, RoleStatus, Shared, Status, Zab};
+use super::learner_sync::{LeaderEpoch, LearnerSync, LogOutcome, LogRead, ReadResult};
+use super::{Message, Role, RoleStatus, Shared, Status, Zab};
+use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::shared_bytes::Payload;
 use std::collections::BTreeMap;
 
-/// Follower that feeds an observer in the leader's place, and the observer's attempt to follow.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Source {
-    pub(super) follower: ServerId,
-    pub(super) attempt: u64,
-}
-
-/// The observers that a follower feeds.
+/// The observers of one follower.
 #[derive(Clone, Hash, Debug, Default)]
 pub(super) struct ObserverMaster {
     observers: BTreeMap<ServerId, Observer>,
@@ -47,44 +40,37 @@ impl ObserverMaster {
             self.observers.insert(from, Observer { epoch, last, sync: None });
             return;
         }
-        let Some(observer) = self.observers.get_mut(&from) else { return };
-        let (expected, Some(sync)) = (observer.epoch, &mut observer.sync) else { return };
+        let observer = self.observers.get_mut(&from).filter(|observer| message.epoch() == Some(observer.epoch));
+        let Some(sync) = observer.and_then(|observer| observer.sync.as_mut()) else { return };
         match message {
-            Message::SnapTaken { epoch, bytes } if epoch == expected => sync.state_taken(bytes),
-            Message::AckNewLeader { epoch } if epoch == expected => sync.acknowledge_new_leader(),
-            Message::Ack { epoch, through } if epoch == expected && through <= shared.history.last() => {
-                sync.arrived(through);
-            }
+            Message::SnapTaken { bytes, .. } => sync.on_snapshot_stored(bytes),
+            Message::AckNewLeader { .. } => sync.on_ack_new_leader(),
+            Message::Ack { through, .. } if through <= shared.storage.last() => sync.on_ack(through),
             _ => {}
         }
     }
 
     /// Passes a message of the leader on to one of the observers.
-    pub(super) fn pass_on(&mut self, shared: &mut Shared, to: ServerId, message: Message) {
+    pub(super) fn relay(&mut self, shared: &mut Shared, to: ServerId, message: Message) {
         let Some(sync) = self.sync_of(to) else { return };
         if let Message::UpToDateFor { committed, .. } = message {
-            sync.is_told_up_to_date(shared, committed);
+            sync.note_up_to_date(shared, committed);
         }
         shared.send(to, message);
     }
 
     /// Synchronises new observers, and sends each one the transactions that it lacks and the newest commit.
     pub(super) fn advance(&mut self, shared: &mut Shared, leader: LeaderEpoch) {
-        let unreadable = self.unreadable;
         for (id, observer) in self.observers.iter_mut().filter(|(_, observer)| observer.epoch == leader.epoch) {
-            let last = observer.last;
-            // The observer may have more of this epoch than this server, from another follower.
-            let is_ahead = last.epoch() == leader.epoch && last > shared.history.last();
-            if observer.sync.is_none() && is_ahead && !shared.has(Defect::AheadIsCutOff) {
-                continue;
+            if observer.sync.is_none() && !observer.is_ahead_of(shared) {
+                // This server's history includes the one that the epoch began with.
+                let sync = LearnerSync::new(shared.now, *id, observer.last, shared.storage.last());
+                observer.sync = Some(sync.start(shared, leader, self.unreadable));
             }
-            // This server's history includes the one that the epoch began with.
-            let through = shared.history.last();
-            let sync = observer.sync.get_or_insert_with(|| {
-                LearnerSync::new(shared.now, *id, last, through).start(shared, leader, unreadable)
-            });
-            sync.feed(shared, leader);
-            sync.tell_committed(shared, leader, leader.committed, false);
+            if let Some(sync) = &mut observer.sync {
+                sync.replicate(shared, leader);
+                sync.send_commit(shared, leader, leader.committed, false);
+            }
         }
     }
 
@@ -92,168 +78,131 @@ impl ObserverMaster {
         self.observers.get_mut(&observer)?.sync.as_mut()
     }
 
-    pub(super) fn state_room(&self, observer: ServerId) -> Option<u64> {
-        self.observers.get(&observer)?.sync.as_ref()?.state_room()
+    pub(super) fn snapshot_window(&self, observer: ServerId) -> Option<u64> {
+        self.observers.get(&observer)?.sync.as_ref()?.snapshot_window()
     }
 
     /// Removes an observer that is gone, or no longer follows the leader; it may come back.
-    pub(super) fn lost(&mut self, observer: ServerId) {
+    pub(super) fn remove(&mut self, observer: ServerId) {
         self.observers.remove(&observer);
     }
 
-    /// As [`Leading::log_read`].
+    /// Passes the result of a read of the log to the synchronisation that requested it.
     pub(super) fn log_read(&mut self, shared: &mut Shared, leader: LeaderEpoch, read: &LogRead, outcome: LogOutcome) {
-        let damaged = matches!(outcome, LogOutcome::Corrupt);
-        let Some(sync) = self.sync_of(read.learner).filter(|sync| sync.awaits(read)) else { return };
-        if sync.take_log(shared, leader, outcome) {
-            return;
-        }
-        if !sync.fall_back_to_state(shared) {
-            self.lost(read.learner);
-        }
-        if damaged {
-            self.unreadable = self.unreadable.max(Some(read.after));
-        }
-    }
-}
-
-impl Leading {
-    /// Returns the observers that this follower feeds.
-    pub(super) fn fed_by(&self, follower: ServerId) -> Vec<ServerId> {
-        let is_fed = |learner: &Learner| learner.fed_by.is_some_and(|source| source.follower == follower);
-        self.learners.iter().filter(|(_, learner)| is_fed(learner)).map(|(id, _)| *id).collect()
-    }
-
-    /// Notes that an observer has the history, and tells it that it is up to date.
-    pub(super) fn is_fed(&mut self, shared: &mut Shared, observer: ServerId, source: Source) {
-        let is_source = |learner: &Learner| learner.fed_by.is_none() && learner.is_up_to_date();
-        let (Some(epoch), true) = (self.established(), self.learners.get(&source.follower).is_some_and(is_source))
-        else {
+        let Some(sync) = self.observers.get_mut(&read.learner).and_then(|observer| observer.sync.as_mut()) else {
             return;
         };
-        let Some(learner) = self.learners.get_mut(&observer).filter(|learner| learner.sync.is_none()) else { return };
-        learner.fed_by = Some(source);
-        let (committed, proposed) = (shared.committed, shared.history.last());
-        let Source { follower, attempt } = source;
-        shared.send(follower, Message::UpToDateFor { to: observer, attempt, epoch, committed, proposed });
-    }
-
-    /// Returns the last transaction on a learner's disk, as far as this leader knows.
-    pub(super) fn acked(&self, learner: &Learner) -> Zxid {
-        let source = learner.fed_by.and_then(|source| self.learners.get(&source.follower));
-        source.map_or(learner.acked, |source| source.acked)
-    }
-
-    /// Sends a payload to the replica of a learner. Returns false if the learner is not up to date.
-    pub(super) fn send_payload(&self, shared: &mut Shared, to: ServerId, bytes: Payload) -> bool {
-        let learner = self.learners.get(&to).filter(|learner| learner.is_up_to_date());
-        let (Some(epoch), Some(learner)) = (self.established(), learner) else { return false };
-        match learner.fed_by {
-            None => shared.send(to, Message::Payload { epoch, bytes }),
-            Some(Source { follower, attempt }) => {
-                shared.send(follower, Message::PayloadFor { to, attempt, epoch, bytes });
-            }
+        if sync.on_log_read(shared, leader, read, outcome, &mut self.unreadable) == ReadResult::Disconnected {
+            self.remove(read.learner);
         }
-        true
     }
 }
 
+impl Observer {
+    /// Returns true if the observer has more of this epoch than this server, from another follower. It must wait: a
+    /// synchronisation now would truncate transactions that may be committed.
+    fn is_ahead_of(&self, shared: &Shared) -> bool {
+        inject_bug!(shared.defects(), AheadIsCutOff => return false);
+        self.last.epoch() == self.epoch && self.last > shared.storage.last()
+    }
+}
+
+// The observer's side: the choice of a source.
+
 impl Zab {
-    /// Chooses the server that will synchronise this one: `leader`, or a follower if this is an observer that prefers one. Returns
-    /// `None` while it is worth waiting for a follower: just after an election none follows yet.
+    /// Chooses the server that will synchronise this one: `leader`, or a follower if this is an observer that prefers
+    /// one. Returns `None` while it is worth waiting for a follower: just after an election none follows yet.
     pub(super) fn choose_source(&mut self, leader: ServerId) -> Option<ServerId> {
-        if !self.prefers_follower(leader) {
+        let shared = &self.shared;
+        if !shared.prefers_observer_master(leader) {
             return Some(leader);
         }
-        let near = self.followers_near(leader);
-        let preferred = self.preferred(&near);
-        if let Some(preferred) = preferred.filter(|id| self.follows(*id, leader)) {
-            return Some(preferred);
-        }
-        // Without a reachable follower the links to them may not be up yet.
-        let absent = self.voters_of(leader).filter(|id| *id != leader && !self.laggards.contains(*id));
-        let awaited: Vec<ServerId> = preferred.map_or_else(|| absent.collect(), |preferred| vec![preferred]);
-        let timing = self.shared.timing;
-        let (now, patience) = (self.shared.now, if preferred.is_some() { timing.heartbeat * 2 } else { timing.join });
-        let Role::Looking(looking) = &mut self.role else { return Some(leader) };
-        let since = *looking.leader_since.get_or_insert(now);
-        if !awaited.is_empty() && now.since(since) < patience {
+        let masters = self.possible_masters(leader);
+        let (awaited, timeout) = match shared.preferred_master(&masters) {
+            Some(preferred) if shared.is_follower_of(preferred, leader) => return Some(preferred),
+            Some(preferred) => (vec![preferred], shared.timing.heartbeat * 2),
+            // The links to the followers may not be up yet.
+            None => {
+                let absent = shared.voters_of(leader).filter(|id| *id != leader && !self.laggards.contains(*id));
+                (absent.collect(), shared.timing.join)
+            }
+        };
+        let since = self.role.looking_mut()?.leader_since(shared.now);
+        if !awaited.is_empty() && shared.elapsed(since) < timeout {
             return None;
         }
         awaited.into_iter().for_each(|id| self.laggards.insert(id));
-        near.into_iter().find(|id| self.follows(*id, leader)).or(Some(leader))
+        masters.into_iter().find(|id| shared.is_follower_of(*id, leader)).or(Some(leader))
     }
 
-    /// Returns the follower that should feed this observer in place of the present source: it was away when this server chose.
+    /// Returns the follower that should be this observer's source instead: it was unavailable when this server chose.
     pub(super) fn better_source(&mut self) -> Option<ServerId> {
-        let Role::Following(following) = &self.role else { return None };
-        if !self.prefers_follower(following.leader) {
+        let (leader, source) = self.following().map(|following| (following.leader(), following.source()))?;
+        if !self.shared.prefers_observer_master(leader) {
             return None;
         }
-        self.laggards = self.laggards.iter().filter(|id| !self.follows(*id, following.leader)).collect();
-        let preferred = self.preferred(&self.followers_near(following.leader))?;
-        (preferred != following.source && self.follows(preferred, following.leader)).then_some(preferred)
+        self.laggards = self.laggards.iter().filter(|id| !self.shared.is_follower_of(*id, leader)).collect();
+        let preferred = self.shared.preferred_master(&self.possible_masters(leader))?;
+        (preferred != source && self.shared.is_follower_of(preferred, leader)).then_some(preferred)
     }
 
-    /// Returns true for a link between an observer and a voter if neither sends the other transactions: it is there for the next
-    /// election. The observer notices the end of its leader by that of the link, or from the follower that feeds it.
+    /// Returns the reachable followers, and the voters that may soon follow, that can be this observer's master.
+    fn possible_masters(&self, leader: ServerId) -> Vec<ServerId> {
+        let shared = &self.shared;
+        let others = shared.voters_of(leader).filter(|id| *id != leader && !self.avoids(*id));
+        let able = others.filter(|id| shared.can_be_observer_master(*id));
+        able.filter(|id| shared.is_follower_of(*id, leader) || !self.laggards.contains(*id)).collect()
+    }
+
+    /// Returns true for a link between an observer and a voter if neither sends the other transactions: it is there for
+    /// the next election. The observer notices the end of its leader by that of the link, or from its master.
     pub(super) fn is_spare_link(&self, peer: ServerId) -> bool {
-        let votes = |id: ServerId| self.shared.quorum.is_voter(id);
-        let Some(status) = self.shared.peers.get(&peer).and_then(|peer| peer.status.as_ref()) else { return false };
-        let has_leader = !matches!(status.role, RoleStatus::Looking { .. });
+        let Some(status) = self.shared.peers.status(peer) else { return false };
         let is_needed = match &self.role {
             Role::Looking(_) => true,
-            Role::Following(following) => following.source == peer || following.feeding.observers.contains_key(&peer),
-            Role::Leading(leading) => leading.learners.get(&peer).is_none_or(|learner| learner.fed_by.is_none()),
+            Role::Following(following) => {
+                following.source() == peer || following.observers.observers.contains_key(&peer)
+            }
+            Role::Leading(leading) => !leading.has_observer_master(peer),
         };
-        votes(self.shared.id) != votes(peer) && has_leader && status.counts_groups && !is_needed
+        let quorum = self.shared.voters.quorum();
+        let joins_observer_and_voter = quorum.is_voter(self.shared.id()) != quorum.is_voter(peer);
+        joins_observer_and_voter && !status.is_looking() && status.features.groups && !is_needed
+    }
+}
+
+impl Shared {
+    /// Returns true if this server is an observer that is to use an observer master, and the leader supports that.
+    fn prefers_observer_master(&self, leader: ServerId) -> bool {
+        self.settings().uses_observer_master && !self.may_be_voter_of(leader) && self.can_be_observer_master(leader)
     }
 
-    /// Returns true if this server is an observer that is to get its transactions from a follower, and the leader knows that way.
-    fn prefers_follower(&self, leader: ServerId) -> bool {
-        self.shared.follows_followers && !self.may_have_vote(leader) && self.can_feed(leader)
+    /// Returns true if this server is in an active voter set, even a former one: the leader may need its vote.
+    pub(super) fn may_be_voter_of(&self, leader: ServerId) -> bool {
+        self.quorum_to_lead().is_voter(self.id())
+            || self.peers.status(leader).is_some_and(|leader| leader.quorum(self.voters.quorum()).is_voter(self.id()))
     }
 
-    /// Returns true if this server is in a voter set that is active, be it a former one: the leader may need its vote.
-    pub(super) fn may_have_vote(&self, leader: ServerId) -> bool {
-        let shared = &self.shared;
-        let status = shared.peers.get(&leader).and_then(|peer| peer.status.as_ref());
-        let votes_for = |status: &Status| status.quorum(&shared.quorum).is_voter(shared.id);
-        shared.quorum_to_lead().is_voter(shared.id) || status.is_some_and(votes_for)
+    /// Returns true if a server is reachable, of a release with observer masters, and has free disk space. With a full
+    /// disk, its log would lack what it has to send.
+    pub(super) fn can_be_observer_master(&self, id: ServerId) -> bool {
+        self.reachable(id).is_some_and(|status| status.features.groups && !status.full)
     }
 
-    /// Returns true if a server is reachable, of a release that can feed observers, and has room on its disk. Otherwise its log lacks
-    /// what it has to send.
-    pub(super) fn can_feed(&self, id: ServerId) -> bool {
-        self.shared.seen(id).is_some_and(|status| status.counts_groups && !status.full)
-    }
-
-    /// Returns the reachable followers, and voters that may soon follow, that can feed this server.
-    fn followers_near(&self, leader: ServerId) -> Vec<ServerId> {
-        let shared = &self.shared;
-        let may_follow = |id: ServerId| !self.laggards.contains(id);
-        let is_avoided = |id: ServerId| self.avoided.get(&id).is_some_and(|until| shared.now < *until);
-        let is_near = |id: &ServerId| {
-            *id != leader && !is_avoided(*id) && self.can_feed(*id) && (self.follows(*id, leader) || may_follow(*id))
-        };
-        self.voters_of(leader).filter(is_near).collect()
-    }
-
-    /// Returns the voters by the list of a leader. This server may have an older one.
+    /// Returns the voters by the set of a leader. This server may have an older one.
     fn voters_of(&self, leader: ServerId) -> impl Iterator<Item = ServerId> + use<> {
-        let configured = self.shared.seen(leader).and_then(Status::configured);
-        configured.unwrap_or(self.shared.quorum.list()).iter()
+        self.reachable(leader).and_then(Status::configured).unwrap_or(self.voters.list()).iter()
     }
 
-    /// Returns true if a server follows the leader, and has the history of its epoch. One that only tries to may try for long.
-    fn follows(&self, id: ServerId, leader: ServerId) -> bool {
-        let epoch = self.shared.seen(leader).map(|status| status.current);
-        let does = |status: &Status| status.role == RoleStatus::Following { leader } && Some(status.current) == epoch;
-        self.shared.seen(id).is_some_and(does)
+    /// Returns true if a server follows the leader, and has the history of its epoch. One that only tries to follow may
+    /// try for a long time.
+    fn is_follower_of(&self, id: ServerId, leader: ServerId) -> bool {
+        let (Some(status), Some(leaders)) = (self.reachable(id), self.reachable(leader)) else { return false };
+        status.role == RoleStatus::Following { leader } && status.current == leaders.current
     }
 
-    /// Returns this observer's share of the followers: its number decides, so that observers spread over them.
-    fn preferred(&self, near: &[ServerId]) -> Option<ServerId> {
-        near.get(usize::from(self.shared.id.0) % near.len().max(1)).copied()
+    /// Chooses among the masters by this observer's ID, so that observers spread over them.
+    fn preferred_master(&self, masters: &[ServerId]) -> Option<ServerId> {
+        masters.get(usize::from(self.id().0) % masters.len().max(1)).copied()
     }
 }

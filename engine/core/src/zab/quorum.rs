@@ -30,8 +30,7 @@ impl Quorum {
 
     /// Returns the same rule, which needs a quorum of each of these lists as well.
     pub fn and_of(&self, lists: VoterLists) -> Quorum {
-        let other = |list: &VoterList| *list != self.voters;
-        let others = lists.iter().filter(other).fold(VoterLists::default(), |others, list| {
+        let others = lists.iter().filter(|list| *list != self.voters).fold(VoterLists::default(), |others, list| {
             others.and(list).expect("these are no more lists than there were")
         });
         Quorum { others, ..self.clone() }
@@ -58,22 +57,33 @@ impl Quorum {
 
     /// Returns true if the servers for which `agrees` holds may decide.
     pub fn is_reached_by(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
-        let decide = |list: VoterList| match () {
-            () if self.unanimous => list.iter().all(&agrees),
-            () if list.is_weighed() => reached_by_groups(&list, &agrees),
-            () => list.iter().filter(|id| agrees(*id)).count() * 2 > list.len(),
-        };
-        decide(self.voters) && self.others.iter().all(decide)
+        self.list_agrees(self.voters, &agrees) && self.others.iter().all(|list| self.list_agrees(list, &agrees))
+    }
+
+    fn list_agrees(&self, list: VoterList, agrees: &impl Fn(ServerId) -> bool) -> bool {
+        if self.unanimous {
+            list.iter().all(agrees)
+        } else if list.is_weighed() {
+            reached_by_groups(&list, agrees)
+        } else {
+            list.iter().filter(|id| agrees(*id)).count() * 2 > list.len()
+        }
     }
 
     /// Returns the highest value that a quorum has reached. `value_of` gives the value that a voter has reached.
     pub fn reached<T: Ord + Copy>(&self, value_of: impl Fn(ServerId) -> T) -> T {
-        let of = |list: VoterList| match () {
-            () if self.unanimous => list.iter().map(&value_of).min().expect("a list has voters"),
-            () if list.is_weighed() => reached_by_groups(&list, &value_of),
-            () => half(list.iter().map(|id| (value_of(id), 1)).collect()),
-        };
-        self.others.iter().map(of).fold(of(self.voters), T::min)
+        let others = self.others.iter().map(|list| self.reached_in(list, &value_of));
+        others.fold(self.reached_in(self.voters, &value_of), T::min)
+    }
+
+    fn reached_in<T: Ord + Copy>(&self, list: VoterList, value_of: &impl Fn(ServerId) -> T) -> T {
+        if self.unanimous {
+            list.iter().map(value_of).min().expect("a list has voters")
+        } else if list.is_weighed() {
+            reached_by_groups(&list, value_of)
+        } else {
+            half(list.iter().map(|id| (value_of(id), 1)).collect())
+        }
     }
 }
 
@@ -96,11 +106,13 @@ fn half<T: Ord + Copy>(mut values: Values<T>) -> T {
     values.sort_unstable_by_key(|(value, _)| core::cmp::Reverse(*value));
     let all: u32 = values.iter().map(|(_, weight)| weight).sum();
     let mut reached = 0;
-    let decides = |(_, weight): &&(T, u32)| {
+    for (value, weight) in &values {
         reached += weight;
-        reached * 2 > all
-    };
-    values.iter().find(decides).expect("there is a value with a weight").0
+        if reached * 2 > all {
+            return *value;
+        }
+    }
+    unreachable!("there is a value with a weight")
 }
 
 #[cfg(test)]

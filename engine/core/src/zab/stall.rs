@@ -40,7 +40,7 @@ impl Zab {
         }
         let lost = now.since(previous).saturating_sub(self.usual_gap());
         if !lost.is_zero() {
-            self.shared.peers.values_mut().for_each(|peer| peer.liveness.discount_local_pause(now, lost));
+            self.shared.peers.discount_local_pause(now, lost);
         }
     }
 
@@ -74,8 +74,7 @@ impl Zab {
         if gap.is_zero() {
             return;
         }
-        let leads = || matches!(&self.role, Role::Leading(leading) if leading.established().is_some());
-        if gap > timeout.max(self.usual_gap()) && leads() && !self.shared.is_alone() {
+        if gap > timeout.max(self.usual_gap()) && self.broadcast().is_some() && !self.shared.is_only_voter() {
             self.step_down(StepDown::Paused);
             self.silence_ended(gap);
         }

@@ -1,84 +1,180 @@
-//! The status that this server tells its peers: they elect a leader by it, and notice when one leads no more.
+//! The status that a server sends to its peers. They elect a leader by it, and notice from it when a leader has stepped
+//! down.
 
-use super::{
-    Defect, Effect, Message, Output, Role, RoleStatus, Shared, Status, Voters, Zab, failure_detection, transfer,
-};
-use crate::ids::{ServerId, Zxid};
-use crate::voters::ServerSet;
+use super::election::Statuses;
+use super::{Quorum, Role, VotingRights, Zab};
+use crate::ids::{Epoch, ServerId, Zxid};
+use crate::voters::{ServerSet, VoterList, VoterLists};
+
+/// State of a server, sent to every peer when a link comes up and whenever the state changes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Status {
+    pub role: RoleStatus,
+    /// Epoch whose history the server has.
+    pub current: Epoch,
+    /// Last transaction of that history. It is kept up to date only while the server looks for a leader.
+    pub last: Zxid,
+    pub rights: VotingRights,
+    pub candidacy: Candidacy,
+    /// True if the disk of its log is full.
+    pub full: bool,
+    pub features: Features,
+    pub voters: Voters,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum RoleStatus {
+    /// Has no leader; `vote` is the candidate that it votes for, if there is one.
+    Looking { vote: Option<ServerId> },
+    /// Follows a leader, or tries to.
+    Following { leader: ServerId },
+    /// Leads, or tries to, with the votes of a quorum.
+    Leading,
+}
+
+/// Whether a server offers to lead and, if so, which voters it can reach.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Candidacy(ServerSet);
+
+impl Candidacy {
+    /// The server does not offer to lead. It reports no voters, so it has a quorum under no voter set.
+    pub fn withdrawn() -> Candidacy {
+        Candidacy(ServerSet::default())
+    }
+
+    /// The server offers to lead these voters, which include itself if it is one.
+    pub fn reaching(voters: ServerSet) -> Candidacy {
+        Candidacy(voters)
+    }
+
+    pub fn is_withdrawn(self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn reaches(self, voter: ServerId) -> bool {
+        self.0.contains(voter)
+    }
+
+    pub fn reached_voters(self) -> ServerSet {
+        self.0
+    }
+}
+
+/// What a server's release can do that older ones cannot.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Features {
+    /// It accepts writes of sessions that only a follower knows. Only leaders report this.
+    pub local_sessions: bool,
+    /// It can order the requests of ClickHouse Keeper's dialect. Only leaders report this.
+    pub keeper_dialect: bool,
+    /// It can apply changes of the ensemble's membership.
+    pub membership_changes: bool,
+    /// It can count voters by groups and weights, and can be an observer master.
+    pub groups: bool,
+}
+
+/// Voter sets of the sender. The oldest releases neither send nor read them, so the first status over a link leaves
+/// them out, and only shows the peer that they can be sent.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly every status has lists")]
+pub enum Voters {
+    /// The server's release has no voter sets in its status.
+    Unsupported,
+    /// The sets follow when the peer has shown that it can read them. Until then the server counts as unreachable.
+    Pending,
+    Known {
+        /// The voters by which the server leads or looks for a leader.
+        configured: VoterList,
+        /// The voter sets that were active in the epoch whose history the server has.
+        active: VoterLists,
+    },
+}
+
+impl Status {
+    /// Quorum that the server needs in order to lead; `own` if it does not send its voter sets.
+    pub fn quorum(&self, own: &Quorum) -> Quorum {
+        match self.voters {
+            Voters::Known { configured, active } => Quorum::of(configured).and_of(active),
+            Voters::Unsupported | Voters::Pending => own.clone(),
+        }
+    }
+
+    /// The server's own voters, if it sends them.
+    pub fn configured(&self) -> Option<VoterList> {
+        if let Voters::Known { configured, .. } = self.voters { Some(configured) } else { None }
+    }
+
+    pub(super) fn is_looking(&self) -> bool {
+        matches!(self.role, RoleStatus::Looking { .. })
+    }
+
+    /// The value by which histories are compared: the greater one is called longer.
+    pub(super) fn history(&self) -> (Epoch, Zxid) {
+        (self.current, self.last)
+    }
+
+    /// Returns this server's own status as one peer gets it. `theirs` is that peer's status, and `sent` the one that it
+    /// got last.
+    pub(super) fn as_sent_to(&self, theirs: Option<&Status>, sent: Option<&Status>, is_successor: bool) -> Status {
+        let mut status = *self;
+        if let Some(sent) = sent.filter(|_| !self.is_looking()) {
+            status.last = sent.last;
+        }
+        if theirs.is_none_or(|theirs| theirs.voters == Voters::Unsupported) {
+            status.voters = Voters::Pending;
+        }
+        // The successor of a leadership transfer is the first to hear that this server no longer leads.
+        if is_successor {
+            (status.role, status.candidacy) = (RoleStatus::Looking { vote: None }, Candidacy::withdrawn());
+        }
+        status
+    }
+}
 
 /// Everything of this server that decides which status each peer gets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct LastSentStatus {
     status: Status,
-    /// Successor that is told that this server leads no more.
     successor: Option<ServerId>,
+}
+
+impl LastSentStatus {
+    pub(super) fn new(own: &Status, successor: Option<ServerId>) -> LastSentStatus {
+        let last = if own.is_looking() { own.last } else { Zxid::ZERO };
+        LastSentStatus { status: Status { last, ..*own }, successor }
+    }
 }
 
 impl Zab {
     pub(super) fn status(&self) -> Status {
-        let busy = self.leaving
-            || self.copying.is_some()
-            || self.shared.installing.is_some()
-            || self.shared.lists_to_lead().is_none();
-        let hangs = self.hung_at.is_some() && self.hung_at == self.shared.awaited_disk();
-        let fit = !busy && !hangs && self.shared.now >= self.unfit_until && !self.defers_to_successor();
+        let shared = &self.shared;
+        let leads = matches!(self.role, Role::Leading(_));
         let mut status = Status {
             role: match &self.role {
-                Role::Looking(looking) => RoleStatus::Looking { vote: looking.vote },
-                Role::Following(following) => RoleStatus::Following { leader: following.leader },
+                Role::Looking(looking) => RoleStatus::Looking { vote: looking.vote() },
+                Role::Following(following) => RoleStatus::Following { leader: following.leader() },
                 Role::Leading(_) => RoleStatus::Leading,
             },
-            takes_local_sessions: matches!(self.role, Role::Leading(_)),
-            knows_keeper: matches!(self.role, Role::Leading(_)),
-            current: self.shared.epochs.current,
-            // The others would be told of each transaction of a copy, and need none.
-            last: if self.copying.is_some() { Zxid::ZERO } else { self.shared.history.last() },
-            rights: self.shared.rights(),
-            reaches: if fit { self.shared.reaches() } else { ServerSet::default() },
-            full: self.shared.full_since.is_some(),
-            applies_membership: true,
-            counts_groups: true,
-            voters: self.shared.voters(),
+            current: shared.storage.epochs().current,
+            // The peers would get a status for each transaction of a takeover's copy, and need none.
+            last: if self.takeover.is_some() { Zxid::ZERO } else { shared.storage.last() },
+            rights: shared.voting_rights(),
+            candidacy: self.candidacy(),
+            full: shared.storage.is_full(),
+            features: Features { local_sessions: leads, keeper_dialect: leads, membership_changes: true, groups: true },
+            voters: Voters::Known { configured: shared.voters.list(), active: shared.active_lists() },
         };
-        if status.full
-            && failure_detection::is_spared(
-                &self.shared.quorum,
-                self.shared.id,
-                &status,
-                &self.shared.reachable_peers(),
-            )
-        {
-            status.reaches = ServerSet::default();
+        // A server with a full disk is a candidate only as the last resort: reads need a leader, too.
+        if status.full && Statuses::new(shared, status).can_elect_a_server_with_free_space(shared.voters.quorum()) {
+            status.candidacy = Candidacy::withdrawn();
         }
         status
     }
 
-    /// Sends the status to every peer that has an older one. The end of the history matters only while this server looks for a
-    /// leader.
-    pub(super) fn tell_status(&mut self) {
+    /// Sends the status to every peer that has an older one.
+    pub(super) fn send_status(&mut self) {
+        let successor = self.leading().and_then(|leading| leading.notified_successor());
         let own = self.status();
-        let looking = matches!(self.role, Role::Looking(_));
-        let successor = if let Role::Leading(leading) = &self.role { leading.told_successor() } else { None };
-        // Most turns have no news: their cost does not grow with the number of observers.
-        let told =
-            LastSentStatus { status: Status { last: if looking { own.last } else { Zxid::ZERO }, ..own }, successor };
-        if self.shared.told.as_ref() == Some(&told) {
-            return;
-        }
-        self.shared.told = Some(told);
-        let told_once = self.shared.has(Defect::ToldOnce);
-        let Shared { peers, out, now, .. } = &mut self.shared;
-        for (&to, peer) in peers {
-            let reads_voters = peer.status.is_some_and(|status| status.voters != Voters::Unsupported);
-            let status = Status {
-                last: peer.told.filter(|_| !looking).map_or(own.last, |told| told.last),
-                voters: if reads_voters { own.voters } else { Voters::Pending },
-                ..if successor == Some(to) { transfer::leave(own) } else { own }
-            };
-            if peer.told != Some(status) && !(told_once && peer.told.is_some()) {
-                (peer.told, peer.sent) = (Some(status), *now);
-                out.push(Output::Effect(Effect::Send(to, Message::Status(status.into()))));
-            }
-        }
+        self.shared.publish_status(&own, successor);
     }
 }

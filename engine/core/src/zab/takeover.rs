@@ -1,4 +1,4 @@
-//! Copy of another ensemble: a server that is no member yet takes transactions that a ZooKeeper ensemble has committed, with their
+//! Takeover of a ZooKeeper ensemble: a server that is no member yet takes transactions that a ZooKeeper ensemble has committed, with their
 //! zxids. It takes no part in consensus until its copy is complete, or until others have completed theirs and have a leader: then it
 //! joins them like any server that lacks the end of the history.
 //!
@@ -6,9 +6,11 @@
 //! servers with a complete copy are members of the same one, and a majority of them goes on as after a common restart. What
 //! ZooKeeper had committed is on the disk of each.
 
-use super::{Defect, Effect, Epoch, RoleStatus, Shared, StateHead, Status, Zab};
+use super::storage::{record_history, record_membership};
+use super::{Effect, RoleStatus, Shared, StateHead, Zab};
+use crate::defect::inject_bug;
 use crate::frame::FrameBatch;
-use crate::ids::{Instant, Zxid};
+use crate::ids::{Epoch, Instant, Zxid};
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,7 +37,7 @@ pub struct Completion {
 
 /// State of a server that copies another ensemble.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Copying {
+pub(super) struct Takeover {
     /// Steps that wait until the epoch record knows their epochs, and the state before them is in place.
     waiting: VecDeque<CopyStep>,
     completion: Option<Completion>,
@@ -50,7 +52,7 @@ pub(super) struct Copying {
 const COMPLETES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Hashes nothing: the small worlds that compare hashes copy nothing.
-impl core::hash::Hash for Copying {
+impl core::hash::Hash for Takeover {
     fn hash<H: core::hash::Hasher>(&self, _: &mut H) {}
 }
 
@@ -65,13 +67,13 @@ pub struct CopyStatus {
     pub complete: bool,
 }
 
-impl Copying {
+impl Takeover {
     /// Last transaction with all waiting steps.
     fn last(&self, shared: &Shared) -> Zxid {
         match self.waiting.back() {
             Some(CopyStep::Transactions(batch)) => batch.last(),
             Some(CopyStep::State { head, .. }) => head.zxid,
-            None => shared.installing.unwrap_or(shared.history.last()),
+            None => shared.storage.installing().unwrap_or(shared.storage.last()),
         }
     }
 
@@ -96,7 +98,7 @@ impl Copying {
 
     /// Stores what has become possible to store. Returns true once the copy is complete, and this server is a member.
     fn advance(&mut self, shared: &mut Shared) -> bool {
-        if shared.installing.is_some() {
+        if shared.storage.installing().is_some() {
             return false;
         }
         while let Some(step) = self.waiting.front() {
@@ -105,15 +107,14 @@ impl Copying {
                 CopyStep::State { head, .. } => head.zxid.epoch(),
             };
             // A start refuses transactions of epochs that the record does not know.
-            shared.save(|epochs| epochs.accepted = epochs.accepted.max(epoch));
-            if shared.epochs.accepted < epoch {
+            shared.save_epochs(|epochs| epochs.accepted = epochs.accepted.max(epoch));
+            if shared.storage.epochs().accepted < epoch {
                 return false;
             }
             match self.waiting.pop_front() {
                 Some(CopyStep::Transactions(batch)) => shared.append(batch),
                 Some(CopyStep::State { head, pieces }) => {
-                    shared.installing = Some(head.zxid);
-                    shared.emit(Effect::BeginInstall(head));
+                    shared.begin_install(head);
                     let count = pieces.len();
                     for (at, bytes) in pieces.into_iter().enumerate() {
                         shared.emit(Effect::InstallChunk { bytes, last: at + 1 == count });
@@ -124,57 +125,62 @@ impl Copying {
             }
         }
         // Everything that comes is committed: only this server's own disk has to have it.
-        shared.commit(shared.durable);
-        let stored = shared.durable.epoch();
-        shared.save(|epochs| epochs.current = epochs.current.max(stored));
-        let is_stored = |end: &Completion| shared.has_durable(end.last) || shared.has(Defect::CopyNotDurable);
-        let Some(Completion { ensemble, epoch, last }) = self.completion.filter(is_stored) else { return false };
-        assert_eq!(shared.history.last(), last, "a complete copy takes nothing more");
-        let (others_vote, reconfigurable, list) = (!shared.is_alone(), shared.reconfigurable, shared.quorum.list());
-        shared.save(|epochs| {
+        shared.commit(shared.storage.durable());
+        let stored = shared.storage.durable().epoch();
+        shared.save_epochs(|epochs| epochs.current = epochs.current.max(stored));
+        let Some(Completion { ensemble, epoch, last }) = self.completion else { return false };
+        let mut is_durable = shared.storage.has_durable(last);
+        inject_bug!(shared.defects(), CopyNotDurable => is_durable = true);
+        if !is_durable {
+            return false;
+        }
+        assert_eq!(shared.storage.last(), last, "a complete copy takes nothing more");
+        let others_vote = !shared.is_only_voter();
+        let lists = shared.lists_as_member(others_vote);
+        shared.save_epochs(|epochs| {
             epochs.accepted = epochs.accepted.max(epoch);
-            epochs.adopt(epoch.max(epochs.current), ensemble, None);
-            epochs.join(others_vote, reconfigurable, Some(list));
+            record_history(epochs, epoch.max(epochs.current), ensemble, None);
+            record_membership(epochs, others_vote, lists);
         });
-        shared.epochs == shared.pending_epochs
+        shared.storage.epochs_are_durable()
     }
 }
 
 impl Zab {
     /// Returns the progress of the copy; `None` if this server takes part in consensus.
     pub fn copy_status(&self) -> Option<CopyStatus> {
-        let copying = self.copying.as_ref()?;
-        let (last, rejected) = (copying.last(&self.shared), copying.rejected);
-        Some(CopyStatus { last, rejected, complete: copying.completion.is_some() })
+        let takeover = self.takeover.as_ref()?;
+        let (last, rejected) = (takeover.last(&self.shared), takeover.rejected);
+        Some(CopyStatus { last, rejected, complete: takeover.completion.is_some() })
     }
 
     /// Takes the next step of the copy.
     pub fn copy(&mut self, step: CopyStep) {
-        if let Some(copying) = &mut self.copying {
-            copying.take(&self.shared, step);
+        if let Some(takeover) = &mut self.takeover {
+            takeover.take(&self.shared, step);
         }
     }
 
     /// Ends the copy, if it has everything through `completion.last`. There is no way back: this server becomes a member as soon
     /// as its disk has the copy.
     pub fn complete_copy(&mut self, completion: Completion) {
-        if let Some(copying) = &mut self.copying
-            && copying.last(&self.shared) == completion.last
+        if let Some(takeover) = &mut self.takeover
+            && takeover.last(&self.shared) == completion.last
         {
-            copying.completion.get_or_insert(completion);
+            takeover.completion.get_or_insert(completion);
         }
     }
 
     pub(super) fn advance_copy(&mut self) {
-        let Some(copying) = &mut self.copying else { return };
-        let is_complete = copying.advance(&mut self.shared);
-        let Shared { now, quorum, installing, .. } = &self.shared;
-        let leads = |status: &Status| status.rights.member && status.role == RoleStatus::Leading;
-        let has_leader = quorum.voters().any(|id| self.shared.seen(id).is_some_and(leads));
-        copying.leader_since = copying.leader_since.or(Some(*now)).filter(|_| has_leader);
-        let joins = copying.leader_since.is_some_and(|since| now.since(since) > COMPLETES_WITHIN);
-        if is_complete || joins && installing.is_none() {
-            self.copying = None;
+        let Some(takeover) = &mut self.takeover else { return };
+        let is_complete = takeover.advance(&mut self.shared);
+        let shared = &self.shared;
+        let mut voters = shared.voters.quorum().voters().filter_map(|id| shared.reachable(id));
+        let has_leader = voters.any(|voter| voter.rights.is_member() && voter.role == RoleStatus::Leading);
+        takeover.leader_since = takeover.leader_since.or(Some(shared.now)).filter(|_| has_leader);
+        let joins = takeover.leader_since.is_some_and(|since| shared.elapsed(since) > COMPLETES_WITHIN);
+        if is_complete || (joins && shared.storage.installing().is_none()) {
+            self.takeover = None;
         }
     }
 }

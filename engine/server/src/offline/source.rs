@@ -5,6 +5,7 @@ use super::zookeeper::{self, ZooKeeperDirs};
 use crate::executor::Clock;
 use crate::scratch::Scratch;
 use anyhow::Context as _;
+use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{Epoch, Zxid};
 use ringkeeper_core::tree::{Applied, Loader, Tree};
 use ringkeeper_node::{Clock as _, recover};
@@ -146,8 +147,8 @@ pub(crate) fn read(dirs: Dirs) -> Result<Stored, OpenError> {
 /// Saves as much as possible from damaged directories, with all transactions, whether or not they are known to be committed.
 /// Files that the server has put aside count until a leader has brought it up to date.
 pub(crate) fn read_damaged(from: &Directories) -> anyhow::Result<Stored> {
-    let has_lapsed =
-        epochs::load(&*ViewDisk::new(&from.data)).is_ok_and(|epochs| epochs.is_some_and(|epochs| epochs.lapsed));
+    let has_lapsed = epochs::load(&*ViewDisk::new(&from.data))
+        .is_ok_and(|epochs| epochs.is_some_and(|epochs| epochs.has_lost_data()));
     let view = |dir: &Path| if has_lapsed { ViewDisk::before_repair(dir) } else { ViewDisk::new(dir) };
     let dirs = Dirs { log: view(&from.log), data: view(&from.data) };
     Ok(take_state(Recovery::open_to_save(dirs)?, true)?)
@@ -344,7 +345,13 @@ fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> Result<(),
     // Epoch 0 would tell a server that it has no history.
     let epoch = epoch.max(Epoch(1));
     let ensemble = new_identity();
-    log.save_epochs(Epochs { accepted: epoch, current: epoch, ensemble, member: true, ..Epochs::default() });
+    log.save_epochs(Epochs {
+        accepted: epoch,
+        current: epoch,
+        ensemble,
+        standing: Standing::Member,
+        ..Epochs::default()
+    });
     run(&mut log, clock, |_| false, |event| matches!(event, LogEvent::EpochsSaved(_)))?;
     install(&mut log, tree, clock)?;
     let failed = |failure: ringkeeper_txnlog::error::LogFailed| OpenError::Refused(failure.to_string());
@@ -467,7 +474,7 @@ mod tests {
         let found = read(directories.look_at().unwrap()).unwrap();
         assert_eq!((found.tree.last_zxid(), found.tree.digest()), (Zxid(0x5_0000_0007), tree.digest()));
         assert_eq!((found.epochs.accepted, found.epochs.current, found.unknown_through), (Epoch(6), Epoch(6), None));
-        assert!(found.epochs.member && !found.epochs.shared && found.epochs.ensemble != 0);
+        assert!(found.epochs.is_member() && !found.epochs.shared && found.epochs.ensemble != 0);
         assert!(directories.must_be_empty().is_err());
         let again = Directories::new(&tmp.path().join("again"), None);
         super::found(&again, &mut tree, Epoch(6)).unwrap();

@@ -6,7 +6,9 @@
 
 use super::clock::{self, Fingerprint};
 use super::rules::{Chain, Event, Rule, Violation};
+use crate::check::check_invariants;
 use ringkeeper_core::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
+use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{Epoch, Instant, ServerId, SessionId, Tag, WallMs, Zxid};
 use ringkeeper_core::zab::{self, Defects, Epochs, Message, Output, Quorum, RoleChange, Zab, ZabConfig};
 use std::collections::VecDeque;
@@ -218,7 +220,7 @@ impl Server {
             kept: self.past.kept,
             promised: self.past.promised,
             newest: self.disk.saving.back().unwrap_or(&self.disk.epochs).accepted,
-            sound: self.disk.epochs.member,
+            sound: self.disk.epochs.is_member(),
             saving: !self.disk.saving.is_empty(),
             writing: !self.disk.writing.is_empty(),
             logged: self.disk.log.len() as u8,
@@ -263,6 +265,7 @@ impl Server {
             Input::Crash(loss) => self.crash(setup, loss, &mut effects),
         }
         self.zab.settle();
+        check_invariants(setup.defects, self.id.0.into(), || self.zab.invariants());
         self.carry_out(&mut effects)?;
         self.remember(&mut effects);
         Ok(effects)
@@ -332,14 +335,15 @@ impl Server {
                 self.past.promised = self.past.promised.min(bound);
             }
             Loss::EpochRecord { bound } => {
-                self.disk = Disk { epochs: Epochs { lapsed: true, ..Epochs::default() }, ..Disk::default() };
+                self.disk =
+                    Disk { epochs: Epochs { standing: Standing::LostData, ..Epochs::default() }, ..Disk::default() };
                 self.past.promised = self.past.promised.min(bound);
             }
             Loss::Log { kept } => {
                 self.disk.log.truncate(kept.into());
                 // With nothing left the server starts over.
                 let current = if kept == 0 { Epoch(0) } else { epochs.current };
-                self.disk.epochs = Epochs { current, member: false, lapsed: true, ..epochs };
+                self.disk.epochs = Epochs { current, standing: Standing::LostData, ..epochs };
             }
         }
         self.history = numbers(&self.disk.log);
@@ -442,7 +446,7 @@ impl Server {
             Message::AckEpoch { epoch, .. } => (*epoch, disk.epochs.accepted >= *epoch),
             Message::AckNewLeader { epoch } => {
                 let stands = Chain::of(&self.history).starts_with(Chain::of(&numbers(&disk.log)));
-                (*epoch, disk.epochs.current == *epoch && !disk.epochs.lapsed && stands)
+                (*epoch, disk.epochs.current == *epoch && !disk.epochs.has_lost_data() && stands)
             }
             Message::Ack { epoch, through } => (*epoch, disk.last() >= *through),
             Message::Confirmed { epoch, .. } => (*epoch, true),
@@ -469,7 +473,7 @@ impl Server {
             // A leader counts its own disk.
             self.past.kept |= durable;
         }
-        let Epochs { ensemble, lapsed, .. } = self.disk.epochs;
+        let (ensemble, lapsed) = (self.disk.epochs.ensemble, self.disk.epochs.has_lost_data());
         let lacks = self.past.kept & !durable;
         if ensemble != 0 && !lapsed && lacks != 0 {
             effects.push(Effect::Tell(Event::VotesWithout { server: self.id, transactions: lacks }));

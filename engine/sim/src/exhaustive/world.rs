@@ -4,6 +4,7 @@ use super::rules::{Event, Record, Violation, Voters};
 use super::server::{Effect, Input, Loss, Server, Setup, bit};
 use super::store::Store;
 use super::{Bounds, Start};
+use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{Epoch, ServerId, Zxid};
 use ringkeeper_core::voters::{VoterList, VoterLists};
 use ringkeeper_core::zab::{Epochs, Message, RoleStatus};
@@ -107,7 +108,7 @@ impl World {
             accepted: Epoch(1),
             current: Epoch(1),
             ensemble,
-            member: true,
+            standing: Standing::Member,
             shared,
             // A formerly standalone server knows of no list.
             lists: if shared { VoterLists::only(voters(&setup).collect::<VoterList>()) } else { VoterLists::default() },
@@ -449,7 +450,7 @@ fn in_words(message: &Message) -> String {
                 RoleStatus::Following { leader } => format!("follows {}", leader.0),
                 RoleStatus::Leading => "leads".to_owned(),
             };
-            let reaches: Vec<String> = status.reaches.iter().map(|id| id.0.to_string()).collect();
+            let reaches: Vec<String> = status.candidacy.reached_voters().iter().map(|id| id.0.to_string()).collect();
             let last = if status.last == Zxid::ZERO { "nothing".to_owned() } else { status.last.to_string() };
             format!("{role}; epoch {}, has {last}, reaches {}", status.current.0, reaches.join(" "))
         }

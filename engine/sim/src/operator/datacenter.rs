@@ -7,6 +7,7 @@ use super::client::{Operation, path_of};
 use super::deployment::Deployment;
 use super::machine::{Link, LinkRequest, Machine, Process};
 use super::plan::Plan;
+use crate::check::check_invariants;
 use crate::trace::{MS, SECOND, Seen, Time, Trace};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::replica::Input;
@@ -219,6 +220,7 @@ impl Datacenter {
         }
         let before = process.replica().role();
         let answer = process.iterate(now).unwrap_or_else(|reason| panic!("machine {at} halts: {reason}"));
+        check_invariants(self.plan.defects, at, || process.replica().invariants());
         let (role, requests) = (process.replica().role(), std::mem::take(&mut process.peers.0.borrow_mut().requests));
         if role != before {
             let is_forbidden = self.deployments[self.machines[at].deployment].is_forbidden;

@@ -4,6 +4,7 @@ use super::client::{Client, Operation, SESSION_TIMEOUT_MS};
 use super::plan::Plan;
 use crate::trace::{MS, SECOND, Time};
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
+use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{Epochs, Instant, ServerId, WallMs};
 use ringkeeper_core::membership::{Member, Membership};
 use ringkeeper_core::prepare::PrepareConfig;
@@ -307,7 +308,13 @@ pub(super) fn restored_disk(mut tree: Tree, rng: &mut Rng) -> SimDisk {
         }
     };
     let (epoch, ensemble) = (tree.last_zxid().epoch(), rng.next_u64() | 1);
-    log.save_epochs(Epochs { accepted: epoch, current: epoch, ensemble, member: true, ..Epochs::default() });
+    log.save_epochs(Epochs {
+        accepted: epoch,
+        current: epoch,
+        ensemble,
+        standing: Standing::Member,
+        ..Epochs::default()
+    });
     run(&mut log, None);
     tree.snapshot_abort();
     let head = tree.snapshot_begin();

@@ -238,7 +238,7 @@ impl World {
         // One that lost power while the ensemble was founded has lost nothing, and has no vote yet.
         let may_vote = |server: &Server| {
             let stored = Server::stored_epochs(&server.disk.copy());
-            server.has_everything() && stored.is_some_and(|epochs| epochs.member)
+            server.has_everything() && stored.is_some_and(|epochs| epochs.is_member())
         };
         at >= old || self.servers[..old].iter().all(may_vote) || self.has_lost_a_voter_while_growing()
     }

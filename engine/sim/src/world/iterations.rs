@@ -3,6 +3,7 @@
 use super::clients::Carried;
 use super::server::{Executor, Server};
 use super::{Event, World};
+use crate::check::check_invariants;
 use crate::plan::Permanent;
 use crate::trace::{MS, SECOND, Time, US};
 use ringkeeper_core::ids::Zxid;
@@ -232,7 +233,7 @@ impl World {
                 if recovered.summary.torn.is_some() {
                     self.seen.note("torn tail");
                 }
-                if recovered.epochs.lapsed {
+                if recovered.epochs.has_lost_data() {
                     self.seen.note("corrupt data discarded");
                     assert!(!self.servers[at].sound, "server {at} discards data that was not corrupted");
                 }
@@ -242,7 +243,7 @@ impl World {
                 let server = &mut self.servers[at];
                 let (accepted, promised) = (recovered.epochs.accepted, server.promised);
                 // The record of a server that may have lost something may be lost, too: its promises count for nothing.
-                let kept = accepted >= promised || !server.sound && !recovered.epochs.member;
+                let kept = accepted >= promised || !server.sound && !recovered.epochs.is_member();
                 assert!(kept, "server {at} has forgotten that it accepted {promised:?}");
                 server.promised = accepted;
                 self.queue.at(self.now + self.rng.below(TICK), Event::Tick(at, life));
@@ -319,6 +320,9 @@ impl World {
 
     /// Compares the state that the server shows after its turn with the states that it may show.
     fn observe(&mut self, at: usize) {
+        if let Some(process) = &self.servers[at].process {
+            check_invariants(self.plan.defects, at, || process.replica().io.replica.invariants());
+        }
         let before = self.check.order.last();
         let last = self.servers[at].process.as_ref().map(|process| process.tree().last_zxid());
         // A leader without followers that vote may show what it has sent to no other server.

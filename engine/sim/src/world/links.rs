@@ -7,7 +7,7 @@ use ringkeeper_core::frame::{Frame, FrameBuf};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::peer;
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::zab::{LinkTraits, Message, RoleStatus, Status, SyncStart, VotingRights};
+use ringkeeper_core::zab::{LinkTraits, Message, RoleStatus, Status, SyncStart};
 use ringkeeper_node::PeerLinks;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -358,11 +358,10 @@ fn brief_status(status: &Status) -> String {
         RoleStatus::Following { leader } => format!("follows server {}", leader.0),
         RoleStatus::Leading => "leads".to_owned(),
     };
-    let VotingRights { member, lapsed, founder, .. } = status.rights;
     let rights = [
-        (!member, ", not a member"),
-        (lapsed, ", recovering from data loss"),
-        (founder, ", bootstrap server"),
+        (!status.rights.is_member(), ", not a member"),
+        (status.rights.has_lost_data(), ", recovering from data loss"),
+        (status.rights.is_seed(), ", bootstrap server"),
         (status.full, ", disk full"),
     ];
     let rights: String = rights.into_iter().filter_map(|(is_so, text)| is_so.then_some(text)).collect();

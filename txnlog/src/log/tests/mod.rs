@@ -14,6 +14,7 @@ use crate::sim::{CrashStyle, Fault, SimDevice, SimDisk, Waiting};
 use crate::snapshot::{Origin, SnapshotHead, snapshot_name};
 use crate::testing::batch;
 use ringkeeper_protocol::frame::Frame;
+use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, WallMs};
 
 #[derive(Default)]
@@ -172,7 +173,8 @@ fn range(outcome: &ReadOutcome) -> (u64, u64) {
 #[test]
 fn nothing_happens_before_the_device_is_stepped() {
     let mut bench = Bench::new(&config(64 << 10), 1);
-    let epochs = Epochs { accepted: Epoch(3), current: Epoch(2), ensemble: 5, member: true, ..Epochs::default() };
+    let epochs =
+        Epochs { accepted: Epoch(3), current: Epoch(2), ensemble: 5, standing: Standing::Member, ..Epochs::default() };
     bench.log.save_epochs(epochs);
     bench.log.append(Arc::new(batch(0, &[10])));
     bench.turn();
@@ -203,7 +205,8 @@ fn of_epoch_records_in_a_row_the_newest_is_saved_last() {
 fn a_member_stays_with_its_ensemble() {
     let mut bench = Bench::new(&config(64 << 10), 1);
     let (accepted, current) = (Epoch(3), Epoch(2));
-    let epochs = Epochs { accepted, current, ensemble: 5, member: true, shared: true, ..Epochs::default() };
+    let epochs =
+        Epochs { accepted, current, ensemble: 5, standing: Standing::Member, shared: true, ..Epochs::default() };
     bench.log.save_epochs(epochs);
     bench.log.save_epochs(Epochs { ensemble: 6, ..epochs });
 }
@@ -443,7 +446,8 @@ fn a_log_is_not_finished_while_its_directories_are_checked() {
 fn a_snapshot_takes_the_place_of_a_file_that_somebody_has_removed() {
     let config = config(64 << 10);
     let mut bench = Bench::with(5);
-    let epochs = Epochs { accepted: Epoch(3), current: Epoch(2), ensemble: 5, member: true, ..Epochs::default() };
+    let epochs =
+        Epochs { accepted: Epoch(3), current: Epoch(2), ensemble: 5, standing: Standing::Member, ..Epochs::default() };
     bench.log.save_epochs(epochs);
     bench.settle();
     let in_use = bench.log.writer().segments.newest().unwrap().segment;

@@ -4,6 +4,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "tests take their seeds from the environment")]
 
+mod basic_rules;
 mod observer_master;
 mod oracle;
 mod quorums;
@@ -12,11 +13,14 @@ mod situations;
 mod stalls;
 mod takeover;
 mod transfer;
+mod voter_change;
 mod world;
 
 use super::*;
 use crate::frame::{FrameBuf, FrameHeader, encode};
+use crate::ids::Epoch;
 use crate::testing::{Rng, header, one};
+use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 use world::{Node, World};
 
@@ -62,26 +66,5 @@ fn agreement_holds_for_every_seed() {
     println!("{seeds} seeds: {seen:?}");
     for what in MUST_HAPPEN.split(", ") {
         assert!(seen.contains_key(what), "`{what}` has not happened: {seen:?}");
-    }
-}
-
-/// Deliberate defects, and the seeds within which each must be noticed: most in the first ones, a rare one where it is
-/// known to show. (A promise that is forgotten shows only in larger worlds.)
-const PLANTED: [(Defect, core::ops::Range<u64>); 7] = [
-    (Defect::CommitWithoutQuorum, 0..20),
-    (Defect::AckBeforeDurable, 0..50),
-    (Defect::NoTruncation, 0..20),
-    (Defect::ElectionIgnoresZxid, 0..400),
-    (Defect::NewLeaderBeforeHistory, 600..900),
-    (Defect::StaleSupport, 0..200),
-    (Defect::LapseForgotten, 0..200),
-];
-
-#[test]
-fn every_planted_defect_is_noticed() {
-    for (defect, seeds) in PLANTED {
-        let found = seeds.clone().find_map(|seed| Some((seed, run(seed, Defects::injected(defect)).err()?)));
-        let (seed, why) = found.unwrap_or_else(|| panic!("{defect:?} goes unnoticed for the seeds {seeds:?}"));
-        println!("{defect:?}: seed {seed}: {why}");
     }
 }

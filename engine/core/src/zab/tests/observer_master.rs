@@ -13,7 +13,7 @@ fn fed(world: &mut World) -> usize {
 
 fn source_of(world: &mut World, at: usize) -> usize {
     let Role::Following(following) = &world.zab(at).role else { panic!("{at} follows") };
-    usize::from(following.source.0) - 1
+    usize::from(following.source().0) - 1
 }
 
 fn taken(world: &mut World, at: usize) -> Vec<Output> {
@@ -145,7 +145,7 @@ fn a_payload_for_a_former_attempt_to_follow_is_dropped() {
 
 /// An observer has a committed transaction that its next source has not received yet.
 #[test]
-fn a_follower_cuts_nothing_off_that_it_may_still_get() {
+fn an_observer_that_is_ahead_is_not_truncated() {
     tell_apart(Defect::AheadIsCutOff, 5, 0..1, |world| {
         let leader = fed(world);
         let source = source_of(world, 3);

@@ -62,7 +62,7 @@ fn the_other_one_joins_while_the_oracle_still_permits_the_first() {
 
 /// The first one goes on alone and is stopped. The second one was down meanwhile, and lacks what the first one has committed.
 #[test]
-fn a_server_that_was_down_does_not_go_on_alone() {
+fn a_server_that_was_down_does_not_continue_alone() {
     tell_apart(Defect::OracleAfterRestart, 2, 0..20, |world| {
         world.oracle = Some(None);
         world.start_all();

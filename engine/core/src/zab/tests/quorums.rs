@@ -70,7 +70,7 @@ impl World {
                 self.crash(at);
                 self.nodes[at] = Node::default();
                 self.nodes[at].disk.epochs =
-                    Epochs { accepted: Epoch(50), ensemble: 8, lapsed: true, ..Epochs::default() };
+                    Epochs { accepted: Epoch(50), ensemble: 8, standing: Standing::LostData, ..Epochs::default() };
                 self.start(at);
             }
             Fault::SlowDisk => self.nodes[at].slow_disk = true,

@@ -73,7 +73,7 @@ impl World {
 /// A server with data founds an ensemble with two empty ones. It is far away from them, or stands still for a moment. The world
 /// asserts that each leader has the founder's data.
 #[test]
-fn servers_without_data_wait_for_the_founder() {
+fn servers_without_data_wait_for_the_seed() {
     tell_apart(Defect::FounderPassedOver, 3, 0..12, |world| {
         let ways = [(0, 0), (12, 0), (40, 0), (0, 30), (0, 120)];
         let (far, pause) = ways[world.rng.0 as usize % ways.len()];
@@ -113,7 +113,7 @@ fn whoever_has_the_founders_data_may_finish_what_it_began() {
 /// Two servers have the old list of three voters; one has the new list of five, and leads. Each quorum that commits by the new
 /// list must share a server with each quorum that can elect a leader by the old one.
 #[test]
-fn a_majority_of_each_list_in_force_decides() {
+fn a_majority_of_each_active_voter_set_decides() {
     tell_apart(Defect::VotersAsConfigured, 5, 0..8, |world| {
         (0..3).for_each(|at| _ = world.lists.insert(at, vec![0, 1, 2]));
         (0..3).for_each(|at| world.start(at));
@@ -174,7 +174,7 @@ fn an_ensemble_grows_by_edited_lists_and_rolling_restarts() {
             assert!(world.committed.len() > before + 50, "seed {seed}: no writes after server {at} has the new list");
         }
         world.heal();
-        assert!(world.nodes.iter().all(|node| node.disk.epochs.member), "seed {seed}: all five vote");
+        assert!(world.nodes.iter().all(|node| node.disk.epochs.is_member()), "seed {seed}: all five vote");
         // Any three of the five are enough now.
         let leader = world.leader().expect("all is well");
         world.crash(leader);
@@ -217,7 +217,7 @@ fn an_ensemble_shrinks_by_edited_lists_and_rolling_restarts() {
 /// One of three is started without the others in its configuration, and comes back: the transactions that it committed alone must
 /// not count as the ensemble's.
 #[test]
-fn a_member_that_goes_on_alone_is_an_ensemble_of_its_own() {
+fn a_member_that_continues_alone_is_a_new_ensemble() {
     tell_apart(Defect::AloneInOldEnsemble, 3, 0..8, |world| {
         world.start_all();
         for at in 0..3 {
@@ -328,7 +328,7 @@ fn a_damaged_epoch_record_is_a_forgotten_promise() {
         world.steps(20);
         world.crash(lost);
         world.nodes[lost] = Node::default();
-        world.nodes[lost].disk.epochs = Epochs { lapsed: true, ..Epochs::default() };
+        world.nodes[lost].disk.epochs = Epochs { standing: Standing::LostData, ..Epochs::default() };
         world.start(lost);
         world.cut = [(lost, third), (third, lost), (old, third), (third, old)].into();
         world.steps(1_000);
@@ -370,12 +370,12 @@ fn what_a_follower_has_shown_outlives_the_loss_of_its_log() {
         let disk = &mut world.nodes[shows].disk;
         disk.log.retain(|(zxid_of, _)| *zxid_of < zxid);
         disk.durable = disk.log.len();
-        disk.epochs = Epochs { member: false, lapsed: true, ..disk.epochs };
+        disk.epochs = Epochs { standing: Standing::LostData, ..disk.epochs };
         let last = disk.last();
         world.cut_frames(shows, last);
         world.start(shows);
         for _ in 0..3_000 {
-            if !world.nodes[shows].disk.epochs.lapsed {
+            if !world.nodes[shows].disk.epochs.has_lost_data() {
                 break;
             }
             world.step();
@@ -402,7 +402,7 @@ fn what_a_follower_has_shown_outlives_the_loss_of_its_log() {
 /// All servers are started on copies, of which two lack the end of the log. The disk of the third, which has everything, is there only when
 /// the others are about to follow one of themselves.
 #[test]
-fn what_one_voter_still_has_survives_when_the_others_have_lost_the_end() {
+fn one_intact_log_survives_when_the_others_lose_their_tail() {
     tell_apart(Defect::ReunitedByMajority, 3, 0..20, |world| {
         let whole = world.start_all();
         world.steps(500);
@@ -444,7 +444,7 @@ fn the_last_member_founds_the_ensemble_anew() {
         world.start(0);
         world.idle = false;
         world.heal();
-        assert!(world.nodes.iter().all(|node| node.disk.epochs.member));
+        assert!(world.nodes.iter().all(|node| node.disk.epochs.is_member()));
     }
 }
 
@@ -481,7 +481,7 @@ fn whoever_leads_anew_says_that_the_old_epoch_is_over() {
         world.steps(5);
         let (own, from) = (World::id(leader), World::id(voter));
         let zab = world.zab(leader);
-        let status = zab.shared.peers[&from].status.expect("it follows");
+        let status = *zab.shared.peers.status(from).expect("it follows");
         zab.message(from, Message::Status(Status { role: RoleStatus::Looking { vote: Some(own) }, ..status }.into()));
         zab.renew_epoch();
         zab.settle();
@@ -499,7 +499,7 @@ fn whoever_leads_anew_says_that_the_old_epoch_is_over() {
 /// One of five voters promises a candidate its epoch, loses its disk before the candidate hears of that, and helps the old leader
 /// to commit. Then another voter promises, too.
 #[test]
-fn a_promise_that_was_lost_with_its_disk_does_not_count() {
+fn an_epoch_that_was_lost_with_its_disk_does_not_count() {
     tell_apart(Defect::StalePromiseCounted, 5, 0..20, |world| {
         let old = world.start_all();
         world.idle = true;
@@ -529,7 +529,7 @@ fn a_promise_that_was_lost_with_its_disk_does_not_count() {
         world.nodes[replaced] = Node::default();
         world.start(replaced);
         for _ in 0..150 {
-            if world.nodes[replaced].disk.epochs.member {
+            if world.nodes[replaced].disk.epochs.is_member() {
                 break;
             }
             world.step();
@@ -570,7 +570,7 @@ fn nothing_is_committed_before_a_majority_are_members() {
             world.step();
             world.hang(1);
             world.nodes[1].disk.saving.iter_mut().for_each(|(done, _)| *done = u64::MAX);
-            let joins = world.nodes[0].disk.saving.iter_mut().filter(|(_, epochs)| epochs.member);
+            let joins = world.nodes[0].disk.saving.iter_mut().filter(|(_, epochs)| epochs.is_member());
             joins.for_each(|(done, _)| *done = u64::MAX);
             if !proposed && world.leader() == Some(2) {
                 world.propose_one(2);
@@ -605,7 +605,8 @@ fn a_promise_from_elsewhere_costs_few_leaders() {
         world.start_all();
         world.crash(0);
         world.nodes[0] = Node::default();
-        world.nodes[0].disk.epochs = Epochs { accepted: Epoch(1_000), ensemble: 8, lapsed: true, ..Epochs::default() };
+        world.nodes[0].disk.epochs =
+            Epochs { accepted: Epoch(1_000), ensemble: 8, standing: Standing::LostData, ..Epochs::default() };
         world.steps(2_000);
         let before = world.leaders.len();
         world.start(0);

@@ -109,7 +109,7 @@ fn meet_a_deposed_leader(seed: u64, defects: Defects) -> bool {
 }
 
 #[test]
-fn a_server_that_has_lost_its_promise_does_not_help_a_deposed_leader() {
+fn a_new_disk_does_not_help_a_deposed_leader() {
     let met = (0..40).filter(|seed| meet_a_deposed_leader(*seed, Defects::default())).count();
     assert!(met > 5, "only {met} have met one");
     let defects = Defects::injected(Defect::LostPromiseIgnored);
@@ -138,15 +138,12 @@ fn one_of_three(id: u8) -> ZabConfig {
 fn status_of(role: RoleStatus, epochs: &Epochs, last: Zxid) -> Status {
     Status {
         role,
-        takes_local_sessions: false,
-        knows_keeper: false,
         current: epochs.current,
         last,
         rights: VotingRights::from(epochs),
-        reaches: ServerSet::default(),
+        candidacy: Candidacy::withdrawn(),
         full: false,
-        applies_membership: false,
-        counts_groups: false,
+        features: Features::default(),
         voters: Voters::Unsupported,
     }
 }
@@ -160,7 +157,7 @@ struct Member {
 
 fn member() -> Epochs {
     let (accepted, current) = (Epoch(1), Epoch(1));
-    Epochs { accepted, current, ensemble: 7, member: true, shared: true, ..Epochs::default() }
+    Epochs { accepted, current, ensemble: 7, standing: Standing::Member, shared: true, ..Epochs::default() }
 }
 
 impl Member {
@@ -208,7 +205,9 @@ fn a_leader_waits_for_a_state_that_arrives_slowly() {
     let votes = RoleStatus::Looking { vote: Some(ServerId(1)) };
     let reaches = [1, 2].map(ServerId).into_iter().collect();
     let last = Zxid::new(Epoch(1), 5);
-    leader.answer(Message::Status(Status { reaches, ..status_of(votes, &member(), last) }.into()));
+    leader.answer(Message::Status(
+        Status { candidacy: Candidacy::reaching(reaches), ..status_of(votes, &member(), last) }.into(),
+    ));
     leader.answer(Message::FollowerInfo { accepted: Epoch(1) });
     leader.answer(Message::AckEpoch { epoch, fresh: true, current: Epoch(1), last });
     for taken in 1..500 {
@@ -246,7 +245,7 @@ fn a_learner_takes_no_more_of_a_state_than_its_disk_does() {
 
 #[test]
 fn a_server_without_a_leader_says_what_it_lacks() {
-    let member = Epochs { ensemble: 7, member: true, ..Epochs::default() };
+    let member = Epochs { ensemble: 7, standing: Standing::Member, ..Epochs::default() };
     let looking = RoleStatus::Looking { vote: None };
     let explain = |id: u8, own: Epochs, other: Option<(RoleStatus, Epochs)>| {
         let mut zab = Zab::new(one_of_three(id), own, Zxid::ZERO, &[]);
@@ -268,13 +267,13 @@ fn a_server_without_a_leader_says_what_it_lacks() {
     );
     let barred = why_no_leader(member, Some(Epochs::default()));
     assert!(barred.contains("(servers 1, 2)") && barred.contains("admitted them: server 2"), "{barred}");
-    let lapsed = why_no_leader(member, Some(Epochs { lapsed: true, member: false, ..member }));
+    let lapsed = why_no_leader(member, Some(Epochs { standing: Standing::LostData, ..member }));
     assert!(lapsed.contains("discarded on server 2: such a server cannot vote"), "{lapsed}");
     assert!(!lapsed.contains("empty or replaced"), "{lapsed}");
     assert!(barred.contains("standalone until now"), "{barred}");
     let grown = why_no_leader(Epochs { shared: true, ..member }, Some(Epochs::default()));
     assert!(grown.ends_with("admitted them: server 2"), "{grown}");
-    let stray = Epochs { accepted: Epoch(3), ensemble: 8, lapsed: true, ..Epochs::default() };
+    let stray = Epochs { accepted: Epoch(3), ensemble: 8, standing: Standing::LostData, ..Epochs::default() };
     let leader_of = |epoch| Some((RoleStatus::Leading, Epochs { current: Epoch(epoch), ..member }));
     let left_out = explain(4, stray, leader_of(2));
     assert!(left_out.contains("cannot follow server 2") && left_out.contains("an empty data directory"), "{left_out}");

@@ -50,7 +50,7 @@ fn a_busy_leader_keeps_its_role_although_its_log_has_waited() {
     for reads_clock_first in [false, true] {
         let (mut world, leader) = World::undisturbed(1);
         world.nodes[leader].slow_disk = true;
-        let waits = |zab: &Zab| matches!(&zab.role, Role::Leading(leading) if leading.log_waits.is_some());
+        let waits = |zab: &Zab| matches!(&zab.role, Role::Leading(leading) if leading.waits_for_log());
         world.until("the log has a write in flight", |world| waits(world.zab(leader)));
         let began = world.now;
         let heartbeats = world.keep_busy(leader, 4_000);

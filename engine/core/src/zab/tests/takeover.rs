@@ -141,7 +141,7 @@ fn a_copy_that_has_missed_the_end_is_replaced_by_a_snapshot() {
     assert_eq!(world.zab(2).copy_status(), None);
     // Nobody has verified its data. This world has no snapshots, so the request is all that happens.
     assert!(world.seen.contains_key("snapshot requested for a copy"));
-    assert!(!world.nodes[2].disk.epochs.member);
+    assert!(!world.nodes[2].disk.epochs.is_member());
     // The data of the others is that of an ensemble now.
     world.crash(0);
     world.start(0);

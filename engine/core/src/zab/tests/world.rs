@@ -81,6 +81,8 @@ pub(super) struct World {
     pub(super) confirmed: BTreeMap<usize, u64>,
     /// True if servers without data copy another ensemble first.
     pub(super) copies: bool,
+    /// False if an injected bug must be found without the invariants of a single server.
+    pub(super) always_checks_invariants: bool,
 }
 
 pub(super) const DISK_MS: u64 = 2;
@@ -134,8 +136,13 @@ impl World {
     pub(super) fn stand_alone(&mut self, at: usize) {
         self.founder = Some(at);
         let node = &mut self.nodes[at];
-        node.disk.epochs =
-            Epochs { accepted: Epoch(1), current: Epoch(1), ensemble: 77, member: true, ..Epochs::default() };
+        node.disk.epochs = Epochs {
+            accepted: Epoch(1),
+            current: Epoch(1),
+            ensemble: 77,
+            standing: Standing::Member,
+            ..Epochs::default()
+        };
         for counter in 1..=20 {
             self.next_number += 1;
             let (zxid, cxid) = (Zxid::new(Epoch(1), counter), self.next_number);
@@ -233,9 +240,9 @@ impl World {
 
     /// Returns true if the other servers are still a majority that has lost nothing.
     pub(super) fn may_lapse(&self, at: usize) -> bool {
-        let whole = |other: &usize| *other != at && self.nodes[*other].disk.epochs.member;
+        let whole = |other: &usize| *other != at && self.nodes[*other].disk.epochs.is_member();
         let voters = self.voters(at);
-        self.nodes[at].disk.epochs.member && voters.iter().filter(|at| whole(at)).count() * 2 > voters.len()
+        self.nodes[at].disk.epochs.is_member() && voters.iter().filter(|at| whole(at)).count() * 2 > voters.len()
     }
 
     /// A stopped server finds its disk damaged, and gives up everything after the damage.
@@ -243,7 +250,7 @@ impl World {
         let disk = &mut self.nodes[at].disk;
         disk.durable = self.rng.below(disk.log.len() as u64 + 1) as usize;
         disk.log.truncate(disk.durable);
-        disk.epochs = Epochs { member: false, lapsed: true, ..disk.epochs };
+        disk.epochs = Epochs { standing: Standing::LostData, ..disk.epochs };
         if disk.log.is_empty() {
             disk.epochs.current = Epoch(0);
         }
@@ -258,7 +265,7 @@ impl World {
         disk.durable = self.rng.below(disk.log.len() as u64) as usize;
         disk.log.truncate(disk.durable);
         let last = disk.last();
-        disk.epochs = Epochs { current: last.epoch(), member: false, lapsed: true, lost_tail: true, ..disk.epochs };
+        disk.epochs = Epochs { current: last.epoch(), standing: Standing::LostTail, ..disk.epochs };
         self.cut_frames(at, last);
     }
 
@@ -335,6 +342,9 @@ impl World {
         self.zab(at).settle();
         self.propose(at);
         self.zab(at).settle();
+        if self.defects == Defects::default() || self.always_checks_invariants {
+            self.zab(at).invariants().unwrap_or_else(|violation| panic!("server {at}: {violation}"));
+        }
         self.carry_out(at);
     }
 
@@ -509,7 +519,7 @@ impl World {
         }
         if [from, to].iter().any(|at| self.old.contains(at)) {
             if let Message::Status(status) = &mut message {
-                (status.voters, status.counts_groups) = (Voters::Unsupported, false);
+                (status.voters, status.features.groups) = (Voters::Unsupported, false);
             }
             let up_to_date = matches!(self.zab(from).role(), RoleChange::Following { .. });
             if matches!(message, Message::Confirmed { .. }) && !up_to_date {

@@ -1,8 +1,8 @@
 //! Broadcast phase of ZAB: the leader assigns zxids in order, voters acknowledge transactions that are durable on their disks, and
 //! a transaction is committed when a quorum has acknowledged it.
 
-use super::Quorum;
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::Quorum;
 use std::collections::BTreeMap;
 
 /// The leader's pipeline of one epoch. Its own disk is one voter among others.
@@ -18,10 +18,14 @@ pub struct Broadcast {
 
 impl Broadcast {
     /// Begins `epoch` upon a history that ends with `last` and that a quorum holds. The epoch ends with the counter
-    /// `last_counter`: `u32::MAX` but in tests, which cannot wait for four billion transactions.
+    /// `last_counter`: `u32::MAX` except in tests, which cannot wait for four billion transactions.
     pub fn new(quorum: Quorum, epoch: Epoch, last: Zxid, last_counter: u32) -> Broadcast {
         assert!(epoch > last.epoch(), "a new epoch is newer than the history it starts from: {epoch:?} after {last}");
         Broadcast { quorum, epoch, last_counter, proposed: last, committed: last, durable: BTreeMap::new() }
+    }
+
+    pub fn epoch(&self) -> Epoch {
+        self.epoch
     }
 
     /// The zxid that the next proposal will have; `None` when the epoch's counter is exhausted.
@@ -54,7 +58,7 @@ impl Broadcast {
             return None;
         }
         *durable = through;
-        let reached = self.quorum.reached(|id| self.durable.get(&id).copied().unwrap_or_default());
+        let reached = self.quorum.reached(|id| self.durable_on(id));
         // Transactions that a quorum has had stay committed, also when one of its servers is gone and has to catch up again.
         (reached > self.committed).then(|| {
             self.committed = reached;
@@ -64,8 +68,11 @@ impl Broadcast {
 
     /// Returns the newest transaction that is committed as soon as `learner` has it on disk.
     pub fn committed_with(&self, learner: ServerId) -> Zxid {
-        let durable = |id: ServerId| self.durable.get(&id).copied().unwrap_or_default();
-        self.quorum.reached(|id| if id == learner { self.proposed } else { durable(id) }).max(self.committed)
+        self.quorum.reached(|id| if id == learner { self.proposed } else { self.durable_on(id) }).max(self.committed)
+    }
+
+    fn durable_on(&self, voter: ServerId) -> Zxid {
+        self.durable.get(&voter).copied().unwrap_or_default()
     }
 
     /// Drops the acknowledgements of `voter`: it is gone, and may come back with another disk.

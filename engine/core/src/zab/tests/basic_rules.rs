@@ -1,0 +1,68 @@
+//! The rules of ZAB itself. Each test breaks one with an injected bug, and shows that random runs notice it;
+//! `agreement_holds_for_every_seed` shows that they pass otherwise.
+
+use super::*;
+use core::ops::Range;
+
+/// Asserts that a run with one of these seeds fails because of the bug. Most bugs show within the first seeds, a rare one
+/// where it is known to.
+fn assert_is_noticed(defect: Defect, seeds: Range<u64>) {
+    let found = seeds.clone().find_map(|seed| Some((seed, run(seed, Defects::injected(defect)).err()?)));
+    let (seed, why) = found.unwrap_or_else(|| panic!("{defect:?} goes unnoticed for the seeds {seeds:?}"));
+    println!("{defect:?}: seed {seed}: {why}");
+}
+
+/// Asserts that the bug violates this invariant of a single server.
+fn assert_violates(defect: Defect, invariant: &str) {
+    let failures = (0..20).filter_map(|seed| {
+        let panic = std::panic::catch_unwind(|| {
+            let mut world = World::new(seed, Defects::injected(defect));
+            world.always_checks_invariants = true;
+            world.run();
+        });
+        panic.err()?.downcast::<String>().ok()
+    });
+    assert!(failures.into_iter().any(|why| why.ends_with(invariant)), "{defect:?} does not violate: {invariant}");
+}
+
+#[test]
+fn a_commit_needs_a_quorum() {
+    assert_is_noticed(Defect::CommitWithoutQuorum, 0..20);
+    assert_violates(Defect::CommitWithoutQuorum, "a leader commits only what a quorum has acknowledged");
+}
+
+#[test]
+fn an_acknowledgement_waits_for_the_disk() {
+    assert_is_noticed(Defect::AckBeforeDurable, 0..50);
+    assert_violates(Defect::AckBeforeDurable, "a learner acknowledges only durable transactions");
+}
+
+#[test]
+fn an_epoch_is_durable_before_it_is_acknowledged() {
+    assert_violates(Defect::PromiseForgotten, "AckEpoch follows the durable accepted epoch");
+}
+
+#[test]
+fn a_learner_drops_what_the_leader_lacks() {
+    assert_is_noticed(Defect::NoTruncation, 0..20);
+}
+
+#[test]
+fn a_voter_with_a_longer_history_does_not_count() {
+    assert_is_noticed(Defect::ElectionIgnoresZxid, 0..400);
+}
+
+#[test]
+fn the_history_is_durable_before_the_current_epoch() {
+    assert_is_noticed(Defect::NewLeaderBeforeHistory, 600..900);
+}
+
+#[test]
+fn a_leader_counts_only_learners_as_its_support() {
+    assert_is_noticed(Defect::StaleSupport, 0..200);
+}
+
+#[test]
+fn a_server_that_has_lost_data_does_not_vote() {
+    assert_is_noticed(Defect::LapseForgotten, 0..200);
+}

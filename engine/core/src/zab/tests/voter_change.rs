@@ -1,0 +1,100 @@
+//! Changes of the voter set while the ensemble runs.
+
+use super::schedules::{quiet, tell_apart};
+use super::*;
+use crate::voters::VoterLists;
+
+const OWN: ServerId = ServerId(3);
+const OTHER: ServerId = ServerId(4);
+
+fn set(ids: &[u8]) -> ServerSet {
+    ids.iter().copied().map(ServerId).collect()
+}
+
+/// A server that has the history of epoch 5, and has not heard that its leader was established.
+fn looking(defects: Defects) -> Zab {
+    let lists = VoterLists::only(set(&[1, 2, 3])).and(set(&[3, 4, 5])).unwrap();
+    let epochs = Epochs {
+        accepted: Epoch(5),
+        current: Epoch(5),
+        ensemble: 7,
+        standing: Standing::Member,
+        shared: true,
+        lists,
+        ..Epochs::default()
+    };
+    let config = ZabConfig {
+        id: OWN,
+        quorum: Quorum::majority(set(&[3, 4, 5]).iter()),
+        replicated: true,
+        reconfigurable: true,
+        follows_followers: false,
+        timing: Timing::default(),
+        last_counter: u32::MAX,
+        history_bytes: 1 << 20,
+        ensemble_seed: 1,
+        bootstrap: false,
+        copies: false,
+        defects,
+    };
+    Zab::new(config, epochs, Zxid::ZERO, &[])
+}
+
+/// Returns the lists that the server saves when it sees another one of the same epoch with only the new list.
+fn saved_lists(defects: Defects) -> Option<VoterLists> {
+    let mut zab = looking(defects);
+    let rights = VotingRights::Member { ensemble: 7 };
+    let new = set(&[3, 4, 5]);
+    let status = Status {
+        role: RoleStatus::Looking { vote: None },
+        current: Epoch(5),
+        last: Zxid::ZERO,
+        rights,
+        candidacy: Candidacy::reaching(set(&[3, 4])),
+        full: false,
+        features: Features::default(),
+        voters: Voters::Known { configured: new.into(), active: VoterLists::only(new) },
+    };
+    zab.link_up(OTHER);
+    zab.message(OTHER, Message::Status(status.into()));
+    zab.settle();
+    let mut output = Vec::new();
+    zab.take_output(&mut output);
+    output.into_iter().find_map(|output| match output {
+        Output::Effect(Effect::SaveEpochs(epochs)) if epochs.accepted == Epoch(5) => Some(epochs.lists),
+        _ => None,
+    })
+}
+
+#[test]
+fn former_voters_are_not_needed_once_another_server_goes_without_them() {
+    assert_eq!(saved_lists(Defects::default()), Some(VoterLists::only(set(&[3, 4, 5]))));
+    assert_eq!(saved_lists(Defects::injected(Defect::FormerVotersNeeded)), None);
+}
+
+#[test]
+fn a_leader_keeps_its_voters_until_its_epoch_ends() {
+    tell_apart(Defect::VotersChangeWithinEpoch, 3, 0..2, |world| {
+        let leader = world.start_all();
+        let (before, epoch) = (world.zab(leader).voters(), world.zab(leader).epochs().current);
+        let next = VoterList::from(before.without(World::id((leader + 1) % 3)));
+        (0..3).for_each(|at| world.zab(at).set_voters(next));
+        assert_eq!(world.zab(leader).voters(), before);
+        world.until("the next voters", |world| world.zab(leader).voters() == next);
+        assert!(world.zab(leader).broadcast().is_none_or(|broadcast| broadcast.epoch() > epoch));
+    });
+}
+
+#[test]
+fn new_voters_decide_only_when_a_quorum_of_them_has_recorded_it() {
+    let mut world = quiet(3, 0, Defects::default());
+    let leader = world.start_all();
+    let (before, epoch) = (world.zab(leader).voters(), world.zab(leader).epochs().current);
+    let removed = (leader + 1) % 3;
+    let next = VoterList::from(before.without(World::id(removed)));
+    (0..3).for_each(|at| world.zab(at).set_voters(next));
+    world.until("the change is complete", |world| world.zab(leader).is_decided_by(next, epoch));
+    for at in (0..3).filter(|at| *at != removed) {
+        assert_eq!(world.nodes[at].disk.epochs.lists, VoterLists::only(next), "server {at}");
+    }
+}

@@ -1,0 +1,158 @@
+//! The voter sets of a server: the one that it counts by, the configured one, the next one, and the earlier ones in its
+//! epoch record, which a new leader still needs a majority of. `voter_change.rs` has the leader's part of a change.
+
+use super::{Quorum, Shared, Voters};
+use crate::defect::inject_bug;
+use crate::ids::ServerId;
+use crate::voters::{VoterList, VoterLists};
+
+#[derive(Clone, Hash, Debug)]
+pub(super) struct VoterSets {
+    /// The voters by which this server leads or looks for a leader.
+    current: Quorum,
+    /// The voters in the server's configuration.
+    configured: Quorum,
+    /// The voters of a membership that was committed while this server leads: they decide from the next epoch on.
+    next: Option<Quorum>,
+    /// True if the voters are those of a membership in the history.
+    replicated: bool,
+}
+
+impl VoterSets {
+    pub(super) fn new(quorum: Quorum, replicated: bool) -> VoterSets {
+        VoterSets { current: quorum.clone(), configured: quorum, next: None, replicated }
+    }
+
+    /// The voters by which this server leads or looks for a leader.
+    pub(super) fn quorum(&self) -> &Quorum {
+        &self.current
+    }
+
+    /// The same voters as a list.
+    pub(super) fn list(&self) -> VoterList {
+        self.current.list()
+    }
+
+    pub(super) fn configured(&self) -> VoterList {
+        self.configured.list()
+    }
+
+    pub(super) fn next(&self) -> Option<&Quorum> {
+        self.next.as_ref()
+    }
+
+    pub(super) fn are_replicated(&self) -> bool {
+        self.replicated
+    }
+
+    pub(super) fn set_configured(&mut self, configured: Quorum) {
+        self.configured = configured;
+    }
+
+    pub(super) fn set_replicated(&mut self, replicated: bool) {
+        self.replicated = replicated;
+    }
+
+    /// Counts by `voters` from now on.
+    pub(super) fn change_now(&mut self, voters: VoterList) {
+        if voters != self.list() {
+            self.current = Quorum::of(voters);
+        }
+    }
+
+    /// Counts by `voters` once this server has stopped leading.
+    pub(super) fn change_after_epoch(&mut self, voters: VoterList) {
+        self.next = (voters != self.list()).then(|| Quorum::of(voters));
+    }
+
+    /// Returns to the configured voters, for a new ensemble.
+    pub(super) fn reset(&mut self) {
+        *self = VoterSets::new(self.configured.clone(), false);
+    }
+}
+
+impl Shared {
+    /// Returns true if no other server votes.
+    pub(super) fn is_only_voter(&self) -> bool {
+        self.voters.current.voters().all(|id| id == self.id())
+    }
+
+    /// The voter sets that were active in the epoch whose history this server has.
+    pub(super) fn active_lists(&self) -> VoterLists {
+        let recorded = self.storage.epochs().lists;
+        inject_bug!(self.defects(), VotersAsConfigured => return VoterLists::default());
+        inject_bug!(self.defects(), GroupsForgotten => return recorded.without_groups());
+        recorded
+    }
+
+    /// The quorum that this server needs in order to lead: a majority of its own voters, and of each active voter set.
+    /// So each quorum of the previous epoch shares a server with each quorum that decides now.
+    pub(super) fn quorum_to_lead(&self) -> Quorum {
+        self.voters.current.and_of(self.active_lists())
+    }
+
+    /// The voter sets that are active while this server tries to lead; `None` if there are too many to record.
+    pub(super) fn lists_to_lead(&self) -> Option<VoterLists> {
+        self.active_lists().and(self.voters.list())
+    }
+
+    /// The voter sets to record when this server becomes a member by its own voters. A standalone server records none,
+    /// unless it is an ensemble that can grow: its server ID may change when it bootstraps one.
+    pub(super) fn lists_as_member(&self, others_vote: bool) -> VoterLists {
+        match others_vote || self.settings().reconfigurable {
+            true => VoterLists::only(self.voters.list()),
+            false => VoterLists::default(),
+        }
+    }
+
+    /// Chooses the voters with which this server looks for a leader: those of the newest membership or, before there is
+    /// one, of the configuration. A joining server lists itself there, but is no voter until a leader has said so.
+    pub(super) fn choose_voters(&mut self) {
+        if let Some(next) = self.voters.next.take() {
+            self.voters.current = next;
+        } else if self.settings().reconfigurable && !self.voters.replicated {
+            let recorded = self.storage.epochs().lists;
+            let is_joining = !recorded.iter().any(|voters| voters.contains(self.id()));
+            self.voters.current = match recorded.iter().last() {
+                Some(others) if is_joining => Quorum::of(others),
+                _ => self.voters.configured.clone(),
+            };
+        }
+    }
+
+    /// Looks for a leader with another active voter set that contains this server. The voters of a new membership may
+    /// be down, not know of it yet, or have shorter histories. The next leader tries the change again.
+    pub(super) fn try_other_voters(&mut self) {
+        inject_bug!(self.defects(), NewVotersInsisted => return);
+        if !self.voters.replicated {
+            return;
+        }
+        let recorded = self.storage.epochs().lists;
+        let mut own_sets = recorded.iter().filter(|voters| voters.contains(self.id()));
+        if let Some(other) = own_sets.find(|voters| *voters != self.voters.list() && !self.needs_oracle(*voters)) {
+            self.voters.change_now(other);
+        }
+    }
+
+    /// Drops former voter sets from the epoch record if another server of the same epoch has only one: that epoch's
+    /// leader was established, and this server has not heard of it. Otherwise it could not lead without the former
+    /// voters, which may be gone.
+    pub(super) fn drop_former_lists(&mut self) {
+        inject_bug!(self.defects(), FormerVotersNeeded => return);
+        if !self.storage.epochs_are_durable() || self.storage.epochs().lists.iter().count() < 2 {
+            return;
+        }
+        let established = self.peers.ids().find_map(|id| self.established_list_of(id));
+        if let Some(lists) = established {
+            self.save_epochs(|epochs| epochs.lists = lists);
+        }
+    }
+
+    /// Returns the only active voter set of a reachable server that has the history of the same epoch as this one.
+    fn established_list_of(&self, peer: ServerId) -> Option<VoterLists> {
+        let (status, own) = (self.reachable(peer)?, self.storage.epochs());
+        let Voters::Known { active, .. } = status.voters else { return None };
+        let is_same_epoch = status.current == own.current && status.rights.ensemble() == own.ensemble;
+        (is_same_epoch && active.iter().count() == 1).then_some(active)
+    }
+}
