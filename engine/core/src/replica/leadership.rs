@@ -1,6 +1,6 @@
 //! Requests of clients to move the leadership to a named server.
 //!
-//! The leader judges a request, and holds it while consensus moves the leadership (`zab/handover.rs`). After that the request is
+//! The leader judges a request, and holds it while consensus moves the leadership (`zab/leader/transfer.rs`). After that the request is
 //! submitted again, as all held ones are, and the next leader answers it: so the client is told when the named server leads.
 
 use super::{Replica, Turn};

@@ -2,7 +2,7 @@
 //!
 //! The membership is the text of `/zookeeper/config` in the tree, so every server has it, snapshots and learners included. The
 //! leader checks a request, and proposes the new text. If that changes the voters, consensus begins an
-//! epoch with them (`zab/voter_change.rs`). The client gets its answer when they can go on without all other servers.
+//! epoch with them (`zab/leader/voter_change.rs`). The client gets its answer when they can go on without all other servers.
 
 use super::tree_replacement::TreeReplacement;
 use super::{Replica, Turn};

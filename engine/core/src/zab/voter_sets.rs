@@ -1,5 +1,5 @@
 //! The voter sets of a server: the one that it counts by, the configured one, the next one, and the earlier ones in its
-//! epoch record, which a new leader still needs a majority of. `voter_change.rs` has the leader's part of a change.
+//! epoch record, which a new leader still needs a majority of. A leader changes them in `leader/voter_change.rs`.
 
 use super::{Quorum, Shared, Voters};
 use crate::defect::inject_bug;

@@ -112,7 +112,6 @@ impl World {
             shared,
             // A formerly standalone server knows of no list.
             lists: if shared { VoterLists::only(voters(&setup).collect::<VoterList>()) } else { VoterLists::default() },
-            ..Epochs::default()
         };
         let founder = start == Start::Founder;
         let record = if founder { Record::founded(7, Epoch(1), 1) } else { Record::default() };

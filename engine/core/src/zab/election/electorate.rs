@@ -18,7 +18,8 @@ pub(in crate::zab) enum Electorate {
     /// take part, the longest history among them is that of the ensemble.
     AllVoters(u64),
     /// No server may vote. Either no member is reachable, and voters are missing, have lost data, or differ in their
-    /// voter sets; or a seed server's data conflicts with that of another server.
+    /// voter sets; or a seed server's data conflicts with that of another server; or all voters are empty, but
+    /// another server shows that their ensemble exists.
     Nobody,
 }
 

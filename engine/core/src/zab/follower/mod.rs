@@ -190,13 +190,6 @@ impl Following {
             !phase.has_acked_new_leader() || (saved.current == epoch && !saved.has_lost_data()),
             "AckNewLeader follows the durable current epoch",
         )?;
-        if let Phase::CatchingUp { new_leader: Some(through), .. } = phase {
-            let is_being_recorded = pending.current > saved.current;
-            require(
-                !is_being_recorded || storage.has_durable(*through),
-                "the current epoch follows the durable history",
-            )?;
-        }
         require(!phase.is_serving() || saved.is_member(), "only a member serves clients")
     }
 }

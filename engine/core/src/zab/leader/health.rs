@@ -27,7 +27,7 @@ struct Standstill {
 }
 
 impl Standstill {
-    /// Continues `before` if the zxid has not advanced, and begins anew otherwise.
+    /// Continues `before` if the zxid has not advanced, and begins again otherwise.
     fn watch(before: Option<Standstill>, at: Zxid, now: Instant) -> Standstill {
         before.filter(|before| before.at == at).unwrap_or(Standstill { at, since: now })
     }

@@ -40,6 +40,7 @@ use transfer::Transfer;
 
 /// The phases of a leader, in order.
 #[derive(Clone, Hash, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a server has one, nearly always in the last phase")]
 enum Phase {
     Gathering,
     Discovery { epoch: Epoch },

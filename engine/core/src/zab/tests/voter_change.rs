@@ -14,15 +14,8 @@ fn set(ids: &[u8]) -> ServerSet {
 /// A server that has the history of epoch 5, and has not heard that its leader was established.
 fn looking(defects: Defects) -> Zab {
     let lists = VoterLists::only(set(&[1, 2, 3])).and(set(&[3, 4, 5])).unwrap();
-    let epochs = Epochs {
-        accepted: Epoch(5),
-        current: Epoch(5),
-        ensemble: 7,
-        standing: Standing::Member,
-        shared: true,
-        lists,
-        ..Epochs::default()
-    };
+    let epochs =
+        Epochs { accepted: Epoch(5), current: Epoch(5), ensemble: 7, standing: Standing::Member, shared: true, lists };
     let config = ZabConfig {
         id: OWN,
         quorum: Quorum::majority(set(&[3, 4, 5]).iter()),
