@@ -2,6 +2,8 @@
 //! decodes requests, answers reads from the tree, keeps each connection's requests in order, holds the watches and
 //! writes the replies. Requests that only the replica can decide go into its inbox.
 //!
+//! A client is throttled in [`Frontend::accepts_input`], which stops reading its socket (backpressure).
+//!
 //! Pure: the driver passes in frames, takes the output, and lends the tree to read.
 
 mod audit;
@@ -456,7 +458,7 @@ impl Frontend {
         core::mem::take(&mut self.confused)
     }
 
-    /// Returns true if the connection's socket should be read. While false, further requests wait at the client.
+    /// Returns true if the connection's socket should be read. While false, the client is throttled: its requests wait.
     pub fn accepts_input(&self, id: ConnId) -> bool {
         self.peek(id).is_some_and(|conn| {
             let limits = &self.config.limits;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub enum SyncStart {
     /// The history is a prefix already; the missing transactions follow.
     Diff,
-    /// Transactions after this one are not the leader's and must be cut off; the missing ones follow.
+    /// Transactions after this one are not the leader's and must be truncated; the missing ones follow.
     Trunc(Zxid),
     /// The learner is too far behind: a full snapshot as of this transaction follows.
     Snap(StateHead),
@@ -25,20 +25,20 @@ pub enum SyncStart {
 pub enum Message {
     /// See [`Status`].
     Status(Box<Status>),
-    /// Learner to leader: I would follow you. `accepted` is the newest epoch that I have promised.
+    /// Learner to leader: I would follow you. `accepted` is the newest epoch that I have accepted.
     FollowerInfo { accepted: Epoch },
-    /// Leader to learner: promise this epoch, newer than any that a quorum had promised.
+    /// Leader to learner: accept this epoch, newer than any that a quorum had accepted.
     LeaderInfo { epoch: Epoch },
-    /// Learner to leader: promised, durably; my history is that of the epoch `current` and ends with `last`. `fresh`: this
-    /// leader's message led to the promise. An earlier promise to another leader does not count.
+    /// Learner to leader: accepted, durably; my history is that of the epoch `current` and ends with `last`. `fresh`: this
+    /// leader's message made me accept it. Having accepted it from another leader does not count.
     AckEpoch { epoch: Epoch, fresh: bool, current: Epoch, last: Zxid },
     /// Leader to learner: synchronisation begins.
     Sync { epoch: Epoch, ensemble: u64, start: SyncStart },
-    /// Leader to learner: the next piece, perhaps the last one, of the state announced by [`SyncStart::Snap`].
+    /// Leader to learner: the next chunk, perhaps the last one, of the snapshot announced by [`SyncStart::Snap`].
     SnapChunk { epoch: Epoch, bytes: Arc<[u8]>, last: bool },
-    /// Learner to leader: I have taken `bytes` of the state, counted from its beginning; more may be sent.
+    /// Learner to leader: I have taken `bytes` of the snapshot, counted from its beginning; more may be sent.
     SnapTaken { epoch: Epoch, bytes: u64 },
-    /// Leader to learner: with this transaction your history is as long as mine was when I took over.
+    /// Leader to learner: acknowledge when your disk has my history through this transaction, and my epoch.
     NewLeader { epoch: Epoch, through: Zxid },
     /// Learner to leader: that history is durable, and the epoch after it.
     AckNewLeader { epoch: Epoch },
@@ -64,9 +64,9 @@ pub enum Message {
     /// Observer to leader: the follower `source` has brought me your history, and passes on what you tell me. `attempt` tells
     /// this attempt to follow from earlier ones.
     FedBy { epoch: Epoch, source: ServerId, attempt: u64 },
-    /// Leader to the follower that feeds the observer `to`, and from there to the observer: [`Message::UpToDate`].
+    /// Leader to the follower that is the master of the observer `to`, and from there to the observer: [`Message::UpToDate`].
     UpToDateFor { to: ServerId, attempt: u64, epoch: Epoch, committed: Zxid, proposed: Zxid },
-    /// Leader to the follower that feeds the observer `to`, and from there to the observer: [`Message::Payload`].
+    /// Leader to the follower that is the master of the observer `to`, and from there to the observer: [`Message::Payload`].
     PayloadFor { to: ServerId, attempt: u64, epoch: Epoch, bytes: Payload },
     /// From a server's watchdog to its own event loop, before all other input of an iteration: the peers got a
     /// [`Message::Ping`] at this time, while the loop was busy. No link delivers this message.
