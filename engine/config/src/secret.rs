@@ -36,7 +36,7 @@ impl fmt::Debug for Secret {
 
 /// Replaces the rest of each line after a name such as `password=`. This is for text in which a secret is not marked as
 /// one: the output of other programs, and a setting that has run into the next one.
-pub(crate) fn redact(text: &str) -> Cow<'_, str> {
+pub fn redact(text: &str) -> Cow<'_, str> {
     static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"(?i-u:((?:(?:password|passwd|superdigest|jaas\.config)[ \t]*[=:]|secret[ \t]*=)[ \t]*))[^\n]+")
             .expect("the pattern is valid")

@@ -1,6 +1,6 @@
 //! Builds the rules that say which peers are servers from the configuration.
 
-use crate::config::{Config, keys, server_names};
+use ringkeeper_config::{Config, keys, server_names};
 use ringkeeper_net::links::AdmissionRules;
 
 /// Returns the rules; `None` for a standalone server.

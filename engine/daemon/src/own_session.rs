@@ -1,6 +1,6 @@
 //! A session of the server with itself, for admin commands that write to the tree.
 
-use super::context::Progress;
+use crate::executor::Progress;
 use ringkeeper_core::acl::Id;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::SessionId;
@@ -22,7 +22,7 @@ const TIMEOUT_MS: i32 = 60_000;
 const MAX_REPLY: usize = 32 << 20;
 
 #[derive(Debug, Error)]
-pub(super) enum Failed {
+pub(crate) enum Failed {
     /// The leader refused the request.
     #[error("{what}: {}", .code.map_or_else(|| "request rejected".to_owned(), |code| format!("{code:?}")))]
     Refused {
@@ -36,27 +36,27 @@ pub(super) enum Failed {
 }
 
 /// Reply to a successful request.
-pub(super) struct Reply {
-    pub(super) zxid: i64,
-    pub(super) body: Vec<u8>,
+pub(crate) struct Reply {
+    pub(crate) zxid: i64,
+    pub(crate) body: Vec<u8>,
 }
 
 /// Session of the server with itself, in the usual client protocol. It uses a socket pair, one end of which is handed to an
 /// executor like the connection of a client.
-pub(super) struct OwnSession {
+pub(crate) struct OwnSession {
     stream: UnixStream,
-    pub(super) id: i64,
+    pub(crate) id: i64,
     xid: i32,
 }
 
 impl OwnSession {
-    pub(super) fn open(progress: &Progress) -> Result<OwnSession, Failed> {
+    pub(crate) fn open(progress: &Progress) -> Result<OwnSession, Failed> {
         let session = OwnSession::connect(progress, PATIENCE, SessionId::NONE, &[0; 16])?;
         session.ok_or_else(|| io::Error::other("cannot open an internal session").into())
     }
 
     /// Opens a session in which the server acts for a client with this address and these identities, and has no other rights.
-    pub(super) fn open_for(
+    pub(crate) fn open_for(
         progress: &Progress,
         patience: Duration,
         client: SocketAddr,
@@ -73,7 +73,7 @@ impl OwnSession {
     }
 
     /// Takes over a client's session; `None` if that has ended.
-    pub(super) fn take_over(
+    pub(crate) fn take_over(
         progress: &Progress,
         patience: Duration,
         id: SessionId,
@@ -83,7 +83,7 @@ impl OwnSession {
     }
 
     /// Ends the session, and waits until it has ended.
-    pub(super) fn end(mut self) -> Result<(), Failed> {
+    pub(crate) fn end(mut self) -> Result<(), Failed> {
         self.ask(&jute::Request::CloseSession)?;
         self.reply(|| "closing the session".to_owned()).map(drop)
     }
@@ -94,11 +94,11 @@ impl OwnSession {
         session: SessionId,
         password: &[u8; 16],
     ) -> Result<Option<OwnSession>, Failed> {
-        let door = progress.door().ok_or_else(|| io::Error::other("the server is starting"))?;
+        let handover = progress.handover().ok_or_else(|| io::Error::other("the server is starting"))?;
         let (stream, other) = UnixStream::pair()?;
         stream.set_read_timeout(Some(patience))?;
         stream.set_write_timeout(Some(patience))?;
-        door.give_own(other.into());
+        handover.give_own(other.into());
         let mut own = OwnSession { stream, id: 0, xid: 0 };
         let request = ConnectRequest {
             protocol_version: 0,
@@ -117,12 +117,12 @@ impl OwnSession {
     }
 
     #[cfg(test)]
-    pub(super) fn over(stream: UnixStream, id: i64) -> OwnSession {
+    pub(crate) fn over(stream: UnixStream, id: i64) -> OwnSession {
         OwnSession { stream, id, xid: 0 }
     }
 
     /// Sends a request; [`OwnSession::reply`] returns the reply to the oldest one.
-    pub(super) fn ask(&mut self, request: &jute::Request<'_>) -> Result<(), Failed> {
+    pub(crate) fn ask(&mut self, request: &jute::Request<'_>) -> Result<(), Failed> {
         let mut bytes = Vec::new();
         self.xid += 1;
         append_request(&mut bytes, self.xid, request);
@@ -130,7 +130,7 @@ impl OwnSession {
     }
 
     /// Replaces the tree by the snapshot whose pieces are below `path`.
-    pub(super) fn restore(&mut self, path: &str) -> Result<Reply, Failed> {
+    pub(crate) fn restore(&mut self, path: &str) -> Result<Reply, Failed> {
         let mut bytes = Vec::new();
         self.xid += 1;
         append_restore_request(&mut bytes, self.xid, path);
@@ -139,7 +139,7 @@ impl OwnSession {
     }
 
     /// Ends the ensemble's service for good.
-    pub(super) fn end_service(&mut self) -> Result<Reply, Failed> {
+    pub(crate) fn end_service(&mut self) -> Result<Reply, Failed> {
         let mut bytes = Vec::new();
         self.xid += 1;
         append_end_request(&mut bytes, self.xid);
@@ -148,7 +148,7 @@ impl OwnSession {
     }
 
     /// Waits for the reply to the oldest unanswered request. `what` describes it in the error if it was refused.
-    pub(super) fn reply(&mut self, what: impl FnOnce() -> String) -> Result<Reply, Failed> {
+    pub(crate) fn reply(&mut self, what: impl FnOnce() -> String) -> Result<Reply, Failed> {
         let payload = self.payload()?;
         let (header, body) = ReplyHeader::decode(&payload).map_err(io::Error::other)?;
         match header.err {
@@ -158,7 +158,7 @@ impl OwnSession {
     }
 
     /// Returns the names of a node's children; none if there is no such node.
-    pub(super) fn children(&mut self, path: &str) -> Result<Vec<String>, Failed> {
+    pub(crate) fn children(&mut self, path: &str) -> Result<Vec<String>, Failed> {
         self.ask(&jute::Request::GetChildren { path: path.into(), watch: false })?;
         let reply = match self.reply(|| path.to_owned()) {
             Err(Failed::Refused { code: Some(ErrorCode::NoNode), .. }) => return Ok(Vec::new()),

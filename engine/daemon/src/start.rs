@@ -1,20 +1,23 @@
 //! Starts a server from its configuration, and runs it.
 
-use crate::admin::{self, Access, AdminContext, Progress, Secure, Site};
+use crate::admin::{self, Access, AdminContext, Secure, Site};
 use crate::audit::AuditLog;
-use crate::config::key_type::{Key, parse_ensemble_id};
-use crate::config::{Address, Config, Ensemble, PeerSasl, PeerTls, keys};
-use crate::executor::{self, ClientPort, Clock, Executors, Plan, ServerStatus};
-use crate::exit::ServerFailed;
-use crate::four_letter::{Environment, Word};
+use crate::error::ServerFailed;
+use crate::executor::{self, ClientPort, Executors, Plan, ServerContext};
+use crate::monitoring::Monitor;
+use crate::read_policy::ReadPolicy;
 use crate::reload::{Current, Live, Operator, Reload, connection_limits};
-use crate::sasl::{PeerLogin, Users};
+use crate::reports::Reports;
+use crate::sasl::{self, PeerLogin, Users};
 use crate::storage::StorageSettings;
 use crate::takeover::Takeover;
 use crate::takeover::ports::{Port, SharedPorts};
 use crate::takeover::record::Record;
 use crate::tls::{CertificateNames, Renewals};
-use crate::{directory, doctor, logging, reports, sasl, version};
+use crate::{directory, logging, reports};
+use ringkeeper_config::four_letter::Word;
+use ringkeeper_config::key_type::{Key, parse_ensemble_id};
+use ringkeeper_config::{Address, Config, Ensemble, PeerSasl, PeerTls, keys};
 use ringkeeper_core::acl::Schemes;
 use ringkeeper_core::defect::Defects;
 use ringkeeper_core::frontend::{FrontendConfig, Members};
@@ -25,12 +28,16 @@ use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{ReconfigConfig, ReplicaConfig};
 use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::zab::{Quorum, Timing};
+use ringkeeper_host::cgroup;
+use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::{Admission, LinkLimits, LinkLogin, LinkSasl, LinkTls, LinksConfig, PeerAddress};
 use ringkeeper_net::{
     ConnectionLimiter, DEFAULT_BACKLOG, ListenerProtocol, Listening, Rules, SocketOptions, SocketsConfig, TlsEndpoint,
     first_that_listens, raise_fd_limit,
 };
 use ringkeeper_node::Clock as _;
+use ringkeeper_status::four_letter::Environment;
+use ringkeeper_status::version;
 use rustix::fs::statvfs;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, IsTerminal as _};
@@ -52,18 +59,18 @@ const SNAPSHOTS_PER_DISK: u64 = 16;
 const SNAPSHOT_PART: u64 = 4;
 
 /// Means to change the settings and the log level of a running server.
-pub(crate) struct Operating {
+pub struct Operating {
     /// Reads the configuration again.
-    pub(crate) reload: Reload,
+    pub reload: Reload,
     /// Changes the log filter.
-    pub(crate) logging: logging::Handle,
+    pub logging: logging::Handle,
 }
 
 /// Runs the server until a signal stops it.
-pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFailed> {
+pub fn run(config: Config, operating: Operating) -> Result<(), ServerFailed> {
     let chosen = executor::choose(&config);
     let name = chosen.as_ref().map_or("none", |runtime| runtime.name());
-    tracing::info!("ringkeeper {}: {}; runtime {name}", version::long(), config.announcement());
+    info!("ringkeeper {}: {}; runtime {name}", version::long(), config.announcement());
     let runtime = chosen?;
     let start = |what| move |source| ServerFailed::Start { what, source };
     let descriptors = raise_fd_limit().map_err(start("raising the open file limit"))?;
@@ -107,18 +114,21 @@ pub(crate) fn run(config: Config, operating: Operating) -> Result<(), ServerFail
         oracle,
     };
     operator.start().map_err(start("the configuration reload thread"))?;
-    let status = status(&config, live, ports, shared_ports, endpoint.clone(), peer_endpoint.clone());
+    let takeover = Takeover::of(&config, peer_endpoint.clone(), Arc::clone(&shared_ports)).map(Arc::new);
+    let features = Features { takeover, shared_ports, reports: Arc::default() };
+    let status = server_context(&config, live, ports, endpoint.clone(), &features);
     let audit = config.audit.as_ref().map(|audit| AuditLog::open(audit, &status.environment.user_name, wall()));
     let audit = audit.transpose().map_err(start("the audit log"))?.map(Arc::new);
-    let status = Arc::new(ServerStatus { audit: audit.clone(), ..status });
-    if status.takeover.is_some() || !status.shared_ports.shared().is_empty() {
-        status.shared_ports.start(configured, Arc::clone(&status.client_port)).map_err(start("the client ports"))?;
+    let status = Arc::new(ServerContext { audit: audit.clone(), ..status });
+    if features.takeover.is_some() || !features.shared_ports.shared().is_empty() {
+        features.shared_ports.start(configured, Arc::clone(&status.client_port)).map_err(start("the client ports"))?;
     }
     let executors = Executors::new(u8::try_from(config.executors.client_cores).unwrap_or(u8::MAX));
     let progress = Arc::clone(&status.progress);
-    serve_http(&config, &executors, &progress, &status, http)?;
+    serve_http(&config, &executors, &status, &features, http)?;
     if config.ensemble.is_some() || config.admin.listen.is_some() {
-        reports::start(Arc::clone(&status), executors.clone()).map_err(start("the status reporting thread"))?;
+        reports::start(features.reports, Arc::clone(&status), executors.clone())
+            .map_err(start("the status reporting thread"))?;
     }
     let sockets = sockets(&config, limiter, endpoint);
     let mut secret = [0; 32];
@@ -161,13 +171,13 @@ impl Ports {
             let port = socket.local_addr()?.port();
             match protocol {
                 ListenerProtocol::Tls => {
-                    tracing::info!(port, "listening for TLS");
+                    info!(port, "listening for TLS");
                     ports.secure = Some(port);
                 }
                 ListenerProtocol::Plain | ListenerProtocol::Either => {
-                    tracing::info!(port, "listening");
+                    info!(port, "listening");
                     if io::stderr().is_terminal() {
-                        tracing::info!("to open a shell, run: ringkeeper cli -s localhost:{port}");
+                        info!("to open a shell, run: ringkeeper cli -s localhost:{port}");
                     }
                     ports.plain = Some(port);
                 }
@@ -177,17 +187,23 @@ impl Ports {
     }
 }
 
-fn status(
+/// The features that the event loop calls through its hooks.
+struct Features {
+    takeover: Option<Arc<Takeover>>,
+    shared_ports: Arc<SharedPorts>,
+    reports: Arc<Reports>,
+}
+
+fn server_context(
     config: &Config,
     live: Arc<Live>,
     ports: Ports,
-    shared_ports: Arc<SharedPorts>,
     tls: Option<TlsEndpoint>,
-    peer_tls: Option<TlsEndpoint>,
-) -> ServerStatus {
+    features: &Features,
+) -> ServerContext {
     let configured = |open: u16, address: &Address| if address.port == 0 { open } else { address.port };
     let given = ports.plain.map(|open| configured(open, &config.clients.address));
-    ServerStatus {
+    ServerContext {
         live,
         environment: Environment::gather(),
         data: config.data.clone(),
@@ -197,11 +213,12 @@ fn status(
         certificate_names: certificate_names(config),
         ensemble: config.ensemble.clone().map(Arc::new),
         audit: None,
-        takeover: Takeover::of(config, peer_tls, Arc::clone(&shared_ports)).map(Arc::new),
-        shared_ports,
+        takeover: features.takeover.clone().map(|takeover| takeover as _),
+        shared_ports: Arc::clone(&features.shared_ports) as _,
         progress: Arc::default(),
-        read_policy: crate::admin::ReadPolicy::of(config),
-        reports: Arc::default(),
+        read_policy: ReadPolicy::of(config),
+        reports: Arc::clone(&features.reports) as _,
+        monitoring: Box::new(Monitor),
     }
 }
 
@@ -220,8 +237,8 @@ struct HttpTls {
 fn serve_http(
     config: &Config,
     executors: &Executors,
-    progress: &Arc<Progress>,
-    status: &Arc<ServerStatus>,
+    status: &Arc<ServerContext>,
+    features: &Features,
     tls: HttpTls,
 ) -> Result<(), ServerFailed> {
     let settings = &config.admin;
@@ -232,8 +249,8 @@ fn serve_http(
     };
     let admin_tls = tls.admin.map(|endpoint| Secure { endpoint, or_plain: settings.or_plain });
     let metrics_tls = tls.metrics.map(|endpoint| Secure { endpoint, or_plain: false });
-    let context =
-        AdminContext::new(executors.clone(), Arc::clone(progress), Arc::clone(status), settings.clone(), access);
+    let (takeover, reports) = (features.takeover.clone(), Arc::clone(&features.reports));
+    let context = AdminContext::new(executors.clone(), Arc::clone(status), takeover, reports, settings.clone(), access);
     let context = Arc::new(context);
     let secure_metrics = settings.secure_metrics.as_ref().map(|(address, _)| address);
     let sites: [(Option<&Address>, Site, &'static str, Option<Secure>); 3] = [
@@ -249,8 +266,8 @@ fn serve_http(
         let speaks = secure.as_ref().map_or("HTTP", Secure::speaks);
         admin::serve(listener, site, Arc::clone(&context), secure).map_err(failed)?;
         match site {
-            Site::Admin => tracing::info!(port, commands = settings.command_url, speaks, "admin server listening"),
-            Site::Metrics => tracing::info!(port, speaks, "metrics listening"),
+            Site::Admin => info!(port, commands = settings.command_url, speaks, "admin server listening"),
+            Site::Metrics => info!(port, speaks, "metrics listening"),
         }
     }
     Ok(())
@@ -272,7 +289,7 @@ fn bind(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>,
         let port =
             Port { address: address.clone(), is_secure: protocol == ListenerProtocol::Tls, is_open: bound.is_some() };
         if !port.is_open {
-            tracing::info!(wanted = address.port, "ZooKeeper uses the client port: it will be opened at the takeover");
+            info!(wanted = address.port, "ZooKeeper uses the client port: it will be opened at the takeover");
             shared.share([address.port]);
         }
         let socket = bound.map_or_else(|| bind_one(config, rows, whom, &Address { port: 0, ..address.clone() }), Ok)?;
@@ -377,7 +394,7 @@ fn defects() -> Defects {
         "ElectionIgnoresZxid" => Defect::ElectionIgnoresZxid,
         _ => panic!("PLANTED_DEFECT={name}: this bug cannot be injected here"),
     };
-    tracing::warn!("this server runs with an injected bug, for testing: {name}");
+    warn!("this server runs with an injected bug, for testing: {name}");
     Defects::injected(defect)
 }
 
@@ -454,7 +471,7 @@ fn history_bytes(config: &Config, ensemble: &Ensemble) -> u64 {
         return ensemble.history_bytes;
     }
     let memory = config.limits.memory;
-    let limit = memory.bytes.or_else(doctor::memory_limit).unwrap_or(0);
+    let limit = memory.bytes.or_else(cgroup::memory_limit).unwrap_or(0);
     MemoryBound { limit, percent: memory.percent }.history(ensemble.history_bytes)
 }
 

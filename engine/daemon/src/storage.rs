@@ -1,9 +1,9 @@
 //! Storage settings, and recovery of the stored state.
 
-use crate::config::key_type::parse_purge_interval;
-use crate::config::{Config, keys};
 use crate::directory::{Owner, Places};
-use crate::executor::Clock;
+use ringkeeper_config::key_type::parse_purge_interval;
+use ringkeeper_config::{Config, keys};
+use ringkeeper_host::clock::Clock;
 use ringkeeper_node::{Clock as _, OnDamage, Recovered, recover_or_give_up};
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
@@ -137,7 +137,7 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     let log = Log::go_live(recovery, &log_disk, settings.driver, clock.now()).await?;
     report(&state, began);
     if settings.bootstrap && state.epochs.shared {
-        tracing::warn!(
+        warn!(
             "ensemble.bootstrap has no effect while any other server has data: this server already belongs to its \
              ensemble; remove the setting"
         );
@@ -148,10 +148,10 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
 fn report(state: &Recovered, began: Instant) {
     let summary = &state.summary;
     for damaged in &summary.damaged_snapshots {
-        tracing::error!("snapshot not usable: {damaged}");
+        error!("snapshot not usable: {damaged}");
     }
     if let Some((file, offset)) = &summary.torn {
-        tracing::warn!(
+        warn!(
             file,
             offset,
             "truncated an incomplete write at the end of the transaction log; as far as can be determined, it was \
@@ -161,5 +161,5 @@ fn report(state: &Recovered, began: Instant) {
     let snapshot = summary.snapshot.map_or("none".to_owned(), |zxid| zxid.to_string());
     let (ms, nodes) = (began.elapsed().as_millis() as u64, state.tree.node_count());
     let (replayed, committed) = (summary.frames, summary.committed);
-    tracing::info!(snapshot, replayed, %committed, last_zxid = %summary.last, nodes, ms, "state recovered");
+    info!(snapshot, replayed, %committed, last_zxid = %summary.last, nodes, ms, "state recovered");
 }

@@ -1,55 +1,83 @@
 //! The only clock of the server. The core reads none: it is given the time.
 
 use ringkeeper_core::ids::{self, WallMs};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The origin lies this far before the start, so that "never" and "at start" are different instants.
 const HEAD_START: ids::Instant = ids::Instant(1_000_000_000);
 
 /// Readings of all clocks at one time, and the time of the start.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Readings {
-    pub(crate) now: ids::Instant,
+pub struct Readings {
+    pub now: ids::Instant,
     /// The wall clock, in microseconds.
-    pub(crate) wall_us: u64,
-    pub(crate) started: ids::Instant,
+    pub wall_us: u64,
+    pub started: ids::Instant,
 }
 
 /// Readings of the monotonic clock, from an origin shortly before the start, and of the wall clock.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub struct Clock {
     start: std::time::Instant,
 }
 
 impl Clock {
-    pub(crate) fn start() -> Clock {
+    pub fn start() -> Clock {
         Clock { start: std::time::Instant::now() }
     }
 
     /// Microseconds since 1970 by the wall clock; before 1970 it is 1970.
-    pub(crate) fn wall_micros(&self) -> u64 {
+    #[inline]
+    pub fn wall_micros(&self) -> u64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
     }
 
     /// Reads all clocks, for the server's status.
-    pub(crate) fn readings(&self) -> Readings {
+    pub fn readings(&self) -> Readings {
         Readings { now: ringkeeper_node::Clock::now(self), wall_us: self.wall_micros(), started: self.started() }
     }
 
-    pub(crate) fn started(&self) -> ids::Instant {
+    pub fn started(&self) -> ids::Instant {
         HEAD_START
     }
 }
 
 impl ringkeeper_node::Clock for Clock {
+    #[inline]
     fn now(&self) -> ids::Instant {
         HEAD_START.plus(self.start.elapsed())
     }
 
     /// Before 1970 it is 1970.
+    #[inline]
     fn wall(&self) -> WallMs {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+    }
+}
+
+/// Returns the CPU time of this thread, user and system.
+pub fn thread_time() -> Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` is a valid timespec for the kernel to fill.
+    if unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) } != 0 {
+        return Duration::ZERO;
+    }
+    Duration::new(u64::try_from(time.tv_sec).unwrap_or(0), u32::try_from(time.tv_nsec).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::thread_time;
+
+    #[test]
+    fn time_passes_for_whom_works() {
+        let before = thread_time();
+        let mut sum = 0u64;
+        while thread_time() == before {
+            sum = std::hint::black_box(sum.wrapping_add(1));
+        }
+        assert!(thread_time() > before);
     }
 }

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 /// A temporary directory, which is removed when this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Scratch(PathBuf);
+pub struct Scratch(PathBuf);
 
 impl Scratch {
     /// Creates a directory in `parent`, with a name that begins with `purpose`.
-    pub(crate) fn new(parent: &Path, purpose: &str) -> io::Result<Scratch> {
+    pub fn new(parent: &Path, purpose: &str) -> io::Result<Scratch> {
         let mut n = 0;
         loop {
             let path = parent.join(format!("{purpose}-{}-{n}", std::process::id()));
@@ -24,7 +24,7 @@ impl Scratch {
         }
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.0
     }
 }

@@ -16,20 +16,20 @@ use std::time::{Duration, UNIX_EPOCH};
 const SHOWN: usize = 60;
 
 /// JSON object whose fields keep their order.
-pub(crate) type Object = Map<String, Value>;
+pub type Object = Map<String, Value>;
 
-pub(crate) fn object(value: Value) -> Object {
+pub fn object(value: Value) -> Object {
     let Value::Object(fields) = value else { unreachable!("{value} is no object") };
     fields
 }
 
 /// Formats a zxid as people write it.
-pub(crate) fn zxid(zxid: impl Into<i128>) -> Value {
+pub fn zxid(zxid: impl Into<i128>) -> Value {
     format!("0x{:x}", zxid.into()).into()
 }
 
 /// Formats a time in UTC, to the millisecond.
-pub(crate) fn moment(at: WallMs) -> String {
+pub fn moment(at: WallMs) -> String {
     let since = Duration::from_millis(u64::try_from(at.0).unwrap_or(0));
     UNIX_EPOCH.checked_add(since).map_or_else(String::new, |at| humantime::format_rfc3339_millis(at).to_string())
 }
@@ -54,12 +54,12 @@ fn acl<'a>(entries: impl Iterator<Item = (i32, &'a str, &'a str)>) -> Value {
 }
 
 /// Formats a node's ACL; `None` is the open one.
-pub(crate) fn acl_of(entries: Option<&[Acl]>) -> Value {
+pub fn acl_of(entries: Option<&[Acl]>) -> Value {
     entries.map_or("world:anyone:cdrwa".into(), |entries| acl(entries.iter().map(|e| (e.perms, &*e.scheme, &*e.id))))
 }
 
 /// Returns a node's kind in one word, with its session or time to live.
-pub(crate) fn kind(kind: Option<Kind>) -> (&'static str, Value) {
+pub fn kind(kind: Option<Kind>) -> (&'static str, Value) {
     match kind {
         Some(Kind::Persistent) => ("persistent", Value::Null),
         Some(Kind::Ephemeral(id)) => ("ephemeral", id.to_string().into()),
@@ -70,7 +70,7 @@ pub(crate) fn kind(kind: Option<Kind>) -> (&'static str, Value) {
 }
 
 /// Describes a node with all fields of its stat.
-pub(crate) fn node(path: &str, node: &Node<'_>, with_data: bool) -> Object {
+pub fn node(path: &str, node: &Node<'_>, with_data: bool) -> Object {
     let stat = node.stat();
     let (word, of) = kind(Some(node.kind()));
     let mut fields = object(json!({
@@ -97,7 +97,7 @@ pub(crate) fn node(path: &str, node: &Node<'_>, with_data: bool) -> Object {
 }
 
 /// Describes a transaction of Ringkeeper. If its body cannot be read, the type is `damaged`.
-pub(crate) fn frame(frame: &Frame<'_>, committed: bool) -> Object {
+pub fn frame(frame: &Frame<'_>, committed: bool) -> Object {
     let mut fields = head(frame.zxid().0.into(), frame.wall(), frame.session().0, frame.cxid());
     if !committed {
         fields.insert("committed".to_owned(), false.into());
@@ -107,7 +107,7 @@ pub(crate) fn frame(frame: &Frame<'_>, committed: bool) -> Object {
 }
 
 /// Describes a transaction of ZooKeeper.
-pub(crate) fn entry(entry: &Entry) -> Object {
+pub fn entry(entry: &Entry) -> Object {
     let header = &entry.header;
     let mut fields = head(header.zxid.into(), WallMs(header.time), header.session, header.cxid);
     fields.extend(object(zookeepers(&entry.txn)));
@@ -213,7 +213,7 @@ fn set_acl(path: &str, acl: Value, aversion: i32) -> Value {
 }
 
 /// Writes an object as one line: JSON, or text for people.
-pub(crate) fn write(out: &mut impl Write, fields: Object, json: bool) -> io::Result<()> {
+pub fn write(out: &mut impl Write, fields: Object, json: bool) -> io::Result<()> {
     match json {
         true => writeln!(out, "{}", Value::Object(fields)),
         false => writeln!(out, "{}", line(&fields)),

@@ -1,9 +1,15 @@
-//! Works on stored state while no server uses it: reads it, backs it up, and creates directories that a server can start from.
+//! Works on stored state while no server uses it: reads it, backs it up, and creates directories that a server can start
+//! from.
+//!
+//! This crate is internal: its API may change in any release.
 
-pub(crate) mod backup;
-pub(crate) mod describe;
-pub(crate) mod source;
-pub(crate) mod unfinished;
-pub(crate) mod zookeeper;
+#![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
-pub(crate) use source::Directories;
+pub mod backup;
+pub mod describe;
+pub mod directories;
+pub mod source;
+pub mod unfinished;
+pub mod zookeeper;
+
+pub use directories::Directories;

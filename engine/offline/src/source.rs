@@ -1,13 +1,14 @@
 //! Reads and writes stored state: a server's directories or a single snapshot, of Ringkeeper or of ZooKeeper.
 
-use super::unfinished::{self, Unfinished};
-use super::zookeeper::{self, ZooKeeperDirs};
-use crate::executor::Clock;
-use crate::scratch::Scratch;
+use crate::directories::{Directories, NO_CONTENT, names, new_identity};
+use crate::unfinished::{self, Unfinished};
+use crate::zookeeper::{self, ZooKeeperDirs};
 use anyhow::Context as _;
 use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{Epoch, Zxid};
 use ringkeeper_core::tree::{Applied, Loader, Tree};
+use ringkeeper_host::clock::Clock;
+use ringkeeper_host::scratch::Scratch;
 use ringkeeper_node::{Clock as _, recover};
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::{Disk, FsDisk, LOCK, ViewDisk};
@@ -19,16 +20,14 @@ use ringkeeper_txnlog::snapshot::{Origin, SnapshotHead, SnapshotReader, snapshot
 use ringkeeper_txnlog::{Log, LogEvent};
 use ringkeeper_zookeeper_files as files;
 use std::fs::{File, TryLockError};
-use std::hash::{BuildHasher, RandomState};
-use std::io;
-use std::io::Read as _;
-use std::os::unix::fs::{OpenOptionsExt as _, symlink};
+use std::io::{self, Read as _};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Place of a stored state.
-pub(crate) enum Source {
+pub enum Source {
     /// Directories of a server: its newest snapshot and the log after it.
     Directories(Directories),
     /// A single snapshot.
@@ -42,7 +41,7 @@ pub(crate) enum Source {
 impl Source {
     /// Recognises the kind of state at a path. `log` is the directory of the log, if that is a separate one.
     /// Errors: there is no stored state.
-    pub(crate) fn find(path: &Path, log: Option<&Path>) -> anyhow::Result<Source> {
+    pub fn find(path: &Path, log: Option<&Path>) -> anyhow::Result<Source> {
         if path.is_dir() {
             return Ok(match zookeeper::is_one(path) {
                 true => Source::ZooKeeper(ZooKeeperDirs::find(path, log)?),
@@ -63,7 +62,7 @@ impl Source {
     }
 
     /// Reads the state, with every check. Calls `progress` at irregular steps.
-    pub(crate) fn read(&self, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
+    pub fn read(&self, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
         match self {
             Source::Directories(directories) => {
                 let read = directories.patiently(|dirs| Ok(read(dirs)?.tree));
@@ -93,7 +92,7 @@ fn zxid_within(path: &Path) -> anyhow::Result<Option<Zxid>> {
 
 /// Reads a snapshot file of Ringkeeper's, under any name.
 /// Errors: the file is damaged, or is no snapshot.
-pub(crate) fn read_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
+pub fn read_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<Tree> {
     if path.file_name().is_none_or(|name| snapshot_zxid(&name.to_string_lossy()).is_none()) {
         let zxid = zxid_within(path)?.with_context(|| format!("{} is not a Ringkeeper snapshot", path.display()))?;
         // The reader needs a proper name, so the file gets a second one.
@@ -126,27 +125,26 @@ pub(crate) fn read_snapshot(path: &Path, progress: &mut dyn FnMut()) -> anyhow::
 
 // State that a server has stored.
 
-pub(crate) struct Stored {
+pub struct Stored {
     /// State after the last transaction that is known to be committed.
-    pub(crate) tree: Tree,
+    pub tree: Tree,
     /// Epochs that the server has promised.
-    #[cfg_attr(not(test), expect(dead_code, reason = "for tests"))]
-    pub(crate) epochs: Epochs,
+    pub epochs: Epochs,
     /// Last transaction of the log, if it may not be committed by the ensemble.
-    pub(crate) unknown_through: Option<Zxid>,
+    pub unknown_through: Option<Zxid>,
     /// Damage and missing parts that this state does not include.
-    pub(crate) loss: Option<Loss>,
+    pub loss: Option<Loss>,
 }
 
 /// Reads the newest snapshot and the log after it. Changes nothing. All transactions of a stand-alone server are committed; the
 /// last ones of a server in an ensemble may not be.
-pub(crate) fn read(dirs: Dirs) -> Result<Stored, OpenError> {
+pub fn read(dirs: Dirs) -> Result<Stored, OpenError> {
     take_state(Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?, false)
 }
 
 /// Saves as much as possible from damaged directories, with all transactions, whether or not they are known to be committed.
 /// Files that the server has put aside count until a leader has brought it up to date.
-pub(crate) fn read_damaged(from: &Directories) -> anyhow::Result<Stored> {
+pub fn read_damaged(from: &Directories) -> anyhow::Result<Stored> {
     let has_lapsed = epochs::load(&*ViewDisk::new(&from.data))
         .is_ok_and(|epochs| epochs.is_some_and(|epochs| epochs.has_lost_data()));
     let view = |dir: &Path| if has_lapsed { ViewDisk::before_repair(dir) } else { ViewDisk::new(dir) };
@@ -171,25 +169,13 @@ fn take_state(mut recovery: Recovery, with_unknown: bool) -> Result<Stored, Open
 
 // Directories of a server.
 
-/// Names that an empty directory may hold: `myid` says nothing about the state, and file systems have `lost+found` at their
-/// top.
-pub(super) const NO_CONTENT: [&str; 2] = ["myid", "lost+found"];
-
 /// Number of attempts if a running server interferes, and the pause between them.
 const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Directories in which a server keeps its state. Both may be the same.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Directories {
-    /// Snapshots and the epoch record.
-    pub(crate) data: PathBuf,
-    pub(crate) log: PathBuf,
-}
-
 impl Directories {
     /// `log` defaults to `data`.
-    pub(crate) fn new(data: &Path, log: Option<&Path>) -> Directories {
+    pub fn new(data: &Path, log: Option<&Path>) -> Directories {
         Directories { data: data.to_owned(), log: log.unwrap_or(data).to_owned() }
     }
 
@@ -201,7 +187,7 @@ impl Directories {
 
     /// Opens the directories for reading, without a lock: a server can use them meanwhile.
     /// Errors: they hold no state of a server.
-    pub(crate) fn look_at(&self) -> anyhow::Result<Dirs> {
+    pub fn look_at(&self) -> anyhow::Result<Dirs> {
         self.must_exist()?;
         Ok(Dirs { log: ViewDisk::new(&self.log), data: ViewDisk::new(&self.data) })
     }
@@ -220,21 +206,21 @@ impl Directories {
 
     /// Opens and locks the directories for this process, and creates missing ones. Returns the log's directory a second time,
     /// as its concrete type.
-    pub(crate) fn take(&self) -> Result<(Dirs, Arc<FsDisk>), OpenError> {
+    pub fn take(&self) -> Result<(Dirs, Arc<FsDisk>), OpenError> {
         let data = FsDisk::open(&self.data)?;
         let log = if self.log == self.data { Arc::clone(&data) } else { FsDisk::open(&self.log)? };
         Ok((Dirs { log: Arc::clone(&log) as Arc<dyn Disk>, data }, log))
     }
 
     /// Returns true if a server runs on the directories.
-    pub(crate) fn in_use(&self) -> bool {
+    pub fn in_use(&self) -> bool {
         let lock = File::open(self.data.join(LOCK));
         lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
     /// Returns true if every transaction in the log is committed: a stand-alone server is its own majority. While it runs, it
     /// may not have synced the last ones.
-    pub(crate) fn is_committed(&self, epochs: Epochs) -> bool {
+    pub fn is_committed(&self, epochs: Epochs) -> bool {
         !epochs.shared && !self.in_use()
     }
 
@@ -250,7 +236,7 @@ impl Directories {
     }
 
     /// Errors: the directories hold no state of a server, or an incomplete one.
-    pub(crate) fn must_exist(&self) -> anyhow::Result<()> {
+    pub fn must_exist(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
             !unfinished::is_one(&self.data),
             "{} {}; {}",
@@ -279,18 +265,13 @@ impl Directories {
     }
 
     /// Errors: one of them holds anything other than the remains of an interrupted [`found`].
-    pub(crate) fn must_be_empty(&self) -> anyhow::Result<()> {
+    pub fn must_be_empty(&self) -> anyhow::Result<()> {
         unfinished::must_be_free(self)
     }
 }
 
-/// Creates a file that only its owner can read: ACLs no longer protect its content.
-pub(crate) fn create(path: &Path) -> io::Result<File> {
-    File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)
-}
-
 /// Errors: the directory holds anything. It need not exist.
-pub(crate) fn must_be_empty(dir: &Path) -> anyhow::Result<()> {
+pub fn must_be_empty(dir: &Path) -> anyhow::Result<()> {
     let names = match names(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(e) => anyhow::bail!("reading {}: {e}", dir.display()),
@@ -303,11 +284,6 @@ pub(crate) fn must_be_empty(dir: &Path) -> anyhow::Result<()> {
             dir.display()
         ),
     }
-}
-
-/// Returns all names in a directory. Parts that are no valid text are replaced.
-pub(crate) fn names(dir: &Path) -> io::Result<Vec<String>> {
-    std::fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
 // Creates directories from which a server starts with a given state and no past. They equal those of a server that
@@ -324,7 +300,7 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 
 /// Writes the state, without the members of its former ensemble, into directories, which must be empty. `epoch` is the newest one in
 /// the state's past.
-pub(crate) fn found(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
+pub fn found(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
     tree.forget_ensemble();
     let unfinished = Unfinished::begin(directories)?;
     let written = write(&unfinished.inside, tree, epoch).map_err(anyhow::Error::from);
@@ -356,11 +332,6 @@ fn write(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> Result<(),
     install(&mut log, tree, clock)?;
     let failed = |failure: ringkeeper_txnlog::error::LogFailed| OpenError::Refused(failure.to_string());
     pollster::block_on(log.close(|| clock.now())).map_err(failed)
-}
-
-/// Returns a random number other than 0.
-pub(crate) fn new_identity() -> u64 {
-    RandomState::new().hash_one(std::process::id()) | 1
 }
 
 fn install(log: &mut Log, tree: &mut Tree, clock: Clock) -> Result<(), OpenError> {
@@ -409,6 +380,7 @@ fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::directories::create;
     use ringkeeper_core::tree::{Builder, NodeState};
     use std::fs;
     use std::os::unix::fs::PermissionsExt as _;

@@ -5,7 +5,7 @@
 //! replaces the first one. An interruption leaves directories that are untouched, that are complete, or that every server
 //! refuses, older releases too.
 
-use super::source::{Directories, NO_CONTENT, create, names, new_identity};
+use crate::directories::{Directories, NO_CONTENT, create, names, new_identity};
 use anyhow::Context as _;
 use ringkeeper_txnlog::disk::{LOCK, PROBE};
 use ringkeeper_txnlog::epochs::EPOCHS;
@@ -27,8 +27,8 @@ const MAGIC: &[u8; 8] = b"RK-EPOCH";
 /// Version of the record. A server that finds a higher version than its own reports data of a newer release, and never damage.
 const VERSION: u32 = u32::MAX;
 /// Message about an unfinished directory, and its remedy.
-pub(crate) const WRONG: &str = "is incomplete: a restore or an import into it was interrupted, or is still running";
-pub(crate) const REMEDY: &str = "run the same `ringkeeper restore` or `ringkeeper import` again";
+pub const WRONG: &str = "is incomplete: a restore or an import into it was interrupted, or is still running";
+pub const REMEDY: &str = "run the same `ringkeeper restore` or `ringkeeper import` again";
 const NOTE: &[u8] = b"An interrupted restore or import left this directory. Run the same command again.\n";
 
 /// Returns the epoch record that keeps servers away.
@@ -61,7 +61,7 @@ fn marked(data: &Path) -> io::Result<Option<u64>> {
 }
 
 /// Returns true if a restore or an import into this data directory was interrupted, or is still going on.
-pub(crate) fn is_one(data: &Path) -> bool {
+pub fn is_one(data: &Path) -> bool {
     marked(data).is_ok_and(|id| id.is_some())
 }
 

@@ -1,6 +1,6 @@
 //! Reads and writes directories of ZooKeeper.
 
-use super::source::{create, names};
+use crate::directories::{create, names};
 use anyhow::Context as _;
 use ringkeeper_core::ids::Epoch;
 use ringkeeper_core::session::password;
@@ -14,18 +14,18 @@ use std::path::{Path, PathBuf};
 const VERSION: &str = "version-2";
 
 /// Directories in which a ZooKeeper server keeps its state.
-pub(crate) struct ZooKeeperDirs {
+pub struct ZooKeeperDirs {
     snapshots: PathBuf,
     logs: PathBuf,
     /// Hints for the operator.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
 impl ZooKeeperDirs {
     /// Finds the files from `dataDir` and `dataLogDir`, from the folders `version-2` in them, or from copies of those folders
     /// under any name.
     /// Errors: there is no such folder, or one holds files that belong in the other.
-    pub(crate) fn find(data: &Path, log: Option<&Path>) -> anyhow::Result<ZooKeeperDirs> {
+    pub fn find(data: &Path, log: Option<&Path>) -> anyhow::Result<ZooKeeperDirs> {
         let snapshots = versioned(data)?;
         let logs = log.map(versioned).transpose()?.unwrap_or_else(|| snapshots.clone());
         let read_names = |dir: &Path| names(dir).with_context(|| format!("reading {}", dir.display()));
@@ -66,7 +66,7 @@ impl ZooKeeperDirs {
 
     /// Returns the newest epoch that the server has promised; 0 if it has recorded none. An unreadable record, as a full disk
     /// leaves it, only adds to `notes`: an import founds a new ensemble, which is not bound by promises to the old one.
-    pub(crate) fn accepted_epoch(&mut self) -> Epoch {
+    pub fn accepted_epoch(&mut self) -> Epoch {
         let mut newest = 0;
         for name in ["acceptedEpoch", "currentEpoch"] {
             let path = self.snapshots.join(name);
@@ -87,7 +87,7 @@ impl ZooKeeperDirs {
     }
 
     /// Returns the paths for messages.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         match self.logs == self.snapshots {
             true => self.snapshots.display().to_string(),
             false => format!("{} and {}", self.snapshots.display(), self.logs.display()),
@@ -120,7 +120,7 @@ pub(crate) fn has_files(dir: &Path) -> bool {
 }
 
 /// Returns true if this is a directory of ZooKeeper, in any of the accepted forms.
-pub(crate) fn is_one(dir: &Path) -> bool {
+pub fn is_one(dir: &Path) -> bool {
     dir.join(VERSION).is_dir() || dir.ends_with(VERSION) || has_files(dir)
 }
 
@@ -140,7 +140,7 @@ impl Files for ZooKeeperDirs {
 }
 
 /// Writes a directory that ZooKeeper can start from: a snapshot and epochs. Returns the size of the snapshot in bytes.
-pub(crate) fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64> {
+pub fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64> {
     let inside = dir.join(VERSION);
     std::fs::create_dir_all(&inside).with_context(|| format!("creating {}", inside.display()))?;
     let zxid = tree.last_zxid();
@@ -158,15 +158,12 @@ pub(crate) fn write(dir: &Path, tree: &Tree, digest: bool) -> anyhow::Result<u64
 
 /// Returns the number of sessions that no client can resume at ZooKeeper, which expects passwords that it derives from the IDs.
 /// They are written all the same: their ephemeral znodes must stay until their clients have had time to notice.
-pub(crate) fn unresumable_sessions(tree: &Tree) -> usize {
+pub fn unresumable_sessions(tree: &Tree) -> usize {
     tree.sessions().filter(|(id, entry)| entry.passwd != password(*id)).count()
 }
 
 /// Writes a file that gets its name only when all of it is on the disk.
-pub(crate) fn whole_file<T>(
-    path: &Path,
-    fill: impl FnOnce(&mut BufWriter<File>) -> io::Result<T>,
-) -> anyhow::Result<T> {
+pub fn whole_file<T>(path: &Path, fill: impl FnOnce(&mut BufWriter<File>) -> io::Result<T>) -> anyhow::Result<T> {
     let tmp = path.with_added_extension("tmp");
     let written = create(&tmp).and_then(|file| {
         let mut file = BufWriter::with_capacity(1 << 20, file);

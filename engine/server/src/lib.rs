@@ -1,30 +1,21 @@
-//! The server around the pure core: configuration, command line, executors, and monitoring.
+//! The `ringkeeper` program: the command line ([`cli`]) with its tools, and `doctor`.
+//!
+//! The server itself is `ringkeeper-daemon`, whose documentation says where a client is throttled. Settings are declared
+//! and read in `ringkeeper-config`; the command line generates its flags from that table.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
-mod admin;
-mod admission;
-mod audit;
 pub mod cli;
-mod config;
-mod date;
-mod directory;
 mod doctor;
-mod executor;
-pub mod exit;
-pub mod four_letter;
-mod logging;
-mod membership_files;
-mod metrics;
-mod offline;
-mod reload;
-mod reports;
-mod sasl;
-mod scratch;
-mod secret;
-mod start;
-mod storage;
-mod takeover;
-mod tls;
 
-mod version;
+pub use ringkeeper_config::exit;
+
+/// Four-letter words: their names, the status that they show, and their responses.
+pub mod four_letter {
+    pub use ringkeeper_config::four_letter::{Opening, TELNET_INTERRUPT, Whitelist, Word};
+    pub use ringkeeper_status::four_letter::{Environment, answer};
+    pub use ringkeeper_status::{
+        Clocks, Connection, ConnectionSession, Deadlines, Descriptors, Directories, Latency, Members, Mode, Needs,
+        Reset, ServerStatus, WatchCounts, Watches,
+    };
+}

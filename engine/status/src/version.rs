@@ -1,10 +1,8 @@
 //! Version of the program, as it appears to users and to ZooKeeper clients.
 
-use std::sync::LazyLock;
-
 use ringkeeper_core::ids::WallMs;
-
-use crate::date;
+use ringkeeper_host::date;
+use std::sync::LazyLock;
 
 /// ZooKeeper release with whose behaviour this server is compatible. Clients parse the digits in the version line and choose
 /// features by them.

@@ -3,8 +3,8 @@
 use super::output::Output;
 use super::tls;
 use super::translation::Source;
-use crate::config::admin::PROMETHEUS;
-use crate::config::keys;
+use crate::settings::keys;
+use crate::typed::admin::PROMETHEUS;
 use std::net::IpAddr;
 use std::path::Path;
 

@@ -4,7 +4,7 @@ use super::element::{Budget, Element, Unresolved, printable};
 use super::machine::Machine;
 use super::substitute::Substituter;
 use super::{NotKeeper, xml, yaml};
-use crate::config::properties;
+use crate::properties;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -6,7 +6,8 @@ use super::output::{self, Output};
 use super::tracked::Node;
 use super::translation::Source;
 use super::{Loss, listeners};
-use crate::config::{address, keys};
+use crate::address::address;
+use crate::settings::keys;
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 

@@ -26,8 +26,8 @@ mod yaml;
 pub use loss::Loss;
 pub(super) use page::section;
 
-use super::{Config, Inputs};
 use crate::exit::Status;
+use crate::{Config, Inputs};
 use machine::{Machine, ThisMachine};
 use output::Output;
 use thiserror::Error;

@@ -2,7 +2,7 @@
 
 use super::tracked::Node;
 use super::{Loss, NotKeeper, Translated};
-use crate::config::Key;
+use crate::Key;
 use std::collections::HashSet;
 use std::fmt::Display;
 use std::ops::RangeInclusive;

@@ -46,7 +46,7 @@ The conversion fails if a protection would be lost, unless `--accept-loss NAME` 
 |---|---|
 ";
 
-pub(in crate::config) fn section() -> String {
+pub fn section() -> String {
     let mut page = TRANSLATED.to_owned();
     page.push_str("\nEvery other element or attribute gets a warning, except for these, which have no effect:\n\n");
     for path in WITHOUT_EFFECT {

@@ -4,7 +4,7 @@ use super::Loss;
 use super::output::Output;
 use super::tracked::Node;
 use super::translation::Source;
-use crate::config::keys;
+use crate::settings::keys;
 use std::path::Path;
 
 /// Number of disks that are followed from one that wraps another. It ends a cycle.

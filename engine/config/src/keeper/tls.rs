@@ -7,7 +7,8 @@ use super::Loss;
 use super::output::Output;
 use super::tracked::Node;
 use super::translation::Source;
-use crate::config::{ClientAuth, Whom, keys};
+use crate::settings::keys;
+use crate::{ClientAuth, Whom};
 use std::path::Path;
 
 /// Usual locations of the system's CA certificates.

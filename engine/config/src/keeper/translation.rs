@@ -6,8 +6,8 @@ use super::machine::Machine;
 use super::output::{self, Output};
 use super::tracked::Node;
 use super::{Loss, listeners, members, storage};
-use crate::config::{key_type, keys};
 use crate::four_letter::Word;
+use crate::settings::{key_type, keys};
 use ringkeeper_core::frame;
 
 /// Top-level elements that only the configuration of `clickhouse-server` has.

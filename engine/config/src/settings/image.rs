@@ -2,9 +2,8 @@
 //! Kubernetes sets.
 
 use super::key_type::Kind;
-use super::keys;
 use super::problem::{Problem, Problems};
-use super::settings::{Inputs, Setting, Source};
+use super::{Inputs, Setting, Source, keys};
 
 /// Variables and the settings that they become. If two images name one setting differently, both names count.
 const VARIABLES: &[(&str, &str)] = &[
@@ -62,7 +61,7 @@ const LEVELS: [&str; 2] = ["ZOO_LOG_LEVEL", "ZOO_LOG4J_PROP"];
 /// Prefix for any setting, with `_` for the dots in its name.
 const ANY: &str = "ZOO_CFG_";
 /// The images' variables for the number of this server. They count beside a configuration file, too, unless there is a `myid`.
-pub(super) const IDS: [&str; 2] = ["ZOO_MY_ID", "ZOO_SERVER_ID"];
+pub const IDS: [&str; 2] = ["ZOO_MY_ID", "ZOO_SERVER_ID"];
 const SERVERS: &str = "ZOO_SERVERS";
 const EXTRA: &str = "ZOO_CFG_EXTRA";
 /// Defaults of the images that differ from the server's own.
@@ -71,7 +70,7 @@ const TLS_PORT: &str = "3181";
 const PLAIN_PORT: &str = "2181";
 
 /// Returns the settings in those variables. They replace the configuration file and have its precedence.
-pub(super) fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
+pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     let logins = logins(inputs, problems);
     let mut told = |variable| told(&inputs.env, variable, problems);
     let id = IDS.iter().find_map(|variable| Some(setting(variable, keys::SERVER_ID.name, &told(variable)?)));
@@ -264,7 +263,7 @@ fn members(list: &str) -> Result<Vec<(String, String)>, String> {
 
 /// Returns true if Kubernetes has set the variable, as it does for each Service: `NAME_PORT=tcp://10.0.0.1:2181` and others
 /// beside `NAME_SERVICE_HOST`. A Service called ringkeeper-client thus sets `RINGKEEPER_CLIENT_PORT`.
-pub(super) fn is_link(env: &[(String, String)], variable: &str, value: &str) -> bool {
+pub(crate) fn is_link(env: &[(String, String)], variable: &str, value: &str) -> bool {
     let is_address = ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme));
     is_address
         || env.iter().filter_map(|(name, _)| name.strip_suffix("_SERVICE_HOST")).any(|service| {

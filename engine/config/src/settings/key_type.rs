@@ -3,6 +3,7 @@
 use crate::four_letter::Word;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use regex::{Regex, RegexBuilder};
 use ringkeeper_core::acl::DigestAlgorithm;
 use ringkeeper_core::sasl::names::NameRules;
 use ringkeeper_txnlog::config::Durability;
@@ -464,7 +465,7 @@ pub fn purge_interval(text: &str) -> Result<(), String> {
 }
 
 /// Reads ZooKeeper's purge interval. With 0 or less nothing is purged.
-pub(crate) fn parse_purge_interval(text: &str) -> Option<Duration> {
+pub fn parse_purge_interval(text: &str) -> Option<Duration> {
     const HOUR_MS: u64 = 3_600_000;
     let units = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", HOUR_MS), ("d", 24 * HOUR_MS)];
     let found = units.iter().find_map(|(unit, ms)| Some((text.strip_suffix(unit)?, *ms)));
@@ -473,11 +474,11 @@ pub(crate) fn parse_purge_interval(text: &str) -> Option<Duration> {
     Some(count.map_or(Duration::MAX, |count| Duration::from_millis(count.saturating_mul(ms))))
 }
 
-pub(crate) fn ensemble_id(text: &str) -> Result<(), String> {
+pub fn ensemble_id(text: &str) -> Result<(), String> {
     parse_ensemble_id(text).map(drop).ok_or_else(|| "is not a valid ensemble ID".to_owned())
 }
 
-pub(crate) fn parse_ensemble_id(text: &str) -> Option<u64> {
+pub fn parse_ensemble_id(text: &str) -> Option<u64> {
     u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16).ok().filter(|id| *id != 0)
 }
 
@@ -489,6 +490,38 @@ pub fn log_filter(text: &str) -> Result<(), String> {
     tracing_subscriber::EnvFilter::try_new(text)
         .map(drop)
         .map_err(|error| format!("is not a valid log filter: {error}"))
+}
+
+/// Checks for an absolute path without characters that need percent encoding.
+pub fn command_url(text: &str) -> Result<(), String> {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "/-_.~".contains(c);
+    let is_path = text.starts_with('/') && !text.trim_matches('/').is_empty() && text.chars().all(plain);
+    if is_path { Ok(()) } else { Err("is not a valid URL path".to_owned()) }
+}
+
+/// Checks for a list of host names, each of which may be `*` or begin with `*.`.
+pub(crate) fn host_names(text: &str) -> Result<(), String> {
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let is_valid = |entry: &&str| {
+        *entry == "*"
+            || is_name(entry.strip_prefix("*.").unwrap_or(entry))
+            || entry.trim_matches(['[', ']']).parse::<std::net::Ipv6Addr>().is_ok()
+    };
+    match list(text).find(|entry| !is_valid(entry)) {
+        Some(entry) => Err(format!("contains `{entry}`, which is not a host name without scheme and port")),
+        None => Ok(()),
+    }
+}
+
+/// Compiles the pattern for the names of servers, so that it matches only whole names.
+///
+/// # Errors
+/// Describes the syntax error.
+pub fn server_names(pattern: &str) -> Result<Regex, String> {
+    // Checked alone first: `a)|(b` would be valid inside the group, and escape the anchors.
+    self::pattern(pattern)?;
+    let whole = RegexBuilder::new(&format!("^(?:{pattern})$")).case_insensitive(true).build();
+    whole.map_err(|_| "is too large, or ends in a comment".to_owned())
 }
 
 #[cfg(test)]

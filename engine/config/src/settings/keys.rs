@@ -2,7 +2,8 @@
 //! [`super::zookeeper`] lists the known settings of ZooKeeper that have none.
 
 use super::key_type::{self, Group, Key};
-use super::{admin, takeover, zookeeper};
+use super::zookeeper;
+use crate::origin;
 
 macro_rules! keys {
     ($($id:ident = $key:expr;)*) => {
@@ -158,7 +159,7 @@ keys! {
         .means("JAAS section with the credentials that this server uses to authenticate to other servers.");
     QUORUM_SERVICE = Key::text("quorum.auth.kerberos.servicePrincipal", Group::PeerTls).or("zkquorum/localhost")
         .means("Kerberos service principal of the other servers. In a value such as `zkquorum/_HOST`, `_HOST` is replaced by the host in each server's server.N entry.");
-    QUORUM_SERVER_NAMES = Key::shaped("quorum.auth.serverNameRegex", Group::PeerTls, "regular expression", "zk[0-9]+[.]example[.]com", |text| super::server_names(text).map(drop)).live()
+    QUORUM_SERVER_NAMES = Key::shaped("quorum.auth.serverNameRegex", Group::PeerTls, "regular expression", "zk[0-9]+[.]example[.]com", |text| key_type::server_names(text).map(drop)).live()
         .means("Pattern for the names of all servers, members or not. It must match a whole name, in any letter case: a DNS name or IP address in the peer's certificate (or a host name in the common name, if there is neither), and the host in its Kerberos principal. URIs in the certificate count too if the pattern contains `://`. Peers that present no such name are rejected. If it is set, a server that is not a member may connect from any address.");
 
     MAX_CLIENT_CNXNS = Key::int("maxClientCnxns", Group::Limits, 0, I32_MAX, "60").unit("connections").live()
@@ -314,9 +315,9 @@ keys! {
         .means("TCP port of the admin server. With 0 the operating system picks a free port, which is logged.");
     ADMIN_ADDRESS = Key::text("admin.serverAddress", Group::Operations).or("0.0.0.0")
         .means("IP address or host name on which the admin server listens. Use 127.0.0.1 to allow only local connections.");
-    ADMIN_ALLOWED_HOSTS = Key::shaped("admin.allowedHosts", Group::Operations, "host names, separated by commas", "zk.example.com,*.svc.cluster.local", admin::host_names)
+    ADMIN_ALLOWED_HOSTS = Key::shaped("admin.allowedHosts", Group::Operations, "host names, separated by commas", "zk.example.com,*.svc.cluster.local", key_type::host_names)
         .means("Host names that requests to the admin server may use, as a protection against DNS rebinding; `*.example.com` matches a whole domain, and `*` any name. IP addresses, names without a dot and the machine's host name are always allowed. If this is not set, names are checked only if admin.serverAddress is a loopback address. Health checks and /metrics accept any name.");
-    ADMIN_COMMAND_URL = Key::shaped("admin.commandURL", Group::Operations, "a URL path", "/commands", admin::command_url).or("/commands")
+    ADMIN_COMMAND_URL = Key::shaped("admin.commandURL", Group::Operations, "a URL path", "/commands", key_type::command_url).or("/commands")
         .means("URL path prefix of the admin commands.");
     ADMIN_IDLE = Key::int("admin.idleTimeout", Group::Operations, 1, I32_MAX, "30000").unit("ms")
         .means("Idle timeout for connections to the admin server and the metrics port. It is also the time by which an upload or a download may fall behind a rate of 16 KiB/s.");
@@ -441,7 +442,7 @@ keys! {
     LEAVE = Key::shaped("ensemble.leave", Group::Ensemble, "an ensemble ID: up to 16 hexadecimal digits", "4f0c6b1de2a7930d", key_type::ensemble_id)
         .flagged("leave")
         .means("ID of an ensemble to leave permanently, as shown in the server log. If this server's data belongs to that ensemble, the server bootstraps a new ensemble from that data and the server.N entries in its configuration. The other servers need empty data directories. Has no effect on data of any other ensemble. See disaster-recovery.md.");
-    TAKEOVER_FROM = Key::shaped("takeover.from", Group::Ensemble, "comma-separated host:quorumPort:electionPort", "zk1:2888:3888,zk2:2888:3888,zk3:2888:3888", takeover::check)
+    TAKEOVER_FROM = Key::shaped("takeover.from", Group::Ensemble, "comma-separated host:quorumPort:electionPort", "zk1:2888:3888,zk2:2888:3888,zk3:2888:3888", origin::check)
         .means("Servers of a running ZooKeeper ensemble to take over. A server with no data replicates that ensemble and serves read-only clients until `ringkeeper takeover fence` has fenced the ZooKeeper servers. It then continues with the copied data. A server that has its own data copies nothing, but derives session passwords from IDs until `ringkeeper members finalize`. See takeover.md.");
     REPAIR = Key::one_of("ensemble.repair", Group::Ensemble, &["auto", "refuse"]).or("auto")
         .means("What a server does if it finds a corrupt transaction log, snapshot or epoch record at startup, and there are other voters to recover from. `auto`: it moves the corrupt data aside or overwrites it, logs an error, and fetches the data again from the leader. It does not vote until it has caught up. `refuse`: it does not start. A standalone server never starts with corrupt data.");
@@ -463,7 +464,7 @@ pub fn find(name: &str) -> Option<&'static Key> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::key_type::{Effect, Fallback};
+    use crate::settings::key_type::{Effect, Fallback};
     use std::collections::BTreeSet;
 
     #[test]

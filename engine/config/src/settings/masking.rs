@@ -4,18 +4,17 @@
 //! another program.
 
 use super::key_type::{Effect, Key};
-use super::settings::{Inputs, Setting, Settings};
-use super::{keys, reading};
+use super::{Inputs, Setting, Settings, keys, reading};
 use crate::secret::redact_value;
 use std::borrow::Cow;
 use std::fmt;
 
 /// Replaces a value that must not be printed.
-pub(super) const MASK: &str = "(set, not shown)";
+pub(crate) const MASK: &str = "(set, not shown)";
 
 impl Setting {
     /// Returns the value for messages; `None` if it is or may be a secret.
-    pub(super) fn printable_value(&self) -> Option<Cow<'_, str>> {
+    pub(crate) fn printable_value(&self) -> Option<Cow<'_, str>> {
         let key = keys::find(&self.name).filter(|key| !key.secret)?;
         let is_printable = match key.effect {
             _ if is_numbered(key) => self.has_number(key),
@@ -28,7 +27,7 @@ impl Setting {
 
     /// Returns the name for messages; `None` if it may be a part of a secret. A password on a line of its own, or one
     /// that lacks the `=` before it, is parsed as a name.
-    pub(super) fn printable_name(&self) -> Option<&str> {
+    pub(crate) fn printable_name(&self) -> Option<&str> {
         let is_known =
             keys::find(&self.name).is_some_and(|key| !key.family || is_numbered(key) && self.has_number(key));
         let is_name = self.name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
@@ -39,7 +38,7 @@ impl Setting {
     }
 
     /// Returns `name=value`, without the parts that must not be printed.
-    pub(super) fn printable(&self) -> String {
+    pub(crate) fn printable(&self) -> String {
         match (self.printable_name(), self.printable_value()) {
             (Some(name), Some(value)) => format!("{name}={value}"),
             (Some(name), None) => name.to_owned(),
@@ -48,7 +47,7 @@ impl Setting {
     }
 
     /// Returns a copy for listings, with a mask instead of a secret; `None` if not even the name may be printed.
-    pub(super) fn masked(&self) -> Option<Setting> {
+    pub fn masked(&self) -> Option<Setting> {
         let value = self.printable_value().map_or_else(|| MASK.to_owned(), Cow::into_owned);
         Some(Setting { name: self.printable_name()?.to_owned(), value, source: self.source.clone() })
     }
@@ -64,8 +63,8 @@ fn is_numbered(key: &Key) -> bool {
 }
 
 /// Returns the entries of a configuration file without comments and secrets.
-pub(crate) fn masked_file(text: &str) -> String {
-    let entries = reading::from_file("zoo.cfg".as_ref(), text.as_bytes(), &mut super::Problems::default());
+pub fn masked_file(text: &str) -> String {
+    let entries = reading::from_file("zoo.cfg".as_ref(), text.as_bytes(), &mut crate::Problems::default());
     entries.iter().filter_map(Setting::masked).map(|entry| format!("{}={}\n", entry.name, entry.value)).collect()
 }
 
@@ -90,9 +89,10 @@ impl fmt::Debug for Inputs {
 
 #[cfg(test)]
 mod tests {
-    use super::super::settings::changes;
-    use super::super::{Config, zookeeper};
+    use super::super::zookeeper;
     use super::*;
+    use crate::Config;
+    use crate::settings::changes;
 
     const CANARY: &str = "hunter2";
 
@@ -103,7 +103,7 @@ mod tests {
             env: env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
             flags: flags.iter().map(|(key, value)| ((*key).into(), (*value).into(), format!("--set {key}"))).collect(),
         };
-        let settings = Settings::resolve(&inputs, &mut super::super::Problems::default());
+        let settings = Settings::resolve(&inputs, &mut crate::Problems::default());
         let listed: Vec<_> = settings.effective().into_iter().map(|setting| (setting.name, setting.value)).collect();
         let changed = changes(&Settings::default(), &settings, &[]);
         format!("{:?} {listed:?} {changed:?} {}", Config::load(&inputs, 1), masked_file(file))

@@ -1,17 +1,25 @@
 //! Resolves the effective value of each setting: flag over environment over file over flags for Java over default.
 
-use super::key_type::{ENV_PREFIX, Effect, Fallback, Group, Key, Kind, parse_int};
-use super::masking::MASK;
-use super::membership::{Address, bare_host};
-use super::problem::{Problem, Problems};
-use super::zookeeper::{self, Place};
-use super::{keys, problem, reading};
+pub(crate) mod image;
+pub mod key_type;
+pub mod keys;
+pub(crate) mod masking;
+pub mod problem;
+pub mod reading;
+mod shell;
+pub mod zookeeper;
+
+use crate::address::{Address, bare_host};
 use crate::secret::{Secret, redact_value};
+use key_type::{ENV_PREFIX, Effect, Fallback, Group, Key, Kind, parse_int};
+use masking::MASK;
+use problem::{Problem, Problems};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use zookeeper::Place;
 
 /// Source of a value, in rising precedence.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +44,7 @@ pub enum Source {
 
 impl Source {
     /// Returns true for variables with this server's prefix, false for those of ZooKeeper's images.
-    pub(super) fn is_own_variable(&self) -> bool {
+    pub(crate) fn is_own_variable(&self) -> bool {
         matches!(self, Source::Env(name) if name.starts_with(ENV_PREFIX))
     }
 }
@@ -158,7 +166,7 @@ impl Settings {
     }
 
     /// Returns the inputs that the settings were read from.
-    pub(crate) fn inputs(&self) -> &Inputs {
+    pub fn inputs(&self) -> &Inputs {
         &self.inputs
     }
 
@@ -209,21 +217,21 @@ impl Settings {
     }
 
     /// Returns the effective value of a number that the table bounds to 32 bits.
-    pub(super) fn count(&self, key: &Key) -> u32 {
+    pub fn count(&self, key: &Key) -> u32 {
         u32::try_from(self.int(key)).expect("the table bounds this key to 32 bits")
     }
 
-    pub(super) fn millis(&self, key: &Key) -> Duration {
+    pub fn millis(&self, key: &Key) -> Duration {
         Duration::from_millis(self.size(key))
     }
 
-    pub(super) fn address(&self, host: &Key, port: &Key) -> Address {
+    pub fn address(&self, host: &Key, port: &Key) -> Address {
         let port = u16::try_from(self.int(port)).expect("the table bounds ports");
         Address { host: self.text(host).map(bare_host), port }
     }
 
     /// Returns true if the effective value is this word, in any case.
-    pub(super) fn is(&self, key: &Key, word: &str) -> bool {
+    pub fn is(&self, key: &Key, word: &str) -> bool {
         self.text(key).is_some_and(|text| text.eq_ignore_ascii_case(word))
     }
 
@@ -234,7 +242,7 @@ impl Settings {
     }
 
     /// Describes a problem with the value of a key; `None` if the setting was not given.
-    pub(super) fn problem(&self, key: &Key, wrong: impl Into<String>, remedy: impl Into<String>) -> Option<Problem> {
+    pub fn problem(&self, key: &Key, wrong: impl Into<String>, remedy: impl Into<String>) -> Option<Problem> {
         self.given(key).map(|given| Problem::new(given, wrong, remedy))
     }
 
@@ -250,7 +258,7 @@ impl Settings {
     }
 
     /// Returns the effective value for messages; secrets are masked.
-    pub(super) fn shown(&self, key: &Key) -> String {
+    pub fn shown(&self, key: &Key) -> String {
         match self.value(key) {
             Some(_) if key.secret => MASK.to_owned(),
             Some(value) => redact_value(value).into_owned(),

@@ -1,6 +1,6 @@
 //! Errors and warnings about a configuration, each with its place and a remedy.
 
-use super::settings::{Setting, Source};
+use super::{Setting, Source};
 use crate::exit::Status;
 use crate::secret::redact_value;
 use std::fmt;

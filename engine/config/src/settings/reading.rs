@@ -2,11 +2,10 @@
 
 use super::key_type::{ENV_PREFIX, Fallback, Key, Kind, list, parse_int};
 use super::problem::{Problem, Problems};
-use super::properties::Encoding;
-use super::settings::{Inputs, Setting, Source};
 use super::zookeeper::{self, Place, Takes};
-use super::{image, keys, properties, shell};
+use super::{Inputs, Setting, Source, image, keys, shell};
 use crate::four_letter::Word;
+use crate::properties::{self, Encoding};
 use std::path::Path;
 
 /// Settings for which ZooKeeper accepts numbers beyond the bounds, too; the server then uses the bound.
@@ -27,10 +26,10 @@ const BOUNDED: [&str; 12] = [
 
 /// A value as the server uses it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Taken {
-    pub(super) value: String,
+pub struct Taken {
+    pub value: String,
     /// Warning and remedy, if the value is probably not the one that the user meant.
-    pub(super) surprise: Option<(String, String)>,
+    pub(crate) surprise: Option<(String, String)>,
 }
 
 /// Returns true if ZooKeeper reads settings from this source, too. On the command line and in this server's own variables a value
@@ -40,7 +39,7 @@ fn is_zookeepers(given: &Setting) -> bool {
 }
 
 /// Interprets a value as ZooKeeper does; `None` if it is used as written.
-pub(super) fn of(given: &Setting, key: &Key) -> Option<Taken> {
+pub fn of(given: &Setting, key: &Key) -> Option<Taken> {
     let value = &given.value;
     let takes = zookeeper::find(key.name).map(|(_, takes)| takes);
     let is_zookeepers = is_zookeepers(given);
@@ -67,7 +66,7 @@ pub(super) fn of(given: &Setting, key: &Key) -> Option<Taken> {
 }
 
 /// Finds comments and quotes, which other formats allow in a line: returns the problem and the remedy.
-pub(super) fn foreign_syntax(given: &Setting) -> Option<(&'static str, &'static str)> {
+pub(crate) fn foreign_syntax(given: &Setting) -> Option<(&'static str, &'static str)> {
     let value = &given.value;
     if !matches!(given.source, Source::File { .. }) {
         return None;
@@ -83,7 +82,7 @@ pub(super) fn foreign_syntax(given: &Setting) -> Option<(&'static str, &'static 
 
 /// Returns true if the setting counts as not given. Templates leave names without values, and ZooKeeper ignores an empty value if
 /// it reads the setting as a Java property.
-pub(super) fn is_nothing(given: &Setting, key: &Key) -> bool {
+pub(crate) fn is_nothing(given: &Setting, key: &Key) -> bool {
     let is_property = zookeeper::find(key.name).is_some_and(|(place, _)| place != Place::File);
     given.value.is_empty()
         && is_property
@@ -151,7 +150,7 @@ fn known_words(value: &str) -> Option<Taken> {
 }
 
 /// Returns true if the value means the same as the default, or if another check reports it.
-pub(super) fn is_default(given: &Setting, key: &Key) -> bool {
+pub(crate) fn is_default(given: &Setting, key: &Key) -> bool {
     let built_in = |name: &str| {
         let class = given.value.strip_prefix("org.apache.zookeeper.server.auth.");
         class.is_some_and(|class| class == format!("{name}AuthenticationProvider"))
@@ -167,7 +166,7 @@ pub(super) fn is_default(given: &Setting, key: &Key) -> bool {
 // Collects the settings from all places where they can be given, without checking them.
 
 /// Returns all settings that were given outside of `dynamicConfigFile`, in rising precedence.
-pub(super) fn all(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
+pub fn all(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     let mut all = shell::settings(inputs, problems);
     all.extend(image::settings(inputs, problems));
     if let Some((path, bytes)) = &inputs.file {
@@ -179,7 +178,7 @@ pub(super) fn all(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
 }
 
 /// Reads the entries of a file in properties format.
-pub(super) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> Vec<Setting> {
+pub(crate) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> Vec<Setting> {
     let source = |line| Source::File { path: path.to_owned(), line };
     let at = |line, wrong: &str, remedy| Problem::at(source(line), "", wrong, remedy);
     let decoded = match properties::decode(bytes) {
@@ -217,7 +216,7 @@ pub(super) fn from_file(path: &Path, bytes: &[u8], problems: &mut Problems) -> V
 
 /// Reads the members in `dynamicConfigFile`, which ZooKeeper or this server has written at the last change of the members. A member for which `is_in_static` returns true is in the configuration file, too. That is an error: the two places would sooner
 /// or later disagree.
-pub(super) fn from_dynamic_file(
+pub(crate) fn from_dynamic_file(
     given: &Setting,
     is_in_static: impl Fn(&str) -> bool,
     problems: &mut Problems,

@@ -4,9 +4,9 @@
 //! output of a command, the result of a condition) are not guessed but marked as unknown.
 
 use super::problem::{Problem, Problems};
-use super::settings::{Inputs, Setting, Source};
 use super::zookeeper::{self, Place};
-use super::{keys, properties};
+use super::{Inputs, Setting, Source, keys};
+use crate::properties;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::iter::Peekable;
@@ -15,7 +15,7 @@ use std::str::Chars;
 
 /// Place where a piece of a value was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
+pub enum Origin {
     /// In the environment of this process.
     Environment,
     /// In a script: its number, and the line.
@@ -24,12 +24,12 @@ pub(super) enum Origin {
 
 /// A word of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Word {
+pub struct Word {
     /// The known part of its text.
-    pub(super) text: String,
-    pub(super) origin: Origin,
+    pub text: String,
+    pub origin: Origin,
     /// True if the word is set for certain and all of its text is known.
-    pub(super) certain: bool,
+    pub certain: bool,
 }
 
 /// A character of a value.
@@ -45,21 +45,21 @@ const UNKNOWN: char = '\u{fffd}';
 
 /// Variables as the environment and the scripts read so far have set them.
 #[derive(Debug, Default)]
-pub(super) struct Variables {
+pub(crate) struct Variables {
     values: BTreeMap<String, Vec<Letter>>,
     scripts: usize,
 }
 
 impl Variables {
     /// Reads the environment variables.
-    pub(super) fn of(env: &[(String, String)]) -> Variables {
+    pub fn of(env: &[(String, String)]) -> Variables {
         let letter = |c| Letter { c, origin: Origin::Environment, certain: true };
         let values = env.iter().map(|(name, text)| (name.clone(), text.chars().map(letter).collect()));
         Variables { values: values.collect(), scripts: 0 }
     }
 
     /// Reads a script. The first one has number 0 in [`Origin::Script`].
-    pub(super) fn read(&mut self, script: &str) {
+    pub fn read(&mut self, script: &str) {
         let mut reader = Reader { chars: script.chars().peekable(), line: 1, script: self.scripts, variables: self };
         let mut conditions = Conditions::default();
         while let Some(statement) = reader.statement() {
@@ -69,7 +69,7 @@ impl Variables {
     }
 
     /// Splits a variable into words, as a shell does for a variable without quotes.
-    pub(super) fn words(&self, name: &str) -> Vec<Word> {
+    pub fn words(&self, name: &str) -> Vec<Word> {
         let value = self.values.get(name).map(Vec::as_slice).unwrap_or_default();
         let words = words(value).map(|word| Word {
             text: text(word),
@@ -318,7 +318,7 @@ const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
 
 /// Returns ZooKeeper's properties among the flags for Java. The other flags tune the virtual machine, which this server does not
 /// have.
-pub(super) fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
+pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     let mut variables = Variables::of(&inputs.env);
     let dir = inputs.file.as_ref().and_then(|(path, _)| path.parent());
     let scripts = dir.map(|dir| read_scripts(dir, &mut variables, problems)).unwrap_or_default();

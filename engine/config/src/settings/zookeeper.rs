@@ -1,14 +1,14 @@
 //! How this server treats the settings of ZooKeeper that it does not implement.
 
+use super::Settings;
 use super::key_type::{Group, Key};
-use super::settings::Settings;
 #[cfg(test)]
-pub(super) use ringkeeper_core::zookeeper_settings::names;
-pub(super) use ringkeeper_core::zookeeper_settings::{Place, Takes, find};
+pub(crate) use ringkeeper_core::zookeeper_settings::names;
+pub(crate) use ringkeeper_core::zookeeper_settings::{Place, Takes, find};
 
 /// Returns true if the configuration names ZooKeeper's class for this scheme. With the class for SASL, ACLs may name
 /// SASL users even if no client can log in.
-pub(super) fn has_provider(settings: &Settings, scheme: &str) -> bool {
+pub(crate) fn has_provider(settings: &Settings, scheme: &str) -> bool {
     let family = KEYS.iter().find(|key| key.name == "authProvider.").expect("it is in the table");
     let class = format!("{PROVIDERS}{scheme}AuthenticationProvider");
     settings.members(family).any(|setting| setting.value == class)
@@ -24,7 +24,7 @@ const JVM: &str = "there is no JVM to monitor";
 const OWN_FILES: &str = "it applies to ZooKeeper's file format; Ringkeeper has its own";
 const OWN_CACHE: &str = "Ringkeeper does not use ZooKeeper's response cache";
 const OWN_WATCHES: &str = "Ringkeeper has a single watch manager, without lazy cleanup";
-pub(super) const HEARTBEATS: &str = "failed or slow peers are detected by heartbeats; see ensemble.heartbeat.ms, \
+pub(crate) const HEARTBEATS: &str = "failed or slow peers are detected by heartbeats; see ensemble.heartbeat.ms, \
     ensemble.silence.min.ms and ensemble.silence.max.ms";
 const ONE_PORT: &str = "elections use the existing connections on the quorum port";
 const CATCHING_UP: &str = "a lagging server catches up from the transaction log, unless the log is incomplete or a \

@@ -2,7 +2,7 @@
 //! pod for ever.
 
 use super::*;
-use crate::config::key_type::{Effect, Key, Kind};
+use crate::settings::key_type::{Effect, Key, Kind};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,10 @@
 //! Tests of `server.N` lines and the settings that depend on them.
 
-use super::tests::{load, refused, valid};
-use super::*;
+use super::{load, refused, valid};
 use crate::four_letter::Word;
+use crate::*;
 use ringkeeper_core::membership::Membership;
+use std::time::Duration;
 
 /// Three voters and an observer.
 const LINES: &str = "server.1=zk1:2888:3888\nserver.2=zk2:2888:3888;2199\nserver.10=zk10:2888:3888\nserver.4=zk4:2888:3888:observer;[::]:2181\n";

@@ -1,11 +1,15 @@
 //! Tests of configurations as administrators write them, and of the messages about wrong ones.
 
 mod chart;
+mod ensemble;
 mod sources;
 
-use super::limits::Memory;
-use super::problem::Problem;
-use super::*;
+use crate::settings::problem::Problem;
+use crate::settings::zookeeper;
+use crate::typed::limits::Memory;
+use crate::*;
+use std::path::PathBuf;
+use std::time::Duration;
 
 /// Loads a file with this text, and flags as `key=value`.
 pub(super) fn load(text: &str, flags: &[(&str, &str)]) -> Result<(Config, Problems), Problems> {
@@ -388,7 +392,7 @@ fn any_bytes_can_be_read() {
 // Tests files as ZooKeeper's packages, images, charts and roles write them: a server starts with each of them, unchanged.
 
 /// Directory of files with the settings of such products, written from scratch.
-const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/config/fixtures/samples");
+const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/fixtures/samples");
 
 #[test]
 fn the_files_of_packages_images_and_charts_are_taken_as_they_are() {

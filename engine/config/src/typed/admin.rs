@@ -1,15 +1,13 @@
 //! Settings of the HTTP ports: the admin server and Prometheus' metrics.
 
+use super::tls::{self, Tls, Whom};
+use crate::address::Address;
+use crate::settings::key_type::list;
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Settings, keys};
 use std::time::Duration;
 
-use super::key_type::list;
-use super::keys;
-use super::membership::Address;
-use super::problem::{Problem, Problems};
-use super::settings::Settings;
-use super::tls::{self, Tls, Whom};
-
-pub(super) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+pub(crate) const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 /// ZooKeeper's providers that serve no metrics over HTTP: the default one and the null provider.
 const OTHERS: [&str; 2] = [
     "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider",
@@ -45,7 +43,7 @@ pub struct Admin {
     pub interval: Duration,
 }
 
-pub(super) fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
+pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
     if settings.given(&keys::ADMIN_ENABLE).is_none() && settings.given(&keys::ADMIN_PORT).is_some() {
         settings.derive(&keys::ADMIN_ENABLE, "true".to_owned(), "admin.serverPort");
     }
@@ -88,31 +86,10 @@ fn serves_prometheus(settings: &Settings, problems: &mut Problems) -> bool {
     class == Some(PROMETHEUS)
 }
 
-/// Checks for an absolute path without characters that need percent encoding.
-pub(super) fn command_url(text: &str) -> Result<(), String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/-_.~".contains(c);
-    let is_path = text.starts_with('/') && !text.trim_matches('/').is_empty() && text.chars().all(plain);
-    if is_path { Ok(()) } else { Err("is not a valid URL path".to_owned()) }
-}
-
-/// Checks for a list of host names, each of which may be `*` or begin with `*.`.
-pub(super) fn host_names(text: &str) -> Result<(), String> {
-    let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    let is_valid = |entry: &&str| {
-        *entry == "*"
-            || is_name(entry.strip_prefix("*.").unwrap_or(entry))
-            || entry.trim_matches(['[', ']']).parse::<std::net::Ipv6Addr>().is_ok()
-    };
-    match list(text).find(|entry| !is_valid(entry)) {
-        Some(entry) => Err(format!("contains `{entry}`, which is not a host name without scheme and port")),
-        None => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{refused, valid};
     use super::*;
+    use crate::tests::{refused, valid};
 
     fn load(text: &str) -> (Admin, Vec<String>) {
         let (config, warnings) = valid(&format!("dataDir=/d\n{text}"));

@@ -1,19 +1,21 @@
 //! Turns settings into [`Config`]: computes defaults that depend on other settings, and checks settings against each other.
 
-use std::path::PathBuf;
-use std::time::Duration;
-
-use super::key_type::{self, list};
-use super::problem::{Problem, Problems};
-use super::settings::{Settings, Source};
+use super::ensemble::Ensemble;
+use super::tls::Whom;
 use super::{
-    Access, AlternativeName, Audit, Clients, Config, Data, DriverKind, Durability, Ensemble, Executors, Log, Logging,
-    LoggingFormat, Profile, RuntimeChoice, Sessions, Snapshots, TreeRules, Whom, admin, ensemble, keys, limits, sasl,
-    takeover, tls, zookeeper,
+    Access, AlternativeName, Audit, Clients, Config, Data, Executors, Log, Logging, LoggingFormat, Profile,
+    RuntimeChoice, Sessions, Snapshots, TreeRules,
 };
+use super::{admin, ensemble, limits, sasl, takeover, tls};
 use crate::four_letter::{Whitelist, Word};
+use crate::settings::key_type::{self, list};
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Settings, Source, keys, zookeeper};
 use ringkeeper_core::acl::DigestAlgorithm;
 use ringkeeper_core::frontend::KeeperConfig;
+use ringkeeper_txnlog::config::{DriverKind, Durability};
+use std::path::PathBuf;
+use std::time::Duration;
 
 /// Minimum number of snapshots that are kept, as in ZooKeeper.
 const MIN_RETAINED: u32 = 3;
@@ -21,7 +23,7 @@ const MIN_RETAINED: u32 = 3;
 const MAX_CLIENT_CORES: usize = 8;
 
 /// Builds the configuration; `None` only if a required setting is missing, which is then among the problems.
-pub(super) fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> Option<Config> {
+pub fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> Option<Config> {
     let executors = executors(&mut settings, cores);
     let data = data(&mut settings, problems);
     // The ensemble comes before the clients, because a server's own line may carry the client address.

@@ -1,13 +1,15 @@
 //! Reads the ensemble from several `server.N` lines: its members, the number of this server, and its timeouts.
 
-use super::key_type::{Key, parse_int};
-use super::membership::{Member, address, bare_host, every_address};
-use super::problem::{Problem, Problems};
-use super::reconfig::Reconfig;
-use super::settings::{Setting, Settings};
+use super::membership::{self, Member};
+use super::peer_sasl;
+use super::peer_sasl::PeerSasl;
+use super::reconfig::{self, Reconfig};
 use super::tls::{self, PeerTls};
-use super::{PeerSasl, keys, membership, peer_sasl, reading, reconfig};
+use crate::address::{address, bare_host, every_address};
 use crate::exit::Status;
+use crate::settings::key_type::{Key, parse_int};
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Setting, Settings, keys, reading};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -121,7 +123,7 @@ impl Ensemble {
     }
 }
 
-pub(super) fn numbers(ids: impl Iterator<Item = u8>) -> String {
+pub fn numbers(ids: impl Iterator<Item = u8>) -> String {
     let ids: Vec<String> = ids.map(|id| id.to_string()).collect();
     if ids.is_empty() { "none".to_owned() } else { ids.join(" ") }
 }
@@ -130,7 +132,7 @@ type Line = (Setting, Member);
 
 /// Reads the `server.N` lines and the settings that depend on them; `None` for a standalone server. A client address in
 /// this server's own line becomes a setting.
-pub(super) fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<Ensemble> {
+pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<Ensemble> {
     let mut given: Vec<Setting> = settings.members(&keys::SERVER).cloned().collect();
     let reconfig = Reconfig::of(settings);
     if reconfig.enabled {

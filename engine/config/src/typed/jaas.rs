@@ -13,16 +13,16 @@ use thiserror::Error;
 
 /// A section with its modules.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Section {
-    pub(super) name: String,
-    pub(super) modules: Vec<Module>,
+pub(crate) struct Section {
+    pub name: String,
+    pub(crate) modules: Vec<Module>,
 }
 
 #[derive(PartialEq, Eq)]
-pub(super) struct Module {
+pub(crate) struct Module {
     /// Name of the Java class.
-    pub(super) class: String,
-    pub(super) options: Vec<(String, String)>,
+    pub class: String,
+    pub options: Vec<(String, String)>,
 }
 
 /// Omits the options: their values may be passwords.
@@ -34,13 +34,13 @@ impl std::fmt::Debug for Module {
 
 #[derive(Debug, PartialEq, Eq, Error)]
 #[error("line {line}: {wrong}")]
-pub(super) struct SyntaxError {
+pub(crate) struct SyntaxError {
     line: usize,
     wrong: String,
 }
 
 /// Parses all sections of a file.
-pub(super) fn parse(text: &str) -> Result<Vec<Section>, SyntaxError> {
+pub fn parse(text: &str) -> Result<Vec<Section>, SyntaxError> {
     let mut tokens = Tokens { text, chars: text.char_indices().peekable() };
     let mut sections = Vec::new();
     while let Some(token) = tokens.next()? {

@@ -1,11 +1,9 @@
 //! Limits on the resources that clients may use. A running server can change all of them.
 
+use crate::settings::key_type::Key;
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Settings, keys};
 use ringkeeper_core::frontend;
-
-use super::key_type::Key;
-use super::keys;
-use super::problem::{Problem, Problems};
-use super::settings::Settings;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
@@ -28,7 +26,7 @@ pub struct Memory {
 }
 
 /// Reads the limits; 0 is no limit, as in ZooKeeper.
-pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Limits {
+pub fn build(settings: &Settings, problems: &mut Problems) -> Limits {
     check_large_requests(settings, problems);
     let connections = |key: &Key| Some(settings.count(key)).filter(|limit| *limit > 0);
     let size = |key: &Key| usize::try_from(settings.size(key)).unwrap_or(usize::MAX);

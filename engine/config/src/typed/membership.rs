@@ -1,16 +1,15 @@
 //! Reads `server.N` lines. A single line describes this server alone; several lines describe an ensemble.
 
-use super::key_type::parse_int;
-use super::problem::{Problem, Problems};
-use super::settings::{Setting, Settings, Source};
-use super::{image, keys, properties};
+use crate::address::{Address, address};
 use crate::exit::Status;
-pub(crate) use ringkeeper_core::membership::address;
+use crate::properties;
+use crate::settings::key_type::parse_int;
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Setting, Settings, Source, image, keys};
 use ringkeeper_core::membership::{self, ClientAddress, QuorumAddress, ServerLine};
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::io;
 use std::path::Path;
-use std::{fmt, io};
 
 /// One `server.N` line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,48 +61,11 @@ impl Member {
     }
 }
 
-/// Address of a port that the server listens on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Address {
-    /// `None` is every address of the machine.
-    pub host: Option<String>,
-    /// TCP port; 0 lets the system choose.
-    pub port: u16,
-}
-
-impl Address {
-    /// The socket addresses to try in turn. Without a host the first is `[::]`, which takes IPv4 too; where the machine has
-    /// no IPv6 the next one, `0.0.0.0`, does.
-    pub fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
-        match &self.host {
-            Some(host) => Ok((host.as_str(), self.port).to_socket_addrs()?.collect()),
-            None => Ok(every_address(self.port)),
-        }
-    }
-}
-
-/// Shows the address as configured.
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&address(self.host.as_deref().unwrap_or("*"), self.port))
-    }
-}
-
-/// Returns `[::]`, which accepts IPv4, too, and `0.0.0.0` for machines without IPv6.
-pub(super) fn every_address(port: u16) -> Vec<SocketAddr> {
-    vec![SocketAddr::from(([0u16; 8], port)), SocketAddr::from(([0u8; 4], port))]
-}
-
-/// Removes the brackets that an IPv6 address may have.
-pub(super) fn bare_host(text: &str) -> String {
-    text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text).to_owned()
-}
-
 // Identifies this server in its ensemble, by `--id` or by the file `myid` in the data directory.
 
 /// Returns this server's number, and records the one in `myid` as a setting. An unknown number is an error and gives `None`.
 /// The number is never guessed from addresses: two servers with the same number can lose acknowledged writes.
-pub(super) fn identify(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<u8> {
+pub fn identify(settings: &mut Settings, data: Option<&Path>, problems: &mut Problems) -> Option<u8> {
     let given = settings.given(&keys::SERVER_ID);
     let number = given.and_then(|given| byte(&given.value));
     // A missing data directory is an error already.
@@ -144,12 +106,12 @@ pub(super) fn identify(settings: &mut Settings, data: Option<&Path>, problems: &
 }
 
 /// Returns the number in `myid`, if it can be read.
-pub(super) fn written_id(data: &Path) -> Option<u8> {
+pub(crate) fn written_id(data: &Path) -> Option<u8> {
     read(&data.join("myid")).ok().flatten()
 }
 
 /// Returns true if the number comes from a variable of ZooKeeper's images, whose entry points write a new `myid` from it.
-pub(super) fn is_of_image(given: &Setting) -> bool {
+pub(crate) fn is_of_image(given: &Setting) -> bool {
     matches!(&given.source, Source::Env(name) if image::IDS.contains(&&**name))
 }
 
@@ -188,7 +150,7 @@ fn read(path: &Path) -> Result<Option<u8>, Problem> {
 // write is lost. The only difference is which servers may be down.
 
 /// Returns the lines of groups and weights in ZooKeeper's form; `None` if there are none, or no quorum could be counted by them.
-pub(super) fn groups<'a>(settings: &Settings, members: impl Iterator<Item = &'a Member>) -> Option<String> {
+pub fn groups<'a>(settings: &Settings, members: impl Iterator<Item = &'a Member>) -> Option<String> {
     let lines = settings.members(&keys::GROUP).chain(settings.members(&keys::WEIGHT));
     let lines: String = lines.map(|line| format!("{}={}\n", line.name, line.value.replace(' ', ""))).collect();
     let members: String = members.map(|member| member.zookeeper_line() + "\n").collect();
@@ -200,7 +162,7 @@ pub(super) fn groups<'a>(settings: &Settings, members: impl Iterator<Item = &'a 
 const VOTERS_MAX: usize = 16;
 
 /// Warns about groups and weights that would make other sets of servers a quorum than majorities.
-pub(super) fn check_voters(settings: &Settings, voters: &[u8], problems: &mut Problems) {
+pub(crate) fn check_voters(settings: &Settings, voters: &[u8], problems: &mut Problems) {
     let Some(first) = settings.members(&keys::GROUP).chain(settings.members(&keys::WEIGHT)).next() else { return };
     if Groups::read(settings, voters).is_some_and(|groups| groups.are_majorities()) {
         return;
@@ -261,8 +223,8 @@ impl Groups {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::load;
     use super::*;
+    use crate::tests::load;
 
     #[test]
     fn lines_as_administrators_write_them() {

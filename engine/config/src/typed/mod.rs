@@ -1,62 +1,34 @@
-//! The configuration: ZooKeeper's file and our own settings, from file, environment and command line, checked and typed.
-//!
-//! Each setting is described once, in [`keys`]. [`Settings`](settings::Settings) holds the given values and picks the
-//! effective one; the rest of the server reads [`Config`].
+//! The typed configuration, which the rest of the server reads. `build` derives it from the settings.
 
-mod admin;
-mod ensemble;
-mod image;
+pub mod admin;
+mod build;
+pub mod ensemble;
 mod jaas;
-pub mod keeper;
-pub mod key_type;
-pub mod keys;
-mod limits;
-mod masking;
-mod membership;
-pub mod page;
-mod peer_sasl;
-pub mod problem;
-pub(crate) mod properties;
-mod reading;
-mod reconfig;
-mod sasl;
-pub mod settings;
-mod shell;
-pub(crate) mod takeover;
-mod tls;
-mod typed;
-mod zookeeper;
+pub mod limits;
+pub mod membership;
+pub mod peer_sasl;
+pub mod reconfig;
+pub mod sasl;
+mod takeover;
+pub mod tls;
 
-#[cfg(test)]
-mod ensemble_tests;
-#[cfg(test)]
-mod tests;
-
+use crate::address::Address;
+use crate::four_letter::Whitelist;
+use crate::origin::Origin;
+use crate::secret::Secret;
+use crate::settings::problem::Problems;
+use crate::settings::{Inputs, Settings, key_type};
+use admin::Admin;
+use ensemble::Ensemble;
+use limits::Limits;
 use ringkeeper_core::acl::DigestAlgorithm;
 use ringkeeper_core::frontend::KeeperConfig;
 use ringkeeper_core::sasl::names::NameRules;
+use ringkeeper_txnlog::config::{DriverKind, Durability};
+use sasl::Sasl;
 use std::path::PathBuf;
 use std::time::Duration;
-
-pub use admin::Admin;
-pub use ensemble::Ensemble;
-pub use key_type::Key;
-pub use limits::Limits;
-pub(crate) use masking::masked_file;
-pub(crate) use membership::address;
-pub use membership::{Address, Member};
-pub use peer_sasl::{OwnLogin, PeerSasl, login, server_names};
-pub use problem::Problems;
-pub(crate) use reconfig::beside;
-pub use ringkeeper_txnlog::config::{DriverKind, Durability};
-pub use sasl::{Logins, Sasl};
-pub use settings::{Inputs, Setting, Settings, Source};
-pub use takeover::Origin;
-pub(crate) use tls::CONVERT;
-pub use tls::{ClientAuth, Password, PeerTls, Revocation, Store, Tls, Whom};
-
-use crate::four_letter::Whitelist;
-use crate::secret::Secret;
+use tls::Tls;
 
 /// Typed configuration of the server.
 #[derive(Debug, Clone)]
@@ -201,7 +173,7 @@ pub const fn driver_name(driver: DriverKind) -> &'static str {
 }
 
 /// Returns true if the driver does not work without io_uring.
-pub(crate) const fn needs_uring(driver: DriverKind) -> bool {
+pub const fn needs_uring(driver: DriverKind) -> bool {
     matches!(driver, DriverKind::UringDsync | DriverKind::UringFdatasync)
 }
 
@@ -297,11 +269,11 @@ pub struct Audit {
 
 impl Config {
     /// Returns true if the connections to the other servers have an executor of their own.
-    pub(crate) fn has_link_executor(&self) -> bool {
+    pub fn has_link_executor(&self) -> bool {
         self.ensemble.is_some() && self.executors.client_cores >= 2
     }
 
-    pub(crate) fn executor_count(&self) -> usize {
+    pub fn executor_count(&self) -> usize {
         1 + usize::from(self.executors.client_cores) + usize::from(self.has_link_executor())
     }
 
@@ -311,7 +283,7 @@ impl Config {
     pub fn load(inputs: &Inputs, cores: usize) -> Result<(Config, Problems), Problems> {
         let mut problems = Problems::default();
         let settings = Settings::resolve(inputs, &mut problems);
-        let config = typed::build(settings, cores, &mut problems);
+        let config = build::build(settings, cores, &mut problems);
         match config {
             Some(config) if problems.errors.is_empty() => Ok((config, problems)),
             _ => Err(problems),

@@ -1,13 +1,12 @@
 //! SASL between servers: the logins that this server accepts, and its own login at the others.
 
 use super::jaas::Module;
-use super::problem::Problems;
 use super::sasl::{
     DIGEST_MODULE, KERBEROS_MODULE, Logins, Users, place, section, section_of_file, ticket_reader, users,
 };
-use super::settings::Settings;
-use super::{Key, key_type, keys};
-use regex::{Regex, RegexBuilder};
+use crate::Key;
+use crate::settings::problem::Problems;
+use crate::settings::{Settings, keys};
 use std::fmt::{Debug, Formatter};
 use std::path::{Path, PathBuf};
 
@@ -47,7 +46,7 @@ impl Debug for OwnLogin {
 
 /// Reads the logins between servers; `None` if servers do not log in to each other. If logins are asked for but incomplete, that
 /// is an error and the server does not start.
-pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
+pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     let (dial, required) =
         (settings.is_on(&keys::QUORUM_LEARNER_REQUIRE_SASL), settings.is_on(&keys::QUORUM_SERVER_REQUIRE_SASL));
     let needs = |key: &'static Key, other: &Key, problems: &mut Problems| {
@@ -68,17 +67,6 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Peer
         problems.refuse(settings.problem(&keys::QUORUM_SERVER_NAMES, wrong, remedy));
     }
     sasl
-}
-
-/// Compiles the pattern for the names of servers, so that it matches only whole names.
-///
-/// # Errors
-/// Describes the syntax error.
-pub fn server_names(pattern: &str) -> Result<Regex, String> {
-    // Checked alone first: `a)|(b` would be valid inside the group, and escape the anchors.
-    key_type::pattern(pattern)?;
-    let whole = RegexBuilder::new(&format!("^(?:{pattern})$")).case_insensitive(true).build();
-    whole.map_err(|_| "is too large, or ends in a comment".to_owned())
 }
 
 fn logins(settings: &Settings, dial: bool, required: bool, problems: &mut Problems) -> Option<PeerSasl> {
@@ -194,8 +182,9 @@ fn own(module: Module, service: &str) -> Result<OwnLogin, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{refused, valid};
     use super::*;
+    use crate::settings::key_type::server_names;
+    use crate::tests::{refused, valid};
 
     const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule required keyTab=\"/k\"";

@@ -1,11 +1,10 @@
 //! Checks a configuration for an ensemble whose members can change while it works (`reconfigEnabled`).
 
-use super::key_type::parse_int;
-use super::keys;
 use super::membership::{Member, written_id};
-use super::problem::{Problem, Problems};
-use super::settings::{Setting, Settings, Source};
-use crate::directory::addresses;
+use crate::address_record;
+use crate::settings::key_type::parse_int;
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Setting, Settings, Source, keys};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::Membership;
 use std::path::{Path, PathBuf};
@@ -20,13 +19,13 @@ pub struct Reconfig {
 }
 
 impl Reconfig {
-    pub(super) fn of(settings: &Settings) -> Reconfig {
+    pub fn of(settings: &Settings) -> Reconfig {
         Reconfig { enabled: settings.is_on(&keys::RECONFIG), standalone: settings.is_on(&keys::STANDALONE) }
     }
 
     /// Returns the advice for a server without a line of its own. The server needs one for its addresses, even before it is a
     /// member.
-    pub(super) fn own_line_remedy(self, id: u8) -> String {
+    pub(crate) fn own_line_remedy(self, id: u8) -> String {
         match self.enabled {
             true => format!(
                 "use the ID of this server's entry; a joining server needs its own entry in addition to those of the \
@@ -39,20 +38,20 @@ impl Reconfig {
 
 /// Returns the entry that this server last ran with, if its dynamic file has others but none for it: it was removed, and can follow
 /// at its former address.
-pub(super) fn entry_of_removed_server(settings: &Settings, data: &Path, given: &[Setting]) -> Option<Setting> {
+pub(crate) fn entry_of_removed_server(settings: &Settings, data: &Path, given: &[Setting]) -> Option<Setting> {
     settings.given(&keys::DYNAMIC_CONFIG_FILE).filter(|_| !given.is_empty())?;
     let configured = settings.given(&keys::SERVER_ID).and_then(|id| u8::try_from(parse_int(&id.value)?).ok());
     let id: u8 = configured.or_else(|| written_id(data))?;
     if given.iter().any(|line| Member::parse(&line.name, &line.value).is_ok_and(|member| member.id == id)) {
         return None;
     }
-    let value = addresses::recorded(data)?.get(ServerId(id))?.to_string();
-    let source = Source::Derived(data.join(addresses::FILE).display().to_string());
+    let value = address_record::recorded(data)?.get(ServerId(id))?.to_string();
+    let source = Source::Derived(data.join(address_record::FILE).display().to_string());
     Some(Setting { name: format!("{}{id}", keys::SERVER.name), value, source })
 }
 
 /// Refuses a server line that the replicated list of members cannot have: the first leader puts the lines there.
-pub(super) fn check_line(line: &Setting, member: &Member, problems: &mut Problems) {
+pub(crate) fn check_line(line: &Setting, member: &Member, problems: &mut Problems) {
     let quorum = line.value.split(';').next().unwrap_or_default().to_ascii_lowercase();
     let has = |role: &str| quorum.split('|').any(|address| address.trim().ends_with(role));
     let problem = if has(":observer") && has(":participant") {
@@ -68,7 +67,7 @@ pub(super) fn check_line(line: &Setting, member: &Member, problems: &mut Problem
 }
 
 /// Rejects a start if there is ZooKeeper's record of a change that it has not completed.
-pub(super) fn check_leftover(settings: &Settings, problems: &mut Problems) {
+pub(crate) fn check_leftover(settings: &Settings, problems: &mut Problems) {
     let Some(path) = settings.inputs().file.as_ref().map(|(path, _)| beside(path, "next")) else { return };
     if path.exists() {
         let wrong = "ZooKeeper started a membership change, and may not have completed it";
@@ -79,7 +78,7 @@ pub(super) fn check_leftover(settings: &Settings, problems: &mut Problems) {
 }
 
 /// Returns the path of a file with members beside the configuration file, as ZooKeeper names it: `zoo.cfg.dynamic.100000003`.
-pub(crate) fn beside(config: &Path, version: &str) -> PathBuf {
+pub fn beside(config: &Path, version: &str) -> PathBuf {
     let mut path = config.as_os_str().to_owned();
     path.push(format!(".dynamic.{version}"));
     path.into()

@@ -1,18 +1,18 @@
 //! SASL for clients: their logins, and their names in ACLs.
 
 use super::jaas::{self, Module};
-use super::key_type::list;
-use super::problem::Problems;
-use super::settings::Settings;
-use super::{Key, keys, properties};
 use crate::secret::Secret;
+use crate::settings::key_type::list;
+use crate::settings::problem::Problems;
+use crate::settings::{Settings, keys};
+use crate::{Key, properties};
 use ringkeeper_core::sasl::names::{NameRules, Principal};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub(super) const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
-pub(super) const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
+pub(crate) const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
+pub(crate) const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 /// Prefix of the options that define users.
 const USER: &str = "user_";
 
@@ -51,23 +51,23 @@ impl Users {
 }
 
 /// Problem with the logins, and its remedy.
-pub(super) type Wrong = (String, &'static str);
+pub(crate) type Wrong = (String, &'static str);
 
 /// Returns the setting that contains the logins or names their file, and its name in messages; `None` if there are no logins.
-pub(super) fn place(settings: &Settings) -> Option<(&'static Key, &str)> {
+pub fn place(settings: &Settings) -> Option<(&'static Key, &str)> {
     let file = settings.text(&keys::JAAS_FILE).map(|path| (&keys::JAAS_FILE, path));
     file.or_else(|| settings.given(&keys::JAAS_TEXT).map(|_| (&keys::JAAS_TEXT, keys::JAAS_TEXT.name)))
 }
 
 /// Returns the modules of a section; `None` if there is no such section.
-pub(super) fn section(settings: &Settings, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
+pub fn section(settings: &Settings, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
     match (settings.text(&keys::JAAS_FILE), settings.secret(&keys::JAAS_TEXT)) {
         (Some(path), _) => section_of_file(Path::new(path), name),
         (None, text) => section_of(text.as_ref().map_or("", Secret::expose), name),
     }
 }
 
-pub(super) fn section_of_file(path: &Path, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
+pub(crate) fn section_of_file(path: &Path, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
     let bytes = fs::read(path)
         .map_err(|error| (format!("cannot be read: {error}"), "specify a JAAS file with a Server section"))?;
     let decoded =
@@ -82,7 +82,7 @@ fn section_of(text: &str, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
 }
 
 /// Reads the logins of clients. `None` if clients cannot log in; a warning then gives the reason.
-pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Sasl> {
+pub fn build(settings: &Settings, problems: &mut Problems) -> Option<Sasl> {
     let (key, _) = place(settings)?;
     let section = settings.text(&keys::SASL_SECTION).unwrap_or("Server");
     // The server starts without these logins, and then no client can be a SASL user. If sessions need one, `required_schemes`
@@ -130,13 +130,13 @@ pub(super) fn build(settings: &Settings, problems: &mut Problems) -> Option<Sasl
 }
 
 /// Returns the users that the options define, with their passwords.
-pub(super) fn users(options: Vec<(String, String)>) -> BTreeMap<String, Secret> {
+pub fn users(options: Vec<(String, String)>) -> BTreeMap<String, Secret> {
     let user = |(name, password): (String, String)| Some((name.strip_prefix(USER)?.to_owned(), password.into()));
     options.into_iter().filter_map(user).collect()
 }
 
 /// Reads the options of Java's module for Kerberos; the error is the name of a missing option.
-pub(super) fn ticket_reader(options: &[(String, String)]) -> Result<Logins, &'static str> {
+pub(crate) fn ticket_reader(options: &[(String, String)]) -> Result<Logins, &'static str> {
     let option = |name: &str| options.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str());
     let principal = option("principal").ok_or("principal")?.to_owned();
     let key_table = option("keyTab").ok_or("keyTab")?;
@@ -145,7 +145,7 @@ pub(super) fn ticket_reader(options: &[(String, String)]) -> Result<Logins, &'st
 
 /// Returns the rules that turn Kerberos principals into user names. The default realm is that of the server's own principal,
 /// unless a setting gives another one.
-pub(super) fn names(settings: &Settings, sasl: Option<&Sasl>) -> NameRules {
+pub fn names(settings: &Settings, sasl: Option<&Sasl>) -> NameRules {
     let own_realm = match sasl.map(|sasl| &sasl.logins) {
         Some(Logins::Kerberos { principal, .. }) => Principal::parse(principal).and_then(|principal| principal.realm),
         _ => None,
@@ -159,7 +159,7 @@ pub(super) fn names(settings: &Settings, sasl: Option<&Sasl>) -> NameRules {
 }
 
 /// Returns the schemes of which a session needs one; `None` if sessions need none.
-pub(super) fn required_schemes(settings: &Settings, sasl: bool, problems: &mut Problems) -> Option<Vec<String>> {
+pub fn required_schemes(settings: &Settings, sasl: bool, problems: &mut Problems) -> Option<Vec<String>> {
     let all = settings.is_on(&keys::SESSION_REQUIRE_SASL);
     let (key, schemes): (_, Vec<String>) = if all {
         (&keys::SESSION_REQUIRE_SASL, vec!["sasl".to_owned()])
@@ -186,9 +186,9 @@ pub(super) fn required_schemes(settings: &Settings, sasl: bool, problems: &mut P
 
 #[cfg(test)]
 mod tests {
-    use super::super::Config;
-    use super::super::tests::{refused, valid};
     use super::{Logins, Sasl};
+    use crate::Config;
+    use crate::tests::{refused, valid};
 
     /// Loads a configuration with this login file; returns it with its warnings.
     fn with(jaas: &[u8], settings: &str) -> (Config, Vec<String>) {

@@ -1,34 +1,12 @@
 //! Reads the servers of the ZooKeeper ensemble that is to be taken over.
 
 use super::admin::Admin;
-use super::keys;
-use super::membership::{address, bare_host};
-use super::problem::Problems;
-use super::settings::Settings;
-use std::fmt;
-
-/// Ports of a ZooKeeper server for other servers, in nearly every configuration.
-const QUORUM: u16 = 2888;
-const ELECTION: u16 = 3888;
-
-/// A server of the old ensemble.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Origin {
-    pub host: String,
-    /// Port at which a leader takes learners.
-    pub quorum: u16,
-    /// Port at which servers tell who leads.
-    pub election: u16,
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", address(&self.host, self.quorum), self.election)
-    }
-}
+use crate::origin::{Origin, parse};
+use crate::settings::problem::Problems;
+use crate::settings::{Settings, keys};
 
 /// Returns the servers of the old ensemble; none if nothing is to be taken over.
-pub(super) fn build(settings: &Settings, admin: &Admin, problems: &mut Problems) -> Vec<Origin> {
+pub fn build(settings: &Settings, admin: &Admin, problems: &mut Problems) -> Vec<Origin> {
     let from = settings.text(&keys::TAKEOVER_FROM).and_then(|text| parse(text).ok()).unwrap_or_default();
     if !from.is_empty() && admin.listen.is_none() {
         let wrong = "can copy the data but not complete the takeover: `ringkeeper takeover` needs the admin server, \
@@ -36,61 +14,4 @@ pub(super) fn build(settings: &Settings, admin: &Admin, problems: &mut Problems)
         problems.warn(settings.problem(&keys::TAKEOVER_FROM, wrong, "add admin.serverPort=8080"));
     }
     from
-}
-
-pub(super) fn check(text: &str) -> Result<(), String> {
-    parse(text).map(drop)
-}
-
-/// Parses `host:2888:3888,...`. The servers may also stand there as in `zoo.cfg`, with `server.N=` and what follows the ports.
-pub fn parse(text: &str) -> Result<Vec<Origin>, String> {
-    let servers = text.split([',', ' ', '\t', '\n']).filter(|server| !server.is_empty());
-    let servers: Vec<Origin> = servers.map(origin).collect::<Result<_, _>>()?;
-    if servers.is_empty() { Err("lists no servers".to_owned()) } else { Ok(servers) }
-}
-
-pub(crate) fn origin(text: &str) -> Result<Origin, String> {
-    let wrong = || format!("contains {text:?}, which is not of the form host:2888:3888");
-    let bare = text.rsplit_once('=').map_or(text, |(_, address)| address);
-    let bare = bare.split([';', '|']).next().unwrap_or_default();
-    let (host, ports) = match bare.strip_prefix('[') {
-        Some(rest) => {
-            rest.split_once(']').map(|(host, ports)| (host, ports.trim_start_matches(':'))).ok_or_else(wrong)?
-        }
-        None => bare.split_once(':').unwrap_or((bare, "")),
-    };
-    let mut ports = ports.split(':').filter(|port| !port.is_empty());
-    let mut port = |usual: u16| match ports.next() {
-        None => Ok(usual),
-        Some(port) => port.parse().ok().filter(|port| *port != 0).ok_or_else(wrong),
-    };
-    let (quorum, election) = (port(QUORUM)?, port(ELECTION)?);
-    if host.is_empty() || host.contains(['/', '@']) {
-        Err(wrong())
-    } else {
-        Ok(Origin { host: bare_host(host), quorum, election })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn servers_are_read_as_people_write_them() {
-        let origin = |host: &str, quorum, election| Origin { host: host.to_owned(), quorum, election };
-        let expected = Ok(vec![origin("zk1", 2888, 3888), origin("10.0.0.2", 2889, 3889)]);
-        for text in [
-            "zk1:2888:3888,10.0.0.2:2889:3889",
-            "zk1, 10.0.0.2:2889:3889",
-            "server.1=zk1:2888:3888:participant;2181 server.2=10.0.0.2:2889:3889",
-        ] {
-            assert_eq!(parse(text), expected, "{text}");
-        }
-        assert_eq!(parse("[fd00::1]:2888:3888"), Ok(vec![origin("fd00::1", 2888, 3888)]));
-        assert_eq!(parse("[fd00::1]:2888:3888").unwrap()[0].to_string(), "[fd00::1]:2888:3888");
-        for bad in ["", ",", "zk1:x:3888", "zk1:0:3888", ":2888:3888", "http://zk1:2888", "[fd00::1"] {
-            assert!(parse(bad).is_err(), "{bad}");
-        }
-    }
 }

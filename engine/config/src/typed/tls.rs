@@ -1,11 +1,10 @@
 //! TLS settings for clients, for other servers and for the HTTP ports: keys, certificates, trusted authorities and protocols.
 
-use super::key_type::{Key, Kind, list};
-use super::keys;
 use super::membership::Member;
-use super::problem::{Problem, Problems};
-use super::settings::Settings;
 use crate::secret::Secret;
+use crate::settings::key_type::{Key, Kind, list};
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Settings, keys};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -88,7 +87,7 @@ pub struct PeerTls {
 
 impl PeerTls {
     /// Describes the use of TLS, for the line at start.
-    pub(super) const fn role(&self) -> &'static str {
+    pub const fn role(&self) -> &'static str {
         match (self.dial, self.or_plain) {
             (true, false) => " (TLS)",
             (true, true) => " (TLS, also accepts plaintext)",
@@ -140,7 +139,7 @@ pub enum ClientAuth {
 }
 
 /// Reads the TLS settings between servers; `None` in the same cases as for [`build`].
-pub(super) fn for_servers(settings: &mut Settings, problems: &mut Problems) -> Option<PeerTls> {
+pub(crate) fn for_servers(settings: &mut Settings, problems: &mut Problems) -> Option<PeerTls> {
     let (both, accepted) = (&keys::QUORUM_VERIFY_NAME, &keys::QUORUM_VERIFY_CLIENT_NAME);
     if settings.given(accepted).is_none() {
         settings.derive(accepted, settings.is_on(both).to_string(), both.name);
@@ -159,7 +158,7 @@ pub(super) fn for_servers(settings: &mut Settings, problems: &mut Problems) -> O
 
 /// Reads the TLS settings for one kind of peer. `None` if TLS is not enabled for it, or if a required setting is missing, which
 /// is then among the problems.
-pub(super) fn build(settings: &Settings, whom: Whom, problems: &mut Problems) -> Option<Tls> {
+pub fn build(settings: &Settings, whom: Whom, problems: &mut Problems) -> Option<Tls> {
     // As in ZooKeeper, the admin server shares the settings of TLS between servers, except for those about client certificates.
     let prefix = whom.prefix();
     let row = |name: &str| keys::find(&format!("{prefix}{name}")).expect("families are known, too");
@@ -276,7 +275,7 @@ fn own_hosts(settings: &Settings) -> Vec<String> {
 }
 
 /// Remedy for a Java key store in a format that this server cannot read.
-pub(crate) const CONVERT: &str =
+pub const CONVERT: &str =
     "convert it: keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 -deststoretype PKCS12";
 
 /// Reads the store whose settings begin with this name.
@@ -322,8 +321,8 @@ fn protocols(settings: &Settings, prefix: &str, problems: &mut Problems) -> (boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Address;
-    use crate::config::tests::{refused, valid};
+    use crate::Address;
+    use crate::tests::{refused, valid};
 
     const STORES: &str = "secureClientPort=2281\nssl.keyStore.location=/k.pem\nssl.trustStore.location=/t.pem\n";
 

@@ -1,15 +1,15 @@
 //! Question to an admin command, and form of its answer.
 
 use super::http::{Request, Response, Status};
-use crate::executor::ServerStatus;
-use crate::four_letter::Snapshot;
+use crate::executor::ServerContext;
+use ringkeeper_status::ServerStatus;
 use serde_json::Value;
 
 /// Data from which a command is answered.
 pub(super) struct Asked<'a> {
     /// The status, restricted to what the caller may see.
-    pub(super) server: &'a Snapshot,
-    pub(super) status: &'a ServerStatus,
+    pub(super) server: &'a ServerStatus,
+    pub(super) status: &'a ServerContext,
     pub(super) request: &'a Request,
 }
 

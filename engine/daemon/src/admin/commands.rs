@@ -3,11 +3,11 @@
 use super::answer::{Asked, Fields, response};
 use super::context::{AdminContext, Caller, Refusal};
 use super::http::{Method, Pool, Request, Response, Upload, status};
-use super::visibility::Viewer;
 use super::{json, restore, snapshot, takeover};
 use crate::executor::{AdminCommand, Lane};
-use crate::four_letter::{Needs, Reset};
 use crate::logging;
+use crate::monitoring::visibility::Viewer;
+use ringkeeper_status::{Needs, Reset};
 use serde_json::{Value, json};
 
 struct Command {

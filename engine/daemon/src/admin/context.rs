@@ -3,18 +3,19 @@
 use super::answer;
 use super::console::Console;
 use super::http::{Request, Response, Status, status};
-use super::visibility::Viewer;
-use crate::config::{Admin, Data};
-use crate::executor::{AdminCommand, Executors, Lane, ServerStatus};
-use crate::four_letter::{Needs, Snapshot};
-use crate::secret::Secret;
+use crate::executor::{AdminCommand, Executors, Lane, Progress, ServerContext};
+use crate::monitoring::visibility::{Viewer, is_granted};
+use crate::reports::Reports;
+use crate::takeover::Takeover;
 use crate::tls::CertificateNames;
-use ringkeeper_core::acl::{Acl, AclRef, DigestAlgorithm, Id, allows, perms};
-use ringkeeper_net::Handover;
+use ringkeeper_config::secret::Secret;
+use ringkeeper_config::{Admin, Data};
+use ringkeeper_core::acl::{AclRef, DigestAlgorithm, Id};
+use ringkeeper_status::{Needs, ServerStatus};
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 use thiserror::Error;
 use tokio::sync::OwnedSemaphorePermit;
@@ -24,26 +25,6 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Longest wait for earlier listings of the same kind.
 const LANE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Progress of the server's start.
-#[derive(Debug, Default)]
-pub(crate) struct Progress(OnceLock<Arc<Handover>>);
-
-impl Progress {
-    /// Reports that the stored state is loaded and the executors answer. `door` hands connections to one of them.
-    pub(crate) fn started(&self, door: Arc<Handover>) {
-        assert!(self.0.set(door).is_ok(), "a server starts once");
-    }
-
-    pub(crate) fn is_started(&self) -> bool {
-        self.0.get().is_some()
-    }
-
-    /// Returns the way to hand a connection to a client executor; `None` while the server is starting.
-    pub(crate) fn door(&self) -> Option<&Arc<Handover>> {
-        self.0.get()
-    }
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(crate) enum NoFacts {
     #[error("the server is starting: loading data from disk")]
@@ -52,7 +33,7 @@ pub(crate) enum NoFacts {
     Silent,
     #[error("earlier listings of this kind have not finished within {} s: try again", LANE_TIMEOUT.as_secs())]
     Busy,
-    #[error("{}", crate::four_letter::TOO_LARGE)]
+    #[error("{}", ringkeeper_status::four_letter::TOO_LARGE)]
     TooLarge,
 }
 
@@ -68,7 +49,10 @@ pub(crate) struct Access {
 pub(crate) struct AdminContext {
     pub(crate) executors: Executors,
     pub(crate) progress: Arc<Progress>,
-    pub(crate) status: Arc<ServerStatus>,
+    pub(crate) status: Arc<ServerContext>,
+    /// Set if this server takes over a ZooKeeper ensemble.
+    pub(crate) takeover: Option<Arc<Takeover>>,
+    pub(crate) reports: Arc<Reports>,
     pub(crate) settings: Admin,
     pub(crate) access: Access,
     pub(crate) snapshots: Rate,
@@ -83,16 +67,19 @@ pub(crate) struct AdminContext {
 impl AdminContext {
     pub(crate) fn new(
         executors: Executors,
-        progress: Arc<Progress>,
-        status: Arc<ServerStatus>,
+        status: Arc<ServerContext>,
+        takeover: Option<Arc<Takeover>>,
+        reports: Arc<Reports>,
         settings: Admin,
         access: Access,
     ) -> AdminContext {
         let (snapshots, restores) = (Rate::new(settings.interval), Rate::new(settings.interval).twice());
         AdminContext {
             executors,
-            progress,
+            progress: Arc::clone(&status.progress),
             status,
+            takeover,
+            reports,
             settings,
             access,
             snapshots,
@@ -104,7 +91,7 @@ impl AdminContext {
     }
 
     /// Collects facts from all executors, after they have run the command. They contain only paths that anyone may see.
-    pub(crate) fn ask(&self, needs: Needs, before: Option<AdminCommand>) -> Result<Snapshot, NoFacts> {
+    pub(crate) fn ask(&self, needs: Needs, before: Option<AdminCommand>) -> Result<ServerStatus, NoFacts> {
         self.ask_for(&Viewer::anonymous(&self.status), needs, before)
     }
 
@@ -114,7 +101,7 @@ impl AdminContext {
         viewer: &Viewer,
         needs: Needs,
         before: Option<AdminCommand>,
-    ) -> Result<Snapshot, NoFacts> {
+    ) -> Result<ServerStatus, NoFacts> {
         if !self.progress.is_started() {
             return Err(NoFacts::Starting);
         }
@@ -141,7 +128,7 @@ impl AdminContext {
         Ok(self.check(request, caller, &server)?)
     }
 
-    pub(super) fn check(&self, request: &Request, caller: &Caller, server: &Snapshot) -> Result<(), Denied> {
+    pub(super) fn check(&self, request: &Request, caller: &Caller, server: &ServerStatus) -> Result<(), Denied> {
         let (super_digest, digest) = (self.access.super_digest.as_ref().map(Secret::expose), self.access.digest);
         check(request.authorization.as_deref(), caller, &server.root_acl, super_digest, digest)
     }
@@ -169,7 +156,7 @@ impl Refusal {
 
     /// Logs the refusal and returns it as the answer to this command.
     pub(super) fn response(self, name: &str, caller: &Caller) -> Response {
-        tracing::warn!(peer = %caller.addr, error = self.why, "admin command {name} failed");
+        warn!(peer = %caller.addr, error = self.why, "admin command {name} failed");
         let headers = self.header.into_iter().collect();
         Response { headers, ..answer::response(name, self.status, Some(self.why), Value::Null) }
     }
@@ -253,15 +240,6 @@ fn check(
     if is_granted(root, &who) { Ok(()) } else { Err(Denied::NotGranted) }
 }
 
-/// Returns true for the super user, and if entries for the caller (not `world`) grant all five permissions.
-pub(super) fn is_granted(root: &AclRef, who: &[Id]) -> bool {
-    let is_super = who.iter().any(|id| &*id.scheme == "super");
-    let named: Vec<Acl> =
-        root.iter().flat_map(|acl| acl.iter()).filter(|entry| &*entry.scheme != "world").cloned().collect();
-    let all = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
-    is_super || !named.is_empty() && all.iter().all(|perm| allows(&Some(named.clone().into()), *perm, who))
-}
-
 // Rate limit of expensive operations.
 
 /// Allows `most` operations within each interval.
@@ -297,6 +275,7 @@ impl Rate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_core::acl::Acl;
     use ringkeeper_core::acl::digest_id;
 
     const SHA1: Option<DigestAlgorithm> = Some(DigestAlgorithm::Sha1);

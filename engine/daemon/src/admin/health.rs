@@ -3,12 +3,12 @@
 use super::context::{AdminContext, Caller, NoFacts};
 use super::http::{Request, Response, status};
 use super::routes::Site;
-use super::visibility::Viewer;
-use crate::config::keys;
-use crate::four_letter::{Needs, Snapshot};
-use crate::metrics::{self, prometheus};
+use crate::monitoring::visibility::Viewer;
+use ringkeeper_config::keys;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::zab::RoleChange;
+use ringkeeper_status::metrics::{self, prometheus};
+use ringkeeper_status::{Needs, ServerStatus};
 use serde_json::json;
 
 pub(super) fn metrics(site: Site, request: &Request, caller: &Caller, context: &AdminContext) -> Response {
@@ -57,7 +57,7 @@ pub(super) fn ready_as_in_keeper(context: &AdminContext) -> Response {
     Response::new(code, "application/json", body.into_bytes())
 }
 
-fn readiness(server: &Snapshot) -> Response {
+fn readiness(server: &ServerStatus) -> Response {
     if server.serving {
         return Response::text(status::OK, format!("ready: {}\n", server.mode.name()));
     }
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
     use crate::admin::http::{Body, Status};
 
-    fn told(server: &Snapshot) -> (Status, String) {
+    fn told(server: &ServerStatus) -> (Status, String) {
         let response = readiness(server);
         let Body::Bytes(bytes) = response.body else { panic!("a file") };
         (response.status, String::from_utf8(bytes).unwrap())
@@ -82,9 +82,9 @@ mod tests {
 
     #[test]
     fn a_server_is_ready_when_it_serves() {
-        let server = Snapshot { serving: true, ..Snapshot::default() };
+        let server = ServerStatus { serving: true, ..ServerStatus::default() };
         assert_eq!(told(&server), (status::OK, "ready: standalone\n".to_owned()));
-        let server = Snapshot { why_no_leader: "no quorum".to_owned(), ..Snapshot::default() };
+        let server = ServerStatus { why_no_leader: "no quorum".to_owned(), ..ServerStatus::default() };
         let (status, text) = told(&server);
         assert!(status == status::SERVICE_UNAVAILABLE && text.contains("no leader; no quorum"), "{text}");
     }

@@ -1,14 +1,14 @@
 //! Builds the fields of each admin command's answer as JSON. Names and shapes are ZooKeeper's.
 
 use super::answer::{Asked, Fields};
-use crate::config::{Member, Source, address as text, keys};
-use crate::four_letter::server::{self, HotRate};
-use crate::four_letter::{Connection, ConnectionSession, Members, Mode, Snapshot, TRACE_MASK};
-use crate::metrics::{SlowEntry, named};
-use crate::version;
+use ringkeeper_config::address::address as text;
+use ringkeeper_config::{Member, Source, keys};
 use ringkeeper_core::frontend::{ResponseSize, SAMPLE};
 use ringkeeper_core::ids::{SessionId, WallMs};
 use ringkeeper_core::zab::RoleChange;
+use ringkeeper_status::four_letter::{TRACE_MASK, server};
+use ringkeeper_status::json::{hot, slow};
+use ringkeeper_status::{Connection, ConnectionSession, Members, Mode, ServerStatus, version};
 use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -114,7 +114,7 @@ pub(in crate::admin) fn stats(asked: &Asked<'_>) -> Fields {
     Ok(all)
 }
 
-fn statistics(server: &Snapshot) -> Value {
+fn statistics(server: &ServerStatus) -> Value {
     let latency = &server.latency;
     json!({
         "packets_sent": server.sent,
@@ -219,7 +219,7 @@ fn elections(member: &Member) -> impl Iterator<Item = (&str, u16)> {
     member.peer.iter().zip(&member.elections).map(|((host, _), port)| (host.as_str(), *port))
 }
 
-fn member_fields(server: &Snapshot, member: &Member) -> Value {
+fn member_fields(server: &ServerStatus, member: &Member) -> Value {
     let addresses: Vec<String> = member.peer.iter().map(|(host, port)| text(host, *port)).collect();
     let elections: Vec<String> = elections(member).map(|(host, port)| text(host, port)).collect();
     json!({
@@ -231,10 +231,10 @@ fn member_fields(server: &Snapshot, member: &Member) -> Value {
 }
 
 /// Returns the client address of a member: for this server the one in use, for others the one in their server line, if any.
-fn client_address(server: &Snapshot, member: &Member) -> String {
+fn client_address(server: &ServerStatus, member: &Member) -> String {
     let named = member.client.as_ref().map(|client| text(client.host.as_deref().unwrap_or("0.0.0.0"), client.port));
     let own = server.client_port.filter(|_| member.id == server.server_id).map(|port| {
-        let host = server.settings.text(&crate::config::keys::CLIENT_PORT_ADDRESS);
+        let host = server.settings.text(&ringkeeper_config::keys::CLIENT_PORT_ADDRESS);
         text(host.unwrap_or("0.0.0.0"), port)
     });
     own.or(named).unwrap_or_default()
@@ -286,51 +286,12 @@ pub(in crate::admin) fn slow_requests(asked: &Asked<'_>) -> Fields {
     }))
 }
 
-/// Returns the fields of each slow request, those of the newest first.
-pub(crate) fn slow(server: &Snapshot) -> impl Iterator<Item = Value> {
-    server.slow.iter().rev().map(slow_fields)
-}
-
-fn slow_fields(entry: &SlowEntry) -> Value {
-    let millis = |time: std::time::Duration| (time.as_secs_f64() * 1e6).round() / 1e3;
-    let stages = entry
-        .stages
-        .as_ref()
-        .map(|stages| -> Value { named(stages).into_iter().map(|(name, time)| (name, millis(time))).collect() });
-    json!({
-        "answered": entry.at.0,
-        "duration_ms": millis(entry.took),
-        "operation": entry.op,
-        "path": entry.path,
-        "session_id": entry.session.to_string(),
-        "remote_socket_address": entry.peer.to_string(),
-        "zxid": entry.zxid.map(|zxid| zxid.to_string()),
-        "stages_ms": stages,
-    })
-}
-
 /// Lists the busiest paths. Rates are estimates from the samples that certainly belong to the path; `samples_missed` is the
 /// maximum number of others.
 pub(in crate::admin) fn hot_paths(asked: &Asked<'_>) -> Fields {
     let paths = hot(asked.server);
     let seconds = asked.server.hot.period.as_secs_f64();
     Ok(json!({"sampled_one_in": SAMPLE, "period_seconds": seconds, "paths": paths}))
-}
-
-/// Returns the fields of each of the busiest paths.
-pub(crate) fn hot(server: &Snapshot) -> Vec<Value> {
-    server::rates(&server.hot)
-        .into_iter()
-        .map(|HotRate { path: hot, reads_per_second, writes_per_second }| {
-            json!({
-                "path": hot.path,
-                "reads_per_second": reads_per_second,
-                "writes_per_second": writes_per_second,
-                "samples": hot.samples(),
-                "samples_missed": hot.missed,
-            })
-        })
-        .collect()
 }
 
 // Connections, sessions and watches.
@@ -355,7 +316,7 @@ fn brief(connection: &Connection) -> Value {
 fn full(connection: &Connection) -> Value {
     let mut all = brief(connection);
     if let (Some(all), Some(session)) = (all.as_object_mut(), &connection.session) {
-        all.extend(crate::offline::describe::object(of_session(session)));
+        all.extend(ringkeeper_offline::describe::object(of_session(session)));
     }
     all
 }

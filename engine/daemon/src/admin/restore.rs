@@ -4,15 +4,14 @@
 use super::answer;
 use super::context::{AdminContext, Caller, Refusal, alone};
 use super::http::{Method, Request, Response, Upload, status};
-use super::own_session::{Failed, OwnSession};
 use crate::admin::snapshot::Folder;
-use crate::config::keys;
-use crate::four_letter::Needs;
-use crate::offline::source::read_snapshot;
-use crate::reload::MemoryUse;
+use crate::own_session::{Failed, OwnSession};
+use ringkeeper_config::keys;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::jute::{self, AclItem, AclList, Create, OpCode};
 use ringkeeper_core::tree::Tree;
+use ringkeeper_offline::source::read_snapshot;
+use ringkeeper_status::{MemoryUse, Needs};
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::snapshot::{snapshot_name, zxid_of_file};
 use rustix::fs::statvfs;
@@ -35,7 +34,7 @@ pub(super) fn answer(
 ) -> Response {
     match restore(request, upload, caller, context) {
         Ok(fields) => {
-            tracing::info!(peer = %caller.addr, %fields, "state restored from a snapshot");
+            info!(peer = %caller.addr, %fields, "state restored from a snapshot");
             answer::response(name, status::OK, None, fields)
         }
         Err(refusal) => refusal.response(name, caller),
@@ -143,7 +142,7 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Refusal> {
             // Removes the pieces from the tree. If that fails, the next restore removes them.
             let path = staging.path.clone();
             if let Err(error) = staging.give_up() {
-                tracing::warn!(path, %error, "cannot remove the temporary znodes of a failed restore");
+                warn!(path, %error, "cannot remove the temporary znodes of a failed restore");
             }
             return Err(nothing_replaced(error));
         }

@@ -3,7 +3,7 @@
 use super::context::{AdminContext, Caller};
 use super::http::{Method, Pool, Request, Response, Status, Upload, status};
 use super::{answer, commands, console, health};
-use crate::config::Admin;
+use ringkeeper_config::Admin;
 use serde_json::Value;
 
 /// Set of routes that a port serves.

@@ -4,16 +4,16 @@ use super::answer;
 use super::context::{AdminContext, Caller, Refusal, alone};
 use super::http::{Body, Request, Response, Upload, status};
 use crate::executor::AdminCommand;
-use crate::four_letter::{Needs, Snapshot};
-use crate::offline::Directories;
-use crate::offline::backup::{self, Piece};
 use ringkeeper_core::ids::Zxid;
+use ringkeeper_offline::Directories;
+use ringkeeper_offline::backup::{self, Piece};
+use ringkeeper_status::{Needs, ServerStatus};
 use ringkeeper_txnlog::snapshot::snapshot_name;
 use serde_json::Value;
-use std::fs::File;
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use std::{fs, io};
 
 /// Interval between checks for the new snapshot.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -30,7 +30,7 @@ pub(super) fn answer(
     let streams = request.argument("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
     match take(request, upload, caller, context) {
         Ok((zxid, file, size)) => {
-            tracing::info!(peer = %caller.addr, %zxid, size, streams, "snapshot taken for the admin server");
+            info!(peer = %caller.addr, %zxid, size, streams, "snapshot taken for the admin server");
             let headers = vec![("last_zxid", zxid.to_string()), ("snapshot_size", size.to_string())];
             if streams {
                 let content_type = "application/octet-stream";
@@ -92,7 +92,7 @@ fn wait(context: &AdminContext) -> Result<Zxid, Refusal> {
 }
 
 /// Returns the newest snapshot if it includes everything that was applied at the time of the request.
-fn there(asked: &Snapshot, now: &Snapshot) -> Option<Zxid> {
+fn there(asked: &ServerStatus, now: &ServerStatus) -> Option<Zxid> {
     now.newest_snapshot.filter(|newest| *newest >= asked.zxid)
 }
 
@@ -118,7 +118,7 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(folder = %self.0.display(), %error, "cannot remove a temporary directory");
+            warn!(folder = %self.0.display(), %error, "cannot remove a temporary directory");
         }
     }
 }
@@ -138,7 +138,7 @@ pub(super) fn transactions(
 ) -> Response {
     match send(request, upload, caller, context) {
         Ok((piece, file)) => {
-            tracing::info!(peer = %caller.addr, after = %piece.prev, through = %piece.last, "transactions sent by the admin server");
+            info!(peer = %caller.addr, after = %piece.prev, through = %piece.last, "transactions sent by the admin server");
             let (content_type, ensemble) = ("application/octet-stream", format!("{:016x}", piece.ensemble));
             let headers = vec![("last_zxid", piece.last.to_string()), ("ensemble", ensemble)];
             let body = file.map_or(Body::Bytes(Vec::new()), |(file, size)| Body::File(file, size));
@@ -213,10 +213,10 @@ mod tests {
 
     #[test]
     fn an_older_snapshot_will_not_do() {
-        let at = |zxid, newest: Option<u64>| Snapshot {
+        let at = |zxid, newest: Option<u64>| ServerStatus {
             zxid: Zxid(zxid),
             newest_snapshot: newest.map(Zxid),
-            ..Snapshot::default()
+            ..ServerStatus::default()
         };
         let asked = at(7, Some(3));
         assert_eq!(there(&asked, &at(9, Some(3))), None);

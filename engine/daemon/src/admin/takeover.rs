@@ -2,13 +2,13 @@
 
 use super::context::{AdminContext, Caller, Refusal};
 use super::http::{Body, Method, Request, Response, Upload, status};
-use super::own_session::{Failed, OwnSession};
-use super::visibility::Viewer;
 use super::{answer, snapshot};
-use crate::four_letter::Needs;
+use crate::monitoring::visibility::Viewer;
+use crate::own_session::{Failed, OwnSession};
 use crate::takeover::Takeover;
 use crate::takeover::receipt::{MOST_BYTES, Receipt};
 use crate::takeover::record::{Record, Standing};
+use ringkeeper_status::Needs;
 use serde_json::{Value, json};
 
 /// Longest message of a command that decides.
@@ -60,7 +60,7 @@ fn visible_facts(request: &Request, caller: &Caller, context: &AdminContext) -> 
 
 fn facts(context: &AdminContext) -> Result<Value, Refusal> {
     let server = context.ask(Needs::default(), None)?;
-    let mut facts = match &context.status.takeover {
+    let mut facts = match &context.takeover {
         Some(takeover) => takeover.facts(server.ensemble_id),
         // The rollback needs the decision long after `takeover.from` was removed. This server does not vote any more.
         None => match Record::read(&context.data().dir) {
@@ -95,23 +95,23 @@ fn take(request: &Request, upload: &mut Upload<'_>, caller: &Caller, context: &A
     let bad = |why: String| Refusal::new(status::BAD_REQUEST, why);
     let mut bytes = Vec::new();
     upload.save(&mut bytes).map_err(|error| bad(format!("cannot receive the fence receipt: {error}")))?;
-    if let Some(takeover) = &context.status.takeover {
+    if let Some(takeover) = &context.takeover {
         let Receipt { server, epoch, last, .. } =
             takeover.take_receipt(&bytes).map_err(|why| bad(format!("{why:#}")))?;
-        tracing::info!(server, epoch, last = format!("0x{last:x}"), "a ZooKeeper server is fenced");
+        info!(server, epoch, last = format!("0x{last:x}"), "a ZooKeeper server is fenced");
     }
     facts(context)
 }
 
 fn takeover(context: &AdminContext) -> Result<&Takeover, Refusal> {
     let none = || Refusal::new(status::CONFLICT, "no takeover is configured on this server (takeover.from)");
-    context.status.takeover.as_deref().ok_or_else(none)
+    context.takeover.as_deref().ok_or_else(none)
 }
 
 /// Adds the ZooKeeper servers that run to the facts.
 fn probe(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
     admit(request, caller, context)?;
-    let running = context.status.takeover.as_ref().map(|takeover| takeover.running());
+    let running = context.takeover.as_ref().map(|takeover| takeover.running());
     let mut facts = facts(context)?;
     facts["running"] = running.into();
     Ok(facts)
@@ -154,7 +154,7 @@ fn undo(fence: &str, request: &Request, caller: &Caller, context: &AdminContext)
 fn back(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
     admit(request, caller, context)?;
     if !context.ask(Needs::default(), None)?.has_ended {
-        tracing::warn!(
+        warn!(
             peer = %caller.addr,
             "stopping the service permanently: a ZooKeeper ensemble will continue with this data"
         );

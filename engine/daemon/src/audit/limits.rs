@@ -47,7 +47,7 @@ impl FailureLimit {
     pub(super) fn report(&self, now: Instant) {
         let suppressed = self.lock().take_suppressed(now);
         if let Some(suppressed) = suppressed {
-            tracing::warn!(suppressed, "audit log rate limit reached: some failed requests were not recorded");
+            warn!(suppressed, "audit log rate limit reached: some failed requests were not recorded");
         }
     }
 }

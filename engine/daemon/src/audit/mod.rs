@@ -4,11 +4,11 @@ mod file;
 mod limits;
 mod line;
 
-use crate::config::Audit;
 use crate::logging::REPORT_INTERVAL;
 use file::AuditFile;
 use limits::FailureLimit;
 use line::Form;
+use ringkeeper_config::Audit;
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, WallMs};
 use serde_json::{Value, json};
@@ -220,7 +220,7 @@ impl Writer {
         let lost = self.shared.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
             self.complained = Some(Instant::now());
-            tracing::error!(lost, "audit log records were dropped: {why}");
+            error!(lost, "audit log records were dropped: {why}");
         }
     }
 }

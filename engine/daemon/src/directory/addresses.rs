@@ -2,7 +2,8 @@
 //! the own entry of a server that was removed from its ensemble.
 
 use super::record::{self, FORMAT};
-use crate::config::{Ensemble, properties};
+use ringkeeper_config::Ensemble;
+use ringkeeper_config::address_record::{FILE, recorded};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Member, Membership};
 use ringkeeper_core::relocation::Entries;
@@ -11,8 +12,6 @@ use ringkeeper_core::voters::ServerSet;
 use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
-
-pub(crate) const FILE: &str = "addresses";
 
 /// The server entries of this start, and the place of their record.
 #[derive(Clone, Debug)]
@@ -61,16 +60,9 @@ impl Addresses {
             return;
         }
         if let Err(error) = record::write(&self.dir, FILE, &text) {
-            tracing::warn!(dir = %self.dir.display(), %error, "cannot record the server entries");
+            warn!(dir = %self.dir.display(), %error, "cannot record the server entries");
         }
     }
-}
-
-/// Reads the record; `None` if there is none, or it is corrupt.
-pub(crate) fn recorded(dir: &Path) -> Option<Membership> {
-    let text = properties::decode(&fs::read(dir.join(FILE)).ok()?).ok()?.text;
-    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("server.")).collect();
-    Some(Membership::read(&lines.join("\n"))?.0)
 }
 
 fn resolve(member: &Member) -> Vec<SocketAddr> {

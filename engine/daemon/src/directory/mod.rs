@@ -4,15 +4,16 @@ pub(crate) mod addresses;
 mod places;
 mod record;
 
-use crate::config::{Config, keys};
-use crate::exit::{Status, Unusable};
-use crate::offline::unfinished;
 use places::Contents;
+use ringkeeper_config::exit::Status;
+use ringkeeper_config::{Config, Unusable, keys};
+use ringkeeper_offline::unfinished;
 use rustix::fs::Access;
 use std::path::Path;
 use std::{fs, io};
 
-pub(crate) use places::{Mount, Places, until_there};
+pub use places::Mount;
+pub(crate) use places::{Places, until_there};
 pub use record::Owner;
 
 /// Subdirectory in which ZooKeeper keeps its snapshots and its log.
@@ -154,7 +155,7 @@ mod tests {
     fn load(dir: &Path, more: &str) -> Config {
         let text = format!("dataDir={}\nserver.1=a:1:2\nserver.2=b:1:2\nserver.id=1\n{more}", dir.display());
         let file = Some(("zoo.cfg".into(), text.into_bytes()));
-        Config::load(&crate::config::Inputs { file, ..Default::default() }, 1).unwrap().0
+        Config::load(&ringkeeper_config::Inputs { file, ..Default::default() }, 1).unwrap().0
     }
 
     #[test]

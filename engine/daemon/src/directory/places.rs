@@ -2,9 +2,8 @@
 
 use super::record::{self, Apart, Found, Identity};
 use super::{Trouble, Verdict, ZOOKEEPER, failed, look};
-use crate::config::{Config, Problems};
-use crate::exit::Unusable;
-use crate::offline::Directories;
+use ringkeeper_config::{Config, Problems, Unusable};
+use ringkeeper_offline::Directories;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::{ViewDisk, is_full};
 use ringkeeper_txnlog::epochs::{self, EPOCHS};
@@ -13,11 +12,10 @@ use ringkeeper_txnlog::planted::Defects;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery, Summary, start_over};
 use sd_notify::NotifyState;
 use serde::Serialize;
-use std::fs;
 use std::mem::MaybeUninit;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use std::{io, ptr};
+use std::{fs, io, ptr};
 
 /// The directories of a server. Both may be the same.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,7 +115,7 @@ impl Places {
             Start::From(Found::Tied(identity)) => Some(identity),
             Start::From(_) => None,
             Start::Over => {
-                tracing::error!(
+                error!(
                     "part of this server's data is permanently lost: it starts with an empty state, and cannot \
                      vote until it has caught up with a leader"
                 );
@@ -128,7 +126,7 @@ impl Places {
         match record::record_start(&self.data, &self.log, before) {
             // Interrupted records still fit each other. The server itself reports the full disk, and goes on when there is
             // room.
-            Err(error) if is_full(&error) => tracing::warn!(%error, "cannot record this start in the identity files"),
+            Err(error) if is_full(&error) => warn!(%error, "cannot record this start in the identity files"),
             recorded => recorded.map_err(failed)?,
         }
         // The file was for this start only.
@@ -252,7 +250,7 @@ pub(crate) fn until_there(
     loop {
         let question = trouble.unusable.to_string();
         if asked.as_ref().is_none_or(|(at, before)| *before != question || at.elapsed() >= ASK_EVERY) {
-            tracing::error!("{question}. The server is waiting, and will start automatically once this is fixed");
+            error!("{question}. The server is waiting, and will start automatically once this is fixed");
             // The server goes on if the process manager cannot be notified.
             let _ = sd_notify::notify(&[NotifyState::Status(&format!("waiting: {question}"))]);
             asked = Some((Instant::now(), question));
@@ -260,10 +258,10 @@ pub(crate) fn until_there(
         match signals.next(pause) {
             Some(libc::SIGHUP) => match read_again() {
                 Ok((again, _)) => config = again,
-                Err(said) => said.iter().for_each(|line| tracing::error!("{line}")),
+                Err(said) => said.iter().for_each(|line| error!("{line}")),
             },
             Some(_) => {
-                tracing::info!("stopping");
+                info!("stopping");
                 return Ok(None);
             }
             None => {}
@@ -274,7 +272,7 @@ pub(crate) fn until_there(
         match passing {
             Some(still) => trouble = still,
             None => {
-                tracing::info!("transaction log and data found: continuing startup");
+                info!("transaction log and data found: continuing startup");
                 return Ok(Some(config));
             }
         }
@@ -340,25 +338,25 @@ impl Drop for Signals {
 // Mounts of this machine: disks that should be mounted, and volumes that lose their content by design.
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub(crate) struct Mount {
+pub struct Mount {
     /// Directory within its file system that is mounted.
     #[serde(skip)]
-    pub(crate) root: String,
-    pub(crate) point: String,
+    pub root: String,
+    pub point: String,
     /// Type of the file system, such as ext4.
-    pub(crate) kind: String,
+    pub kind: String,
     /// The device, as the mount names it.
-    pub(crate) source: String,
+    pub source: String,
     /// Options of the mount and of the file system.
-    pub(crate) options: Vec<String>,
+    pub options: Vec<String>,
     /// Number of the device, `major:minor`.
-    pub(crate) number: String,
+    pub number: String,
 }
 
 impl Mount {
     /// Parses `/proc/self/mountinfo`. A line has numbers, device, root, mount point, options, optional fields, a dash, type,
     /// source, more options.
-    pub(crate) fn all(mountinfo: &str) -> impl Iterator<Item = Mount> {
+    pub fn all(mountinfo: &str) -> impl Iterator<Item = Mount> {
         mountinfo.lines().filter_map(|line| {
             let (front, back) = line.split_once(" - ")?;
             let front: Vec<&str> = front.split(' ').collect();

@@ -3,11 +3,11 @@
 
 use super::Verdict;
 use super::places::{Contents, Part, Places};
-use crate::config::key_type::parse_int;
-use crate::config::properties::{self, Entry};
-use crate::config::{Config, keys};
-use crate::exit::{Status, Unusable};
-use crate::offline::source::new_identity;
+use ringkeeper_config::exit::Status;
+use ringkeeper_config::key_type::parse_int;
+use ringkeeper_config::properties::{self, Entry};
+use ringkeeper_config::{Config, Unusable, keys};
+use ringkeeper_offline::directories::new_identity;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;

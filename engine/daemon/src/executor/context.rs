@@ -1,39 +1,30 @@
-//! Collects the status of a running server from its executors, for four-letter words, the admin server and Prometheus.
+//! What all executors of a server share, and the parts of its status that they add from it.
 
-mod executors;
-mod listings;
-
-pub(crate) use executors::{AdminCommand, Executors, Facts, Reader, StatusQuery, View};
-pub(crate) use listings::Lane;
-
-use super::Readings;
+use super::hooks::{ExternalSource, Monitoring, PeerReports, PortSharing};
 use super::own_ports::ClientPort;
 use super::peer_clocks::TOLERATED_MS;
-use crate::admin::{Progress, ReadPolicy};
 use crate::audit::AuditLog;
-use crate::config::{Data, Ensemble};
-use crate::four_letter::{Deadlines, Descriptors, Directories, Environment, Latency, Members, Mode, Needs, Snapshot};
-use crate::metrics::{AdminMeasures, ChangeTimes, ExecutorLoad, Measures, own_lines, resident_bytes};
+use crate::read_policy::ReadPolicy;
 use crate::reload::Live;
-use crate::reports::Reports;
-use crate::takeover::Takeover;
-use crate::takeover::ports::SharedPorts;
 use crate::tls::{self, CertificateNames};
-use ringkeeper_core::frontend::{Frontend, FrontendMeasures, FrontendStats, HotPaths, LimitCounts};
-use ringkeeper_core::ids::Instant;
-use ringkeeper_core::jute::keeper::Features;
+use ringkeeper_config::{Data, Ensemble};
 use ringkeeper_core::replica::ReplicaStatus;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_core::work::{self, Work};
 use ringkeeper_core::zab::RoleChange;
-use ringkeeper_net::{SocketStats, TlsEndpoint};
+use ringkeeper_host::clock::Readings;
+use ringkeeper_net::{Handover, TlsEndpoint};
 use ringkeeper_node::ReplicaIo;
 use ringkeeper_runtime::Runtime;
-use std::sync::Arc;
+use ringkeeper_status::four_letter::Environment;
+use ringkeeper_status::metrics::{own_lines, resident_bytes};
+use ringkeeper_status::{
+    AdminMeasures, ChangeTimes, Deadlines, Descriptors, Directories, Measures, Members, Mode, Needs, ServerStatus,
+};
+use std::sync::{Arc, OnceLock};
 
-/// Parts of a server's status that its executors do not know.
+/// Settings, services and features that all executors of a server share.
 #[derive(Debug)]
-pub(crate) struct ServerStatus {
+pub(crate) struct ServerContext {
     pub(crate) live: Arc<Live>,
     pub(crate) environment: Environment,
     pub(crate) data: Data,
@@ -50,15 +41,16 @@ pub(crate) struct ServerStatus {
     /// Audit log of clients' changes; `None` if there is none.
     pub(crate) audit: Option<Arc<AuditLog>>,
     /// Set if this server takes over a ZooKeeper ensemble.
-    pub(crate) takeover: Option<Arc<Takeover>>,
-    pub(crate) shared_ports: Arc<SharedPorts>,
+    pub(crate) takeover: Option<Arc<dyn ExternalSource>>,
+    pub(crate) shared_ports: Arc<dyn PortSharing>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) read_policy: ReadPolicy,
     /// Reports of this server and of the others.
-    pub(crate) reports: Arc<Reports>,
+    pub(crate) reports: Arc<dyn PeerReports>,
+    pub(crate) monitoring: Box<dyn Monitoring>,
 }
 
-impl ServerStatus {
+impl ServerContext {
     /// Resets the counters that client executors do not have.
     pub(crate) fn reset_measures(&self, replica: &mut ReplicaIo) {
         replica.reset_measures();
@@ -76,11 +68,11 @@ impl ServerStatus {
     }
 
     /// Returns the facts that the replica's executor knows.
-    pub(crate) fn of_replica(&self, io: &ReplicaIo, tree: &Tree, needs: Needs, readings: Readings) -> Snapshot {
+    pub(crate) fn of_replica(&self, io: &ReplicaIo, tree: &Tree, needs: Needs, readings: Readings) -> ServerStatus {
         let Readings { now, wall_us, started } = readings;
         let status = io.replica.status(tree);
         let members = self.ensemble.as_ref().map(|ensemble| Members::of(ensemble, io.replica.membership()));
-        let mut facts = Snapshot {
+        let mut facts = ServerStatus {
             serving: status.serving,
             has_ended: status.has_ended,
             ensemble_id: io.replica.ensemble_id(),
@@ -114,7 +106,7 @@ impl ServerStatus {
             members,
             settings: Arc::clone(&self.live.current().settings),
             runtime: Runtime::current().map_or("", Runtime::name),
-            ..Snapshot::default()
+            ..ServerStatus::default()
         };
         if needs.sessions {
             facts.own_sessions = io.replica.local_session_buckets().map(|_| Deadlines::default());
@@ -151,9 +143,9 @@ impl ServerStatus {
         warnings
     }
 
-    /// Adds the facts that the operating system provides. This reads files unless [`Lane::of`] is `None`, so only then may
+    /// Adds the facts that the operating system provides. This reads files unless [`super::Lane::of`] is `None`, so only then may
     /// an executor call it.
-    pub(crate) fn completed(&self, mut facts: Snapshot, needs: Needs) -> Snapshot {
+    pub(crate) fn completed(&self, mut facts: ServerStatus, needs: Needs) -> ServerStatus {
         facts.warnings.extend(self.warnings(facts.log_room));
         facts.busiest_clients = self.reports.busiest_clients();
         if needs.directories {
@@ -176,80 +168,22 @@ impl ServerStatus {
     }
 }
 
-/// Facts that an executor with clients knows.
+/// Progress of the server's start.
 #[derive(Debug, Default)]
-pub(crate) struct ClientFacts {
-    stats: FrontendStats,
-    features: Features,
-    limits: LimitCounts,
-    measures: FrontendMeasures,
-    hot: HotPaths,
-    watches: usize,
-    pub(crate) executors: Vec<ExecutorLoad>,
-    pub(crate) sockets: SocketStats,
-    /// True if no more requests are taken.
-    pub(crate) stopping: bool,
-}
+pub(crate) struct Progress(OnceLock<Arc<Handover>>);
 
-impl ClientFacts {
-    /// Returns the counters of one frontend.
-    pub(crate) fn of(frontend: &Frontend, needs: Needs, now: Instant) -> ClientFacts {
-        let mut facts = ClientFacts {
-            stats: frontend.stats(),
-            features: frontend.keeper_features(),
-            limits: frontend.limit_counts(),
-            watches: frontend.watch_summary().watches,
-            ..ClientFacts::default()
-        };
-        if needs.metrics {
-            facts.measures = frontend.measures().clone();
-        }
-        if needs.paths {
-            facts.hot = frontend.hot_paths(now);
-        }
-        facts
+impl Progress {
+    /// Reports that the stored state is loaded and the executors answer. `handover` hands connections to one of them.
+    pub(crate) fn started(&self, handover: Arc<Handover>) {
+        assert!(self.0.set(handover).is_ok(), "a server starts once");
     }
 
-    /// Returns the part of the work of [`ClientFacts::of`] that depends on the clients.
-    pub(crate) fn work(&self) -> Work {
-        self.stats.connections as Work * work::NODE + work::bytes(self.hot.paths().map(str::len).sum())
+    pub(crate) fn is_started(&self) -> bool {
+        self.0.get().is_some()
     }
 
-    /// Merges the facts of another executor into these.
-    pub(crate) fn joined(mut self, other: ClientFacts) -> ClientFacts {
-        self.stats.merge(&other.stats);
-        if self.features == Features::default() {
-            self.features = other.features;
-        }
-        self.limits.merge(&other.limits);
-        self.measures.merge(&other.measures);
-        self.hot.merge(other.hot);
-        self.watches += other.watches;
-        self.executors.extend(other.executors);
-        self.sockets.merge(&other.sockets);
-        self.stopping |= other.stopping;
-        self
-    }
-
-    /// Adds these facts to the replica's.
-    pub(crate) fn add_to(self, mut facts: Snapshot) -> Snapshot {
-        facts.serving &= !self.stopping;
-        facts.answers &= !self.stopping;
-        facts.features = self.features;
-        facts.latency = Latency::from(&self.stats.latency);
-        facts.received = self.stats.packets_received;
-        facts.sent = self.stats.packets_sent;
-        facts.alive_connections = self.stats.connections as u64;
-        facts.outstanding = self.stats.outstanding as u64;
-        facts.response_size = self.stats.response_size;
-        facts.auth_failed = self.stats.auth_failed;
-        facts.watch_count = self.watches as u64;
-        facts.hot = self.hot;
-        facts.measures.frontend = self.measures;
-        facts.measures.sockets = self.sockets;
-        facts.measures.limits = self.limits;
-        facts.measures.executors.extend(self.executors);
-        facts.measures.executors.sort_by(|a, b| a.name.cmp(&b.name));
-        facts
+    /// Returns the way to hand a connection to a client executor; `None` while the server is starting.
+    pub(crate) fn handover(&self) -> Option<&Arc<Handover>> {
+        self.0.get()
     }
 }

@@ -3,7 +3,7 @@
 
 use super::TICK;
 use super::worker::Worker;
-use crate::exit::Status;
+use ringkeeper_config::exit::Status;
 use ringkeeper_runtime::sleep;
 use sd_notify::NotifyState;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -49,7 +49,7 @@ pub(super) fn tell_serving() {
 
 fn tell(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
-        tracing::warn!(%error, "cannot send a systemd notification to NOTIFY_SOCKET");
+        warn!(%error, "cannot send a systemd notification to NOTIFY_SOCKET");
     }
 }
 
@@ -83,16 +83,14 @@ pub(super) async fn until_stopped(stop: StopRequest, worker: &Worker) {
         worker.tick();
         match deadline {
             None if stop.is_raised() => {
-                tracing::info!("stopping");
+                info!("stopping");
                 tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
                 worker.begin_stop();
                 deadline = Some(Instant::now() + STOP_GRACE);
             }
             Some(_) if worker.has_stopped() => return,
             Some(deadline) if Instant::now() >= deadline => {
-                tracing::warn!(
-                    "shutdown grace period expired; stopping although some clients have not read their responses"
-                );
+                warn!("shutdown grace period expired; stopping although some clients have not read their responses");
                 return;
             }
             _ => {}

@@ -1,44 +1,47 @@
 //! Starts and stops executors. An executor's turn is that of [`ringkeeper_node::EventLoop`], which a [`Worker`] drives.
 
-mod clock;
+mod client_facts;
+mod context;
+pub(crate) mod hooks;
 mod lifecycle;
 mod link_executor;
 mod own_ports;
 mod peer_clocks;
 mod peer_links;
 mod placement;
+mod queries;
 mod runtime;
+mod slow_log;
 mod state_report;
-mod status;
 mod watchdog;
 mod worker;
 
-pub(crate) use clock::{Clock, Readings};
+pub(crate) use context::{Progress, ServerContext};
 pub(crate) use own_ports::ClientPort;
 pub(crate) use peer_clocks::TOLERATED_MS;
-pub(crate) use placement::{DEDICATED_CORES, Placement};
-pub use runtime::Unfit;
-pub(crate) use runtime::{choose, uring_refusal};
-pub(crate) use status::ServerStatus;
-pub(crate) use status::{AdminCommand, Executors, Lane, Reader};
+pub use placement::DEDICATED_CORES;
+pub(crate) use placement::Placement;
+pub(crate) use queries::{AdminCommand, Executors, Lane, Reader, View};
+pub(crate) use runtime::choose;
+pub use runtime::uring_refusal;
 
-use crate::admin::Progress;
 use crate::directory::addresses::Addresses;
-use crate::exit::ServerFailed;
-use crate::exit::Status;
-use crate::metrics::Loaded;
+use crate::error::ServerFailed;
 use crate::storage::{self, StorageSettings};
 use lifecycle::{StopRequest, established, tell_serving, until_stopped};
 use link_executor::{LinkPlacement, RunningLinks};
 use peer_links::PeerPlan;
+use ringkeeper_config::exit::Status;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::Epochs;
 use ringkeeper_core::replica::{Replica, ReplicaConfig};
 use ringkeeper_core::voters::ServerSet;
+use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::{Admission, Heartbeats, LinkSasl, LinksConfig};
 use ringkeeper_net::{Handover, Listening, SocketsConfig};
 use ringkeeper_node::{ClientLoop, Clock as _, EventLoop, Halted, Queues, REPLICA, ReplicaLoop};
 use ringkeeper_runtime::{Executor, Runtime, spawn_local};
+use ringkeeper_status::Loaded;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -60,7 +63,7 @@ pub(crate) struct Plan {
     pub(crate) frontend: FrontendConfig,
     pub(crate) sockets: SocketsConfig,
     pub(crate) storage: StorageSettings,
-    pub(crate) status: Arc<ServerStatus>,
+    pub(crate) status: Arc<ServerContext>,
     pub(crate) listeners: Vec<Listening>,
     /// Links to the other servers; `None` for a stand-alone server.
     pub(crate) links: Option<LinksConfig>,
@@ -137,7 +140,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     });
     let links = links.transpose()?;
     if let Some(takeover) = &plan.status.takeover {
-        takeover
+        Arc::clone(takeover)
             .start(plan.executors.clone(), worker.copied_sessions())
             .map_err(failed("the thread that replicates from the ZooKeeper ensemble"))?;
     }
@@ -169,7 +172,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         };
         // Only now: the threads that were started so far would have inherited it.
         clients.placement.apply(REPLICA);
-        tracing::info!(client_executors = started.len(), "serving");
+        info!(client_executors = started.len(), "serving");
         tell_serving();
         until_stopped(stop, &worker).await;
         Ok::<_, ServerFailed>(started)
@@ -190,7 +193,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     }
     let log = worker.take_log().expect("the log is closed once");
     log.close(|| clock.now()).await?;
-    tracing::info!("stopped");
+    info!("stopped");
     Ok(())
 }
 
@@ -198,7 +201,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
 fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -> ServerSet {
     let awaited = addresses.peers_to_await(replica);
     if !awaited.is_empty() {
-        tracing::warn!(
+        warn!(
             ensemble = format!("{:016x}", epochs.ensemble),
             "the data directory was last used at another address: this server will not connect to its former peers; \
              see docs/disaster-recovery.md"
@@ -207,7 +210,7 @@ fn check_address(addresses: &Addresses, replica: &mut Replica, epochs: Epochs) -
     replica.await_peers(awaited);
     if replica.awaited_peers().is_empty() {
         if epochs.shared && addresses.have_changed() {
-            tracing::warn!(
+            warn!(
                 "the server.N entries have changed, but the ensemble ID has not. If this data is a copy, it can be \
                  mistaken for the original: restart one server with --leave {:016x}, and the others with empty data \
                  directories",
@@ -230,7 +233,7 @@ struct Clients {
     placement: Placement,
     sockets: SocketsConfig,
     executors: Executors,
-    status: Arc<ServerStatus>,
+    status: Arc<ServerContext>,
     links: Option<Heartbeats>,
     stop: StopRequest,
     clock: Clock,
@@ -316,7 +319,7 @@ fn spawn<T: Send + 'static, F: Future<Output = T> + 'static>(
 ///
 /// # Errors
 /// If no executor can be started.
-pub(crate) fn run_alone<T: Send + 'static, F: Future<Output = T> + 'static>(
+pub fn run_alone<T: Send + 'static, F: Future<Output = T> + 'static>(
     name: &str,
     main: impl FnOnce() -> F + Send + 'static,
 ) -> Result<T, ServerFailed> {
@@ -334,7 +337,7 @@ fn end_on_panic() {
 
 /// Ends the process at once and tells no client or server: nothing can be promised any more.
 fn halt(reason: &str) -> ! {
-    tracing::error!(reason, "halted");
+    error!(reason, "halted");
     std::process::exit(Status::Failed.number().into())
 }
 

@@ -1,9 +1,9 @@
 //! Ports that the ensemble's members name for this server: a change of the members can give it others. They are opened on
 //! threads of their own, since to resolve a host name can take seconds.
 
-use super::status::ServerStatus;
-use crate::config::Address;
+use super::context::ServerContext;
 use crossbeam::queue::SegQueue;
+use ringkeeper_config::Address;
 use ringkeeper_core::membership::{ClientAddress, Member};
 use ringkeeper_net::links::Links;
 use ringkeeper_net::{DEFAULT_BACKLOG, Sockets, first_that_listens};
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Ports of this server's line.
 pub(super) struct OwnPorts {
-    status: Arc<ServerStatus>,
+    status: Arc<ServerContext>,
     /// This server's line in the newest members; `None` if it has none.
     line: RefCell<Option<Member>>,
     /// True if the line with this server's number is its own, and not that of a former server.
@@ -27,7 +27,7 @@ pub(super) struct OwnPorts {
 }
 
 impl OwnPorts {
-    pub(super) fn new(status: Arc<ServerStatus>) -> OwnPorts {
+    pub(super) fn new(status: Arc<ServerContext>) -> OwnPorts {
         let (line, is_member, requested, opened) = Default::default();
         OwnPorts { status, line, is_member, requested, opened }
     }
@@ -59,11 +59,11 @@ impl OwnPorts {
             let opened = Arc::clone(&self.opened);
             open_apart(address, DEFAULT_BACKLOG, move |address, listener| match listener {
                 Ok(listener) => {
-                    tracing::info!(%address, "listening for peer connections on an additional port");
+                    info!(%address, "listening for peer connections on an additional port");
                     opened.push(Ok(listener));
                 }
                 Err(error) => {
-                    tracing::error!(
+                    error!(
                         %address, %error,
                         "cannot listen on the quorum port that the membership assigns to this server; other servers \
                          may be unable to connect"
@@ -89,7 +89,7 @@ impl OwnPorts {
             };
             match port {
                 Ok(port) => _ = self.requested.borrow_mut().remove(&port),
-                Err(error) => tracing::error!(%error, "cannot accept peer connections on the additional port"),
+                Err(error) => error!(%error, "cannot accept peer connections on the additional port"),
             }
         }
     }
@@ -151,7 +151,7 @@ impl ClientPort {
                 // The members may have changed again.
                 Ok(listener) if state.given == Some(address.port) => state.opened = Some(listener),
                 Ok(_) => {}
-                Err(error) => tracing::error!(
+                Err(error) => error!(
                     %address, %error,
                     "cannot listen on the client port that the membership assigns to this server; the previous port \
                      stays open"
@@ -173,7 +173,7 @@ impl ClientPort {
         if let Some(listener) = state.opened_secure.take_if(|_| sockets.is_accepting())
             && let Err(error) = sockets.replace_listener(listener, true)
         {
-            tracing::error!(%error, "cannot accept TLS clients on the new port; the previous port stays open");
+            error!(%error, "cannot accept TLS clients on the new port; the previous port stays open");
         }
         if state.opened.is_none() || sockets.plain_port().is_none() {
             return;
@@ -182,10 +182,10 @@ impl ClientPort {
         match sockets.replace_plain_listener(listener) {
             Ok(()) => {
                 let former = std::mem::replace(&mut state.open, sockets.plain_port());
-                tracing::info!(port = state.open, former, "client port changed");
+                info!(port = state.open, former, "client port changed");
             }
             Err(error) => {
-                tracing::error!(%error, "cannot accept clients on the new port; the previous port stays open")
+                error!(%error, "cannot accept clients on the new port; the previous port stays open")
             }
         }
     }
@@ -199,6 +199,6 @@ fn open_apart(address: Address, backlog: i32, then: impl FnOnce(&Address, io::Re
         then(&address, listener);
     };
     if let Err(error) = ringkeeper_runtime::spawn_thread("ports", work) {
-        tracing::error!(address = named, %error, "cannot start a thread to open the port");
+        error!(address = named, %error, "cannot start a thread to open the port");
     }
 }

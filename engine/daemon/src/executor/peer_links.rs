@@ -1,11 +1,11 @@
 //! Links to the other servers. Received messages become the replica's input; the replica's messages are sent over the links.
 
+use super::context::ServerContext;
+use super::hooks::{LinkState, PeerReports, REPORTS_SINCE_VERSION};
 use super::own_ports::OwnPorts;
 use super::peer_clocks::{self, PeerClocks};
-use super::status::ServerStatus;
 use crate::directory::addresses::Addresses;
 use crate::reload::Live;
-use crate::reports::{self, LinkState, Reports};
 use ringkeeper_core::frame::FrameBuf;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Member, Membership, address};
@@ -39,13 +39,12 @@ fn wall_ms() -> i64 {
 }
 
 /// Events of the links that the next turn takes.
-#[derive(Default)]
 pub(crate) struct Arrivals {
     inputs: RefCell<Vec<Input>>,
     /// Servers that sent an invalid message: their links must end.
     faulty: RefCell<Vec<ServerId>>,
     clocks: RefCell<PeerClocks>,
-    reports: Arc<Reports>,
+    reports: Arc<dyn PeerReports>,
     /// Milliseconds to add to this server's time.
     correction: Cell<i64>,
     /// True if there is a new link: the other servers are told the time at once.
@@ -60,7 +59,7 @@ pub(super) struct PeerPlan {
     pub(super) config: LinksConfig,
     pub(super) sasl: Option<LinkSasl>,
     pub(super) admission: Option<Admission>,
-    pub(super) status: Arc<ServerStatus>,
+    pub(super) status: Arc<ServerContext>,
     pub(super) follows_followers: bool,
     /// Peers that are not dialled until [`PeerLinks::is_at_home`].
     pub(super) awaited: ServerSet,
@@ -93,7 +92,16 @@ impl Peers {
     /// Creates the links of this configuration. `due` is raised when they have brought events.
     pub(super) fn new(plan: PeerPlan, due: Rc<Signal>, queues: Option<Arc<LinkQueues>>) -> io::Result<Peers> {
         let PeerPlan { config, sasl, admission, status, follows_followers, awaited, addresses } = plan;
-        let arrivals = Rc::new(Arrivals { due, queues, reports: Arc::clone(&status.reports), ..Arrivals::default() });
+        let arrivals = Rc::new(Arrivals {
+            due,
+            queues,
+            reports: Arc::clone(&status.reports),
+            inputs: RefCell::default(),
+            faulty: RefCell::default(),
+            clocks: RefCell::default(),
+            correction: Cell::default(),
+            greets: Cell::default(),
+        });
         let (own, configured) = (config.own, Rc::new(config.peers.clone()));
         let others = Rc::new(RefCell::new(config.peers.iter().map(|(id, _)| *id).collect()));
         let links = Links::with_login(config, sasl, Rc::clone(&arrivals) as Rc<dyn LinkService>)?;
@@ -149,7 +157,7 @@ impl Peers {
         }
         self.arrivals.reports.set_links(links);
         if let Some(news) = clocks.news() {
-            tracing::warn!("{news}");
+            warn!("{news}");
         }
         self.arrivals.correction.set(clocks.correction());
         self.live.set_clock_difference(-clocks.behind());
@@ -168,7 +176,7 @@ impl Peers {
         let Some((number, report)) = self.arrivals.reports.to_send(self.reported.get()) else { return };
         self.reported.set(number);
         for peer in &*self.others.borrow() {
-            if self.version_of(*peer) >= Some(reports::SINCE_VERSION) {
+            if self.version_of(*peer) >= Some(REPORTS_SINCE_VERSION) {
                 self.links.send(*peer, &report, Tail::None);
             }
         }
@@ -290,7 +298,7 @@ impl LinkService for Arrivals {
         if self.faulty.borrow().contains(&peer) {
             return;
         }
-        if tail.is_none() && self.reports.hear(peer, head) {
+        if tail.is_none() && self.reports.receive(peer, head) {
             return;
         }
         let mut clocks = self.clocks.borrow_mut();
@@ -301,7 +309,7 @@ impl LinkService for Arrivals {
         match peer::decode(head, tail) {
             Ok(message) => self.inputs.borrow_mut().push(Input::Message(peer, message)),
             Err(error) => {
-                tracing::error!(peer = peer.0, %error, "disconnecting a peer after a malformed or corrupted message");
+                error!(peer = peer.0, %error, "disconnecting a peer after a malformed or corrupted message");
                 self.faulty.borrow_mut().push(peer);
             }
         }

@@ -1,12 +1,12 @@
 //! Where executors run, and whether they sleep when they are idle.
 
-use crate::config::{Config, Profile, keys};
+use ringkeeper_config::{Config, Profile, keys};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 /// Cores from which `profile=dedicated` is recommended.
-pub(crate) const DEDICATED_CORES: usize = 4;
+pub const DEDICATED_CORES: usize = 4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Placement {
@@ -23,7 +23,7 @@ impl Placement {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let is_chosen = [&keys::PROFILE, &keys::CLIENT_CORES].iter().any(|key| settings.given(key).is_some());
         if config.executors.profile == Profile::Shared && !is_chosen && cores >= DEDICATED_CORES {
-            tracing::info!(
+            info!(
                 cores,
                 "one thread serves all clients; if these cores are reserved for this server, set profile=dedicated"
             );
@@ -38,7 +38,7 @@ impl Placement {
                     // They last as long as the process.
                     std::mem::forget(claims);
                 }
-                Err(reason) => tracing::warn!("executors are not pinned (executor.pin): {reason}"),
+                Err(reason) => warn!("executors are not pinned (executor.pin): {reason}"),
             }
         }
         let busy_poll = Duration::from_micros(settings.size(&keys::EXECUTOR_BUSY_POLL));
@@ -50,8 +50,8 @@ impl Placement {
         ringkeeper_runtime::set_busy_poll(self.busy_poll);
         let Some(&cpu) = self.cpus.get(executor) else { return };
         match ringkeeper_runtime::pin(cpu) {
-            Ok(()) => tracing::info!(executor, cpu, "executor is pinned"),
-            Err(error) => tracing::warn!(executor, cpu, %error, "cannot pin an executor"),
+            Ok(()) => info!(executor, cpu, "executor is pinned"),
+            Err(error) => warn!(executor, cpu, %error, "cannot pin an executor"),
         }
     }
 }

@@ -2,14 +2,14 @@
 //! iteration. A long listing is a series of reads, driven by the thread that wants it: that thread also stores, sorts and
 //! frees the entries.
 
-use super::{ClientFacts, Lane};
-use crate::four_letter::{Clocks, Needs, Reset, Snapshot};
+use super::client_facts::ClientFacts;
 use crossbeam::queue::SegQueue;
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::listing::Slice;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::work::{self, Budget, Work};
 use ringkeeper_node::EventLoop;
+use ringkeeper_status::{Clocks, Needs, Reset, ServerStatus};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,7 +28,7 @@ const WAKE: Work = 5_000;
 
 /// Facts of one executor.
 pub(crate) enum Facts {
-    Replica(Box<Snapshot>),
+    Replica(Box<ServerStatus>),
     Clients(Box<ClientFacts>),
 }
 
@@ -65,7 +65,7 @@ impl StatusQuery {
     }
 
     /// Waits for all answers, and merges them.
-    pub(crate) async fn answered(&self) -> Option<Snapshot> {
+    pub(crate) async fn answered(&self) -> Option<ServerStatus> {
         self.complete.notified().await;
         let (mut replica, mut clients) = (None, ClientFacts::default());
         while let Some(facts) = self.facts.pop() {
@@ -78,7 +78,7 @@ impl StatusQuery {
     }
 
     /// As [`StatusQuery::answered`], for a thread without an executor. Returns `None` if an executor has not answered in time.
-    pub(crate) fn wait(&self, timeout: Duration) -> Option<Snapshot> {
+    pub(crate) fn wait(&self, timeout: Duration) -> Option<ServerStatus> {
         block_on(self.answered(), timeout).flatten()
     }
 }
@@ -157,7 +157,7 @@ impl Executors {
         }
     }
 
-    /// Asks all executors for their counters. They do the command first. [`super::ServerStatus::collect`] adds the
+    /// Asks all executors for their counters. They do the command first. [`super::ServerContext::collect`] adds the
     /// listings.
     pub(crate) fn ask(&self, needs: Needs, command: Option<AdminCommand>) -> Arc<StatusQuery> {
         let query = Arc::new(StatusQuery::new(needs, command, self.all.len()));
@@ -242,7 +242,7 @@ impl Executors {
 /// Reads the state of executors from a thread that may block. All methods return `None` after a timeout.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
-    pub(super) executors: &'a Executors,
+    pub(crate) executors: &'a Executors,
     what: &'static str,
     timeout: Duration,
 }
@@ -339,6 +339,44 @@ impl Reader<'_> {
             self.list(items.into_iter(), slice, |entries| all.extend(entries))?;
         }
         Some(all)
+    }
+}
+
+/// Kind of a request that needs a thread of its own. Requests of one kind run one at a time, which bounds threads and
+/// memory; none waits for a request of another kind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lane {
+    Watches,
+    Sessions,
+    Connections,
+    /// Requests that visit all connections, but return only numbers.
+    Counts,
+    /// Large child lists of the console.
+    Children,
+    Directories,
+    Metrics,
+}
+
+impl Lane {
+    pub(crate) const COUNT: usize = Lane::Metrics as usize + 1;
+
+    /// Returns the lane of a request; `None` if [`Executors::ask`] alone can answer it.
+    pub(crate) fn of(needs: Needs, command: Option<AdminCommand>) -> Option<Lane> {
+        let Needs { connections, watches, watch_counts, sessions, directories, metrics, paths, root_acl: _ } = needs;
+        let lanes = [
+            (watches, Lane::Watches),
+            (sessions, Lane::Sessions),
+            (connections, Lane::Connections),
+            (watch_counts || command == Some(AdminCommand::Reset(Reset::Connections)), Lane::Counts),
+            (directories, Lane::Directories),
+            (metrics || paths, Lane::Metrics),
+        ];
+        lanes.into_iter().find_map(|(needed, lane)| needed.then_some(lane))
+    }
+
+    /// Returns true if the memory that a request takes grows with the number of clients or their data.
+    pub(crate) fn is_listing(self) -> bool {
+        !matches!(self, Lane::Directories | Lane::Metrics)
     }
 }
 

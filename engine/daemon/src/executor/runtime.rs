@@ -1,43 +1,11 @@
 //! Choice of the runtime: the one that the configuration names, or else the ring with epoll as the fallback.
 
-use crate::config::{Config, RuntimeChoice, keys, needs_uring};
+use crate::error::Unfit;
+use ringkeeper_config::{Config, RuntimeChoice, keys, needs_uring};
 use ringkeeper_runtime::{Runtime, Unavailable};
-use thiserror::Error;
-
-/// A setting asks for io_uring, and the machine does not offer it.
-#[derive(Debug, Error)]
-#[error("{setting}: {cause}. {remedy}", remedy = remedy(.cause, *.is_runtime))]
-pub struct Unfit {
-    /// Reason why there is no io_uring.
-    cause: Unavailable,
-    /// Setting that asks for it, with its place and value.
-    setting: String,
-    /// True for the setting `runtime`, false for the log's driver.
-    is_runtime: bool,
-}
-
-fn remedy(cause: &Unavailable, is_runtime: bool) -> String {
-    let remedy = match cause {
-        Unavailable::Refused(_) => {
-            "In a container, the usual cause is the seccomp profile: allow io_uring_setup, io_uring_enter and \
-             io_uring_register (docker run --security-opt seccomp=PROFILE, or =unconfined for a test). Otherwise, \
-             check sysctl kernel.io_uring_disabled (0 allows io_uring) and the kernel version (5.8 or later)"
-        }
-        Unavailable::TooOld(_) => "Upgrade to Linux 5.8 or later",
-        Unavailable::Memlock(_) => {
-            "Raise the limit with ulimit -l, LimitMEMLOCK= in a systemd unit, or docker run --ulimit memlock=-1"
-        }
-    };
-    let without = if is_runtime {
-        "Alternatively, set runtime=auto, which falls back to epoll"
-    } else {
-        "Alternatively, set log.driver=auto, which does not require io_uring"
-    };
-    format!("{remedy}. {without}")
-}
 
 /// Returns the runtime of the server's executors. Fails if the machine lacks what the settings ask for.
-pub(crate) fn choose(config: &Config) -> Result<Runtime, Unfit> {
+pub fn choose(config: &Config) -> Result<Runtime, Unfit> {
     let unfit = |key, is_runtime| {
         let setting = config.settings.named(key);
         move |cause| Unfit { cause, setting, is_runtime }
@@ -62,7 +30,7 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, Unfit> {
         RuntimeChoice::Auto => Ok(match ringkeeper_runtime::probe_sockets_as_default(executors) {
             Ok(()) => Runtime::Ring,
             Err(reason) => {
-                tracing::info!(%reason, "runtime=auto selects epoll");
+                info!(%reason, "runtime=auto selects epoll");
                 Runtime::Epoll
             }
         }),
@@ -71,7 +39,7 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, Unfit> {
 }
 
 /// Returns the error number with which io_uring is refused to the log; `None` if the log can use it.
-pub(crate) fn uring_refusal() -> Option<i32> {
+pub fn uring_refusal() -> Option<i32> {
     ringkeeper_runtime::probe_ring().err().map(|cause| match cause {
         Unavailable::Refused(error) => error.raw_os_error().unwrap_or(libc::EPERM),
         Unavailable::TooOld(_) => libc::ENOSYS,

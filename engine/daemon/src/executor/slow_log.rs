@@ -1,39 +1,22 @@
 //! Logs slow requests with the time of each stage, at a bounded rate, and keeps the last ones.
 
-use super::ringkeeper::op_name;
-use crate::four_letter::Clocks;
 use ringkeeper_core::frontend::SlowRequest;
-use ringkeeper_core::ids::{Instant, SessionId, WallMs, Zxid};
+use ringkeeper_core::ids::Instant;
 use ringkeeper_core::jute::OpCode;
 use ringkeeper_node::Stages;
+use ringkeeper_status::metrics::op_name;
+use ringkeeper_status::{Clocks, SlowEntry, named};
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::time::Duration;
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::metrics::slow";
 
 /// Number of slow requests that are kept.
 const KEPT: usize = 100;
 /// Slow requests that are logged in each [`PERIOD`]. Further ones are only counted.
 const LOGGED: u32 = 10;
 const PERIOD: Duration = Duration::from_secs(1);
-
-/// A slow request, with wall clock time.
-#[derive(Debug, Clone, PartialEq)]
-pub struct SlowEntry {
-    /// Time of the answer.
-    pub at: WallMs,
-    /// Time from the request's arrival to its answer.
-    pub took: Duration,
-    pub peer: SocketAddr,
-    pub session: SessionId,
-    /// ZooKeeper's name of the operation.
-    pub op: String,
-    /// Path of the request, if it is known.
-    pub path: Option<String>,
-    /// Transaction that the request became, if it was a write.
-    pub zxid: Option<Zxid>,
-    /// Time of each stage, if the request became a transaction.
-    pub stages: Option<Stages>,
-}
 
 /// The last slow requests.
 #[derive(Debug, Default)]
@@ -46,10 +29,10 @@ impl SlowLog {
     /// Takes the slow requests of the current turn, with the time of each stage.
     pub(crate) fn add(&mut self, clocks: Clocks, requests: Vec<(SlowRequest, Option<Stages>)>) {
         for (request, stages) in requests {
-            let entry = SlowEntry::of(request, stages, clocks);
+            let entry = entry_of(request, stages, clocks);
             match self.limit.admits(clocks.now) {
-                Some(passed_over) => entry.log(passed_over),
-                None => tracing::debug!("slow request not logged: log rate limit reached"),
+                Some(passed_over) => log(&entry, passed_over),
+                None => tracing::debug!(target: LOG_TARGET, "slow request not logged: log rate limit reached"),
             }
             if self.entries.len() == KEPT {
                 self.entries.pop_front();
@@ -64,30 +47,28 @@ impl SlowLog {
     }
 }
 
-impl SlowEntry {
-    fn of(request: SlowRequest, stages: Option<Stages>, clocks: Clocks) -> SlowEntry {
-        SlowEntry {
-            at: clocks.wall_at(request.answered),
-            took: request.answered.since(request.received),
-            peer: request.peer,
-            session: request.session,
-            op: OpCode::from_wire(request.op).map_or_else(|| request.op.to_string(), op_name),
-            path: request.path,
-            zxid: request.zxid,
-            stages,
-        }
+fn entry_of(request: SlowRequest, stages: Option<Stages>, clocks: Clocks) -> SlowEntry {
+    SlowEntry {
+        at: clocks.wall_at(request.answered),
+        took: request.answered.since(request.received),
+        peer: request.peer,
+        session: request.session,
+        op: OpCode::from_wire(request.op).map_or_else(|| request.op.to_string(), op_name),
+        path: request.path,
+        zxid: request.zxid,
+        stages,
     }
+}
 
-    fn log(&self, passed_over: u32) {
-        let SlowEntry { took, peer, session, op, path, stages, .. } = self;
-        let ms = took.as_millis() as u64;
-        let stages = stages.as_ref().map_or_else(|| "unknown: the request created no transaction".to_owned(), in_words);
-        let path = path.as_deref().unwrap_or("-");
-        if passed_over > 0 {
-            tracing::warn!(passed_over, "some slow requests were not logged: log rate limit reached");
-        }
-        tracing::warn!(ms, op, path, %session, %peer, stages, "slow request");
+fn log(entry: &SlowEntry, passed_over: u32) {
+    let SlowEntry { took, peer, session, op, path, stages, .. } = entry;
+    let ms = took.as_millis() as u64;
+    let stages = stages.as_ref().map_or_else(|| "unknown: the request created no transaction".to_owned(), in_words);
+    let path = path.as_deref().unwrap_or("-");
+    if passed_over > 0 {
+        tracing::warn!(target: LOG_TARGET, passed_over, "some slow requests were not logged: log rate limit reached");
     }
+    tracing::warn!(target: LOG_TARGET, ms, op, path, %session, %peer, stages, "slow request");
 }
 
 /// Formats the stages with their milliseconds.
@@ -95,15 +76,6 @@ fn in_words(stages: &Stages) -> String {
     let all = named(stages).into_iter();
     let texts: Vec<String> = all.map(|(name, time)| format!("{name} {:.1}", time.as_secs_f64() * 1000.0)).collect();
     texts.join(", ")
-}
-
-/// Returns the stages by name, in order.
-pub(crate) fn named(stages: &Stages) -> Vec<(&'static str, Duration)> {
-    let Stages { queue, prepare, log, quorum, apply, reply } = *stages;
-    let mut all = vec![("queue", queue), ("prepare", prepare)];
-    all.extend(log.map(|log| ("log", log)));
-    all.extend([("quorum", quorum), ("apply", apply), ("reply", reply)]);
-    all
 }
 
 /// Admits at most [`LOGGED`] requests in a period.
@@ -132,6 +104,7 @@ impl Limit {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_core::ids::{SessionId, WallMs, Zxid};
 
     fn request(ms: u64) -> SlowRequest {
         SlowRequest {

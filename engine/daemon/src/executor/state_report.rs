@@ -1,8 +1,8 @@
 //! Answers SIGQUIT (`kill -3`), by which operators look into a Java server that hangs: logs the state of the server and of each
 //! of its threads. The server goes on.
 
-use super::status::Executors;
-use crate::four_letter::{Needs, Snapshot};
+use super::queries::Executors;
+use ringkeeper_status::{Needs, ServerStatus};
 use signal_hook::consts::SIGQUIT;
 use signal_hook::iterator::Signals;
 use std::path::Path;
@@ -22,9 +22,7 @@ pub(super) fn start(executors: Executors) -> io::Result<()> {
             match executors.ask(Needs::default(), None).wait(PATIENCE) {
                 Some(server) => tell(&server),
                 None => {
-                    tracing::warn!(
-                        "SIGQUIT: not all executors responded: the server is still starting, or an executor is hung"
-                    )
+                    warn!("SIGQUIT: not all executors responded: the server is still starting, or an executor is hung")
                 }
             }
         }
@@ -32,8 +30,8 @@ pub(super) fn start(executors: Executors) -> io::Result<()> {
     Ok(())
 }
 
-fn tell(server: &Snapshot) {
-    tracing::info!(
+fn tell(server: &ServerStatus) {
+    info!(
         mode = server.mode.name(),
         serving = server.serving,
         last_zxid = %server.zxid,
@@ -79,7 +77,7 @@ impl Thread {
 
     fn tell(&self) {
         let Thread { name, id, state, waits_in, used } = self;
-        tracing::info!(name, id, state, waits_in, cpu_seconds = *used as f64 / 100.0, "SIGQUIT: thread");
+        info!(name, id, state, waits_in, cpu_seconds = *used as f64 / 100.0, "SIGQUIT: thread");
     }
 }
 

@@ -1,9 +1,10 @@
 //! The thread that sends heartbeats while the replica's event loop is busy. [`Watchdog`] makes the decisions.
 
-use super::{Clock, TICK};
+use super::TICK;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::peer;
 use ringkeeper_core::zab::Message;
+use ringkeeper_host::clock::Clock;
 use ringkeeper_net::links::Heartbeats;
 use ringkeeper_node::{BusyPeriod, Clock as _, HUNG_AFTER, Watchdog, WatchdogAction};
 use std::io;
@@ -43,7 +44,7 @@ fn run(shared: &Weak<Mutex<Watchdog>>, links: &Heartbeats, clock: Clock) {
         match action {
             WatchdogAction::None => {}
             WatchdogAction::SendHeartbeat => links.send(&ping),
-            WatchdogAction::ReportHung => tracing::error!(
+            WatchdogAction::ReportHung => error!(
                 seconds = HUNG_AFTER.as_secs(),
                 "the replica's event loop is hung: heartbeats stop, so that the other servers continue without this one"
             ),

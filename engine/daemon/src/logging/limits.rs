@@ -67,8 +67,8 @@ impl Statements {
         for (statement, suppressed) in due {
             let (module, line) = (statement.target(), statement.line());
             match *statement.level() {
-                Level::ERROR => tracing::error!(suppressed, module, line, "{MESSAGE}"),
-                _ => tracing::warn!(suppressed, module, line, "{MESSAGE}"),
+                Level::ERROR => error!(suppressed, module, line, "{MESSAGE}"),
+                _ => warn!(suppressed, module, line, "{MESSAGE}"),
             }
         }
     }
@@ -189,7 +189,7 @@ mod tests {
     fn long_values_are_truncated_and_the_other_fields_stay() {
         let long = "ü\n".repeat(1 << 20);
         for json in [false, true] {
-            let log = || tracing::warn!(text = long, shown = %long, debug = ?long, count = 7, last = "x", "{long}");
+            let log = || warn!(text = long, shown = %long, debug = ?long, count = 7, last = "x", "{long}");
             let [line] = &lines(json, log)[..] else { panic!("a value has forged a line") };
             assert!(line.len() < 10_000 && line.matches(TRUNCATED).count() == 4, "{line}");
             assert!(line.contains(if json { r#""count":7,"last":"x""# } else { r#"count=7 last="x""# }), "{line}");
@@ -199,8 +199,8 @@ mod tests {
     #[test]
     fn a_flood_is_counted_and_hides_no_other_statement() {
         let lines = lines(false, || {
-            (0..10_000).for_each(|number| tracing::warn!(number, "flood"));
-            tracing::warn!("rare");
+            (0..10_000).for_each(|number| warn!(number, "flood"));
+            warn!("rare");
         });
         let written = lines.iter().filter(|line| line.contains("flood")).count();
         assert!((BURST as usize..1_000).contains(&written), "{written}");

@@ -7,17 +7,15 @@ mod rate;
 pub(crate) use limits::TRUNCATED;
 pub(crate) use rate::{REPORT_INTERVAL, RateLimit};
 
+use limits::{Limited, Statements};
+use ringkeeper_config::{Logging, LoggingFormat};
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
-
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
-
-use crate::config::{Logging, LoggingFormat};
-use limits::{Limited, Statements};
 
 /// Controls the log of a running server.
 #[derive(Debug, Clone)]

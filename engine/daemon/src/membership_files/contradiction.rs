@@ -1,6 +1,6 @@
 //! Compares the members in the configuration with those of the ensemble.
 
-use crate::config::{Ensemble, Settings, Source, keys};
+use ringkeeper_config::{Ensemble, Settings, Source, keys};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::{Member, Membership};
 

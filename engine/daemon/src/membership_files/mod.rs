@@ -9,8 +9,8 @@ mod static_file;
 mod steps;
 mod writer;
 
-use crate::config::{Ensemble, Settings};
 use contradiction::Configured;
+use ringkeeper_config::{Ensemble, Settings};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::Membership;
 use ringkeeper_core::replica::CurrentMembership;
@@ -80,7 +80,7 @@ fn follow(changes: &Receiver<Applied>, mut configured: Option<Configured>, mut w
         if let Some(configured) = configured.take()
             && let Some(warning) = configured.contradiction(&last.members, last.version)
         {
-            tracing::warn!("{warning}");
+            warn!("{warning}");
         }
         if let Some(writer) = writer.as_mut().filter(|_| last.has_leader) {
             writer.write(&last.members, last.version);

@@ -1,7 +1,7 @@
 //! Replaces the server lines in a configuration file by the name of the file that has them now. Every other byte stays.
 
-use crate::config::keys;
-use crate::config::properties::{self, Entry};
+use ringkeeper_config::keys;
+use ringkeeper_config::properties::{self, Entry};
 
 /// Returns the content of a configuration file whose `dynamicConfigFile` is `members`; equal to `bytes` if the file already is like
 /// this. The client address is removed if the server's own line in `members` has one: the two could contradict each other.

@@ -1,6 +1,6 @@
 //! Writes the files in steps. After a crash between any two of them the server starts with the files as they are.
 
-use crate::config::{Config, Inputs};
+use ringkeeper_config::{Config, Inputs};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::Membership;
 use rustix::fs::{Access, AtFlags, CWD, Gid, StatxAttributes, StatxFlags, Uid, access, fchown, statx};

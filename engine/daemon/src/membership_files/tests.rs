@@ -1,7 +1,7 @@
 use super::steps::{Step, run};
 use super::*;
-use crate::config::{Config, Inputs, Member, Problems};
 use crate::directory::addresses::Addresses;
+use ringkeeper_config::{Config, Inputs, Member, Problems};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::PathBuf;

@@ -3,7 +3,7 @@
 use super::contradiction::written_version;
 use super::static_file::{escaped, pointing_to};
 use super::steps::{Step, obstacle, run};
-use crate::config::{Ensemble, Inputs, Settings, Source, beside, keys};
+use ringkeeper_config::{Ensemble, Inputs, Settings, Source, beside, keys};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::membership::{Membership, QuorumAddress};
 use std::ffi::{OsStr, OsString};
@@ -65,12 +65,12 @@ impl Writer {
                 None => match self.rewrite(&config, members, version) {
                     Ok(()) => return,
                     Err(error) if is_first => {
-                        tracing::warn!("cannot update {shown}: {error}; membership changes are written to {copies}");
+                        warn!("cannot update {shown}: {error}; membership changes are written to {copies}");
                     }
                     Err(_) => {}
                 },
                 Some(why) if is_first => {
-                    tracing::info!("{shown} {why}, so it is not updated; membership changes are written to {copies}");
+                    info!("{shown} {why}, so it is not updated; membership changes are written to {copies}");
                 }
                 Some(_) => {}
             }
@@ -79,7 +79,7 @@ impl Writer {
         let name: &OsStr = self.config.as_deref().and_then(Path::file_name).unwrap_or(OsStr::new("zoo.cfg"));
         let path: PathBuf = beside(&self.data_dir.join(name), &version_text(version));
         if let Err(error) = run(&self.steps_for_members(&path, members, version, None)) {
-            tracing::warn!("cannot write the ensemble membership to {}: {error}", path.display());
+            warn!("cannot write the ensemble membership to {}: {error}", path.display());
         }
     }
 
@@ -88,7 +88,7 @@ impl Writer {
         run(&steps)?;
         if !steps.is_empty() {
             let path: PathBuf = beside(config, &version_text(version));
-            tracing::info!("wrote the ensemble membership to {}, referenced from {}", path.display(), config.display());
+            info!("wrote the ensemble membership to {}, referenced from {}", path.display(), config.display());
         }
         Ok(())
     }

@@ -1,13 +1,16 @@
 //! Moves the leadership for the four-letter words rqld and ydld, as `ringkeeper members lead` does for a client.
 
-use super::Progress;
-use super::own_session::{Failed, OwnSession};
+use crate::executor::Progress;
+use crate::own_session::{Failed, OwnSession};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::jute::{Reconfig, Request};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::admin::leadership";
 
 /// Time for new attempts while leaders change, and the pause between two.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -19,13 +22,13 @@ pub(crate) fn move_to(servers: Vec<ServerId>, progress: &Arc<Progress>) {
     let progress = Arc::clone(progress);
     let work = move || match ask(&servers, &progress) {
         Ok(Some(server)) => {
-            tracing::info!(server = server.0, "leadership transferred, as requested by a four-letter word")
+            tracing::info!(target: LOG_TARGET, server = server.0, "leadership transferred, as requested by a four-letter word")
         }
-        Ok(None) => tracing::warn!("leadership not transferred: no other server can take over"),
-        Err(error) => tracing::warn!(%error, "leadership transfer may have failed"),
+        Ok(None) => tracing::warn!(target: LOG_TARGET, "leadership not transferred: no other server can take over"),
+        Err(error) => tracing::warn!(target: LOG_TARGET, %error, "leadership transfer may have failed"),
     };
     if let Err(error) = ringkeeper_runtime::spawn_thread("leadership", work) {
-        tracing::warn!(%error, "leadership not transferred: cannot start a thread");
+        tracing::warn!(target: LOG_TARGET, %error, "leadership not transferred: cannot start a thread");
     }
 }
 
@@ -42,7 +45,7 @@ fn ask(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, Fa
                     thread::sleep(PAUSE);
                 }
                 Err(Failed::Refused { what, code }) => {
-                    tracing::info!(?code, "{what} was rejected");
+                    tracing::info!(target: LOG_TARGET, ?code, "{what} was rejected");
                     break;
                 }
                 Err(lost) => return Err(lost),

@@ -1,10 +1,7 @@
 //! Collects the parts of a server's status whose size depends on its clients: connections, watches, sessions, quotas.
 
-use super::executors::{Reader, View};
-use super::{AdminCommand, Executors, ServerStatus};
-use crate::admin::Viewer;
-use crate::four_letter::{Connection, Deadlines, Needs, Reset, Snapshot, WatchCounts, Watches};
-use crate::reload::MemoryUse;
+use crate::executor::{AdminCommand, Executors, Reader, ServerContext, View};
+use crate::monitoring::Viewer;
 use ringkeeper_core::frontend::{ConnInfo, Frontend};
 use ringkeeper_core::ids::{ConnId, SessionId};
 use ringkeeper_core::listing::Slice;
@@ -13,49 +10,12 @@ use ringkeeper_core::tree::{EphemeralCursor, ListedSession};
 use ringkeeper_core::watch::WatchCursor;
 use ringkeeper_core::work::{self, Budget};
 use ringkeeper_node::REPLICA;
+use ringkeeper_status::{Connection, Deadlines, MemoryUse, Needs, Reset, ServerStatus, WatchCounts, Watches};
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-/// Kind of a request that needs a thread of its own. Requests of one kind run one at a time, which bounds threads and
-/// memory; none waits for a request of another kind.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Lane {
-    Watches,
-    Sessions,
-    Connections,
-    /// Requests that visit all connections, but return only numbers.
-    Counts,
-    /// Large child lists of the console.
-    Children,
-    Directories,
-    Metrics,
-}
-
-impl Lane {
-    pub(super) const COUNT: usize = Lane::Metrics as usize + 1;
-
-    /// Returns the lane of a request; `None` if [`Executors::ask`] alone can answer it.
-    pub(crate) fn of(needs: Needs, command: Option<AdminCommand>) -> Option<Lane> {
-        let Needs { connections, watches, watch_counts, sessions, directories, metrics, paths, root_acl: _ } = needs;
-        let lanes = [
-            (watches, Lane::Watches),
-            (sessions, Lane::Sessions),
-            (connections, Lane::Connections),
-            (watch_counts || command == Some(AdminCommand::Reset(Reset::Connections)), Lane::Counts),
-            (directories, Lane::Directories),
-            (metrics || paths, Lane::Metrics),
-        ];
-        lanes.into_iter().find_map(|(needed, lane)| needed.then_some(lane))
-    }
-
-    /// Returns true if the memory that a request takes grows with the number of clients or their data.
-    pub(crate) fn is_listing(self) -> bool {
-        !matches!(self, Lane::Directories | Lane::Metrics)
-    }
-}
-
-impl ServerStatus {
+impl ServerContext {
     /// Runs the command, and collects the facts that are needed and that the viewer may see. Blocks, so no executor may
     /// call it. Returns `None` if an executor does not answer within the timeout.
     pub(crate) fn collect(
@@ -65,7 +25,7 @@ impl ServerStatus {
         needs: Needs,
         command: Option<AdminCommand>,
         timeout: Duration,
-    ) -> Option<Snapshot> {
+    ) -> Option<ServerStatus> {
         let reader = |what| executors.reader(what, timeout);
         if command == Some(AdminCommand::Reset(Reset::Connections)) {
             reader("reset of connection statistics").reset_connections()?;
@@ -73,7 +33,7 @@ impl ServerStatus {
         let mut facts = executors.ask(needs, command).wait(timeout)?;
         let mut allowance = Allowance::of(self.live.memory());
         if needs.connections {
-            reader("connection listing").connections(Connection::listed, |some| facts.connections.extend(some))?;
+            reader("connection listing").connections(listed_connection, |some| facts.connections.extend(some))?;
         }
         if needs.watches {
             facts.watches = reader("watch listing").watches(viewer, &mut allowance)?;
@@ -126,12 +86,10 @@ impl Allowance {
     }
 }
 
-impl Connection {
-    /// Converts a connection of a listing.
-    pub(crate) fn listed(view: &mut View<'_>, info: &ConnInfo) -> Option<Connection> {
-        let reading = !view.stopping && frontend(view).accepts_input(info.id);
-        Some(Connection::of(info, reading, view.clocks))
-    }
+/// Converts a connection of a listing.
+pub(crate) fn listed_connection(view: &mut View<'_>, info: &ConnInfo) -> Option<Connection> {
+    let reading = !view.stopping && frontend(view).accepts_input(info.id);
+    Some(Connection::of(info, reading, view.clocks))
 }
 
 fn frontend<'v>(view: &'v mut View<'_>) -> &'v mut Frontend {
@@ -237,7 +195,7 @@ impl Reader<'_> {
     }
 
     /// Adds the sessions with their deadlines, ephemeral znodes and connections.
-    fn dump(self, viewer: &Viewer, facts: &mut Snapshot, allowance: &mut Allowance) -> Option<()> {
+    fn dump(self, viewer: &Viewer, facts: &mut ServerStatus, allowance: &mut Allowance) -> Option<()> {
         self.deadlines(facts)?;
         let timeouts = &mut facts.session_timeouts;
         self.sessions(|some| timeouts.extend(some.iter().map(|session| (session.id, session.timeout_ms))))?;
@@ -275,7 +233,7 @@ impl Reader<'_> {
         Some(())
     }
 
-    fn deadlines(self, facts: &mut Snapshot) -> Option<()> {
+    fn deadlines(self, facts: &mut ServerStatus) -> Option<()> {
         // A session that is listed again replaces its earlier deadline.
         let mut sessions: BTreeMap<SessionId, ListedDeadline> = BTreeMap::new();
         self.list_at(

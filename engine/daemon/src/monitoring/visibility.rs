@@ -5,19 +5,17 @@
 //! - Its stat, and so its owner, needs permission to read the znode itself.
 //! - Callers who may download a snapshot see everything.
 //!
-//! [`ServerStatus::collect`] applies the rule to all paths in the status, before a command, a four-letter word or a
+//! [`ServerContext::collect`] applies the rule to all paths in the status, before a command, a four-letter word or a
 //! metric formats them. Client addresses, session IDs and totals of the whole server are not subject to it.
 
-use super::context::{AdminContext, Caller, NoFacts, is_granted};
-use super::http::Request;
-use crate::config::{Config, keys};
-use crate::executor::{Reader, ServerStatus};
-use crate::four_letter::{Needs, Snapshot};
-use crate::secret::Secret;
-use ringkeeper_core::acl::{AclRef, Id, allows, host_address, perms};
+use crate::executor::{Reader, ServerContext};
+use crate::read_policy::ReadPolicy;
+use ringkeeper_config::keys;
+use ringkeeper_core::acl::{Acl, AclRef, Id, allows, perms};
 use ringkeeper_core::listing::{Slice, path_work};
 use ringkeeper_core::tree::{ChildCursor, Tree};
 use ringkeeper_core::work::{self, Budget, Work};
+use ringkeeper_status::ServerStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -27,36 +25,16 @@ const MAX_BYTES: usize = 4 << 10;
 /// Parent of the znodes that hold the limits and the usage of quotas.
 const QUOTAS: &str = "/zookeeper/quota";
 
-/// The settings that decide which clients may read, as far as they are fixed at startup.
-#[derive(Debug)]
-pub(crate) struct ReadPolicy {
-    skip_acl: bool,
-    /// A client needs an identity of one of these schemes, if there are any.
-    required_schemes: Vec<String>,
-    tls_only: bool,
-}
-
-impl ReadPolicy {
-    pub(crate) fn of(config: &Config) -> ReadPolicy {
-        let access = &config.access;
-        ReadPolicy {
-            skip_acl: access.skip_acl,
-            required_schemes: access.required_schemes.clone().filter(|_| !access.only_report).unwrap_or_default(),
-            tls_only: !config.clients.plain,
-        }
-    }
-}
-
 /// Returns true if all clients need a certificate, and the caller has neither one nor another verified identity. An
 /// address is not verified, and anyone can make up a `digest` user.
-pub(super) fn lacks_certificate(status: &ServerStatus, who: &[Id]) -> bool {
+pub(crate) fn lacks_certificate(status: &ServerContext, who: &[Id]) -> bool {
     let settings = &status.live.current().settings;
     let is_needed = settings.text(&keys::SSL_CLIENT_AUTH).is_some_and(|mode| mode.eq_ignore_ascii_case("need"));
     status.read_policy.tls_only && is_needed && !who.iter().any(|id| matches!(&*id.scheme, "x509" | "sasl" | "super"))
 }
 
 /// Returns true if clients must authenticate, and the caller has no identity of a required scheme.
-pub(super) fn lacks_authentication(status: &ServerStatus, who: &[Id]) -> bool {
+pub(crate) fn lacks_authentication(status: &ServerContext, who: &[Id]) -> bool {
     let required = &status.read_policy.required_schemes;
     !required.is_empty() && !required.iter().any(|scheme| who.iter().any(|id| *id.scheme == **scheme))
 }
@@ -81,7 +59,7 @@ enum Missing {
 
 impl Viewer {
     /// Returns the viewer with these identities. `root` is the ACL of `/`.
-    pub(super) fn new(status: &ServerStatus, who: Vec<Id>, root: &AclRef) -> Viewer {
+    pub(crate) fn new(status: &ServerContext, who: Vec<Id>, root: &AclRef) -> Viewer {
         let ReadPolicy { skip_acl, .. } = &status.read_policy;
         let is_admitted = !lacks_authentication(status, &who) && !lacks_certificate(status, &who);
         // Every caller has an address, so it does not replace required authentication.
@@ -99,35 +77,11 @@ impl Viewer {
     }
 
     /// Returns the viewer without any identity.
-    pub(crate) fn anonymous(status: &ServerStatus) -> Viewer {
+    pub(crate) fn anonymous(status: &ServerContext) -> Viewer {
         Viewer::new(status, Vec::new(), &None)
     }
 
-    /// Returns the viewer of a request: its address, its certificate and the password in `Authorization: digest`.
-    pub(super) fn of_request(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Viewer, NoFacts> {
-        Viewer::with_certificate(request, caller, &caller.identities, context)
-    }
-
-    /// As [`Viewer::of_request`], with these identities instead of those of the caller's certificate.
-    pub(super) fn with_certificate(
-        request: &Request,
-        caller: &Caller,
-        certificate: &[Id],
-        context: &AdminContext,
-    ) -> Result<Viewer, NoFacts> {
-        let mut who = vec![Id::new("ip", &host_address(caller.addr))];
-        who.extend_from_slice(certificate);
-        if let Some((scheme, credential)) = request.authorization.as_deref().and_then(|text| text.split_once(' '))
-            && let Some(digest) = context.access.digest.filter(|_| scheme.eq_ignore_ascii_case("digest"))
-        {
-            let super_digest = context.access.super_digest.as_ref().map(Secret::expose);
-            who.extend(digest.identities(credential.trim().as_bytes(), super_digest));
-        }
-        let server = context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
-        Ok(Viewer::new(&context.status, who, &server.root_acl))
-    }
-
-    pub(super) fn sees_everything(&self) -> bool {
+    pub(crate) fn sees_everything(&self) -> bool {
         matches!(self, Viewer::Everything)
     }
 
@@ -176,7 +130,7 @@ impl Viewer {
 
     /// Returns an error message without the paths in it, unless the viewer sees everything. A path can contain any
     /// character, so the message ends at the first one.
-    pub(super) fn message(&self, text: &str) -> String {
+    pub(crate) fn message(&self, text: &str) -> String {
         match [" /", "\"/"].iter().filter_map(|start| text.find(start)).min() {
             Some(at) if !self.sees_everything() => format!("{} (authenticate to see the rest)", text[..at].trim_end()),
             _ => text.to_owned(),
@@ -186,7 +140,7 @@ impl Viewer {
     // The methods below block on an executor, and return `None` if it does not respond.
 
     /// Returns the part of each requested path that the viewer may know.
-    pub(super) fn known_parts(&self, reader: Reader<'_>, paths: Vec<String>) -> Option<BTreeMap<String, String>> {
+    pub(crate) fn known_parts(&self, reader: Reader<'_>, paths: Vec<String>) -> Option<BTreeMap<String, String>> {
         let viewer = self.clone();
         let parts = reader.filter_map(paths, move |_, tree, path, budget| {
             let known = viewer.known_part(tree, &path, Missing::Closed, budget).to_owned();
@@ -211,7 +165,7 @@ impl Viewer {
     }
 
     /// Shortens the paths of hot and slow requests to what the viewer may know.
-    pub(crate) fn restrict_requests(&self, reader: Reader<'_>, facts: &mut Snapshot) -> Option<()> {
+    pub(crate) fn restrict_requests(&self, reader: Reader<'_>, facts: &mut ServerStatus) -> Option<()> {
         let paths = facts.hot.paths().chain(facts.slow.iter().filter_map(|slow| slow.path.as_deref()));
         let known = self.known_parts(reader, paths.map(str::to_owned).collect())?;
         facts.hot = std::mem::take(&mut facts.hot).renamed(|path| known[path].clone());
@@ -222,7 +176,7 @@ impl Viewer {
     }
 
     /// Removes the quota metrics of each top-level znode for which the viewer may not read all quota znodes.
-    pub(crate) fn restrict_quotas(&self, reader: Reader<'_>, facts: &mut Snapshot) -> Option<()> {
+    pub(crate) fn restrict_quotas(&self, reader: Reader<'_>, facts: &mut ServerStatus) -> Option<()> {
         let exceeded = &mut facts.measures.frontend.quota_exceeded;
         if self.sees_everything() || facts.quotas.is_empty() && exceeded.is_empty() {
             return Some(());
@@ -261,6 +215,15 @@ impl Viewer {
 
 /// Znodes that a walk has yet to visit, each with the position among its children.
 type Subtrees = Vec<(String, ChildCursor)>;
+
+/// Returns true for the super user, and if entries for the caller (not `world`) grant all five permissions.
+pub(crate) fn is_granted(root: &AclRef, who: &[Id]) -> bool {
+    let is_super = who.iter().any(|id| &*id.scheme == "super");
+    let named: Vec<Acl> =
+        root.iter().flat_map(|acl| acl.iter()).filter(|entry| &*entry.scheme != "world").cloned().collect();
+    let all = [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
+    is_super || !named.is_empty() && all.iter().all(|perm| allows(&Some(named.clone().into()), *perm, who))
+}
 
 #[cfg(test)]
 mod tests {

@@ -2,20 +2,10 @@
 //! hundreds of megabytes between two checks of the operator's thread.
 
 use ringkeeper_core::memory::MemoryBound;
+use ringkeeper_status::MemoryUse;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::{Mutex, PoisonError};
-
-/// Memory at the last check.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct MemoryUse {
-    /// Bytes that the process uses.
-    pub used: u64,
-    /// Bytes that the process may use.
-    pub limit: u64,
-    /// True while new sessions and growing writes are refused.
-    pub short: bool,
-}
 
 /// A measurement, with the bound that was effective.
 #[derive(Debug, Clone, Copy)]
@@ -71,7 +61,7 @@ impl MemoryMeter {
         drop(last);
         let (used_mib, limit_mib) = (used >> 20, now.bound.limit >> 20);
         match (before.short, now.short) {
-            (false, true) => tracing::error!(
+            (false, true) => error!(
                 used_mib,
                 limit_mib,
                 "memory pressure: rejecting new sessions and writes that add data until memory is freed; delete \
@@ -79,11 +69,7 @@ impl MemoryMeter {
                  on this machine can still open a few sessions to read and delete"
             ),
             (true, false) => {
-                tracing::info!(
-                    used_mib,
-                    limit_mib,
-                    "memory usage is back to normal: accepting new sessions and writes again"
-                )
+                info!(used_mib, limit_mib, "memory usage is back to normal: accepting new sessions and writes again")
             }
             _ => {}
         }
@@ -108,7 +94,7 @@ mod tests {
     #[test]
     fn memory_in_use_is_measured() {
         let block = std::hint::black_box(vec![1u8; 64 << 20]);
-        let (used, limit) = (MemoryMeter::new().measure().used, crate::doctor::memory_limit().unwrap());
+        let (used, limit) = (MemoryMeter::new().measure().used, ringkeeper_host::cgroup::memory_limit().unwrap());
         assert!(used > block.len() as u64 && used < limit, "{used} of {limit}");
     }
 }

@@ -5,16 +5,15 @@ mod memory;
 mod operator;
 
 pub(crate) use memory::Measurement;
-pub use memory::MemoryUse;
 pub(crate) use operator::{Operator, Reload, connection_limits};
 
-use crate::config::{Config, Limits, Settings};
-use crate::four_letter::{Snapshot, Whitelist};
-use crate::metrics::{AdminMeasures, Loaded, Measures, change_lines};
 use memory::MemoryMeter;
+use ringkeeper_config::four_letter::Whitelist;
+use ringkeeper_config::{Config, Limits, Settings};
 use ringkeeper_core::frontend::{ClientAhead, LimitCounts};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_core::sasl::Sasl;
+use ringkeeper_status::{AdminMeasures, Loaded, MemoryUse};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -203,33 +202,6 @@ impl Follower {
     }
 }
 
-// Lines of mntr after ZooKeeper's own: actions of limits, memory, and the last change of leaders.
-
-/// Returns the lines for which ZooKeeper has no name.
-pub(crate) fn own_metrics(server: &Snapshot) -> Vec<(String, i64)> {
-    let Measures { limits, memory, sockets, .. } = &*server.measures;
-    let counts = [
-        ("connections_rejected_by_rate", limits.connects_throttled),
-        ("sessions_rejected", limits.sessions_refused),
-        ("watches_rejected", limits.watches_refused),
-        ("memory_rejected_sessions", limits.sessions_refused_for_memory),
-        ("memory_rejected_writes", limits.writes_refused_for_memory),
-        ("slow_clients_closed", sockets.too_slow + limits.slow_readers_closed),
-        ("impossible_requests_closed", sockets.bad_frames),
-        ("memory_used", memory.used),
-        ("memory_limit", memory.limit),
-        ("memory_short", memory.short.into()),
-        ("process_resident_memory_bytes", server.resident_bytes),
-        ("clock_us", server.clock_us),
-    ];
-    let counts = counts.map(|(name, count)| (name.to_owned(), count));
-    let lines = counts.into_iter().chain(change_lines(server.leader_change));
-    let lines = lines.map(|(name, count)| (name, count.cast_signed()));
-    let certificate = server.measures.certificate_seconds.map(|seconds| ("tls_certificate_expiry_seconds", seconds));
-    let clock = server.measures.clock_difference_ms.map(|ms| ("clock_difference_ms", ms));
-    lines.chain(certificate.into_iter().chain(clock).map(|(name, value)| (name.to_owned(), value))).collect()
-}
-
 // Log lines about limits. Each limit gets one line for all its actions in an interval.
 
 /// Shortest time between two rounds of lines.
@@ -245,7 +217,7 @@ pub(crate) struct LimitWarnings {
 impl LimitWarnings {
     /// Logs the actions of limits since the last lines, if those are old enough. Called at every tick.
     pub(crate) fn tell(&self, now: Instant, counts: LimitCounts) {
-        self.due(now, counts).iter().for_each(|line| tracing::warn!("{line}"));
+        self.due(now, counts).iter().for_each(|line| warn!("{line}"));
     }
 
     fn due(&self, now: Instant, counts: LimitCounts) -> Vec<String> {
@@ -329,7 +301,7 @@ fn ahead(before: &LimitCounts, now: &LimitCounts) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Inputs;
+    use ringkeeper_config::Inputs;
     use ringkeeper_core::ids::Zxid;
     use ringkeeper_core::memory::MemoryBound;
 

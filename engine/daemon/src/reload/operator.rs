@@ -2,14 +2,14 @@
 //! memory in use.
 
 use super::{Current, Live};
-use crate::config::key_type::Group;
-use crate::config::settings::{Change, changes};
-use crate::config::{Config, Limits, Problems};
-use crate::doctor::memory_limit;
 use crate::logging;
 use crate::sasl::Users;
 use crate::tls::Renewals;
+use ringkeeper_config::key_type::Group;
+use ringkeeper_config::{Change, changes};
+use ringkeeper_config::{Config, Limits, Problems};
 use ringkeeper_core::memory::MemoryBound;
+use ringkeeper_host::cgroup::memory_limit;
 use ringkeeper_net::{ConnectionLimiter, ConnectionLimits};
 use signal_hook::consts::SIGHUP;
 use signal_hook::flag;
@@ -76,30 +76,30 @@ impl Operator {
     }
 
     fn read_again(&mut self) {
-        tracing::info!("SIGHUP: reloading the configuration");
+        info!("SIGHUP: reloading the configuration");
         let (config, problems) = match (self.reload)() {
             Ok(loaded) => loaded,
             Err(said) => {
-                said.iter().for_each(|line| tracing::error!("{line}"));
-                return tracing::error!("reload failed; keeping the current configuration");
+                said.iter().for_each(|line| error!("{line}"));
+                return error!("reload failed; keeping the current configuration");
             }
         };
         // The files of TLS come first: if one is unusable, nothing of the configuration changes.
         if let Err(unusable) = self.tls.renew(&config) {
-            tracing::error!("{unusable}");
-            return tracing::error!("reload failed; keeping the current configuration and TLS certificates");
+            error!("{unusable}");
+            return error!("reload failed; keeping the current configuration and TLS certificates");
         }
-        problems.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        problems.warnings.iter().for_each(|warning| warn!("{warning}"));
         if let Some(sasl) = self.users.renew(&config) {
             self.live.change(Current { sasl: Some(sasl), ..(*self.live.current()).clone() });
             self.live.wait_until_taken_over(PATIENCE);
-            tracing::info!("reloaded the SASL credentials for clients");
+            info!("reloaded the SASL credentials for clients");
         }
         let running = self.live.current();
         let waiting = self.tls.waiting_for_restart(&config);
         waiting.iter().for_each(|group| {
             let title = group.title();
-            tracing::warn!(
+            warn!(
                 "{title} cannot be enabled or disabled without a restart; until then, the ports and certificates are \
                  unchanged"
             );
@@ -115,7 +115,7 @@ impl Operator {
     fn take_over(&self, running: &Current, config: Config, waiting: &[Group]) {
         self.limiter.set_limits(connection_limits(&config.limits, self.descriptors));
         if let Err(error) = self.logging.set_filter(&config.logging.filter) {
-            tracing::error!("cannot apply logging.level, keeping the previous value: {error}");
+            error!("cannot apply logging.level, keeping the previous value: {error}");
         }
         if !waiting.contains(&Group::PeerTls)
             && let Some((admission, rules)) = self.admission.as_ref().zip(crate::admission::rules(&config))
@@ -132,12 +132,12 @@ fn tell(changes: &[Change]) {
     for change in changes {
         let (name, before, after) = (&change.name, &change.before, &change.after);
         match change.live {
-            true => tracing::info!("{name} changed from {before} to {after}"),
-            false => tracing::warn!("{name}={after} needs a restart; until then it is {before}"),
+            true => info!("{name} changed from {before} to {after}"),
+            false => warn!("{name}={after} needs a restart; until then it is {before}"),
         }
     }
     if changes.is_empty() {
-        tracing::info!("nothing in the configuration has changed");
+        info!("nothing in the configuration has changed");
     }
 }
 
@@ -198,7 +198,7 @@ fn give_back() {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Inputs;
+    use ringkeeper_config::Inputs;
 
     fn configured(lines: &str) -> Config {
         let file = Some(("f".into(), format!("dataDir=/d\n{lines}").into_bytes()));

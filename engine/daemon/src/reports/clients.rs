@@ -4,7 +4,7 @@
 
 use ringkeeper_core::frontend::AddressUsage;
 use ringkeeper_core::work::Work;
-use serde::{Deserialize, Serialize};
+use ringkeeper_status::ClientLoad;
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -13,16 +13,6 @@ use std::time::{Duration, Instant};
 const RANKED: usize = 10;
 /// Period that the load is averaged over.
 const PERIOD: Duration = Duration::from_secs(10);
-
-/// The load that the clients of one address cause.
-#[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq)]
-pub struct ClientLoad {
-    pub address: IpAddr,
-    /// Open connections.
-    pub connections: usize,
-    /// Estimated seconds of server time per second: 1 is one core.
-    pub load: f64,
-}
 
 /// Turns samples of cumulative work into a ranking.
 pub(super) struct Ranking {

@@ -7,7 +7,6 @@ mod questions;
 mod report;
 mod sessions;
 
-pub use clients::ClientLoad;
 pub(crate) use history::Point;
 pub(crate) use questions::{Answer, MOST, Wanted, answer};
 #[cfg(test)]
@@ -15,8 +14,8 @@ pub(crate) use report::Lag;
 pub(crate) use report::{Load, Report};
 pub(crate) use sessions::{Connected, SessionOrder, SessionQuery, user_names};
 
-use crate::executor::{Executors, ServerStatus};
-use crate::four_letter::Needs;
+use crate::executor::hooks::{LinkState, PeerReports, REPORTS_SINCE_VERSION};
+use crate::executor::{Executors, ServerContext};
 use clients::Ranking;
 use crossbeam::queue::SegQueue;
 use history::History;
@@ -25,18 +24,17 @@ use report::{Reporter, Room};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::work::{self, Work};
 use ringkeeper_node::REPLICA;
+use ringkeeper_status::{ClientLoad, Needs};
 use rustix::fs::statvfs;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::thread::Thread;
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use std::{io, thread};
 
-/// First version of the link protocol in which servers send reports.
-pub(crate) const SINCE_VERSION: u16 = 3;
 /// Time between two reports.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Number of reports between two points of the history.
@@ -90,22 +88,16 @@ struct Known {
 impl Known {
     /// Returns the servers that can be expected to answer a question. Waiting for a frozen one would delay every page.
     fn responsive(&self) -> Vec<u8> {
-        let linked =
-            self.links.iter().filter(|(_, link)| matches!(link, LinkState::Up(version) if *version >= SINCE_VERSION));
+        let linked = self
+            .links
+            .iter()
+            .filter(|(_, link)| matches!(link, LinkState::Up(version) if *version >= REPORTS_SINCE_VERSION));
         let is_silent = |server: &u8| self.reports.get(server).is_some_and(|(at, _)| at.elapsed() >= OLD);
         linked
             .map(|(server, _)| *server)
             .filter(|server| !self.unresponsive.contains(server) && !is_silent(server))
             .collect()
     }
-}
-
-/// State of the link to another server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LinkState {
-    Down,
-    /// Up, with this version of the link protocol.
-    Up(u16),
 }
 
 impl Reports {
@@ -121,11 +113,6 @@ impl Reports {
         self.made.fetch_add(1, Ordering::Release);
     }
 
-    /// Returns the client addresses that have used most of this server's time recently, in descending order.
-    pub(crate) fn busiest_clients(&self) -> Vec<ClientLoad> {
-        self.busiest_clients.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
     fn rank_clients(&self, ranking: &mut Ranking, executors: &Executors) {
         let usage = executors.reader("client ranking", PATIENCE).read_each(|frontend, budget| {
             let usage = frontend.usage();
@@ -136,42 +123,6 @@ impl Reports {
             let ranked = ranking.sample(Instant::now(), &usage);
             *self.busiest_clients.lock().unwrap_or_else(PoisonError::into_inner) = ranked;
         }
-    }
-
-    /// Returns the newest message for the other servers and its number, if that is not `sent`.
-    pub(crate) fn to_send(&self, sent: u64) -> Option<(u64, Arc<[u8]>)> {
-        let made = self.made.load(Ordering::Acquire);
-        (made != sent).then(|| (made, Arc::clone(&self.known().message)))
-    }
-
-    /// Takes in a message of another server. Returns false if it is no report.
-    pub(crate) fn hear(&self, from: ServerId, message: &[u8]) -> bool {
-        let Some((kind, json)) = message.split_at_checked(REPORT.len()).filter(|_| message.len() % 2 == 1) else {
-            return false;
-        };
-        let taken = match kind {
-            _ if json.len() > MAX_BYTES => return [REPORT, QUESTION, ANSWER].contains(&kind),
-            REPORT => serde_json::from_slice(json).map(|report| {
-                self.known().reports.insert(from.0, (Instant::now(), Report { server: from.0, ..report }));
-            }),
-            QUESTION => serde_json::from_slice(json).map(|question| {
-                if self.incoming.len() < QUESTIONS {
-                    self.incoming.push((from, question));
-                    self.answering.get().into_iter().for_each(Thread::unpark);
-                }
-            }),
-            ANSWER => serde_json::from_slice(json).map(|answer: Answer| {
-                let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-                // The thread may have given up waiting.
-                waiting.get(&answer.number).into_iter().for_each(|asker| drop(asker.send((from.0, answer.clone()))));
-            }),
-            _ => return false,
-        };
-        self.known().unresponsive.remove(&from.0);
-        if let Err(error) = taken {
-            tracing::debug!(peer = from.0, %error, "cannot parse a peer's status report");
-        }
-        true
     }
 
     /// Asks all other servers. Returns the answers that come in time, by server, and false if some are missing.
@@ -203,15 +154,6 @@ impl Reports {
         (answers, are_all)
     }
 
-    /// Returns the next question or answer to be sent.
-    pub(crate) fn next_outgoing(&self) -> Option<(ServerId, Vec<u8>)> {
-        self.outgoing.pop()
-    }
-
-    pub(crate) fn set_links(&self, links: BTreeMap<u8, LinkState>) {
-        self.known().links = links;
-    }
-
     /// Returns the state of the link to a server; `None` if there should be none.
     pub(crate) fn link(&self, server: u8) -> Option<LinkState> {
         self.known().links.get(&server).copied()
@@ -238,6 +180,54 @@ impl Reports {
     }
 }
 
+impl PeerReports for Reports {
+    fn set_links(&self, links: BTreeMap<u8, LinkState>) {
+        self.known().links = links;
+    }
+
+    fn receive(&self, from: ServerId, message: &[u8]) -> bool {
+        let Some((kind, json)) = message.split_at_checked(REPORT.len()).filter(|_| message.len() % 2 == 1) else {
+            return false;
+        };
+        let taken = match kind {
+            _ if json.len() > MAX_BYTES => return [REPORT, QUESTION, ANSWER].contains(&kind),
+            REPORT => serde_json::from_slice(json).map(|report| {
+                self.known().reports.insert(from.0, (Instant::now(), Report { server: from.0, ..report }));
+            }),
+            QUESTION => serde_json::from_slice(json).map(|question| {
+                if self.incoming.len() < QUESTIONS {
+                    self.incoming.push((from, question));
+                    self.answering.get().into_iter().for_each(Thread::unpark);
+                }
+            }),
+            ANSWER => serde_json::from_slice(json).map(|answer: Answer| {
+                let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+                // The thread may have given up waiting.
+                waiting.get(&answer.number).into_iter().for_each(|asker| drop(asker.send((from.0, answer.clone()))));
+            }),
+            _ => return false,
+        };
+        self.known().unresponsive.remove(&from.0);
+        if let Err(error) = taken {
+            debug!(peer = from.0, %error, "cannot parse a peer's status report");
+        }
+        true
+    }
+
+    fn next_outgoing(&self) -> Option<(ServerId, Vec<u8>)> {
+        self.outgoing.pop()
+    }
+
+    fn to_send(&self, sent: u64) -> Option<(u64, Arc<[u8]>)> {
+        let made = self.made.load(Ordering::Acquire);
+        (made != sent).then(|| (made, Arc::clone(&self.known().message)))
+    }
+
+    fn busiest_clients(&self) -> Vec<ClientLoad> {
+        self.busiest_clients.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
 fn encode(kind: &[u8], content: &impl Serialize) -> Vec<u8> {
     let mut message = kind.to_vec();
     serde_json::to_writer(&mut message, content).expect("numbers and strings");
@@ -248,10 +238,9 @@ fn encode(kind: &[u8], content: &impl Serialize) -> Vec<u8> {
 }
 
 /// Starts the thread that makes the reports of this server, and answers the others' questions.
-pub(crate) fn start(status: Arc<ServerStatus>, executors: Executors) -> io::Result<()> {
+pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
     let needs = Needs { metrics: true, ..Needs::default() };
     thread::Builder::new().name("reports".to_owned()).spawn(move || {
-        let reports = Arc::clone(&status.reports);
         reports.answering.get_or_init(thread::current);
         let (mut reporter, mut made, mut next) = (Reporter::default(), 0u32, Instant::now() + INTERVAL);
         let mut ranking = Ranking::new(Instant::now());
@@ -282,10 +271,10 @@ pub(crate) fn start(status: Arc<ServerStatus>, executors: Executors) -> io::Resu
                 limit: (space.f_blocks - space.f_bfree + space.f_bavail) * space.f_frsize,
             });
             let now = Instant::now();
-            status.reports.publish(reporter.report(&status, &server, disk, now), now);
+            reports.publish(reporter.report(&status, &server, disk, now), now);
             made += 1;
             if made.is_multiple_of(REPORTS_PER_POINT) {
-                status.reports.end_point(now);
+                reports.end_point(now);
             }
         }
     })?;
@@ -307,7 +296,7 @@ mod tests {
         for role in ["leader", "follower."] {
             one.publish(Report { role: role.to_owned(), ..report(1) }, Instant::now());
             let (_, message) = one.to_send(0).unwrap();
-            assert!(message.len() % 2 == 1 && other.hear(ServerId(1), &message));
+            assert!(message.len() % 2 == 1 && other.receive(ServerId(1), &message));
             assert_eq!(other.last()[&1].1.role, role);
         }
         let (made, _) = one.to_send(0).unwrap();
@@ -319,7 +308,7 @@ mod tests {
         let known = Reports::default();
         let later = br#"report:1{"role":"observer","server":7,"mood":{"good":[true]}}"#;
         assert_eq!(later.len() % 2, 1);
-        assert!(known.hear(ServerId(2), later));
+        assert!(known.receive(ServerId(2), later));
         assert_eq!(
             known.last().into_values().map(|(_, report)| (report.server, report.role)).collect::<Vec<_>>(),
             [(2, "observer".to_owned())]
@@ -340,11 +329,11 @@ mod tests {
             }
             thread::yield_now();
         };
-        assert!(to == ServerId(2) && other.hear(ServerId(1), &question));
+        assert!(to == ServerId(2) && other.receive(ServerId(1), &question));
         let (from, question) = other.incoming.pop().unwrap();
         assert_eq!((from, question.wanted()), (ServerId(1), Wanted::WatchersOf("/a".to_owned())));
         let answer = Answer { number: question.number, names: vec!["0x1".to_owned()], ..Answer::default() };
-        assert!(one.hear(ServerId(2), &encode(ANSWER, &answer)));
+        assert!(one.receive(ServerId(2), &encode(ANSWER, &answer)));
         assert_eq!(asking.join().unwrap(), (vec![(2, answer)], false), "the third server cannot be asked");
     }
 
@@ -354,15 +343,15 @@ mod tests {
         one.set_links(BTreeMap::from([(2, LinkState::Up(3))]));
         let ask = || (one.ask(Wanted::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
         assert_eq!([ask(), ask()], [(false, true), (false, false)]);
-        one.hear(ServerId(2), &encode(REPORT, &report(2)));
+        one.receive(ServerId(2), &encode(REPORT, &report(2)));
         assert_eq!(one.known().responsive(), [2]);
     }
 
     #[test]
     fn other_messages_are_no_reports() {
         let known = Reports::default();
-        assert!(!known.hear(ServerId(2), b"report:1{}") && !known.hear(ServerId(2), &[0; 17]));
-        assert!(known.hear(ServerId(2), b"report:1}"), "a report, but it says nothing");
+        assert!(!known.receive(ServerId(2), b"report:1{}") && !known.receive(ServerId(2), &[0; 17]));
+        assert!(known.receive(ServerId(2), b"report:1}"), "a report, but it says nothing");
         assert!(known.last().is_empty());
     }
 }

@@ -1,13 +1,13 @@
 //! Questions that one server's console asks the others: about the connections that they have, and the watches.
 
-use super::ClientLoad;
 use super::sessions::{self, Connected, SessionOrder, SessionQuery};
-use crate::admin::{Viewer, json};
-use crate::executor::{Executors, ServerStatus};
-use crate::four_letter::Needs;
+use crate::executor::{Executors, ServerContext};
+use crate::monitoring::Viewer;
 use crate::reload::limit_lines;
 use ringkeeper_core::frontend::LimitCounts;
 use ringkeeper_core::ids::SessionId;
+use ringkeeper_status::json;
+use ringkeeper_status::{ClientLoad, Needs};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::time::Duration;
@@ -82,7 +82,7 @@ pub(crate) struct Answer {
 }
 
 /// Answers a question for this server; `None` if an executor does not answer.
-pub(crate) fn answer(status: &ServerStatus, executors: &Executors, wanted: &Wanted) -> Option<Answer> {
+pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Wanted) -> Option<Answer> {
     match wanted {
         Wanted::Sessions(query) => sessions::connected(executors, query),
         Wanted::Connected(text) => {

@@ -1,11 +1,10 @@
 //! A server's report of itself: its state now, and its load in the last ten seconds.
 
-use crate::config::keys;
-use crate::executor::ServerStatus;
-use crate::four_letter::Snapshot;
-use crate::version;
+use crate::executor::ServerContext;
+use ringkeeper_config::keys;
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_node::Learner;
+use ringkeeper_status::{ServerStatus, version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -99,7 +98,7 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    pub(super) fn report(&mut self, status: &ServerStatus, server: &Snapshot, disk: Room, now: Instant) -> Report {
+    pub(super) fn report(&mut self, status: &ServerContext, server: &ServerStatus, disk: Room, now: Instant) -> Report {
         let (memory, measures) = (status.live.memory(), &server.measures);
         let certificate =
             status.live.certificate_ends().map(|ends| (ends.0 - crate::tls::now().0).div_euclid(86_400_000));

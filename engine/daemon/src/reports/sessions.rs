@@ -2,7 +2,6 @@
 
 use super::questions::{Answer, MOST, PATIENCE};
 use crate::executor::Executors;
-use crate::four_letter::Connection;
 use ringkeeper_core::acl::{Id, user_name};
 use ringkeeper_core::tree::ListedSession;
 use serde::de::value::{Error, StrDeserializer};
@@ -146,7 +145,7 @@ pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<A
         move |view, info| {
             let frontend = view.event_loop.frontend()?;
             let (watches, who) = (frontend.watched_count(info.id), frontend.identities(info.id).filter(|_| with_users));
-            Some((Connection::listed(view, info)?, info.work, watches, who))
+            Some((crate::monitoring::listed_connection(view, info)?, info.work, watches, who))
         },
         |some| {
             for (connection, work, watches, who) in some {

@@ -19,16 +19,14 @@ impl LoginFailures {
     pub(crate) fn tell(&mut self, now: Instant, failures: Vec<AuthFailure>) {
         let (untold, told) = self.due(now, failures);
         if untold > 0 {
-            tracing::warn!(
-                "suppressed {untold} more messages about clients that failed authentication or would be rejected"
-            );
+            warn!("suppressed {untold} more messages about clients that failed authentication or would be rejected");
         }
         for AuthFailure { client, scheme, why } in told {
             if scheme.is_empty() {
-                tracing::warn!(%client, "{why}");
+                warn!(%client, "{why}");
                 continue;
             }
-            tracing::warn!(%client, "client authentication failed ({scheme}): {why}");
+            warn!(%client, "client authentication failed ({scheme}): {why}");
         }
     }
 

@@ -4,14 +4,14 @@ mod failures;
 mod kerberos;
 mod peers;
 
-use crate::config::{Config, Logins, OwnLogin, PeerSasl, keys, login};
-use crate::exit::ServerFailed;
+use crate::error::ServerFailed;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 pub(crate) use failures::LoginFailures;
 use kerberos::{Kerberos, TicketLogin};
 pub(crate) use peers::PeerLogin;
 use ringkeeper_client::Login;
+use ringkeeper_config::{Config, Logins, OwnLogin, PeerSasl, keys, login};
 use ringkeeper_core::sasl::digest_md5::{DigestMd5, DigestMd5Login};
 use ringkeeper_core::sasl::{Initiator, Mechanism, Sasl};
 use std::io;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Clients must log in, and the mechanism is not available.
-pub(crate) fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
+pub fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
     let Some(sasl) = &config.access.sasl else { return Ok(None) };
     let mechanism = match mechanism(&sasl.logins) {
         Ok(mechanism) => mechanism,
@@ -32,7 +32,7 @@ pub(crate) fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
             if required {
                 return Err(ServerFailed::Start { what: "Kerberos", source: io::Error::other(error) });
             }
-            tracing::error!("{place}: Kerberos authentication is unavailable for clients: {error}");
+            error!("{place}: Kerberos authentication is unavailable for clients: {error}");
             return Ok(None);
         }
     };
@@ -50,7 +50,7 @@ pub(crate) fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
 ///
 /// # Errors
 /// The mistake in the file.
-pub(crate) fn of_client(file: &Path, section: &str) -> Result<Login, String> {
+pub fn of_client(file: &Path, section: &str) -> Result<Login, String> {
     let own = login(file, section, "zookeeper/_HOST")?;
     Ok(Login::new(move |host| {
         Ok(match &own {
@@ -88,7 +88,7 @@ pub(crate) struct Users {
 }
 
 impl Users {
-    pub(crate) fn new(config: &Config, clients: Option<Arc<Sasl>>, servers: Option<Arc<PeerLogin>>) -> Users {
+    pub fn new(config: &Config, clients: Option<Arc<Sasl>>, servers: Option<Arc<PeerLogin>>) -> Users {
         let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.clone());
         Users {
             clients: config.access.sasl.as_ref().map(|sasl| sasl.logins.clone()).zip(clients),
@@ -105,9 +105,9 @@ impl Users {
                 match login.renew(sasl) {
                     Ok(()) => {
                         *running = sasl.clone();
-                        tracing::info!("reloaded the server-to-server SASL credentials from the JAAS file");
+                        info!("reloaded the server-to-server SASL credentials from the JAAS file");
                     }
-                    Err(error) => tracing::error!(
+                    Err(error) => error!(
                         "cannot reload the server-to-server SASL credentials; keeping the previous ones: {error}"
                     ),
                 }
@@ -115,9 +115,7 @@ impl Users {
         }
         let (running, before) = self.clients.as_mut()?;
         let Some(logins) = config.access.sasl.as_ref().map(|sasl| &sasl.logins) else {
-            tracing::error!(
-                "the reloaded configuration has no usable client SASL credentials; keeping the previous ones"
-            );
+            error!("the reloaded configuration has no usable client SASL credentials; keeping the previous ones");
             return None;
         };
         if running == logins {
@@ -126,7 +124,7 @@ impl Users {
         let mechanism = match mechanism(logins) {
             Ok(mechanism) => mechanism,
             Err(error) => {
-                tracing::error!("cannot reload the client SASL credentials; keeping the previous ones: {error}");
+                error!("cannot reload the client SASL credentials; keeping the previous ones: {error}");
                 return None;
             }
         };

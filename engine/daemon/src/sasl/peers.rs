@@ -2,8 +2,8 @@
 
 use super::kerberos::{Kerberos, TicketLogin};
 use super::{nonce, random};
-use crate::config::{Logins, OwnLogin, PeerSasl};
-use crate::exit::ServerFailed;
+use crate::error::ServerFailed;
+use ringkeeper_config::{Logins, OwnLogin, PeerSasl};
 use ringkeeper_core::sasl::names::Principal;
 use ringkeeper_core::sasl::scram::{Scram, ScramLogin};
 use ringkeeper_core::sasl::{Exchange, Initiator, Mechanism};

@@ -36,7 +36,7 @@ impl Takeover {
             Err(error) => shared.obstacle = Some(format!("{error:#}")),
             Ok(Some(_)) if shared.store_failure.is_some() => shared.obstacle.clone_from(&shared.store_failure),
             Ok(Some((step, digests))) => {
-                tracing::info!(transactions = missing.len(), "all ZooKeeper voters are fenced: completing the copy");
+                info!(transactions = missing.len(), "all ZooKeeper voters are fenced: completing the copy");
                 shared.inputs.push(Input::Copy(step, digests));
                 shared.unapplied.push_back((completion.last, 0));
             }
@@ -45,7 +45,7 @@ impl Takeover {
                 shared.obstacle = Some(format!("the copy differs from ZooKeeper's data since {since}"));
             }
             Ok(None) if votes.decided.as_ref() == Some(&fences) => {
-                tracing::info!(last = %completion.last, "a majority has decided to take over");
+                info!(last = %completion.last, "a majority has decided to take over");
                 shared.is_completing = true;
                 shared.inputs.push(Input::CompleteCopy(completion));
             }
@@ -74,7 +74,7 @@ impl Takeover {
             return true;
         }
         let obstacle = format!("ZooKeeper is running at {}: stop it", running.join(", "));
-        tracing::warn!("not taking over: {obstacle}");
+        warn!("not taking over: {obstacle}");
         let mut shared = self.lock();
         (shared.obstacle, shared.ready, shared.probed) = (Some(obstacle), None, None);
         shared.found_running = Some(Instant::now());

@@ -1,8 +1,8 @@
 //! Connections to servers of the old ensemble. They get the TLS and the login that this server uses at the servers of its own
 //! ensemble: both ensembles have the same settings for that.
 
-use crate::config::{Config, Origin, OwnLogin};
 use crate::sasl;
+use ringkeeper_config::{Config, Origin, OwnLogin};
 use ringkeeper_core::sasl::Initiator;
 use ringkeeper_net::{TlsEndpoint, certificate_is_for};
 use ringkeeper_zookeeper_observer::log_in;
@@ -18,20 +18,20 @@ const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
 const READS_WITHIN: Duration = Duration::from_secs(20);
 
 /// A connection, with TLS or without.
-pub(crate) trait Stream: Read + Write + Send {}
+pub trait Stream: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Stream for T {}
 
 /// Connects to servers of the old ensemble.
 #[derive(Clone, Debug)]
-pub(crate) struct Dialler {
+pub struct Dialler {
     tls: Option<TlsEndpoint>,
     login: Option<OwnLogin>,
 }
 
 impl Dialler {
     /// `tls` is for connections to other servers, if there is any.
-    pub(crate) fn new(config: &Config, tls: Option<TlsEndpoint>) -> Dialler {
+    pub fn new(config: &Config, tls: Option<TlsEndpoint>) -> Dialler {
         let ensemble = config.ensemble.as_ref();
         let tls = tls.filter(|_| ensemble.and_then(|own| own.tls.as_ref()).is_some_and(|tls| tls.dial));
         let login = ensemble.and_then(|own| own.sasl.as_ref()).filter(|sasl| sasl.dial).map(|sasl| sasl.own.clone());
@@ -39,18 +39,18 @@ impl Dialler {
     }
 
     /// Connections without TLS and login.
-    pub(crate) fn plain() -> Dialler {
+    pub fn plain() -> Dialler {
         Dialler { tls: None, login: None }
     }
 
     /// Returns a login at a server, if it wants one.
-    pub(crate) fn login(&self, host: &str) -> Option<Box<dyn Initiator>> {
+    pub fn login(&self, host: &str) -> Option<Box<dyn Initiator>> {
         self.login.as_ref().map(|own| sasl::at_zookeeper(own, host))
     }
 
     /// Connects to the port at which a leader takes learners, and logs in. The second connection is the same one, for its timeouts
     /// and its end.
-    pub(crate) fn leader(&self, leader: &Origin) -> io::Result<(Box<dyn Stream>, TcpStream)> {
+    pub fn leader(&self, leader: &Origin) -> io::Result<(Box<dyn Stream>, TcpStream)> {
         let (mut stream, socket) = self.connect(&leader.host, leader.quorum)?;
         if let Some(mut login) = self.login(&leader.host) {
             log_in(&mut stream, &mut *login)?;
@@ -58,7 +58,7 @@ impl Dialler {
         Ok((stream, socket))
     }
 
-    pub(crate) fn connect(&self, host: &str, port: u16) -> io::Result<(Box<dyn Stream>, TcpStream)> {
+    pub fn connect(&self, host: &str, port: u16) -> io::Result<(Box<dyn Stream>, TcpStream)> {
         let socket = connect(host, port)?;
         socket.set_read_timeout(Some(READS_WITHIN))?;
         let shared = socket.try_clone()?;
@@ -81,7 +81,7 @@ impl Dialler {
 }
 
 /// Connects without TLS.
-pub(crate) fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
+pub fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     let mut failure = io::Error::other("the host name resolves to no address");
     for address in (host, port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, CONNECTS_WITHIN) {

@@ -9,11 +9,12 @@
 
 use super::members::is_wildcard;
 use super::zoo_cfg::ZooCfg;
-use crate::config::{Origin, address};
-use crate::offline::source::create;
-use crate::offline::zookeeper::ZooKeeperDirs;
 use anyhow::Context as _;
+use ringkeeper_config::Origin;
+use ringkeeper_config::address::address;
 use ringkeeper_core::takeover::{Disks, FenceId};
+use ringkeeper_offline::directories::create;
+use ringkeeper_offline::zookeeper::ZooKeeperDirs;
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -32,12 +33,12 @@ const RECORD: &str = "fence.json";
 /// A process on this machine answers at once.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// A process that was told to end may take a moment.
-pub(crate) const ENDS_WITHIN: Duration = Duration::from_secs(5);
+pub const ENDS_WITHIN: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// A server of the old ensemble, by its configuration.
-pub(crate) struct OldServer {
-    pub(crate) config: ZooCfg,
+pub struct OldServer {
+    pub config: ZooCfg,
     pub(super) folder: PathBuf,
     /// Keeps other commands from these directories.
     _lock: File,
@@ -45,39 +46,39 @@ pub(crate) struct OldServer {
 
 /// A fence, as its record has it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Fence {
+pub struct Fence {
     /// Its ID, in hexadecimal.
     #[serde(rename = "fence")]
-    pub(crate) name: String,
+    pub name: String,
     /// Ringkeeper ensemble that the fence is for.
-    pub(crate) ensemble: String,
+    pub ensemble: String,
     /// Admin servers that may have its receipt.
-    pub(crate) told: BTreeSet<String>,
+    pub told: BTreeSet<String>,
     /// The directories of the new servers that vote on it; `None` in a fence of release 0.1.
     #[serde(default)]
-    pub(crate) disks: Option<Disks>,
+    pub disks: Option<Disks>,
     /// True once a server may have accepted its undo.
     #[serde(default)]
-    pub(crate) is_undoing: bool,
+    pub is_undoing: bool,
     /// The ID of the new ensemble, if that had taken over before this fence was made.
     #[serde(default)]
-    pub(crate) after: Option<u64>,
+    pub after: Option<u64>,
 }
 
 impl Fence {
-    pub(crate) fn new(id: FenceId, ensemble: String) -> Fence {
+    pub fn new(id: FenceId, ensemble: String) -> Fence {
         let (name, told, disks) = (format!("{id:016x}"), BTreeSet::new(), Some(Disks::new()));
         Fence { name, ensemble, told, disks, is_undoing: false, after: None }
     }
 
-    pub(crate) fn id(&self) -> FenceId {
+    pub fn id(&self) -> FenceId {
         FenceId::from_str_radix(&self.name, 16).unwrap_or(0)
     }
 }
 
 impl OldServer {
     /// Reads the configuration, and waits for other commands that work on this server.
-    pub(crate) fn open(file: &Path) -> anyhow::Result<OldServer> {
+    pub fn open(file: &Path) -> anyhow::Result<OldServer> {
         let config = ZooCfg::read(file)?;
         let id = config.id;
         let own = config.members.servers.get(&id);
@@ -97,7 +98,7 @@ impl OldServer {
         Ok(OldServer { config, folder, _lock: lock })
     }
 
-    pub(crate) fn id(&self) -> i64 {
+    pub fn id(&self) -> i64 {
         self.config.id
     }
 
@@ -107,7 +108,7 @@ impl OldServer {
     ///
     /// # Errors
     /// It does not end.
-    pub(crate) fn wait_until_ended(&self) -> anyhow::Result<bool> {
+    pub fn wait_until_ended(&self) -> anyhow::Result<bool> {
         let (begun, own) = (Instant::now(), &self.config.members.servers[&self.id()].addresses);
         let mut is_proven = !own.is_empty();
         for Origin { host, election, .. } in own {
@@ -133,7 +134,7 @@ impl OldServer {
     }
 
     /// Returns the fence, if there is one.
-    pub(crate) fn fence(&self) -> anyhow::Result<Option<Fence>> {
+    pub fn fence(&self) -> anyhow::Result<Option<Fence>> {
         let path = self.folder.join(BLOCK).join(RECORD);
         match fs::read(&path) {
             Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(|| path.display().to_string())?)),
@@ -143,13 +144,13 @@ impl OldServer {
     }
 
     /// Returns an error unless this user can make a fence.
-    pub(crate) fn check_writable(&self) -> anyhow::Result<()> {
+    pub fn check_writable(&self) -> anyhow::Result<()> {
         let writable = access(&self.folder, Access::WRITE_OK);
         writable.with_context(|| format!("cannot write to {}: run this as ZooKeeper's user", self.folder.display()))
     }
 
     /// Makes the fence, or adds to it. Each step is durable before the next. Repeated, it changes nothing.
-    pub(crate) fn make(&self, fence: &Fence) -> anyhow::Result<()> {
+    pub fn make(&self, fence: &Fence) -> anyhow::Result<()> {
         let (epoch, kept, block) = (self.folder.join(EPOCH), self.folder.join(KEPT), self.folder.join(BLOCK));
         let text = fs::read_to_string(&epoch).with_context(|| epoch.display().to_string())?;
         if text.trim().parse::<u32>().is_ok() {
@@ -166,7 +167,7 @@ impl OldServer {
     }
 
     /// Removes the fence: the server can start again.
-    pub(crate) fn remove(&self) -> anyhow::Result<()> {
+    pub fn remove(&self) -> anyhow::Result<()> {
         let (epoch, kept, block) = (self.folder.join(EPOCH), self.folder.join(KEPT), self.folder.join(BLOCK));
         if kept.exists() {
             fs::rename(&kept, &epoch).with_context(|| epoch.display().to_string())?;
@@ -196,7 +197,7 @@ impl OldServer {
     }
 
     /// Returns the epoch whose history the server has, and the newest one that it has promised.
-    pub(crate) fn epochs(&self) -> anyhow::Result<(i64, i64)> {
+    pub fn epochs(&self) -> anyhow::Result<(i64, i64)> {
         let read = |name: &str| -> anyhow::Result<i64> {
             let path = self.folder.join(name);
             let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
@@ -205,12 +206,12 @@ impl OldServer {
         Ok((read(EPOCH).or_else(|error| read(KEPT).map_err(|_| error))?, read("acceptedEpoch")?))
     }
 
-    pub(crate) fn dirs(&self) -> anyhow::Result<ZooKeeperDirs> {
+    pub fn dirs(&self) -> anyhow::Result<ZooKeeperDirs> {
         ZooKeeperDirs::find(&self.config.data, self.config.log.as_deref())
     }
 
     /// Returns the time at which the server last wrote a transaction log.
-    pub(crate) fn last_written(&self) -> anyhow::Result<Option<SystemTime>> {
+    pub fn last_written(&self) -> anyhow::Result<Option<SystemTime>> {
         let logs = self.config.log.as_ref().map_or(self.folder.clone(), |log| log.join(VERSION));
         let entries = fs::read_dir(&logs).with_context(|| logs.display().to_string())?.flatten();
         let logs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("log."));

@@ -28,7 +28,7 @@ const COSTLY: Duration = Duration::from_secs(2);
 /// Marks that are kept, so that a server whose log lags has some of them.
 const MARKS: usize = 64;
 /// Timeout of the sessions that orphaned ephemeral znodes get.
-pub(crate) const ORPHAN_TIMEOUT_MS: i32 = 30_000;
+pub const ORPHAN_TIMEOUT_MS: i32 = 30_000;
 /// Nodes in a piece of a state.
 const SLICE_NODES: usize = 1 << 14;
 
@@ -57,16 +57,20 @@ impl Attempts {
 impl Takeover {
     /// Copies the old ensemble until this server takes part in consensus. `sessions` are those that the copy has
     /// already; `None` if this server takes part in consensus.
-    pub(crate) fn start(self: &Arc<Self>, executors: Executors, sessions: Option<BTreeSet<i64>>) -> io::Result<()> {
+    pub(super) fn start_copying(
+        self: &Arc<Self>,
+        executors: Executors,
+        sessions: Option<BTreeSet<i64>>,
+    ) -> io::Result<()> {
         let mut shared = self.lock();
         shared.record = Record::read(&self.dir);
         let Some(sessions) = sessions else {
             self.remove_receipts();
             self.is_unused.store(shared.record.is_none(), Ordering::Relaxed);
             if shared.record.is_some() {
-                tracing::info!("this server copies no more: takeover.from has no effect, and can be removed");
+                info!("this server copies no more: takeover.from has no effect, and can be removed");
             } else {
-                tracing::warn!(
+                warn!(
                     "this server already has its own data, and copies nothing. Until `ringkeeper members finalize`, \
                      takeover.from keeps session passwords computable from session IDs: remove it, unless a rollback \
                      to ZooKeeper must keep every session. For a new takeover, restart with an empty data directory"
@@ -98,7 +102,7 @@ impl Takeover {
                 attempts.ended(is_wasted || shared.store_failure.is_some(), shared.source.since.is_some());
                 let trouble = shared.store_failure.clone().or(ended.err().map(|error| format!("{error:#}")));
                 if trouble.is_some() && trouble != told {
-                    tracing::warn!(trouble, "not replicating from the ZooKeeper ensemble");
+                    warn!(trouble, "not replicating from the ZooKeeper ensemble");
                 }
                 told.clone_from(&trouble);
                 shared.source = Source { trouble, ..Source::default() };
@@ -118,7 +122,7 @@ impl Takeover {
         is_wasted: &mut bool,
     ) -> anyhow::Result<()> {
         let (leader, stream, socket) = self.old.connect_to_leader()?;
-        tracing::info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
+        info!(%leader, after = %last, "replicating from the ZooKeeper ensemble");
         self.lock().source.leader = Some((leader.to_string(), socket));
         let (begun, known) = (Instant::now(), if attempts.has_diverged { 0 } else { last.wire() });
         let joined = Learner::join(stream, self.old.own, known).inspect_err(|error| {
@@ -133,7 +137,7 @@ impl Takeover {
             Start::Transactions(entries) => self.take(executors, &entries, last)?,
         };
         (*is_wasted, attempts.has_diverged) = (false, false);
-        tracing::info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
+        info!(%leader, epoch, at = %last, "caught up with the ZooKeeper leader; following it");
         self.take_members(membership.unwrap_or_default())?;
         {
             let mut shared = self.lock();
@@ -195,7 +199,7 @@ impl Takeover {
         let (mut tree, _) = into_tree(state)?;
         let (last, nodes, digest) = (tree.last_zxid(), tree.node_count(), tree.zookeeper_digest());
         anyhow::ensure!(digest == sent, "the copy differs from what the leader has sent: please report this");
-        tracing::info!(%last, nodes, "received a snapshot from the ZooKeeper ensemble");
+        info!(%last, nodes, "received a snapshot from the ZooKeeper ensemble");
         self.lock().early = tree.sessions().map(|(id, _)| id.0).collect();
         self.mark(Mark::Snapshot { zxid: last.wire(), digest });
         let (step, bytes) = whole(&mut tree);

@@ -1,7 +1,7 @@
 //! Reads the end of a ZooKeeper server's transaction log, and compares it with what the new servers have copied.
 
 use super::record::Mark;
-use crate::offline::zookeeper::ZooKeeperDirs;
+use ringkeeper_offline::zookeeper::ZooKeeperDirs;
 use ringkeeper_zookeeper_files::{Entry, Files as _, LogReader, log_zxid, snapshot_zxid};
 use std::io::BufReader;
 
@@ -12,7 +12,7 @@ pub(crate) fn is_epoch_start(zxid: i64) -> bool {
 
 /// Whether a log belongs to the copied history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Kinship {
+pub enum Kinship {
     /// The log has none of the marks.
     #[default]
     Unknown,
@@ -22,8 +22,8 @@ pub(crate) enum Kinship {
 }
 
 #[derive(Default)]
-pub(crate) struct LogEnd {
-    pub(crate) last: i64,
+pub struct LogEnd {
+    pub last: i64,
     /// The last transaction up to the wanted one, and all later ones, with their zxids.
     entries: Vec<(i64, Vec<u8>)>,
     by_transaction: Kinship,
@@ -33,7 +33,7 @@ pub(crate) struct LogEnd {
 
 impl LogEnd {
     /// Reads the log from the transaction `from` on.
-    pub(crate) fn read(dirs: &ZooKeeperDirs, from: i64, marks: &[Mark]) -> anyhow::Result<LogEnd> {
+    pub fn read(dirs: &ZooKeeperDirs, from: i64, marks: &[Mark]) -> anyhow::Result<LogEnd> {
         let names = dirs.names()?;
         let mut logs: Vec<(i64, &String)> = names.iter().filter_map(|name| Some((log_zxid(name)?, name))).collect();
         logs.sort_unstable();
@@ -69,19 +69,19 @@ impl LogEnd {
         }
     }
 
-    pub(crate) fn kinship(&self) -> Kinship {
+    pub fn kinship(&self) -> Kinship {
         if self.by_transaction == Kinship::Unknown { self.by_digest } else { self.by_transaction }
     }
 
     /// Returns what a copy that ends with `last` needs: the last transaction up to that one, as proof, and all later ones.
-    pub(crate) fn from(&self, last: i64) -> impl Iterator<Item = &[u8]> {
+    pub fn from(&self, last: i64) -> impl Iterator<Item = &[u8]> {
         let first = self.entries.partition_point(|(zxid, _)| *zxid <= last).saturating_sub(1);
         self.entries[first..].iter().map(|(_, payload)| &**payload)
     }
 }
 
 impl Mark {
-    pub(crate) fn of(entry: &Entry) -> Mark {
+    pub fn of(entry: &Entry) -> Mark {
         Mark::Transaction { zxid: entry.header.zxid, time: entry.header.time, cxid: entry.header.cxid }
     }
 

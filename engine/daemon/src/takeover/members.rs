@@ -1,34 +1,34 @@
 //! Members of a ZooKeeper ensemble, from a configuration file or as its servers send them. Only ZooKeeper's own rules apply: it
 //! has run on them.
 
-use crate::config::Origin;
-use crate::config::takeover::origin;
+use ringkeeper_config::Origin;
+use ringkeeper_config::origin::origin;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs as _, UdpSocket};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct OldMember {
-    pub(crate) addresses: Vec<Origin>,
-    pub(crate) votes: bool,
-    pub(crate) client_port: Option<u16>,
+pub struct OldMember {
+    pub addresses: Vec<Origin>,
+    pub votes: bool,
+    pub client_port: Option<u16>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct OldMembers {
-    pub(crate) servers: BTreeMap<i64, OldMember>,
+pub struct OldMembers {
+    pub servers: BTreeMap<i64, OldMember>,
     /// True if groups or weights decide what a quorum is.
-    pub(crate) is_weighted: bool,
+    pub is_weighted: bool,
     /// The zxid of the last reconfiguration; 0 without one.
-    pub(crate) version: i64,
+    pub version: i64,
 }
 
 impl OldMembers {
-    pub(crate) fn parse(text: &str) -> OldMembers {
+    pub fn parse(text: &str) -> OldMembers {
         OldMembers::of(text.lines().filter_map(|line| line.split_once('=')))
     }
 
     /// Reads keys and values. Others than those of members are ignored.
-    pub(crate) fn of<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> OldMembers {
+    pub fn of<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> OldMembers {
         let mut members = OldMembers::default();
         for (key, value) in entries.map(|(key, value)| (key.trim(), value.trim())) {
             members.is_weighted |= key.starts_with("group.");
@@ -48,7 +48,7 @@ impl OldMembers {
         members
     }
 
-    pub(crate) fn voters(&self) -> BTreeSet<i64> {
+    pub fn voters(&self) -> BTreeSet<i64> {
         self.servers.iter().filter(|(_, member)| member.votes).map(|(id, _)| *id).collect()
     }
 
@@ -60,7 +60,7 @@ impl OldMembers {
     }
 
     /// Returns a server that both lists have, at addresses that are known to differ.
-    pub(crate) fn conflict_with(&self, other: &OldMembers) -> Option<i64> {
+    pub fn conflict_with(&self, other: &OldMembers) -> Option<i64> {
         let differs = |id: &i64| {
             let (ours, theirs) = (&self.servers[id].addresses, &other.servers[id].addresses);
             !ours.iter().any(|ours| theirs.iter().any(|theirs| is_same(ours, theirs) != Some(false)))
@@ -70,7 +70,7 @@ impl OldMembers {
 }
 
 /// Returns whether two addresses are those of one server; `None` if a wildcard or an unknown name leaves that open.
-pub(crate) fn is_same(one: &Origin, other: &Origin) -> Option<bool> {
+pub fn is_same(one: &Origin, other: &Origin) -> Option<bool> {
     if one.election != other.election {
         return Some(false);
     }

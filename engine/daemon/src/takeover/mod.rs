@@ -11,35 +11,38 @@
 //! | `zoo_cfg`, `fence`, `log_end`, `rollback` | the files of a ZooKeeper server, for the commands on its machine |
 
 mod complete;
-pub(crate) mod dial;
-pub(crate) mod fence;
-pub(crate) mod follow;
-pub(crate) mod log_end;
-pub(crate) mod members;
-pub(crate) mod old_ensemble;
+pub mod dial;
+pub mod fence;
+pub mod follow;
+pub mod log_end;
+pub mod members;
+pub mod old_ensemble;
 pub(crate) mod ports;
-pub(crate) mod receipt;
-pub(crate) mod record;
-pub(crate) mod requests;
+pub mod receipt;
+pub mod record;
+pub mod requests;
 mod rollback;
-pub(crate) mod zoo_cfg;
+pub mod zoo_cfg;
 
-use crate::config::Config;
 use crate::executor::Executors;
-use crate::four_letter::Environment;
-use crate::offline::source::names;
+use crate::executor::hooks::ExternalSource;
 use dial::Dialler;
 use old_ensemble::OldEnsemble;
 use ports::SharedPorts;
 use receipt::{Receipt, Receipts};
 use record::{Mark, Record};
+use ringkeeper_config::Config;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::replica::{CopyReport, Input};
 use ringkeeper_core::takeover::{Acceptor, Fences};
 use ringkeeper_net::TlsEndpoint;
 use ringkeeper_node::REPLICA;
+use ringkeeper_offline::directories::names;
+use ringkeeper_status::TakeoverMeasures;
+use ringkeeper_status::four_letter::Environment;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeSet, VecDeque};
+use std::io;
 use std::net::{Shutdown, TcpStream};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -139,49 +142,6 @@ impl Takeover {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns true if this server's data does not come from ZooKeeper, so it must not answer ZooKeeper's clients.
-    pub(crate) fn is_unused(&self) -> bool {
-        self.is_unused.load(Ordering::Relaxed)
-    }
-
-    /// Moves the copied transactions to the replica's inputs.
-    pub(crate) fn deliver(&self, inputs: &mut Vec<Input>) {
-        if !self.over.load(Ordering::Relaxed) {
-            inputs.append(&mut self.lock().inputs);
-        }
-    }
-
-    /// Takes the replica's report after a turn; `None` once this server takes part in consensus.
-    pub(crate) fn report(&self, report: Option<CopyReport>, digest: Option<u64>) {
-        if self.over.load(Ordering::Relaxed) {
-            return;
-        }
-        let mut shared = self.lock();
-        let before = std::mem::replace(&mut shared.report, report);
-        shared.digest = digest;
-        let unapplied = shared.unapplied.len();
-        match (before, report) {
-            (_, None) => {
-                self.over.store(true, Ordering::Relaxed);
-                shared.hang_up();
-            }
-            (Some(before), Some(now)) if before.status.rejected != now.status.rejected => {
-                shared.unapplied.clear();
-                shared.store_failure =
-                    Some("cannot store the copy: see the server log, and the free disk space".into());
-                shared.hang_up();
-            }
-            (_, Some(now)) => {
-                while shared.unapplied.pop_front_if(|(zxid, _)| *zxid <= now.applied).is_some() {
-                    shared.store_failure = None;
-                }
-            }
-        }
-        if before != report || report.is_none() || shared.unapplied.len() != unapplied {
-            self.notify(shared);
-        }
-    }
-
     /// Gives the replica an input that ends with `last`; waits while it has too much that is not applied.
     fn give(&self, executors: &Executors, input: Input, last: Zxid, bytes: usize) {
         let is_full = |shared: &mut Shared| {
@@ -270,5 +230,55 @@ impl Shared {
             // It may have ended already.
             let _ = stream.shutdown(Shutdown::Both);
         }
+    }
+}
+
+impl ExternalSource for Takeover {
+    fn start(self: Arc<Self>, executors: Executors, sessions: Option<BTreeSet<i64>>) -> io::Result<()> {
+        self.start_copying(executors, sessions)
+    }
+
+    fn deliver(&self, inputs: &mut Vec<Input>) {
+        if !self.over.load(Ordering::Relaxed) {
+            inputs.append(&mut self.lock().inputs);
+        }
+    }
+
+    fn report(&self, report: Option<CopyReport>, digest: Option<u64>) {
+        if self.over.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut shared = self.lock();
+        let before = std::mem::replace(&mut shared.report, report);
+        shared.digest = digest;
+        let unapplied = shared.unapplied.len();
+        match (before, report) {
+            (_, None) => {
+                self.over.store(true, Ordering::Relaxed);
+                shared.hang_up();
+            }
+            (Some(before), Some(now)) if before.status.rejected != now.status.rejected => {
+                shared.unapplied.clear();
+                shared.store_failure =
+                    Some("cannot store the copy: see the server log, and the free disk space".into());
+                shared.hang_up();
+            }
+            (_, Some(now)) => {
+                while shared.unapplied.pop_front_if(|(zxid, _)| *zxid <= now.applied).is_some() {
+                    shared.store_failure = None;
+                }
+            }
+        }
+        if before != report || report.is_none() || shared.unapplied.len() != unapplied {
+            self.notify(shared);
+        }
+    }
+
+    fn is_unused(&self) -> bool {
+        self.is_unused.load(Ordering::Relaxed)
+    }
+
+    fn measures(&self, ensemble: u64) -> TakeoverMeasures {
+        self.metrics(ensemble)
     }
 }

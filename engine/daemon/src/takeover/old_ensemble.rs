@@ -1,8 +1,8 @@
 //! The ZooKeeper ensemble that is taken over: its servers, and who leads them.
 
 use super::dial::{Dialler, Stream};
-use crate::config::Origin;
 use anyhow::Context as _;
+use ringkeeper_config::Origin;
 use ringkeeper_zookeeper_observer::{Vote, ask, elected};
 use std::io;
 use std::net::TcpStream;
@@ -17,21 +17,21 @@ const VOTES_WITHIN: Duration = Duration::from_secs(5);
 const ABOVE_ALL: i64 = 1 << 40;
 
 #[derive(Clone, Debug)]
-pub(crate) struct OldEnsemble {
-    pub(crate) servers: Vec<Origin>,
+pub struct OldEnsemble {
+    pub servers: Vec<Origin>,
     /// Number of the observer that this process is.
-    pub(crate) own: i64,
+    pub own: i64,
     dialler: Dialler,
 }
 
 impl OldEnsemble {
     /// `observer` distinguishes the observers of one ensemble.
-    pub(crate) fn new(servers: Vec<Origin>, observer: u16, dialler: Dialler) -> OldEnsemble {
+    pub fn new(servers: Vec<Origin>, observer: u16, dialler: Dialler) -> OldEnsemble {
         OldEnsemble { servers, own: ABOVE_ALL + i64::from(observer), dialler }
     }
 
     /// Asks all servers for the leader.
-    pub(crate) fn votes(&self) -> Vec<io::Result<Vote>> {
+    pub fn votes(&self) -> Vec<io::Result<Vote>> {
         // ZooKeeper keeps one connection for each number, and several threads may ask at once.
         static ASKED: AtomicI64 = AtomicI64::new(0);
         let own = self.own + (ASKED.fetch_add(1, Ordering::Relaxed) % 16) * (1 << 16);
@@ -50,7 +50,7 @@ impl OldEnsemble {
 
     /// Returns the servers that vote, reject this server, or accept a connection and stay silent, as a paused one does. A proxy in
     /// front of a stopped server closes the connection instead.
-    pub(crate) fn running(&self) -> Vec<&Origin> {
+    pub fn running(&self) -> Vec<&Origin> {
         use io::ErrorKind::{ConnectionReset, InvalidData, PermissionDenied, UnexpectedEof, WouldBlock};
         let has = |vote: &io::Result<Vote>, kinds: &[io::ErrorKind]| {
             vote.as_ref().is_err_and(|error| kinds.contains(&error.kind()))
@@ -65,7 +65,7 @@ impl OldEnsemble {
     }
 
     /// Connects to the leader as a learner does. The second connection is the same one, for its timeouts and its end.
-    pub(crate) fn connect_to_leader(&self) -> anyhow::Result<(&Origin, Box<dyn Stream>, TcpStream)> {
+    pub fn connect_to_leader(&self) -> anyhow::Result<(&Origin, Box<dyn Stream>, TcpStream)> {
         let votes = self.votes();
         let silent = self.servers.iter().zip(&votes);
         let silent = silent.filter_map(|(origin, vote)| Some(format!("{origin}: {}", vote.as_ref().err()?)));

@@ -1,8 +1,9 @@
 //! Client ports that a new server shares with a ZooKeeper server on its machine. It listens on them only between the takeover and
 //! the rollback, and otherwise on ports that the kernel picks.
 
-use crate::config::Address;
 use crate::executor::ClientPort;
+use crate::executor::hooks::PortSharing;
+use ringkeeper_config::Address;
 use ringkeeper_net::first_that_listens;
 use std::collections::BTreeSet;
 use std::io;
@@ -47,12 +48,6 @@ impl SharedPorts {
         self.changed.notify_one();
     }
 
-    pub(crate) fn set_ours(&self, are_ours: bool) {
-        if self.state().are_ours.replace(are_ours) != Some(are_ours) {
-            self.changed.notify_one();
-        }
-    }
-
     /// Starts the thread that opens and closes the ports.
     pub(crate) fn start(self: &Arc<Self>, mut ports: Vec<Port>, clients: Arc<ClientPort>) -> io::Result<()> {
         let this = Arc::clone(self);
@@ -74,12 +69,20 @@ impl SharedPorts {
                     }
                     Err(error) if error.kind() == io::ErrorKind::AddrInUse => std::thread::sleep(PAUSE),
                     Err(error) => {
-                        tracing::error!(%address, %error, "cannot listen on the client port");
+                        error!(%address, %error, "cannot listen on the client port");
                         std::thread::sleep(1_000 * PAUSE);
                     }
                 }
             }
         };
         ringkeeper_runtime::spawn_thread("ports", run).map(drop)
+    }
+}
+
+impl PortSharing for SharedPorts {
+    fn set_ours(&self, are_ours: bool) {
+        if self.state().are_ours.replace(are_ours) != Some(are_ours) {
+            self.changed.notify_one();
+        }
     }
 }

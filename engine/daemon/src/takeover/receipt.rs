@@ -15,35 +15,35 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Longest receipt with the end of a log. A copy that is further behind is not ready for a takeover.
-pub(crate) const MOST_BYTES: u64 = 256 << 20;
+pub const MOST_BYTES: u64 = 256 << 20;
 
 /// Epochs, last transaction and voters of a fenced ZooKeeper server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Receipt {
+pub struct Receipt {
     /// Its number in the old ensemble.
-    pub(crate) server: i64,
+    pub server: i64,
     /// Identity of this fence: another one follows if this one is undone.
-    pub(crate) fence: FenceId,
+    pub fence: FenceId,
     /// The directory of the new server that it is for.
-    pub(crate) disk: u64,
+    pub disk: u64,
     /// Epoch whose history the server has.
-    pub(crate) epoch: i64,
+    pub epoch: i64,
     /// Newest epoch that it has promised.
-    pub(crate) accepted: i64,
+    pub accepted: i64,
     /// Last transaction in its log.
-    pub(crate) last: i64,
+    pub last: i64,
     /// Voters in its configuration, and the version of that.
-    pub(crate) voters: BTreeSet<i64>,
-    pub(crate) version: i64,
+    pub voters: BTreeSet<i64>,
+    pub version: i64,
     /// Voters that are gone for good, and cannot be fenced.
-    pub(crate) without: BTreeSet<i64>,
+    pub without: BTreeSet<i64>,
     /// Last transaction that any copy had when the fence was made.
-    pub(crate) copied: i64,
+    pub copied: i64,
 }
 
 impl Receipt {
     /// Formats the receipt and the end of the log: a line of JSON, then each transaction behind its length.
-    pub(crate) fn encode<'a>(&self, log: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    pub fn encode<'a>(&self, log: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
         let mut bytes = serde_json::to_vec(self).expect("a receipt consists of numbers");
         bytes.push(b'\n');
         for payload in log {
@@ -53,7 +53,7 @@ impl Receipt {
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> anyhow::Result<(Receipt, Vec<Entry>)> {
+    pub fn decode(bytes: &[u8]) -> anyhow::Result<(Receipt, Vec<Entry>)> {
         let end = bytes.iter().position(|byte| *byte == b'\n').context("the request contains no fence receipt")?;
         let receipt: Receipt = serde_json::from_slice(&bytes[..end])
             .context("the receipt is not valid: run `takeover fence` with the release that this server runs")?;
@@ -80,7 +80,7 @@ pub(crate) struct Receipts {
 
 /// Reason why a copy cannot be completed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Incomplete {
+pub enum Incomplete {
     /// These voters are not fenced.
     NotFenced(BTreeSet<i64>),
     Contradiction(String),
@@ -89,11 +89,11 @@ pub(crate) enum Incomplete {
 /// How a copy is completed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Continuation {
-    pub(crate) missing: Vec<Entry>,
+    pub missing: Vec<Entry>,
     /// ZooKeeper's digest of the tree after the last transaction.
-    pub(crate) digest: Option<u64>,
-    pub(crate) fences: Fences,
-    pub(crate) completion: Completion,
+    pub digest: Option<u64>,
+    pub fences: Fences,
+    pub completion: Completion,
 }
 
 impl Receipts {
@@ -102,27 +102,27 @@ impl Receipts {
     }
 
     /// Returns false if the receipt has nothing new.
-    pub(crate) fn take(&mut self, receipt: Receipt, log: Vec<Entry>) -> bool {
+    pub fn take(&mut self, receipt: Receipt, log: Vec<Entry>) -> bool {
         let before = self.held.insert(receipt.server, (receipt.clone(), log));
         before.is_none_or(|(before, _)| Receipt { copied: receipt.copied, ..before } != receipt)
     }
 
-    pub(crate) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         self.held.clear();
     }
 
-    pub(crate) fn held(&self) -> Fences {
+    pub fn held(&self) -> Fences {
         self.held.values().map(|(receipt, _)| receipt.fence).collect()
     }
 
     /// Returns the receipts whose fences are not undone.
-    pub(crate) fn standing(&self, votes: &Acceptor) -> impl Iterator<Item = &Receipt> {
+    pub fn standing(&self, votes: &Acceptor) -> impl Iterator<Item = &Receipt> {
         self.held.values().map(|(receipt, _)| receipt).filter(|receipt| votes.counts(receipt.fence))
     }
 
     /// Returns the voters of the old ensemble: those of the newest configuration that is known, and of every later one that a
     /// log has, committed or not.
-    pub(crate) fn voters(&self, votes: &Acceptor) -> BTreeSet<i64> {
+    pub fn voters(&self, votes: &Acceptor) -> BTreeSet<i64> {
         let configured = self.standing(votes).map(|receipt| (receipt.version, receipt.voters.clone()));
         let mut known: Vec<_> = configured.chain([(self.copied.version, self.copied.voters())]).collect();
         let newest = known.iter().map(|(version, _)| *version).max().unwrap_or(0);

@@ -1,7 +1,7 @@
 //! What a new server stores about a takeover, and what it tells the commands about its part in the decision.
 
-use crate::offline::zookeeper::whole_file;
 use ringkeeper_core::takeover::{Acceptor, Ballot, FenceId, Fences, Reply, successor_id};
+use ringkeeper_offline::zookeeper::whole_file;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,31 +22,32 @@ struct AcceptorFields {
 
 /// The file `takeover`. It exists from the first start as a copy on, and stays after the takeover, for the rollback.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub struct Record {
     pub(super) format: u32,
     /// Random identity of this directory.
-    pub(crate) disk: u64,
+    pub disk: u64,
     #[serde(with = "AcceptorFields")]
-    pub(crate) votes: Acceptor,
+    pub votes: Acceptor,
     /// The ZooKeeper ensemble's members, as its leader has sent them; empty before 3.5.
-    pub(crate) membership: String,
+    pub membership: String,
     /// Client ports that a ZooKeeper server on this machine uses, too.
     pub(crate) shared_ports: BTreeSet<u16>,
 }
 
 impl Record {
-    pub(crate) fn new() -> Record {
+    #[expect(clippy::new_without_default, reason = "two new records differ")]
+    pub fn new() -> Record {
         let (votes, membership, shared_ports) = Default::default();
         Record { format: FORMAT, disk: random(), votes, membership, shared_ports }
     }
 
     /// Returns `None` if there is no readable record. A new one has another disk, so lost votes cannot be cast again.
-    pub(crate) fn read(dir: &Path) -> Option<Record> {
+    pub fn read(dir: &Path) -> Option<Record> {
         let record: Record = serde_json::from_slice(&std::fs::read(dir.join(FILE)).ok()?).ok()?;
         (record.format == FORMAT).then_some(record)
     }
 
-    pub(crate) fn write(&self, dir: &Path) -> anyhow::Result<()> {
+    pub fn write(&self, dir: &Path) -> anyhow::Result<()> {
         whole_file(&dir.join(FILE), |file| Ok(serde_json::to_writer(file, self)?))?;
         Ok(File::open(dir)?.sync_all()?)
     }
@@ -54,32 +55,32 @@ impl Record {
 
 /// A point in the copied history, by which a fenced server's log is recognized.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Mark {
+pub enum Mark {
     Transaction { zxid: i64, time: i64, cxid: i32 },
     Snapshot { zxid: i64, digest: u64 },
 }
 
 /// The field `decision` of the admin command `takeover`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Standing {
-    pub(crate) server: u8,
+pub struct Standing {
+    pub server: u8,
     /// Voters of the new ensemble.
-    pub(crate) voters: BTreeSet<u8>,
-    pub(crate) progress: Progress,
-    pub(crate) record: Record,
+    pub voters: BTreeSet<u8>,
+    pub progress: Progress,
+    pub record: Record,
 }
 
 /// The part of a [`Standing`] that is not stored.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Progress {
-    pub(crate) held: Fences,
-    pub(crate) ready: Option<Fences>,
-    pub(crate) marks: Vec<Mark>,
+pub struct Progress {
+    pub held: Fences,
+    pub ready: Option<Fences>,
+    pub marks: Vec<Mark>,
 }
 
 impl Standing {
     /// Returns `None` for an observer.
-    pub(crate) fn reply(&self) -> Option<Reply> {
+    pub fn reply(&self) -> Option<Reply> {
         self.voters.contains(&self.server).then(|| Reply {
             server: self.server,
             disk: self.record.disk,
@@ -92,7 +93,7 @@ impl Standing {
 
 /// A message of a command that decides.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Vote {
+pub enum Vote {
     Prepare(Ballot),
     Complete(Ballot, Fences),
     Undo(Ballot, FenceId),
@@ -100,12 +101,12 @@ pub(crate) enum Vote {
 }
 
 /// Returns the ID of the ensemble that continues after these fences.
-pub(crate) fn ensemble_id(fences: &Fences) -> u64 {
+pub fn ensemble_id(fences: &Fences) -> u64 {
     successor_id(hash_of(fences))
 }
 
 /// Returns true if the ensemble with this ID has continued after these fences. Earlier builds used the whole hash as the ID.
-pub(crate) fn is_successor(ensemble: u64, fences: &Fences) -> bool {
+pub fn is_successor(ensemble: u64, fences: &Fences) -> bool {
     [ensemble_id(fences), hash_of(fences)].contains(&ensemble)
 }
 
@@ -115,7 +116,7 @@ fn hash_of(fences: &Fences) -> u64 {
     u64::from_be_bytes(*hash.finalize().first_chunk().expect("a hash has 32 bytes")) | 1
 }
 
-pub(crate) fn random() -> u64 {
+pub fn random() -> u64 {
     getrandom::u64().expect("the system has random numbers")
 }
 

@@ -5,10 +5,11 @@ use super::members::{OldMembers, is_same};
 use super::receipt::{Incomplete, Receipt};
 use super::record::{Progress, Record, Standing, Vote, is_successor};
 use super::{RECEIPT, Shared, Takeover};
-use crate::config::Origin;
-use crate::offline::zookeeper::whole_file;
 use anyhow::Context as _;
+use ringkeeper_config::Origin;
 use ringkeeper_core::takeover::Proposal;
+use ringkeeper_offline::zookeeper::whole_file;
+use ringkeeper_status::{TakeoverMeasures, TakeoverStage};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::Write as _;
@@ -17,42 +18,8 @@ use std::sync::atomic::Ordering;
 /// Time for which a server reports that it has discarded its receipts, although it follows ZooKeeper again.
 const SHOWN_FOR: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// The stages of a server with `takeover.from`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stage {
-    Copying,
-    /// The takeover is decided, and this server is not a member yet.
-    Completing,
-    Over,
-    /// It belongs to an ensemble that it does not know to come from a takeover.
-    OwnData,
-}
-
-impl Stage {
-    pub const ALL: [Stage; 4] = [Stage::Copying, Stage::Completing, Stage::Over, Stage::OwnData];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Stage::Copying => "copying",
-            Stage::Completing => "completing",
-            Stage::Over => "over",
-            Stage::OwnData => "own_data",
-        }
-    }
-}
-
-/// The metrics of a takeover.
-#[derive(Clone, Copy, Debug)]
-pub struct TakeoverMeasures {
-    pub stage: Stage,
-    pub is_following: bool,
-    pub lag: i64,
-    pub differs: bool,
-    pub fenced: usize,
-}
-
 /// Returns the number of transactions between two zxids; at most 1 across epochs, where they cannot be counted.
-pub(crate) fn lag(last: i64, proposed: i64) -> i64 {
+pub fn lag(last: i64, proposed: i64) -> i64 {
     if last >> 32 == proposed >> 32 {
         (proposed - last).max(0)
     } else {
@@ -61,19 +28,19 @@ pub(crate) fn lag(last: i64, proposed: i64) -> i64 {
 }
 
 impl Takeover {
-    fn stage(&self, shared: &Shared, ensemble: u64) -> Stage {
+    fn stage(&self, shared: &Shared, ensemble: u64) -> TakeoverStage {
         match (self.over.load(Ordering::Relaxed), shared.votes().decided) {
-            (false, None) => Stage::Copying,
-            (true, Some(fences)) if is_successor(ensemble, &fences) => Stage::Over,
+            (false, None) => TakeoverStage::Copying,
+            (true, Some(fences)) if is_successor(ensemble, &fences) => TakeoverStage::Over,
             // It is joining the leader of the others.
-            (true, Some(_)) if ensemble == 0 => Stage::Completing,
-            (true, _) => Stage::OwnData,
-            (false, Some(_)) => Stage::Completing,
+            (true, Some(_)) if ensemble == 0 => TakeoverStage::Completing,
+            (true, _) => TakeoverStage::OwnData,
+            (false, Some(_)) => TakeoverStage::Completing,
         }
     }
 
     /// `ensemble` is the ID of the ensemble that this server's data belongs to.
-    pub(crate) fn measures(&self, ensemble: u64) -> TakeoverMeasures {
+    pub(super) fn metrics(&self, ensemble: u64) -> TakeoverMeasures {
         let shared = self.lock();
         TakeoverMeasures {
             stage: self.stage(&shared, ensemble),

@@ -1,10 +1,10 @@
 //! Gives a fenced ZooKeeper server a new state. Its former files stay beside it.
 
 use super::fence::{EPOCH, OldServer, VERSION, sync};
-use crate::offline::zookeeper;
-use crate::scratch::Scratch;
 use anyhow::Context as _;
 use ringkeeper_core::tree::Tree;
+use ringkeeper_host::scratch::Scratch;
+use ringkeeper_offline::zookeeper;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 impl OldServer {
     /// Does all that [`OldServer::replace`] does with this tree, in directories of its own, and removes them again.
-    pub(crate) fn rehearse(&self, tree: &Tree) -> anyhow::Result<()> {
+    pub fn rehearse(&self, tree: &Tree) -> anyhow::Result<()> {
         for dir in [&self.config.data].into_iter().chain(&self.config.log) {
             let (folder, scratch) = (dir.join(VERSION), Scratch::new(dir, "takeover-rehearsal"));
             let scratch = scratch.with_context(|| format!("cannot write to {}", dir.display()))?;
@@ -36,7 +36,7 @@ impl OldServer {
 
     /// Replaces the data by this tree, and removes the fence with it: the server can start again. Returns the directories with the
     /// former data.
-    pub(crate) fn replace(&self, tree: &Tree) -> anyhow::Result<Vec<PathBuf>> {
+    pub fn replace(&self, tree: &Tree) -> anyhow::Result<Vec<PathBuf>> {
         let new = unused(&self.config.data, "takeover-back");
         zookeeper::write(&new, tree, true)?;
         let (like, folder) = (fs::metadata(self.folder.join(EPOCH))?, new.join(VERSION));

@@ -2,22 +2,22 @@
 //! and need not suit Ringkeeper.
 
 use super::members::OldMembers;
-use crate::config::properties;
 use anyhow::Context as _;
+use ringkeeper_config::properties;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-pub(crate) struct ZooCfg {
-    pub(crate) id: i64,
-    pub(crate) data: PathBuf,
+pub struct ZooCfg {
+    pub id: i64,
+    pub data: PathBuf,
     /// `None` if the transaction logs are in `data`.
-    pub(crate) log: Option<PathBuf>,
-    pub(crate) members: OldMembers,
+    pub log: Option<PathBuf>,
+    pub members: OldMembers,
     entries: BTreeMap<String, String>,
 }
 
 impl ZooCfg {
-    pub(crate) fn read(file: &Path) -> anyhow::Result<ZooCfg> {
+    pub fn read(file: &Path) -> anyhow::Result<ZooCfg> {
         let entries = read_entries(file)?;
         let path = |key: &str| entries.get(key).filter(|path| !path.is_empty()).map(PathBuf::from);
         // A relative path depends on where ZooKeeper was started, which is often the directory of the file.
@@ -42,7 +42,7 @@ impl ZooCfg {
         Ok(ZooCfg { id, data, log, members, entries })
     }
 
-    pub(crate) fn is_on(&self, key: &str) -> bool {
+    pub fn is_on(&self, key: &str) -> bool {
         self.entries.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 }

@@ -1,11 +1,12 @@
 //! Reads a certificate's subject, spelt as in ZooKeeper, and its validity; and the file formats PEM and JKS.
 
-use crate::config::properties;
+use ringkeeper_config::properties;
 use ringkeeper_core::ids::WallMs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha1::{Digest, Sha1};
-use x509_parser::asn1_rs::{Any, FromDer, Oid, Tag, ToDer};
+use x509_parser::asn1_rs::{Any, Oid, Tag};
+use x509_parser::asn1_rs::{FromDer, ToDer};
 use x509_parser::x509::X509Name;
 use x509_parser::{oid_registry, parse_x509_certificate};
 

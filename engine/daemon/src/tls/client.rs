@@ -1,12 +1,11 @@
 //! TLS of the tools, from ZooKeeper's client properties or from files on the command line; and the loading of all TLS settings.
 
 use super::certificate::{Facts, facts};
-use super::store::{Identity, KINDS, objections};
+use super::store::{Identity, KINDS, StoreReader, objections};
 use super::{Loaded, Served, revocation};
-use crate::config::{ClientAuth, Password, Store, Tls, Whom, properties};
-use crate::date;
-use crate::exit::Unusable;
+use ringkeeper_config::{ClientAuth, Password, Store, Tls, Unusable, Whom, properties};
 use ringkeeper_core::ids::WallMs;
+use ringkeeper_host::date;
 use ringkeeper_net::{Revocations, TlsConfig, Trust, crypto_provider};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
@@ -24,7 +23,7 @@ use x509_parser::parse_x509_certificate;
 
 /// TLS settings of a tool.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ClientTls {
+pub struct ClientTls {
     /// Authorities that sign the servers' certificates.
     trust_store: Store,
     /// Key and certificate of the tool.
@@ -33,7 +32,7 @@ pub(crate) struct ClientTls {
 
 impl ClientTls {
     /// Takes files in PEM, or in PKCS12 without a password.
-    pub(crate) fn of_files(authorities: PathBuf, identity: Option<PathBuf>) -> ClientTls {
+    pub fn of_files(authorities: PathBuf, identity: Option<PathBuf>) -> ClientTls {
         let store = |flag: &str, path: PathBuf| {
             let setting = format!("{flag} {}", path.display());
             Store { setting, path, key_path: None, password: Password::None }
@@ -44,7 +43,7 @@ impl ClientTls {
 
     /// Reads the file that zkCli.sh takes as `-client-configuration`. Returns `None` if it does not ask for TLS.
     /// Errors: the mistake in the file, with its name.
-    pub(crate) fn of_properties(path: &Path) -> Result<Option<ClientTls>, String> {
+    pub fn of_properties(path: &Path) -> Result<Option<ClientTls>, String> {
         let wrong = |why: String| format!("{}: {why}", path.display());
         let bytes = std::fs::read(path).map_err(|error| wrong(format!("cannot be read: {error}")))?;
         let text = properties::decode(&bytes).map_err(|error| wrong(error.to_string()))?.text;
@@ -53,12 +52,13 @@ impl ClientTls {
         of_entries(&entries, path).map_err(wrong)
     }
 
-    pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, Unusable> {
+    pub fn load(&self) -> Result<Arc<ClientConfig>, Unusable> {
         let unusable = |why: &dyn std::fmt::Display| {
             Unusable::file(&self.trust_store.setting, format!("cannot be used: {why}"), "provide valid CA certificates")
         };
         let provider = Arc::new(crypto_provider());
-        let trust = Trust::new(self.trust_store.certificates()?, &provider).map_err(|why| unusable(&why))?;
+        let trust =
+            Trust::new(StoreReader(&self.trust_store).certificates()?, &provider).map_err(|why| unusable(&why))?;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|why| unusable(&why))?
@@ -67,7 +67,7 @@ impl ClientTls {
         let config = match &self.key_store {
             None => builder.with_no_client_auth(),
             Some(store) => {
-                let certified = Arc::new(SingleCertAndKey::from(store.certified(&provider)?));
+                let certified = Arc::new(SingleCertAndKey::from(StoreReader(store).certified(&provider)?));
                 builder.with_client_cert_resolver(certified)
             }
         };
@@ -108,10 +108,10 @@ fn of_entries(entries: &BTreeMap<String, String>, path: &Path) -> Result<Option<
 /// Remaining validity below which a certificate gets a warning.
 const SOON_MS: i64 = 14 * 86_400_000;
 
-pub(crate) fn load(tls: &Tls, now: WallMs) -> Result<Loaded, Unusable> {
+pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, Unusable> {
     let mut warnings = Vec::new();
     let provider = Arc::new(provider(tls, &mut warnings)?);
-    let certified = tls.key_store.certified(&provider)?;
+    let certified = StoreReader(&tls.key_store).certified(&provider)?;
     let facts = facts(&certified.cert[0]).expect("it was read to find the key's");
     warnings.extend(validity(&facts, now, tls.whom).map(|said| format!("{} {said}", tls.key_store.setting)));
     let fingerprint = crc32c::crc32c(&certified.cert[0]);
@@ -196,7 +196,7 @@ fn trust(
 ) -> Result<(Option<Arc<Trust>>, Vec<String>), Unusable> {
     let is_needed = tls.client_auth != ClientAuth::None || tls.whom == Whom::Servers;
     let Some(store) = tls.trust_store.as_ref().filter(|_| is_needed) else { return Ok((None, Vec::new())) };
-    let certificates = store.certificates()?;
+    let certificates = StoreReader(store).certificates()?;
     let names = certificates.iter().filter_map(|der| facts(der)).map(|facts| facts.subject).collect();
     let trust = Trust::with_revocations(certificates, provider, revocations).map_err(|why| {
         let remedy = format!("provide the certificates of the CAs that issue certificates to {}", tls.whom.name());
@@ -245,7 +245,7 @@ fn java_name(suite: &SupportedCipherSuite) -> String {
 
 // The chain of certificates that other parties see. It begins with the certificate of the key; the file may have any order.
 
-impl Store {
+impl StoreReader<'_> {
     /// Returns the key in the store with its certificate chain.
     pub(super) fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Unusable> {
         let Identity { certificates, key } = self.identity()?;

@@ -1,8 +1,8 @@
 //! Derives a client's identities from its certificate.
 
 use super::certificate::java_name;
-use crate::config::AlternativeName;
 use regex::Regex;
+use ringkeeper_config::AlternativeName;
 use ringkeeper_core::acl::{self, Id};
 use std::net::{IpAddr, SocketAddr};
 use x509_parser::extensions::GeneralName;

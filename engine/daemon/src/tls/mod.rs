@@ -9,13 +9,12 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use client::{ClientTls, load};
+pub use client::{ClientTls, load};
 pub(crate) use identity::CertificateNames;
 
-use crate::config::key_type::Group;
-use crate::config::{Config, Password, Tls, Whom};
-use crate::exit::Unusable;
 use revocation::Fetching;
+use ringkeeper_config::key_type::Group;
+use ringkeeper_config::{Config, Password, Tls, Unusable, Whom};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_net::{Revocations, TlsConfig, TlsEndpoint};
 use std::sync::Arc;
@@ -24,13 +23,13 @@ use std::{fmt, fs};
 
 /// Content of the files.
 #[derive(Debug)]
-pub(crate) struct Loaded {
+pub struct Loaded {
     pub(crate) terms: TlsConfig,
     pub(crate) served: Served,
     /// Lists of revoked certificates, if the configuration asks for them.
     pub(crate) revocations: Option<Arc<Revocations>>,
     /// Problems that do not stop TLS now, but may later.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Certificate that other parties see.
@@ -40,16 +39,16 @@ pub(crate) struct Served {
     pub(crate) whom: Whom,
     pub(crate) subject: String,
     /// End of its validity.
-    pub(crate) ends: WallMs,
+    pub ends: WallMs,
     /// Hash of the certificate, to recognise a change.
     pub(crate) fingerprint: u32,
     /// Authorities that sign the certificates of connecting parties.
-    pub(crate) authorities: Vec<String>,
+    pub authorities: Vec<String>,
 }
 
 impl fmt::Display for Served {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let until = crate::date::minute(self.ends);
+        let until = ringkeeper_host::date::minute(self.ends);
         write!(f, "certificate of {}, valid until {until} UTC; ", self.subject)?;
         match self.authorities.as_slice() {
             [] => write!(f, "{} need no certificates", self.whom.name()),
@@ -59,7 +58,7 @@ impl fmt::Display for Served {
 }
 
 /// Returns the time of the system, which decides whether certificates are valid.
-pub(crate) fn now() -> WallMs {
+pub fn now() -> WallMs {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
@@ -70,7 +69,7 @@ pub(crate) fn now() -> WallMs {
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// All TLS of a server. The operator's thread owns it.
-pub(crate) struct Renewals {
+pub struct Renewals {
     clients: Option<Renewal>,
     peers: Option<Renewal>,
     admin: Option<Renewal>,
@@ -78,7 +77,7 @@ pub(crate) struct Renewals {
 }
 
 impl Renewals {
-    pub(crate) fn begin(config: &Config) -> Result<Renewals, Unusable> {
+    pub fn begin(config: &Config) -> Result<Renewals, Unusable> {
         let begin = |tls: Option<&Tls>| tls.cloned().map(Renewal::begin).transpose();
         let (clients, peers) = (begin(config.tls.as_ref())?, begin(config.peer_tls())?);
         let metrics = begin(config.admin.secure_metrics.as_ref().map(|(_, tls)| tls))?;
@@ -89,7 +88,7 @@ impl Renewals {
         self.clients.as_ref().map(|renewal| renewal.endpoint.clone())
     }
 
-    pub(crate) fn for_peers(&self) -> Option<TlsEndpoint> {
+    pub fn for_peers(&self) -> Option<TlsEndpoint> {
         self.peers.as_ref().map(|renewal| renewal.endpoint.clone())
     }
 
@@ -102,7 +101,7 @@ impl Renewals {
     }
 
     /// Returns the first expiry time of the active certificates, if there is one.
-    pub(crate) fn ends(&self) -> Option<WallMs> {
+    pub fn ends(&self) -> Option<WallMs> {
         [&self.clients, &self.peers, &self.admin, &self.metrics]
             .into_iter()
             .flatten()
@@ -176,8 +175,8 @@ type Stamp = Option<(u64, SystemTime)>;
 impl Renewal {
     fn begin(config: Tls) -> Result<Renewal, Unusable> {
         let Read { loaded: Loaded { terms, served, revocations, warnings }, stamps } = Read::of(&config)?;
-        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-        tracing::info!("TLS: {served}");
+        warnings.iter().for_each(|warning| warn!("{warning}"));
+        info!("TLS: {served}");
         let endpoint = TlsEndpoint::new(terms);
         let fetching = Fetching::default();
         Ok(Renewal {
@@ -200,11 +199,11 @@ impl Renewal {
         }
         self.revocations = revocations;
         (self.read, self.seen) = (stamps.clone(), stamps);
-        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        warnings.iter().for_each(|warning| warn!("{warning}"));
         self.endpoint.replace(terms);
         match served == self.served {
-            true => tracing::info!("TLS: read again, certificate unchanged: {served}"),
-            false => tracing::info!("TLS: reloaded; new connections get the {served}; previously: {}", self.served),
+            true => info!("TLS: read again, certificate unchanged: {served}"),
+            false => info!("TLS: reloaded; new connections get the {served}; previously: {}", self.served),
         }
         self.served = served;
         self.config = config.clone();
@@ -224,15 +223,15 @@ impl Renewal {
         let rest = stamps == self.seen;
         self.seen.clone_from(&stamps);
         if rest && stamps != self.read {
-            tracing::info!("TLS files have changed; reloading");
+            info!("TLS files have changed; reloading");
             let config = self.config.clone();
             match Read::of(&config) {
                 Ok(read) => self.renew(&config, read),
                 Err(unusable) => {
                     // They are read again once they change again.
                     self.read.clone_from(&stamps);
-                    tracing::error!("{unusable}");
-                    tracing::error!(
+                    error!("{unusable}");
+                    error!(
                         "TLS reload failed; still using the {}; fix the files, or send SIGHUP to retry",
                         self.served
                     );

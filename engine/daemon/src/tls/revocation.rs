@@ -1,7 +1,6 @@
 //! Gets lists of revoked certificates: from a file, or from the addresses in certificates.
 
-use crate::config::{Revocation, properties};
-use crate::exit::Unusable;
+use ringkeeper_config::{Revocation, Unusable, properties};
 use ringkeeper_net::{BadRevocationList, OcspRequest, RevocationList, Revocations, crypto_provider};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
@@ -144,8 +143,8 @@ impl Fetching {
             for place in urls {
                 let result = download(&place, &revocations);
                 match &result {
-                    Ok(()) => tracing::info!(place, "loaded a certificate revocation list (CRL)"),
-                    Err(why) => tracing::error!(
+                    Ok(()) => info!(place, "loaded a certificate revocation list (CRL)"),
+                    Err(why) => error!(
                         place,
                         "cannot fetch a certificate revocation list (CRL): {why}; certificates that it covers are \
                          rejected"
@@ -157,7 +156,7 @@ impl Fetching {
         };
         if let Err(error) = ringkeeper_runtime::spawn_thread("revocation", work) {
             self.busy.store(false, Ordering::Relaxed);
-            tracing::warn!(%error, "cannot start a thread to fetch certificate revocation lists (CRLs)");
+            warn!(%error, "cannot start a thread to fetch certificate revocation lists (CRLs)");
         }
     }
 }
@@ -185,7 +184,7 @@ fn send_requests(inquiries: Vec<OcspRequest>, revocations: &Revocations, schedul
             let response = response.map_err(|error| error.to_string());
             match response.and_then(|bytes| revocations.answered(&inquiry, &bytes, seconds(), &crypto_provider())) {
                 Ok(()) => succeeded = true,
-                Err(why) => tracing::error!(place, "cannot check a certificate's revocation status (OCSP): {why}"),
+                Err(why) => error!(place, "cannot check a certificate's revocation status (OCSP): {why}"),
             }
         }
         lock(schedule).requested(inquiry, succeeded, now);

@@ -2,16 +2,16 @@
 //! or the configuration: `keytool` has written PKCS12 under the name `.jks` since Java 9.
 
 use super::certificate::{self, BadJks, Jks, Key, Pem};
-use crate::config::{CONVERT, Password, Store, Tls, server_names};
-use crate::exit::Unusable;
 use p12_keystore::Pkcs12Archive;
 use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
+use ringkeeper_config::{CONVERT, Password, Store, Tls, Unusable, server_names};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_net::links::certificate_matches;
 use ringkeeper_net::{Trust, certificate_is_for};
 use rustls::Error;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::net::IpAddr;
+use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,18 @@ pub(super) struct Identity {
     pub(super) key: PrivateKeyDer<'static>,
 }
 
-impl Store {
+/// Reads the file that the settings of a store describe.
+pub(super) struct StoreReader<'a>(pub(super) &'a Store);
+
+impl Deref for StoreReader<'_> {
+    type Target = Store;
+
+    fn deref(&self) -> &Store {
+        self.0
+    }
+}
+
+impl StoreReader<'_> {
     pub(super) fn unusable(&self, wrong: impl Into<String>, remedy: &str) -> Unusable {
         Unusable::file(&self.setting, wrong, remedy)
     }
@@ -328,12 +339,14 @@ mod tests {
 
         /// Returns the subject of the certificate that belongs to the key.
         fn owner(&self) -> Result<String, String> {
-            let certified = self.store.certified(&ringkeeper_net::crypto_provider()).map_err(|why| why.to_string())?;
+            let certified = StoreReader(&self.store)
+                .certified(&ringkeeper_net::crypto_provider())
+                .map_err(|why| why.to_string())?;
             Ok(facts(&certified.cert[0]).unwrap().subject)
         }
 
         fn trusted(&self) -> Result<Vec<String>, String> {
-            let all = self.store.certificates().map_err(|why| why.to_string())?;
+            let all = StoreReader(&self.store).certificates().map_err(|why| why.to_string())?;
             Ok(all.iter().map(|der| facts(der).unwrap().subject).collect())
         }
     }
@@ -375,7 +388,7 @@ mod tests {
         for text in ["changeit", "changeit\n", "changeit\r\n", "\u{feff}changeit\r\n"] {
             fs::write(&path, text).unwrap();
             let store = Store { password: Password::In(path.clone()), ..bench.store.clone() };
-            assert!(store.identity().is_ok(), "{text:?}");
+            assert!(StoreReader(&store).identity().is_ok(), "{text:?}");
         }
     }
 

@@ -1,19 +1,17 @@
 //! Tests certificates and stores as operators make them.
 
-use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
-
+use super::certificate::facts;
+use super::*;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, DnValue, IsCa, KeyPair, SanType,
     date_time_ymd,
 };
+use ringkeeper_config::key_type::Group;
+use ringkeeper_config::{AlternativeName, ClientAuth, Config, Inputs, Password, Store, Whom};
 use ringkeeper_core::acl::Id;
-
-use super::certificate::facts;
-use super::*;
-use crate::config::key_type::Group;
-use crate::config::{AlternativeName, ClientAuth, Config, Inputs, Password, Store, Whom};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
 
 /// An authority, and a directory for files.
 struct Bench {
@@ -332,7 +330,7 @@ fn all_is_renewed_or_nothing() {
     certify(&bench, 2040);
     let config = configured(&bench, "secureClientPort=1\nsslQuorum=true");
     let mut renewals = Renewals::begin(&config).unwrap();
-    let year = |renewals: &Renewals| crate::date::minute(renewals.ends().unwrap())[..4].to_owned();
+    let year = |renewals: &Renewals| ringkeeper_host::date::minute(renewals.ends().unwrap())[..4].to_owned();
     certify(&bench, 2050);
     bench.file("quorum.pem", "nonsense");
     let wrong = renewals.renew(&config).unwrap_err().to_string();

@@ -14,12 +14,13 @@
 
 mod restore;
 
-pub(crate) use restore::Head as Piece;
-pub(crate) use restore::{EndsEarlier, Restored, Target, rebuild};
+pub use restore::Head as Piece;
+pub use restore::{EndsEarlier, Restored, Target, rebuild};
 
-use crate::offline::Directories;
-use crate::offline::source::{create, must_be_empty};
-use crate::offline::zookeeper::{self, whole_file};
+use crate::Directories;
+use crate::directories::create;
+use crate::source::must_be_empty;
+use crate::zookeeper::{self, whole_file};
 use anyhow::Context as _;
 use restore::{Head, PieceWriter};
 use ringkeeper_core::ids::{WallMs, Zxid};
@@ -37,34 +38,34 @@ use std::path::{Path, PathBuf};
 
 /// Result of a run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Taken {
+pub struct Taken {
     /// Files of the backup that cannot be read, with the errors.
-    pub(crate) damaged: Vec<String>,
+    pub damaged: Vec<String>,
     /// New snapshot, if the backup had none, or the log no longer reached back to the backup's end.
-    pub(crate) snapshot: Option<Zxid>,
+    pub snapshot: Option<Zxid>,
     /// Newest state that the backup had before.
-    pub(crate) before: Option<Zxid>,
+    pub before: Option<Zxid>,
     /// New transactions.
-    pub(crate) piece: Head,
+    pub piece: Head,
 }
 
 impl Taken {
     /// Returns the last transaction before a permanent gap in the backup, if this run has left one.
-    pub(crate) fn gap_after(&self) -> Option<Zxid> {
+    pub fn gap_after(&self) -> Option<Zxid> {
         self.before.filter(|_| self.snapshot.is_some())
     }
 }
 
 /// Adds all new transactions to the backup. Calls `progress` for each.
 /// Errors: the server's directories are damaged, they belong to another ensemble than the backup, or the file system fails.
-pub(crate) fn take(from: &Directories, to: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<Taken> {
+pub fn take(from: &Directories, to: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<Taken> {
     from.patiently(|dirs| try_take(from, dirs, to, progress)).with_context(|| from.data.display().to_string())
 }
 
 /// Writes a file with the transactions after `after` into a directory. Returns the ensemble that they belong to, and `None` for
 /// the file if the log does not reach back so far.
 /// Errors: the server's directories are damaged, `after` is none of its transactions, or the file system fails.
-pub(crate) fn take_after(from: &Directories, to: &Path, after: Zxid) -> anyhow::Result<(u64, Option<Head>)> {
+pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> anyhow::Result<(u64, Option<Head>)> {
     let taken = from.patiently(|dirs| {
         let recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?;
         Ok((recovery.epochs().ensemble, take_frames(from, &recovery, to, after, &mut || ())?))
@@ -141,18 +142,18 @@ const FORMAT: u64 = 1;
 const COPY: usize = 256 * BLOCK;
 
 /// Directory of a backup, locked against other writers.
-pub(crate) struct BackupDir {
-    pub(crate) path: PathBuf,
-    pub(crate) ensemble: u64,
+pub struct BackupDir {
+    pub path: PathBuf,
+    pub ensemble: u64,
     identity: File,
 }
 
 impl BackupDir {
-    pub(crate) fn is_one(path: &Path) -> bool {
+    pub fn is_one(path: &Path) -> bool {
         path.join(IDENTITY).exists()
     }
 
-    pub(crate) fn open(path: &Path) -> anyhow::Result<BackupDir> {
+    pub fn open(path: &Path) -> anyhow::Result<BackupDir> {
         let file = path.join(IDENTITY);
         let opened = match File::open(&file) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
@@ -177,7 +178,7 @@ impl BackupDir {
     }
 
     /// Opens the backup of this ensemble, or begins one, and locks it against other writers.
-    pub(crate) fn open_or_begin(path: &Path, ensemble: u64) -> anyhow::Result<BackupDir> {
+    pub fn open_or_begin(path: &Path, ensemble: u64) -> anyhow::Result<BackupDir> {
         if !path.join(IDENTITY).exists() {
             must_be_empty(path)?;
             std::fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))?;
@@ -199,7 +200,7 @@ impl BackupDir {
     }
 
     /// Errors: a file belongs to another ensemble, its content does not match its name, or the file system fails.
-    pub(crate) fn contents(&self) -> anyhow::Result<Contents> {
+    pub fn contents(&self) -> anyhow::Result<Contents> {
         let (mut bases, mut pieces, mut damaged) = (Vec::new(), Vec::new(), Vec::new());
         let view = ViewDisk::new(&self.path);
         for Entry { name, .. } in view.list().with_context(|| format!("reading {}", self.path.display()))? {
@@ -219,7 +220,7 @@ impl BackupDir {
     }
 
     /// Returns the newest state that the backup has ever had, by the names of its files.
-    pub(crate) fn reached(&self) -> anyhow::Result<Zxid> {
+    pub fn reached(&self) -> anyhow::Result<Zxid> {
         let entries = ViewDisk::new(&self.path).list().with_context(|| format!("reading {}", self.path.display()))?;
         let marked = |name: &str| {
             let last = name.strip_prefix(REACHED).or_else(|| name.strip_prefix("frames.")?.rsplit('-').next())?;
@@ -230,7 +231,7 @@ impl BackupDir {
     }
 
     /// Marks the newest state of the backup. Its files must be on the disk.
-    pub(crate) fn reaches(&self, zxid: Zxid) -> anyhow::Result<()> {
+    pub fn reaches(&self, zxid: Zxid) -> anyhow::Result<()> {
         let name = format!("{REACHED}{:016x}", zxid.0);
         let path = self.path.join(&name);
         let marked =
@@ -282,11 +283,7 @@ impl BackupDir {
     }
 
     /// Adds a snapshot that `fill` writes, once it has passed all checks.
-    pub(crate) fn add_snapshot(
-        &self,
-        name: &str,
-        fill: impl FnOnce(&mut File) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
+    pub fn add_snapshot(&self, name: &str, fill: impl FnOnce(&mut File) -> anyhow::Result<()>) -> anyhow::Result<()> {
         let tmp = format!("{name}.tmp");
         self.add(&tmp, fill, || {
             verify(&*ViewDisk::new(&self.path), &tmp)?;
@@ -296,11 +293,7 @@ impl BackupDir {
 
     /// Adds transactions that `fill` writes, once all have passed the checks: they must follow `after`, and belong to the same
     /// ensemble.
-    pub(crate) fn add_piece(
-        &self,
-        after: Zxid,
-        fill: impl FnOnce(&mut File) -> anyhow::Result<()>,
-    ) -> anyhow::Result<Head> {
+    pub fn add_piece(&self, after: Zxid, fill: impl FnOnce(&mut File) -> anyhow::Result<()>) -> anyhow::Result<Head> {
         self.add("frames.tmp", fill, || {
             let tmp = self.path.join("frames.tmp");
             restore::read(&tmp, |_| Ok(true))?;
@@ -337,47 +330,47 @@ impl BackupDir {
 // States that can be restored: each snapshot with the transactions that follow it without a gap. PURE.
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Base {
-    pub(crate) zxid: Zxid,
-    pub(crate) wall: WallMs,
+pub struct Base {
+    pub zxid: Zxid,
+    pub wall: WallMs,
 }
 
 /// Contents of a backup's directory.
-pub(crate) struct Contents {
+pub struct Contents {
     /// Oldest first.
-    pub(crate) chains: Vec<Chain>,
+    pub chains: Vec<Chain>,
     /// Files that cannot be read, with the errors. Nothing is restored from them.
-    pub(crate) damaged: Vec<String>,
+    pub damaged: Vec<String>,
 }
 
 /// A snapshot, or the empty state, and all transactions that follow it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Chain {
+pub struct Chain {
     /// Snapshot; `None` for the empty state.
-    pub(crate) base: Option<Base>,
+    pub base: Option<Base>,
     /// Files of transactions, in order. Each may begin before the end of the previous one.
-    pub(crate) pieces: Vec<Head>,
+    pub pieces: Vec<Head>,
 }
 
 impl Chain {
     /// Returns the oldest state of the chain.
-    pub(crate) fn first(&self) -> Zxid {
+    pub fn first(&self) -> Zxid {
         self.base.map_or(Zxid::ZERO, |base| base.zxid)
     }
 
     /// Returns the newest state of the chain.
-    pub(crate) fn last(&self) -> Zxid {
+    pub fn last(&self) -> Zxid {
         self.pieces.last().map_or(self.first(), |piece| piece.last)
     }
 
     /// Returns the time of the newest state.
-    pub(crate) fn last_wall(&self) -> WallMs {
+    pub fn last_wall(&self) -> WallMs {
         self.pieces.last().map_or(self.base.map_or(WallMs(0), |base| base.wall), |piece| piece.wall)
     }
 }
 
 /// Returns all chains, the oldest first.
-pub(crate) fn chains(mut bases: Vec<Base>, mut pieces: Vec<Head>) -> Vec<Chain> {
+pub fn chains(mut bases: Vec<Base>, mut pieces: Vec<Head>) -> Vec<Chain> {
     bases.sort_unstable();
     pieces.sort_unstable_by_key(|piece| (piece.prev, piece.last));
     let from_nothing = pieces.first().is_some_and(|piece| piece.prev == Zxid::ZERO).then_some(None);

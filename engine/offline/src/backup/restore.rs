@@ -1,8 +1,9 @@
 //! Restores a server's directories to an earlier state.
 
 use super::{BackupDir, Chain, Contents};
-use crate::offline::describe;
-use crate::offline::source::{create, read_snapshot};
+use crate::describe;
+use crate::directories::create;
+use crate::source::read_snapshot;
 use anyhow::Context as _;
 use ringkeeper_core::frame::{Frame, FrameBuf, MAX_LEN};
 use ringkeeper_core::ids::{WallMs, Zxid};
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 /// State to restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Target {
+pub enum Target {
     Newest,
     /// State after exactly this transaction.
     Zxid(Zxid),
@@ -28,7 +29,7 @@ pub(crate) enum Target {
     "the backup ends with transaction {last} at {at}, so writes between then and the requested time may be missing: \
      run `ringkeeper backup` again after a later write, or restore that state with --to-zxid {last}"
 )]
-pub(crate) struct EndsEarlier {
+pub struct EndsEarlier {
     last: Zxid,
     at: String,
 }
@@ -90,23 +91,23 @@ fn divide(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<Moment> {
     best.1.map(|zxid| Moment { zxid, contradicting: best.0 })
 }
 
-pub(crate) struct Restored {
+pub struct Restored {
     /// Files of the backup that cannot be read, with the errors.
-    pub(crate) damaged: Vec<String>,
+    pub damaged: Vec<String>,
     /// Number of transactions whose times contradict that this is the state at the wanted time.
-    pub(crate) contradicting: u64,
+    pub contradicting: u64,
     /// Snapshot that the transactions follow.
-    pub(crate) base: Option<Zxid>,
-    pub(crate) tree: Tree,
+    pub base: Option<Zxid>,
+    pub tree: Tree,
     /// Time of the last transaction.
-    pub(crate) wall: Option<WallMs>,
+    pub wall: Option<WallMs>,
     /// Number of transactions after the snapshot.
-    pub(crate) transactions: u64,
+    pub transactions: u64,
 }
 
 /// Rebuilds a state. Calls `progress` at irregular steps.
 /// Errors: the backup does not have that state, or is damaged, or the file system fails.
-pub(crate) fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut()) -> anyhow::Result<Restored> {
+pub fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut()) -> anyhow::Result<Restored> {
     let Contents { chains, mut damaged } = from.contents()?;
     let moment = match target {
         Target::Time(wanted) => Some(find(from, &chains, wanted, progress)?.with_context(|| {
@@ -235,13 +236,13 @@ const VERSION: u32 = 1;
 const HEADER: usize = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Head {
-    pub(crate) prev: Zxid,
-    pub(crate) last: Zxid,
-    pub(crate) frames: u64,
-    pub(crate) bytes: u64,
-    pub(crate) ensemble: u64,
-    pub(crate) wall: WallMs,
+pub struct Head {
+    pub prev: Zxid,
+    pub last: Zxid,
+    pub frames: u64,
+    pub bytes: u64,
+    pub ensemble: u64,
+    pub wall: WallMs,
 }
 
 fn crc(header: &[u8; HEADER]) -> u32 {
@@ -280,11 +281,11 @@ impl Head {
     }
 
     /// Describes a piece without transactions, for which there is no file.
-    pub(crate) fn nothing(prev: Zxid, ensemble: u64) -> Head {
+    pub fn nothing(prev: Zxid, ensemble: u64) -> Head {
         Head { prev, last: prev, frames: 0, bytes: 0, ensemble, wall: WallMs(0) }
     }
 
-    pub(crate) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         format!("frames.{:016x}-{:016x}", self.prev.0, self.last.0)
     }
 }
@@ -297,7 +298,7 @@ pub(crate) struct PieceWriter {
 }
 
 impl PieceWriter {
-    pub(crate) fn create(dir: &Path, prev: Zxid, ensemble: u64) -> anyhow::Result<PieceWriter> {
+    pub fn create(dir: &Path, prev: Zxid, ensemble: u64) -> anyhow::Result<PieceWriter> {
         let tmp = dir.join("frames.tmp");
         let mut file =
             BufWriter::with_capacity(1 << 20, create(&tmp).with_context(|| format!("creating {}", tmp.display()))?);
@@ -305,7 +306,7 @@ impl PieceWriter {
         Ok(PieceWriter { dir: dir.to_owned(), file, head: Head::nothing(prev, ensemble) })
     }
 
-    pub(crate) fn add(&mut self, frame: &Frame<'_>) -> anyhow::Result<()> {
+    pub fn add(&mut self, frame: &Frame<'_>) -> anyhow::Result<()> {
         let (last, prev) = (self.head.last, frame.prev_zxid());
         anyhow::ensure!(prev == last, "transaction {} follows {prev}, the backup ends at {last}", frame.zxid());
         self.file.write_all(frame.as_bytes())?;
@@ -317,7 +318,7 @@ impl PieceWriter {
     }
 
     /// Completes the file: once this returns, it is on the disk and has its name. Without transactions there is no file.
-    pub(crate) fn finish(self) -> anyhow::Result<Head> {
+    pub fn finish(self) -> anyhow::Result<Head> {
         let PieceWriter { dir, file, head } = self;
         let tmp = dir.join("frames.tmp");
         if head.frames == 0 {
@@ -334,7 +335,7 @@ impl PieceWriter {
     }
 }
 
-pub(crate) fn head(path: &Path) -> anyhow::Result<Head> {
+pub fn head(path: &Path) -> anyhow::Result<Head> {
     open(path).map(|(head, _)| head).with_context(|| path.display().to_string())
 }
 
@@ -346,7 +347,7 @@ fn open(path: &Path) -> anyhow::Result<(Head, BufReader<File>)> {
 }
 
 /// Passes all transactions in order to `each`, every one verified, until it returns false.
-pub(crate) fn read(path: &Path, mut each: impl FnMut(&Frame<'_>) -> anyhow::Result<bool>) -> anyhow::Result<()> {
+pub fn read(path: &Path, mut each: impl FnMut(&Frame<'_>) -> anyhow::Result<bool>) -> anyhow::Result<()> {
     read_frames(path, &mut each).with_context(|| path.display().to_string())
 }
 
@@ -379,7 +380,7 @@ fn read_frames(path: &Path, each: &mut impl FnMut(&Frame<'_>) -> anyhow::Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::offline::{Directories, source};
+    use crate::{Directories, source};
     use ringkeeper_core::frame::{FrameHeader, encode};
     use ringkeeper_core::ids::{SessionId, Tag};
 

@@ -1,9 +1,9 @@
 //! Client of an admin server: sends one request a connection and reads the answer.
 
-use crate::secret::Secret;
-use crate::tls::ClientTls;
 use anyhow::Context as _;
+use ringkeeper_config::secret::Secret;
 use ringkeeper_core::ids::Zxid;
+use ringkeeper_daemon::tls::ClientTls;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::Value;

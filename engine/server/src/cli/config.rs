@@ -2,11 +2,11 @@
 //! them.
 
 use super::{file, load, machine, print, refused, switch};
-use crate::config::keeper::{self, Loss, NotKeeper};
-use crate::config::{Config, Setting, page};
-use crate::exit::{self, Status};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use ringkeeper_config::exit::{self, Status};
+use ringkeeper_config::keeper::{self, Loss, NotKeeper};
+use ringkeeper_config::{Config, Setting, page};
 use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;

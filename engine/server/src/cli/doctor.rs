@@ -2,11 +2,11 @@
 
 use super::offline::Progress;
 use super::{inputs, option, print, refused, switch};
-use crate::config::{Config, Inputs, Problems, Settings, keys};
 use crate::doctor::{Order, Severity, examine};
-use crate::exit::Status;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use ringkeeper_config::exit::Status;
+use ringkeeper_config::{Config, Inputs, Problems, Settings, keys};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use std::io;

@@ -1,10 +1,10 @@
 //! Arguments of the commands that examine a whole ensemble: its servers, and the way to reach them.
 
 use super::{option, switch};
-use crate::config::properties;
-use crate::exit::Status;
 use clap::{Arg, ArgMatches, value_parser};
 use ringkeeper_client::{HostList, Tls};
+use ringkeeper_config::exit::Status;
+use ringkeeper_config::properties;
 use ringkeeper_top::sample::clients;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,8 +1,8 @@
 //! Checks this machine for `config --check`: directories, TLS files and host names. It changes nothing and opens no port.
 
-use crate::config::{Config, Setting, keys};
-use crate::exit::Status;
-use crate::{directory, tls};
+use ringkeeper_config::exit::Status;
+use ringkeeper_config::{Config, Setting, keys};
+use ringkeeper_daemon::{directory, tls};
 use std::fs;
 use std::net::ToSocketAddrs;
 use std::os::unix::fs::MetadataExt as _;
@@ -126,7 +126,7 @@ fn resolve(names: &[Name]) -> Vec<(&Name, Result<(), String>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Inputs;
+    use ringkeeper_config::Inputs;
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]

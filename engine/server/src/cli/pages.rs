@@ -1,11 +1,11 @@
 //! `ringkeeper man` and `ringkeeper completions`: generate manual pages and completions from the definition of the command line.
 
 use super::print;
-use crate::exit::Status;
-use crate::version;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use clap_complete::Shell;
 use clap_mangen::Man;
+use ringkeeper_config::exit::Status;
+use ringkeeper_status::version;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};

@@ -1,11 +1,12 @@
 //! `ringkeeper cli`: the command line of the shell.
 
 use super::{option, switch};
-use crate::tls::ClientTls;
-use crate::{sasl, version};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use ringkeeper_client::{HostList, Login, Tls};
+use ringkeeper_daemon::sasl;
+use ringkeeper_daemon::tls::ClientTls;
 use ringkeeper_shell::{EXIT_STATUSES, Format, Settings, Source, status};
+use ringkeeper_status::version;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{BufReader, IsTerminal};

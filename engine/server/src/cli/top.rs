@@ -2,8 +2,8 @@
 
 use super::ensemble::{self, Targets};
 use super::switch;
-use crate::exit::Status;
 use clap::{ArgMatches, Command};
+use ringkeeper_config::exit::Status;
 use ringkeeper_top::{Format, Options};
 use std::process::ExitCode;
 

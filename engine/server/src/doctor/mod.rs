@@ -14,11 +14,10 @@ mod recommend;
 mod rules;
 mod timing;
 
-pub(crate) use facts::{kib, memory_limit};
-
-use crate::config::{Config, Problems};
-use facts::{Facts, Host, Wanted};
+use facts::{Facts, Wanted};
 use recommend::Recommendation;
+use ringkeeper_config::{Config, Problems};
+use ringkeeper_host::procfs::Host;
 use rules::{bytes, micros};
 use serde::Serialize;
 use std::fmt::Write as _;
@@ -83,7 +82,7 @@ fn time_log(facts: &mut Facts, order: &Order, progress: impl FnMut(u32, u32)) {
 impl Report {
     fn of(facts: Facts) -> Report {
         let (findings, recommendation) = (rules::findings(&facts), recommend::recommend(&facts));
-        Report { version: crate::version::long(), findings, recommendation, facts }
+        Report { version: ringkeeper_status::version::long(), findings, recommendation, facts }
     }
 
     pub(crate) fn worst(&self) -> Severity {

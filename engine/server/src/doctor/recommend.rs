@@ -3,7 +3,7 @@
 use super::facts::{Facts, Processors, Reached};
 use super::rules::{best, micros};
 use super::timing::Percentiles;
-use crate::executor::DEDICATED_CORES;
+use ringkeeper_daemon::executor::DEDICATED_CORES;
 use serde::Serialize;
 
 /// Largest number of client executors that was ever tried.

@@ -1,11 +1,11 @@
 //! Measures the time until a write is on the disk, for each driver of the log. It times the real log, in a directory of its own
 //! beside the server's files, with one small transaction at a time, as a single client sees it.
 
-use crate::executor;
-use crate::scratch::Scratch;
 use anyhow::{Context, Result, bail};
 use ringkeeper_core::frame::{FrameBatch, FrameBuf, FrameHeader, encode};
 use ringkeeper_core::ids::{Epoch, Instant, SessionId, Tag, WallMs, Zxid};
+use ringkeeper_daemon::executor;
+use ringkeeper_host::scratch::Scratch;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::FsDisk;
 use ringkeeper_txnlog::epochs::Epochs;

@@ -217,7 +217,7 @@ impl Fixture {
     fn routes(&self) -> Vec<String> {
         // The server does not list the API, so its names come from the arms of the functions that dispatch it.
         let arms = Regex::new(r#""([a-z-]+)" =>"#).unwrap();
-        let api = arms.captures_iter(include_str!("../../src/admin/console/mod.rs"));
+        let api = arms.captures_iter(include_str!("../../../daemon/src/admin/console/mod.rs"));
         let api = api.map(|arm| format!("/console/api/{}", &arm[1])).filter(|route| !route.ends_with("/logout"));
         let pages = ["/", "/commands"].map(|page| get(self.server.admin(), page).text().to_owned()).join("\n");
         let links = Regex::new(r#"(?m)(?:^|href=")\.?/?([a-z_/]+)(?:$|")"#).unwrap();

@@ -1,7 +1,8 @@
 //! Words of ClickHouse Keeper, for its operators and for ClickHouse's table `system.zookeeper_info`.
 
-use super::{Mode, Snapshot, Word};
-use crate::config::keys;
+use crate::model::{Mode, ServerStatus};
+use ringkeeper_config::four_letter::Word;
+use ringkeeper_config::keys;
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::jute::keeper::Feature;
 use ringkeeper_node::Learner;
@@ -10,19 +11,19 @@ use ringkeeper_node::Learner;
 pub(super) const API_VERSION: &str = "2";
 
 /// ftfl: the extensions of the protocol, with 1 for those that clients may use.
-pub(super) fn ftfl(server: &Snapshot, out: &mut String) {
+pub(super) fn ftfl(server: &ServerStatus, out: &mut String) {
     for feature in Feature::ALL {
         line!(out, "{}\t{}", feature.name(), u8::from(server.features.has(feature)));
     }
 }
 
 /// csnp: a snapshot is begun. Its position is that of the last transaction at least.
-pub(super) fn csnp(server: &Snapshot, out: &mut String) {
+pub(super) fn csnp(server: &ServerStatus, out: &mut String) {
     out.push_str(&server.zxid.0.to_string());
 }
 
 /// lgif: positions in the log. Keeper counts entries; here the numbers are zxids, and their epochs.
-pub(super) fn lgif(server: &Snapshot, out: &mut String) {
+pub(super) fn lgif(server: &ServerStatus, out: &mut String) {
     if server.has_keeper_form() {
         // Zxids have gaps between epochs, so this is a lower bound.
         let first = Zxid(server.log_base.0 + 1).min(server.logged);
@@ -40,14 +41,14 @@ pub(super) fn lgif(server: &Snapshot, out: &mut String) {
     line!(out, "last_snapshot_idx\t{}", server.newest_snapshot.map_or(0, |zxid| zxid.0));
 }
 
-pub(super) fn dirs(server: &Snapshot, out: &mut String) {
+pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
     line!(out, "snapshot_dir_size: {}", server.directories.data_bytes);
     line!(out, "log_dir_size: {}", server.directories.log_bytes);
 }
 
 /// Brings the values of mntr into Keeper's form. ClickHouse fails on a fraction, and its operator discards the response of a
 /// leader without `followers`.
-pub(super) fn adapt_mntr(server: &Snapshot, values: &mut Vec<(String, String)>) {
+pub(super) fn adapt_mntr(server: &ServerStatus, values: &mut Vec<(String, String)>) {
     for (name, value) in values.iter_mut() {
         if name == "server_state" {
             server.keeper_role().clone_into(value);
@@ -64,21 +65,21 @@ pub(super) fn adapt_mntr(server: &Snapshot, values: &mut Vec<(String, String)>) 
     }
 }
 
-impl Snapshot {
+impl ServerStatus {
     /// Returns true if operators get Keeper's form of the responses that both Keeper and ZooKeeper have.
-    pub(crate) fn has_keeper_form(&self) -> bool {
+    pub fn has_keeper_form(&self) -> bool {
         self.settings.is_on(&keys::KEEPER_COMPATIBILITY)
     }
 
     /// Returns Keeper's name of the role, for which the only member of an ensemble is standalone.
-    pub(crate) fn keeper_role(&self) -> &'static str {
+    pub fn keeper_role(&self) -> &'static str {
         let is_only_member = self.members.as_ref().is_some_and(|members| members.all.len() == 1);
         if self.mode == Mode::Leader && is_only_member { Mode::Standalone.name() } else { self.mode.name() }
     }
 
     /// Returns the servers that may take the leadership because of this word, the best one first. rqld: this one. ydld: those that
     /// follow it, if it leads.
-    pub(crate) fn successors(&self, word: Word) -> Vec<ServerId> {
+    pub fn successors(&self, word: Word) -> Vec<ServerId> {
         match (word, self.mode) {
             (Word::Rqld, Mode::Follower) => vec![ServerId(self.server_id)],
             (Word::Ydld, Mode::Leader) => {

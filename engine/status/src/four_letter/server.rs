@@ -1,48 +1,50 @@
 //! Writes the answer of each four-letter word, first of srvr, stat and hash.
 
-use super::{Connection, ConnectionSession, Deadlines, Latency, Members, Mode, Snapshot, WatchCounts};
-use crate::config::key_type::Key;
-use crate::config::keys;
-use crate::doctor::kib;
 use crate::metrics::{self, Depth, Family, Labels, Series, Unit, decimals};
-use crate::reports::ClientLoad;
-use crate::{date, version};
+use crate::model::{
+    ClientLoad, Connection, ConnectionSession, Deadlines, Latency, Members, Mode, ServerStatus, WatchCounts,
+};
+use crate::version;
+use ringkeeper_config::key_type::Key;
+use ringkeeper_config::keys;
 use ringkeeper_core::acl::host_address;
 use ringkeeper_core::frontend::{HotPath, HotPaths, SAMPLE};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::SessionId;
+use ringkeeper_host::date;
+use ringkeeper_host::procfs::kib;
 use ringkeeper_runtime::Runtime;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 
-pub(super) fn srvr(server: &Snapshot, out: &mut String) {
+pub(super) fn srvr(server: &ServerStatus, out: &mut String) {
     head(server, out);
     body(server, out);
 }
 
-pub(super) fn stat(server: &Snapshot, out: &mut String) {
+pub(super) fn stat(server: &ServerStatus, out: &mut String) {
     head(server, out);
     line!(out, "Clients:");
     brief(server, out);
     body(server, out);
 }
 
-pub(super) fn hash(server: &Snapshot, out: &mut String) {
+pub(super) fn hash(server: &ServerStatus, out: &mut String) {
     for (zxid, digest) in &server.digests {
         line!(out, "{:x}: {digest}", zxid.0);
     }
 }
 
-fn head(server: &Snapshot, out: &mut String) {
+fn head(server: &ServerStatus, out: &mut String) {
     line!(out, "Zookeeper version: {}", version::zookeeper());
     if server.mode == Mode::ReadOnly {
         line!(out, "READ-ONLY mode; serving only read-only clients");
     }
 }
 
-fn body(server: &Snapshot, out: &mut String) {
+fn body(server: &ServerStatus, out: &mut String) {
     let Latency { min_us, avg_us, max_us } = server.latency;
     line!(out, "Latency min/avg/max: {}/{}/{}", min_us / 1000, decimals(avg_us / 1000.0), max_us / 1000);
     line!(out, "Received: {}", server.received);
@@ -83,7 +85,7 @@ const OWN: [&Key; 10] = [
 ];
 
 /// conf: ZooKeeper's lines in their order, then those of this server alone.
-pub(super) fn conf(server: &Snapshot, out: &mut String) {
+pub(super) fn conf(server: &ServerStatus, out: &mut String) {
     let directories = &server.directories;
     let value = |key: &Key| server.settings.text(key).unwrap_or_default().to_owned();
     let setting = |key: &Key, out: &mut String| line!(out, "{}={}", key.name, value(key));
@@ -113,7 +115,7 @@ pub(super) fn conf(server: &Snapshot, out: &mut String) {
 }
 
 /// Adds the lines of an ensemble's member: its limits and ports, and the list of all members.
-fn members(members: &Members, server: &Snapshot, out: &mut String) {
+fn members(members: &Members, server: &ServerStatus, out: &mut String) {
     let me = &members.me;
     for key in [&keys::INIT_LIMIT, &keys::SYNC_LIMIT] {
         line!(out, "{}={}", key.name, server.settings.text(key).unwrap_or_default());
@@ -126,14 +128,14 @@ fn members(members: &Members, server: &Snapshot, out: &mut String) {
     line!(out, "{}", members.text());
 }
 
-pub(super) fn dirs(server: &Snapshot, out: &mut String) {
+pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
     line!(out, "datadir_size: {}", server.directories.data_bytes);
     line!(out, "logdir_size: {}", server.directories.log_bytes);
 }
 
 // dump: sessions, ephemeral nodes and connections.
 
-pub(super) fn dump(server: &Snapshot, out: &mut String) {
+pub(super) fn dump(server: &ServerStatus, out: &mut String) {
     line!(out, "SessionTracker dump:");
     let session = |session: &SessionId, out: &mut String| line!(out, "\t{session}");
     if let Some(own) = &server.own_sessions {
@@ -227,7 +229,7 @@ impl Environment {
     }
 
     /// Returns names and values in ZooKeeper's order.
-    pub(crate) fn entries(&self) -> Vec<(&'static str, String)> {
+    pub fn entries(&self) -> Vec<(&'static str, String)> {
         let mib = |number: u64| format!("{number}MB");
         let mut all =
             vec![("zookeeper.version", version::zookeeper().to_owned()), ("host.name", self.host_name.clone())];
@@ -274,9 +276,9 @@ const PATHS: usize = 50;
 /// Path with its request rates. They are estimates: only samples that were certainly of this path count.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct HotRate {
-    pub(crate) path: HotPath,
-    pub(crate) reads_per_second: f64,
-    pub(crate) writes_per_second: f64,
+    pub path: HotPath,
+    pub reads_per_second: f64,
+    pub writes_per_second: f64,
 }
 
 /// Returns the paths with the most requests, the most frequent first.
@@ -293,7 +295,7 @@ pub(crate) fn rates(hot: &HotPaths) -> Vec<HotRate> {
 
 /// hotp: a line of column names, then reads per second, writes per second and path, separated by tabs. The path extends to the
 /// end of its line. Paths with a single sample are left out, since it says nothing about the rate.
-pub(super) fn hotp(server: &Snapshot, out: &mut String) {
+pub(super) fn hotp(server: &ServerStatus, out: &mut String) {
     line!(out, "reads_per_second\twrites_per_second\tpath");
     let sure = rates(&server.hot).into_iter().filter(|rate| rate.path.samples() > 1);
     for HotRate { path, reads_per_second, writes_per_second } in sure {
@@ -308,7 +310,7 @@ fn on_one_line(path: &str) -> String {
 }
 
 /// hotc: a line of column names, then the busiest client addresses with their load and connections, separated by tabs.
-pub(super) fn hotc(server: &Snapshot, out: &mut String) {
+pub(super) fn hotc(server: &ServerStatus, out: &mut String) {
     line!(out, "estimated_load\tconnections\taddress");
     for ClientLoad { address, connections, load } in &server.busiest_clients {
         line!(out, "{load}\t{connections}\t{address}");
@@ -317,7 +319,7 @@ pub(super) fn hotc(server: &Snapshot, out: &mut String) {
 
 // mntr: one `zk_<name>` and value a line, separated by a tab.
 
-pub(super) fn mntr(server: &Snapshot, out: &mut String) {
+pub(super) fn mntr(server: &ServerStatus, out: &mut String) {
     let mut values = values(server);
     if server.has_keeper_form() {
         super::keeper::adapt_mntr(server, &mut values);
@@ -334,7 +336,7 @@ pub(super) fn mntr(server: &Snapshot, out: &mut String) {
 }
 
 /// Returns names and values as mntr shows them.
-pub(crate) fn values(server: &Snapshot) -> Vec<(String, String)> {
+pub fn values(server: &ServerStatus) -> Vec<(String, String)> {
     let mut all = vec![
         ("version".to_owned(), version::zookeeper().to_owned()),
         ("server_state".to_owned(), server.mode.name().to_owned()),
@@ -352,7 +354,7 @@ pub(crate) fn values(server: &Snapshot) -> Vec<(String, String)> {
 }
 
 /// Returns ZooKeeper's term for the state of an ensemble's member.
-fn peer_state(server: &Snapshot) -> Option<String> {
+fn peer_state(server: &ServerStatus) -> Option<String> {
     let state = match server.mode {
         Mode::Leader => "leading - broadcast",
         Mode::Follower => "following - broadcast",
@@ -393,7 +395,7 @@ fn summary(name: &str, seen: &Histogram, unit: Unit, depth: Depth, all: &mut Vec
 
 // cons, and the clients of stat.
 
-pub(super) fn cons(server: &Snapshot, out: &mut String) {
+pub(super) fn cons(server: &ServerStatus, out: &mut String) {
     for connection in &server.connections {
         counters(connection, out);
         if let Some(session) = &connection.session {
@@ -405,7 +407,7 @@ pub(super) fn cons(server: &Snapshot, out: &mut String) {
 }
 
 /// The clients of stat.
-pub(super) fn brief(server: &Snapshot, out: &mut String) {
+pub(super) fn brief(server: &ServerStatus, out: &mut String) {
     for connection in &server.connections {
         counters(connection, out);
         out.push_str(")\n");
@@ -439,7 +441,7 @@ fn session_fields(session: &ConnectionSession, out: &mut String) {
 
 /// Formats an address as Java does: `/127.0.0.1:2181`, `/[0:0:0:0:0:0:0:1]:2181`. An IPv4 client of an IPv6 socket is shown as
 /// IPv4.
-pub(crate) fn java_address(address: SocketAddr) -> String {
+pub fn java_address(address: SocketAddr) -> String {
     let (host, port) = (host_address(address), address.port());
     if host.contains(':') { format!("/[{host}]:{port}") } else { format!("/{host}:{port}") }
 }
@@ -451,13 +453,13 @@ pub(super) fn dumped(peer: SocketAddr, session: SessionId, out: &mut String) {
 
 // wchs, wchc and wchp.
 
-pub(super) fn watch_summary(server: &Snapshot, out: &mut String) {
+pub(super) fn watch_summary(server: &ServerStatus, out: &mut String) {
     let WatchCounts { sessions, paths, watches } = watch_counts(server);
     line!(out, "{sessions} connections watching {paths} paths");
     line!(out, "Total watches:{watches}");
 }
 
-pub(crate) fn watch_counts(server: &Snapshot) -> WatchCounts {
+pub fn watch_counts(server: &ServerStatus) -> WatchCounts {
     let sessions = &server.watches.by_session;
     server.watch_counts.unwrap_or_else(|| WatchCounts {
         sessions: sessions.len(),
@@ -466,7 +468,7 @@ pub(crate) fn watch_counts(server: &Snapshot) -> WatchCounts {
     })
 }
 
-pub(super) fn by_session(server: &Snapshot, out: &mut String) {
+pub(super) fn by_session(server: &ServerStatus, out: &mut String) {
     for (session, paths) in &server.watches.by_session {
         line!(out, "{session}");
         paths.iter().for_each(|path| line!(out, "\t{path}"));
@@ -474,7 +476,7 @@ pub(super) fn by_session(server: &Snapshot, out: &mut String) {
     out.push('\n');
 }
 
-pub(super) fn by_path(server: &Snapshot, out: &mut String) {
+pub(super) fn by_path(server: &ServerStatus, out: &mut String) {
     for (path, sessions) in sessions_by_path(server) {
         line!(out, "{path}");
         sessions.iter().for_each(|session| line!(out, "\t{session}"));
@@ -483,7 +485,7 @@ pub(super) fn by_path(server: &Snapshot, out: &mut String) {
 }
 
 /// Returns the sessions that watch each path.
-pub(crate) fn sessions_by_path(server: &Snapshot) -> BTreeMap<&str, Vec<SessionId>> {
+pub fn sessions_by_path(server: &ServerStatus) -> BTreeMap<&str, Vec<SessionId>> {
     let mut by_path: BTreeMap<&str, Vec<SessionId>> = BTreeMap::new();
     for (session, paths) in &server.watches.by_session {
         for path in paths {

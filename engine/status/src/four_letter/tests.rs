@@ -1,15 +1,14 @@
 //! Compares each word's answer, built from the facts of the recorded session, with ZooKeeper's answer at that time.
 
+use super::*;
+use crate::model::{Connection, ConnectionSession, Deadlines, Directories, Latency, Members, Watches};
+use crate::version;
+use ringkeeper_config::{Config, Inputs};
+use ringkeeper_core::frontend::{HotPath, HotPaths};
+use ringkeeper_core::ids::{SessionId, WallMs, Zxid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-
-use ringkeeper_core::frontend::{HotPath, HotPaths};
-use ringkeeper_core::ids::{SessionId, WallMs, Zxid};
-
-use super::*;
-use crate::config::{Config, Inputs};
-use crate::version;
 
 /// Returns ZooKeeper's recorded answer, with this server's version in place of its own. The order of unordered sets is as
 /// recorded.
@@ -19,7 +18,7 @@ fn recorded(word: Word) -> String {
     text.replace("3.8.0-${mvngit.commit.id}, built on 2024-12-29 17:54 UTC", version::zookeeper())
 }
 
-fn ours(word: Word, server: &Snapshot) -> String {
+fn ours(word: Word, server: &ServerStatus) -> String {
     answer(word, 306, Whitelist::parse("*"), &Environment::default(), Some(server))
 }
 
@@ -46,7 +45,7 @@ fn session(id: SessionId, times: (i64, u64), timeout_ms: u32, cxid: i32, latency
 }
 
 /// Facts behind the recorded answers, at the time of `cons` and `dump`.
-fn facts() -> Snapshot {
+fn facts() -> ServerStatus {
     let file = b"dataDir=/tmp/zkcap/data\nclientPort=23817\ntickTime=2000\n".to_vec();
     let inputs = Inputs { file: Some(("zoo.cfg".into(), file)), ..Inputs::default() };
     let (config, _) = Config::load(&inputs, 2).unwrap();
@@ -56,7 +55,7 @@ fn facts() -> Snapshot {
     const NONE: SessionId = SessionId::NONE;
     let at = |(port, session): (u16, SessionId)| (std::net::SocketAddr::from(([127, 0, 0, 1], port)), session);
     let data = std::path::PathBuf::from("/tmp/zkcap/data/version-2");
-    Snapshot {
+    ServerStatus {
         zxid: Zxid(6),
         latency: Latency { min_us: 0, avg_us: 1_818.2, max_us: 6_900 },
         received: 15,
@@ -81,7 +80,7 @@ fn facts() -> Snapshot {
         directories: Directories { data: data.clone(), data_bytes: 67_109_337, log: data, log_bytes: 67_109_337 },
         client_port: Some(23_817),
         settings: Arc::new(config.settings),
-        ..Snapshot::default()
+        ..ServerStatus::default()
     }
 }
 
@@ -92,7 +91,7 @@ fn answers_equal_the_recorded_ones() {
     for word in exact.into_iter().chain([Word::Stmk, Word::Wchc, Word::Wchs]) {
         assert_eq!(ours(word, &facts()), recorded(word), "{}", word.name());
     }
-    let fresh = Snapshot { received: 1, sent: 1, latency: Latency::default(), ..facts() };
+    let fresh = ServerStatus { received: 1, sent: 1, latency: Latency::default(), ..facts() };
     assert_eq!(ours(Word::Srvr, &fresh), recorded(Word::Srvr));
 }
 
@@ -154,17 +153,18 @@ fn mntr_has_the_recorded_gauges() {
 #[test]
 fn words_outside_the_whitelist_and_servers_that_do_not_serve() {
     let admitted = Whitelist::parse("isro,ruok");
-    let ask = |word, server: Option<&Snapshot>| answer(word, 0, admitted, &Environment::default(), server);
+    let ask = |word, server: Option<&ServerStatus>| answer(word, 0, admitted, &Environment::default(), server);
     assert_eq!(ask(Word::Mntr, None), "mntr is not executed because it is not in the whitelist.\n");
     assert_eq!(ask(Word::Srvr, None), "This ZooKeeper instance is not currently serving requests\n");
     assert_eq!(ask(Word::Isro, None), "null");
     assert_eq!(ask(Word::Ruok, None), "imok");
-    assert_eq!(ask(Word::Isro, Some(&Snapshot { mode: Mode::ReadOnly, ..facts() })), "ro");
+    assert_eq!(ask(Word::Isro, Some(&ServerStatus { mode: Mode::ReadOnly, ..facts() })), "ro");
 }
 
 #[test]
 fn read_only_servers_say_so_and_digests_are_listed() {
-    let server = Snapshot { mode: Mode::ReadOnly, digests: vec![(Zxid(0x1f), 42), (Zxid(0x20), u64::MAX)], ..facts() };
+    let server =
+        ServerStatus { mode: Mode::ReadOnly, digests: vec![(Zxid(0x1f), 42), (Zxid(0x20), u64::MAX)], ..facts() };
     let srvr = ours(Word::Srvr, &server);
     assert_eq!(srvr.lines().nth(1), Some("READ-ONLY mode; serving only read-only clients"));
     assert!(srvr.contains("Mode: read-only\n"));
@@ -173,13 +173,13 @@ fn read_only_servers_say_so_and_digests_are_listed() {
 
 #[test]
 fn hot_paths_are_lines_whatever_clients_ask_for() {
-    assert_eq!(ours(Word::Hotp, &Snapshot::default()), "reads_per_second\twrites_per_second\tpath\n");
+    assert_eq!(ours(Word::Hotp, &ServerStatus::default()), "reads_per_second\twrites_per_second\tpath\n");
     let of_path = |path: &str, reads, writes| HotPath { path: path.into(), reads, writes, missed: 0 };
     let hot = HotPaths::new(
         vec![of_path("/a b", 1, 1), of_path("/odd\n\tpath", 0, 3), of_path("/once", 1, 0)],
         Duration::from_secs(4),
     );
-    let server = Snapshot { hot, ..Snapshot::default() };
+    let server = ServerStatus { hot, ..ServerStatus::default() };
     assert!(ours(Word::Hotp, &server).ends_with("path\n0\t24\t/odd\\n\\tpath\n8\t8\t/a b\n"));
 }
 
@@ -187,22 +187,22 @@ fn hot_paths_are_lines_whatever_clients_ask_for() {
 #[test]
 fn an_empty_server_answers_every_word() {
     for word in Word::ALL {
-        let text = ours(word, &Snapshot::default());
+        let text = ours(word, &ServerStatus::default());
         assert!(word == Word::Hash || !text.is_empty(), "{}", word.name());
     }
 }
 
 /// Leader of an ensemble of three, one of them an observer.
-fn leader() -> Snapshot {
+fn leader() -> ServerStatus {
     let lines = "server.1=a:2888:3888\nserver.2=b:2888:3889;2182\nserver.3=c:2888:3888:observer\n";
     let file = format!("dataDir=/nowhere\nserver.id=1\n{lines}").into_bytes();
     let (config, _) = Config::load(&Inputs { file: Some(("zoo.cfg".into(), file)), ..Inputs::default() }, 2).unwrap();
-    Snapshot {
+    ServerStatus {
         mode: Mode::Leader,
         server_id: 1,
         members: config.ensemble.map(|ensemble| Members::of(&ensemble, None)),
         settings: Arc::new(config.settings),
-        ..Snapshot::default()
+        ..ServerStatus::default()
     }
 }
 
@@ -222,7 +222,7 @@ fn members_of_an_ensemble_tell_who_else_is_in_it() {
 
 #[test]
 fn a_follower_knows_timeouts_and_not_when_sessions_end() {
-    let server = Snapshot { mode: Mode::Follower, session_timeouts: vec![(FIRST, 30_000)], ..leader() };
+    let server = ServerStatus { mode: Mode::Follower, session_timeouts: vec![(FIRST, 30_000)], ..leader() };
     let dump = ours(Word::Dump, &server);
     let expected = "SessionTracker dump:\nGlobal Sessions(1):\n0x10000171aa20000\t30000ms\nephemeral nodes dump:\n";
     assert!(dump.starts_with(expected), "{dump}");

@@ -2,25 +2,7 @@
 
 use super::Family;
 use super::prometheus::{Depth, Unit};
-use ringkeeper_core::histogram::Histogram;
-
-/// Counters since the start or the last reset. Requests without permission, or for a command that is switched off, are not
-/// counted.
-#[derive(Debug, Clone, Default)]
-pub struct AdminMeasures {
-    /// Snapshots that could not be taken or sent.
-    pub snapshot_errors: u64,
-    /// Snapshots refused because they were requested too soon after another one.
-    pub snapshots_too_soon: u64,
-    /// Failed restores, including those from a file that is no usable snapshot.
-    pub restore_errors: u64,
-    /// Restores refused because they were requested too soon after another one.
-    pub restores_too_soon: u64,
-    /// Connections without TLS, on a port that accepts both.
-    pub without_tls: u64,
-    /// Duration of restores in nanoseconds, from the first byte of the snapshot to the new state.
-    pub restores: Histogram,
-}
+use crate::model::AdminMeasures;
 
 impl AdminMeasures {
     /// Returns name, meaning and value of the counters, with ZooKeeper's names.

@@ -4,7 +4,7 @@
 
 use super::prometheus::{Family, Labels, Series};
 use super::zookeeper::Gauge;
-use crate::four_letter::{Mode, Snapshot};
+use crate::model::{Mode, ServerStatus};
 
 /// Names of attributes, each with the gauge that has its value.
 pub(super) const ATTRIBUTES: [(&str, &str); 13] = [
@@ -23,7 +23,7 @@ pub(super) const ATTRIBUTES: [(&str, &str); 13] = [
     ("zookeeper_watchcount", "watch_count"),
 ];
 
-pub(super) fn families(server: &Snapshot, gauges: &[Gauge]) -> Vec<Family> {
+pub(super) fn families(server: &ServerStatus, gauges: &[Gauge]) -> Vec<Family> {
     let labels = labels(server);
     let family = |(name, of): (&'static str, &str)| {
         let value = gauges.iter().find(|(gauge, ..)| *gauge == of).and_then(|(.., value)| value.parse().ok());
@@ -36,7 +36,7 @@ pub(super) fn families(server: &Snapshot, gauges: &[Gauge]) -> Vec<Family> {
 }
 
 /// Returns labels with the server's number in its ensemble and its role there.
-fn labels(server: &Snapshot) -> Labels {
+fn labels(server: &ServerStatus) -> Labels {
     let part = match server.mode {
         Mode::Standalone => return Labels::new(),
         Mode::Leader => "Leader",

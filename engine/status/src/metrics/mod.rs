@@ -10,91 +10,21 @@ mod loaded;
 mod page;
 pub mod prometheus;
 mod ringkeeper;
-mod slow;
 mod takeover;
 #[cfg(test)]
 mod tests;
 mod zookeeper;
 
-pub use admin::AdminMeasures;
-pub use loaded::Loaded;
 pub use prometheus::{Depth, Family, Labels, Series, Unit};
-pub use ringkeeper::ChangeTimes;
-pub(crate) use ringkeeper::lines as change_lines;
-pub(crate) use ringkeeper::resident_bytes;
-pub(crate) use slow::named;
-pub use slow::{SlowEntry, SlowLog};
+pub use ringkeeper::{op_name, resident_bytes};
 pub(crate) use zookeeper::decimals;
 pub use zookeeper::gauges;
 
-pub use crate::takeover::requests::{Stage as TakeoverStage, TakeoverMeasures};
-
-use crate::four_letter::Snapshot;
-use crate::reload::{MemoryUse, own_metrics};
-use ringkeeper_core::frontend::{FrontendMeasures, LimitCounts};
-use ringkeeper_net::SocketStats;
-use ringkeeper_node::ReplicaIoMeasures;
-use std::time::Duration;
-
-/// Measurements of all executors.
-#[derive(Debug, Clone, Default)]
-pub struct Measures {
-    /// Replica, log and links.
-    pub io: ReplicaIoMeasures,
-    /// Sum over all frontends.
-    pub frontend: FrontendMeasures,
-    /// Sum over all sockets of clients.
-    pub sockets: SocketStats,
-    /// Number of times that each limit has acted on clients.
-    pub limits: LimitCounts,
-    /// Memory at the last check.
-    pub memory: MemoryUse,
-    /// TLS handshakes in progress.
-    pub handshakes: u32,
-    /// Seconds until the first certificate that clients or other servers see expires; negative after that, `None` without TLS.
-    pub certificate_seconds: Option<i64>,
-    /// Milliseconds by which this server's clock is ahead of those of most servers; `None` for a stand-alone server.
-    pub clock_difference_ms: Option<i64>,
-    /// Snapshots and restores over HTTP.
-    pub admin: AdminMeasures,
-    /// Cost of loading the stored state; `None` until that is done.
-    pub loaded: Option<Loaded>,
-    pub executors: Vec<ExecutorLoad>,
-    /// `None` without `takeover.from`.
-    pub takeover: Option<TakeoverMeasures>,
-}
-
-// Load of the executors.
-
-/// Load of one executor since its start.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExecutorLoad {
-    /// `replica`, `links`, `client-0`, …
-    pub name: String,
-    /// Number of turns of its event loop.
-    pub turns: u64,
-    /// CPU time of its thread.
-    pub busy: Duration,
-    /// Number of long iterations, and their total duration.
-    pub long_iterations: u64,
-    pub long_time: Duration,
-}
-
-/// Returns the CPU time of this thread, user and system.
-pub(crate) fn thread_time() -> Duration {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` is a valid timespec for the kernel to fill.
-    if unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) } != 0 {
-        return Duration::ZERO;
-    }
-    Duration::new(u64::try_from(time.tv_sec).unwrap_or(0), u32::try_from(time.tv_nsec).unwrap_or(0))
-}
-
-// The families of all kinds.
+use crate::model::{Measures, ServerStatus};
 
 /// Returns all metrics for Prometheus: ZooKeeper's names, those of its beans, this server's own, and the usual ones of a
 /// process.
-pub fn families(server: &Snapshot) -> Vec<Family> {
+pub fn families(server: &ServerStatus) -> Vec<Family> {
     let gauges = gauges(server);
     let mut all = zookeeper::gauge_families(&gauges);
     all.extend(zookeeper_families(server));
@@ -105,7 +35,7 @@ pub fn families(server: &Snapshot) -> Vec<Family> {
 }
 
 /// Returns the lines of mntr that ZooKeeper lacks.
-pub(crate) fn own_lines(server: &Snapshot) -> Vec<(String, i64)> {
+pub fn own_lines(server: &ServerStatus) -> Vec<(String, i64)> {
     let long: u64 = server.measures.executors.iter().map(|executor| executor.long_iterations).sum();
     let mut lines = own_metrics(server);
     lines.push(("long_iterations".to_owned(), long.cast_signed()));
@@ -113,24 +43,34 @@ pub(crate) fn own_lines(server: &Snapshot) -> Vec<(String, i64)> {
 }
 
 /// Returns ZooKeeper's metrics other than gauges: counters and summaries.
-pub fn zookeeper_families(server: &Snapshot) -> Vec<Family> {
+pub fn zookeeper_families(server: &ServerStatus) -> Vec<Family> {
     let mut all = zookeeper::counters(server);
     all.extend(zookeeper::quotas(server));
     all.extend(zookeeper::summaries(server));
     all
 }
 
-#[cfg(test)]
-mod load_tests {
-    use super::thread_time;
-
-    #[test]
-    fn time_passes_for_whom_works() {
-        let before = thread_time();
-        let mut sum = 0u64;
-        while thread_time() == before {
-            sum = std::hint::black_box(sum.wrapping_add(1));
-        }
-        assert!(thread_time() > before);
-    }
+/// Returns the lines for which ZooKeeper has no name.
+pub(crate) fn own_metrics(server: &ServerStatus) -> Vec<(String, i64)> {
+    let Measures { limits, memory, sockets, .. } = &*server.measures;
+    let counts = [
+        ("connections_rejected_by_rate", limits.connects_throttled),
+        ("sessions_rejected", limits.sessions_refused),
+        ("watches_rejected", limits.watches_refused),
+        ("memory_rejected_sessions", limits.sessions_refused_for_memory),
+        ("memory_rejected_writes", limits.writes_refused_for_memory),
+        ("slow_clients_closed", sockets.too_slow + limits.slow_readers_closed),
+        ("impossible_requests_closed", sockets.bad_frames),
+        ("memory_used", memory.used),
+        ("memory_limit", memory.limit),
+        ("memory_short", memory.short.into()),
+        ("process_resident_memory_bytes", server.resident_bytes),
+        ("clock_us", server.clock_us),
+    ];
+    let counts = counts.map(|(name, count)| (name.to_owned(), count));
+    let lines = counts.into_iter().chain(ringkeeper::lines(server.leader_change));
+    let lines = lines.map(|(name, count)| (name, count.cast_signed()));
+    let certificate = server.measures.certificate_seconds.map(|seconds| ("tls_certificate_expiry_seconds", seconds));
+    let clock = server.measures.clock_difference_ms.map(|ms| ("clock_difference_ms", ms));
+    lines.chain(certificate.into_iter().chain(clock).map(|(name, value)| (name.to_owned(), value))).collect()
 }

@@ -1,19 +1,16 @@
 //! Metrics that ZooKeeper lacks, or has with another meaning: families that begin with `ringkeeper_`.
 
-use super::Measures;
 use super::prometheus::{Family, Unit};
-use crate::four_letter::{Descriptors, Mode, Snapshot};
+use crate::model::{ChangeTimes, Descriptors, Measures, Mode, ServerStatus, micros};
 use crate::version;
 use ringkeeper_core::histogram::Histogram;
-use ringkeeper_core::ids::Instant;
 use ringkeeper_core::jute::OpCode;
-use ringkeeper_core::zab::{LeaderChange, RoleChange};
+use ringkeeper_core::zab::RoleChange;
 use ringkeeper_node::Learner;
 use ringkeeper_runtime::Runtime;
 use std::fs;
-use std::time::Duration;
 
-pub fn families(server: &Snapshot) -> Vec<Family> {
+pub fn families(server: &ServerStatus) -> Vec<Family> {
     let measures = &*server.measures;
     let mut all = state(server);
     all.extend(ensemble(server));
@@ -30,7 +27,7 @@ pub fn families(server: &Snapshot) -> Vec<Family> {
 
 const MODES: [Mode; 5] = [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly];
 
-fn state(server: &Snapshot) -> Vec<Family> {
+fn state(server: &ServerStatus) -> Vec<Family> {
     let is = |mode: Mode| f64::from(u8::from(server.answers && server.mode == mode));
     let build = vec![(vec![("version", version::NUMBER.to_owned())], 1.0)];
     let certificate = server.measures.certificate_seconds.map(|seconds| {
@@ -82,7 +79,7 @@ fn state(server: &Snapshot) -> Vec<Family> {
     always.into_iter().chain(certificate).chain(clock).collect()
 }
 
-fn ensemble(server: &Snapshot) -> Vec<Family> {
+fn ensemble(server: &ServerStatus) -> Vec<Family> {
     let role = &server.measures.io.role;
     let synced = &server.measures.io.synchronised;
     let leads = matches!(server.role, Some(RoleChange::Leading { .. }));
@@ -223,7 +220,7 @@ fn clients(measures: &Measures) -> Vec<Family> {
     ]
 }
 
-fn client_load(server: &Snapshot) -> Family {
+fn client_load(server: &ServerStatus) -> Family {
     Family::gauges(
         "ringkeeper_client_load_ratio",
         "Server time per second that the 10 busiest client addresses used in the last 10 seconds: 1 is one core. An \
@@ -360,7 +357,7 @@ fn is_asked_for(op: OpCode) -> bool {
 }
 
 /// Returns ZooKeeper's name of an operation, such as `getData`.
-pub(crate) fn op_name(op: OpCode) -> String {
+pub fn op_name(op: OpCode) -> String {
     let name = format!("{op:?}");
     name[..1].to_ascii_lowercase() + &name[1..]
 }
@@ -368,42 +365,8 @@ pub(crate) fn op_name(op: OpCode) -> String {
 // The last change of leaders: the wall clock's time at which this server noticed it, and the duration of each phase after that.
 // With the time at which the former leader was lost, an operator can divide the whole outage into phases.
 
-/// A completed change of leaders.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ChangeTimes {
-    /// Time at which this server noticed that it had no leader, in microseconds since 1970.
-    pub noticed_us: u64,
-    /// Time from then until it knew the leader that a quorum had elected.
-    pub elect: Duration,
-    /// Time from then until a quorum had the leader's history, or this server was up to date with the leader.
-    pub synchronise: Duration,
-    /// Time from then until a transaction of the new epoch was committed; `None` before that.
-    pub first_commit: Option<Duration>,
-}
-
-impl ChangeTimes {
-    /// Converts a change of leaders; `None` if it is not completed. `now` and `now_us` are readings of both clocks at the same
-    /// time.
-    pub(crate) fn of(change: LeaderChange, now: Instant, now_us: u64) -> Option<ChangeTimes> {
-        let LeaderChange { noticed, elected: Some(elected), established: Some(established), committed } = change else {
-            return None;
-        };
-        Some(ChangeTimes {
-            noticed_us: now_us.saturating_sub(micros(now.since(noticed))),
-            elect: elected.since(noticed),
-            synchronise: established.since(elected),
-            first_commit: committed.map(|committed| committed.since(established)),
-        })
-    }
-
-    fn phases(&self) -> impl Iterator<Item = (&'static str, Duration)> + use<> {
-        let known = [("elect", self.elect), ("synchronise", self.synchronise)];
-        known.into_iter().chain(self.first_commit.map(|took| ("first_commit", took)))
-    }
-}
-
 /// Returns names and values for mntr, in microseconds.
-pub(crate) fn lines(change: Option<ChangeTimes>) -> Vec<(String, u64)> {
+pub fn lines(change: Option<ChangeTimes>) -> Vec<(String, u64)> {
     let Some(change) = change else { return Vec::new() };
     let mut lines = vec![("leader_change_noticed_us".to_owned(), change.noticed_us)];
     lines.extend(change.phases().map(|(phase, took)| (format!("leader_change_{phase}_us"), micros(took))));
@@ -431,10 +394,6 @@ pub(super) fn change(change: Option<ChangeTimes>) -> [Family; 2] {
     ]
 }
 
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
 // Metrics that every process exports under the same names.
 
 /// Returns metrics of the process, named as in Prometheus' own client libraries.
@@ -458,7 +417,7 @@ pub fn process(descriptors: &Descriptors) -> Vec<Family> {
 }
 
 /// Returns the resident memory of this process in bytes; 0 if the system does not tell.
-pub(crate) fn resident_bytes() -> u64 {
+pub fn resident_bytes() -> u64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     Process::of(&stat, "", ticks_per_second(), page_bytes()).resident_bytes as u64
 }
@@ -505,6 +464,8 @@ fn page_bytes() -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_core::ids::Instant;
+    use ringkeeper_core::zab::LeaderChange;
 
     const CHANGE: LeaderChange = LeaderChange {
         noticed: Instant(5_000_000),

@@ -1,6 +1,7 @@
 //! Metrics of a server with `takeover.from`.
 
-use super::{Family, TakeoverMeasures, TakeoverStage};
+use super::Family;
+use crate::model::{TakeoverMeasures, TakeoverStage};
 
 pub(super) fn families(takeover: TakeoverMeasures) -> [Family; 5] {
     let flag = |is: bool| f64::from(u8::from(is));

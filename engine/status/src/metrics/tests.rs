@@ -1,11 +1,12 @@
 //! Checks the rules that all families obey.
 
 use super::page::{OWN_LINES, page};
-use super::{AdminMeasures, ChangeTimes, ExecutorLoad, Loaded, Measures, Series, families, own_lines, prometheus};
-use crate::config::{Config, Inputs};
-use crate::four_letter::{Members, Mode, Snapshot};
-use crate::reload::{MemoryUse, own_metrics};
-use crate::reports::ClientLoad;
+use super::{Series, families, own_lines, prometheus};
+use crate::metrics::own_metrics;
+use crate::model::{
+    AdminMeasures, ChangeTimes, ClientLoad, ExecutorLoad, Loaded, Measures, Members, MemoryUse, Mode, ServerStatus,
+};
+use ringkeeper_config::{Config, Inputs};
 use ringkeeper_core::frontend::{FrontendMeasures, LimitCounts};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Epoch, ServerId, Zxid};
@@ -19,9 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-fn leader() -> Snapshot {
+fn leader() -> ServerStatus {
     let measures = Box::new(measures());
-    Snapshot { serving: true, answers: true, mode: Mode::Leader, measures, ..Snapshot::default() }
+    ServerStatus { serving: true, answers: true, mode: Mode::Leader, measures, ..ServerStatus::default() }
 }
 
 /// Returns a distribution with this number of values, each of a second.
@@ -109,13 +110,13 @@ fn learner(id: u8, votes: bool, up_to_date: bool) -> Learner {
 fn text(mode: Mode) -> String {
     let learners =
         vec![learner(2, true, true), learner(3, true, false), learner(4, false, true), learner(5, false, true)];
-    let server = Snapshot {
+    let server = ServerStatus {
         mode,
         serving: true,
         answers: true,
         measures: Box::new(measures()),
         learners,
-        ..Snapshot::default()
+        ..ServerStatus::default()
     };
     prometheus::text(&families(&server))
 }
@@ -215,21 +216,22 @@ fn zookeepers_names_have_what_they_mean_there() {
 
 #[test]
 fn beans_attributes_have_the_gauges_values() {
-    let server = Snapshot { answers: true, mode: Mode::Follower, server_id: 2, watch_count: 7, ..Snapshot::default() };
-    let told = |server: &Snapshot| prometheus::text(&families(server));
+    let server =
+        ServerStatus { answers: true, mode: Mode::Follower, server_id: 2, watch_count: 7, ..ServerStatus::default() };
+    let told = |server: &ServerStatus| prometheus::text(&families(server));
     let labels = "{server_id=\"2\",member_type=\"Follower\"}";
     for (name, value) in [("inmemorydatatree_watchcount", 7.0), ("watchcount", 7.0), ("nodecount", 1.0)] {
         assert_values(&told(&server), &[(&format!("zookeeper_{name}{labels}"), value)]);
     }
-    let alone = Snapshot { mode: Mode::Standalone, ..server.clone() };
+    let alone = ServerStatus { mode: Mode::Standalone, ..server.clone() };
     assert_values(&told(&alone), &[("zookeeper_watchcount", 7.0)]);
-    let without_leader = Snapshot { answers: false, ..server };
+    let without_leader = ServerStatus { answers: false, ..server };
     assert!(!told(&without_leader).lines().any(|line| line.starts_with("zookeeper_")));
 }
 
 #[test]
 fn mntr_has_the_limits_under_names_of_ours() {
-    let server = Snapshot { measures: Box::new(measures()), ..Snapshot::default() };
+    let server = ServerStatus { measures: Box::new(measures()), ..ServerStatus::default() };
     let lines = own_metrics(&server);
     let told: Vec<String> = lines.iter().take(10).map(|(name, count)| format!("{name} {count}")).collect();
     assert_eq!(
@@ -267,19 +269,20 @@ fn names_are_unique_and_told_by_their_form() {
 // The page `docs/metrics.md`.
 
 /// Returns the leader of an ensemble that has every metric, each with at least one series.
-fn leader_with_all_metrics() -> Snapshot {
+fn leader_with_all_metrics() -> ServerStatus {
     let file = "dataDir=/nowhere\nserver.id=1\nserver.1=a:2888:3888\nserver.2=b:2888:3888\nserver.3=c:2888:3888\n";
     let inputs = Inputs { file: Some(("zoo.cfg".into(), file.into())), ..Inputs::default() };
     let (config, _) = Config::load(&inputs, 2).unwrap();
     let mut measures = Measures { certificate_seconds: Some(1), clock_difference_ms: Some(1), ..self::measures() };
     measures.frontend.quota_exceeded.insert("app".into(), 1);
-    let stage = super::TakeoverStage::Copying;
-    measures.takeover = Some(super::TakeoverMeasures { stage, is_following: true, lag: 1, differs: false, fenced: 1 });
+    let stage = crate::model::TakeoverStage::Copying;
+    measures.takeover =
+        Some(crate::model::TakeoverMeasures { stage, is_following: true, lag: 1, differs: false, fenced: 1 });
     let (name, busy) = ("replica".to_owned(), Duration::ZERO);
     measures.executors.push(ExecutorLoad { name, turns: 1, busy, long_iterations: 0, long_time: Duration::ZERO });
     let phase = Duration::from_millis(1);
     let change = ChangeTimes { noticed_us: 1, elect: phase, synchronise: phase, first_commit: Some(phase) };
-    Snapshot {
+    ServerStatus {
         role: Some(RoleChange::Leading { epoch: Epoch(1) }),
         learners: vec![learner(2, true, true)],
         members: config.ensemble.map(|ensemble| Members::of(&ensemble, None)),
@@ -293,7 +296,7 @@ fn leader_with_all_metrics() -> Snapshot {
 
 /// Returns the groups of ZooKeeper's metrics that this server lacks, each with what to use instead.
 fn missing() -> Vec<(&'static str, Vec<&'static str>)> {
-    let list = include_str!("../../tests/monitoring/provider.txt");
+    let list = include_str!("../../../server/tests/monitoring/provider.txt");
     let groups = list.split("\n= ").skip(1).filter_map(|group| group.split_once('\n'));
     let names = |lines: &'static str| lines.lines().filter_map(|line| line.split_whitespace().next()).collect();
     groups.filter(|(instead, _)| *instead != "served").map(|(instead, lines)| (instead, names(lines))).collect()
@@ -322,7 +325,7 @@ fn the_page_in_the_repository_is_current() {
 fn every_family_is_documented() {
     let page = current_page();
     let modes = [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly];
-    for server in modes.map(|mode| Snapshot { mode, ..leader() }) {
+    for server in modes.map(|mode| ServerStatus { mode, ..leader() }) {
         let families = families(&server);
         let missing: Vec<&str> =
             families.iter().map(|family| family.name).filter(|name| !page.contains(&format!("`{name}`"))).collect();

@@ -2,9 +2,9 @@
 //!
 //! Source of the names: `ZooKeeperServer.dumpMonitorValues`, `LeaderZooKeeperServer`, `ServerMetrics`.
 
+use super::Family;
 use super::prometheus::{Depth, Unit};
-use super::{Family, Loaded};
-use crate::four_letter::{Mode, Snapshot};
+use crate::model::{Loaded, Mode, ServerStatus};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::LearnerStatus;
@@ -13,7 +13,7 @@ use ringkeeper_core::zab::LearnerStatus;
 pub type Gauge = (&'static str, &'static str, String);
 
 /// Returns the gauges in the order of ZooKeeper's mntr, those of a leader last.
-pub fn gauges(server: &Snapshot) -> Vec<Gauge> {
+pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
     let latency = &server.latency;
     let mut all = vec![
         ("ephemerals_count", "Number of ephemeral znodes.", server.ephemeral_count.to_string()),
@@ -66,7 +66,7 @@ pub fn gauges(server: &Snapshot) -> Vec<Gauge> {
     all
 }
 
-fn leader_gauges(server: &Snapshot) -> [Gauge; 9] {
+fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
     let count = |wanted: &dyn Fn(&LearnerStatus) -> bool| {
         server.learners.iter().filter(|learner| wanted(&learner.status)).count().to_string()
     };
@@ -98,7 +98,7 @@ pub(super) fn gauge_families(gauges: &[Gauge]) -> Vec<Family> {
     gauges.iter().map(|(name, help, value)| Family::gauge(name, help, number(value))).collect()
 }
 
-pub(super) fn counters(server: &Snapshot) -> Vec<Family> {
+pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
     let (backend, frontend, sockets) = (&server.measures.io, &server.measures.frontend, &server.measures.sockets);
     let limits = &server.measures.limits;
     let (replica, stages, synced) = (&backend.replica, &backend.stages, backend.synchronised);
@@ -178,7 +178,7 @@ pub(super) fn counters(server: &Snapshot) -> Vec<Family> {
 }
 
 /// Returns ZooKeeper's metrics of quotas, grouped by child of the root.
-pub(super) fn quotas(server: &Snapshot) -> [Family; 5] {
+pub(super) fn quotas(server: &ServerStatus) -> [Family; 5] {
     let gauges = |name, help, of: fn(&NamespaceQuota) -> i64| {
         Family::gauges(name, help, "key", server.quotas.iter().map(|(key, quota)| (key.clone(), of(quota) as f64)))
     };
@@ -214,7 +214,7 @@ pub(super) fn quotas(server: &Snapshot) -> [Family; 5] {
     ]
 }
 
-pub(super) fn summaries(server: &Snapshot) -> Vec<Family> {
+pub(super) fn summaries(server: &ServerStatus) -> Vec<Family> {
     let (backend, frontend) = (&server.measures.io, &server.measures.frontend);
     let (log, stages) = (&backend.log, &backend.stages);
     let [created, deleted, changed, children] = &frontend.told;

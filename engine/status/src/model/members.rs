@@ -1,6 +1,6 @@
 //! Members of an ensemble, as one of its servers shows them.
 
-use crate::config::{Address, Ensemble, Member};
+use ringkeeper_config::{Address, Ensemble, Member};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership;
 use ringkeeper_core::replica::CurrentMembership;
@@ -63,7 +63,7 @@ fn shown(id: u8, member: &membership::Member) -> Member {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Inputs};
+    use ringkeeper_config::{Config, Inputs};
     use ringkeeper_core::membership::Membership;
     use std::sync::Arc;
 

@@ -1,10 +1,18 @@
-//! Facts that the four-letter words show, as plain data. The server fills in those that [`Word::needs`](super::Word::needs)
-//! names.
+//! The status of a server, as plain data. The daemon fills in the parts that [`Needs`] names.
 
-use super::Members;
-use crate::config::Settings;
-use crate::metrics::{ChangeTimes, Measures, SlowEntry};
-use crate::reports::ClientLoad;
+mod measures;
+mod members;
+mod needs;
+
+pub(crate) use measures::micros;
+pub use measures::{
+    AdminMeasures, ChangeTimes, ClientLoad, ExecutorLoad, Loaded, Measures, MemoryUse, SlowEntry, TakeoverMeasures,
+    TakeoverStage, named,
+};
+pub use members::Members;
+pub use needs::{Needs, Reset};
+
+use ringkeeper_config::Settings;
 use ringkeeper_core::acl::AclRef;
 use ringkeeper_core::frontend::{ConnInfo, HotPaths, Latency as CoreLatency, ResponseSize};
 use ringkeeper_core::ids::{Epoch, Instant, ServerId, SessionId, WallMs, Zxid};
@@ -61,7 +69,7 @@ pub struct Latency {
 
 /// Facts about a running server at one moment.
 #[derive(Debug, Clone, Default)]
-pub struct Snapshot {
+pub struct ServerStatus {
     /// True if the server takes requests: it leads, or it follows and is up to date.
     pub serving: bool,
     /// True once the ensemble has ended its service, as a ZooKeeper ensemble goes on with its data.
@@ -179,9 +187,9 @@ pub struct Snapshot {
     pub settings: Arc<Settings>,
 }
 
-impl Snapshot {
+impl ServerStatus {
     /// Returns the reason why the server does not serve, if it is known: a short phrase, a colon, details.
-    pub(crate) fn why_not_serving(&self) -> Option<String> {
+    pub fn why_not_serving(&self) -> Option<String> {
         match (self.log_room, &*self.why_no_leader) {
             (false, _) => Some("disk full: no space for the transaction log".to_owned()),
             (true, "") => None,
@@ -190,14 +198,14 @@ impl Snapshot {
     }
 }
 
-impl Snapshot {
+impl ServerStatus {
     /// Returns true if this server's ensemble has the other one as a member. Others may follow, too, where members can change.
-    pub(crate) fn is_member(&self, id: ServerId) -> bool {
+    pub fn is_member(&self, id: ServerId) -> bool {
         self.members.as_ref().is_none_or(|members| members.get(id.0).is_some())
     }
 
     /// Returns the number of nodes as ZooKeeper counts them: its table holds the root twice, as "" and as "/".
-    pub(crate) fn shown_node_count(&self) -> u64 {
+    pub fn shown_node_count(&self) -> u64 {
         self.node_count + 1
     }
 }

@@ -8,7 +8,7 @@ mod settings;
 
 use super::machine::Machine;
 use super::{Loss, NotKeeper, Translated, translate_on};
-use crate::config::properties;
+use crate::properties;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -3,12 +3,12 @@
 use super::{Asked, Refused};
 use crate::admin::context::NoFacts;
 use crate::admin::http::status;
-use crate::config::keys;
-use crate::four_letter::Snapshot;
+use ringkeeper_config::keys;
 use ringkeeper_core::acl::{Acl, AclRef, Id, allows, perms};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::VisibleNode;
 use ringkeeper_core::jute::AclItem;
+use ringkeeper_status::ServerStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::borrow::Cow;
@@ -79,7 +79,7 @@ pub(super) struct Rights {
 }
 
 impl Rights {
-    pub(super) fn of(asked: &Asked<'_>, server: &Snapshot) -> Result<Rights, Refused> {
+    pub(super) fn of(asked: &Asked<'_>, server: &ServerStatus) -> Result<Rights, Refused> {
         Ok(Rights { who: asked.reader()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
     }
 

@@ -4,7 +4,7 @@ use super::{reject, visits};
 use crate::admin::context::AdminContext;
 use crate::admin::http::{Method, Request, Response, status};
 use crate::admin::routes::BodyLimit;
-use crate::config::keys;
+use ringkeeper_config::keys;
 
 pub(super) const EXPIRED: &str = "the console session has expired: reload the page";
 

@@ -4,15 +4,15 @@ use super::acl::{self, Entry, Rights};
 use super::{Asked, Refused, Told, tree};
 use crate::admin::context::NoFacts;
 use crate::admin::http::status;
-use crate::admin::own_session::{Failed, OwnSession};
-use crate::admin::visibility::lacks_authentication;
-use crate::config::keys;
-use crate::four_letter::Snapshot;
+use crate::monitoring::visibility::lacks_authentication;
+use crate::own_session::{Failed, OwnSession};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use ringkeeper_config::keys;
 use ringkeeper_core::acl::{Acl, Id, Schemes, fixup};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::jute::{Create, List, OpCode, PREFIX_LEN, Request, Response, SetData, append_request};
+use ringkeeper_status::ServerStatus;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -27,7 +27,7 @@ impl From<Failed> for Refused {
             Failed::Refused { code: Some(code), .. } => code.into(),
             refused @ Failed::Refused { .. } => Refused::new(status::CONFLICT, refused),
             Failed::Lost(error) => {
-                tracing::info!(%error, "no response to a write from the console");
+                info!(%error, "no response to a write from the console");
                 let why = "no response, possibly because there is no leader: check whether the change was applied";
                 Refused::new(status::SERVICE_UNAVAILABLE, why)
             }
@@ -59,7 +59,7 @@ pub(super) fn session(asked: &Asked<'_>) -> Result<OwnSession, Refused> {
 }
 
 /// Refuses a request that is longer than a client's may be: the server would close the session without a reply.
-fn check_length(request: &Request<'_>, server: &Snapshot) -> Result<(), Refused> {
+fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), Refused> {
     let mut bytes = Vec::new();
     append_request(&mut bytes, 0, request);
     let (length, limit) = (bytes.len() - PREFIX_LEN, server.settings.int(&keys::MAX_BUFFER));

@@ -2,18 +2,19 @@
 
 use super::problems::{self, Server};
 use super::{Asked, Told, quorum};
-use crate::config::Member;
-use crate::four_letter::{Members, Mode, Needs};
-use crate::reports::{LinkState, Load, OLD, Report, SINCE_VERSION};
+use crate::executor::hooks::{LinkState, REPORTS_SINCE_VERSION};
+use crate::reports::{Load, OLD, Report};
+use ringkeeper_config::Member;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Membership, address};
 use ringkeeper_core::voters::VoterList;
+use ringkeeper_status::{Members, Mode, Needs};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::time::Duration;
 
 pub(super) fn now(asked: &Asked<'_>) -> Told {
-    let reports = &asked.context.status.reports;
+    let reports = &asked.context.reports;
     let mut last = reports.last();
     let facts = asked.context.ask(Needs::default(), None);
     let own = asked.own_number();
@@ -31,7 +32,7 @@ pub(super) fn now(asked: &Asked<'_>) -> Told {
         let state = match link {
             _ if id == own => State::Here,
             Some(LinkState::Down) => State::Away,
-            Some(LinkState::Up(version)) if version < SINCE_VERSION => State::Older,
+            Some(LinkState::Up(version)) if version < REPORTS_SINCE_VERSION => State::Older,
             _ if is_new => State::Here,
             _ => State::Silent,
         };
@@ -150,7 +151,7 @@ impl State {
 
 /// Returns the points of the history from the number `after` on. A load is a list of numbers, as there are many.
 pub(super) fn history(asked: &Asked<'_>) -> Value {
-    let (first, points) = asked.context.status.reports.history(asked.argument("after").parse().unwrap_or(0));
+    let (first, points) = asked.context.reports.history(asked.argument("after").parse().unwrap_or(0));
     let points = points.iter().map(|point| {
         let loads: serde_json::Map<String, Value> =
             point.loads.iter().map(|(server, load)| (server.to_string(), numbers(load))).collect();
@@ -169,8 +170,8 @@ fn numbers(load: &Load) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Inputs};
     use crate::reports::Lag;
+    use ringkeeper_config::{Config, Inputs};
 
     fn members(lines: &str) -> Members {
         let voters = "server.1=a:1:2;2181\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";

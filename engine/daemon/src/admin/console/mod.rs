@@ -23,12 +23,12 @@ mod visits;
 
 use super::context::{AdminContext, Caller, NoFacts};
 use super::http::{Method, Request, Response, Status, status};
-use super::visibility::{Viewer, lacks_certificate};
 use crate::executor::Reader;
-use crate::four_letter::Needs;
+use crate::monitoring::visibility::{Viewer, lacks_certificate};
 use crate::reports::{self, Answer, Wanted};
 use ringkeeper_core::acl::{Id, host_address};
 use ringkeeper_core::error_code::ErrorCode;
+use ringkeeper_status::Needs;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::sync::Mutex;
@@ -77,7 +77,7 @@ impl Asked<'_> {
 
     /// Asks this server and all others. Returns their answers, and false if some are missing.
     fn everywhere(&self, wanted: Wanted) -> Result<(Vec<(u8, Answer)>, bool), Refused> {
-        let (executors, reports) = (&self.context.executors, &self.context.status.reports);
+        let (executors, reports) = (&self.context.executors, &self.context.reports);
         if !self.context.progress.is_started() {
             return Err(NoFacts::Starting.into());
         }

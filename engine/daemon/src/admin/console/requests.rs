@@ -2,8 +2,9 @@
 
 use super::{Asked, Told};
 use crate::admin::context::NoFacts;
-use crate::config::keys;
-use crate::reports::{ClientLoad, Wanted};
+use crate::reports::Wanted;
+use ringkeeper_config::keys;
+use ringkeeper_status::ClientLoad;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -1,17 +1,16 @@
 //! Sessions of the ensemble with their connections, and what they hold and watch.
 
-use super::changes;
-use super::{Asked, Refused, Told};
+use super::{Asked, Refused, Told, changes};
 use crate::admin::context::NoFacts;
 use crate::admin::http::status;
-use crate::admin::own_session::OwnSession;
-use crate::admin::visibility::Viewer;
-use crate::four_letter::{Needs, Snapshot};
+use crate::monitoring::visibility::Viewer;
+use crate::own_session::OwnSession;
 use crate::reports::{Connected, MOST, SessionOrder, SessionQuery, Wanted, user_names};
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, WallMs};
 use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, ListedSession, Tree};
 use ringkeeper_core::work::Budget;
+use ringkeeper_status::{Needs, ServerStatus};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -19,7 +18,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns true if the visitor may see and change everything: the super user, and whoever the ACL of the root names
 /// with all permissions. An address does not replace required authentication.
-pub(super) fn may_do_all(asked: &Asked<'_>, server: &Snapshot) -> bool {
+pub(super) fn may_do_all(asked: &Asked<'_>, server: &ServerStatus) -> bool {
     Viewer::new(&asked.context.status, asked.who(), &server.root_acl).sees_everything()
 }
 
@@ -152,7 +151,7 @@ pub(super) fn end(asked: &Asked<'_>, body: &[u8]) -> Told {
         return Err(Refused::new(status::FORBIDDEN, why));
     }
     let (peer, user) = (asked.caller.addr, user_names(&asked.who()));
-    tracing::info!(%peer, user, session = %id, "closing a session at the request of a console user");
+    info!(%peer, user, session = %id, "closing a session at the request of a console user");
     let closed = close(asked, id);
     audit(asked, id, &closed);
     closed

@@ -4,7 +4,6 @@ use super::acl::{Entry, Rights, WithAcl};
 use super::{Asked, Refused, Told};
 use crate::admin::context::NoFacts;
 use crate::executor::Lane;
-use crate::four_letter::{Needs, Snapshot};
 use crate::reports::Wanted;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -15,6 +14,7 @@ use ringkeeper_core::ids::{Stat, Zxid};
 use ringkeeper_core::listing::{Slice, path_work};
 use ringkeeper_core::tree::{ChildCursor, Kind, QuotaUse, Tree};
 use ringkeeper_core::work::{self, Budget, Work};
+use ringkeeper_status::{Needs, ServerStatus};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -30,7 +30,7 @@ const LARGE_LIST: i32 = 10_000;
 const ACL_ENTRY: Work = 200;
 
 /// Returns this server's state. While it is not serving, its tree may be stale, and responses say so.
-pub(super) fn server(asked: &Asked<'_>) -> Result<Snapshot, NoFacts> {
+pub(super) fn server(asked: &Asked<'_>) -> Result<ServerStatus, NoFacts> {
     asked.context.ask(Needs::default(), None)
 }
 

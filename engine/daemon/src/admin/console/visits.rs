@@ -167,13 +167,13 @@ pub(super) fn log_in(asked: &Asked<'_>, visit: &Visit, body: &[u8]) -> Response 
         _ => context.access.digest.map(|digest| {
             digest.identities(
                 format!("{user}:{password}").as_bytes(),
-                context.access.super_digest.as_ref().map(crate::secret::Secret::expose),
+                context.access.super_digest.as_ref().map(ringkeeper_config::secret::Secret::expose),
             )
         }),
     };
     let Some(identities) = proved else {
         let user: String = user.chars().take(LOGGED_USER_CHARS).collect();
-        tracing::warn!(peer = %asked.caller.addr, user, "console login failed");
+        warn!(peer = %asked.caller.addr, user, "console login failed");
         return respond(Err(Refused::new(status::UNAUTHORIZED, "invalid user name or password")));
     };
     // A new cookie: whoever has injected the former one gets no rights by this login.

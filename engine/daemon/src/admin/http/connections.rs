@@ -40,7 +40,7 @@ impl Table {
         let candidates = self.entries.iter().filter(|(id, entry)| **id != spared && weight(entry) > 0);
         let victim = candidates.min_by_key(|(_, entry)| (entry.is_protected, usize::MAX - totals[&entry.peer.ip()]));
         let Some(entry) = victim.map(|(id, _)| *id).and_then(|id| self.entries.remove(&id)) else { return false };
-        tracing::warn!(peer = %entry.peer, limit, "HTTP port overloaded: closed the oldest connection of the busiest address");
+        warn!(peer = %entry.peer, limit, "HTTP port overloaded: closed the oldest connection of the busiest address");
         true
     }
 }

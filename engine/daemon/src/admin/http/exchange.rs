@@ -50,7 +50,7 @@ async fn handle(
     if route.checks_origin() {
         port.hosts.check(&request.provenance, caller.secure).map_err(|foreign| {
             let (host, origin) = request.provenance.names();
-            tracing::warn!(peer = %caller.addr, host, origin, error = %foreign, "admin request rejected");
+            warn!(peer = %caller.addr, host, origin, error = %foreign, "admin request rejected");
             route.reject(status::FORBIDDEN, foreign)
         })?;
     }
@@ -60,7 +60,7 @@ async fn handle(
         received = collected.await.map_err(|error| match error.kind() {
             ErrorKind::FileTooLarge => route.reject(status::CONTENT_TOO_LARGE, limit.error),
             ErrorKind::TimedOut => {
-                tracing::warn!(peer = %caller.addr, %error, "admin request timed out in its body");
+                warn!(peer = %caller.addr, %error, "admin request timed out in its body");
                 route.reject(status::REQUEST_TIMEOUT, format!("cannot receive the request body: {error}"))
             }
             _ => route.reject(status::BAD_REQUEST, format!("cannot receive the request body: {error}")),

@@ -8,11 +8,11 @@ use super::spelling::{self, AlwaysHttp11};
 use super::workers::Workers;
 use crate::admin::context::{AdminContext, Caller};
 use crate::admin::routes::Site;
-use crate::config::Address;
 use hyper::http::Extensions;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use ringkeeper_config::Address;
 use ringkeeper_net::{TlsEndpoint, begins_tls};
 use socket2::SockRef;
 use std::io;
@@ -104,7 +104,7 @@ async fn accept(listener: TcpListener, port: Arc<Port>) {
         let (socket, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::debug!(%error, "cannot accept a connection to the admin server");
+                debug!(%error, "cannot accept a connection to the admin server");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -115,7 +115,7 @@ async fn accept(listener: TcpListener, port: Arc<Port>) {
                 biased;
                 _ = evicted => {}
                 served = connection(socket, peer, &port, Arc::new(slot)) => if let Err(error) = served {
-                    tracing::debug!(%peer, %error, "admin server connection failed");
+                    debug!(%peer, %error, "admin server connection failed");
                 }
             }
         });
@@ -150,11 +150,11 @@ async fn connection(socket: TcpStream, addr: SocketAddr, port: &Port, slot: Arc<
             request(stream, caller, port, &slot).await
         }
         Ok(Err((error, socket))) => {
-            tracing::info!(%addr, %error, "TLS handshake failed on the admin server");
+            info!(%addr, %error, "TLS handshake failed on the admin server");
             close(socket).await
         }
         Err(_) => {
-            tracing::info!(%addr, error = %"the TLS handshake timed out", "TLS handshake failed on the admin server");
+            info!(%addr, error = %"the TLS handshake timed out", "TLS handshake failed on the admin server");
             Ok(())
         }
     }
@@ -184,7 +184,7 @@ async fn request(
     match served {
         // After a parse error, hyper has sent a response.
         Err(error) if !error.is_parse() => return Err(io::Error::other(format!("{:#}", anyhow::Error::new(error)))),
-        Err(error) => tracing::debug!(%peer, %error, "malformed HTTP request"),
+        Err(error) => debug!(%peer, %error, "malformed HTTP request"),
         Ok(()) => {}
     }
     close(stream).await

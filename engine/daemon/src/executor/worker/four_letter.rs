@@ -2,18 +2,24 @@
 //! formatted and freed by a thread, and sent in chunks.
 
 use super::Worker;
-use crate::admin::{Viewer, leadership};
-use crate::executor::status::{AdminCommand, Lane, ServerStatus};
+use crate::executor::context::ServerContext;
+use crate::executor::hooks::StatusRequest;
+use crate::executor::queries::{AdminCommand, Lane};
 use crate::executor::{First, until_first};
-use crate::four_letter::{Opening, Snapshot, Whitelist, Word, answer};
+use ringkeeper_config::four_letter::{Opening, Whitelist, Word};
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_node::Clock as _;
 use ringkeeper_runtime::{sleep, yield_to_io};
+use ringkeeper_status::four_letter::answer;
+use ringkeeper_status::{Needs, Reset, ServerStatus};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
+
+/// Log filters name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "ringkeeper::executor::worker::words";
 
 /// Bytes of a response that are sent, and encrypted, at once.
 const CHUNK: usize = 256 << 10;
@@ -36,8 +42,8 @@ struct Request {
 }
 
 impl Request {
-    fn response(self, status: &ServerStatus, server: Option<Snapshot>) -> Vec<u8> {
-        let reason = server.as_ref().filter(|server| !server.answers).and_then(Snapshot::why_not_serving);
+    fn response(self, status: &ServerContext, server: Option<ServerStatus>) -> Vec<u8> {
+        let reason = server.as_ref().filter(|server| !server.answers).and_then(ServerStatus::why_not_serving);
         let server = server.filter(|server| server.answers);
         let mut text = answer(self.word, self.mask, self.admitted, &status.environment, server.as_ref());
         // This line is for people: programs only look at the line before.
@@ -56,18 +62,18 @@ impl Worker {
         };
         let status = &self.status;
         let snapshot = (word == Word::Csnp).then_some(AdminCommand::TakeSnapshot);
-        let command = word.resets().map(AdminCommand::Reset).or(snapshot);
+        let command = Reset::of(word).map(AdminCommand::Reset).or(snapshot);
         let request = Request { word, mask, admitted: status.live.current().words, command };
         let mut last = if !request.admitted.admits(word) || self.stopping.get() {
             request.response(status, None)
-        } else if let Some(lane) = Lane::of(word.needs(), command) {
+        } else if let Some(lane) = Lane::of(Needs::of(word), command) {
             self.stream(conn, request, lane).await.unwrap_or_default()
         } else {
-            let facts = self.executors.ask(word.needs(), command).answered().await;
-            let server = facts.map(|facts| status.completed(facts, word.needs()));
+            let facts = self.executors.ask(Needs::of(word), command).answered().await;
+            let server = facts.map(|facts| status.completed(facts, Needs::of(word)));
             let successors = server.as_ref().map(|server| server.successors(word)).unwrap_or_default();
             if !successors.is_empty() {
-                leadership::move_to(successors, &status.progress);
+                status.monitoring.transfer_leadership(successors, &status.progress);
             }
             request.response(status, server)
         };
@@ -85,15 +91,16 @@ impl Worker {
         let (status, executors) = (Arc::clone(&self.status), self.executors.clone());
         let build = move || {
             let bypasses_acls = request.admitted.bypasses_acls(request.word);
-            let viewer = if bypasses_acls { Viewer::Everything } else { Viewer::anonymous(&status) };
-            let server = status.collect(&viewer, &executors, request.word.needs(), request.command, EXECUTOR_TIMEOUT);
+            let (needs, command) = (Needs::of(request.word), request.command);
+            let wanted = StatusRequest { needs, command, bypasses_acls, timeout: EXECUTOR_TIMEOUT };
+            let server = status.monitoring.collect(&status, &executors, wanted);
             let response = request.response(&status, server);
             // Sending fails once the executor has dropped the connection.
             let _ = response.chunks(CHUNK).try_for_each(|chunk| sender.blocking_send(chunk.to_vec()));
             drop((response, permit));
         };
         if let Err(error) = ringkeeper_runtime::spawn_thread("four-letter", build) {
-            tracing::warn!(%error, word = request.word.name(), "cannot start a thread for a four-letter command");
+            tracing::warn!(target: LOG_TARGET, %error, word = request.word.name(), "cannot start a thread for a four-letter command");
             return None;
         }
         let sockets = self.sockets.get()?;

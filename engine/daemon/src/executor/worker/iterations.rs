@@ -4,9 +4,10 @@
 //! TLS handshakes, links to peers. It also includes idle time, but at most one [`TICK`], as every tick starts an iteration.
 
 use crate::executor::TICK;
-use crate::metrics::{ExecutorLoad, thread_time};
 use ringkeeper_core::ids::{Instant, SessionId};
 use ringkeeper_core::work::Cause;
+use ringkeeper_host::clock::thread_time;
+use ringkeeper_status::ExecutorLoad;
 use std::time::Duration;
 
 /// Duration from which an iteration is long.
@@ -70,7 +71,7 @@ pub(in crate::executor) struct LongIteration {
 impl LongIteration {
     pub(in crate::executor) fn log(&self, executor: &str) {
         let request = self.request.as_ref();
-        tracing::warn!(
+        warn!(
             executor,
             ms = self.wall.as_millis() as u64,
             cpu_ms = self.cpu.as_millis() as u64,

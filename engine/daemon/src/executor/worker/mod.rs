@@ -1,17 +1,18 @@
 //! Runs an executor: its event loop, the sockets that it reads and writes, and the time of its next turn. Serves the executor
 //! that does all (`client.cores=0`), that of the replica, and those of clients.
 
+mod four_letter;
 pub(super) mod iterations;
 mod tick;
-mod words;
 
+use super::client_facts::ClientFacts;
+use super::context::ServerContext;
 use super::link_executor::LinkExecutor;
-use super::status::{AdminCommand, ClientFacts, Executors, Facts, ServerStatus, StatusQuery, View};
+use super::queries::{AdminCommand, Executors, Facts, StatusQuery, View};
 use super::watchdog::WatchdogThread;
-use super::{Clock, First, TICK, until_first};
-use crate::four_letter::{Clocks, Reset};
+use super::{First, TICK, until_first};
+use crate::executor::slow_log::SlowLog;
 use crate::membership_files::MembershipFiles;
-use crate::metrics::{ExecutorLoad, SlowLog, thread_time};
 use crate::reload::{Follower, LimitWarnings};
 use crate::sasl::LoginFailures;
 use iterations::{Heaviest, Iterations, Phase};
@@ -20,10 +21,12 @@ use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::work::{self, Work};
+use ringkeeper_host::clock::{Clock, thread_time};
 use ringkeeper_net::links::Heartbeats;
 use ringkeeper_net::{Frames, Service, Signal, Sockets, SocketsConfig};
 use ringkeeper_node::{Clock as _, EventLoop, Halted, PeerLinks, REPLICA};
 use ringkeeper_runtime::{sleep, spawn_local, yield_to_io};
+use ringkeeper_status::{Clocks, ExecutorLoad, Reset};
 use ringkeeper_txnlog::Log;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -47,7 +50,7 @@ pub(super) struct Worker {
     due: Rc<Signal>,
     /// Set if this executor has clients.
     sockets: OnceCell<Rc<Sockets>>,
-    status: Arc<ServerStatus>,
+    status: Arc<ServerContext>,
     live: Follower,
     warnings: LimitWarnings,
     login_failures: RefCell<LoginFailures>,
@@ -76,7 +79,7 @@ impl Worker {
         number: usize,
         event_loop: EventLoop,
         executors: Executors,
-        status: Arc<ServerStatus>,
+        status: Arc<ServerContext>,
         clock: Clock,
     ) -> Rc<Worker> {
         Rc::new_cyclic(|this| Worker {
@@ -221,7 +224,7 @@ impl Worker {
             match MembershipFiles::start(&self.status.live.current().settings, ensemble) {
                 Ok(files) => assert!(self.membership_files.set(files).is_ok(), "links are made once"),
                 Err(error) => {
-                    tracing::error!(%error, "membership changes will not be written to the configuration files")
+                    error!(%error, "membership changes will not be written to the configuration files")
                 }
             }
         }

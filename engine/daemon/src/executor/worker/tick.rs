@@ -41,7 +41,7 @@ impl Worker {
             self.warnings.tell(now, frontend.limit_counts());
             self.login_failures.borrow_mut().tell(now, frontend.take_auth_failures());
             for client in frontend.take_confused() {
-                tracing::error!(%client, "internal error: a response did not match the client's request; closed the \
+                error!(%client, "internal error: a response did not match the client's request; closed the \
                                           connection. Please report this bug");
             }
             sockets.tick(now);

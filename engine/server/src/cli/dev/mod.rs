@@ -3,12 +3,12 @@
 mod fleet;
 
 use super::{option, switch};
-use crate::exit::Status;
-use crate::scratch::Scratch;
 use anyhow::bail;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use fleet::Fleet;
+use ringkeeper_config::exit::Status;
+use ringkeeper_host::scratch::Scratch;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, TcpListener};
@@ -280,7 +280,7 @@ fn tail(text: &str, lines: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Inputs};
+    use ringkeeper_config::{Config, Inputs};
 
     fn plan(servers: u8) -> Plan {
         Plan {

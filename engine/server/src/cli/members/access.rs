@@ -1,7 +1,7 @@
 //! Ways to the servers: sessions, and questions without a session, with the login and the certificates of the command line.
 
-use crate::secret::Secret;
 use ringkeeper_client::{Client, Error, HostList, Login, Options, Tls};
+use ringkeeper_config::secret::Secret;
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::membership::Membership;
 use ringkeeper_top::model::PollResult;

@@ -12,12 +12,13 @@ mod survey;
 
 use super::ensemble::{seconds, seconds_option};
 use super::{option, print, shell, switch, tls_arguments, tls_given};
-use crate::exit::Status;
 use access::{Access, Current};
 use change::{Change, Line, Wish, undo};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
-use ringkeeper_client::{self as client, Client, Error, HostList, Tls, code};
+use ringkeeper_client as client;
+use ringkeeper_client::{Client, Error, HostList, Tls, code};
+use ringkeeper_config::exit::Status;
 use ringkeeper_core::membership::Membership;
 use serde_json::json;
 use std::process::ExitCode;

@@ -2,11 +2,11 @@
 
 use super::{Progress, kinds, tell, tree_facts};
 use crate::cli::switch;
-use crate::offline::source::must_be_empty;
-use crate::offline::{source, zookeeper};
 use anyhow::Context as _;
 use clap::{ArgMatches, Command};
 use ringkeeper_core::ids::Zxid;
+use ringkeeper_offline::source::{self, must_be_empty};
+use ringkeeper_offline::zookeeper;
 use serde_json::json;
 use std::process::ExitCode;
 

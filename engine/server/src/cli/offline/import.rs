@@ -3,14 +3,15 @@
 use super::backup::Lockout;
 use super::{Progress, kinds, tell, tree_facts};
 use crate::cli::option;
-use crate::offline::source;
-use crate::offline::zookeeper::ZooKeeperDirs;
 use anyhow::Context as _;
 use clap::{ArgMatches, Command};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::jute::keeper::SERVED;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_zookeeper_files::{self as files, DigestCheck, Report, nodes};
+use ringkeeper_offline::source;
+use ringkeeper_offline::zookeeper::ZooKeeperDirs;
+use ringkeeper_zookeeper_files as files;
+use ringkeeper_zookeeper_files::{DigestCheck, Report, nodes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -2,15 +2,15 @@
 
 use super::{Progress, tell};
 use crate::cli::option;
-use crate::offline::Directories;
-use crate::offline::describe::{self, Object};
-use crate::offline::zookeeper::{self, ZooKeeperDirs};
 use anyhow::Context as _;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use ringkeeper_core::ids::{WallMs, Zxid};
+use ringkeeper_offline::Directories;
+use ringkeeper_offline::describe::{self, Object};
+use ringkeeper_offline::zookeeper::{self, ZooKeeperDirs};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery::Recovery;
 use ringkeeper_zookeeper_files::{Files as _, LogEnd, LogReader, log_zxid};

@@ -8,13 +8,14 @@ mod plan;
 mod remote;
 mod snapshot;
 
-use crate::exit::Status;
-use crate::offline::{Directories, describe};
 pub(super) use backup::Lockout;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use ringkeeper_config::exit::Status;
 use ringkeeper_core::tree::Tree;
+use ringkeeper_offline::{Directories, describe};
 use ringkeeper_txnlog::error::OpenError;
-use ringkeeper_zookeeper_files::{self as files, FileError, nodes};
+use ringkeeper_zookeeper_files as files;
+use ringkeeper_zookeeper_files::{FileError, nodes};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Write as _, stderr};

@@ -1,8 +1,8 @@
 //! The plan of a restore. It is shown before anything changes, and at a terminal the user must confirm it.
 
-use crate::offline::describe::moment;
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::Tree;
+use ringkeeper_offline::describe::moment;
 use ringkeeper_zookeeper_files::nodes;
 use std::collections::BTreeSet;
 use std::fmt;

@@ -3,10 +3,11 @@
 use super::import::Survey;
 use super::{counted, tell, tree_facts};
 use crate::cli::{option, switch};
-use crate::offline::describe;
-use crate::offline::source::{Source, names, read_snapshot};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use ringkeeper_core::tree::{Node, Tree};
+use ringkeeper_offline::describe;
+use ringkeeper_offline::directories::names;
+use ringkeeper_offline::source::{Source, read_snapshot};
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
 use ringkeeper_zookeeper_files::nodes;
 use serde_json::{Value, json};
@@ -157,7 +158,7 @@ fn check(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         }
     }
     sound &= report(path, counted("checking:", |step| source.read(step)), json)?;
-    Ok(if sound { ExitCode::SUCCESS } else { crate::exit::Status::Failed.into() })
+    Ok(if sound { ExitCode::SUCCESS } else { ringkeeper_config::exit::Status::Failed.into() })
 }
 
 /// Prints the result of a check. Returns true if the state is intact.

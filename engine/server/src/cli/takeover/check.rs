@@ -1,15 +1,15 @@
 //! `ringkeeper takeover check`: copies a ZooKeeper ensemble into memory, and tells what a takeover has to expect.
 
 use super::super::offline::{Lockout, tree_facts};
-use crate::config::Origin;
-use crate::takeover::dial::{Dialler, connect};
-use crate::takeover::follow::ORPHAN_TIMEOUT_MS;
-use crate::takeover::members::OldMembers;
-use crate::takeover::old_ensemble::OldEnsemble;
-use crate::tls::Renewals;
 use anyhow::Context as _;
 use clap::ArgMatches;
+use ringkeeper_config::Origin;
 use ringkeeper_core::tree::Tree;
+use ringkeeper_daemon::takeover::dial::{Dialler, connect};
+use ringkeeper_daemon::takeover::follow::ORPHAN_TIMEOUT_MS;
+use ringkeeper_daemon::takeover::members::OldMembers;
+use ringkeeper_daemon::takeover::old_ensemble::OldEnsemble;
+use ringkeeper_daemon::tls::Renewals;
 use ringkeeper_zookeeper_files::{into_tree, nodes};
 use ringkeeper_zookeeper_observer::{Joined, Learner, Start, State, Vote};
 use std::collections::BTreeMap;

@@ -2,12 +2,12 @@
 
 use super::list;
 use super::survey::{NewServer, Survey};
-use crate::config::takeover::origin;
-use crate::takeover::fence::{ENDS_WITHIN, OldServer};
-use crate::takeover::log_end::{Kinship, LogEnd};
-use crate::takeover::members::{OldMembers, is_same};
-use crate::takeover::receipt::MOST_BYTES;
 use anyhow::Context as _;
+use ringkeeper_config::origin::origin;
+use ringkeeper_daemon::takeover::fence::{ENDS_WITHIN, OldServer};
+use ringkeeper_daemon::takeover::log_end::{Kinship, LogEnd};
+use ringkeeper_daemon::takeover::members::{OldMembers, is_same};
+use ringkeeper_daemon::takeover::receipt::MOST_BYTES;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

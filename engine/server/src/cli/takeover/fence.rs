@@ -3,13 +3,13 @@
 
 use super::survey::{NewServer, Survey};
 use super::{checks, list, numbers, pause, undo, urls};
-use crate::takeover::fence::{Fence, OldServer};
-use crate::takeover::log_end::LogEnd;
-use crate::takeover::receipt::Receipt;
-use crate::takeover::record::{ensemble_id, random};
 use anyhow::Context as _;
 use clap::ArgMatches;
 use ringkeeper_core::takeover::{Goal, Proposal};
+use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
+use ringkeeper_daemon::takeover::log_end::LogEnd;
+use ringkeeper_daemon::takeover::receipt::Receipt;
+use ringkeeper_daemon::takeover::record::{ensemble_id, random};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -10,11 +10,11 @@ mod undo;
 
 use super::admin_client::{self, Address};
 use super::{option, switch, tls_arguments, tls_given};
-use crate::config::takeover::parse;
-use crate::config::{Config, Inputs};
-use crate::exit::Status;
 use anyhow::Context as _;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use ringkeeper_config::exit::Status;
+use ringkeeper_config::origin::parse;
+use ringkeeper_config::{Config, Inputs};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -143,7 +143,7 @@ fn urls(arguments: &ArgMatches) -> impl Iterator<Item = &String> {
 
 /// Waits before the next question. The time varies, so that commands that run at once do not keep outbidding each other.
 fn pause() {
-    std::thread::sleep(Duration::from_millis(5 + crate::takeover::record::random() % 20));
+    std::thread::sleep(Duration::from_millis(5 + ringkeeper_daemon::takeover::record::random() % 20));
 }
 
 fn address(arguments: &ArgMatches, url: &str) -> anyhow::Result<Address> {

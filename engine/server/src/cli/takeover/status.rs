@@ -2,9 +2,9 @@
 
 use super::survey::{NewServer, Survey};
 use super::{address, facts, list, numbers, urls, zxid};
-use crate::takeover::requests::lag;
 use clap::ArgMatches;
 use ringkeeper_core::takeover::committed;
+use ringkeeper_daemon::takeover::requests::lag;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -163,7 +163,7 @@ fn before_the_cutover(survey: &Survey) -> String {
 mod tests {
     use super::*;
     use crate::cli::admin_client::Address;
-    use crate::takeover::record::{Progress, Record, Standing, ensemble_id};
+    use ringkeeper_daemon::takeover::record::{Progress, Record, Standing, ensemble_id};
 
     fn copying(server: u8) -> Value {
         let decision =

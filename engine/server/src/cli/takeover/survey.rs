@@ -2,16 +2,15 @@
 
 use super::{address, zxid};
 use crate::cli::admin_client::{self, Address, Body};
-use crate::takeover::fence::Fence;
-use crate::takeover::record::{Standing, Vote, is_successor};
 use clap::ArgMatches;
 use ringkeeper_core::takeover::{Ballot, Blocked, Fences, Goal, Proposal, Reply, Round};
+use ringkeeper_daemon::takeover::fence::Fence;
+use ringkeeper_daemon::takeover::record::{Standing, Vote, is_successor};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::mpsc::channel;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 /// Time for which other servers are awaited once a majority has answered. ZooKeeper may be down meanwhile.
 const GRACE: Duration = Duration::from_secs(1);

@@ -2,9 +2,9 @@
 
 use super::survey::{NewServer, Survey};
 use super::{pause, urls};
-use crate::takeover::fence::{Fence, OldServer};
 use clap::ArgMatches;
 use ringkeeper_core::takeover::{Blocked, Goal};
+use ringkeeper_daemon::takeover::fence::{Fence, OldServer};
 use std::process::ExitCode;
 
 /// Rounds after which no other command is taken to be in the way.

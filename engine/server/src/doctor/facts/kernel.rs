@@ -3,11 +3,11 @@
 #[cfg(test)]
 pub(in crate::doctor) use recorded::Recorded;
 
-use crate::executor;
+use ringkeeper_daemon::executor;
+use ringkeeper_host::procfs::{Files, status_field};
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fs;
 use std::hint::black_box;
 use std::time::Instant;
 
@@ -82,11 +82,6 @@ impl Kernel {
     }
 }
 
-/// Returns the value of the line that begins with the name and a colon.
-pub(super) fn status_field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
-}
-
 fn version(release: &str) -> Option<(u32, u32)> {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
@@ -135,45 +130,6 @@ fn synchronised() -> Option<bool> {
         libc::adjtimex(&raw mut timex)
     };
     (state >= 0).then_some(state != libc::TIME_ERROR)
-}
-
-// Files of /proc and /sys: the host's, or recorded ones in tests.
-
-/// Source of the files that are examined. Paths are absolute.
-pub(in crate::doctor) trait Files {
-    /// Returns the text of a file without white space around it; `None` if it is missing, not readable or empty.
-    fn text(&self, path: &str) -> Option<String>;
-    /// Returns the names in a directory, sorted.
-    fn names(&self, dir: &str) -> Vec<String>;
-    /// Resolves symbolic links; `None` if the path does not exist.
-    fn resolve(&self, path: &str) -> Option<String>;
-
-    /// Returns the content of a file that holds one number.
-    fn number(&self, path: &str) -> Option<u64> {
-        self.text(path)?.parse().ok()
-    }
-}
-
-pub(in crate::doctor) struct Host;
-
-impl Files for Host {
-    fn text(&self, path: &str) -> Option<String> {
-        let bytes = fs::read(path).ok()?;
-        let text = String::from_utf8_lossy(&bytes);
-        let text = text.trim();
-        (!text.is_empty()).then(|| text.to_owned())
-    }
-
-    fn names(&self, dir: &str) -> Vec<String> {
-        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-        names.sort_unstable();
-        names
-    }
-
-    fn resolve(&self, path: &str) -> Option<String> {
-        fs::canonicalize(path).ok()?.into_os_string().into_string().ok()
-    }
 }
 
 /// Returns the nearest existing directory: `dir` itself, or one above it.
@@ -290,6 +246,7 @@ impl Unit {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_host::procfs::Host;
 
     #[test]
     fn versions_of_all_distributions() {
@@ -311,7 +268,7 @@ mod tests {
 
     #[test]
     fn this_machine_has_a_clock() {
-        let mut kernel = Kernel::read(&super::super::kernel::Host);
+        let mut kernel = Kernel::read(&ringkeeper_host::procfs::Host);
         kernel.try_out();
         assert!(kernel.clock.read_ns.unwrap() > 0.0 && kernel.version.unwrap() >= (4, 0));
     }
@@ -367,7 +324,8 @@ mod tests {
 
 #[cfg(test)]
 mod recorded {
-    use super::Files;
+    use ringkeeper_host::procfs::Files;
+    use ringkeeper_host::procfs::Host;
     use std::collections::{BTreeMap, BTreeSet};
 
     /// Recorded files: a line `@ /path` and then the text, or `@ /path -> /target` for a symbolic link.

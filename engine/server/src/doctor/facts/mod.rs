@@ -7,12 +7,13 @@ mod storage;
 
 #[cfg(test)]
 pub(super) use kernel::Recorded;
-pub(super) use kernel::{Files, Host, Kernel, Limits, Unit};
+pub(super) use kernel::{Kernel, Limits, Unit};
 pub(super) use storage::{Listening, Network, Peer, Reached, Storage};
 
 use super::timing::Timing;
-use crate::config::{Config, DriverKind, Durability, Problems, driver_name, keys};
-use kernel::status_field;
+use ringkeeper_config::{Config, DriverKind, Durability, Problems, driver_name, keys};
+use ringkeeper_host::cgroup::{MEMORY, memory, quota, throttled};
+use ringkeeper_host::procfs::{Files, kib, status_field};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -307,74 +308,6 @@ fn runs(files: &dyn Files, name: &str) -> bool {
     processes.map(|pid| format!("/proc/{pid}/comm")).any(|path| files.text(&path).is_some_and(|comm| comm == name))
 }
 
-// cgroups v2 and v1: limits of this process's group and of those above it.
-
-/// Version 1 reports "no limit" as the largest number of pages.
-const UNLIMITED: u64 = 1 << 60;
-
-/// Returns the CPU quota, in CPUs; `None` if there is none.
-fn quota(files: &dyn Files) -> Option<f64> {
-    let unified = groups(files, "").into_iter().filter_map(|group| {
-        let text = files.text(&format!("{group}/cpu.max"))?;
-        let (quota, period) = text.split_once(' ')?;
-        Some(quota.parse::<f64>().ok()? / period.parse::<f64>().ok()?)
-    });
-    let split = groups(files, "cpu").into_iter().filter_map(|group| {
-        let quota: f64 = files.text(&format!("{group}/cpu.cfs_quota_us"))?.parse().ok()?;
-        let period: f64 = files.text(&format!("{group}/cpu.cfs_period_us"))?.parse().ok()?;
-        (quota > 0.0).then_some(quota / period)
-    });
-    unified.chain(split).filter(|processors| processors.is_finite()).min_by(f64::total_cmp)
-}
-
-/// Returns the number of times that the group was throttled for exhausting its CPU quota.
-fn throttled(files: &dyn Files) -> Option<u64> {
-    let groups = groups(files, "").into_iter().chain(groups(files, "cpu"));
-    let counts = groups.filter_map(|group| field(&files.text(&format!("{group}/cpu.stat"))?, "nr_throttled"));
-    counts.max()
-}
-
-/// Files of version 2 with a limit on memory: the hard one, and the one above which the kernel slows the group down.
-const MEMORY: [&str; 2] = ["memory.max", "memory.high"];
-
-/// Returns the lowest limit on memory in bytes; `None` if there is none. `names` are those of [`MEMORY`] that count.
-fn memory(files: &dyn Files, names: &[&str]) -> Option<u64> {
-    let unified =
-        groups(files, "").into_iter().flat_map(|group| names.iter().map(move |name| format!("{group}/{name}")));
-    let split = groups(files, "memory").into_iter().map(|group| format!("{group}/memory.limit_in_bytes"));
-    unified.chain(split).filter_map(|path| files.number(&path)).filter(|bytes| *bytes < UNLIMITED).min()
-}
-
-/// Returns the bytes that this process may use: the lowest limit of its cgroups, or else the memory of the machine.
-pub(crate) fn memory_limit() -> Option<u64> {
-    let machine = kib(&Host.text("/proc/meminfo").unwrap_or_default(), "MemTotal");
-    memory(&Host, &MEMORY[..1]).into_iter().chain(machine).min()
-}
-
-/// Returns the number after a name in lines of `name number`.
-fn field(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
-}
-
-/// Returns the directories of this process's group and of those above it. `controller` is empty for version 2.
-fn groups(files: &dyn Files, controller: &str) -> Vec<String> {
-    let text = files.text("/proc/self/cgroup").unwrap_or_default();
-    let path = text.lines().find_map(|line| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        controllers.split(',').any(|one| one == controller).then(|| path.trim_end_matches('/').to_owned())
-    });
-    let root = if controller.is_empty() { "/sys/fs/cgroup".to_owned() } else { format!("/sys/fs/cgroup/{controller}") };
-    let mut path = path.unwrap_or_default();
-    let mut all = Vec::new();
-    loop {
-        all.push(format!("{root}{path}"));
-        match path.rfind('/') {
-            Some(at) => path.truncate(at),
-            None => return all,
-        }
-    }
-}
-
 // Memory: the amount that a server can have, and the kernel's settings for it.
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -415,11 +348,6 @@ impl Memory {
     pub(in crate::doctor) fn usable(&self) -> Option<u64> {
         self.available.into_iter().chain(self.limit).min()
     }
-}
-
-/// Returns the bytes after a name in a file of `/proc`, which counts in KiB.
-pub(crate) fn kib(text: &str, name: &str) -> Option<u64> {
-    status_field(text, name)?.strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
 /// Returns the word in brackets.

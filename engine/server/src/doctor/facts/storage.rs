@@ -1,10 +1,12 @@
 //! Examines the storage of data and log: file system, devices below it, free space.
 
-use super::kernel::{Files, existing};
+use super::kernel::existing;
 use super::{Wanted, chosen, numbers};
-use crate::config::{Address, Config, Ensemble, address};
-use crate::directory::Mount;
-use crate::scratch::Scratch;
+use ringkeeper_config::address::address;
+use ringkeeper_config::{Address, Config, Ensemble};
+use ringkeeper_daemon::directory::Mount;
+use ringkeeper_host::procfs::Files;
+use ringkeeper_host::scratch::Scratch;
 use ringkeeper_net::listen;
 use ringkeeper_txnlog::disk::FsDisk;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statvfs, statx};
@@ -340,8 +342,9 @@ fn micros(time: Duration) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::kernel::{Host, Recorded};
+    use super::super::kernel::Recorded;
     use super::*;
+    use ringkeeper_host::procfs::Host;
     use std::net::TcpListener;
 
     const MOUNTS: &str = "22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw,discard\n\

@@ -2,10 +2,10 @@
 //! that is another one.
 
 use super::{bytes, micros};
-use crate::directory::Mount;
 use crate::doctor::facts::{Facts, Storage};
 use crate::doctor::timing::{Percentiles, Timing};
 use crate::doctor::{Severity, Verdict};
+use ringkeeper_daemon::directory::Mount;
 
 /// Alignment of the log's writes, bytes.
 const BLOCK: u64 = 4096;

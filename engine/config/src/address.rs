@@ -1,0 +1,43 @@
+//! A host and a port to listen on.
+
+pub use ringkeeper_core::membership::address;
+use std::net::SocketAddr;
+use std::net::ToSocketAddrs;
+use std::{fmt, io};
+
+/// Address of a port that the server listens on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Address {
+    /// `None` is every address of the machine.
+    pub host: Option<String>,
+    /// TCP port; 0 lets the system choose.
+    pub port: u16,
+}
+
+impl Address {
+    /// The socket addresses to try in turn. Without a host the first is `[::]`, which takes IPv4 too; where the machine has
+    /// no IPv6 the next one, `0.0.0.0`, does.
+    pub fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
+        match &self.host {
+            Some(host) => Ok((host.as_str(), self.port).to_socket_addrs()?.collect()),
+            None => Ok(every_address(self.port)),
+        }
+    }
+}
+
+/// Shows the address as configured.
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&address(self.host.as_deref().unwrap_or("*"), self.port))
+    }
+}
+
+/// Returns `[::]`, which accepts IPv4, too, and `0.0.0.0` for machines without IPv6.
+pub(crate) fn every_address(port: u16) -> Vec<SocketAddr> {
+    vec![SocketAddr::from(([0u16; 8], port)), SocketAddr::from(([0u8; 4], port))]
+}
+
+/// Removes the brackets that an IPv6 address may have.
+pub(crate) fn bare_host(text: &str) -> String {
+    text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text).to_owned()
+}

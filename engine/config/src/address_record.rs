@@ -1,0 +1,15 @@
+//! Reads the `server.N` entries with which a data directory last ran. The daemon writes this record.
+
+use crate::properties;
+use ringkeeper_core::membership::Membership;
+use std::fs;
+use std::path::Path;
+
+pub const FILE: &str = "addresses";
+
+/// Reads the record; `None` if there is none, or it is corrupt.
+pub fn recorded(dir: &Path) -> Option<Membership> {
+    let text = properties::decode(&fs::read(dir.join(FILE)).ok()?).ok()?.text;
+    let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("server.")).collect();
+    Some(Membership::read(&lines.join("\n"))?.0)
+}

@@ -1,0 +1,50 @@
+//! The server's configuration: `zoo.cfg` and Ringkeeper's own settings, from file, environment and command line.
+//!
+//! A setting is read in three steps:
+//!
+//! 1. [`keys`] declares it once, with its name, type, default and help text.
+//! 2. [`Settings`] holds the values that were given (`settings/reading.rs`), and picks the effective one.
+//! 3. `typed/build.rs` checks the settings together and builds [`Config`], which the rest of the server reads.
+//!
+//! [`keeper`] translates ClickHouse Keeper's configuration. [`exit`] and [`four_letter`] are here because the settings and
+//! their errors name exit statuses and four-letter words.
+//!
+//! This crate is internal: its API may change in any release.
+
+#![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
+
+pub mod address;
+pub mod address_record;
+pub mod exit;
+pub mod four_letter;
+pub mod keeper;
+pub mod origin;
+pub mod page;
+pub mod properties;
+pub mod secret;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod typed;
+mod unusable;
+
+pub use address::Address;
+pub use origin::Origin;
+pub use ringkeeper_txnlog::config::{DriverKind, Durability};
+pub use settings::key_type::{Key, server_names};
+pub use settings::masking::masked_file;
+pub use settings::problem::Problems;
+pub use settings::{Change, Inputs, Setting, Settings, Source, changes, key_type, keys};
+pub use typed::admin::Admin;
+pub use typed::ensemble::Ensemble;
+pub use typed::limits::Limits;
+pub use typed::membership::Member;
+pub use typed::peer_sasl::{OwnLogin, PeerSasl, login};
+pub use typed::reconfig::beside;
+pub use typed::sasl::{Logins, Sasl};
+pub use typed::tls::{CONVERT, ClientAuth, Password, PeerTls, Revocation, Store, Tls, Whom};
+pub use typed::{
+    Access, AlternativeName, Audit, Clients, Config, Data, Executors, Log, Logging, LoggingFormat, Profile,
+    RuntimeChoice, Sessions, Snapshots, TreeRules, driver_name, needs_uring,
+};
+pub use unusable::Unusable;

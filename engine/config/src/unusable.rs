@@ -1,0 +1,24 @@
+//! The error for a directory or a file that a setting names.
+
+use crate::exit::Status;
+use thiserror::Error;
+
+/// A directory, or a file with keys or certificates, that a setting names and that cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{setting} {wrong}; {remedy}")]
+pub struct Unusable {
+    /// The setting with its source and value: `zoo.cfg:3: dataDir=/data`.
+    pub setting: String,
+    /// Description of the problem; it continues the sentence that begins with the setting.
+    pub wrong: String,
+    pub remedy: String,
+    pub status: Status,
+}
+
+impl Unusable {
+    /// Describes a file from the configuration that does not have the expected content.
+    pub fn file(setting: &str, wrong: impl Into<String>, remedy: impl Into<String>) -> Unusable {
+        let (wrong, remedy, status) = (wrong.into(), remedy.into(), Status::Configuration);
+        Unusable { setting: setting.to_owned(), wrong, remedy, status }
+    }
+}

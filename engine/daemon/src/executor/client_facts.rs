@@ -1,0 +1,86 @@
+//! The part of a server's status that an executor with clients contributes.
+
+use ringkeeper_core::frontend::{Frontend, FrontendMeasures, FrontendStats, HotPaths, LimitCounts};
+use ringkeeper_core::ids::Instant;
+use ringkeeper_core::jute::keeper::Features;
+use ringkeeper_core::work::{self, Work};
+use ringkeeper_net::SocketStats;
+use ringkeeper_status::{ExecutorLoad, Latency, Needs, ServerStatus};
+
+/// Facts that an executor with clients knows.
+#[derive(Debug, Default)]
+pub(crate) struct ClientFacts {
+    stats: FrontendStats,
+    features: Features,
+    limits: LimitCounts,
+    measures: FrontendMeasures,
+    hot: HotPaths,
+    watches: usize,
+    pub(crate) executors: Vec<ExecutorLoad>,
+    pub(crate) sockets: SocketStats,
+    /// True if no more requests are taken.
+    pub(crate) stopping: bool,
+}
+
+impl ClientFacts {
+    /// Returns the counters of one frontend.
+    pub(crate) fn of(frontend: &Frontend, needs: Needs, now: Instant) -> ClientFacts {
+        let mut facts = ClientFacts {
+            stats: frontend.stats(),
+            features: frontend.keeper_features(),
+            limits: frontend.limit_counts(),
+            watches: frontend.watch_summary().watches,
+            ..ClientFacts::default()
+        };
+        if needs.metrics {
+            facts.measures = frontend.measures().clone();
+        }
+        if needs.paths {
+            facts.hot = frontend.hot_paths(now);
+        }
+        facts
+    }
+
+    /// Returns the part of the work of [`ClientFacts::of`] that depends on the clients.
+    pub(crate) fn work(&self) -> Work {
+        self.stats.connections as Work * work::NODE + work::bytes(self.hot.paths().map(str::len).sum())
+    }
+
+    /// Merges the facts of another executor into these.
+    pub(crate) fn joined(mut self, other: ClientFacts) -> ClientFacts {
+        self.stats.merge(&other.stats);
+        if self.features == Features::default() {
+            self.features = other.features;
+        }
+        self.limits.merge(&other.limits);
+        self.measures.merge(&other.measures);
+        self.hot.merge(other.hot);
+        self.watches += other.watches;
+        self.executors.extend(other.executors);
+        self.sockets.merge(&other.sockets);
+        self.stopping |= other.stopping;
+        self
+    }
+
+    /// Adds these facts to the replica's.
+    pub(crate) fn add_to(self, mut facts: ServerStatus) -> ServerStatus {
+        facts.serving &= !self.stopping;
+        facts.answers &= !self.stopping;
+        facts.features = self.features;
+        facts.latency = Latency::from(&self.stats.latency);
+        facts.received = self.stats.packets_received;
+        facts.sent = self.stats.packets_sent;
+        facts.alive_connections = self.stats.connections as u64;
+        facts.outstanding = self.stats.outstanding as u64;
+        facts.response_size = self.stats.response_size;
+        facts.auth_failed = self.stats.auth_failed;
+        facts.watch_count = self.watches as u64;
+        facts.hot = self.hot;
+        facts.measures.frontend = self.measures;
+        facts.measures.sockets = self.sockets;
+        facts.measures.limits = self.limits;
+        facts.measures.executors.extend(self.executors);
+        facts.measures.executors.sort_by(|a, b| a.name.cmp(&b.name));
+        facts
+    }
+}

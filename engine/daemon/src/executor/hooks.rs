@@ -1,0 +1,88 @@
+//! What the event loop calls in the features that are built on it. `start` supplies the implementations.
+//!
+//! In the other direction, the features query the event loop through [`Executors`].
+
+use super::context::{Progress, ServerContext};
+use super::queries::{AdminCommand, Executors};
+use ringkeeper_core::ids::ServerId;
+use ringkeeper_core::replica::{CopyReport, Input};
+use ringkeeper_status::{ClientLoad, Needs, ServerStatus, TakeoverMeasures};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// First version of the link protocol in which servers send reports.
+pub(crate) const REPORTS_SINCE_VERSION: u16 = 3;
+
+/// A source of transactions other than consensus: the ZooKeeper ensemble that is being taken over.
+pub(crate) trait ExternalSource: Debug + Send + Sync {
+    /// Starts to copy, until this server takes part in consensus. `sessions` are those that the copy has already; `None` if
+    /// this server takes part in consensus.
+    fn start(self: Arc<Self>, executors: Executors, sessions: Option<BTreeSet<i64>>) -> io::Result<()>;
+
+    /// Moves the copied transactions to the replica's inputs, before an iteration.
+    fn deliver(&self, inputs: &mut Vec<Input>);
+
+    /// Takes the replica's report after an iteration; `None` once this server takes part in consensus.
+    fn report(&self, report: Option<CopyReport>, digest: Option<u64>);
+
+    /// Returns true if this server's data does not come from the source, so it must not serve the source's clients.
+    fn is_unused(&self) -> bool;
+
+    /// Returns the metrics of the copy. `ensemble` is the ID of the ensemble that this server's data belongs to.
+    fn measures(&self, ensemble: u64) -> TakeoverMeasures;
+}
+
+/// Client ports that this server shares with another on its machine.
+pub(crate) trait PortSharing: Debug + Send + Sync {
+    /// Sets whether this server should listen on them. Called on every tick.
+    fn set_ours(&self, are_ours: bool);
+}
+
+/// State of the link to another server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LinkState {
+    Down,
+    /// Up, with this version of the link protocol.
+    Up(u16),
+}
+
+/// Monitoring messages that share the links between servers with consensus.
+pub(crate) trait PeerReports: Debug + Send + Sync {
+    /// Takes the current state of all links, by server.
+    fn set_links(&self, links: BTreeMap<u8, LinkState>);
+
+    /// Offers a message of another server. Returns false if it is not a monitoring message.
+    fn receive(&self, from: ServerId, message: &[u8]) -> bool;
+
+    /// Returns the next message for a single server.
+    fn next_outgoing(&self) -> Option<(ServerId, Vec<u8>)>;
+
+    /// Returns the newest report for all other servers and its number, if that is not `sent`.
+    fn to_send(&self, sent: u64) -> Option<(u64, Arc<[u8]>)>;
+
+    /// Returns the client addresses that have used most of this server's time recently, in descending order.
+    fn busiest_clients(&self) -> Vec<ClientLoad>;
+}
+
+/// The parts of four-letter words that take too long for an executor.
+pub(crate) trait Monitoring: Debug + Send + Sync {
+    /// Runs the command, and collects the status with its listings. Blocks, so no executor may call it. Returns `None` if an
+    /// executor does not respond in time.
+    fn collect(&self, context: &ServerContext, executors: &Executors, request: StatusRequest) -> Option<ServerStatus>;
+
+    /// Starts to transfer the leadership to the first of these servers that can lead. Does not block.
+    fn transfer_leadership(&self, successors: Vec<ServerId>, progress: &Arc<Progress>);
+}
+
+/// Parameters of [`Monitoring::collect`].
+pub(crate) struct StatusRequest {
+    pub(crate) needs: Needs,
+    pub(crate) command: Option<AdminCommand>,
+    /// True to list all paths; otherwise only those that an anonymous client may read.
+    pub(crate) bypasses_acls: bool,
+    /// Timeout for each response of an executor.
+    pub(crate) timeout: Duration,
+}

@@ -1,0 +1,45 @@
+//! The running server: executors that drive the pure core, and the services around them. [`start::run`] is the entry.
+//!
+//! | layer | modules |
+//! |---|---|
+//! | startup | `start` connects everything below |
+//! | features | `admin` (with the console), `reports`, `takeover`, `monitoring`, `own_session` |
+//! | event loop | `executor`, which calls the features only through the traits in `executor/hooks.rs` |
+//! | services | `audit`, `directory`, `logging`, `membership_files`, `reload`, `sasl`, `storage`, `tls` |
+//!
+//! A module imports only from its own layer and those below, without cycles. `.ci/layers` checks for cycles, and that the
+//! event loop imports no feature.
+//!
+//! **Where a setting is read.** `ringkeeper-config` parses and checks it. [`start`] passes it to the part that uses it;
+//! `reload` and `executor/worker/tick.rs` apply the settings that can change at run time.
+//!
+//! **Where a client is throttled.** `Worker::receive` in `executor/worker/mod.rs` stops reading a connection as soon as
+//! the core's `Frontend::accepts_input` returns false. `Worker::apply_limits` gives the frontend its limits, and
+//! `ringkeeper_net::ConnectionLimiter` rejects connections before they have a session.
+//!
+//! This crate is internal: its API may change in any release.
+
+#![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
+
+// First, because the other modules use its macros.
+#[macro_use]
+mod log_macros;
+
+mod admin;
+mod admission;
+mod audit;
+pub mod directory;
+pub mod error;
+pub mod executor;
+pub mod logging;
+mod membership_files;
+mod monitoring;
+mod own_session;
+mod read_policy;
+mod reload;
+mod reports;
+pub mod sasl;
+pub mod start;
+mod storage;
+pub mod takeover;
+pub mod tls;

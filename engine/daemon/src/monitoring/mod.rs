@@ -1,0 +1,30 @@
+//! Collects a server's status with its listings, limited to what the caller may see. Four-letter words, the admin server
+//! and the console all use it.
+
+mod leadership;
+mod listings;
+pub(crate) mod visibility;
+
+pub(crate) use listings::listed_connection;
+pub(crate) use visibility::Viewer;
+
+use crate::executor::hooks::{Monitoring, StatusRequest};
+use crate::executor::{Executors, Progress, ServerContext};
+use ringkeeper_core::ids::ServerId;
+use ringkeeper_status::ServerStatus;
+use std::sync::Arc;
+
+/// Serves the four-letter words that an executor cannot answer alone.
+#[derive(Debug)]
+pub(crate) struct Monitor;
+
+impl Monitoring for Monitor {
+    fn collect(&self, context: &ServerContext, executors: &Executors, request: StatusRequest) -> Option<ServerStatus> {
+        let viewer = if request.bypasses_acls { Viewer::Everything } else { Viewer::anonymous(context) };
+        context.collect(&viewer, executors, request.needs, request.command, request.timeout)
+    }
+
+    fn transfer_leadership(&self, successors: Vec<ServerId>, progress: &Arc<Progress>) {
+        leadership::move_to(successors, progress);
+    }
+}

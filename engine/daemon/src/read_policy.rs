@@ -1,0 +1,23 @@
+//! The settings from which `monitoring` derives what a caller may see.
+
+use ringkeeper_config::Config;
+
+/// The settings that decide which clients may read, as far as they are fixed at startup.
+#[derive(Debug)]
+pub(crate) struct ReadPolicy {
+    pub(crate) skip_acl: bool,
+    /// A client needs an identity of one of these schemes, if there are any.
+    pub(crate) required_schemes: Vec<String>,
+    pub(crate) tls_only: bool,
+}
+
+impl ReadPolicy {
+    pub(crate) fn of(config: &Config) -> ReadPolicy {
+        let access = &config.access;
+        ReadPolicy {
+            skip_acl: access.skip_acl,
+            required_schemes: access.required_schemes.clone().filter(|_| !access.only_report).unwrap_or_default(),
+            tls_only: !config.clients.plain,
+        }
+    }
+}

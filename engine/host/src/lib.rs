@@ -1,0 +1,11 @@
+//! What the server and its tools need from the machine: clocks, `/proc`, cgroup limits and temporary files.
+//!
+//! This crate is internal: its API may change in any release.
+
+#![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
+
+pub mod cgroup;
+pub mod clock;
+pub mod date;
+pub mod procfs;
+pub mod scratch;

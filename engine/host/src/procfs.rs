@@ -1,0 +1,50 @@
+//! Reads the files of `/proc` and `/sys`. Tests substitute recorded files through [`Files`].
+
+use std::fs;
+
+/// Source of the files that are examined. Paths are absolute.
+pub trait Files {
+    /// Returns the text of a file without white space around it; `None` if it is missing, not readable or empty.
+    fn text(&self, path: &str) -> Option<String>;
+    /// Returns the names in a directory, sorted.
+    fn names(&self, dir: &str) -> Vec<String>;
+    /// Resolves symbolic links; `None` if the path does not exist.
+    fn resolve(&self, path: &str) -> Option<String>;
+
+    /// Returns the content of a file that holds one number.
+    fn number(&self, path: &str) -> Option<u64> {
+        self.text(path)?.parse().ok()
+    }
+}
+
+pub struct Host;
+
+impl Files for Host {
+    fn text(&self, path: &str) -> Option<String> {
+        let bytes = fs::read(path).ok()?;
+        let text = String::from_utf8_lossy(&bytes);
+        let text = text.trim();
+        (!text.is_empty()).then(|| text.to_owned())
+    }
+
+    fn names(&self, dir: &str) -> Vec<String> {
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+        let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        names.sort_unstable();
+        names
+    }
+
+    fn resolve(&self, path: &str) -> Option<String> {
+        fs::canonicalize(path).ok()?.into_os_string().into_string().ok()
+    }
+}
+
+/// Returns the value of the line that begins with the name and a colon.
+pub fn status_field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+}
+
+/// Returns the bytes after a name in a file of `/proc`, which counts in KiB.
+pub fn kib(text: &str, name: &str) -> Option<u64> {
+    status_field(text, name)?.strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
+}

@@ -1,0 +1,59 @@
+//! What a status query collects and resets.
+
+use ringkeeper_config::four_letter::Word;
+/// Facts that are costly to collect. A snapshot has only those that the word needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Needs {
+    /// `ServerStatus::connections`.
+    pub connections: bool,
+    /// `ServerStatus::watches`.
+    pub watches: bool,
+    /// `ServerStatus::watch_counts`.
+    pub watch_counts: bool,
+    /// `ServerStatus::sessions`, `session_timeouts`, `ephemerals` and `connection_deadlines`.
+    pub sessions: bool,
+    /// `ServerStatus::directories` with their sizes.
+    pub directories: bool,
+    /// `ServerStatus::metrics`, `measures`, `leader_change`, `quotas` and the gauges that only mntr shows.
+    pub metrics: bool,
+    /// `ServerStatus::hot` and `slow`.
+    pub paths: bool,
+    /// `ServerStatus::root_acl`.
+    pub root_acl: bool,
+}
+
+impl Needs {
+    /// Returns the costly facts that the answer needs.
+    pub const fn of(word: Word) -> Needs {
+        Needs {
+            connections: matches!(word, Word::Cons | Word::Stat),
+            watches: matches!(word, Word::Wchc | Word::Wchp),
+            watch_counts: matches!(word, Word::Wchs),
+            sessions: matches!(word, Word::Dump),
+            directories: matches!(word, Word::Conf | Word::Dirs),
+            metrics: matches!(word, Word::Mntr),
+            paths: matches!(word, Word::Hotp),
+            root_acl: false,
+        }
+    }
+}
+
+/// Counters that a word resets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reset {
+    /// Counters and latencies of each connection.
+    Connections,
+    /// Counters and latencies of the server, and all metrics.
+    Server,
+}
+
+impl Reset {
+    /// Returns the counters to reset before the answer is sent.
+    pub const fn of(word: Word) -> Option<Reset> {
+        match word {
+            Word::Crst => Some(Reset::Connections),
+            Word::Srst => Some(Reset::Server),
+            _ => None,
+        }
+    }
+}
