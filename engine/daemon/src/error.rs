@@ -13,7 +13,7 @@ use thiserror::Error;
 pub enum ServerFailed {
     /// The machine lacks a required feature.
     #[error(transparent)]
-    Unfit(#[from] Unfit),
+    UringUnavailable(#[from] UringUnavailable),
     /// A directory or a TLS file cannot be used.
     #[error(transparent)]
     Unusable(#[from] Unusable),
@@ -71,7 +71,7 @@ impl ServerFailed {
     /// Returns the exit status for this error.
     pub fn status(&self) -> Status {
         match self {
-            ServerFailed::Unfit(_) => Status::Machine,
+            ServerFailed::UringUnavailable(_) => Status::Machine,
             ServerFailed::Unusable(unusable) => unusable.status,
             ServerFailed::Resolve { .. } => Status::Name,
             ServerFailed::Listen { .. } | ServerFailed::ListenHttp { .. } => Status::Address,
@@ -111,7 +111,7 @@ fn storage_failed(error: &OpenError) -> String {
 /// A setting asks for io_uring, and the machine does not offer it.
 #[derive(Debug, Error)]
 #[error("{setting}: {cause}. {remedy}", remedy = remedy(.cause, *.is_runtime))]
-pub struct Unfit {
+pub struct UringUnavailable {
     /// Reason why there is no io_uring.
     pub(crate) cause: Unavailable,
     /// Setting that asks for it, with its place and value.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 /// Time limit of a reply. It leaves the ensemble time for many changes of its leader, so a later reply will not come.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// Session timeout to ask for; the server applies its bounds.
 const TIMEOUT_MS: i32 = 60_000;
 /// Maximum length of a reply; no request that is sent here has a longer one.
@@ -51,18 +51,18 @@ pub(crate) struct OwnSession {
 
 impl OwnSession {
     pub(crate) fn open(progress: &Progress) -> Result<OwnSession, Failed> {
-        let session = OwnSession::connect(progress, PATIENCE, SessionId::NONE, &[0; 16])?;
+        let session = OwnSession::connect(progress, TIMEOUT, SessionId::NONE, &[0; 16])?;
         session.ok_or_else(|| io::Error::other("cannot open an internal session").into())
     }
 
     /// Opens a session in which the server acts for a client with this address and these identities, and has no other rights.
     pub(crate) fn open_for(
         progress: &Progress,
-        patience: Duration,
+        timeout: Duration,
         client: SocketAddr,
         who: &[Id],
     ) -> Result<OwnSession, Failed> {
-        let session = OwnSession::connect(progress, patience, SessionId::NONE, &[0; 16])?;
+        let session = OwnSession::connect(progress, timeout, SessionId::NONE, &[0; 16])?;
         let mut session = session.ok_or_else(|| io::Error::other("cannot open an internal session"))?;
         let mut bytes = Vec::new();
         session.xid += 1;
@@ -75,29 +75,29 @@ impl OwnSession {
     /// Takes over a client's session; `None` if that has ended.
     pub(crate) fn take_over(
         progress: &Progress,
-        patience: Duration,
+        timeout: Duration,
         id: SessionId,
         password: &[u8; 16],
     ) -> Result<Option<OwnSession>, Failed> {
-        OwnSession::connect(progress, patience, id, password)
+        OwnSession::connect(progress, timeout, id, password)
     }
 
     /// Ends the session, and waits until it has ended.
     pub(crate) fn end(mut self) -> Result<(), Failed> {
-        self.ask(&jute::Request::CloseSession)?;
+        self.send(&jute::Request::CloseSession)?;
         self.reply(|| "closing the session".to_owned()).map(drop)
     }
 
     fn connect(
         progress: &Progress,
-        patience: Duration,
+        timeout: Duration,
         session: SessionId,
         password: &[u8; 16],
     ) -> Result<Option<OwnSession>, Failed> {
         let handover = progress.handover().ok_or_else(|| io::Error::other("the server is starting"))?;
         let (stream, other) = UnixStream::pair()?;
-        stream.set_read_timeout(Some(patience))?;
-        stream.set_write_timeout(Some(patience))?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         handover.give_own(other.into());
         let mut own = OwnSession { stream, id: 0, xid: 0 };
         let request = ConnectRequest {
@@ -122,7 +122,7 @@ impl OwnSession {
     }
 
     /// Sends a request; [`OwnSession::reply`] returns the reply to the oldest one.
-    pub(crate) fn ask(&mut self, request: &jute::Request<'_>) -> Result<(), Failed> {
+    pub(crate) fn send(&mut self, request: &jute::Request<'_>) -> Result<(), Failed> {
         let mut bytes = Vec::new();
         self.xid += 1;
         append_request(&mut bytes, self.xid, request);
@@ -159,7 +159,7 @@ impl OwnSession {
 
     /// Returns the names of a node's children; none if there is no such node.
     pub(crate) fn children(&mut self, path: &str) -> Result<Vec<String>, Failed> {
-        self.ask(&jute::Request::GetChildren { path: path.into(), watch: false })?;
+        self.send(&jute::Request::GetChildren { path: path.into(), watch: false })?;
         let reply = match self.reply(|| path.to_owned()) {
             Err(Failed::Refused { code: Some(ErrorCode::NoNode), .. }) => return Ok(Vec::new()),
             reply => reply?,

@@ -6,7 +6,7 @@ use ringkeeper_status::ServerStatus;
 use serde_json::Value;
 
 /// Data from which a command is answered.
-pub(super) struct Asked<'a> {
+pub(super) struct CommandInput<'a> {
     /// The status, restricted to what the caller may see.
     pub(super) server: &'a ServerStatus,
     pub(super) status: &'a ServerContext,

@@ -1,6 +1,6 @@
 //! The admin commands. Names, fields and errors are ZooKeeper's (`Commands.java`).
 
-use super::answer::{Asked, Fields, response};
+use super::answer::{CommandInput, Fields, response};
 use super::context::{AdminContext, Caller, Refusal};
 use super::http::{Method, Pool, Request, Response, Upload, status};
 use super::{json, restore, snapshot, takeover};
@@ -17,7 +17,7 @@ struct Command {
     always: bool,
     needs: Needs,
     before: Option<AdminCommand>,
-    fields: fn(&Asked<'_>) -> Fields,
+    fields: fn(&CommandInput<'_>) -> Fields,
 }
 
 const NOTHING: Needs = Needs {
@@ -36,7 +36,7 @@ const METRICS: Needs = Needs { metrics: true, ..NOTHING };
 const PATHS: Needs = Needs { paths: true, ..METRICS };
 const DIRECTORIES: Needs = Needs { directories: true, ..NOTHING };
 
-const fn command(names: &'static [&'static str], needs: Needs, fields: fn(&Asked<'_>) -> Fields) -> Command {
+const fn command(names: &'static [&'static str], needs: Needs, fields: fn(&CommandInput<'_>) -> Fields) -> Command {
     Command { names, always: false, needs, before: None, fields }
 }
 
@@ -168,7 +168,7 @@ fn run(command: &Command, name: &str, request: &Request, caller: &Caller, contex
         true => Viewer::of_request(request, caller, context),
         false => Ok(Viewer::Nothing),
     };
-    let server = match viewer.and_then(|viewer| context.ask_for(&viewer, command.needs, command.before)) {
+    let server = match viewer.and_then(|viewer| context.query_for(&viewer, command.needs, command.before)) {
         Ok(server) => server,
         Err(why) => return response(shown, status::SERVICE_UNAVAILABLE, Some(why.to_string()), Value::Null),
     };
@@ -177,7 +177,7 @@ fn run(command: &Command, name: &str, request: &Request, caller: &Caller, contex
         let reason = Some(&server.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
         return response(name, status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));
     }
-    match (command.fields)(&Asked { server: &server, status: &context.status, request }) {
+    match (command.fields)(&CommandInput { server: &server, status: &context.status, request }) {
         Ok(fields) => response(shown, status::OK, None, fields),
         Err(error) => response(shown, status::OK, Some(error), Value::Null),
     }
@@ -187,7 +187,7 @@ fn run(command: &Command, name: &str, request: &Request, caller: &Caller, contex
 fn log(request: &Request, caller: &Caller, context: &AdminContext) -> Response {
     // A server that is starting or stuck cannot give the ACL of the root. The super user still gets the log, which is
     // needed most then.
-    let server = context.ask(Needs { root_acl: true, ..NOTHING }, None).unwrap_or_default();
+    let server = context.query(Needs { root_acl: true, ..NOTHING }, None).unwrap_or_default();
     match context.check(request, caller, &server) {
         Ok(()) => response(LOG, status::OK, None, json!({"lines": logging::recent()})),
         Err(denied) => Refusal::from(denied).response(LOG, caller),

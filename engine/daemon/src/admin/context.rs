@@ -21,15 +21,15 @@ use thiserror::Error;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Executors that take longer to answer are reported as stuck.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for earlier listings of the same kind.
 const LANE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub(crate) enum NoFacts {
+pub(crate) enum StatusError {
     #[error("the server is starting: loading data from disk")]
     Starting,
-    #[error("an executor has not responded for {} s", PATIENCE.as_secs())]
+    #[error("an executor has not responded for {} s", TIMEOUT.as_secs())]
     Silent,
     #[error("earlier listings of this kind have not finished within {} s: try again", LANE_TIMEOUT.as_secs())]
     Busy,
@@ -91,27 +91,27 @@ impl AdminContext {
     }
 
     /// Collects facts from all executors, after they have run the command. They contain only paths that anyone may see.
-    pub(crate) fn ask(&self, needs: Needs, before: Option<AdminCommand>) -> Result<ServerStatus, NoFacts> {
-        self.ask_for(&Viewer::anonymous(&self.status), needs, before)
+    pub(crate) fn query(&self, needs: Needs, before: Option<AdminCommand>) -> Result<ServerStatus, StatusError> {
+        self.query_for(&Viewer::anonymous(&self.status), needs, before)
     }
 
-    /// As [`AdminContext::ask`], with the paths that this viewer may see.
-    pub(super) fn ask_for(
+    /// As [`AdminContext::query`], with the paths that this viewer may see.
+    pub(super) fn query_for(
         &self,
         viewer: &Viewer,
         needs: Needs,
         before: Option<AdminCommand>,
-    ) -> Result<ServerStatus, NoFacts> {
+    ) -> Result<ServerStatus, StatusError> {
         if !self.progress.is_started() {
-            return Err(NoFacts::Starting);
+            return Err(StatusError::Starting);
         }
-        let facts = self.status.collect(viewer, &self.executors, needs, before, PATIENCE).ok_or(NoFacts::Silent)?;
-        if facts.is_too_large { Err(NoFacts::TooLarge) } else { Ok(facts) }
+        let facts = self.status.collect(viewer, &self.executors, needs, before, TIMEOUT).ok_or(StatusError::Silent)?;
+        if facts.is_too_large { Err(StatusError::TooLarge) } else { Ok(facts) }
     }
 
     /// Waits until earlier listings of the same kind have finished.
-    pub(super) fn enter(&self, lane: Lane) -> Result<OwnedSemaphorePermit, NoFacts> {
-        self.executors.enter_within(lane, LANE_TIMEOUT).ok_or(NoFacts::Busy)
+    pub(super) fn enter(&self, lane: Lane) -> Result<OwnedSemaphorePermit, StatusError> {
+        self.executors.enter_within(lane, LANE_TIMEOUT).ok_or(StatusError::Busy)
     }
 
     pub(crate) fn data(&self) -> &Data {
@@ -121,7 +121,7 @@ impl AdminContext {
     /// Checks that the server is serving clients and that the caller may access all data. `idle` is the error for a
     /// server that is not serving.
     pub(super) fn admit(&self, request: &Request, caller: &Caller, idle: &str) -> Result<(), Refusal> {
-        let server = self.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
+        let server = self.query(Needs { root_acl: true, ..Needs::default() }, None)?;
         if !server.serving {
             return Err(Refusal::new(status::SERVICE_UNAVAILABLE, idle));
         }
@@ -162,8 +162,8 @@ impl Refusal {
     }
 }
 
-impl From<NoFacts> for Refusal {
-    fn from(why: NoFacts) -> Refusal {
+impl From<StatusError> for Refusal {
+    fn from(why: StatusError) -> Refusal {
         Refusal::new(status::SERVICE_UNAVAILABLE, why)
     }
 }

@@ -1,6 +1,6 @@
 //! `/metrics`, and the health checks for systems that start, stop and replace servers.
 
-use super::context::{AdminContext, Caller, NoFacts};
+use super::context::{AdminContext, Caller, StatusError};
 use super::http::{Request, Response, status};
 use super::routes::Site;
 use crate::monitoring::visibility::Viewer;
@@ -15,7 +15,7 @@ pub(super) fn metrics(site: Site, request: &Request, caller: &Caller, context: &
     // The metrics port has a trust store of its own, whose CAs must not be able to issue the identities of ACLs.
     let certificate = if site == Site::Admin { &caller.identities[..] } else { &[] };
     let viewer = Viewer::with_certificate(request, caller, certificate, context);
-    match viewer.and_then(|viewer| context.ask_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
+    match viewer.and_then(|viewer| context.query_for(&viewer, Needs { metrics: true, ..Needs::default() }, None)) {
         Ok(server) => {
             let text = prometheus::text(&metrics::families(&server));
             Response::new(status::OK, prometheus::CONTENT_TYPE, text.into_bytes())
@@ -27,16 +27,16 @@ pub(super) fn metrics(site: Site, request: &Request, caller: &Caller, context: &
 /// Reports whether the process is alive: its executors answer, or it is still starting. A server without a quorum is alive, too,
 /// because a restart would not help it.
 pub(super) fn live(context: &AdminContext) -> Response {
-    match context.ask(Needs::default(), None) {
+    match context.query(Needs::default(), None) {
         Ok(_) => Response::text(status::OK, "live\n"),
-        Err(NoFacts::Starting) => Response::text(status::OK, format!("live: {}\n", NoFacts::Starting)),
+        Err(StatusError::Starting) => Response::text(status::OK, format!("live: {}\n", StatusError::Starting)),
         Err(silent) => Response::text(status::SERVICE_UNAVAILABLE, format!("not live: {silent}\n")),
     }
 }
 
 /// Reports whether the server accepts clients: it leads, or it follows a leader and keeps up with it.
 pub(super) fn ready(context: &AdminContext) -> Response {
-    match context.ask(Needs::default(), None) {
+    match context.query(Needs::default(), None) {
         Ok(server) => readiness(&server),
         Err(why) => Response::text(status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
     }
@@ -44,7 +44,7 @@ pub(super) fn ready(context: &AdminContext) -> Response {
 
 /// Reports the same in the form of ClickHouse Keeper, for whoever comes from there.
 pub(super) fn ready_as_in_keeper(context: &AdminContext) -> Response {
-    let server = context.ask(Needs::default(), None).unwrap_or_default();
+    let server = context.query(Needs::default(), None).unwrap_or_default();
     // A server that is still starting has no facts.
     let has_keeper_form = context.status.live.current().settings.is_on(&keys::KEEPER_COMPATIBILITY);
     // A server that is not a member yet serves clients, but Keeper's scripts add it only while it is not ready.

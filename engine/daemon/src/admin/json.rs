@@ -1,6 +1,6 @@
 //! Builds the fields of each admin command's answer as JSON. Names and shapes are ZooKeeper's.
 
-use super::answer::{Asked, Fields};
+use super::answer::{CommandInput, Fields};
 use ringkeeper_config::address::address as text;
 use ringkeeper_config::{Member, Source, keys};
 use ringkeeper_core::frontend::{ResponseSize, SAMPLE};
@@ -14,14 +14,14 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
-pub(super) fn nothing(_: &Asked<'_>) -> Fields {
+pub(super) fn nothing(_: &CommandInput<'_>) -> Fields {
     Ok(Value::Null)
 }
 
 // Commands about the server itself: identity, state and settings.
 
-pub(in crate::admin) fn configuration(asked: &Asked<'_>) -> Fields {
-    let server = asked.server;
+pub(in crate::admin) fn configuration(input: &CommandInput<'_>) -> Fields {
+    let server = input.server;
     let number = |key| server.settings.int(key);
     Ok(json!({
         "client_port": server.client_port.map_or(-1, i32::from),
@@ -36,52 +36,52 @@ pub(in crate::admin) fn configuration(asked: &Asked<'_>) -> Fields {
     }))
 }
 
-pub(in crate::admin) fn dirs(asked: &Asked<'_>) -> Fields {
-    let directories = &asked.server.directories;
+pub(in crate::admin) fn dirs(input: &CommandInput<'_>) -> Fields {
+    let directories = &input.server.directories;
     Ok(json!({"datadir_size": directories.data_bytes, "logdir_size": directories.log_bytes}))
 }
 
-pub(in crate::admin) fn environment(asked: &Asked<'_>) -> Fields {
-    Ok(asked.status.environment.entries().into_iter().collect())
+pub(in crate::admin) fn environment(input: &CommandInput<'_>) -> Fields {
+    Ok(input.status.environment.entries().into_iter().collect())
 }
 
 /// Returns the digest of the present state. ZooKeeper lists digests at some past transactions.
-pub(in crate::admin) fn hash(asked: &Asked<'_>) -> Fields {
-    let digests = asked.server.digests.iter();
+pub(in crate::admin) fn hash(input: &CommandInput<'_>) -> Fields {
+    let digests = input.server.digests.iter();
     let digests: Vec<Value> =
         digests.map(|(zxid, digest)| json!({"zxid": zxid.0, "digest": digest, "digest_version": 2})).collect();
     Ok(json!({"digests": digests}))
 }
 
 /// Returns the settings that were given, as lines of a configuration file; secrets are masked.
-pub(in crate::admin) fn initial_configuration(asked: &Asked<'_>) -> Fields {
-    let given = asked.server.settings.effective();
+pub(in crate::admin) fn initial_configuration(input: &CommandInput<'_>) -> Fields {
+    let given = input.server.settings.effective();
     let given = given.into_iter().filter(|setting| !matches!(setting.source, Source::Default | Source::Derived(_)));
     let text: String = given.map(|setting| format!("{}={}\n", setting.name, setting.value)).collect();
     Ok(json!({"initial_configuration": text}))
 }
 
-pub(in crate::admin) fn is_read_only(asked: &Asked<'_>) -> Fields {
-    Ok(json!({"read_only": asked.server.mode == Mode::ReadOnly}))
+pub(in crate::admin) fn is_read_only(input: &CommandInput<'_>) -> Fields {
+    Ok(json!({"read_only": input.server.mode == Mode::ReadOnly}))
 }
 
 /// The timestamp is the time when the file was last modified.
-pub(in crate::admin) fn last_snapshot(asked: &Asked<'_>) -> Fields {
-    let Some(zxid) = asked.server.newest_snapshot else {
+pub(in crate::admin) fn last_snapshot(input: &CommandInput<'_>) -> Fields {
+    let Some(zxid) = input.server.newest_snapshot else {
         return Ok(json!({"zxid": format!("{:x}", -1i64), "timestamp": -1}));
     };
-    let metadata = std::fs::metadata(asked.status.data.dir.join(snapshot_name(zxid)));
+    let metadata = std::fs::metadata(input.status.data.dir.join(snapshot_name(zxid)));
     let modified = metadata.and_then(|metadata| metadata.modified()).ok();
     let seconds = modified.and_then(|at| at.duration_since(UNIX_EPOCH).ok()).map(|since| since.as_secs());
     Ok(json!({"zxid": format!("{:x}", zxid.0), "timestamp": seconds.map_or(json!(-1), Value::from)}))
 }
 
 /// Returns the values of mntr; numbers become JSON numbers.
-pub(in crate::admin) fn monitor(asked: &Asked<'_>) -> Fields {
-    if !asked.server.answers {
+pub(in crate::admin) fn monitor(input: &CommandInput<'_>) -> Fields {
+    if !input.server.answers {
         return Ok(json!({"version": version::zookeeper()}));
     }
-    let values = server::values(asked.server).into_iter();
+    let values = server::values(input.server).into_iter();
     Ok(values.map(|(name, value)| (name, number_or_text(value))).collect())
 }
 
@@ -90,8 +90,8 @@ fn number_or_text(text: String) -> Value {
     whole.or_else(|_| text.parse::<f64>().map(Value::from)).unwrap_or(Value::String(text))
 }
 
-pub(in crate::admin) fn server_stats(asked: &Asked<'_>) -> Fields {
-    let server = asked.server;
+pub(in crate::admin) fn server_stats(input: &CommandInput<'_>) -> Fields {
+    let server = input.server;
     let mut all = json!({
         "version": version::zookeeper(),
         "read_only": server.mode == Mode::ReadOnly,
@@ -105,10 +105,10 @@ pub(in crate::admin) fn server_stats(asked: &Asked<'_>) -> Fields {
     Ok(all)
 }
 
-pub(in crate::admin) fn stats(asked: &Asked<'_>) -> Fields {
-    let mut all = server_stats(asked)?;
+pub(in crate::admin) fn stats(input: &CommandInput<'_>) -> Fields {
+    let mut all = server_stats(input)?;
     for (name, secure) in [("connections", false), ("secure_connections", true)] {
-        let connections = asked.server.connections.iter().filter(|connection| connection.secure == secure);
+        let connections = input.server.connections.iter().filter(|connection| connection.secure == secure);
         all[name] = connections.map(brief).collect();
     }
     Ok(all)
@@ -142,13 +142,13 @@ fn sizes(sizes: ResponseSize) -> Value {
     json!({"last_buffer_size": sizes.last, "min_buffer_size": sizes.min, "max_buffer_size": sizes.max})
 }
 
-pub(in crate::admin) fn trace_mask(_: &Asked<'_>) -> Fields {
+pub(in crate::admin) fn trace_mask(_: &CommandInput<'_>) -> Fields {
     Ok(json!({"tracemask": TRACE_MASK}))
 }
 
 /// Repeats the mask and changes nothing: this server has no tracing by mask.
-pub(in crate::admin) fn set_trace_mask(asked: &Asked<'_>) -> Fields {
-    let Some(text) = asked.request.argument("traceMask") else {
+pub(in crate::admin) fn set_trace_mask(input: &CommandInput<'_>) -> Fields {
+    let Some(text) = input.request.argument("traceMask") else {
         return Err("setTraceMask requires long traceMask argument".to_owned());
     };
     match text.parse::<i64>() {
@@ -158,15 +158,15 @@ pub(in crate::admin) fn set_trace_mask(asked: &Asked<'_>) -> Fields {
 }
 
 /// Returns the settings under the names of ZooKeeper's Java properties. The server itself has no such properties.
-pub(in crate::admin) fn system_properties(asked: &Asked<'_>) -> Fields {
-    let settings = asked.status.live.current().settings.effective().into_iter();
+pub(in crate::admin) fn system_properties(input: &CommandInput<'_>) -> Fields {
+    let settings = input.status.live.current().settings.effective().into_iter();
     Ok(settings.map(|setting| (format!("zookeeper.{}", setting.name), setting.value)).collect())
 }
 
 // Commands about the ensemble: leader, observers and voters.
 
-pub(in crate::admin) fn leader(asked: &Asked<'_>) -> Fields {
-    let server = asked.server;
+pub(in crate::admin) fn leader(input: &CommandInput<'_>) -> Fields {
+    let server = input.server;
     let Some(members) = &server.members else { return Err("server is not initialized".to_owned()) };
     let id = match server.role {
         Some(RoleChange::Leading { .. }) => Some(members.me.id),
@@ -182,8 +182,8 @@ pub(in crate::admin) fn leader(asked: &Asked<'_>) -> Fields {
 }
 
 /// Lists the observers that follow this server. Observers follow only the leader, so other servers have none.
-pub(in crate::admin) fn observers(asked: &Asked<'_>) -> Fields {
-    let server = asked.server;
+pub(in crate::admin) fn observers(input: &CommandInput<'_>) -> Fields {
+    let server = input.server;
     let observers =
         server.learners.iter().filter(|learner| !learner.status.votes && server.is_member(learner.status.id));
     let all: Vec<Value> = observers
@@ -208,8 +208,8 @@ fn address_of(members: &Members, id: u8) -> Value {
     members.get(id).map_or(Value::Null, |member| member.peer_text().into())
 }
 
-pub(in crate::admin) fn voting_view(asked: &Asked<'_>) -> Fields {
-    let server = asked.server;
+pub(in crate::admin) fn voting_view(input: &CommandInput<'_>) -> Fields {
+    let server = input.server;
     let members = server.members.iter().flat_map(Members::voters);
     let view: Value = members.map(|member| (member.id.to_string(), member_fields(server, member))).collect();
     Ok(json!({"current_config": view}))
@@ -240,8 +240,8 @@ fn client_address(server: &ServerStatus, member: &Member) -> String {
     own.or(named).unwrap_or_default()
 }
 
-pub(in crate::admin) fn zab_state(asked: &Asked<'_>) -> Fields {
-    let server = asked.server;
+pub(in crate::admin) fn zab_state(input: &CommandInput<'_>) -> Fields {
+    let server = input.server;
     let Some(members) = &server.members else { return Ok(json!({"voting": false, "zabstate": ""})) };
     let me = &members.me;
     let follows = matches!(server.role, Some(RoleChange::Following { .. }));
@@ -277,8 +277,8 @@ fn addresses<'a>(all: impl Iterator<Item = (&'a str, u16)>) -> Value {
 // Commands that ZooKeeper does not have: slow requests and the busiest paths.
 
 /// Returns the last slow requests, newest first.
-pub(in crate::admin) fn slow_requests(asked: &Asked<'_>) -> Fields {
-    let server = asked.server;
+pub(in crate::admin) fn slow_requests(input: &CommandInput<'_>) -> Fields {
+    let server = input.server;
     Ok(json!({
         "threshold_ms": server.settings.int(&keys::SLOW_REQUEST),
         "total": server.measures.frontend.slow,
@@ -288,16 +288,16 @@ pub(in crate::admin) fn slow_requests(asked: &Asked<'_>) -> Fields {
 
 /// Lists the busiest paths. Rates are estimates from the samples that certainly belong to the path; `samples_missed` is the
 /// maximum number of others.
-pub(in crate::admin) fn hot_paths(asked: &Asked<'_>) -> Fields {
-    let paths = hot(asked.server);
-    let seconds = asked.server.hot.period.as_secs_f64();
+pub(in crate::admin) fn hot_paths(input: &CommandInput<'_>) -> Fields {
+    let paths = hot(input.server);
+    let seconds = input.server.hot.period.as_secs_f64();
     Ok(json!({"sampled_one_in": SAMPLE, "period_seconds": seconds, "paths": paths}))
 }
 
 // Connections, sessions and watches.
 
-pub(in crate::admin) fn connections(asked: &Asked<'_>) -> Fields {
-    let (secure, plain): (Vec<_>, Vec<_>) = asked.server.connections.iter().partition(|connection| connection.secure);
+pub(in crate::admin) fn connections(input: &CommandInput<'_>) -> Fields {
+    let (secure, plain): (Vec<_>, Vec<_>) = input.server.connections.iter().partition(|connection| connection.secure);
     let all = |connections: Vec<&Connection>| connections.into_iter().map(full).collect::<Vec<Value>>();
     Ok(json!({"connections": all(plain), "secure_connections": all(secure)}))
 }
@@ -339,8 +339,8 @@ fn of_session(session: &ConnectionSession) -> Value {
 }
 
 /// Times are wall-clock times. (ZooKeeper returns milliseconds of a clock with an arbitrary start.)
-pub(in crate::admin) fn dump(asked: &Asked<'_>) -> Fields {
-    let server = asked.server;
+pub(in crate::admin) fn dump(input: &CommandInput<'_>) -> Fields {
+    let server = input.server;
     let ids = |sessions: &[SessionId]| -> Value { sessions.iter().map(|session| session.0).collect() };
     let mut by_time: BTreeMap<WallMs, Vec<SessionId>> = server.sessions.0.iter().cloned().collect();
     // Only a leader lists its own sessions here, as in ZooKeeper.
@@ -353,20 +353,20 @@ pub(in crate::admin) fn dump(asked: &Asked<'_>) -> Fields {
     Ok(json!({"expiry_time_to_session_ids": expiring, "session_id_to_ephemeral_paths": ephemerals}))
 }
 
-pub(in crate::admin) fn watches(asked: &Asked<'_>) -> Fields {
-    let sessions = asked.server.watches.by_session.iter();
+pub(in crate::admin) fn watches(input: &CommandInput<'_>) -> Fields {
+    let sessions = input.server.watches.by_session.iter();
     let watched: Value = sessions.map(|(session, paths)| (session.0.to_string(), paths.clone())).collect();
     Ok(json!({"session_id_to_watched_paths": watched}))
 }
 
-pub(in crate::admin) fn watches_by_path(asked: &Asked<'_>) -> Fields {
+pub(in crate::admin) fn watches_by_path(input: &CommandInput<'_>) -> Fields {
     let ids = |sessions: Vec<SessionId>| -> Value { sessions.iter().map(|session| session.0).collect() };
-    let paths = server::sessions_by_path(asked.server).into_iter();
+    let paths = server::sessions_by_path(input.server).into_iter();
     let watched: Value = paths.map(|(path, sessions)| (path, ids(sessions))).collect();
     Ok(json!({"path_to_session_ids": watched}))
 }
 
-pub(in crate::admin) fn watch_summary(asked: &Asked<'_>) -> Fields {
-    let counts = server::watch_counts(asked.server);
+pub(in crate::admin) fn watch_summary(input: &CommandInput<'_>) -> Fields {
+    let counts = server::watch_counts(input.server);
     Ok(json!({"num_connections": counts.sessions, "num_paths": counts.paths, "num_total_watches": counts.watches}))
 }

@@ -87,7 +87,7 @@ fn check_disk_space(length: u64, data_dir: &Path) -> Result<(), Refusal> {
 
 fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Refusal> {
     let tree = receive(upload, &context.data().dir)?;
-    let (snapshot, here) = (tree.last_zxid(), context.ask(Needs::default(), None)?.zxid);
+    let (snapshot, here) = (tree.last_zxid(), context.query(Needs::default(), None)?.zxid);
     if snapshot > here {
         let why = format!(
             "the snapshot is at zxid {snapshot}, but this ensemble is only at {here}: new transactions would get lower \
@@ -296,7 +296,7 @@ impl<'a> Staging<'a> {
         let (path, acl) = (Some(Cow::Borrowed(path)), Some(NOBODY));
         let create = Create { op: OpCode::Create, path, data: Some(data), acl, flags: 0, ttl: None };
         self.unanswered += 1;
-        self.session.ask(&jute::Request::Create(create))
+        self.session.send(&jute::Request::Create(create))
     }
 
     /// Waits until at most `most` requests are unanswered.
@@ -313,7 +313,7 @@ impl<'a> Staging<'a> {
 fn remove(session: &mut OwnSession, path: &str) -> Result<(), Failed> {
     let mut left = vec![path.to_owned()];
     while let Some(path) = left.last().cloned() {
-        session.ask(&jute::Request::Delete { path: Cow::Borrowed(&path), version: -1 })?;
+        session.send(&jute::Request::Delete { path: Cow::Borrowed(&path), version: -1 })?;
         match session.reply(|| format!("removing {path}")) {
             Err(Failed::Refused { code: Some(ErrorCode::NotEmpty), .. }) => {
                 close(session, &path)?;
@@ -331,7 +331,7 @@ fn remove(session: &mut OwnSession, path: &str) -> Result<(), Failed> {
 
 /// Keeps clients from creating nodes below this one.
 fn close(session: &mut OwnSession, path: &str) -> Result<(), Failed> {
-    session.ask(&jute::Request::SetAcl { path: Cow::Borrowed(path), acl: Some(NOBODY), version: -1 })?;
+    session.send(&jute::Request::SetAcl { path: Cow::Borrowed(path), acl: Some(NOBODY), version: -1 })?;
     match session.reply(|| format!("setting the ACL of {path} to deny client access")) {
         Err(Failed::Refused { code: Some(ErrorCode::NoNode), .. }) => Ok(()),
         other => other.map(drop),

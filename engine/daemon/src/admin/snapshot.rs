@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 /// Interval between checks for the new snapshot.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum time to wait for a snapshot.
-const PATIENCE: Duration = Duration::from_secs(3600);
+const TIMEOUT: Duration = Duration::from_secs(3600);
 
 pub(super) fn answer(
     name: &'static str,
@@ -75,19 +75,19 @@ pub(super) fn take_now(context: &AdminContext) -> Result<(Zxid, File, u64), Refu
 
 /// Takes a snapshot that includes all transactions applied so far, and waits for it.
 fn wait(context: &AdminContext) -> Result<Zxid, Refusal> {
-    let asked = context.ask(Needs::default(), Some(AdminCommand::TakeSnapshot))?;
+    let asked = context.query(Needs::default(), Some(AdminCommand::TakeSnapshot))?;
     let began = Instant::now();
     let mut now = asked.clone();
     loop {
         if let Some(zxid) = there(&asked, &now) {
             return Ok(zxid);
         }
-        if now.snapshot_failures > asked.snapshot_failures || began.elapsed() > PATIENCE {
+        if now.snapshot_failures > asked.snapshot_failures || began.elapsed() > TIMEOUT {
             let why = "cannot take a snapshot: see the server log for the cause";
             return Err(Refusal::new(status::INTERNAL_SERVER_ERROR, why));
         }
         std::thread::sleep(PAUSE);
-        now = context.ask(Needs::default(), None)?;
+        now = context.query(Needs::default(), None)?;
     }
 }
 

@@ -59,7 +59,7 @@ fn visible_facts(request: &Request, caller: &Caller, context: &AdminContext) -> 
 }
 
 fn facts(context: &AdminContext) -> Result<Value, Refusal> {
-    let server = context.ask(Needs::default(), None)?;
+    let server = context.query(Needs::default(), None)?;
     let mut facts = match &context.takeover {
         Some(takeover) => takeover.facts(server.ensemble_id),
         // The rollback needs the decision long after `takeover.from` was removed. This server does not vote any more.
@@ -153,7 +153,7 @@ fn undo(fence: &str, request: &Request, caller: &Caller, context: &AdminContext)
 /// Ends the service of the whole ensemble for good, so that the old one can go on.
 fn back(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Value, Refusal> {
     admit(request, caller, context)?;
-    if !context.ask(Needs::default(), None)?.has_ended {
+    if !context.query(Needs::default(), None)?.has_ended {
         warn!(
             peer = %caller.addr,
             "stopping the service permanently: a ZooKeeper ensemble will continue with this data"
@@ -176,7 +176,7 @@ fn last_state(
 ) -> Result<Response, Refusal> {
     admit(request, caller, context)?;
     upload.protect_connection();
-    let server = context.ask(Needs::default(), None)?;
+    let server = context.query(Needs::default(), None)?;
     // Only a rollback needs this. Otherwise it is a snapshot like any other, with all data and session passwords.
     if !(context.settings.snapshots || server.is_takeover_pending || server.has_ended) {
         let why = "no takeover is pending, and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
@@ -195,6 +195,6 @@ fn last_state(
 
 /// Admits callers who may replace all data: a receipt decides what Ringkeeper goes on with.
 fn admit(request: &Request, caller: &Caller, context: &AdminContext) -> Result<(), Refusal> {
-    let server = context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
+    let server = context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
     Ok(context.check(request, caller, &server)?)
 }

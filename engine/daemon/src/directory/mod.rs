@@ -26,7 +26,7 @@ struct Needed<'a> {
 }
 
 impl Needed<'_> {
-    fn unusable(&self, (status, wrong, remedy): Verdict) -> Unusable {
+    fn unusable(&self, (status, wrong, remedy): Diagnosis) -> Unusable {
         Unusable { setting: self.setting.clone(), wrong, remedy, status }
     }
 
@@ -36,32 +36,32 @@ impl Needed<'_> {
 }
 
 /// Exit status, description of the problem, and remedy.
-type Verdict = (Status, String, String);
+type Diagnosis = (Status, String, String);
 
-/// Verdict on a directory that the system cannot read or write.
-fn failed(error: &io::Error) -> Verdict {
+/// Diagnosis of a directory that the system cannot read or write.
+fn failed(error: &io::Error) -> Diagnosis {
     (Status::Directory, format!("cannot be used: {error}"), remedy(error).to_owned())
 }
 
 /// Reason why the server cannot use its directories.
-struct Trouble {
+struct DirectoryError {
     unusable: Unusable,
     /// True if mounting a disk can solve it.
     may_pass: bool,
 }
 
-impl From<Unusable> for Trouble {
-    fn from(unusable: Unusable) -> Trouble {
-        Trouble { unusable, may_pass: false }
+impl From<Unusable> for DirectoryError {
+    fn from(unusable: Unusable) -> DirectoryError {
+        DirectoryError { unusable, may_pass: false }
     }
 }
 
 /// Checks that the directories are free for this server, and belong together. Changes nothing.
 pub fn examine(config: &Config) -> Result<(), Unusable> {
-    look(config).map_err(|trouble| trouble.unusable)
+    look(config).map_err(|failure| failure.unusable)
 }
 
-fn look(config: &Config) -> Result<(), Trouble> {
+fn look(config: &Config) -> Result<(), DirectoryError> {
     let (claim, places) = (Owner::of(config), Places::of(config));
     let mut all = Vec::new();
     for needed in needed(config) {
@@ -74,17 +74,17 @@ fn look(config: &Config) -> Result<(), Trouble> {
             Err(error) => return Err(needed.failed(&error).into()),
         }
         if *needed.path == places.data && unfinished::is_one(needed.path) {
-            let verdict = (Status::Damaged, unfinished::WRONG.to_owned(), unfinished::REMEDY.to_owned());
-            return Err(needed.unusable(verdict).into());
+            let diagnosis = (Status::Damaged, unfinished::WRONG.to_owned(), unfinished::REMEDY.to_owned());
+            return Err(needed.unusable(diagnosis).into());
         }
-        let contents = Contents::of(needed.path).map_err(|verdict| needed.unusable(verdict))?;
-        check_contents(&contents, claim.as_ref()).map_err(|verdict| needed.unusable(verdict))?;
+        let contents = Contents::of(needed.path).map_err(|diagnosis| needed.unusable(diagnosis))?;
+        check_contents(&contents, claim.as_ref()).map_err(|diagnosis| needed.unusable(diagnosis))?;
         all.push(contents);
     }
     let log = all.get(1).filter(|_| !places.together());
     match places.compare(&all[0], log) {
         Ok(_) => Ok(()),
-        Err(apart) => Err(Trouble { may_pass: apart.may_pass(), unusable: record::on(&apart, config, &places) }),
+        Err(apart) => Err(DirectoryError { may_pass: apart.may_pass(), unusable: record::on(&apart, config, &places) }),
     }
 }
 
@@ -136,7 +136,7 @@ fn may_be_made(config: &Config, needed: &Needed<'_>) -> Result<(), Unusable> {
 
 /// Checks that the directory is this server's, or has no owner. `claim` is this server's place in its ensemble. A stand-alone
 /// server has none, and accepts any owner.
-fn check_contents(contents: &Contents, claim: Option<&Owner>) -> Result<(), Verdict> {
+fn check_contents(contents: &Contents, claim: Option<&Owner>) -> Result<(), Diagnosis> {
     if contents.zookeeper && !contents.ringkeeper() {
         let remedy = "use an empty directory to start without data, or convert this one with `ringkeeper import`";
         let wrong = format!("holds the data of a ZooKeeper server ({ZOOKEEPER}/)");

@@ -1,7 +1,7 @@
 //! Finds the two parts of a server, data and log, and takes them for a start.
 
 use super::record::{self, Apart, Found, Identity};
-use super::{Trouble, Verdict, ZOOKEEPER, failed, look};
+use super::{Diagnosis, DirectoryError, ZOOKEEPER, failed, look};
 use ringkeeper_config::{Config, Problems, Unusable};
 use ringkeeper_offline::Directories;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
@@ -176,7 +176,7 @@ pub(super) struct Contents {
 
 impl Contents {
     /// Reads the names in a directory, and its small records.
-    pub(super) fn of(dir: &Path) -> Result<Contents, Verdict> {
+    pub(super) fn of(dir: &Path) -> Result<Contents, Diagnosis> {
         let mut contents = Contents { owner: read(dir, record::FILE)?, ..Contents::default() };
         let entries = match fs::read_dir(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(contents),
@@ -219,7 +219,7 @@ impl Contents {
     }
 }
 
-fn read(dir: &Path, name: &str) -> Result<Option<Vec<u8>>, Verdict> {
+fn read(dir: &Path, name: &str) -> Result<Option<Vec<u8>>, Diagnosis> {
     match fs::read(dir.join(name)) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
@@ -243,12 +243,12 @@ pub(crate) fn until_there(
     mut config: Config,
     read_again: &dyn Fn() -> Result<(Config, Problems), Vec<String>>,
 ) -> Result<Option<Config>, Unusable> {
-    let Some(mut trouble) = passing(&config)? else { return Ok(Some(config)) };
+    let Some(mut failure) = passing(&config)? else { return Ok(Some(config)) };
     let signals = Signals::hold();
     let mut asked: Option<(Instant, String)> = None;
     let mut pause = PAUSE;
     loop {
-        let question = trouble.unusable.to_string();
+        let question = failure.unusable.to_string();
         if asked.as_ref().is_none_or(|(at, before)| *before != question || at.elapsed() >= ASK_EVERY) {
             error!("{question}. The server is waiting, and will start automatically once this is fixed");
             // The server goes on if the process manager cannot be notified.
@@ -270,7 +270,7 @@ pub(crate) fn until_there(
         let passing = passing(&config)?;
         pause = PAUSE.max(began.elapsed() * LOOKS);
         match passing {
-            Some(still) => trouble = still,
+            Some(still) => failure = still,
             None => {
                 info!("transaction log and data found: continuing startup");
                 return Ok(Some(config));
@@ -280,11 +280,11 @@ pub(crate) fn until_there(
 }
 
 /// Returns the problem with the directories if mounting a disk can solve it.
-fn passing(config: &Config) -> Result<Option<Trouble>, Unusable> {
+fn passing(config: &Config) -> Result<Option<DirectoryError>, Unusable> {
     match look(config) {
         Ok(()) => Ok(None),
-        Err(trouble) if trouble.may_pass => Ok(Some(trouble)),
-        Err(trouble) => Err(trouble.unusable),
+        Err(failure) if failure.may_pass => Ok(Some(failure)),
+        Err(failure) => Err(failure.unusable),
     }
 }
 

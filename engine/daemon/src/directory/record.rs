@@ -1,7 +1,7 @@
 //! Reads and writes the small records that say whose a directory is, and which parts belong together: lines of `key=value`,
 //! with the version of the format, and a comment for people.
 
-use super::Verdict;
+use super::Diagnosis;
 use super::places::{Contents, Part, Places};
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::key_type::parse_int;
@@ -24,7 +24,7 @@ pub(super) struct Record<'a> {
 
 impl<'a> Record<'a> {
     /// Parses the content of the file `name`.
-    pub(super) fn parse(name: &'a str, bytes: &[u8], remedy: &'a str) -> Result<Record<'a>, Verdict> {
+    pub(super) fn parse(name: &'a str, bytes: &[u8], remedy: &'a str) -> Result<Record<'a>, Diagnosis> {
         let mut record = Record { name, remedy, entries: Vec::new() };
         let text = properties::decode(bytes).map_err(|_| record.damaged())?.text;
         record.entries = properties::parse(&text).map_err(|_| record.damaged())?;
@@ -42,8 +42,8 @@ impl<'a> Record<'a> {
         self.entries.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str())
     }
 
-    /// Returns the verdict on a record that cannot be parsed.
-    pub(super) fn damaged(&self) -> Verdict {
+    /// Returns the diagnosis of a record that cannot be parsed.
+    pub(super) fn damaged(&self) -> Diagnosis {
         (Status::Damaged, format!("has a file {} that cannot be parsed", self.name), self.remedy.to_owned())
     }
 }
@@ -111,7 +111,7 @@ pub(super) fn record_start(data: &Path, log: &Path, before: Option<Identity>) ->
 }
 
 /// Parses an identity record. Returns `None` if its checksum is wrong; records of older releases have none, and are accepted.
-pub(super) fn parse(name: &str, record: &[u8]) -> Result<Option<Identity>, Verdict> {
+pub(super) fn parse(name: &str, record: &[u8]) -> Result<Option<Identity>, Diagnosis> {
     let remedy = format!(
         "remove the files {DATA} and {LOG} in both directories if they belong to the same server; they will be \
          recreated"
@@ -161,7 +161,7 @@ impl Owner {
 }
 
 /// Checks that the record allows `claim` to take the directory.
-pub(super) fn check_owner(record: &[u8], claim: &Owner) -> Result<(), Verdict> {
+pub(super) fn check_owner(record: &[u8], claim: &Owner) -> Result<(), Diagnosis> {
     let remedy = format!("if the data is this server's, remove the file {FILE}; it will be recreated");
     let record = Record::parse(FILE, record, &remedy)?;
     let server = record.value("server").and_then(parse_int).and_then(|id| u8::try_from(id).ok());

@@ -1,7 +1,7 @@
 //! Starts and stops executors. An executor's turn is that of [`ringkeeper_node::EventLoop`], which a [`Worker`] drives.
 
-mod client_facts;
 mod context;
+mod frontend_status;
 pub(crate) mod hooks;
 mod lifecycle;
 mod link_executor;

@@ -2,7 +2,7 @@
 //! iteration. A long listing is a series of reads, driven by the thread that wants it: that thread also stores, sorts and
 //! frees the entries.
 
-use super::client_facts::ClientFacts;
+use super::frontend_status::FrontendStatus;
 use crossbeam::queue::SegQueue;
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::listing::Slice;
@@ -26,10 +26,10 @@ const SLICE: Work = work::ITERATION / 4;
 /// Price of waking the thread that waits for a read.
 const WAKE: Work = 5_000;
 
-/// Facts of one executor.
-pub(crate) enum Facts {
+/// One executor's part of the server's status.
+pub(crate) enum StatusPart {
     Replica(Box<ServerStatus>),
-    Clients(Box<ClientFacts>),
+    Clients(Box<FrontendStatus>),
 }
 
 /// Command that the executors do before they answer.
@@ -44,7 +44,7 @@ pub(crate) enum AdminCommand {
 pub(crate) struct StatusQuery {
     pub(crate) needs: Needs,
     pub(crate) command: Option<AdminCommand>,
-    facts: SegQueue<Facts>,
+    facts: SegQueue<StatusPart>,
     missing: AtomicUsize,
     complete: Notify,
 }
@@ -57,7 +57,7 @@ impl StatusQuery {
     }
 
     /// Takes the answer of one executor.
-    pub(crate) fn answer(&self, facts: impl IntoIterator<Item = Facts>) {
+    pub(crate) fn answer(&self, facts: impl IntoIterator<Item = StatusPart>) {
         facts.into_iter().for_each(|facts| self.facts.push(facts));
         if self.missing.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.complete.notify_one();
@@ -67,11 +67,11 @@ impl StatusQuery {
     /// Waits for all answers, and merges them.
     pub(crate) async fn answered(&self) -> Option<ServerStatus> {
         self.complete.notified().await;
-        let (mut replica, mut clients) = (None, ClientFacts::default());
+        let (mut replica, mut clients) = (None, FrontendStatus::default());
         while let Some(facts) = self.facts.pop() {
             match facts {
-                Facts::Replica(facts) => replica = Some(*facts),
-                Facts::Clients(facts) => clients = clients.joined(*facts),
+                StatusPart::Replica(facts) => replica = Some(*facts),
+                StatusPart::Clients(facts) => clients = clients.joined(*facts),
             }
         }
         replica.map(|facts| clients.add_to(facts))
@@ -159,7 +159,7 @@ impl Executors {
 
     /// Asks all executors for their counters. They do the command first. [`super::ServerContext::collect`] adds the
     /// listings.
-    pub(crate) fn ask(&self, needs: Needs, command: Option<AdminCommand>) -> Arc<StatusQuery> {
+    pub(crate) fn query(&self, needs: Needs, command: Option<AdminCommand>) -> Arc<StatusQuery> {
         let query = Arc::new(StatusQuery::new(needs, command, self.all.len()));
         for executor in &*self.all {
             executor.queries.push(Arc::clone(&query));
@@ -360,7 +360,7 @@ pub(crate) enum Lane {
 impl Lane {
     pub(crate) const COUNT: usize = Lane::Metrics as usize + 1;
 
-    /// Returns the lane of a request; `None` if [`Executors::ask`] alone can answer it.
+    /// Returns the lane of a request; `None` if [`Executors::query`] alone can answer it.
     pub(crate) fn of(needs: Needs, command: Option<AdminCommand>) -> Option<Lane> {
         let Needs { connections, watches, watch_counts, sessions, directories, metrics, paths, root_acl: _ } = needs;
         let lanes = [
@@ -408,7 +408,7 @@ mod tests {
     fn iterate(executors: &Executors, event_loop: &mut EventLoop, price: Work) -> Served {
         let clocks = Clocks { now: ids::Instant(1), wall: WallMs(1) };
         executors.serve(0, &mut View { event_loop, clocks, stopping: false }, |_, query| {
-            query.answer([Facts::Replica(Box::default())]);
+            query.answer([StatusPart::Replica(Box::default())]);
             price
         })
     }
@@ -416,10 +416,10 @@ mod tests {
     #[test]
     fn a_thread_is_woken_by_the_last_answer() {
         let executors = Executors::new(1);
-        let query = executors.ask(Needs::default(), None);
+        let query = executors.query(Needs::default(), None);
         let answering = std::thread::spawn(move || {
-            executors.all[1].queries.pop().unwrap().answer([Facts::Clients(Box::default())]);
-            executors.all[0].queries.pop().unwrap().answer([Facts::Replica(Box::default())]);
+            executors.all[1].queries.pop().unwrap().answer([StatusPart::Clients(Box::default())]);
+            executors.all[0].queries.pop().unwrap().answer([StatusPart::Replica(Box::default())]);
         });
         assert!(query.wait(LONG).is_some());
         answering.join().unwrap();
@@ -428,15 +428,15 @@ mod tests {
     #[test]
     fn an_executor_that_does_not_turn_is_not_waited_for_for_ever() {
         let executors = Executors::new(1);
-        let query = executors.ask(Needs::default(), None);
-        executors.all[0].queries.pop().unwrap().answer([Facts::Replica(Box::default())]);
+        let query = executors.query(Needs::default(), None);
+        executors.all[0].queries.pop().unwrap().answer([StatusPart::Replica(Box::default())]);
         assert!(query.wait(Duration::from_millis(10)).is_none());
     }
 
     #[test]
     fn queries_share_one_budget_per_iteration() {
         let (executors, mut event_loop) = (Executors::new(0), event_loop());
-        let queries: Vec<_> = (0..25).map(|_| executors.ask(Needs::default(), None)).collect();
+        let queries: Vec<_> = (0..25).map(|_| executors.query(Needs::default(), None)).collect();
         for answered in [10, 20, 25] {
             let served = iterate(&executors, &mut event_loop, QUERIES / 10 - WAKE);
             assert_eq!(queries.iter().filter(|query| !query.facts.is_empty()).count(), answered);
@@ -460,7 +460,7 @@ mod tests {
                     std::thread::yield_now();
                     continue;
                 }
-                let query = executors.ask(Needs::default(), None);
+                let query = executors.query(Needs::default(), None);
                 assert_eq!(iterate(&executors, &mut event_loop, 0).heaviest, Some("numbers"));
                 assert!(query.wait(Duration::ZERO).is_some());
                 iterations += 1;

@@ -1,18 +1,18 @@
 //! Choice of the runtime: the one that the configuration names, or else the ring with epoll as the fallback.
 
-use crate::error::Unfit;
+use crate::error::UringUnavailable;
 use ringkeeper_config::{Config, RuntimeChoice, keys, needs_uring};
 use ringkeeper_runtime::{Runtime, Unavailable};
 
 /// Returns the runtime of the server's executors. Fails if the machine lacks what the settings ask for.
-pub fn choose(config: &Config) -> Result<Runtime, Unfit> {
-    let unfit = |key, is_runtime| {
+pub(crate) fn choose(config: &Config) -> Result<Runtime, UringUnavailable> {
+    let unavailable = |key, is_runtime| {
         let setting = config.settings.named(key);
-        move |cause| Unfit { cause, setting, is_runtime }
+        move |cause| UringUnavailable { cause, setting, is_runtime }
     };
     // Probe in any case, before a large tree is loaded: the first probe forks, which is slow then. The log's driver probes again
     // without a fork.
-    let for_log = ringkeeper_runtime::probe_ring().map_err(unfit(&keys::LOG_DRIVER, false));
+    let for_log = ringkeeper_runtime::probe_ring().map_err(unavailable(&keys::LOG_DRIVER, false));
     if needs_uring(config.log.driver) {
         for_log?;
     }
@@ -35,7 +35,7 @@ pub fn choose(config: &Config) -> Result<Runtime, Unfit> {
             }
         }),
     }
-    .map_err(unfit(&keys::RUNTIME, true))
+    .map_err(unavailable(&keys::RUNTIME, true))
 }
 
 /// Returns the error number with which io_uring is refused to the log; `None` if the log can use it.
@@ -54,10 +54,11 @@ mod tests {
 
     #[test]
     fn messages_name_the_setting_and_the_remedy() {
-        let unfit = |cause| Unfit { cause, setting: "runtime=io_uring".to_owned(), is_runtime: true }.to_string();
-        let blocked = unfit(Unavailable::Refused(io::Error::from_raw_os_error(libc::EPERM)));
+        let unavailable =
+            |cause| UringUnavailable { cause, setting: "runtime=io_uring".to_owned(), is_runtime: true }.to_string();
+        let blocked = unavailable(Unavailable::Refused(io::Error::from_raw_os_error(libc::EPERM)));
         let words = ["runtime=io_uring", "seccomp", "kernel.io_uring_disabled", "docker run", "runtime=auto"];
         assert!(words.iter().all(|word| blocked.contains(word)), "{blocked}");
-        assert!(unfit(Unavailable::Memlock(64)).contains("64 KiB, but 512 KiB are needed"));
+        assert!(unavailable(Unavailable::Memlock(64)).contains("64 KiB, but 512 KiB are needed"));
     }
 }

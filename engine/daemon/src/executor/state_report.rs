@@ -10,7 +10,7 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 /// Timeout for the answers of the executors.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Installs the handler: from now on SIGQUIT does not end the process.
 pub(super) fn start(executors: Executors) -> io::Result<()> {
@@ -19,7 +19,7 @@ pub(super) fn start(executors: Executors) -> io::Result<()> {
         for _ in signals.forever() {
             // The threads come first, since they need no executor.
             threads(Path::new("/proc/self/task")).iter().for_each(Thread::tell);
-            match executors.ask(Needs::default(), None).wait(PATIENCE) {
+            match executors.query(Needs::default(), None).wait(TIMEOUT) {
                 Some(server) => tell(&server),
                 None => {
                     warn!("SIGQUIT: not all executors responded: the server is still starting, or an executor is hung")

@@ -22,7 +22,7 @@ use std::{io, thread};
 use writer::Writer;
 
 /// Time for a start to find a leader before the members are compared without one.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Members that a server has applied.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ fn follow(changes: &Receiver<Applied>, mut configured: Option<Configured>, mut w
     while let Ok(first) = changes.recv() {
         let mut last: Applied = changes.try_iter().last().unwrap_or(first);
         while configured.is_some() && !last.has_leader {
-            match changes.recv_timeout(PATIENCE) {
+            match changes.recv_timeout(TIMEOUT) {
                 Ok(next) => last = next,
                 Err(RecvTimeoutError::Timeout) => break,
                 Err(RecvTimeoutError::Disconnected) => return,

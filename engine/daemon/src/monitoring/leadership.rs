@@ -13,14 +13,14 @@ use std::time::{Duration, Instant};
 const LOG_TARGET: &str = "ringkeeper::admin::leadership";
 
 /// Time for new attempts while leaders change, and the pause between two.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Asks the leader to hand over to one of these servers: the first one that can lead. The word is answered at once, and the log tells
 /// the outcome.
 pub(crate) fn move_to(servers: Vec<ServerId>, progress: &Arc<Progress>) {
     let progress = Arc::clone(progress);
-    let work = move || match ask(&servers, &progress) {
+    let work = move || match try_each(&servers, &progress) {
         Ok(Some(server)) => {
             tracing::info!(target: LOG_TARGET, server = server.0, "leadership transferred, as requested by a four-letter word")
         }
@@ -32,8 +32,8 @@ pub(crate) fn move_to(servers: Vec<ServerId>, progress: &Arc<Progress>) {
     }
 }
 
-fn ask(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, Failed> {
-    let deadline = Instant::now() + PATIENCE;
+fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, Failed> {
+    let deadline = Instant::now() + TIMEOUT;
     for server in servers {
         loop {
             match hand_over(*server, progress) {
@@ -57,9 +57,9 @@ fn ask(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, Fa
 
 fn hand_over(to: ServerId, progress: &Progress) -> Result<(), Failed> {
     let mut session = OwnSession::open(progress)?;
-    session.ask(&Request::Sync { path: Some("/".into()) })?;
+    session.send(&Request::Sync { path: Some("/".into()) })?;
     // The request is for the leader of this epoch.
     let seen = Zxid(session.reply(|| "sync()".to_owned())?.zxid.cast_unsigned());
-    session.ask(&Request::Reconfig(Reconfig::to_lead(to, seen)))?;
+    session.send(&Request::Reconfig(Reconfig::to_lead(to, seen)))?;
     session.reply(|| format!("leadership transfer to server {}", to.0)).map(drop)
 }

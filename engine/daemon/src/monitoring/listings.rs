@@ -30,7 +30,7 @@ impl ServerContext {
         if command == Some(AdminCommand::Reset(Reset::Connections)) {
             reader("reset of connection statistics").reset_connections()?;
         }
-        let mut facts = executors.ask(needs, command).wait(timeout)?;
+        let mut facts = executors.query(needs, command).wait(timeout)?;
         let mut allowance = Allowance::of(self.live.memory());
         if needs.connections {
             reader("connection listing").connections(listed_connection, |some| facts.connections.extend(some))?;

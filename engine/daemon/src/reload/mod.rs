@@ -89,10 +89,10 @@ impl Live {
     }
 
     /// Waits until all executors have applied the last change: the log may report it only when no client is treated as before.
-    /// Stops waiting for a delayed executor after `patience`.
-    fn wait_until_taken_over(&self, patience: Duration) {
+    /// Stops waiting for a delayed executor after `timeout`.
+    fn wait_until_taken_over(&self, timeout: Duration) {
         let (start, version) = (Instant::now(), self.version.load(Ordering::Acquire));
-        while !self.is_taken_over(version) && start.elapsed() < patience {
+        while !self.is_taken_over(version) && start.elapsed() < timeout {
             thread::sleep(Duration::from_millis(1));
         }
     }

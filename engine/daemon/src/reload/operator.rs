@@ -27,7 +27,7 @@ const LIMIT_EVERY: Duration = Duration::from_secs(30);
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(10);
 
 /// Time for the executors to apply a change before the log says that it is active.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads the configuration again. The errors of a refused configuration go to the log.
 pub(crate) type Reload = Box<dyn Fn() -> Result<(Config, Problems), Vec<String>> + Send>;
@@ -92,7 +92,7 @@ impl Operator {
         problems.warnings.iter().for_each(|warning| warn!("{warning}"));
         if let Some(sasl) = self.users.renew(&config) {
             self.live.change(Current { sasl: Some(sasl), ..(*self.live.current()).clone() });
-            self.live.wait_until_taken_over(PATIENCE);
+            self.live.wait_until_taken_over(TIMEOUT);
             info!("reloaded the SASL credentials for clients");
         }
         let running = self.live.current();
@@ -107,7 +107,7 @@ impl Operator {
         let changes = changes(&running.settings, &config.settings, &waiting);
         if changes.iter().any(|change| change.live) {
             self.take_over(&running, config, &waiting);
-            self.live.wait_until_taken_over(PATIENCE);
+            self.live.wait_until_taken_over(TIMEOUT);
         }
         tell(&changes);
     }

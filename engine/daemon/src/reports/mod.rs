@@ -20,7 +20,7 @@ use clients::Ranking;
 use crossbeam::queue::SegQueue;
 use history::History;
 use questions::Question;
-use report::{Reporter, Room};
+use report::{Reporter, Usage};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::work::{self, Work};
 use ringkeeper_node::REPLICA;
@@ -42,7 +42,7 @@ const REPORTS_PER_POINT: u32 = 5;
 /// Time after which a report is old: its server may be gone.
 pub(crate) const OLD: Duration = Duration::from_secs(7);
 /// Timeout for the answers of the executors.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the answers of other servers.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Questions that wait at most; further ones are not answered.
@@ -114,7 +114,7 @@ impl Reports {
     }
 
     fn rank_clients(&self, ranking: &mut Ranking, executors: &Executors) {
-        let usage = executors.reader("client ranking", PATIENCE).read_each(|frontend, budget| {
+        let usage = executors.reader("client ranking", TIMEOUT).read_each(|frontend, budget| {
             let usage = frontend.usage();
             budget.charge(usage.iter().map(|address| 1 + address.connections as Work).sum::<Work>() * work::NODE);
             usage
@@ -126,7 +126,7 @@ impl Reports {
     }
 
     /// Asks all other servers. Returns the answers that come in time, by server, and false if some are missing.
-    pub(crate) fn ask(&self, wanted: Wanted, executors: &Executors) -> (Vec<(u8, Answer)>, bool) {
+    pub(crate) fn query_peers(&self, wanted: Wanted, executors: &Executors) -> (Vec<(u8, Answer)>, bool) {
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
         let (links, others) = {
             let known = self.known();
@@ -264,9 +264,9 @@ pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors
                 continue;
             }
             reports.rank_clients(&mut ranking, &executors);
-            let Some(server) = executors.ask(needs, None).wait(PATIENCE) else { continue };
+            let Some(server) = executors.query(needs, None).wait(TIMEOUT) else { continue };
             let space = statvfs(&status.data.log_dir).ok();
-            let disk = space.map_or(Room::default(), |space| Room {
+            let disk = space.map_or(Usage::default(), |space| Usage {
                 used: (space.f_blocks - space.f_bfree) * space.f_frsize,
                 limit: (space.f_blocks - space.f_bfree + space.f_bavail) * space.f_frsize,
             });
@@ -321,7 +321,7 @@ mod tests {
         one.set_links(BTreeMap::from([(2, LinkState::Up(3)), (3, LinkState::Up(2))]));
         let asking = thread::spawn({
             let one = Arc::clone(&one);
-            move || one.ask(Wanted::WatchersOf("/a".to_owned()), &executors)
+            move || one.query_peers(Wanted::WatchersOf("/a".to_owned()), &executors)
         });
         let (to, question) = loop {
             if let Some(outgoing) = one.next_outgoing() {
@@ -341,8 +341,9 @@ mod tests {
     fn a_server_that_missed_a_question_is_not_asked_until_it_reports_again() {
         let (one, executors) = (Reports::default(), Executors::new(0));
         one.set_links(BTreeMap::from([(2, LinkState::Up(3))]));
-        let ask = || (one.ask(Wanted::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
-        assert_eq!([ask(), ask()], [(false, true), (false, false)]);
+        let query =
+            || (one.query_peers(Wanted::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
+        assert_eq!([query(), query()], [(false, true), (false, false)]);
         one.receive(ServerId(2), &encode(REPORT, &report(2)));
         assert_eq!(one.known().responsive(), [2]);
     }

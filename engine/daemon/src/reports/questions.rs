@@ -16,7 +16,7 @@ use std::time::Duration;
 pub(crate) const MOST: usize = 200;
 const NAME_BYTES: usize = 32 << 10;
 /// Timeout for the answers of the executors.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
 pub(crate) struct Question {
@@ -92,12 +92,12 @@ pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Wan
             Some(Answer { busiest, ..sessions::connected(executors, &by_id)? })
         }
         Wanted::WatchesOf(session) => {
-            let paths = executors.reader("console: session", PATIENCE).watches_of(SessionId::parse(session)?, MOST)?;
+            let paths = executors.reader("console: session", TIMEOUT).watches_of(SessionId::parse(session)?, MOST)?;
             Some(Answer { names: shortened(paths.into_iter()), ..Answer::default() })
         }
         Wanted::WatchersOf(path) => {
             let path = path.clone();
-            let reader = executors.reader("console: znode", PATIENCE);
+            let reader = executors.reader("console: znode", TIMEOUT);
             let watchers = reader.read_each(move |frontend, _| frontend.some_watchers(&path, MOST))?;
             let names = shortened(watchers.into_iter().flatten().map(|session| session.to_string()));
             Some(Answer { names, ..Answer::default() })
@@ -105,7 +105,7 @@ pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Wan
         Wanted::Requests { sees_all } => {
             let viewer = if *sees_all { Viewer::Everything } else { Viewer::anonymous(status) };
             let server =
-                status.collect(&viewer, executors, Needs { paths: true, ..Needs::default() }, None, PATIENCE)?;
+                status.collect(&viewer, executors, Needs { paths: true, ..Needs::default() }, None, TIMEOUT)?;
             let refused = Some(server.measures.sockets.refused).filter(|refused| *refused > 0);
             let refused = refused.map(|n| format!("{n} connections closed: maxClientCnxns or maxCnxns reached"));
             let others = limit_lines(&LimitCounts::default(), &server.measures.limits);

@@ -43,10 +43,10 @@ pub(crate) struct Report {
     pub(crate) clock_ms: i64,
     /// Days until the first certificate expires; negative after that.
     pub(crate) certificate_days: Option<i64>,
-    pub(crate) memory: Room,
+    pub(crate) memory: Usage,
     pub(crate) memory_short: bool,
     /// Space on the disk of the log.
-    pub(crate) disk: Room,
+    pub(crate) disk: Usage,
     pub(crate) disk_full: bool,
     /// Lag of the servers that follow this one, by number.
     pub(crate) followers: BTreeMap<u8, Lag>,
@@ -64,7 +64,7 @@ pub(crate) struct Lag {
 
 /// Used and total bytes of a resource.
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Room {
+pub(crate) struct Usage {
     pub(crate) used: u64,
     pub(crate) limit: u64,
 }
@@ -98,7 +98,13 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    pub(super) fn report(&mut self, status: &ServerContext, server: &ServerStatus, disk: Room, now: Instant) -> Report {
+    pub(super) fn report(
+        &mut self,
+        status: &ServerContext,
+        server: &ServerStatus,
+        disk: Usage,
+        now: Instant,
+    ) -> Report {
         let (memory, measures) = (status.live.memory(), &server.measures);
         let certificate =
             status.live.certificate_ends().map(|ends| (ends.0 - crate::tls::now().0).div_euclid(86_400_000));
@@ -123,7 +129,7 @@ impl Reporter {
             watches: server.watch_count,
             clock_ms: status.live.clock_difference(),
             certificate_days: certificate,
-            memory: Room { used: memory.used, limit: memory.limit },
+            memory: Usage { used: memory.used, limit: memory.limit },
             memory_short: memory.short,
             disk,
             disk_full: !server.log_room,

@@ -1,6 +1,6 @@
 //! A server's connected sessions for the console: filtered, sorted, and cut to the first ones.
 
-use super::questions::{Answer, MOST, PATIENCE};
+use super::questions::{Answer, MOST, TIMEOUT};
 use crate::executor::Executors;
 use ringkeeper_core::acl::{Id, user_name};
 use ringkeeper_core::tree::ListedSession;
@@ -132,7 +132,7 @@ pub(crate) fn user_names(who: &[Id]) -> Option<String> {
 
 /// Answers a query for this server; `None` if an executor does not answer.
 pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<Answer> {
-    let reader = executors.reader("console: sessions", PATIENCE);
+    let reader = executors.reader("console: sessions", TIMEOUT);
     let mut ephemerals = HashMap::new();
     if query.order == SessionOrder::Ephemerals {
         reader.sessions(|some| {

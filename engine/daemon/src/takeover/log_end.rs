@@ -61,10 +61,10 @@ impl LogEnd {
     }
 
     fn compare(&mut self, entry: &Entry, mark: Mark) {
-        let verdict = |is_same| if is_same { Kinship::Same } else { Kinship::Differs(entry.header.zxid) };
+        let kinship = |is_same| if is_same { Kinship::Same } else { Kinship::Differs(entry.header.zxid) };
         match (mark, entry.digest.filter(|digest| digest.is_known())) {
-            (Mark::Transaction { .. }, _) => self.by_transaction = verdict(Mark::of(entry) == mark),
-            (Mark::Snapshot { digest, .. }, Some(logged)) => self.by_digest = verdict(logged.value == digest),
+            (Mark::Transaction { .. }, _) => self.by_transaction = kinship(Mark::of(entry) == mark),
+            (Mark::Snapshot { digest, .. }, Some(logged)) => self.by_digest = kinship(logged.value == digest),
             (Mark::Snapshot { .. }, None) => {}
         }
     }

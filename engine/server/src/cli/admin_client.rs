@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Maximum time without data from a server, which may be replacing a large tree.
-const PATIENCE: Duration = Duration::from_secs(1800);
+const TIMEOUT: Duration = Duration::from_secs(1800);
 /// Time limit for connecting.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum length of an answer's head; admin servers send shorter ones.
@@ -60,7 +60,7 @@ impl Body {
 
 /// Sends a command with this method, and a file as its body if there is one. `progress` gets the number of bytes sent so far.
 /// Errors: the connection fails. A refusal by the server is an answer.
-pub(super) fn ask(
+pub(super) fn request(
     to: &Address,
     method: &str,
     command: &str,
@@ -114,7 +114,7 @@ fn identify(to: &Address) -> anyhow::Result<()> {
         let Address { authority, commands, .. } = to;
         format!("{authority}{commands} does not respond like an admin server, so the password was not sent")
     };
-    let answer = ask(to, "GET", PROBE, None, &mut |_| {})?;
+    let answer = request(to, "GET", PROBE, None, &mut |_| {})?;
     let fields = answer.or_refusal().and_then(Answer::json).with_context(not_sent)?;
     anyhow::ensure!(fields["command"] == PROBE, not_sent());
     to.is_identified.store(true, Ordering::Relaxed);
@@ -124,7 +124,7 @@ fn identify(to: &Address) -> anyhow::Result<()> {
 fn connect(to: &Address) -> anyhow::Result<Box<dyn Stream>> {
     let (mut stream, mut failure) = (None, io::Error::other("the host name resolves to no address"));
     for address in to.authority.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, to.patience.min(CONNECTS_WITHIN)) {
+        match TcpStream::connect_timeout(&address, to.timeout.min(CONNECTS_WITHIN)) {
             Ok(connected) => {
                 stream = Some(connected);
                 break;
@@ -133,8 +133,8 @@ fn connect(to: &Address) -> anyhow::Result<Box<dyn Stream>> {
         }
     }
     let stream = stream.ok_or(failure)?;
-    stream.set_read_timeout(Some(to.patience))?;
-    stream.set_write_timeout(Some(to.patience))?;
+    stream.set_read_timeout(Some(to.timeout))?;
+    stream.set_write_timeout(Some(to.timeout))?;
     let Some((config, name)) = &to.tls else { return Ok(Box::new(stream)) };
     let mut secure = StreamOwned::new(ClientConnection::new(Arc::clone(config), name.clone())?, stream);
     while secure.conn.is_handshaking() {
@@ -272,7 +272,7 @@ pub(super) struct Address {
     /// TLS settings, and the name that the server's certificate must have; `None` for plain HTTP.
     pub(super) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
     /// Maximum time without data from the server.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
 }
 
 impl Address {
@@ -298,7 +298,7 @@ impl Address {
             commands: if path.is_empty() { COMMANDS.to_owned() } else { format!("/{path}") },
             authorization: auth.map(authorization).transpose()?,
             is_identified: Arc::default(),
-            patience: PATIENCE,
+            timeout: TIMEOUT,
         })
     }
 }

@@ -80,22 +80,22 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
 }
 
 fn report(targets: &Targets, arguments: &ArgMatches) -> anyhow::Result<String> {
-    let patience = ensemble::seconds(arguments, "timeout");
+    let timeout = ensemble::seconds(arguments, "timeout");
     let auth = arguments.get_one::<String>("auth").map(String::as_str);
     let admin = AdminPorts {
         auth: auth.map(Secret::from),
         tls: tls_given(arguments),
         port: arguments.get_one("admin-port").copied(),
         file: targets.file.as_deref().map(settings_of).transpose()?.unwrap_or_default(),
-        patience,
+        timeout,
     };
     // Check the form of the credentials before asking any server.
     Address::parse("localhost", auth, None)?;
-    let health = health::check(&targets.servers, targets.discover, targets.tls.as_ref(), patience);
+    let health = health::check(&targets.servers, targets.discover, targets.tls.as_ref(), timeout);
     let (tls, admin) = (targets.tls.as_ref(), &admin);
     let collected = thread::scope(|scope| {
         let asked: Vec<_> =
-            health.servers.iter().map(|(name, _)| scope.spawn(move || of_server(name, tls, admin, patience))).collect();
+            health.servers.iter().map(|(name, _)| scope.spawn(move || of_server(name, tls, admin, timeout))).collect();
         asked.into_iter().map(|thread| thread.join().expect("a question does not panic")).collect::<Vec<_>>()
     });
     let mut all = Collected::default();
@@ -186,15 +186,15 @@ struct AdminPorts {
     port: Option<u16>,
     /// Settings of the configuration file; the defaults if none was given.
     file: Settings,
-    patience: Duration,
+    timeout: Duration,
 }
 
-fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts, patience: Duration) -> Collected {
+fn of_server(name: &str, tls: Option<&Tls>, admin: &AdminPorts, timeout: Duration) -> Collected {
     let (mut collected, mut conf, mut refused) = (Collected::default(), String::new(), Vec::new());
     let mut is_reachable = false;
     let folder = name.replace(['[', ']'], "").replace(':', "_");
     for word in WORDS {
-        let answer = sample::send_command(name, tls, word, patience);
+        let answer = sample::send_command(name, tls, word, timeout);
         is_reachable |= answer.is_ok();
         match answer {
             Ok(answer) if four_letter::is_not_allowed(&answer) => refused.push(word),
@@ -248,7 +248,8 @@ fn has_client_port(server: &Address, port: &str) -> Option<bool> {
     ];
     let mut is_same = None;
     for (command, names) in sources {
-        let Some(fields) = ask(server, command).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok()) else {
+        let Some(fields) = fetch(server, command).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok())
+        else {
             continue;
         };
         for value in names.iter().filter_map(|name| fields.get(name)) {
@@ -268,7 +269,7 @@ fn of_admin_server(name: &str, port: Port, folder: &str, admin: &AdminPorts, col
     let scheme = if admin.tls.is_some() { "https" } else { "http" };
     let url = format!("{scheme}://{server}{}", admin.file.text(&keys::ADMIN_COMMAND_URL).unwrap_or_default());
     let mut address = match Address::parse(&url, admin.auth.as_ref().map(Secret::expose), admin.tls.as_ref()) {
-        Ok(address) => Address { patience: admin.patience, ..address },
+        Ok(address) => Address { timeout: admin.timeout, ..address },
         Err(error) => return collected.lacks(format!("admin server {server}"), format!("{error:#}")),
     };
     if !matches!(port, Port::Known(_)) {
@@ -281,7 +282,7 @@ fn of_admin_server(name: &str, port: Port, folder: &str, admin: &AdminPorts, col
             _ => {}
         }
     }
-    match ask(&Address { commands: String::new(), ..address.clone() }, "metrics") {
+    match fetch(&Address { commands: String::new(), ..address.clone() }, "metrics") {
         Ok(metrics) => collected.add(&format!("{folder}/metrics.txt"), metrics),
         Err(error) => {
             let cause = error.root_cause();
@@ -290,7 +291,7 @@ fn of_admin_server(name: &str, port: Port, folder: &str, admin: &AdminPorts, col
         }
     }
     for command in COMMANDS {
-        match ask(&address, command) {
+        match fetch(&address, command) {
             Ok(text) if command == "log" => collected.add(&format!("{folder}/log.txt"), lines(&text)),
             Ok(text) => collected.add(&format!("{folder}/{command}.json"), text),
             // ZooKeeper lacks some of these commands.
@@ -301,9 +302,9 @@ fn of_admin_server(name: &str, port: Port, folder: &str, admin: &AdminPorts, col
 }
 
 /// Returns the text of an answer. Errors: there is no answer, or it contains an error.
-fn ask(server: &Address, command: &str) -> anyhow::Result<String> {
+fn fetch(server: &Address, command: &str) -> anyhow::Result<String> {
     let mut text = Vec::new();
-    admin_client::ask(server, "GET", command, None, &mut |_| {})?.or_refusal()?.save(&mut text, &mut |_| {})?;
+    admin_client::request(server, "GET", command, None, &mut |_| {})?.or_refusal()?.save(&mut text, &mut |_| {})?;
     let text = String::from_utf8_lossy(&text).into_owned();
     let told = serde_json::from_str::<Value>(&text).ok();
     match told.as_ref().and_then(|told| told["error"].as_str()) {

@@ -86,7 +86,7 @@ impl Report {
     }
 
     pub(crate) fn worst(&self) -> Severity {
-        self.findings.iter().map(|finding| finding.verdict.severity).max().unwrap_or(Severity::Ok)
+        self.findings.iter().map(|finding| finding.result.severity).max().unwrap_or(Severity::Ok)
     }
 
     /// Returns the report for people.
@@ -134,7 +134,7 @@ impl Severity {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-struct Verdict {
+struct CheckResult {
     pub severity: Severity,
     /// Value that was read or measured.
     pub found: String,
@@ -146,34 +146,34 @@ struct Verdict {
     pub remedy: Vec<String>,
 }
 
-impl Verdict {
-    fn new(severity: Severity, found: impl Into<String>) -> Verdict {
-        Verdict { severity, found: found.into(), why: String::new(), remedy: Vec::new() }
+impl CheckResult {
+    fn new(severity: Severity, found: impl Into<String>) -> CheckResult {
+        CheckResult { severity, found: found.into(), why: String::new(), remedy: Vec::new() }
     }
 
-    fn ok(found: impl Into<String>) -> Verdict {
-        Verdict::new(Severity::Ok, found)
+    fn ok(found: impl Into<String>) -> CheckResult {
+        CheckResult::new(Severity::Ok, found)
     }
 
-    fn note(found: impl Into<String>) -> Verdict {
-        Verdict::new(Severity::Note, found)
+    fn note(found: impl Into<String>) -> CheckResult {
+        CheckResult::new(Severity::Note, found)
     }
 
-    fn warning(found: impl Into<String>) -> Verdict {
-        Verdict::new(Severity::Warning, found)
+    fn warning(found: impl Into<String>) -> CheckResult {
+        CheckResult::new(Severity::Warning, found)
     }
 
-    fn error(found: impl Into<String>) -> Verdict {
-        Verdict::new(Severity::Error, found)
+    fn error(found: impl Into<String>) -> CheckResult {
+        CheckResult::new(Severity::Error, found)
     }
 
-    fn because(mut self, why: impl Into<String>) -> Verdict {
+    fn because(mut self, why: impl Into<String>) -> CheckResult {
         self.why = why.into();
         self
     }
 
     /// Adds a sentence or a command.
-    fn remedy(mut self, step: impl Into<String>) -> Verdict {
+    fn remedy(mut self, step: impl Into<String>) -> CheckResult {
         self.remedy.push(step.into());
         self
     }
@@ -186,7 +186,7 @@ struct Finding {
     /// Name of the check.
     pub check: &'static str,
     #[serde(flatten)]
-    pub verdict: Verdict,
+    pub result: CheckResult,
 }
 
 // Report for people.
@@ -225,13 +225,13 @@ fn display_name(name: &str) -> &str {
 }
 
 fn said(finding: &Finding) -> String {
-    let verdict = &finding.verdict;
-    let mut text = format!("  {:<INDENT$}", verdict.severity.name(), INDENT = INDENT - 2);
-    text += wrapped(&format!("{}: {}", display_name(finding.check), verdict.found), INDENT, INDENT).trim_start();
-    if !verdict.why.is_empty() {
-        text += &wrapped(&sentence(&verdict.why), INDENT, INDENT);
+    let result = &finding.result;
+    let mut text = format!("  {:<INDENT$}", result.severity.name(), INDENT = INDENT - 2);
+    text += wrapped(&format!("{}: {}", display_name(finding.check), result.found), INDENT, INDENT).trim_start();
+    if !result.why.is_empty() {
+        text += &wrapped(&sentence(&result.why), INDENT, INDENT);
     }
-    for step in &verdict.remedy {
+    for step in &result.remedy {
         text += &wrapped(&format!("→ {step}"), INDENT, INDENT + 2);
     }
     text
@@ -287,7 +287,7 @@ fn recommended(advice: &Recommendation) -> String {
 }
 
 fn summary(findings: &[Finding]) -> String {
-    let count = |severity| findings.iter().filter(|finding| finding.verdict.severity == severity).count();
+    let count = |severity| findings.iter().filter(|finding| finding.result.severity == severity).count();
     let plural = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     format!(
         "\n{}, {}, {}, {} ok\n",
@@ -314,22 +314,27 @@ mod tests {
 
     #[test]
     fn a_finding_says_what_why_and_what_to_do() {
-        let verdict = Verdict::warning("2 GiB").because("it is slow").remedy("swapoff -a");
-        let text = said(&Finding { area: "memory", check: "swap", verdict });
+        let result = CheckResult::warning("2 GiB").because("it is slow").remedy("swapoff -a");
+        let text = said(&Finding { area: "memory", check: "swap", result });
         assert_eq!(text, "  warning  swap: 2 GiB\n           It is slow.\n           → swapoff -a\n");
     }
 
     #[test]
     fn text_has_display_names_and_json_has_stable_names() {
-        let finding = Finding { area: "storage", check: "space", verdict: Verdict::ok("1 GiB") };
+        let finding = Finding { area: "storage", check: "space", result: CheckResult::ok("1 GiB") };
         assert_eq!(said(&finding), "  ok       disk space: 1 GiB\n");
         assert_eq!(serde_json::to_value(&finding).unwrap()["check"], "space");
     }
 
     #[test]
     fn the_last_line_counts() {
-        let of = |verdict| Finding { area: "a", check: "b", verdict };
-        let findings = [of(Verdict::error("x")), of(Verdict::note("y")), of(Verdict::note("z")), of(Verdict::ok(""))];
+        let of = |result| Finding { area: "a", check: "b", result };
+        let findings = [
+            of(CheckResult::error("x")),
+            of(CheckResult::note("y")),
+            of(CheckResult::note("z")),
+            of(CheckResult::ok("")),
+        ];
         assert_eq!(summary(&findings), "\n1 error, 0 warnings, 2 notes, 1 ok\n");
     }
 }

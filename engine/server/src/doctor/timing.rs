@@ -29,7 +29,7 @@ const TURNS: u32 = 6;
 /// Limit on the time for all drivers together, for slow disks.
 const LIMIT: Duration = Duration::from_secs(15);
 /// A disk that has not answered after this time hangs.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Small, since a segment is filled with zeros first.
 const SEGMENT_BYTES: u64 = 8 << 20;
 /// Bytes of a transaction. With its header it fills one block of the log.
@@ -82,7 +82,7 @@ pub(super) fn measure(
     });
     let all = writes * DRIVERS.len() as u32;
     loop {
-        match told.recv_timeout(PATIENCE) {
+        match told.recv_timeout(TIMEOUT) {
             Ok(done) => progress(done, all),
             // The thread has ended, well or not.
             Err(RecvTimeoutError::Disconnected) => break,
@@ -90,7 +90,7 @@ pub(super) fn measure(
                 bail!(
                     "a write to {} did not complete within {} s: the disk is not responding",
                     dir.display(),
-                    PATIENCE.as_secs()
+                    TIMEOUT.as_secs()
                 )
             }
         }

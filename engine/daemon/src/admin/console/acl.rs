@@ -1,7 +1,7 @@
 //! ACLs as the console shows and receives them, and the permissions that they give a user.
 
-use super::{Asked, Refused};
-use crate::admin::context::NoFacts;
+use super::{ConsoleRequest, Refused};
+use crate::admin::context::StatusError;
 use crate::admin::http::status;
 use ringkeeper_config::keys;
 use ringkeeper_core::acl::{Acl, AclRef, Id, allows, perms};
@@ -79,8 +79,8 @@ pub(super) struct Rights {
 }
 
 impl Rights {
-    pub(super) fn of(asked: &Asked<'_>, server: &ServerStatus) -> Result<Rights, Refused> {
-        Ok(Rights { who: asked.reader()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
+    pub(super) fn of(call: &ConsoleRequest<'_>, server: &ServerStatus) -> Result<Rights, Refused> {
+        Ok(Rights { who: call.reader()?, skip_acl: server.settings.is_on(&keys::SKIP_ACL) })
     }
 
     pub(super) fn allow(&self, acl: &AclRef, perm: i32) -> bool {
@@ -94,10 +94,10 @@ impl Rights {
 }
 
 /// Returns a znode's ACL like getACL. Unlike the znode itself, it is also shown to a user who may only administer it.
-pub(super) fn answer(asked: &Asked<'_>) -> Result<WithAcl, Refused> {
-    let server = super::tree::server(asked)?;
-    let (path, rights) = (asked.argument("path").to_owned(), Rights::of(asked, &server)?);
-    let read = asked.state("console: ACL").read(move |frontend, tree, budget| {
+pub(super) fn answer(call: &ConsoleRequest<'_>) -> Result<WithAcl, Refused> {
+    let server = super::tree::server(call)?;
+    let (path, rights) = (call.argument("path").to_owned(), Rights::of(call, &server)?);
+    let read = call.state("console: ACL").read(move |frontend, tree, budget| {
         let shown = super::tree::visible(frontend, tree, &path, &rights.who, budget);
         let (node, entries) = match (shown, tree.get(&path)) {
             (Ok(shown), _) => (shown.node, Entry::all_of(&shown)),
@@ -113,7 +113,7 @@ pub(super) fn answer(asked: &Asked<'_>) -> Result<WithAcl, Refused> {
         };
         Ok((entries, node.stat().aversion, rights.granted(node.acl())))
     });
-    let (acl, aversion, permissions) = read.ok_or(NoFacts::Silent)??;
+    let (acl, aversion, permissions) = read.ok_or(StatusError::Silent)??;
     Ok(WithAcl { fields: json!({ "aversion": aversion, "permissions": permissions, "stale": !server.serving }), acl })
 }
 

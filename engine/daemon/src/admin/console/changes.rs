@@ -1,8 +1,8 @@
 //! Changes of the tree, which the server makes in a session of its own for the user, with the user's rights.
 
 use super::acl::{self, Entry, Rights};
-use super::{Asked, Refused, Told, tree};
-use crate::admin::context::NoFacts;
+use super::{ConsoleRequest, JsonResult, Refused, tree};
+use crate::admin::context::StatusError;
 use crate::admin::http::status;
 use crate::monitoring::visibility::lacks_authentication;
 use crate::own_session::{Failed, OwnSession};
@@ -19,7 +19,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Time limit for a change. After that its outcome is unknown.
-pub(super) const PATIENCE: Duration = Duration::from_secs(15);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
 impl From<Failed> for Refused {
     fn from(failed: Failed) -> Refused {
@@ -45,17 +45,17 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
 }
 
 /// Returns the identities of a user whom the client port would admit.
-fn admitted(asked: &Asked<'_>) -> Result<Vec<Id>, Refused> {
-    let who = asked.reader()?;
-    if lacks_authentication(&asked.context.status, &who) {
+fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Refused> {
+    let who = call.reader()?;
+    if lacks_authentication(&call.context.status, &who) {
         return Err(ErrorCode::SessionClosedRequireSaslAuth.into());
     }
     Ok(who)
 }
 
 /// Opens a session with the user's identities.
-pub(super) fn session(asked: &Asked<'_>) -> Result<OwnSession, Refused> {
-    Ok(OwnSession::open_for(&asked.context.progress, PATIENCE, asked.caller.addr, &admitted(asked)?)?)
+pub(super) fn session(call: &ConsoleRequest<'_>) -> Result<OwnSession, Refused> {
+    Ok(OwnSession::open_for(&call.context.progress, TIMEOUT, call.caller.addr, &admitted(call)?)?)
 }
 
 /// Refuses a request that is longer than a client's may be: the server would close the session without a reply.
@@ -85,8 +85,8 @@ impl Seen<'_> {
         if self.czxid.is_none() && self.aversion.is_none() {
             return Ok(());
         }
-        session.ask(&Request::Sync { path: Some(self.path.into()) })?;
-        session.ask(&Request::Exists { path: self.path.into(), watch: false })?;
+        session.send(&Request::Sync { path: Some(self.path.into()) })?;
+        session.send(&Request::Exists { path: self.path.into(), watch: false })?;
         session.reply(String::new)?;
         let reply = session.reply(String::new)?;
         match Response::decode(OpCode::Exists, &reply.body) {
@@ -102,11 +102,11 @@ impl Seen<'_> {
 }
 
 /// Sends the request for the user, and waits for its reply.
-fn send(asked: &Asked<'_>, request: &Request<'_>, seen: &Seen<'_>) -> Told {
-    check_length(request, &tree::server(asked)?)?;
-    let mut session = session(asked)?;
+fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, seen: &Seen<'_>) -> JsonResult {
+    check_length(request, &tree::server(call)?)?;
+    let mut session = session(call)?;
     seen.check(&mut session)?;
-    session.ask(request)?;
+    session.send(request)?;
     session.reply(String::new)?;
     Ok(json!({}))
 }
@@ -131,17 +131,17 @@ struct Change {
     aversion: Option<i32>,
 }
 
-pub(super) fn set(asked: &Asked<'_>, body: &[u8]) -> Told {
+pub(super) fn set(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Change { path, data, version, czxid, aversion } = parse(body)?;
     let (data, version) = (decode(data)?, required(version)?);
     let request = Request::SetData(SetData { path: (&path).into(), data: data.as_deref(), version });
-    send(asked, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion })
+    send(call, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion })
 }
 
-pub(super) fn delete(asked: &Asked<'_>, body: &[u8]) -> Told {
+pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Change { path, version, czxid, aversion, .. } = parse(body)?;
     let request = Request::Delete { path: (&path).into(), version: required(version)? };
-    send(asked, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion })
+    send(call, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion })
 }
 
 #[derive(Deserialize)]
@@ -152,25 +152,25 @@ struct NewZnode {
 }
 
 /// Creates a persistent znode. Its ACL is given, or that of its parent.
-pub(super) fn create(asked: &Asked<'_>, body: &[u8]) -> Told {
+pub(super) fn create(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let NewZnode { path, data, acl } = parse(body)?;
     let data = decode(data)?;
     let acl = match acl {
         Some(entries) => acl::parse(&entries)?,
-        None => acl_of_parent(asked, &path)?,
+        None => acl_of_parent(call, &path)?,
     };
     let items = acl::items(&acl);
     let (data, acl) = (data.as_deref(), Some(List::new(&items)));
     let create = Create { op: OpCode::Create, path: Some((&path).into()), data, acl, flags: 0, ttl: None };
-    send(asked, &Request::Create(create), &Seen::default())
+    send(call, &Request::Create(create), &Seen::default())
 }
 
-fn acl_of_parent(asked: &Asked<'_>, path: &str) -> Result<Vec<Acl>, Refused> {
+fn acl_of_parent(call: &ConsoleRequest<'_>, path: &str) -> Result<Vec<Acl>, Refused> {
     // The result tells whether the parent exists.
-    admitted(asked)?;
+    admitted(call)?;
     let parent = ringkeeper_core::tree::path::parent(path).to_owned();
-    let acl = asked.state("console: ACL").read(move |_, tree, _| tree.get(&parent).map(|node| node.acl().clone()));
-    let acl = acl.ok_or(NoFacts::Silent)?.ok_or(ErrorCode::NoNode)?;
+    let acl = call.state("console: ACL").read(move |_, tree, _| tree.get(&parent).map(|node| node.acl().clone()));
+    let acl = acl.ok_or(StatusError::Silent)?.ok_or(ErrorCode::NoNode)?;
     Ok(acl.map_or_else(|| vec![Acl::open()], |acl| acl.to_vec()))
 }
 
@@ -187,17 +187,17 @@ struct NewAcl {
 }
 
 /// Replaces a znode's ACL, and returns the permissions that the new one gives the user.
-pub(super) fn set_acl(asked: &Asked<'_>, body: &[u8]) -> Told {
+pub(super) fn set_acl(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let NewAcl { path, acl, aversion, czxid, dry_run } = parse(body)?;
     let (acl, version) = (acl::parse(&acl)?, required(aversion)?);
-    let rights = Rights::of(asked, &tree::server(asked)?)?;
+    let rights = Rights::of(call, &tree::server(call)?)?;
     // The leader rejects schemes that it does not have.
     let schemes = Schemes { without_digest: false, x509: true, x509_names: true, sasl: true };
     let permissions = rights.granted(&fixup(&acl, &rights.who, schemes)?);
     if !dry_run {
         let items = acl::items(&acl);
         let request = Request::SetAcl { path: (&path).into(), acl: Some(List::new(&items)), version };
-        send(asked, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion: None })?;
+        send(call, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion: None })?;
     }
     Ok(json!({ "permissions": permissions }))
 }

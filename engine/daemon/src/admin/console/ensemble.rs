@@ -1,7 +1,7 @@
 //! The ensemble: its servers by their reports, what is wrong, and the load of the last hour.
 
 use super::problems::{self, Server};
-use super::{Asked, Told, quorum};
+use super::{ConsoleRequest, JsonResult, quorum};
 use crate::executor::hooks::{LinkState, REPORTS_SINCE_VERSION};
 use crate::reports::{Load, OLD, Report};
 use ringkeeper_config::Member;
@@ -13,12 +13,12 @@ use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::time::Duration;
 
-pub(super) fn now(asked: &Asked<'_>) -> Told {
-    let reports = &asked.context.reports;
+pub(super) fn now(call: &ConsoleRequest<'_>) -> JsonResult {
+    let reports = &call.context.reports;
     let mut last = reports.last();
-    let facts = asked.context.ask(Needs::default(), None);
-    let own = asked.own_number();
-    let configured = asked.context.status.ensemble.as_deref();
+    let facts = call.context.query(Needs::default(), None);
+    let own = call.own_number();
+    let configured = call.context.status.ensemble.as_deref();
     let members = match &facts {
         Ok(facts) => facts.members.clone(),
         Err(_) => configured.map(|ensemble| Members::of(ensemble, None)),
@@ -150,8 +150,8 @@ impl State {
 }
 
 /// Returns the points of the history from the number `after` on. A load is a list of numbers, as there are many.
-pub(super) fn history(asked: &Asked<'_>) -> Value {
-    let (first, points) = asked.context.reports.history(asked.argument("after").parse().unwrap_or(0));
+pub(super) fn history(call: &ConsoleRequest<'_>) -> Value {
+    let (first, points) = call.context.reports.history(call.argument("after").parse().unwrap_or(0));
     let points = points.iter().map(|point| {
         let loads: serde_json::Map<String, Value> =
             point.loads.iter().map(|(server, load)| (server.to_string(), numbers(load))).collect();

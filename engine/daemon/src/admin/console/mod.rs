@@ -21,7 +21,7 @@ mod subtree;
 mod tree;
 mod visits;
 
-use super::context::{AdminContext, Caller, NoFacts};
+use super::context::{AdminContext, Caller, StatusError};
 use super::http::{Method, Request, Response, Status, status};
 use crate::executor::Reader;
 use crate::monitoring::visibility::{Viewer, lacks_certificate};
@@ -42,7 +42,7 @@ pub(super) use admission::body_limit;
 pub(super) const ROOT: &str = "/console";
 
 /// Time limit for a read of the tree.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// State of the console between two requests.
 #[derive(Default)]
@@ -54,14 +54,14 @@ pub(crate) struct Console {
 }
 
 /// A request to the console, and its visitor.
-struct Asked<'a> {
+struct ConsoleRequest<'a> {
     request: &'a Request,
     caller: &'a Caller,
     context: &'a AdminContext,
     visit: Option<Visit>,
 }
 
-impl Asked<'_> {
+impl ConsoleRequest<'_> {
     /// Returns the visitor's identities, as a client with the same address, certificate and password would have them.
     fn who(&self) -> Vec<Id> {
         let address = Id::new("ip", &host_address(self.caller.addr));
@@ -71,7 +71,7 @@ impl Asked<'_> {
 
     /// Returns what the visitor may see of paths that it has not named itself.
     fn viewer(&self) -> Result<Viewer, Refused> {
-        let server = self.context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
+        let server = self.context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
         Ok(Viewer::new(&self.context.status, self.who(), &server.root_acl))
     }
 
@@ -79,17 +79,17 @@ impl Asked<'_> {
     fn everywhere(&self, wanted: Wanted) -> Result<(Vec<(u8, Answer)>, bool), Refused> {
         let (executors, reports) = (&self.context.executors, &self.context.reports);
         if !self.context.progress.is_started() {
-            return Err(NoFacts::Starting.into());
+            return Err(StatusError::Starting.into());
         }
-        let own = reports::answer(&self.context.status, executors, &wanted).ok_or(NoFacts::Silent)?;
-        let (mut answers, are_all) = reports.ask(wanted, executors);
+        let own = reports::answer(&self.context.status, executors, &wanted).ok_or(StatusError::Silent)?;
+        let (mut answers, are_all) = reports.query_peers(wanted, executors);
         answers.insert(0, (self.own_number(), own));
         Ok((answers, are_all))
     }
 
     /// Returns a reader of this server's state. `what` names its reads in the log of long iterations.
     fn state(&self, what: &'static str) -> Reader<'_> {
-        self.context.executors.reader(what, PATIENCE)
+        self.context.executors.reader(what, TIMEOUT)
     }
 
     /// Returns the number of this server; 0 if it is standalone.
@@ -129,8 +129,8 @@ impl Refused {
     }
 }
 
-impl From<NoFacts> for Refused {
-    fn from(why: NoFacts) -> Refused {
+impl From<StatusError> for Refused {
+    fn from(why: StatusError) -> Refused {
         Refused::new(status::SERVICE_UNAVAILABLE, why)
     }
 }
@@ -158,16 +158,16 @@ impl From<ErrorCode> for Refused {
     }
 }
 
-type Told = Result<Value, Refused>;
+type JsonResult = Result<Value, Refused>;
 
 /// Answers a request to a path below [`ROOT`], given without it.
 pub(super) fn answer(path: &str, request: &Request, body: &[u8], caller: &Caller, context: &AdminContext) -> Response {
     let mut response = match path.strip_prefix("/api/") {
         Some(name) => {
-            let asked = Asked { request, caller, context, visit: visits::of(request, context) };
+            let call = ConsoleRequest { request, caller, context, visit: visits::of(request, context) };
             match request.method {
-                Method::Post => change(name, &asked, body),
-                Method::Get | Method::Head => read(name, &asked),
+                Method::Post => change(name, &call, body),
+                Method::Get | Method::Head => read(name, &call),
             }
         }
         None if request.method == Method::Post => Response::method_not_allowed("GET, HEAD"),
@@ -184,7 +184,7 @@ pub(super) fn reject(status: Status, why: impl ToString) -> Response {
     response
 }
 
-fn respond(told: Told) -> Response {
+fn respond(told: JsonResult) -> Response {
     serialize(told)
 }
 
@@ -196,43 +196,43 @@ fn serialize<T: Serialize>(result: Result<T, Refused>) -> Response {
     Response::new(status, "application/json; charset=utf-8", body.expect("all keys are strings"))
 }
 
-fn read(name: &str, asked: &Asked<'_>) -> Response {
+fn read(name: &str, call: &ConsoleRequest<'_>) -> Response {
     match name {
-        "ensemble" => serialize(ensemble::now(asked)),
-        "history" => respond(Ok(ensemble::history(asked))),
-        "node" => serialize(tree::node(asked)),
-        "children" => serialize(tree::children(asked)),
-        "watchers" => serialize(tree::watchers(asked)),
-        "acl" => serialize(acl::answer(asked)),
-        "subtree" => serialize(subtree::count(asked)),
-        "export" => serialize(subtree::export(asked)),
-        "search" => serialize(search::answer(asked)),
-        "sessions" => serialize(sessions::list(asked)),
-        "session" => serialize(sessions::one(asked)),
-        "requests" => serialize(requests::answer(asked)),
+        "ensemble" => serialize(ensemble::now(call)),
+        "history" => respond(Ok(ensemble::history(call))),
+        "node" => serialize(tree::node(call)),
+        "children" => serialize(tree::children(call)),
+        "watchers" => serialize(tree::watchers(call)),
+        "acl" => serialize(acl::answer(call)),
+        "subtree" => serialize(subtree::count(call)),
+        "export" => serialize(subtree::export(call)),
+        "search" => serialize(search::answer(call)),
+        "sessions" => serialize(sessions::list(call)),
+        "session" => serialize(sessions::one(call)),
+        "requests" => serialize(requests::answer(call)),
         _ => respond(Err(Refused::new(status::NOT_FOUND, "unknown console API endpoint"))),
     }
 }
 
 /// Answers a POST request that [`body_limit`] has admitted.
-fn change(name: &str, asked: &Asked<'_>, body: &[u8]) -> Response {
-    match (name, &asked.visit) {
-        ("visit", _) => visits::begin(asked),
+fn change(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> Response {
+    match (name, &call.visit) {
+        ("visit", _) => visits::begin(call),
         (_, None) => respond(Err(Refused::new(status::FORBIDDEN, admission::EXPIRED))),
-        ("login", Some(visit)) => visits::log_in(asked, visit, body),
-        ("logout", Some(visit)) => visits::log_out(asked, visit),
-        _ => respond(write(name, asked, body)),
+        ("login", Some(visit)) => visits::log_in(call, visit, body),
+        ("logout", Some(visit)) => visits::log_out(call, visit),
+        _ => respond(write(name, call, body)),
     }
 }
 
-fn write(name: &str, asked: &Asked<'_>, body: &[u8]) -> Told {
+fn write(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     match name {
-        "create" => changes::create(asked, body),
-        "set" => changes::set(asked, body),
-        "delete" => changes::delete(asked, body),
-        "delete-subtree" => subtree::delete(asked, body),
-        "set-acl" => changes::set_acl(asked, body),
-        "end-session" => sessions::end(asked, body),
+        "create" => changes::create(call, body),
+        "set" => changes::set(call, body),
+        "delete" => changes::delete(call, body),
+        "delete-subtree" => subtree::delete(call, body),
+        "set-acl" => changes::set_acl(call, body),
+        "end-session" => sessions::end(call, body),
         _ => Err(Refused::new(status::NOT_FOUND, "unknown console command")),
     }
 }

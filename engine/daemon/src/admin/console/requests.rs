@@ -1,7 +1,7 @@
 //! Requests of all servers: the busiest clients and paths, slow ones, refusals by limits, and the last changes.
 
-use super::{Asked, Told};
-use crate::admin::context::NoFacts;
+use super::{ConsoleRequest, JsonResult};
+use crate::admin::context::StatusError;
 use crate::reports::Wanted;
 use ringkeeper_config::keys;
 use ringkeeper_status::ClientLoad;
@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 /// Number of entries of each kind that an answer has at most.
 const MOST: usize = 100;
 
-pub(super) fn answer(asked: &Asked<'_>) -> Told {
-    let viewer = asked.viewer()?;
+pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
+    let viewer = call.viewer()?;
     // The other servers do not know the visitor, so they send whole paths and this server shortens them.
-    let (mut answers, are_all) = asked.everywhere(Wanted::Requests { sees_all: true })?;
+    let (mut answers, are_all) = call.everywhere(Wanted::Requests { sees_all: true })?;
     let entries = answers.iter_mut().flat_map(|(_, answer)| answer.hot.iter_mut().chain(&mut answer.slow));
     let named: Vec<&mut Value> = entries.filter_map(|entry| entry.get_mut("path")).collect();
     let whole = named.iter().filter_map(|path| path.as_str()).map(str::to_owned).collect();
-    let known = viewer.known_parts(asked.state("console: requests"), whole).ok_or(NoFacts::Silent)?;
+    let known = viewer.known_parts(call.state("console: requests"), whole).ok_or(StatusError::Silent)?;
     named.into_iter().for_each(|path| *path = path.as_str().map(|path| known[path].as_str()).into());
 
     let mut paths: BTreeMap<String, [f64; 2]> = BTreeMap::new();
@@ -48,10 +48,10 @@ pub(super) fn answer(asked: &Asked<'_>) -> Told {
         "isComplete": are_all,
         "clients": clients.collect::<Vec<_>>(),
         "hot": hot.collect::<Vec<_>>(),
-        "slowMs": asked.context.status.live.current().settings.int(&keys::SLOW_REQUEST),
+        "slowMs": call.context.status.live.current().settings.int(&keys::SLOW_REQUEST),
         "slow": newest(slow, "answered"),
         "refusals": refusals,
-        "hasAudit": asked.context.status.audit.is_some(),
+        "hasAudit": call.context.status.audit.is_some(),
         // Names of nodes and users: nobody else may know them.
         "changes": viewer.sees_everything().then(|| newest(changes, "at")),
     }))

@@ -1,8 +1,8 @@
 //! Search for nodes by their paths. It looks at a few thousand nodes at a time, so that clients hardly wait for it.
 
 use super::tree::visible;
-use super::{Asked, Told};
-use crate::admin::context::{NoFacts, alone};
+use super::{ConsoleRequest, JsonResult};
+use crate::admin::context::{StatusError, alone};
 use ringkeeper_core::acl::Id;
 use ringkeeper_core::frontend::Frontend;
 use ringkeeper_core::tree::{ChildCursor, ListedChild, Tree};
@@ -25,23 +25,22 @@ struct Family {
 /// Znodes whose children are still to be listed, from the last to the first.
 type Parents = Vec<(String, ChildCursor)>;
 
-pub(super) fn answer(asked: &Asked<'_>) -> Told {
-    let who = asked.reader()?;
-    if !asked.context.progress.is_started() {
-        return Err(NoFacts::Starting.into());
+pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
+    let who = call.reader()?;
+    if !call.context.progress.is_started() {
+        return Err(StatusError::Starting.into());
     }
-    let _alone = alone(&asked.context.console.searching, "another search is in progress: try again")
+    let _alone = alone(&call.context.console.searching, "another search is in progress: try again")
         .map_err(|busy| super::Refused::new(busy.status, busy.why))?;
     let began = Instant::now();
-    let wanted = asked.argument("text").to_lowercase();
+    let wanted = call.argument("text").to_lowercase();
     let mut parents = vec![("/".to_owned(), ChildCursor::default())];
     let (mut found, mut seen) = (BTreeSet::new(), 0usize);
     while !parents.is_empty() && found.len() < MOST && began.elapsed() < TIME {
         let (rest, who) = (std::mem::take(&mut parents), who.clone());
-        let read = asked
-            .state("console: search")
-            .read(move |frontend, tree, budget| slice(frontend, tree, &who, rest, budget));
-        let (families, rest) = read.ok_or(NoFacts::Silent)?;
+        let read =
+            call.state("console: search").read(move |frontend, tree, budget| slice(frontend, tree, &who, rest, budget));
+        let (families, rest) = read.ok_or(StatusError::Silent)?;
         parents = rest;
         for Family { parent, children } in families {
             for child in children {

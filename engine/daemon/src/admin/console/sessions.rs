@@ -1,7 +1,7 @@
 //! Sessions of the ensemble with their connections, and what they hold and watch.
 
-use super::{Asked, Refused, Told, changes};
-use crate::admin::context::NoFacts;
+use super::{ConsoleRequest, JsonResult, Refused, changes};
+use crate::admin::context::StatusError;
 use crate::admin::http::status;
 use crate::monitoring::visibility::Viewer;
 use crate::own_session::OwnSession;
@@ -18,8 +18,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns true if the visitor may see and change everything: the super user, and whoever the ACL of the root names
 /// with all permissions. An address does not replace required authentication.
-pub(super) fn may_do_all(asked: &Asked<'_>, server: &ServerStatus) -> bool {
-    Viewer::new(&asked.context.status, asked.who(), &server.root_acl).sees_everything()
+pub(super) fn may_do_all(call: &ConsoleRequest<'_>, server: &ServerStatus) -> bool {
+    Viewer::new(&call.context.status, call.who(), &server.root_acl).sees_everything()
 }
 
 /// A row of the session list.
@@ -30,22 +30,22 @@ struct Row {
 }
 
 /// Reads the arguments `find`, `order` and `direction`.
-fn query(asked: &Asked<'_>, with_users: bool) -> SessionQuery {
-    let order = SessionOrder::parse(asked.argument("order")).unwrap_or_default();
-    let descending = match asked.argument("direction") {
+fn query(call: &ConsoleRequest<'_>, with_users: bool) -> SessionQuery {
+    let order = SessionOrder::parse(call.argument("order")).unwrap_or_default();
+    let descending = match call.argument("direction") {
         "" => order == SessionOrder::Time,
         direction => direction == "desc",
     };
-    SessionQuery { text: asked.argument("find").trim().to_lowercase(), order, descending, with_users }
+    SessionQuery { text: call.argument("find").trim().to_lowercase(), order, descending, with_users }
 }
 
 /// Returns the first sessions in the requested order, of those whose ID, address or user contains a text.
-pub(super) fn list(asked: &Asked<'_>) -> Told {
-    let server = asked.context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
+pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
+    let server = call.context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
     // The client protocol tells a client only its own identities.
-    let sees_all = may_do_all(asked, &server);
-    let query = query(asked, sees_all);
-    let (answers, are_all) = asked.everywhere(Wanted::Sessions(query.clone()))?;
+    let sees_all = may_do_all(call, &server);
+    let query = query(call, sees_all);
+    let (answers, are_all) = call.everywhere(Wanted::Sessions(query.clone()))?;
     let connected: usize = answers.iter().map(|(_, answer)| answer.connected).sum();
     let matching: usize = answers.iter().map(|(_, answer)| answer.found.unwrap_or(answer.sessions.len())).sum();
     // A server of an earlier release sends its lowest IDs, whatever the order.
@@ -76,7 +76,7 @@ pub(super) fn list(asked: &Asked<'_>) -> Told {
         }
         keep_first(&mut rows);
     };
-    asked.state("console: sessions").sessions(add).ok_or(NoFacts::Silent)?;
+    call.state("console: sessions").sessions(add).ok_or(StatusError::Silent)?;
     rows.extend(reported.into_values());
     keep_first(&mut rows);
     let sessions = rows.iter().map(|Row { session, connection }| {
@@ -95,31 +95,32 @@ pub(super) fn list(asked: &Asked<'_>) -> Told {
         "isComplete": are_all && is_sorted,
         "sessions": sessions.collect::<Vec<_>>(),
         "showsUsers": sees_all,
-        "mayEnd": asked.context.settings.console_writes && sees_all,
+        "mayEnd": call.context.settings.console_writes && sees_all,
         "stale": !server.serving,
     }))
 }
 
 /// Returns the nodes that a session holds and watches, as far as the visitor may know of them.
-pub(super) fn one(asked: &Asked<'_>) -> Told {
-    let shown = asked.argument("id").to_owned();
+pub(super) fn one(call: &ConsoleRequest<'_>) -> JsonResult {
+    let shown = call.argument("id").to_owned();
     let id = SessionId::parse(&shown).ok_or_else(no_session)?;
-    let (answers, _) = asked.everywhere(Wanted::WatchesOf(shown))?;
+    let (answers, _) = call.everywhere(Wanted::WatchesOf(shown))?;
     let watched: Vec<String> = answers.into_iter().flat_map(|(_, answer)| answer.names).collect();
-    asked.reader()?;
-    let (viewer, state) = (asked.viewer()?, asked.state("console: session"));
+    call.reader()?;
+    let (viewer, state) = (call.viewer()?, call.state("console: session"));
     let is_shown = move |tree: &Tree, path: &str, budget: &mut Budget| viewer.sees_znode(tree, path, budget);
 
     // Only the oldest ones are kept between slices.
     let (mut oldest, mut next): (Vec<ListedEphemeral>, _) = (Vec::new(), Some(EphemeralCursor::of(id)));
     while let Some(from) = next {
-        let mut slice = state.read(move |_, tree, budget| tree.list_ephemerals(from, budget)).ok_or(NoFacts::Silent)?;
+        let mut slice =
+            state.read(move |_, tree, budget| tree.list_ephemerals(from, budget)).ok_or(StatusError::Silent)?;
         slice.entries.retain(|ephemeral| oldest.get(MOST - 1).is_none_or(|last| ephemeral < last));
         let is_shown = is_shown.clone();
         let shown = state.filter_map(slice.entries, move |_, tree, ephemeral, budget| {
             is_shown(tree, &ephemeral.path, budget).then_some(ephemeral)
         });
-        oldest.extend(shown.ok_or(NoFacts::Silent)?);
+        oldest.extend(shown.ok_or(StatusError::Silent)?);
         oldest.sort_unstable();
         oldest.truncate(MOST);
         next = slice.next;
@@ -127,7 +128,7 @@ pub(super) fn one(asked: &Asked<'_>) -> Told {
     let ephemerals: Vec<String> = oldest.into_iter().map(|ephemeral| ephemeral.path).collect();
 
     let watches = state.filter_map(watched, move |_, tree, path, budget| is_shown(tree, &path, budget).then_some(path));
-    let mut watches = watches.ok_or(NoFacts::Silent)?;
+    let mut watches = watches.ok_or(StatusError::Silent)?;
     watches.truncate(MOST);
     Ok(json!({ "id": id.to_string(), "ephemerals": ephemerals, "watches": watches }))
 }
@@ -142,40 +143,40 @@ struct Ending {
 }
 
 /// Ends a session as its client would: the server takes it over, and closes it.
-pub(super) fn end(asked: &Asked<'_>, body: &[u8]) -> Told {
+pub(super) fn end(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let id = SessionId::parse(&changes::parse::<Ending>(body)?.id).ok_or_else(no_session)?;
-    let server = asked.context.ask(Needs { root_acl: true, ..Needs::default() }, None)?;
-    if !may_do_all(asked, &server) {
+    let server = call.context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
+    if !may_do_all(call, &server) {
         let why = "permission denied: to close a session, you must be the super user, or the ACL of / must explicitly \
             grant you all permissions";
         return Err(Refused::new(status::FORBIDDEN, why));
     }
-    let (peer, user) = (asked.caller.addr, user_names(&asked.who()));
+    let (peer, user) = (call.caller.addr, user_names(&call.who()));
     info!(%peer, user, session = %id, "closing a session at the request of a console user");
-    let closed = close(asked, id);
-    audit(asked, id, &closed);
+    let closed = close(call, id);
+    audit(call, id, &closed);
     closed
 }
 
 /// Records who has closed a session. The session's own records name only its client.
-fn audit(asked: &Asked<'_>, session: SessionId, closed: &Told) {
-    let Some(log) = &asked.context.status.audit else { return };
+fn audit(call: &ConsoleRequest<'_>, session: SessionId, closed: &JsonResult) {
+    let Some(log) = &call.context.status.audit else { return };
     let outcome = match closed {
         Ok(_) => AuditOutcome::Success,
         Err(refused) if refused.status == status::SERVICE_UNAVAILABLE => AuditOutcome::Invoked,
         Err(_) => AuditOutcome::Failure,
     };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let client = Some((asked.who().into(), asked.caller.addr));
+    let client = Some((call.who().into(), call.caller.addr));
     let record =
         AuditRecord { session, client, operation: "closeSession", path: None, node_type: None, acl: None, outcome };
     log.write(WallMs(i64::try_from(now).unwrap_or(i64::MAX)), vec![record]);
 }
 
-fn close(asked: &Asked<'_>, id: SessionId) -> Told {
+fn close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
     // Without a password, the attempt fails as for any session that has ended.
-    let secret = asked.state("console: session").session_password(id).ok_or(NoFacts::Silent)?.unwrap_or_default();
-    let session = OwnSession::take_over(&asked.context.progress, changes::PATIENCE, id, &secret)?;
+    let secret = call.state("console: session").session_password(id).ok_or(StatusError::Silent)?.unwrap_or_default();
+    let session = OwnSession::take_over(&call.context.progress, changes::TIMEOUT, id, &secret)?;
     let Some(session) = session else {
         return Err(Refused::new(status::NOT_FOUND, "the session is already closed or expired"));
     };

@@ -2,8 +2,8 @@
 
 use super::acl::{Entry, Rights, WithAcl};
 use super::tree::{self, kind_name, visible};
-use super::{Asked, Refused, Told, changes};
-use crate::admin::context::NoFacts;
+use super::{ConsoleRequest, JsonResult, Refused, changes};
+use crate::admin::context::StatusError;
 use crate::admin::http::status;
 use crate::executor::Lane;
 use crate::own_session::{Failed, OwnSession};
@@ -146,10 +146,14 @@ fn check_root(root: &str) -> Result<(), Refused> {
 
 /// Reads a subtree, up to its limits. Also returns true if the server's tree may be stale, and the permit that
 /// the next walk waits for.
-fn walk(asked: &Asked<'_>, root: &str, with_content: bool) -> Result<(Walk, bool, OwnedSemaphorePermit), Refused> {
+fn walk(
+    call: &ConsoleRequest<'_>,
+    root: &str,
+    with_content: bool,
+) -> Result<(Walk, bool, OwnedSemaphorePermit), Refused> {
     check_root(root)?;
-    let server = tree::server(asked)?;
-    let (rights, state) = (Rights::of(asked, &server)?, asked.state("console: subtree"));
+    let server = tree::server(call)?;
+    let (rights, state) = (Rights::of(call, &server)?, call.state("console: subtree"));
     let (path, user) = (root.to_owned(), rights.clone());
     let is_deletable = state.read(move |frontend, tree, budget| {
         visible(frontend, tree, &path, &user.who, budget)?;
@@ -159,26 +163,26 @@ fn walk(asked: &Asked<'_>, root: &str, with_content: bool) -> Result<(Walk, bool
     let mut walk = Walk {
         rights,
         with_content,
-        unread: vec![(root.to_owned(), is_deletable.ok_or(NoFacts::Silent)??)],
+        unread: vec![(root.to_owned(), is_deletable.ok_or(StatusError::Silent)??)],
         unlisted: Vec::new(),
         znodes: BTreeMap::new(),
         unreadable: BTreeSet::new(),
         bytes: root.len(),
     };
-    let permit = asked.context.enter(Lane::Children)?;
+    let permit = call.context.enter(Lane::Children)?;
     while !walk.is_finished() {
         let advanced = state.read(move |frontend, tree, budget| {
             walk.advance(frontend, tree, budget);
             walk
         });
-        walk = advanced.ok_or(NoFacts::Silent)?;
+        walk = advanced.ok_or(StatusError::Silent)?;
     }
     Ok((walk, !server.serving, permit))
 }
 
 /// Returns the counts that the user confirms before an export or a deletion.
-pub(super) fn count(asked: &Asked<'_>) -> Told {
-    let (walk, stale, _permit) = walk(asked, asked.argument("path"), false)?;
+pub(super) fn count(call: &ConsoleRequest<'_>) -> JsonResult {
+    let (walk, stale, _permit) = walk(call, call.argument("path"), false)?;
     let znodes = || walk.znodes.values();
     Ok(json!({
         "znodes": walk.count(),
@@ -217,9 +221,9 @@ fn serialize_znodes<S: Serializer>(znodes: &BTreeMap<String, Znode>, serializer:
 }
 
 /// Returns the znodes that the user may read, parents first, and the paths of the others.
-pub(super) fn export(asked: &Asked<'_>) -> Result<Export, Refused> {
-    let root = asked.argument("path");
-    let (walk, stale, permit) = walk(asked, root, true)?;
+pub(super) fn export(call: &ConsoleRequest<'_>) -> Result<Export, Refused> {
+    let root = call.argument("path");
+    let (walk, stale, permit) = walk(call, root, true)?;
     let Walk { znodes, unreadable, .. } = walk.within_limits()?;
     Ok(Export { path: root.to_owned(), complete: unreadable.is_empty(), unreadable, stale, znodes, _permit: permit })
 }
@@ -250,7 +254,7 @@ impl Outcome {
     fn delete(&mut self, session: &mut OwnSession, batch: &[(&String, &Znode)]) -> Result<(), Failed> {
         self.unknown = batch.len();
         for (path, znode) in batch {
-            session.ask(&Request::Delete { path: path.as_str().into(), version: znode.stat.version })?;
+            session.send(&Request::Delete { path: path.as_str().into(), version: znode.stat.version })?;
         }
         for (path, _) in batch {
             match session.reply(String::new) {
@@ -267,14 +271,14 @@ impl Outcome {
 }
 
 /// Deletes a subtree from its leaves up, as a client would: znode by znode, each with its own ACL check.
-pub(super) fn delete(asked: &Asked<'_>, body: &[u8]) -> Told {
+pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Deletion { path, count } = changes::parse(body)?;
     check_root(&path)?;
-    let mut session = changes::session(asked)?;
+    let mut session = changes::session(call)?;
     // The walk reads this server's tree, which must not lag behind the leader's.
-    session.ask(&Request::Sync { path: Some((&path).into()) })?;
+    session.send(&Request::Sync { path: Some((&path).into()) })?;
     session.reply(String::new)?;
-    let walk = walk(asked, &path, false)?.0.within_limits()?;
+    let walk = walk(call, &path, false)?.0.within_limits()?;
     let total = walk.count();
     if total > count {
         let why = format!("nothing was deleted: the subtree now has {total} znodes, but you confirmed {count}");

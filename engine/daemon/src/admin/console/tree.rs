@@ -1,8 +1,8 @@
 //! Nodes and lists of children, read from this server's tree.
 
 use super::acl::{Entry, Rights, WithAcl};
-use super::{Asked, Refused, Told};
-use crate::admin::context::NoFacts;
+use super::{ConsoleRequest, JsonResult, Refused};
+use crate::admin::context::StatusError;
 use crate::executor::Lane;
 use crate::reports::Wanted;
 use base64::Engine as _;
@@ -30,8 +30,8 @@ const LARGE_LIST: i32 = 10_000;
 const ACL_ENTRY: Work = 200;
 
 /// Returns this server's state. While it is not serving, its tree may be stale, and responses say so.
-pub(super) fn server(asked: &Asked<'_>) -> Result<ServerStatus, NoFacts> {
-    asked.context.ask(Needs::default(), None)
+pub(super) fn server(call: &ConsoleRequest<'_>) -> Result<ServerStatus, StatusError> {
+    call.context.query(Needs::default(), None)
 }
 
 pub(super) fn child(parent: &str, name: &str) -> String {
@@ -39,9 +39,9 @@ pub(super) fn child(parent: &str, name: &str) -> String {
 }
 
 /// Returns a znode's data, stat, ACL and quota and, unless `watchers=false`, the sessions that watch it.
-pub(super) fn node(asked: &Asked<'_>) -> Result<WithAcl, Refused> {
-    let server = server(asked)?;
-    let (path, rights) = (asked.argument("path").to_owned(), Rights::of(asked, &server)?);
+pub(super) fn node(call: &ConsoleRequest<'_>) -> Result<WithAcl, Refused> {
+    let server = server(call)?;
+    let (path, rights) = (call.argument("path").to_owned(), Rights::of(call, &server)?);
     let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
         let node = visible(frontend, tree, &path, &rights.who, budget)?;
         let data = node.data.map(<[u8]>::to_vec);
@@ -55,36 +55,36 @@ pub(super) fn node(asked: &Asked<'_>) -> Result<WithAcl, Refused> {
         fields["permissions"] = rights.granted(node.node.acl()).into();
         Ok::<_, ErrorCode>((fields, Entry::all_of(&node), data))
     };
-    let (mut node, acl, data) = asked.state("console: znode").read(read).ok_or(NoFacts::Silent)??;
+    let (mut node, acl, data) = call.state("console: znode").read(read).ok_or(StatusError::Silent)??;
     node["data"] = data.map(|data| BASE64.encode(data)).into();
     node["stale"] = (!server.serving).into();
-    if asked.argument("watchers") != "false" {
-        node["watchers"] = watching_sessions(asked)?.0.into();
+    if call.argument("watchers") != "false" {
+        node["watchers"] = watching_sessions(call)?.0.into();
     }
     Ok(WithAcl { fields: node, acl })
 }
 
 /// Returns the sessions that watch a znode. This asks the other servers, so the page does not wait for it.
-pub(super) fn watchers(asked: &Asked<'_>) -> Told {
-    let (path, who) = (asked.argument("path").to_owned(), asked.reader()?);
-    readable_stat(asked, path, who)?;
-    let (watchers, is_complete) = watching_sessions(asked)?;
+pub(super) fn watchers(call: &ConsoleRequest<'_>) -> JsonResult {
+    let (path, who) = (call.argument("path").to_owned(), call.reader()?);
+    readable_stat(call, path, who)?;
+    let (watchers, is_complete) = watching_sessions(call)?;
     Ok(json!({ "watchers": watchers, "isComplete": is_complete }))
 }
 
-fn watching_sessions(asked: &Asked<'_>) -> Result<(Vec<String>, bool), Refused> {
-    let (answers, is_complete) = asked.everywhere(Wanted::WatchersOf(asked.argument("path").to_owned()))?;
+fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<(Vec<String>, bool), Refused> {
+    let (answers, is_complete) = call.everywhere(Wanted::WatchersOf(call.argument("path").to_owned()))?;
     Ok((answers.into_iter().flat_map(|(_, answer)| answer.names).collect(), is_complete))
 }
 
-fn readable_stat(asked: &Asked<'_>, path: String, who: Vec<Id>) -> Result<Stat, Refused> {
-    if !asked.context.progress.is_started() {
-        return Err(NoFacts::Starting.into());
+fn readable_stat(call: &ConsoleRequest<'_>, path: String, who: Vec<Id>) -> Result<Stat, Refused> {
+    if !call.context.progress.is_started() {
+        return Err(StatusError::Starting.into());
     }
-    let state = asked.state("console: znode");
+    let state = call.state("console: znode");
     let stat =
         state.read(move |frontend, tree, budget| visible(frontend, tree, &path, &who, budget).map(|node| node.stat));
-    Ok(stat.ok_or(NoFacts::Silent)??)
+    Ok(stat.ok_or(StatusError::Silent)??)
 }
 
 /// As [`Frontend::visible`], and charges the lookup and the ACL check.
@@ -181,17 +181,17 @@ fn sequence_number(name: &str) -> Option<u64> {
 
 /// Returns a page of a znode's children, all or those whose names contain a text. They are sorted by name; with
 /// `order=newest`, sequential ones follow the others, by descending sequence number.
-pub(super) fn children(asked: &Asked<'_>) -> Told {
-    let (path, who) = (asked.argument("path").to_owned(), asked.reader()?);
-    let stale = !server(asked)?.serving;
-    let names = names(asked, &path, &who)?;
-    let wanted = asked.argument("find").to_lowercase();
+pub(super) fn children(call: &ConsoleRequest<'_>) -> JsonResult {
+    let (path, who) = (call.argument("path").to_owned(), call.reader()?);
+    let stale = !server(call)?.serving;
+    let names = names(call, &path, &who)?;
+    let wanted = call.argument("find").to_lowercase();
     let is_wanted = |name: &&str| wanted.is_empty() || name.to_lowercase().contains(&wanted);
     let mut found: Vec<&str> = names.iter().map(|name| &**name).filter(is_wanted).collect();
-    if asked.argument("order") == "newest" {
+    if call.argument("order") == "newest" {
         found.sort_by_cached_key(|name| sequence_number(name).map(Reverse));
     }
-    let from = asked.argument("from").parse().unwrap_or(0).min(found.len());
+    let from = call.argument("from").parse().unwrap_or(0).min(found.len());
     let page: Vec<String> = found[from..].iter().take(PAGE).map(|name| (*name).to_owned()).collect();
     let look_up = move |frontend: &Frontend, tree: &Tree, name: String, budget: &mut Budget| {
         match visible(frontend, tree, &child(&path, &name), &who, budget) {
@@ -201,7 +201,7 @@ pub(super) fn children(asked: &Asked<'_>) -> Told {
             Err(_) => Some((name, None)),
         }
     };
-    let children = asked.state("console: children").filter_map(page, look_up).ok_or(NoFacts::Silent)?;
+    let children = call.state("console: children").filter_map(page, look_up).ok_or(StatusError::Silent)?;
     let fields = |(name, shown): (String, Option<(&str, Stat)>)| {
         json!({
             "name": name,
@@ -217,14 +217,14 @@ pub(super) fn children(asked: &Asked<'_>) -> Told {
     }))
 }
 
-fn names(asked: &Asked<'_>, path: &str, who: &[Id]) -> Result<Names, Refused> {
-    let (lists, state) = (&asked.context.console.lists, asked.state("console: children"));
-    let stat = readable_stat(asked, path.to_owned(), who.to_vec())?;
+fn names(call: &ConsoleRequest<'_>, path: &str, who: &[Id]) -> Result<Names, Refused> {
+    let (lists, state) = (&call.context.console.lists, call.state("console: children"));
+    let stat = readable_stat(call, path.to_owned(), who.to_vec())?;
     let at = (stat.czxid, stat.pzxid);
     if let Some((_, names)) = lists.find(path).filter(|(known, _)| *known == at) {
         return Ok(names);
     }
-    let _permit = (stat.num_children >= LARGE_LIST).then(|| asked.context.enter(Lane::Children)).transpose()?;
+    let _permit = (stat.num_children >= LARGE_LIST).then(|| call.context.enter(Lane::Children)).transpose()?;
     let wanted = path.to_owned();
     let slice = move |_: &Frontend, tree: &Tree, from: ChildCursor, budget: &mut Budget| {
         // The visitor's permission was checked for this znode, not for a later one with its path.
@@ -236,7 +236,7 @@ fn names(asked: &Asked<'_>, path: &str, who: &[Id]) -> Result<Names, Refused> {
     let mut names: Vec<Box<str>> = Vec::new();
     let listed =
         state.list(ChildCursor::default(), slice, |some| names.extend(some.into_iter().map(|child| child.name.into())));
-    listed.ok_or(NoFacts::Silent)?;
+    listed.ok_or(StatusError::Silent)?;
     names.sort_unstable();
     names.dedup();
     let names: Names = names.into();

@@ -3,7 +3,7 @@
 
 use super::super::context::AdminContext;
 use super::super::http::{Request, Response, status};
-use super::{Asked, Refused, respond};
+use super::{ConsoleRequest, Refused, respond};
 use ringkeeper_core::acl::{Id, user_name};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -110,8 +110,8 @@ pub(super) fn of(request: &Request, context: &AdminContext) -> Option<Visit> {
 }
 
 /// Answers with the facts of a visit, and sets its cookie.
-fn welcome(asked: &Asked<'_>, visit: &Visit) -> Response {
-    let now = Asked { visit: Some(visit.clone()), ..*asked };
+fn welcome(call: &ConsoleRequest<'_>, visit: &Visit) -> Response {
+    let now = ConsoleRequest { visit: Some(visit.clone()), ..*call };
     let who = now.who();
     let names = who.iter().filter(|id| !matches!(&*id.scheme, "ip" | "sasl*" | "super"));
     let names: Vec<Value> = names.map(|id| json!({ "scheme": id.scheme, "name": user_name(id) })).collect();
@@ -119,28 +119,28 @@ fn welcome(asked: &Asked<'_>, visit: &Visit) -> Response {
         "token": visit.token,
         "identities": names,
         "super": who.iter().any(|id| &*id.scheme == "super"),
-        "mayWrite": asked.context.settings.console_writes,
-        "hasSasl": asked.context.status.live.current().sasl.is_some(),
-        "hasDigest": asked.context.access.digest.is_some(),
+        "mayWrite": call.context.settings.console_writes,
+        "hasSasl": call.context.status.live.current().sasl.is_some(),
+        "hasDigest": call.context.access.digest.is_some(),
     })));
-    let secure = if asked.caller.secure { "; Secure" } else { "" };
+    let secure = if call.caller.secure { "; Secure" } else { "" };
     // Without `Path`, a browser returns the cookie only to this API, under whichever prefix a proxy serves it.
-    let cookie = format!("{}={}; HttpOnly; SameSite=Strict{secure}", cookie_name(asked.context), visit.key);
+    let cookie = format!("{}={}; HttpOnly; SameSite=Strict{secure}", cookie_name(call.context), visit.key);
     response.headers.push(("Set-Cookie", cookie));
     response
 }
 
 /// Begins a visit, or goes on with the one that the browser's cookie names.
-pub(super) fn begin(asked: &Asked<'_>) -> Response {
+pub(super) fn begin(call: &ConsoleRequest<'_>) -> Response {
     // Another site cannot set this header, and so cannot begin visits in the visitor's name.
-    if asked.request.token.is_none() {
+    if call.request.token.is_none() {
         return respond(Err(Refused::new(
             status::FORBIDDEN,
             "missing X-Console-Token header: only the console page can start a console session",
         )));
     }
-    let visit = asked.visit.clone().unwrap_or_else(|| asked.context.console.visits.begin(Vec::new()));
-    welcome(asked, &visit)
+    let visit = call.visit.clone().unwrap_or_else(|| call.context.console.visits.begin(Vec::new()));
+    welcome(call, &visit)
 }
 
 #[derive(Default, Deserialize)]
@@ -151,9 +151,9 @@ struct Login {
     password: String,
 }
 
-pub(super) fn log_in(asked: &Asked<'_>, visit: &Visit, body: &[u8]) -> Response {
-    let context = asked.context;
-    if !context.console.visits.admits_attempt(asked.caller.addr.ip(), Instant::now()) {
+pub(super) fn log_in(call: &ConsoleRequest<'_>, visit: &Visit, body: &[u8]) -> Response {
+    let context = call.context;
+    if !context.console.visits.admits_attempt(call.caller.addr.ip(), Instant::now()) {
         let why = format!("too many login attempts (limit: {ATTEMPTS} per minute): try again later");
         return respond(Err(Refused::new(status::TOO_MANY_REQUESTS, why)));
     }
@@ -173,17 +173,17 @@ pub(super) fn log_in(asked: &Asked<'_>, visit: &Visit, body: &[u8]) -> Response 
     };
     let Some(identities) = proved else {
         let user: String = user.chars().take(LOGGED_USER_CHARS).collect();
-        warn!(peer = %asked.caller.addr, user, "console login failed");
+        warn!(peer = %call.caller.addr, user, "console login failed");
         return respond(Err(Refused::new(status::UNAUTHORIZED, "invalid user name or password")));
     };
     // A new cookie: whoever has injected the former one gets no rights by this login.
     context.console.visits.end(visit);
-    welcome(asked, &context.console.visits.begin(identities))
+    welcome(call, &context.console.visits.begin(identities))
 }
 
-pub(super) fn log_out(asked: &Asked<'_>, visit: &Visit) -> Response {
-    asked.context.console.visits.end(visit);
-    welcome(asked, &asked.context.console.visits.begin(Vec::new()))
+pub(super) fn log_out(call: &ConsoleRequest<'_>, visit: &Visit) -> Response {
+    call.context.console.visits.end(visit);
+    welcome(call, &call.context.console.visits.begin(Vec::new()))
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Worker {
         } else if let Some(lane) = Lane::of(Needs::of(word), command) {
             self.stream(conn, request, lane).await.unwrap_or_default()
         } else {
-            let facts = self.executors.ask(Needs::of(word), command).answered().await;
+            let facts = self.executors.query(Needs::of(word), command).answered().await;
             let server = facts.map(|facts| status.completed(facts, Needs::of(word)));
             let successors = server.as_ref().map(|server| server.successors(word)).unwrap_or_default();
             if !successors.is_empty() {

@@ -5,10 +5,10 @@ mod four_letter;
 pub(super) mod iterations;
 mod tick;
 
-use super::client_facts::ClientFacts;
 use super::context::ServerContext;
+use super::frontend_status::FrontendStatus;
 use super::link_executor::LinkExecutor;
-use super::queries::{AdminCommand, Executors, Facts, StatusQuery, View};
+use super::queries::{AdminCommand, Executors, StatusPart, StatusQuery, View};
 use super::watchdog::WatchdogThread;
 use super::{First, TICK, until_first};
 use crate::executor::slow_log::SlowLog;
@@ -309,14 +309,14 @@ impl Worker {
             if query.command == Some(AdminCommand::Reset(Reset::Server)) {
                 frontend.reset_stats();
             }
-            let mut clients = ClientFacts::of(event_loop.reading().0, query.needs, self.clock.now());
+            let mut clients = FrontendStatus::of(event_loop.reading().0, query.needs, self.clock.now());
             clients.stopping = self.stopping.get();
             clients.sockets = self.sockets.get().map(|sockets| sockets.stats()).unwrap_or_default();
             if self.number != REPLICA && query.needs.metrics {
                 clients.executors.push(self.load());
             }
             work += clients.work();
-            facts.push(Facts::Clients(Box::new(clients)));
+            facts.push(StatusPart::Clients(Box::new(clients)));
         }
         if let Some(replica) = event_loop.replica() {
             match query.command {
@@ -334,7 +334,7 @@ impl Worker {
                 server.slow = self.slow.borrow().entries();
                 work += work::bytes(server.slow.iter().flat_map(|slow| &slow.path).map(String::len).sum());
             }
-            facts.push(Facts::Replica(Box::new(server)));
+            facts.push(StatusPart::Replica(Box::new(server)));
         }
         query.answer(facts);
         work
@@ -468,10 +468,10 @@ mod tests {
     }
 
     /// Returns true if `until_due` ends by itself.
-    async fn ends(deadline: Option<Duration>, patience: Duration) -> bool {
+    async fn ends(deadline: Option<Duration>, timeout: Duration) -> bool {
         let due = Signal::default();
         let wait = until_due(&due, deadline.map(|d| NOW.plus(d)), NOW);
-        matches!(until_first(wait, sleep(patience)).await, First::Left(()))
+        matches!(until_first(wait, sleep(timeout)).await, First::Left(()))
     }
 
     #[test]

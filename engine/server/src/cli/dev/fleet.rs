@@ -312,11 +312,11 @@ fn show(id: u8, messages: impl io::Read, mut log: File) {
 // Determines the role of a server from its answer to `srvr`.
 
 /// Time limit for an answer. A slower server is asked again.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the server's role (`standalone`, `leader`, `follower`); `None` if it does not serve.
 fn mode(port: u16) -> Option<String> {
-    mode_in(&four_letter::send_command((Ipv4Addr::LOCALHOST, port).into(), "srvr", PATIENCE).ok()?)
+    mode_in(&four_letter::send_command((Ipv4Addr::LOCALHOST, port).into(), "srvr", TIMEOUT).ok()?)
 }
 
 /// Returns the mode in an answer. A server without a leader answers, too, but without a mode.

@@ -18,7 +18,7 @@ pub(super) struct Access {
     /// Scheme and credential of a further identity.
     pub(super) auth: Option<(String, Secret)>,
     /// Time for a server to answer.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
 }
 
 impl Access {
@@ -52,28 +52,28 @@ impl Access {
 
     fn open(&self, servers: &HostList, tls: Option<Tls>, read_only: bool) -> Result<Client, Error> {
         let mut options =
-            Options::new(servers.clone()).with_session_timeout(SESSION).with_connection_timeout(self.patience);
+            Options::new(servers.clone()).with_session_timeout(SESSION).with_connection_timeout(self.timeout);
         options.read_only = read_only;
         // A login that is meant for TLS does not go without it.
         options.login = self.login.clone().filter(|_| tls.is_some() == self.tls.is_some());
         options.tls = tls;
         let client = Client::open(options, |_| ());
-        client.wait_connected(self.patience)?;
+        client.wait_connected(self.timeout)?;
         Ok(client)
     }
 
     /// Returns the ID of the server that answers at an address.
     pub(super) fn id_at(&self, address: &str) -> Option<u8> {
         let by_conf =
-            discovery::id_in_conf(address, self.tls.as_ref(), self.patience).and_then(|id| u8::try_from(id).ok());
+            discovery::id_in_conf(address, self.tls.as_ref(), self.timeout).and_then(|id| u8::try_from(id).ok());
         by_conf.or_else(|| self.session_at(address).ok().map(|client| server_of(&client)))
     }
 
     /// Asks a server for its state, first with TLS if there is any.
-    pub(super) fn ask(&self, address: &str) -> PollResult {
-        match sample::poll(address, self.tls.as_ref(), self.patience) {
+    pub(super) fn poll(&self, address: &str) -> PollResult {
+        match sample::poll(address, self.tls.as_ref(), self.timeout) {
             answer @ PollResult::Serving(_) => answer,
-            _ if self.tls.is_some() => sample::poll(address, None, self.patience),
+            _ if self.tls.is_some() => sample::poll(address, None, self.timeout),
             answer => answer,
         }
     }

@@ -26,7 +26,7 @@ pub(super) fn check(
     for (id, member) in next.members().filter(|(id, member)| joining(*id, member.votes)) {
         let Some(address) = client_address(member) else { continue };
         // A member at a new address dials nobody, so it cannot follow before the change.
-        if old.contains(id) && health::state(&access.ask(&address)).contains(HAS_MOVED) {
+        if old.contains(id) && health::state(&access.poll(&address)).contains(HAS_MOVED) {
             continue;
         }
         joins(access, id, &address, now.version)

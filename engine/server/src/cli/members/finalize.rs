@@ -32,5 +32,5 @@ pub(super) fn finalize(access: &Access) -> Result<Report, String> {
 
 fn any_server(access: &Access, holds: impl Fn(&Sample) -> bool) -> bool {
     let names = access.servers.names();
-    names.iter().any(|name| matches!(access.ask(name), PollResult::Serving(sample) if holds(&sample)))
+    names.iter().any(|name| matches!(access.poll(name), PollResult::Serving(sample) if holds(&sample)))
 }

@@ -29,7 +29,7 @@ pub(super) fn lead(access: &Access, id: u8) -> Result<Report, String> {
 /// Sends the request, again if the leader has changed or the connection was lost: a leader with `leaderServes=no` closes those of
 /// its clients. Each attempt begins a session, and so learns of the newest epoch.
 fn request(access: &Access, id: u8) -> Result<(), Error> {
-    let deadline: Instant = Instant::now() + access.patience;
+    let deadline: Instant = Instant::now() + access.timeout;
     loop {
         let answer: Result<(), Error> = access.session().and_then(|client: Client| {
             client.sync("/")?;
@@ -48,7 +48,7 @@ fn request(access: &Access, id: u8) -> Result<(), Error> {
 
 /// Asks all servers, and for a while again until this one says that it leads.
 fn led_by(access: &Access, now: &Current, id: u8) -> Survey {
-    let deadline: Instant = Instant::now() + access.patience;
+    let deadline: Instant = Instant::now() + access.timeout;
     loop {
         let survey = Survey::of(access, now);
         if survey.leader() == Some(id) || Instant::now() >= deadline {

@@ -130,7 +130,7 @@ fn access(arguments: &ArgMatches) -> Result<Access, String> {
         Some(None) => return Err("--auth: expected digest:user:password".to_owned()),
     };
     let servers: HostList = arguments.get_one::<HostList>("server").expect("it has a default").clone();
-    Ok(Access { servers, tls, login: shell::login(arguments)?, auth, patience: seconds(arguments, "timeout") })
+    Ok(Access { servers, tls, login: shell::login(arguments)?, auth, timeout: seconds(arguments, "timeout") })
 }
 
 fn wish(name: &str, given: &ArgMatches) -> Wish {
@@ -251,7 +251,7 @@ fn request(client: &Client, change: &Change, now: &Current) -> Result<Current, E
 fn in_two_steps(access: &Access, client: &Client, change: &Change, now: &Current) -> Result<Current, String> {
     let Some([leave, join]) = change.in_two_steps(&now.members) else { return Err(String::new()) };
     let without: Current = request(client, &leave, now).map_err(|error| refusal::words(&error))?;
-    let deadline: Instant = Instant::now() + access.patience;
+    let deadline: Instant = Instant::now() + access.timeout;
     loop {
         match request(client, &join, &without) {
             // The leader has to notice that they follow it as before.
@@ -275,7 +275,7 @@ fn in_two_steps(access: &Access, client: &Client, change: &Change, now: &Current
 
 /// Asks all servers, and for a while again as long as they have no leader: other voters elect one.
 fn settled(access: &Access, now: &Current) -> Survey {
-    let deadline: Instant = Instant::now() + access.patience;
+    let deadline: Instant = Instant::now() + access.timeout;
     loop {
         let survey = Survey::of(access, now);
         if survey.has_leader() || Instant::now() >= deadline {

@@ -44,7 +44,7 @@ impl Survey {
         // A server with another address, for TLS or outside the list, says in a session which one it is.
         let unknown = |name: &String| !resolved(name).iter().any(|address| known.contains(address));
         let others: Vec<String> = access.servers.names().into_iter().filter(unknown).collect();
-        let answers: Vec<(u8, PollResult)> = together(&addresses, |(id, address)| (*id, access.ask(address)));
+        let answers: Vec<(u8, PollResult)> = together(&addresses, |(id, address)| (*id, access.poll(address)));
         let mut answers: BTreeMap<u8, PollResult> = answers.into_iter().collect();
         // An address such as 127.0.0.1 or 0.0.0.0 leads to whichever server runs here.
         let serving = addresses.iter().filter(|(id, _)| matches!(answers.get(id), Some(PollResult::Serving(_))));
@@ -61,7 +61,7 @@ impl Survey {
                 id,
                 member: None,
                 address: Some(name.clone()),
-                answer: Some(access.ask(name)),
+                answer: Some(access.poll(name)),
                 answered_by: None,
             })
         });

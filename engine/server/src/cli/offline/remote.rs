@@ -56,7 +56,7 @@ pub(super) fn backup(server: &Address, arguments: &ArgMatches) -> anyhow::Result
         to.display()
     );
     let mut progress = Progress::new("received:");
-    let mut answer = admin_client::ask(server, "GET", "snapshot", None, &mut |_| {})?.or_refusal()?;
+    let mut answer = admin_client::request(server, "GET", "snapshot", None, &mut |_| {})?.or_refusal()?;
     let zxid = answer.last_zxid()?;
     let to = if to.is_dir() { to.join(snapshot_name(zxid)) } else { to.to_owned() };
     // The file gets its final name only when it is complete.
@@ -97,7 +97,7 @@ pub(super) fn restore(server: &Address, arguments: &ArgMatches, target: Target) 
         let text = if done < size { "sent" } else { "the tree is being replaced; sent" };
         progress.say(&format!("{text} {} of {} MiB", done / MIB, size / MIB));
     };
-    let mut answer = admin_client::ask(server, "POST", "restore", Some(file), &mut say)?.or_refusal()?;
+    let mut answer = admin_client::request(server, "POST", "restore", Some(file), &mut say)?.or_refusal()?;
     let mut body = Vec::new();
     answer.save(&mut body, &mut |_| {})?;
     drop(progress);
@@ -175,7 +175,7 @@ fn plan(
 fn keep_present(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
     let dir = from.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let named = |zxid: Zxid| dir.join(format!("before-restore.{:016x}", zxid.0));
-    let answer = admin_client::ask(server, "GET", "snapshot", None, &mut |_| {})?;
+    let answer = admin_client::request(server, "GET", "snapshot", None, &mut |_| {})?;
     // The backup may have used up the server's snapshot. Transactions have no such limit.
     if answer.status == TOO_SOON && from.is_dir() {
         let kept = named(grow_to_present(server, from)?);
@@ -208,7 +208,7 @@ fn grow(server: &Address, to: &Path, progress: &mut dyn FnMut(u64)) -> anyhow::R
         Some(contents) => (contents.chains.last().map(Chain::last), contents.damaged),
         None => (None, Vec::new()),
     };
-    let mut answer = ask(server, before.unwrap_or(Zxid::ZERO))?;
+    let mut answer = request_transactions(server, before.unwrap_or(Zxid::ZERO))?;
     let dir = BackupDir::open_or_begin(to, ensemble(&answer)?)?;
     let mut snapshot = None;
     if answer.status == GONE {
@@ -219,7 +219,7 @@ fn grow(server: &Address, to: &Path, progress: &mut dyn FnMut(u64)) -> anyhow::R
             dir.path.display()
         );
         snapshot = Some(zxid);
-        answer = ask(server, zxid)?;
+        answer = request_transactions(server, zxid)?;
     }
     anyhow::ensure!(
         answer.status != GONE,
@@ -236,7 +236,7 @@ fn grow(server: &Address, to: &Path, progress: &mut dyn FnMut(u64)) -> anyhow::R
 fn grow_to_present(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
     const ATTEMPTS: u32 = 50;
     const PAUSE: Duration = Duration::from_millis(100);
-    let stats = admin_client::ask(server, "GET", "server_stats", None, &mut |_| {})?.or_refusal()?.json()?;
+    let stats = admin_client::request(server, "GET", "server_stats", None, &mut |_| {})?.or_refusal()?.json()?;
     let present = stats["server_stats"]["last_processed_zxid"].as_u64().map(Zxid);
     let present = present.context("the server does not report its last zxid")?;
     for _ in 0..ATTEMPTS {
@@ -250,8 +250,8 @@ fn grow_to_present(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
 }
 
 /// Asks for the transactions after a zxid. The status [`GONE`] counts as an answer, not as an error.
-fn ask(server: &Address, after: Zxid) -> anyhow::Result<Answer> {
-    let answer = admin_client::ask(server, "GET", &format!("transactions?after={after}"), None, &mut |_| {})?;
+fn request_transactions(server: &Address, after: Zxid) -> anyhow::Result<Answer> {
+    let answer = admin_client::request(server, "GET", &format!("transactions?after={after}"), None, &mut |_| {})?;
     if answer.status == GONE { Ok(answer) } else { answer.or_refusal() }
 }
 
@@ -261,7 +261,7 @@ fn ensemble(answer: &Answer) -> anyhow::Result<u64> {
 }
 
 fn receive_snapshot(server: &Address, dir: &BackupDir, progress: &mut dyn FnMut(u64)) -> anyhow::Result<Zxid> {
-    let mut answer = admin_client::ask(server, "GET", "snapshot", None, &mut |_| {})?.or_refusal()?;
+    let mut answer = admin_client::request(server, "GET", "snapshot", None, &mut |_| {})?.or_refusal()?;
     let zxid = answer.last_zxid()?;
     dir.add_snapshot(&snapshot_name(zxid), |file| answer.save(file, progress).map(drop))?;
     Ok(zxid)

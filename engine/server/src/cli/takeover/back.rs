@@ -66,7 +66,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         let end = |server: &NewServer| {
             // A server that has just failed is asked again.
             if server.is_serving() && !has_ended(server) {
-                let answer = admin_client::ask(&server.address, "POST", "takeover?back", None, &mut |_| {});
+                let answer = admin_client::request(&server.address, "POST", "takeover?back", None, &mut |_| {});
                 rejection.set(answer.ok().and_then(|answer| answer.or_refusal().err()));
             }
             has_ended(server)
@@ -175,7 +175,7 @@ fn report_sessions(tree: &Tree) {
 fn state(from: &Address, is_rehearsal: bool) -> anyhow::Result<Tree> {
     let scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-back")?;
     let command = if is_rehearsal { "takeover?state&rehearsal" } else { "takeover?state" };
-    let mut answer = admin_client::ask(from, "GET", command, None, &mut |_| {})?.or_refusal()?;
+    let mut answer = admin_client::request(from, "GET", command, None, &mut |_| {})?.or_refusal()?;
     let path = scratch.path().join(snapshot_name(answer.last_zxid()?));
     answer.save(&mut File::create(&path)?, &mut |_| {})?;
     let mut tree = read_snapshot(&path, &mut || ())?;

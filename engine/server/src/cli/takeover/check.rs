@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 /// Number among the observers; those of Ringkeeper's servers are at most 255.
 const OBSERVER: u16 = 1000;
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Usual port for other servers, and the usual client port beside it.
 const QUORUM: u16 = 2888;
 const CLIENT_PORT: u16 = 2181;
@@ -173,7 +173,7 @@ fn word(origin: &Origin, members: &OldMembers, word: &str) -> Option<String> {
     let port = members.servers.values().find(|member| member.addresses.iter().any(has_ports));
     let port = port.and_then(|member| member.client_port).or((origin.quorum == QUORUM).then_some(CLIENT_PORT))?;
     let (mut stream, mut text) = (connect(&origin.host, port).ok()?, String::new());
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     stream.write_all(word.as_bytes()).ok()?;
     stream.read_to_string(&mut text).ok()?;
     Some(text)

@@ -149,12 +149,12 @@ fn pause() {
 fn address(arguments: &ArgMatches, url: &str) -> anyhow::Result<Address> {
     let auth = arguments.get_one::<String>("auth").map(String::as_str);
     let address = Address::parse(url.trim(), auth, tls_given(arguments).as_ref())?;
-    Ok(Address { patience: ANSWERS_WITHIN, ..address })
+    Ok(Address { timeout: ANSWERS_WITHIN, ..address })
 }
 
 /// Asks a server how far its takeover is.
 fn facts(server: &Address) -> anyhow::Result<Value> {
-    admin_client::ask(server, "GET", "takeover", None, &mut |_| {})?.or_refusal()?.json()
+    admin_client::request(server, "GET", "takeover", None, &mut |_| {})?.or_refusal()?.json()
 }
 
 /// Reads a zxid as the admin server writes it.

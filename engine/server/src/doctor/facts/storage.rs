@@ -171,7 +171,7 @@ fn holder(locks: &str, device: u64, inode: u64) -> Option<u32> {
 // Addresses: whether the server can listen on its own, and the distance to the other servers.
 
 /// Timeout for connecting to a server.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of connections that are timed for each address.
 const TRIPS: usize = 5;
 
@@ -318,7 +318,7 @@ fn reach(addresses: &[SocketAddr]) -> (Reached, Option<f64>) {
         let mut trips = Vec::new();
         for _ in 0..TRIPS {
             let began = Instant::now();
-            outcome = match TcpStream::connect_timeout(address, PATIENCE) {
+            outcome = match TcpStream::connect_timeout(address, TIMEOUT) {
                 Ok(_) => Reached::Open,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Reached::Refused,
                 Err(error) => Reached::Unreachable(error.to_string()),

@@ -1,6 +1,6 @@
 //! Rules about the kernel and its clock.
 
-use crate::doctor::Verdict;
+use crate::doctor::CheckResult;
 use crate::doctor::facts::Facts;
 
 /// First kernel with all operations of io_uring that the server uses.
@@ -10,41 +10,45 @@ const RINGS_UNLOCKED: (u32, u32) = (5, 12);
 /// Reading takes longer than this if every reading is a system call.
 const SLOW_CLOCK_NS: f64 = 250.0;
 
-pub(super) fn version(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn version(facts: &Facts) -> Vec<CheckResult> {
     let (Some(version), Some(release)) = (facts.kernel.version, &facts.kernel.release) else { return Vec::new() };
-    let verdict = if version < OLDEST {
+    let result = if version < OLDEST {
         lacks_uring(facts, format!("{release}, which lacks required io_uring features (added in 5.8)"))
             .remedy("upgrade the kernel; all supported distributions provide 5.8 or later")
     } else if version < RINGS_UNLOCKED && facts.wanted.runtime() == Some("io_uring") {
-        Verdict::note(format!("{release}, which is older than 5.12"))
+        CheckResult::note(format!("{release}, which is older than 5.12"))
             .because("io_uring rings count as locked memory on this kernel, so RLIMIT_MEMLOCK must be higher")
             .remedy(
                 "raise the locked-memory limit to 64 MiB: LimitMEMLOCK=64M in the systemd unit, or ulimit -l 65536 \
                  in a shell",
             )
     } else {
-        Verdict::ok(release.as_str())
+        CheckResult::ok(release.as_str())
     };
-    vec![verdict]
+    vec![result]
 }
 
 /// Reports an obstacle to io_uring. It is an error only if the configuration insists on io_uring.
-pub(super) fn lacks_uring(facts: &Facts, found: impl Into<String>) -> Verdict {
+pub(super) fn lacks_uring(facts: &Facts, found: impl Into<String>) -> CheckResult {
     match facts.wanted.insists_on_uring() {
-        true => Verdict::error(found).because("runtime or log.driver requires io_uring, so the server will not start"),
-        false => Verdict::note(found).because("without io_uring, a thread writes the log, which uses more CPU time"),
+        true => {
+            CheckResult::error(found).because("runtime or log.driver requires io_uring, so the server will not start")
+        }
+        false => {
+            CheckResult::note(found).because("without io_uring, a thread writes the log, which uses more CPU time")
+        }
     }
 }
 
-pub(super) fn uring(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn uring(facts: &Facts) -> Vec<CheckResult> {
     let uring = &facts.kernel.uring;
-    let verdict = match (uring.refused, uring.disabled) {
+    let result = match (uring.refused, uring.disabled) {
         _ if facts.wanted.driver == "thread" && !facts.wanted.insists_on_uring() => {
-            Verdict::ok("not used: log.driver=thread")
+            CheckResult::ok("not used: log.driver=thread")
         }
         (None, Some(1)) => {
             let group = uring.group.as_deref().unwrap_or("-1");
-            Verdict::note(format!(
+            CheckResult::note(format!(
                 "allowed for this user; kernel.io_uring_disabled=1 with kernel.io_uring_group={group}"
             ))
             .because(
@@ -53,7 +57,7 @@ pub(super) fn uring(facts: &Facts) -> Vec<Verdict> {
             .remedy("run the check as the server's user: sudo -u ringkeeper ringkeeper doctor")
             .remedy("sysctl -w kernel.io_uring_group=$(id -g ringkeeper)")
         }
-        (None, _) => Verdict::ok("available; used for the transaction log"),
+        (None, _) => CheckResult::ok("available; used for the transaction log"),
         (Some(_), Some(disabled)) if disabled > 0 => {
             lacks_uring(facts, format!("unavailable: kernel.io_uring_disabled={disabled}"))
                 .remedy("sysctl -w kernel.io_uring_disabled=0; add the setting to /etc/sysctl.d to persist it")
@@ -77,15 +81,15 @@ pub(super) fn uring(facts: &Facts) -> Vec<Verdict> {
                 .remedy("systemd: SystemCallFilter=@system-service io_uring_setup io_uring_enter io_uring_register")
         }
     };
-    vec![verdict]
+    vec![result]
 }
 
-pub(super) fn container(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn container(facts: &Facts) -> Vec<CheckResult> {
     let Some(kind) = &facts.kernel.container else {
-        return vec![Verdict::ok(if facts.kernel.virtual_machine { "none (virtual machine)" } else { "none" })];
+        return vec![CheckResult::ok(if facts.kernel.virtual_machine { "none (virtual machine)" } else { "none" })];
     };
     vec![
-        Verdict::note(kind.as_str())
+        CheckResult::note(kind.as_str())
             .because(
                 "kernel settings belong to the host and can only be changed there; data written outside a volume is \
                  lost when the container is removed",
@@ -97,34 +101,34 @@ pub(super) fn container(facts: &Facts) -> Vec<Verdict> {
     ]
 }
 
-pub(super) fn clock_source(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn clock_source(facts: &Facts) -> Vec<CheckResult> {
     let clock = &facts.kernel.clock;
     let Some(source) = &clock.source else { return Vec::new() };
     let cost = clock.read_ns.map_or(String::new(), |ns| format!(", {ns:.0} ns per read"));
     let slow_kind = ["hpet", "acpi_pm", "jiffies", "refined-jiffies", "pit"].contains(&source.as_str());
     if !slow_kind && clock.read_ns.is_none_or(|ns| ns < SLOW_CLOCK_NS) {
-        return vec![Verdict::ok(format!("{source}{cost}"))];
+        return vec![CheckResult::ok(format!("{source}{cost}"))];
     }
     let better = ["tsc", "kvm-clock", "hyperv_clocksource_tsc_page", "arch_sys_counter"];
     let better = better.iter().find(|name| clock.available.iter().any(|one| one == *name && one != source));
-    let verdict = Verdict::warning(format!("{source}{cost}")).because(
+    let result = CheckResult::warning(format!("{source}{cost}")).because(
         "the server reads the clock in every event-loop iteration, and this clock source needs a system call or \
          device access for each read",
     );
     vec![match better {
-        Some(name) => verdict
+        Some(name) => result
             .remedy(format!("echo {name} > /sys/devices/system/clocksource/clocksource0/current_clocksource"))
             .remedy(format!("to persist it: add clocksource={name} to the kernel command line")),
-        None => verdict
+        None => result
             .remedy("check why the kernel rejected its other clock sources: dmesg | grep -i -e clocksource -e tsc"),
     }]
 }
 
-pub(super) fn time_of_day(facts: &Facts) -> Vec<Verdict> {
-    let verdict = match facts.kernel.clock.synchronised {
+pub(super) fn time_of_day(facts: &Facts) -> Vec<CheckResult> {
+    let result = match facts.kernel.clock.synchronised {
         None => return Vec::new(),
-        Some(true) => Verdict::ok("synchronized"),
-        Some(false) => Verdict::note("not synchronized, according to the kernel")
+        Some(true) => CheckResult::ok("synchronized"),
+        Some(false) => CheckResult::note("not synchronized, according to the kernel")
             .because(
                 "consensus and sessions do not depend on the wall clock, but znode timestamps, TTL znodes and server \
                  log timestamps do",
@@ -134,5 +138,5 @@ pub(super) fn time_of_day(facts: &Facts) -> Vec<Verdict> {
                  its host",
             ),
     };
-    vec![verdict]
+    vec![result]
 }

@@ -2,7 +2,7 @@
 
 use super::bytes;
 use super::kernel::lacks_uring;
-use crate::doctor::Verdict;
+use crate::doctor::CheckResult;
 use crate::doctor::facts::{Facts, Unit};
 use ringkeeper_runtime::MEMLOCK_BYTES;
 
@@ -19,18 +19,18 @@ fn in_force(facts: &Facts, key: &str, own: Option<u64>) -> (Option<u64>, &'stati
     }
 }
 
-pub(super) fn locked_memory(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn locked_memory(facts: &Facts) -> Vec<CheckResult> {
     if facts.wanted.runtime() != Some("io_uring") {
-        return vec![Verdict::ok("required only with runtime=io_uring")];
+        return vec![CheckResult::ok("required only with runtime=io_uring")];
     }
     let executors = 1 + u64::from(facts.wanted.client_cores) + u64::from(facts.wanted.has_link_executor);
     // Only old kernels count the rings, which need the same amount again.
     let need = MEMLOCK_BYTES * executors * if facts.kernel.version < Some((5, 12)) { 2 } else { 1 };
     let (limit, whose) = in_force(facts, "LimitMEMLOCK", facts.limits.locked_memory);
-    let Some(limit) = limit else { return vec![Verdict::ok(format!("unlimited {whose}"))] };
+    let Some(limit) = limit else { return vec![CheckResult::ok(format!("unlimited {whose}"))] };
     let found = format!("{} {whose}, {} needed", bytes(limit), bytes(need));
     vec![match limit < need {
-        false => Verdict::ok(found),
+        false => CheckResult::ok(found),
         // With io_uring each executor locks the memory of its rings and buffers.
         true => lacks_uring(facts, found).remedy(
             "raise the limit: LimitMEMLOCK=64M in the systemd unit, ulimit -l 65536 in a shell, or docker run \
@@ -39,15 +39,15 @@ pub(super) fn locked_memory(facts: &Facts) -> Vec<Verdict> {
     }]
 }
 
-pub(super) fn open_files(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn open_files(facts: &Facts) -> Vec<CheckResult> {
     let (limit, whose) = in_force(facts, "LimitNOFILE", facts.limits.open_files);
     let limit = limit.or(facts.limits.most_open_files);
     let Some(limit) = limit else { return Vec::new() };
     let need = facts.wanted.connections.map_or(FEW_FILES, |n| u64::from(n) + OWN_FILES);
     let found = format!("limit {limit} {whose}, for connections and files");
     vec![match limit < need {
-        false => Verdict::ok(found),
-        true => Verdict::warning(format!("limit {limit} {whose}, {need} recommended"))
+        false => CheckResult::ok(found),
+        true => CheckResult::warning(format!("limit {limit} {whose}, {need} recommended"))
             .because("every connection uses a file descriptor; connections beyond the limit are closed immediately")
             .remedy(
                 "set LimitNOFILE=1048576 in the systemd unit, or raise nofile in /etc/security/limits.d for a shell",
@@ -55,13 +55,13 @@ pub(super) fn open_files(facts: &Facts) -> Vec<Verdict> {
     }]
 }
 
-pub(super) fn unit(facts: &Facts) -> Vec<Verdict> {
-    let Some(unit) = &facts.limits.unit else { return vec![Verdict::ok("not found; deploy/systemd provides one")] };
-    let verdicts: Vec<Verdict> = [filter(facts, unit), restart(unit), devices(unit)].into_iter().flatten().collect();
-    if verdicts.is_empty() { vec![Verdict::ok(unit.files.join(", "))] } else { verdicts }
+pub(super) fn unit(facts: &Facts) -> Vec<CheckResult> {
+    let Some(unit) = &facts.limits.unit else { return vec![CheckResult::ok("not found; deploy/systemd provides one")] };
+    let results: Vec<CheckResult> = [filter(facts, unit), restart(unit), devices(unit)].into_iter().flatten().collect();
+    if results.is_empty() { vec![CheckResult::ok(unit.files.join(", "))] } else { results }
 }
 
-fn filter(facts: &Facts, unit: &Unit) -> Option<Verdict> {
+fn filter(facts: &Facts, unit: &Unit) -> Option<CheckResult> {
     let filter = unit.settings.get("SystemCallFilter").filter(|filter| !filter.is_empty())?;
     let allows = filter.starts_with('~') || filter.contains("io_uring_setup");
     (!allows).then(|| {
@@ -71,10 +71,10 @@ fn filter(facts: &Facts, unit: &Unit) -> Option<Verdict> {
     })
 }
 
-fn restart(unit: &Unit) -> Option<Verdict> {
+fn restart(unit: &Unit) -> Option<CheckResult> {
     let restarts = unit.settings.get("Restart").is_some_and(|when| when != "no");
     (!restarts).then(|| {
-        Verdict::warning("the unit does not restart the server after a failure")
+        CheckResult::warning("the unit does not restart the server after a failure")
             .because(
                 "the server exits on a fatal error, such as a failed fsync; the ensemble is one server short until \
                  it is restarted",
@@ -84,10 +84,10 @@ fn restart(unit: &Unit) -> Option<Verdict> {
 }
 
 /// The quota of a unit is that of its cgroup; this process may be in another one.
-fn devices(unit: &Unit) -> Option<Verdict> {
+fn devices(unit: &Unit) -> Option<CheckResult> {
     let quota = unit.settings.get("CPUQuota").filter(|quota| !quota.is_empty())?;
     Some(
-        Verdict::warning(format!("CPUQuota={quota} in the unit"))
+        CheckResult::warning(format!("CPUQuota={quota} in the unit"))
             .because("a cgroup that exhausts its CPU quota is throttled for the rest of the period")
             .remedy("use CPUWeight= instead of CPUQuota="),
     )

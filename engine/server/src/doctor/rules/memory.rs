@@ -1,7 +1,7 @@
 //! Rules about memory.
 
 use super::bytes;
-use crate::doctor::Verdict;
+use crate::doctor::CheckResult;
 use crate::doctor::facts::Facts;
 
 /// Resident memory of a node with 100 bytes of data (bench-results/README.md).
@@ -9,7 +9,7 @@ const NODE_BYTES: u64 = 258;
 /// Memory of a server without any node, with room for its connections and a snapshot in progress.
 const BASE_BYTES: u64 = 128 << 20;
 
-pub(super) fn room(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn room(facts: &Facts) -> Vec<CheckResult> {
     let (memory, wanted) = (&facts.memory, &facts.wanted);
     let Some(usable) = memory.usable() else { return Vec::new() };
     let base = BASE_BYTES + wanted.history_bytes;
@@ -22,29 +22,29 @@ pub(super) fn room(facts: &Facts) -> Vec<Verdict> {
     let remedy = "add memory, raise the limit (MemoryMax= in the systemd unit, or the container's memory limit), or \
                   lower ensemble.history.bytes";
     vec![match nodes {
-        0 => Verdict::error(format!("{found}; the server needs {} even with no znodes", bytes(base)))
+        0 => CheckResult::error(format!("{found}; the server needs {} even with no znodes", bytes(base)))
             .because(why)
             .remedy(remedy),
-        n if n < 100_000 => {
-            Verdict::warning(format!("{found}: enough for about {n} znodes of 100 bytes")).because(why).remedy(remedy)
-        }
-        n => Verdict::ok(format!("{found}: enough for about {} znodes of 100 bytes", count(n))),
+        n if n < 100_000 => CheckResult::warning(format!("{found}: enough for about {n} znodes of 100 bytes"))
+            .because(why)
+            .remedy(remedy),
+        n => CheckResult::ok(format!("{found}: enough for about {} znodes of 100 bytes", count(n))),
     }]
 }
 
-pub(super) fn swap(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn swap(facts: &Facts) -> Vec<CheckResult> {
     let (Some(swap), swappiness) = (facts.memory.swap, facts.memory.swappiness) else { return Vec::new() };
     if swap == 0 {
-        return vec![Verdict::ok("none")];
+        return vec![CheckResult::ok("none")];
     }
     let found = format!("{}, vm.swappiness={}", bytes(swap), swappiness.map_or("?".to_owned(), |n| n.to_string()));
     let unit = facts.limits.unit.as_ref().and_then(|unit| unit.settings.get("MemorySwapMax"));
     if unit.is_some_and(|max| max == "0") {
-        return vec![Verdict::ok(format!("{found}; the systemd unit disables swap for the server"))];
+        return vec![CheckResult::ok(format!("{found}; the systemd unit disables swap for the server"))];
     }
     vec![match swappiness {
-        Some(0 | 1) => Verdict::ok(found),
-        _ => Verdict::warning(found)
+        Some(0 | 1) => CheckResult::ok(found),
+        _ => CheckResult::warning(found)
             .because(
                 "the server stalls while swapped-out data is read back from disk, which can expire sessions and \
                  trigger a leader election",
@@ -57,16 +57,16 @@ pub(super) fn swap(facts: &Facts) -> Vec<Verdict> {
     }]
 }
 
-pub(super) fn huge_pages(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn huge_pages(facts: &Facts) -> Vec<CheckResult> {
     let Some(mode) = facts.memory.huge_pages.as_deref() else { return Vec::new() };
     let defrag = facts.memory.huge_pages_defrag.as_deref().unwrap_or("?");
     let found = format!("{mode}, defrag {defrag}");
     if mode != "always" {
-        return vec![Verdict::ok(found)];
+        return vec![CheckResult::ok(found)];
     }
-    let verdict = if defrag == "always" { Verdict::warning(found) } else { Verdict::note(found) };
+    let result = if defrag == "always" { CheckResult::warning(found) } else { CheckResult::note(found) };
     vec![
-        verdict
+        result
             .because(
                 "the kernel may stall the server to assemble a huge page, and small znodes spread over huge pages \
                  use more memory",

@@ -13,12 +13,12 @@ mod tests;
 pub(super) use storage::best;
 
 use super::facts::Facts;
-use super::{Finding, Verdict};
+use super::{CheckResult, Finding};
 
 pub(super) use ringkeeper_base::units::bytes;
 
 /// Area, name and function. A rule returns nothing if the host does not tell the facts, or the server does not need them.
-type Rule = (&'static str, &'static str, fn(&Facts) -> Vec<Verdict>);
+type Rule = (&'static str, &'static str, fn(&Facts) -> Vec<CheckResult>);
 
 const RULES: [Rule; 30] = [
     ("configuration", "configuration", configuration),
@@ -55,20 +55,20 @@ const RULES: [Rule; 30] = [
 
 /// Returns the findings of all rules.
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
-    let of = |(area, check, rule): Rule| rule(facts).into_iter().map(move |verdict| Finding { area, check, verdict });
+    let of = |(area, check, rule): Rule| rule(facts).into_iter().map(move |result| Finding { area, check, result });
     RULES.into_iter().flat_map(of).collect()
 }
 
-fn configuration(facts: &Facts) -> Vec<Verdict> {
+fn configuration(facts: &Facts) -> Vec<CheckResult> {
     let wanted = &facts.wanted;
     let refused = wanted.refused.iter().map(|problem| {
-        Verdict::error(problem.as_str())
+        CheckResult::error(problem.as_str())
             .because("the server will not start with this configuration")
             .remedy("run ringkeeper config --check to list all problems")
     });
-    let warned = wanted.warned.iter().map(|problem| Verdict::note(problem.as_str()));
-    let verdicts: Vec<_> = refused.chain(warned).collect();
-    if verdicts.is_empty() { vec![Verdict::ok("valid")] } else { verdicts }
+    let warned = wanted.warned.iter().map(|problem| CheckResult::note(problem.as_str()));
+    let results: Vec<_> = refused.chain(warned).collect();
+    if results.is_empty() { vec![CheckResult::ok("valid")] } else { results }
 }
 
 /// Formats microseconds for people.

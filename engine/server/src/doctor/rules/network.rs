@@ -1,7 +1,7 @@
 //! Rules about the server's own ports, and about the way to the other servers.
 
 use super::micros;
-use crate::doctor::Verdict;
+use crate::doctor::CheckResult;
 use crate::doctor::facts::{Facts, Listening, Peer, Reached, Wanted};
 
 /// A lookup that takes longer asks a distant name server, or one that does not answer.
@@ -9,34 +9,34 @@ const SLOW_NAME_US: f64 = 200_000.0;
 /// Servers with a longer round trip are not at one site.
 const FAR_US: f64 = 10_000.0;
 
-pub(super) fn own_ports(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn own_ports(facts: &Facts) -> Vec<CheckResult> {
     let network = &facts.network;
     let running = facts.storage.iter().find_map(|storage| storage.in_use_by);
-    let mut verdicts: Vec<Verdict> = network.listening.iter().map(|own| port(own, running)).collect();
+    let mut results: Vec<CheckResult> = network.listening.iter().map(|own| port(own, running)).collect();
     for own in &network.listening {
         let is_outgoing = network.ephemeral.is_some_and(|(first, last)| (first..=last).contains(&own.port));
         if is_outgoing && !network.reserved.contains(&own.port) {
-            verdicts.push(
-                Verdict::note(format!("port {} is in the ephemeral port range", own.port))
+            results.push(
+                CheckResult::note(format!("port {} is in the ephemeral port range", own.port))
                     .because("an outgoing connection may be using the port when the server starts")
                     .remedy(format!("sysctl -w net.ipv4.ip_local_reserved_ports={}", own.port)),
             );
         }
     }
-    verdicts
+    results
 }
 
-fn port(own: &Listening, running: Option<u32>) -> Verdict {
+fn port(own: &Listening, running: Option<u32>) -> CheckResult {
     let Listening { purpose, address, port, refused, taken } = own;
     match (refused, running) {
-        (None, _) => Verdict::ok(format!("{address} is available for {purpose}")),
+        (None, _) => CheckResult::ok(format!("{address} is available for {purpose}")),
         (Some(_), Some(pid)) if *taken => {
-            Verdict::ok(format!("{address} is in use, as expected: the server is running (process {pid})"))
+            CheckResult::ok(format!("{address} is in use, as expected: the server is running (process {pid})"))
         }
-        (Some(_), _) if *taken => Verdict::error(format!("{address} for {purpose} is in use by another process"))
+        (Some(_), _) if *taken => CheckResult::error(format!("{address} for {purpose} is in use by another process"))
             .because("the server will not start if it cannot bind this address")
             .remedy(format!("find the process with ss -ltnp 'sport = :{port}' and stop it, or choose another port")),
-        (Some(reason), _) => Verdict::error(format!("{address} for {purpose}: {reason}"))
+        (Some(reason), _) => CheckResult::error(format!("{address} for {purpose}: {reason}"))
             .because(
                 "the server cannot bind an address that does not belong to this host, or a privileged port without \
                  permission",
@@ -48,13 +48,13 @@ fn port(own: &Listening, running: Option<u32>) -> Verdict {
     }
 }
 
-pub(super) fn queue(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn queue(facts: &Facts) -> Vec<CheckResult> {
     let Some(longest) = facts.network.somaxconn else { return Vec::new() };
     let wanted = u64::from(facts.wanted.backlog);
     let found = format!("net.core.somaxconn={longest}, the server requests {wanted}");
     vec![match longest < wanted {
-        false => Verdict::ok(found),
-        true => Verdict::note(found)
+        false => CheckResult::ok(found),
+        true => CheckResult::note(found)
             .because(
                 "when a server fails, all its clients reconnect to the others at once; connections that overflow the \
                  backlog are delayed by a second or more",
@@ -63,41 +63,40 @@ pub(super) fn queue(facts: &Facts) -> Vec<Verdict> {
     }]
 }
 
-pub(super) fn peers(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn peers(facts: &Facts) -> Vec<CheckResult> {
     facts.network.peers.iter().map(|peer| reachable(peer, &facts.wanted)).collect()
 }
 
-fn reachable(peer: &Peer, wanted: &Wanted) -> Verdict {
+fn reachable(peer: &Peer, wanted: &Wanted) -> CheckResult {
     let name = format!("server.{} at {}", peer.id, peer.address);
     let trip = peer.round_trip_us.map_or(String::new(), |us| format!(", round-trip time {}", micros(us)));
     match &peer.outcome {
-        Reached::Unresolved(reason) => Verdict::error(format!("{name}: cannot resolve the host name: {reason}"))
+        Reached::Unresolved(reason) => CheckResult::error(format!("{name}: cannot resolve the host name: {reason}"))
             .because("this server cannot connect to that peer")
             .remedy(
                 "check the name with getent hosts NAME; add it to DNS or /etc/hosts, with the same address on every \
                  server",
             ),
-        Reached::Unreachable(reason) => Verdict::error(format!("{name}: {reason}"))
+        Reached::Unreachable(reason) => CheckResult::error(format!("{name}: {reason}"))
             .because("writes fail if a majority of the servers is unreachable")
             .remedy("check that the host is up, and that its firewall allows connections from this host to that port"),
         _ if peer.resolve_us > SLOW_NAME_US => {
-            Verdict::warning(format!("{name}: the DNS lookup took {}", micros(peer.resolve_us)))
+            CheckResult::warning(format!("{name}: the DNS lookup took {}", micros(peer.resolve_us)))
                 .because(
                     "host names are resolved again after a lost connection, and the peer is unreachable until the \
                      lookup completes",
                 )
                 .remedy("add the addresses to /etc/hosts, or run a caching resolver on this host")
         }
-        _ if peer.longest_silence_ms(wanted) > wanted.silence_max_ms => Verdict::warning(format!("{name}{trip}"))
+        _ if peer.longest_silence_ms(wanted) > wanted.silence_max_ms => CheckResult::warning(format!("{name}{trip}"))
             .because(format!(
                 "with ensemble.silence.max.ms={}, a few lost packets are enough to declare this peer failed",
                 wanted.silence_max_ms
             ))
             .remedy(format!("ensemble.silence.max.ms={}", peer.longest_silence_ms(wanted).next_multiple_of(500))),
-        _ if peer.round_trip_us.is_some_and(|us| us > FAR_US) => {
-            Verdict::note(format!("{name}{trip}")).because("every write waits for a round trip to the nearest quorum")
-        }
-        Reached::Refused => Verdict::ok(format!("{name} is reachable{trip}; nothing is listening on the port yet")),
-        Reached::Open => Verdict::ok(format!("{name} is listening{trip}")),
+        _ if peer.round_trip_us.is_some_and(|us| us > FAR_US) => CheckResult::note(format!("{name}{trip}"))
+            .because("every write waits for a round trip to the nearest quorum"),
+        Reached::Refused => CheckResult::ok(format!("{name} is reachable{trip}; nothing is listening on the port yet")),
+        Reached::Open => CheckResult::ok(format!("{name} is listening{trip}")),
     }
 }

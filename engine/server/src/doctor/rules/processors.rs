@@ -1,6 +1,6 @@
 //! Rules about CPUs.
 
-use crate::doctor::Verdict;
+use crate::doctor::CheckResult;
 use crate::doctor::facts::Facts;
 
 /// Idle states with a longer wake-up time add to the latency of lone writes.
@@ -8,21 +8,21 @@ const SLOW_WAKE_UP_US: u64 = 100;
 /// With fewer interrupts their distribution means nothing.
 const FEW_INTERRUPTS: u64 = 1_000_000;
 
-pub(super) fn cores(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn cores(facts: &Facts) -> Vec<CheckResult> {
     let (cpus, usable) = (&facts.processors, facts.processors.usable());
     if cpus.online.is_empty() {
         return Vec::new();
     }
     let of = if usable < cpus.online.len() { format!(" of {} online", cpus.online.len()) } else { String::new() };
-    let mut verdicts = vec![match usable {
-        1 => Verdict::note(format!("1{of}")).because(
+    let mut results = vec![match usable {
+        1 => CheckResult::note(format!("1{of}")).because(
             "the server, disk I/O completions and interrupts compete for one core; at least two cores are recommended",
         ),
-        n => Verdict::ok(format!("{n}{of}")),
+        n => CheckResult::ok(format!("{n}{of}")),
     }];
     if !cpus.isolated.is_empty() && !cpus.isolated.iter().any(|core| cpus.allowed.contains(core)) {
-        verdicts.push(
-            Verdict::note(format!(
+        results.push(
+            CheckResult::note(format!(
                 "isolated cores ({}) are outside the CPU affinity of this process",
                 list(&cpus.isolated)
             ))
@@ -36,26 +36,26 @@ pub(super) fn cores(facts: &Facts) -> Vec<Verdict> {
             )),
         );
     }
-    verdicts
+    results
 }
 
-pub(super) fn quota(facts: &Facts) -> Vec<Verdict> {
-    let Some(quota) = facts.processors.quota else { return vec![Verdict::ok("none")] };
+pub(super) fn quota(facts: &Facts) -> Vec<CheckResult> {
+    let Some(quota) = facts.processors.quota else { return vec![CheckResult::ok("none")] };
     let why = "a cgroup that exhausts its CPU quota is throttled for the rest of the period, typically up to 100 ms: \
                responses are delayed, and a leader can be declared failed";
     let remedy = "use CPU weights instead of quotas: CPUWeight= in the systemd unit; in Kubernetes, a CPU request \
                   without a limit";
-    let verdict = match facts.processors.throttled {
+    let result = match facts.processors.throttled {
         Some(times) if times > 0 => {
-            Verdict::warning(format!("{quota:.1} CPUs; the cgroup was throttled {times} times"))
+            CheckResult::warning(format!("{quota:.1} CPUs; the cgroup was throttled {times} times"))
         }
-        _ if quota < 1.0 => Verdict::warning(format!("{quota:.2} CPUs")),
-        _ => Verdict::note(format!("{quota:.1} CPUs")),
+        _ if quota < 1.0 => CheckResult::warning(format!("{quota:.2} CPUs")),
+        _ => CheckResult::note(format!("{quota:.1} CPUs")),
     };
-    vec![verdict.because(why).remedy(remedy)]
+    vec![result.because(why).remedy(remedy)]
 }
 
-pub(super) fn other_load(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn other_load(facts: &Facts) -> Vec<CheckResult> {
     let cpus = &facts.processors;
     let mut found = Vec::new();
     if let Some(load) = cpus.load {
@@ -72,8 +72,8 @@ pub(super) fn other_load(facts: &Facts) -> Vec<Verdict> {
     }
     let found = found.join(", ");
     vec![match cpus.are_busy() {
-        false => Verdict::ok(found),
-        true => Verdict::warning(found)
+        false => CheckResult::ok(found),
+        true => CheckResult::warning(found)
             .because(
                 "disk I/O completions wait for a time slice: in a test with a CPU-bound process on every core, \
                  single-client write latency rose from 0.3 ms to 4 ms",
@@ -85,14 +85,14 @@ pub(super) fn other_load(facts: &Facts) -> Vec<Verdict> {
     }]
 }
 
-pub(super) fn frequency(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn frequency(facts: &Facts) -> Vec<CheckResult> {
     let governors = &facts.processors.governors;
     if governors.is_empty() {
-        return vec![Verdict::ok("not reported, which is normal in a virtual machine")];
+        return vec![CheckResult::ok("not reported, which is normal in a virtual machine")];
     }
     vec![match governors.iter().all(|governor| governor == "performance") {
-        true => Verdict::ok("performance"),
-        false => Verdict::note(governors.join(" and "))
+        true => CheckResult::ok("performance"),
+        false => CheckResult::note(governors.join(" and "))
             .because(
                 "a server that mostly waits for the disk appears idle, so the CPU runs at a low frequency when the \
                  I/O completes",
@@ -105,11 +105,11 @@ pub(super) fn frequency(facts: &Facts) -> Vec<Verdict> {
     }]
 }
 
-pub(super) fn idle_states(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn idle_states(facts: &Facts) -> Vec<CheckResult> {
     let Some(us) = facts.processors.wake_up_us else { return Vec::new() };
     vec![match us > SLOW_WAKE_UP_US {
-        false => Verdict::ok(format!("the deepest state has an exit latency of {us} µs")),
-        true => Verdict::note(format!("the deepest state has an exit latency of {us} µs"))
+        false => CheckResult::ok(format!("the deepest state has an exit latency of {us} µs")),
+        true => CheckResult::note(format!("the deepest state has an exit latency of {us} µs"))
             .because(
                 "a single write wakes a core several times in a row on each server, and each wake-up can add this \
                  latency",
@@ -119,14 +119,14 @@ pub(super) fn idle_states(facts: &Facts) -> Vec<Verdict> {
     }]
 }
 
-pub(super) fn numa(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn numa(facts: &Facts) -> Vec<CheckResult> {
     let cpus = &facts.processors;
     if cpus.nodes <= 1 {
-        return vec![Verdict::ok("one node")];
+        return vec![CheckResult::ok("one node")];
     }
     let balancing = if cpus.numa_balancing { ", automatic NUMA balancing is enabled" } else { "" };
     vec![
-        Verdict::note(format!("{} nodes{balancing}", cpus.nodes))
+        CheckResult::note(format!("{} nodes{balancing}", cpus.nodes))
             .because(
                 "access to memory on another NUMA node takes about twice as long, and page migration stalls the \
                  server",
@@ -139,7 +139,7 @@ pub(super) fn numa(facts: &Facts) -> Vec<Verdict> {
     ]
 }
 
-pub(super) fn interrupts(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn interrupts(facts: &Facts) -> Vec<CheckResult> {
     let (cpus, counts) = (&facts.processors, &facts.processors.interrupts);
     let (all, most) = (counts.iter().sum::<u64>(), counts.iter().max().copied().unwrap_or(0));
     if counts.len() < 2 || all < FEW_INTERRUPTS {
@@ -148,8 +148,8 @@ pub(super) fn interrupts(facts: &Facts) -> Vec<Verdict> {
     let share = most as f64 / all as f64 * 100.0;
     let found = format!("{share:.0} % of device interrupts are handled by one of {} cores", counts.len());
     vec![match share > 80.0 && counts.len() >= 4 && !cpus.irqbalance {
-        false => Verdict::ok(found),
-        true => Verdict::note(found)
+        false => CheckResult::ok(found),
+        true => CheckResult::note(found)
             .because("that core handles most disk and network interrupts, which delays any thread that runs on it")
             .remedy(
                 "apt install irqbalance, or route interrupts to cores that the server does not use: \

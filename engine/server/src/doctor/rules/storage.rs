@@ -4,7 +4,7 @@
 use super::{bytes, micros};
 use crate::doctor::facts::{Facts, Storage};
 use crate::doctor::timing::{Percentiles, Timing};
-use crate::doctor::{Severity, Verdict};
+use crate::doctor::{CheckResult, Severity};
 use ringkeeper_daemon::directory::Mount;
 
 /// Alignment of the log's writes, bytes.
@@ -52,24 +52,24 @@ const CONCERNS: [(&[&str], Severity, &str, &str); 5] = [
     ),
 ];
 
-/// Applies a rule to each directory. If there are two, each verdict begins with the directory's purpose.
-fn each(facts: &Facts, mut rule: impl FnMut(&Storage) -> Option<Verdict>) -> Vec<Verdict> {
+/// Applies a rule to each directory. If there are two, each result begins with the directory's purpose.
+fn each(facts: &Facts, mut rule: impl FnMut(&Storage) -> Option<CheckResult>) -> Vec<CheckResult> {
     let several = facts.storage.len() > 1;
-    let verdicts = facts.storage.iter().filter_map(|storage| {
-        let verdict = rule(storage)?;
-        let found = if several { format!("{}: {}", storage.purpose, verdict.found) } else { verdict.found };
-        Some(Verdict { found, ..verdict })
+    let results = facts.storage.iter().filter_map(|storage| {
+        let result = rule(storage)?;
+        let found = if several { format!("{}: {}", storage.purpose, result.found) } else { result.found };
+        Some(CheckResult { found, ..result })
     });
-    verdicts.collect()
+    results.collect()
 }
 
-pub(super) fn directory(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn directory(facts: &Facts) -> Vec<CheckResult> {
     each(facts, |storage| {
         let dir = &storage.dir;
         if let Some(reason) = &storage.not_writable {
             let owner = "install -d -o ringkeeper -g ringkeeper -m 750";
             return Some(
-                Verdict::error(format!("{}: {reason}", storage.examined))
+                CheckResult::error(format!("{}: {reason}", storage.examined))
                     .because(
                         "the current user cannot write to this directory; this may be expected if the server runs as \
                          another user",
@@ -79,60 +79,60 @@ pub(super) fn directory(facts: &Facts) -> Vec<Verdict> {
             );
         }
         Some(match storage.in_use_by {
-            Some(pid) => Verdict::note(format!("{dir} is in use by process {pid}"))
+            Some(pid) => CheckResult::note(format!("{dir} is in use by process {pid}"))
                 .because("the results below were measured on a disk that is in use"),
             None if !storage.exists => {
-                Verdict::ok(format!("{dir} will be created; checked {} instead", storage.examined))
+                CheckResult::ok(format!("{dir} will be created; checked {} instead", storage.examined))
             }
-            None => Verdict::ok(dir.as_str()),
+            None => CheckResult::ok(dir.as_str()),
         })
     })
 }
 
-pub(super) fn file_system(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn file_system(facts: &Facts) -> Vec<CheckResult> {
     let durable = facts.wanted.durable;
     each(facts, |storage| storage.mount.as_ref().map(|mount| check_mount(mount, durable)))
 }
 
-fn check_mount(mount: &Mount, durable: bool) -> Verdict {
+fn check_mount(mount: &Mount, durable: bool) -> CheckResult {
     let Mount { kind, source, point, options, .. } = mount;
     let found = format!("{kind} on {source}, mounted at {point}");
     let has = |option: &str| options.iter().any(|one| one == option);
     if has("nobarrier") || has("barrier=0") {
         let found = format!("{found} without write barriers");
-        let verdict = if durable { Verdict::error(found) } else { Verdict::note(found) };
-        return verdict
+        let result = if durable { CheckResult::error(found) } else { CheckResult::note(found) };
+        return result
             .because("fsync does not flush the device's write cache, so a power failure can lose acknowledged writes")
             .remedy(format!("mount -o remount,barrier {point}, and remove nobarrier from /etc/fstab"));
     }
     if GOOD.contains(&kind.as_str()) {
-        return Verdict::ok(found);
+        return CheckResult::ok(found);
     }
     let is_of = |names: &[&str]| {
         names.iter().any(|name| kind.as_str() == *name || name.ends_with('.') && kind.starts_with(*name))
     };
     match CONCERNS.iter().find(|(names, ..)| is_of(names)) {
-        Some((_, severity, why, remedy)) => Verdict::new(*severity, found).because(*why).remedy(*remedy),
-        None => Verdict::note(found)
+        Some((_, severity, why, remedy)) => CheckResult::new(*severity, found).because(*why).remedy(*remedy),
+        None => CheckResult::note(found)
             .because("the transaction log has not been tested on this file system; ext4 and xfs are tested"),
     }
 }
 
-pub(super) fn direct(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn direct(facts: &Facts) -> Vec<CheckResult> {
     each(facts, |storage| {
         let coarse = storage.alignment.into_iter().chain(storage.devices.iter().filter_map(|device| device.block));
         let coarse = coarse.max().filter(|bytes| *bytes > BLOCK);
         if let Some(unit) = coarse {
             return Some(
-                Verdict::error(format!("requires a block size of {}", bytes(unit)))
+                CheckResult::error(format!("requires a block size of {}", bytes(unit)))
                     .because("the transaction log is written in 4 KiB blocks")
                     .remedy("use a device or file system with blocks of 4 KiB or less"),
             );
         }
         let unit = storage.alignment.map_or(String::new(), |unit| format!(", aligned to {unit} bytes"));
         Some(match storage.direct? {
-            true => Verdict::ok(format!("supported{unit}")),
-            false => Verdict::warning("not supported by this file system")
+            true => CheckResult::ok(format!("supported{unit}")),
+            false => CheckResult::warning("not supported by this file system")
                 .because(
                     "a thread writes the transaction log through the page cache: every write is copied, and a failed \
                      write can go unnoticed until the next start",
@@ -142,7 +142,7 @@ pub(super) fn direct(facts: &Facts) -> Vec<Verdict> {
     })
 }
 
-pub(super) fn write_cache(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn write_cache(facts: &Facts) -> Vec<CheckResult> {
     each(facts, |storage| {
         let devices = storage.devices.iter().filter_map(|device| Some((&device.name, device.write_cache.as_deref()?)));
         let told: Vec<String> = devices.clone().map(|(name, cache)| format!("{name} {cache}")).collect();
@@ -151,17 +151,17 @@ pub(super) fn write_cache(facts: &Facts) -> Vec<Verdict> {
         }
         let is_volatile = devices.into_iter().any(|(_, cache)| cache == "write back");
         let what = if is_volatile { "volatile cache, flushed by every fsync" } else { "completed writes are durable" };
-        Some(Verdict::ok(format!("{}: {what}", told.join(", "))))
+        Some(CheckResult::ok(format!("{}: {what}", told.join(", "))))
     })
 }
 
-pub(super) fn scheduler(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn scheduler(facts: &Facts) -> Vec<CheckResult> {
     each(facts, |storage| {
         let of = |name: &str| storage.devices.iter().find(|device| device.scheduler.as_deref() == Some(name));
         if let Some(device) = of("bfq").or_else(|| of("cfq")) {
             let name = &device.name;
             return Some(
-                Verdict::note(format!("{name} {}", device.scheduler.as_deref().unwrap_or_default()))
+                CheckResult::note(format!("{name} {}", device.scheduler.as_deref().unwrap_or_default()))
                     .because(
                         "this scheduler idles, waiting for more requests from one process while others are queued; \
                          the transaction log issues small writes one after another",
@@ -176,11 +176,11 @@ pub(super) fn scheduler(facts: &Facts) -> Vec<Verdict> {
         let told =
             storage.devices.iter().filter_map(|device| Some(format!("{} {}", device.name, device.scheduler.as_ref()?)));
         let told = told.collect::<Vec<_>>().join(", ");
-        (!told.is_empty()).then(|| Verdict::ok(told))
+        (!told.is_empty()).then(|| CheckResult::ok(told))
     })
 }
 
-pub(super) fn space(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn space(facts: &Facts) -> Vec<CheckResult> {
     each(facts, |storage| {
         let (free, size) = (storage.free?, storage.size?);
         let found = format!("{} free of {}", bytes(free), bytes(size));
@@ -189,22 +189,22 @@ pub(super) fn space(facts: &Facts) -> Vec<Verdict> {
         let need = facts.wanted.segment_bytes * FEW_SEGMENTS + snapshots;
         let why = "when the disk is full, the server rejects writes and continues to serve reads";
         Some(if free < need {
-            Verdict::error(format!("{found}; the transaction log and snapshots need {}", bytes(need)))
+            CheckResult::error(format!("{found}; the transaction log and snapshots need {}", bytes(need)))
                 .because(why)
                 .remedy(format!("free disk space in {}, or choose another directory", storage.examined))
         } else if (free as f64) < size as f64 * LITTLE_SPACE {
-            Verdict::warning(found).because(why).remedy("free disk space: a nearly full file system is also slower")
+            CheckResult::warning(found).because(why).remedy("free disk space: a nearly full file system is also slower")
         } else if storage.free_inodes.is_some_and(|inodes| inodes < FEW_INODES) {
-            Verdict::warning(format!("{found}, but only {} free inodes", storage.free_inodes.unwrap_or(0)))
+            CheckResult::warning(format!("{found}, but only {} free inodes", storage.free_inodes.unwrap_or(0)))
                 .because("no file can be created without a free inode, even if there is free space")
                 .remedy("delete unneeded small files; df -i shows inode usage")
         } else {
-            Verdict::ok(found)
+            CheckResult::ok(found)
         })
     })
 }
 
-pub(super) fn log_device(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn log_device(facts: &Facts) -> Vec<CheckResult> {
     let (Some(data), Some(log)) = (facts.storage.first(), facts.log_storage()) else { return Vec::new() };
     let names = |storage: &Storage| storage.devices.iter().map(|device| device.name.clone()).collect::<Vec<_>>();
     let (of_data, of_log) = (names(data), names(log));
@@ -212,13 +212,13 @@ pub(super) fn log_device(facts: &Facts) -> Vec<Verdict> {
         return Vec::new();
     }
     if !of_log.iter().any(|name| of_data.contains(name)) {
-        return vec![Verdict::ok(format!("{}, separate from the data directory", of_log.join(", ")))];
+        return vec![CheckResult::ok(format!("{}, separate from the data directory", of_log.join(", ")))];
     }
     let turns = log.devices.iter().any(|device| device.rotational == Some(true)) && !facts.kernel.virtual_machine;
     let found = format!("{}, shared with the data directory", of_log.join(", "));
     vec![match turns {
-        false => Verdict::ok(found),
-        true => Verdict::warning(format!("{found}; rotational disk"))
+        false => CheckResult::ok(found),
+        true => CheckResult::warning(format!("{found}; rotational disk"))
             .because("snapshots make the disk seek away from the transaction log, which delays the next write")
             .remedy("set dataLogDir to a directory on a dedicated device, preferably an SSD"),
     }]
@@ -237,35 +237,35 @@ pub(in crate::doctor) fn best(log: &[Timing]) -> Option<(&'static str, Percentil
     timed.min_by(|(_, a), (_, b)| a.p50.total_cmp(&b.p50))
 }
 
-pub(super) fn log_writes(facts: &Facts) -> Vec<Verdict> {
+pub(super) fn log_writes(facts: &Facts) -> Vec<CheckResult> {
     let failed = facts.log.iter().filter_map(|timing| Some((timing.driver, timing.unavailable.as_ref()?)));
-    let mut verdicts: Vec<Verdict> = failed
+    let mut results: Vec<CheckResult> = failed
         .map(|(driver, reason)| {
-            Verdict::note(format!("{driver} cannot be used: {reason}"))
+            CheckResult::note(format!("{driver} cannot be used: {reason}"))
                 .because("the server will not start with this driver; log.driver=auto falls back to the thread driver")
                 .remedy("use log.driver=auto (the default)")
         })
         .collect();
-    verdicts.extend(facts.log_failure.as_ref().map(|reason| {
-        Verdict::error(reason.as_str())
+    results.extend(facts.log_failure.as_ref().map(|reason| {
+        CheckResult::error(reason.as_str())
             .because("a test write to a transaction log failed, and the server writes its log the same way")
             .remedy("check the kernel log: dmesg | tail")
     }));
     if let Some((driver, times)) = best(&facts.log) {
-        verdicts.push(speed(facts, driver, times));
-        verdicts.extend(honesty(facts, times));
+        results.push(speed(facts, driver, times));
+        results.extend(honesty(facts, times));
     }
-    verdicts
+    results
 }
 
-fn speed(facts: &Facts, driver: &str, times: Percentiles) -> Verdict {
+fn speed(facts: &Facts, driver: &str, times: Percentiles) -> CheckResult {
     let Percentiles { p50, p99, max, .. } = times;
     let found = format!("p50 {} with {driver}, p99 {}, max {}", micros(p50), micros(p99), micros(max));
     let why = "a durable write is acknowledged only after an fsync on a quorum, so disk latency adds to every write";
     let remedy = "put the transaction log (dataLogDir) on a device with power-loss protection (enterprise NVMe), \
                   where an fsync takes 20 to 50 µs";
     if max > facts.wanted.silence_min_ms as f64 * 1e3 && facts.wanted.peers > 0 {
-        return Verdict::warning(found)
+        return CheckResult::warning(found)
             .because(format!(
                 "a stall of this length delays writes whenever a quorum needs this disk; a leader whose transaction \
                  log stalls for more than {} ms steps down",
@@ -275,27 +275,30 @@ fn speed(facts: &Facts, driver: &str, times: Percentiles) -> Verdict {
             .remedy(remedy);
     }
     if p50 > SLOW_P50_US || p99 > SLOW_P99_US {
-        return Verdict::warning(found)
+        return CheckResult::warning(found)
             .because(why)
             .remedy(remedy)
             .remedy("check for other I/O on the disk: iostat -x 1");
     }
-    Verdict::ok(found)
+    CheckResult::ok(found)
 }
 
 /// Warns if syncs are too quick to have reached storage that survives a loss of power.
-fn honesty(facts: &Facts, times: Percentiles) -> Option<Verdict> {
+fn honesty(facts: &Facts, times: Percentiles) -> Option<CheckResult> {
     let devices = &facts.log_storage()?.devices;
     let is_volatile = devices.iter().any(|device| device.write_cache.as_deref() == Some("write back"));
     (is_volatile && times.p50 < TOO_QUICK_US).then(|| {
-        Verdict::warning(format!("an fsync takes only {}, although the device has a volatile cache", micros(times.p50)))
-            .because(
-                "a volatile cache cannot be flushed that quickly: the device or the hypervisor (cache=unsafe) may be \
+        CheckResult::warning(format!(
+            "an fsync takes only {}, although the device has a volatile cache",
+            micros(times.p50)
+        ))
+        .because(
+            "a volatile cache cannot be flushed that quickly: the device or the hypervisor (cache=unsafe) may be \
                  ignoring flushes, so a power failure could lose acknowledged writes",
-            )
-            .remedy(
-                "ask the operator of the hypervisor or storage array whether flushes are honored; test it by cutting \
+        )
+        .remedy(
+            "ask the operator of the hypervisor or storage array whether flushes are honored; test it by cutting \
                  the power under load",
-            )
+        )
     })
 }

@@ -31,15 +31,15 @@ fn of(files: &Recorded, wanted: Wanted) -> Facts {
 
 /// Returns all findings that are worse than ok, as `severity check`.
 fn concerns(facts: &Facts) -> Vec<String> {
-    let worse = findings(facts).into_iter().filter(|finding| finding.verdict.severity > Ok);
-    worse.map(|finding| format!("{} {}", finding.verdict.severity.name(), finding.check)).collect()
+    let worse = findings(facts).into_iter().filter(|finding| finding.result.severity > Ok);
+    worse.map(|finding| format!("{} {}", finding.result.severity.name(), finding.check)).collect()
 }
 
 /// Returns the worst severity of a check, and all of its text.
 fn says(facts: &Facts, check: &str) -> (Severity, String) {
     let all: Vec<_> = findings(facts).into_iter().filter(|finding| finding.check == check).collect();
-    let worst = all.iter().map(|finding| finding.verdict.severity).max();
-    let text = all.iter().map(|f| format!("{} {} {}\n", f.verdict.found, f.verdict.why, f.verdict.remedy.join(" ")));
+    let worst = all.iter().map(|finding| finding.result.severity).max();
+    let text = all.iter().map(|f| format!("{} {} {}\n", f.result.found, f.result.why, f.result.remedy.join(" ")));
     (worst.unwrap_or_else(|| panic!("{check} says nothing")), text.collect())
 }
 
@@ -77,9 +77,9 @@ fn machines_as_a_whole() {
 fn whatever_is_wrong_has_a_reason_and_mostly_a_remedy() {
     for text in [VIRTUAL_MACHINE, METAL, POD, ARM] {
         for finding in findings(&machine(text)) {
-            let verdict = &finding.verdict;
-            assert_eq!(verdict.severity > Ok, !verdict.why.is_empty(), "{finding:?}");
-            assert!(verdict.severity < Warning || !verdict.remedy.is_empty(), "{finding:?}");
+            let result = &finding.result;
+            assert_eq!(result.severity > Ok, !result.why.is_empty(), "{finding:?}");
+            assert!(result.severity < Warning || !result.remedy.is_empty(), "{finding:?}");
         }
     }
 }
@@ -87,7 +87,7 @@ fn whatever_is_wrong_has_a_reason_and_mostly_a_remedy() {
 #[test]
 fn a_machine_that_tells_nothing_is_not_complained_of() {
     let found = findings(&Facts::read(&Recorded::parse(""), Wanted::default(), UNIT));
-    assert!(found.iter().all(|finding| finding.verdict.severity <= Note), "{found:#?}");
+    assert!(found.iter().all(|finding| finding.result.severity <= Note), "{found:#?}");
 }
 
 #[test]

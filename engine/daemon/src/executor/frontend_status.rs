@@ -9,7 +9,7 @@ use ringkeeper_status::{ExecutorLoad, Latency, Needs, ServerStatus};
 
 /// Facts that an executor with clients knows.
 #[derive(Debug, Default)]
-pub(crate) struct ClientFacts {
+pub(crate) struct FrontendStatus {
     stats: FrontendStats,
     features: Features,
     limits: LimitCounts,
@@ -22,15 +22,15 @@ pub(crate) struct ClientFacts {
     pub(crate) stopping: bool,
 }
 
-impl ClientFacts {
+impl FrontendStatus {
     /// Returns the counters of one frontend.
-    pub(crate) fn of(frontend: &Frontend, needs: Needs, now: Instant) -> ClientFacts {
-        let mut facts = ClientFacts {
+    pub(crate) fn of(frontend: &Frontend, needs: Needs, now: Instant) -> FrontendStatus {
+        let mut facts = FrontendStatus {
             stats: frontend.stats(),
             features: frontend.keeper_features(),
             limits: frontend.limit_counts(),
             watches: frontend.watch_summary().watches,
-            ..ClientFacts::default()
+            ..FrontendStatus::default()
         };
         if needs.metrics {
             facts.measures = frontend.measures().clone();
@@ -41,13 +41,13 @@ impl ClientFacts {
         facts
     }
 
-    /// Returns the part of the work of [`ClientFacts::of`] that depends on the clients.
+    /// Returns the part of the work of [`FrontendStatus::of`] that depends on the clients.
     pub(crate) fn work(&self) -> Work {
         self.stats.connections as Work * work::NODE + work::bytes(self.hot.paths().map(str::len).sum())
     }
 
     /// Merges the facts of another executor into these.
-    pub(crate) fn joined(mut self, other: ClientFacts) -> ClientFacts {
+    pub(crate) fn joined(mut self, other: FrontendStatus) -> FrontendStatus {
         self.stats.merge(&other.stats);
         if self.features == Features::default() {
             self.features = other.features;
