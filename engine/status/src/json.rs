@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 /// Returns the fields of each slow request, those of the newest first.
 pub fn slow(server: &ServerStatus) -> impl Iterator<Item = Value> {
-    server.slow.iter().rev().map(slow_fields)
+    server.clients.slow.iter().rev().map(slow_fields)
 }
 
 fn slow_fields(entry: &SlowEntry) -> Value {
@@ -29,7 +29,7 @@ fn slow_fields(entry: &SlowEntry) -> Value {
 
 /// Returns the fields of each of the busiest paths.
 pub fn hot(server: &ServerStatus) -> Vec<Value> {
-    server::rates(&server.hot)
+    server::rates(&server.clients.hot)
         .into_iter()
         .map(|HotRate { path: hot, reads_per_second, writes_per_second }| {
             json!({

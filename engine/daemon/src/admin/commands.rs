@@ -174,7 +174,7 @@ fn run(command: &Command, name: &str, request: &Request, caller: &Caller, contex
     };
     if !server.answers && !command.always {
         let error = "This ZooKeeper instance is not currently serving requests".to_owned();
-        let reason = Some(&server.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
+        let reason = Some(&server.consensus.why_no_leader).filter(|why_no_leader| !why_no_leader.is_empty());
         return response(name, status::OK, Some(error), reason.map_or(Value::Null, |reason| json!({"reason": reason})));
     }
     match (command.fields)(&CommandInput { server: &server, status: &context.status, request }) {

@@ -106,7 +106,7 @@ impl AdminContext {
             return Err(StatusError::Starting);
         }
         let facts = self.status.collect(viewer, &self.executors, needs, before, TIMEOUT).ok_or(StatusError::Silent)?;
-        if facts.is_too_large { Err(StatusError::TooLarge) } else { Ok(facts) }
+        if facts.listings.is_too_large { Err(StatusError::TooLarge) } else { Ok(facts) }
     }
 
     /// Waits until earlier listings of the same kind have finished.
@@ -130,7 +130,7 @@ impl AdminContext {
 
     pub(super) fn check(&self, request: &Request, caller: &Caller, server: &ServerStatus) -> Result<(), Denied> {
         let (super_digest, digest) = (self.access.super_digest.as_ref().map(Secret::expose), self.access.digest);
-        check(request.authorization.as_deref(), caller, &server.root_acl, super_digest, digest)
+        check(request.authorization.as_deref(), caller, &server.tree.root_acl, super_digest, digest)
     }
 
     /// Refuses a request that comes too soon. `most` names the permitted number of operations.

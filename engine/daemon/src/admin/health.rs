@@ -48,7 +48,7 @@ pub(super) fn ready_as_in_keeper(context: &AdminContext) -> Response {
     // A server that is still starting has no facts.
     let has_keeper_form = context.status.live.current().settings.is_on(&keys::KEEPER_COMPATIBILITY);
     // A server that is not a member yet serves clients, but Keeper's scripts add it only while it is not ready.
-    let is_ready = server.serving && (!has_keeper_form || server.is_member(ServerId(server.server_id)));
+    let is_ready = server.serving && (!has_keeper_form || server.is_member(ServerId(server.consensus.server_id)));
     let (role, failure) =
         if has_keeper_form { (server.keeper_role(), "fail") } else { (server.mode.name(), "not ready") };
     let (code, word) = if is_ready { (status::OK, "ok") } else { (status::SERVICE_UNAVAILABLE, failure) };
@@ -61,9 +61,9 @@ fn readiness(server: &ServerStatus) -> Response {
     if server.serving {
         return Response::text(status::OK, format!("ready: {}\n", server.mode.name()));
     }
-    let why = match server.why_no_leader.as_str() {
+    let why = match server.consensus.why_no_leader.as_str() {
         "" => "no leader; the first epoch has not been written to disk yet".to_owned(),
-        why if matches!(server.role, Some(RoleChange::Following { .. })) => why.to_owned(),
+        why if matches!(server.consensus.role, Some(RoleChange::Following { .. })) => why.to_owned(),
         why => format!("no leader; {why}"),
     };
     Response::text(status::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))
@@ -73,6 +73,7 @@ fn readiness(server: &ServerStatus) -> Response {
 mod tests {
     use super::*;
     use crate::admin::http::{Body, Status};
+    use ringkeeper_status::ConsensusStatus;
 
     fn told(server: &ServerStatus) -> (Status, String) {
         let response = readiness(server);
@@ -84,7 +85,10 @@ mod tests {
     fn a_server_is_ready_when_it_serves() {
         let server = ServerStatus { serving: true, ..ServerStatus::default() };
         assert_eq!(told(&server), (status::OK, "ready: standalone\n".to_owned()));
-        let server = ServerStatus { why_no_leader: "no quorum".to_owned(), ..ServerStatus::default() };
+        let server = ServerStatus {
+            consensus: ConsensusStatus { why_no_leader: "no quorum".to_owned(), ..ConsensusStatus::default() },
+            ..ServerStatus::default()
+        };
         let (status, text) = told(&server);
         assert!(status == status::SERVICE_UNAVAILABLE && text.contains("no leader; no quorum"), "{text}");
     }

@@ -24,20 +24,20 @@ pub(in crate::admin) fn configuration(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
     let number = |key| server.settings.int(key);
     Ok(json!({
-        "client_port": server.client_port.map_or(-1, i32::from),
-        "data_dir": server.directories.data.display().to_string(),
-        "data_log_dir": server.directories.log.display().to_string(),
+        "client_port": server.clients.client_port.map_or(-1, i32::from),
+        "data_dir": server.storage.directories.data.display().to_string(),
+        "data_log_dir": server.storage.directories.log.display().to_string(),
         "tick_time": number(&keys::TICK_TIME),
         "max_client_cnxns": number(&keys::MAX_CLIENT_CNXNS),
         "min_session_timeout": number(&keys::MIN_SESSION_TIMEOUT),
         "max_session_timeout": number(&keys::MAX_SESSION_TIMEOUT),
-        "server_id": server.server_id,
+        "server_id": server.consensus.server_id,
         "client_port_listen_backlog": number(&keys::CLIENT_PORT_LISTEN_BACKLOG),
     }))
 }
 
 pub(in crate::admin) fn dirs(input: &CommandInput<'_>) -> Fields {
-    let directories = &input.server.directories;
+    let directories = &input.server.storage.directories;
     Ok(json!({"datadir_size": directories.data_bytes, "logdir_size": directories.log_bytes}))
 }
 
@@ -47,7 +47,7 @@ pub(in crate::admin) fn environment(input: &CommandInput<'_>) -> Fields {
 
 /// Returns the digest of the present state. ZooKeeper lists digests at some past transactions.
 pub(in crate::admin) fn hash(input: &CommandInput<'_>) -> Fields {
-    let digests = input.server.digests.iter();
+    let digests = input.server.tree.digests.iter();
     let digests: Vec<Value> =
         digests.map(|(zxid, digest)| json!({"zxid": zxid.0, "digest": digest, "digest_version": 2})).collect();
     Ok(json!({"digests": digests}))
@@ -67,7 +67,7 @@ pub(in crate::admin) fn is_read_only(input: &CommandInput<'_>) -> Fields {
 
 /// The timestamp is the time when the file was last modified.
 pub(in crate::admin) fn last_snapshot(input: &CommandInput<'_>) -> Fields {
-    let Some(zxid) = input.server.newest_snapshot else {
+    let Some(zxid) = input.server.storage.newest_snapshot else {
         return Ok(json!({"zxid": format!("{:x}", -1i64), "timestamp": -1}));
     };
     let metadata = std::fs::metadata(input.status.data.dir.join(snapshot_name(zxid)));
@@ -96,10 +96,10 @@ pub(in crate::admin) fn server_stats(input: &CommandInput<'_>) -> Fields {
         "version": version::zookeeper(),
         "read_only": server.mode == Mode::ReadOnly,
         "server_stats": statistics(server),
-        "client_response": sizes(server.response_size),
+        "client_response": sizes(server.clients.response_size),
     });
     if server.mode == Mode::Leader {
-        all["proposal_stats"] = sizes(server.proposal_size);
+        all["proposal_stats"] = sizes(server.consensus.proposal_size);
     }
     all["node_count"] = server.shown_node_count().into();
     Ok(all)
@@ -108,33 +108,33 @@ pub(in crate::admin) fn server_stats(input: &CommandInput<'_>) -> Fields {
 pub(in crate::admin) fn stats(input: &CommandInput<'_>) -> Fields {
     let mut all = server_stats(input)?;
     for (name, secure) in [("connections", false), ("secure_connections", true)] {
-        let connections = input.server.connections.iter().filter(|connection| connection.secure == secure);
+        let connections = input.server.listings.connections.iter().filter(|connection| connection.secure == secure);
         all[name] = connections.map(brief).collect();
     }
     Ok(all)
 }
 
 fn statistics(server: &ServerStatus) -> Value {
-    let latency = &server.latency;
+    let latency = &server.clients.latency;
     json!({
-        "packets_sent": server.sent,
-        "packets_received": server.received,
+        "packets_sent": server.clients.sent,
+        "packets_received": server.clients.received,
         "fsync_threshold_exceed_count": server.measures.io.log.slow,
-        "client_response_stats": sizes(server.response_size),
+        "client_response_stats": sizes(server.clients.response_size),
         "server_state": server.mode.name(),
-        "outstanding_requests": server.outstanding,
+        "outstanding_requests": server.clients.outstanding,
         "min_latency": latency.min_us / 1000,
         "avg_latency": (latency.avg_us / 1000.0 * 1e4).round() / 1e4,
         "max_latency": latency.max_us / 1000,
-        "data_dir_size": server.directories.data_bytes,
-        "log_dir_size": server.directories.log_bytes,
-        "last_processed_zxid": server.zxid.0,
-        "num_alive_client_connections": server.alive_connections,
-        "auth_failed_count": server.auth_failed,
+        "data_dir_size": server.storage.directories.data_bytes,
+        "log_dir_size": server.storage.directories.log_bytes,
+        "last_processed_zxid": server.tree.zxid.0,
+        "num_alive_client_connections": server.clients.alive_connections,
+        "auth_failed_count": server.clients.auth_failed,
         "non_mtlsremote_conn_count": server.measures.sockets.plain_remote,
         "non_mtlslocal_conn_count": server.measures.sockets.plain_local,
         "provider_null": false,
-        "uptime": server.uptime_ms,
+        "uptime": server.process.uptime_ms,
     })
 }
 
@@ -167,15 +167,15 @@ pub(in crate::admin) fn system_properties(input: &CommandInput<'_>) -> Fields {
 
 pub(in crate::admin) fn leader(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
-    let Some(members) = &server.members else { return Err("server is not initialized".to_owned()) };
-    let id = match server.role {
+    let Some(members) = &server.consensus.members else { return Err("server is not initialized".to_owned()) };
+    let id = match server.consensus.role {
         Some(RoleChange::Leading { .. }) => Some(members.me.id),
         Some(RoleChange::Following { leader, .. }) => Some(leader.0),
         Some(RoleChange::Looking) | None => None,
     };
     let host = id.and_then(|id| members.get(id)).and_then(|member| member.peer.first());
     Ok(json!({
-        "is_leader": matches!(server.role, Some(RoleChange::Leading { .. })),
+        "is_leader": matches!(server.consensus.role, Some(RoleChange::Leading { .. })),
         "leader_id": id.map_or(-1, i64::from),
         "leader_ip": host.map_or("", |(host, _)| host),
     }))
@@ -185,14 +185,14 @@ pub(in crate::admin) fn leader(input: &CommandInput<'_>) -> Fields {
 pub(in crate::admin) fn observers(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
     let observers =
-        server.learners.iter().filter(|learner| !learner.status.votes && server.is_member(learner.status.id));
+        server.consensus.learners.iter().filter(|learner| !learner.status.votes && server.is_member(learner.status.id));
     let all: Vec<Value> = observers
         .clone()
         .map(|learner| {
             let id = learner.status.id.0;
             json!({
                 "sid": id,
-                "remote_socket_address": server.members.as_ref().map_or(Value::Null, |members| address_of(members, id)),
+                "remote_socket_address": server.consensus.members.as_ref().map_or(Value::Null, |members| address_of(members, id)),
                 "last_zxid": format!("0x{:x}", learner.status.acked.0),
                 "synced": learner.status.up_to_date,
             })
@@ -210,7 +210,7 @@ fn address_of(members: &Members, id: u8) -> Value {
 
 pub(in crate::admin) fn voting_view(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
-    let members = server.members.iter().flat_map(Members::voters);
+    let members = server.consensus.members.iter().flat_map(Members::voters);
     let view: Value = members.map(|member| (member.id.to_string(), member_fields(server, member))).collect();
     Ok(json!({"current_config": view}))
 }
@@ -233,7 +233,7 @@ fn member_fields(server: &ServerStatus, member: &Member) -> Value {
 /// Returns the client address of a member: for this server the one in use, for others the one in their server line, if any.
 fn client_address(server: &ServerStatus, member: &Member) -> String {
     let named = member.client.as_ref().map(|client| text(client.host.as_deref().unwrap_or("0.0.0.0"), client.port));
-    let own = server.client_port.filter(|_| member.id == server.server_id).map(|port| {
+    let own = server.clients.client_port.filter(|_| member.id == server.consensus.server_id).map(|port| {
         let host = server.settings.text(&ringkeeper_config::keys::CLIENT_PORT_ADDRESS);
         text(host.unwrap_or("0.0.0.0"), port)
     });
@@ -242,20 +242,20 @@ fn client_address(server: &ServerStatus, member: &Member) -> String {
 
 pub(in crate::admin) fn zab_state(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
-    let Some(members) = &server.members else { return Ok(json!({"voting": false, "zabstate": ""})) };
+    let Some(members) = &server.consensus.members else { return Ok(json!({"voting": false, "zabstate": ""})) };
     let me = &members.me;
-    let follows = matches!(server.role, Some(RoleChange::Following { .. }));
+    let follows = matches!(server.consensus.role, Some(RoleChange::Following { .. }));
     let state = if server.serving || follows { "broadcast" } else { "election" };
     Ok(json!({
         "myid": me.id,
-        "is_leader": matches!(server.role, Some(RoleChange::Leading { .. })),
+        "is_leader": matches!(server.consensus.role, Some(RoleChange::Leading { .. })),
         "quorum_address": addresses(me.peer.iter().map(|(host, port)| (host.as_str(), *port))),
         "election_address": addresses(elections(me)),
         "client_address": client_address(server, me),
         "voting": members.voters().any(|voter| voter.id == me.id),
-        "last_zxid": server.zxid.to_string(),
-        "zab_epoch": server.zxid.epoch().0,
-        "zab_counter": server.zxid.counter(),
+        "last_zxid": server.tree.zxid.to_string(),
+        "zab_epoch": server.tree.zxid.epoch().0,
+        "zab_counter": server.tree.zxid.counter(),
         "zabstate": state,
     }))
 }
@@ -290,14 +290,15 @@ pub(in crate::admin) fn slow_requests(input: &CommandInput<'_>) -> Fields {
 /// maximum number of others.
 pub(in crate::admin) fn hot_paths(input: &CommandInput<'_>) -> Fields {
     let paths = hot(input.server);
-    let seconds = input.server.hot.period.as_secs_f64();
+    let seconds = input.server.clients.hot.period.as_secs_f64();
     Ok(json!({"sampled_one_in": SAMPLE, "period_seconds": seconds, "paths": paths}))
 }
 
 // Connections, sessions and watches.
 
 pub(in crate::admin) fn connections(input: &CommandInput<'_>) -> Fields {
-    let (secure, plain): (Vec<_>, Vec<_>) = input.server.connections.iter().partition(|connection| connection.secure);
+    let (secure, plain): (Vec<_>, Vec<_>) =
+        input.server.listings.connections.iter().partition(|connection| connection.secure);
     let all = |connections: Vec<&Connection>| connections.into_iter().map(full).collect::<Vec<Value>>();
     Ok(json!({"connections": all(plain), "secure_connections": all(secure)}))
 }
@@ -342,19 +343,21 @@ fn of_session(session: &ConnectionSession) -> Value {
 pub(in crate::admin) fn dump(input: &CommandInput<'_>) -> Fields {
     let server = input.server;
     let ids = |sessions: &[SessionId]| -> Value { sessions.iter().map(|session| session.0).collect() };
-    let mut by_time: BTreeMap<WallMs, Vec<SessionId>> = server.sessions.0.iter().cloned().collect();
+    let mut by_time: BTreeMap<WallMs, Vec<SessionId>> = server.listings.sessions.0.iter().cloned().collect();
     // Only a leader lists its own sessions here, as in ZooKeeper.
-    for (at, sessions) in server.own_sessions.iter().filter(|_| server.mode == Mode::Leader).flat_map(|own| &own.0) {
+    for (at, sessions) in
+        server.listings.own_sessions.iter().filter(|_| server.mode == Mode::Leader).flat_map(|own| &own.0)
+    {
         by_time.entry(*at).or_default().extend(sessions);
     }
     let expiring = by_time.iter().map(|(at, sessions)| (at.0.to_string(), ids(sessions)));
-    let ephemerals = server.ephemerals.iter().map(|(session, paths)| (session.0.to_string(), paths.clone()));
+    let ephemerals = server.listings.ephemerals.iter().map(|(session, paths)| (session.0.to_string(), paths.clone()));
     let (expiring, ephemerals): (Value, Value) = (expiring.collect(), ephemerals.collect());
     Ok(json!({"expiry_time_to_session_ids": expiring, "session_id_to_ephemeral_paths": ephemerals}))
 }
 
 pub(in crate::admin) fn watches(input: &CommandInput<'_>) -> Fields {
-    let sessions = input.server.watches.by_session.iter();
+    let sessions = input.server.listings.watches.by_session.iter();
     let watched: Value = sessions.map(|(session, paths)| (session.0.to_string(), paths.clone())).collect();
     Ok(json!({"session_id_to_watched_paths": watched}))
 }

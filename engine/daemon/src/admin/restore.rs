@@ -87,7 +87,7 @@ fn check_disk_space(length: u64, data_dir: &Path) -> Result<(), Refusal> {
 
 fn receive_and_replace(upload: &mut Upload<'_>, context: &AdminContext) -> Result<Value, Refusal> {
     let tree = receive(upload, &context.data().dir)?;
-    let (snapshot, here) = (tree.last_zxid(), context.query(Needs::default(), None)?.zxid);
+    let (snapshot, here) = (tree.last_zxid(), context.query(Needs::default(), None)?.tree.zxid);
     if snapshot > here {
         let why = format!(
             "the snapshot is at zxid {snapshot}, but this ensemble is only at {here}: new transactions would get lower \

@@ -82,7 +82,7 @@ fn wait(context: &AdminContext) -> Result<Zxid, Refusal> {
         if let Some(zxid) = there(&asked, &now) {
             return Ok(zxid);
         }
-        if now.snapshot_failures > asked.snapshot_failures || began.elapsed() > TIMEOUT {
+        if now.storage.snapshot_failures > asked.storage.snapshot_failures || began.elapsed() > TIMEOUT {
             let why = "cannot take a snapshot: see the server log for the cause";
             return Err(Refusal::new(status::INTERNAL_SERVER_ERROR, why));
         }
@@ -93,7 +93,7 @@ fn wait(context: &AdminContext) -> Result<Zxid, Refusal> {
 
 /// Returns the newest snapshot if it includes everything that was applied at the time of the request.
 fn there(asked: &ServerStatus, now: &ServerStatus) -> Option<Zxid> {
-    now.newest_snapshot.filter(|newest| *newest >= asked.zxid)
+    now.storage.newest_snapshot.filter(|newest| *newest >= asked.tree.zxid)
 }
 
 // Folder in the data directory for files that are needed only while a request is answered.
@@ -210,12 +210,13 @@ fn zxid(text: &str) -> Option<Zxid> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_status::{StorageStatus, TreeStatus};
 
     #[test]
     fn an_older_snapshot_will_not_do() {
         let at = |zxid, newest: Option<u64>| ServerStatus {
-            zxid: Zxid(zxid),
-            newest_snapshot: newest.map(Zxid),
+            tree: TreeStatus { zxid: Zxid(zxid), ..TreeStatus::default() },
+            storage: StorageStatus { newest_snapshot: newest.map(Zxid), ..StorageStatus::default() },
             ..ServerStatus::default()
         };
         let asked = at(7, Some(3));

@@ -61,22 +61,22 @@ fn visible_facts(request: &Request, caller: &Caller, context: &AdminContext) -> 
 fn facts(context: &AdminContext) -> Result<Value, Refusal> {
     let server = context.query(Needs::default(), None)?;
     let mut facts = match &context.takeover {
-        Some(takeover) => takeover.facts(server.ensemble_id),
+        Some(takeover) => takeover.facts(server.consensus.ensemble_id),
         // The rollback needs the decision long after `takeover.from` was removed. This server does not vote any more.
         None => match Record::read(&context.data().dir) {
             Some(record) => {
                 let (voters, progress) = Default::default();
-                json!({"state": "none", "decision": Standing { server: server.server_id, voters, progress, record }})
+                json!({"state": "none", "decision": Standing { server: server.consensus.server_id, voters, progress, record }})
             }
             None => json!({"state": "none"}),
         },
     };
-    facts["ensemble_id"] = server.ensemble_id.into();
+    facts["ensemble_id"] = server.consensus.ensemble_id.into();
     facts["serving"] = server.serving.into();
     facts["has_ended"] = server.has_ended.into();
-    facts["session_passwords"] = if server.is_takeover_pending { "derived" } else { "random" }.into();
-    facts["nodes"] = server.node_count.into();
-    facts["sessions"] = server.global_sessions.into();
+    facts["session_passwords"] = if server.consensus.is_takeover_pending { "derived" } else { "random" }.into();
+    facts["nodes"] = server.tree.node_count.into();
+    facts["sessions"] = server.clients.global_sessions.into();
     Ok(facts)
 }
 
@@ -178,7 +178,7 @@ fn last_state(
     upload.protect_connection();
     let server = context.query(Needs::default(), None)?;
     // Only a rollback needs this. Otherwise it is a snapshot like any other, with all data and session passwords.
-    if !(context.settings.snapshots || server.is_takeover_pending || server.has_ended) {
+    if !(context.settings.snapshots || server.consensus.is_takeover_pending || server.has_ended) {
         let why = "no takeover is pending, and snapshots over HTTP are disabled (admin.snapshot.enabled=false)";
         return Err(Refusal::new(status::SERVICE_UNAVAILABLE, why));
     }

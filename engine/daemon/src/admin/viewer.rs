@@ -33,6 +33,6 @@ impl Viewer {
             who.extend(digest.identities(credential.trim().as_bytes(), super_digest));
         }
         let server = context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
-        Ok(Viewer::new(&context.status, who, &server.root_acl))
+        Ok(Viewer::new(&context.status, who, &server.tree.root_acl))
     }
 }

@@ -18,7 +18,8 @@ use ringkeeper_runtime::Runtime;
 use ringkeeper_status::four_letter::Environment;
 use ringkeeper_status::metrics::{own_lines, resident_bytes};
 use ringkeeper_status::{
-    AdminMeasures, ChangeTimes, Deadlines, Descriptors, Directories, Measures, Members, Mode, Needs, ServerStatus,
+    AdminMeasures, ChangeTimes, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, Measures, Members,
+    Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
 use std::sync::{Arc, OnceLock};
 
@@ -75,50 +76,66 @@ impl ServerContext {
         let mut facts = ServerStatus {
             serving: status.serving,
             has_ended: status.has_ended,
-            ensemble_id: io.replica.ensemble_id(),
             answers: status.serving || status.read_only,
             mode: self.mode(&status, members.as_ref()),
-            role: Some(status.role),
-            source: status.source,
-            epoch: status.epoch,
-            why_no_leader: if status.serving { String::new() } else { io.why_no_leader() },
             warnings: io.replica.copy_warning().into_iter().collect(),
-            zxid: status.last_zxid,
-            uptime_ms: now.millis() - started.millis(),
-            node_count: tree.node_count() as u64,
-            ephemeral_count: tree.ephemeral_count() as u64,
-            data_size: tree.approximate_data_size(),
-            global_sessions: status.sessions as u64,
-            local_sessions: status.local_sessions as u64,
-            digests: vec![(status.last_zxid, tree.digest())],
-            log_room: status.log_room,
-            proposal_size: io.replica.measures().proposal_size,
-            learners: io.learners(now, status.proposed),
-            newest_snapshot: io.newest_snapshot(),
-            logged: io.durable(),
-            log_base: io.log_base(),
-            snapshot_failures: io.snapshot_failures(),
-            client_port: self.client_port.open(),
-            secure_client_port: self.secure_client_port,
-            server_id: self.ensemble.as_ref().map_or(0, |ensemble| ensemble.id),
-            is_upgrade_pending: members.is_some() && status.serving && !tree.admissions().is_finalized(),
-            is_takeover_pending: io.replica.derives_passwords(tree),
-            members,
             settings: Arc::clone(&self.live.current().settings),
-            runtime: Runtime::current().map_or("", Runtime::name),
+            consensus: ConsensusStatus {
+                ensemble_id: io.replica.ensemble_id(),
+                role: Some(status.role),
+                source: status.source,
+                epoch: status.epoch,
+                why_no_leader: if status.serving { String::new() } else { io.why_no_leader() },
+                proposal_size: io.replica.measures().proposal_size,
+                learners: io.learners(now, status.proposed),
+                server_id: self.ensemble.as_ref().map_or(0, |ensemble| ensemble.id),
+                is_upgrade_pending: members.is_some() && status.serving && !tree.admissions().is_finalized(),
+                is_takeover_pending: io.replica.derives_passwords(tree),
+                members,
+                ..ConsensusStatus::default()
+            },
+            tree: TreeStatus {
+                zxid: status.last_zxid,
+                node_count: tree.node_count() as u64,
+                ephemeral_count: tree.ephemeral_count() as u64,
+                data_size: tree.approximate_data_size(),
+                digests: vec![(status.last_zxid, tree.digest())],
+                ..TreeStatus::default()
+            },
+            process: ProcessStatus {
+                uptime_ms: now.millis() - started.millis(),
+                runtime: Runtime::current().map_or("", Runtime::name),
+                ..ProcessStatus::default()
+            },
+            clients: ClientsStatus {
+                global_sessions: status.sessions as u64,
+                local_sessions: status.local_sessions as u64,
+                client_port: self.client_port.open(),
+                secure_client_port: self.secure_client_port,
+                ..ClientsStatus::default()
+            },
+            storage: StorageStatus {
+                log_room: status.log_room,
+                newest_snapshot: io.newest_snapshot(),
+                logged: io.durable(),
+                log_base: io.log_base(),
+                snapshot_failures: io.snapshot_failures(),
+                ..StorageStatus::default()
+            },
             ..ServerStatus::default()
         };
         if needs.sessions {
-            facts.own_sessions = io.replica.local_session_buckets().map(|_| Deadlines::default());
+            facts.listings.own_sessions = io.replica.local_session_buckets().map(|_| Deadlines::default());
         }
         if needs.root_acl {
-            facts.root_acl = tree.get("/").and_then(|root| root.acl().clone());
+            facts.tree.root_acl = tree.get("/").and_then(|root| root.acl().clone());
         }
         if needs.metrics {
             let measures = io.measures();
-            facts.part_since_ms = now.since(measures.role.since).as_millis() as u64;
-            facts.clock_us = wall_us;
-            facts.leader_change = measures.role.change.and_then(|change| ChangeTimes::of(change, now, wall_us));
+            facts.consensus.part_since_ms = now.since(measures.role.since).as_millis() as u64;
+            facts.process.clock_us = wall_us;
+            facts.consensus.leader_change =
+                measures.role.change.and_then(|change| ChangeTimes::of(change, now, wall_us));
             facts.measures = Box::new(Measures { io: measures, ..Measures::default() });
         }
         facts
@@ -146,10 +163,10 @@ impl ServerContext {
     /// Adds the facts that the operating system provides. This reads files unless [`super::Lane::of`] is `None`, so only then may
     /// an executor call it.
     pub(crate) fn completed(&self, mut facts: ServerStatus, needs: Needs) -> ServerStatus {
-        facts.warnings.extend(self.warnings(facts.log_room));
-        facts.busiest_clients = self.reports.busiest_clients();
+        facts.warnings.extend(self.warnings(facts.storage.log_room));
+        facts.clients.busiest_clients = self.reports.busiest_clients();
         if needs.directories {
-            facts.directories = Directories::measure(self.data.dir.clone(), self.data.log_dir.clone());
+            facts.storage.directories = Directories::measure(self.data.dir.clone(), self.data.log_dir.clone());
         }
         if needs.metrics {
             facts.measures.memory = self.live.memory();
@@ -159,10 +176,11 @@ impl ServerContext {
             facts.measures.certificate_seconds =
                 self.live.certificate_ends().map(|ends| (ends.0 - tls::now().0).div_euclid(1000));
             facts.measures.clock_difference_ms = self.ensemble.as_ref().map(|_| self.live.clock_difference());
-            facts.measures.takeover = self.takeover.as_ref().map(|takeover| takeover.measures(facts.ensemble_id));
-            facts.resident_bytes = resident_bytes();
+            facts.measures.takeover =
+                self.takeover.as_ref().map(|takeover| takeover.measures(facts.consensus.ensemble_id));
+            facts.process.resident_bytes = resident_bytes();
             facts.metrics = own_lines(&facts);
-            facts.descriptors = Descriptors::gather();
+            facts.process.descriptors = Descriptors::gather();
         }
         facts
     }

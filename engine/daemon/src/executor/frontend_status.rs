@@ -66,16 +66,16 @@ impl FrontendStatus {
     pub(crate) fn add_to(self, mut facts: ServerStatus) -> ServerStatus {
         facts.serving &= !self.stopping;
         facts.answers &= !self.stopping;
-        facts.features = self.features;
-        facts.latency = Latency::from(&self.stats.latency);
-        facts.received = self.stats.packets_received;
-        facts.sent = self.stats.packets_sent;
-        facts.alive_connections = self.stats.connections as u64;
-        facts.outstanding = self.stats.outstanding as u64;
-        facts.response_size = self.stats.response_size;
-        facts.auth_failed = self.stats.auth_failed;
-        facts.watch_count = self.watches as u64;
-        facts.hot = self.hot;
+        facts.clients.features = self.features;
+        facts.clients.latency = Latency::from(&self.stats.latency);
+        facts.clients.received = self.stats.packets_received;
+        facts.clients.sent = self.stats.packets_sent;
+        facts.clients.alive_connections = self.stats.connections as u64;
+        facts.clients.outstanding = self.stats.outstanding as u64;
+        facts.clients.response_size = self.stats.response_size;
+        facts.clients.auth_failed = self.stats.auth_failed;
+        facts.clients.watch_count = self.watches as u64;
+        facts.clients.hot = self.hot;
         facts.measures.frontend = self.measures;
         facts.measures.sockets = self.sockets;
         facts.measures.limits = self.limits;

@@ -34,9 +34,9 @@ fn tell(server: &ServerStatus) {
     info!(
         mode = server.mode.name(),
         serving = server.serving,
-        last_zxid = %server.zxid,
-        connections = server.alive_connections,
-        outstanding_requests = server.outstanding,
+        last_zxid = %server.tree.zxid,
+        connections = server.clients.alive_connections,
+        outstanding_requests = server.clients.outstanding,
         "SIGQUIT: server state"
     );
 }

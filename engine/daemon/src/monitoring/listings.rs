@@ -33,13 +33,14 @@ impl ServerContext {
         let mut facts = executors.query(needs, command).wait(timeout)?;
         let mut allowance = Allowance::of(self.live.memory());
         if needs.connections {
-            reader("connection listing").connections(listed_connection, |some| facts.connections.extend(some))?;
+            reader("connection listing")
+                .connections(listed_connection, |some| facts.listings.connections.extend(some))?;
         }
         if needs.watches {
-            facts.watches = reader("watch listing").watches(viewer, &mut allowance)?;
+            facts.listings.watches = reader("watch listing").watches(viewer, &mut allowance)?;
         }
         if needs.watch_counts {
-            facts.watch_counts = Some(reader("watch summary").watch_counts()?);
+            facts.listings.watch_counts = Some(reader("watch summary").watch_counts()?);
         }
         if needs.sessions {
             reader("dump").dump(viewer, &mut facts, &mut allowance)?;
@@ -48,14 +49,16 @@ impl ServerContext {
             reader("quota listing").list(
                 String::new(),
                 |_, tree, from, budget| tree.list_quotas(&from, budget),
-                |some| some.into_iter().for_each(|(name, quota)| facts.quotas.entry(name).or_default().add(&quota)),
+                |some| {
+                    some.into_iter().for_each(|(name, quota)| facts.tree.quotas.entry(name).or_default().add(&quota))
+                },
             )?;
             viewer.restrict_quotas(reader("ACL check of quotas"), &mut facts)?;
         }
         if needs.paths {
             viewer.restrict_requests(reader("ACL check of paths"), &mut facts)?;
         }
-        facts.is_too_large = allowance.is_exceeded();
+        facts.listings.is_too_large = allowance.is_exceeded();
         Some(self.completed(facts, needs))
     }
 }
@@ -197,7 +200,7 @@ impl Reader<'_> {
     /// Adds the sessions with their deadlines, ephemeral znodes and connections.
     fn dump(self, viewer: &Viewer, facts: &mut ServerStatus, allowance: &mut Allowance) -> Option<()> {
         self.deadlines(facts)?;
-        let timeouts = &mut facts.session_timeouts;
+        let timeouts = &mut facts.listings.session_timeouts;
         self.sessions(|some| timeouts.extend(some.iter().map(|session| (session.id, session.timeout_ms))))?;
 
         let mut ephemerals = Vec::new();
@@ -213,9 +216,9 @@ impl Reader<'_> {
             .filter(self, ephemerals, |viewer, tree, znode, budget| viewer.sees_znode(tree, &znode.path, budget))?;
         ephemerals.sort_unstable();
         for ephemeral in ephemerals {
-            match facts.ephemerals.last_mut() {
+            match facts.listings.ephemerals.last_mut() {
                 Some((owner, paths)) if *owner == ephemeral.owner => paths.push(ephemeral.path),
-                _ => facts.ephemerals.push((ephemeral.owner, vec![ephemeral.path])),
+                _ => facts.listings.ephemerals.push((ephemeral.owner, vec![ephemeral.path])),
             }
         }
 
@@ -229,7 +232,7 @@ impl Reader<'_> {
             Some((view.clocks.wall_at(heard.plus(timeout)), (info.peer, info.session)))
         };
         self.connections(deadline, |some| connections.extend(some))?;
-        facts.connection_deadlines = Deadlines::by_second(connections);
+        facts.listings.connection_deadlines = Deadlines::by_second(connections);
         Some(())
     }
 
@@ -252,8 +255,8 @@ impl Reader<'_> {
             }
             Deadlines::of(buckets, clocks)
         };
-        facts.sessions = grouped(false);
-        facts.own_sessions = facts.own_sessions.is_some().then(|| grouped(true));
+        facts.listings.sessions = grouped(false);
+        facts.listings.own_sessions = facts.listings.own_sessions.is_some().then(|| grouped(true));
         Some(())
     }
 }

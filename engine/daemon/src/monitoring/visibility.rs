@@ -166,10 +166,10 @@ impl Viewer {
 
     /// Shortens the paths of hot and slow requests to what the viewer may know.
     pub(crate) fn restrict_requests(&self, reader: Reader<'_>, facts: &mut ServerStatus) -> Option<()> {
-        let paths = facts.hot.paths().chain(facts.slow.iter().filter_map(|slow| slow.path.as_deref()));
+        let paths = facts.clients.hot.paths().chain(facts.clients.slow.iter().filter_map(|slow| slow.path.as_deref()));
         let known = self.known_parts(reader, paths.map(str::to_owned).collect())?;
-        facts.hot = std::mem::take(&mut facts.hot).renamed(|path| known[path].clone());
-        for path in facts.slow.iter_mut().filter_map(|slow| slow.path.as_mut()) {
+        facts.clients.hot = std::mem::take(&mut facts.clients.hot).renamed(|path| known[path].clone());
+        for path in facts.clients.slow.iter_mut().filter_map(|slow| slow.path.as_mut()) {
             *path = known[&**path].as_str().into();
         }
         Some(())
@@ -178,7 +178,7 @@ impl Viewer {
     /// Removes the quota metrics of each top-level znode for which the viewer may not read all quota znodes.
     pub(crate) fn restrict_quotas(&self, reader: Reader<'_>, facts: &mut ServerStatus) -> Option<()> {
         let exceeded = &mut facts.measures.frontend.quota_exceeded;
-        if self.sees_everything() || facts.quotas.is_empty() && exceeded.is_empty() {
+        if self.sees_everything() || facts.tree.quotas.is_empty() && exceeded.is_empty() {
             return Some(());
         }
         let (viewer, mut closed) = (self.clone(), BTreeSet::new());
@@ -188,9 +188,9 @@ impl Viewer {
             |paths| closed.extend(paths.iter().map(|path| path.split('/').nth(3).map(str::to_owned))),
         )?;
         let is_shown = |name: &str| !closed.contains(&None) && !closed.contains(&Some(name.to_owned()));
-        facts.quotas.retain(|name, _| is_shown(name));
+        facts.tree.quotas.retain(|name, _| is_shown(name));
         // Once a quota is removed, no ACL says who may know its name.
-        exceeded.retain(|name, _| facts.quotas.contains_key(&**name));
+        exceeded.retain(|name, _| facts.tree.quotas.contains_key(&**name));
         Some(())
     }
 

@@ -112,7 +112,7 @@ pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Wan
             let audit = status.audit.as_ref().filter(|_| *sees_all);
             Some(Answer {
                 names: refused.into_iter().chain(others).collect(),
-                clients: server.busiest_clients.clone(),
+                clients: server.clients.busiest_clients.clone(),
                 hot: limited(json::hot(&server)),
                 slow: limited(json::slow(&server)),
                 changes: audit.map(|audit| limited(audit.last().into_iter().rev())),

@@ -108,32 +108,35 @@ impl Reporter {
         let (memory, measures) = (status.live.memory(), &server.measures);
         let certificate =
             status.live.certificate_ends().map(|ends| (ends.0 - crate::tls::now().0).div_euclid(86_400_000));
-        let host_key =
-            if server.client_port.is_some() { &keys::CLIENT_PORT_ADDRESS } else { &keys::SECURE_CLIENT_PORT_ADDRESS };
+        let host_key = if server.clients.client_port.is_some() {
+            &keys::CLIENT_PORT_ADDRESS
+        } else {
+            &keys::SECURE_CLIENT_PORT_ADDRESS
+        };
         Report {
-            server: server.server_id,
+            server: server.consensus.server_id,
             version: version::NUMBER.to_owned(),
             role: if server.answers { server.mode.name().to_owned() } else { String::new() },
             why: if server.serving { String::new() } else { server.why_not_serving().unwrap_or_default() },
-            zxid: (server.zxid.epoch().0, server.zxid.counter()),
-            epoch: Some(server.epoch.0),
+            zxid: (server.tree.zxid.epoch().0, server.tree.zxid.counter()),
+            epoch: Some(server.consensus.epoch.0),
             client_host: server.settings.given(host_key).and(server.settings.text(host_key)).map(str::to_owned),
-            client_port: server.client_port,
-            secure_client_port: server.secure_client_port,
-            uptime_seconds: server.uptime_ms / 1_000,
+            client_port: server.clients.client_port,
+            secure_client_port: server.clients.secure_client_port,
+            uptime_seconds: server.process.uptime_ms / 1_000,
             leader_changes: measures.io.role.without_leader.count(),
-            connections: server.alive_connections,
-            sessions: server.global_sessions + server.local_sessions,
-            nodes: server.node_count,
-            data_bytes: server.data_size,
-            watches: server.watch_count,
+            connections: server.clients.alive_connections,
+            sessions: server.clients.global_sessions + server.clients.local_sessions,
+            nodes: server.tree.node_count,
+            data_bytes: server.tree.data_size,
+            watches: server.clients.watch_count,
             clock_ms: status.live.clock_difference(),
             certificate_days: certificate,
             memory: Usage { used: memory.used, limit: memory.limit },
             memory_short: memory.short,
             disk,
-            disk_full: !server.log_room,
-            followers: server.learners.iter().map(lag).collect(),
+            disk_full: !server.storage.log_room,
+            followers: server.consensus.learners.iter().map(lag).collect(),
             load: self.load(Counted {
                 at: now,
                 reads: measures.frontend.reads.clone(),

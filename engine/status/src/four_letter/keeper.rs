@@ -13,37 +13,37 @@ pub(super) const API_VERSION: &str = "2";
 /// ftfl: the extensions of the protocol, with 1 for those that clients may use.
 pub(super) fn ftfl(server: &ServerStatus, out: &mut String) {
     for feature in Feature::ALL {
-        line!(out, "{}\t{}", feature.name(), u8::from(server.features.has(feature)));
+        line!(out, "{}\t{}", feature.name(), u8::from(server.clients.features.has(feature)));
     }
 }
 
 /// csnp: a snapshot is begun. Its position is that of the last transaction at least.
 pub(super) fn csnp(server: &ServerStatus, out: &mut String) {
-    out.push_str(&server.zxid.0.to_string());
+    out.push_str(&server.tree.zxid.0.to_string());
 }
 
 /// lgif: positions in the log. Keeper counts entries; here the numbers are zxids, and their epochs.
 pub(super) fn lgif(server: &ServerStatus, out: &mut String) {
     if server.has_keeper_form() {
         // Zxids have gaps between epochs, so this is a lower bound.
-        let first = Zxid(server.log_base.0 + 1).min(server.logged);
+        let first = Zxid(server.storage.log_base.0 + 1).min(server.storage.logged);
         line!(out, "first_log_idx\t{}", first.0);
         line!(out, "first_log_term\t{}", first.epoch().0);
     }
-    line!(out, "last_log_idx\t{}", server.logged.0);
-    line!(out, "last_log_term\t{}", server.logged.epoch().0);
-    line!(out, "last_committed_log_idx\t{}", server.zxid.0);
+    line!(out, "last_log_idx\t{}", server.storage.logged.0);
+    line!(out, "last_log_term\t{}", server.storage.logged.epoch().0);
+    line!(out, "last_committed_log_idx\t{}", server.tree.zxid.0);
     if server.has_keeper_form() {
         // A server answers only after it has caught up, and applies each commit as soon as it learns of it.
-        line!(out, "leader_committed_log_idx\t{}", server.zxid.0);
-        line!(out, "target_committed_log_idx\t{}", server.zxid.0);
+        line!(out, "leader_committed_log_idx\t{}", server.tree.zxid.0);
+        line!(out, "target_committed_log_idx\t{}", server.tree.zxid.0);
     }
-    line!(out, "last_snapshot_idx\t{}", server.newest_snapshot.map_or(0, |zxid| zxid.0));
+    line!(out, "last_snapshot_idx\t{}", server.storage.newest_snapshot.map_or(0, |zxid| zxid.0));
 }
 
 pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
-    line!(out, "snapshot_dir_size: {}", server.directories.data_bytes);
-    line!(out, "log_dir_size: {}", server.directories.log_bytes);
+    line!(out, "snapshot_dir_size: {}", server.storage.directories.data_bytes);
+    line!(out, "log_dir_size: {}", server.storage.directories.log_bytes);
 }
 
 /// Brings the values of mntr into Keeper's form. ClickHouse fails on a fraction, and its operator discards the response of a
@@ -57,7 +57,7 @@ pub(super) fn adapt_mntr(server: &ServerStatus, values: &mut Vec<(String, String
         }
     }
     if matches!(server.mode, Mode::Leader | Mode::Standalone) {
-        let followers = server.learners.iter().filter(|learner| learner.status.votes).count();
+        let followers = server.consensus.learners.iter().filter(|learner| learner.status.votes).count();
         values.push(("followers".to_owned(), followers.to_string()));
     }
     if server.mode == Mode::Standalone {
@@ -73,7 +73,7 @@ impl ServerStatus {
 
     /// Returns Keeper's name of the role, for which the only member of an ensemble is standalone.
     pub fn keeper_role(&self) -> &'static str {
-        let is_only_member = self.members.as_ref().is_some_and(|members| members.all.len() == 1);
+        let is_only_member = self.consensus.members.as_ref().is_some_and(|members| members.all.len() == 1);
         if self.mode == Mode::Leader && is_only_member { Mode::Standalone.name() } else { self.mode.name() }
     }
 
@@ -81,11 +81,11 @@ impl ServerStatus {
     /// follow it, if it leads.
     pub fn successors(&self, word: Word) -> Vec<ServerId> {
         match (word, self.mode) {
-            (Word::Rqld, Mode::Follower) => vec![ServerId(self.server_id)],
+            (Word::Rqld, Mode::Follower) => vec![ServerId(self.consensus.server_id)],
             (Word::Ydld, Mode::Leader) => {
                 let can_lead = |learner: &&Learner| learner.status.votes && learner.status.up_to_date;
                 let mut learners: Vec<_> =
-                    self.learners.iter().filter(can_lead).map(|one| (one.lacks, one.status.id)).collect();
+                    self.consensus.learners.iter().filter(can_lead).map(|one| (one.lacks, one.status.id)).collect();
                 learners.sort_unstable();
                 learners.into_iter().map(|(_, id)| id).collect()
             }

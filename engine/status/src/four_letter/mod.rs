@@ -49,7 +49,7 @@ pub fn answer(
         (Word::Stmk, _) => out.push_str(&mask.to_string()),
         (Word::Isro, None) => out.push_str("null"),
         (_, None) => out.push_str("This ZooKeeper instance is not currently serving requests\n"),
-        (_, Some(server)) if server.is_too_large => {
+        (_, Some(server)) if server.listings.is_too_large => {
             out = format!("{} is not executed because {TOO_LARGE}.\n", word.name());
         }
         (_, Some(server)) => of_a_serving_server(word, server, &mut out),

@@ -32,7 +32,7 @@ pub(super) fn stat(server: &ServerStatus, out: &mut String) {
 }
 
 pub(super) fn hash(server: &ServerStatus, out: &mut String) {
-    for (zxid, digest) in &server.digests {
+    for (zxid, digest) in &server.tree.digests {
         line!(out, "{:x}: {digest}", zxid.0);
     }
 }
@@ -45,25 +45,25 @@ fn head(server: &ServerStatus, out: &mut String) {
 }
 
 fn body(server: &ServerStatus, out: &mut String) {
-    let Latency { min_us, avg_us, max_us } = server.latency;
+    let Latency { min_us, avg_us, max_us } = server.clients.latency;
     line!(out, "Latency min/avg/max: {}/{}/{}", min_us / 1000, decimals(avg_us / 1000.0), max_us / 1000);
-    line!(out, "Received: {}", server.received);
-    line!(out, "Sent: {}", server.sent);
-    line!(out, "Connections: {}", server.alive_connections);
-    line!(out, "Outstanding: {}", server.outstanding);
-    line!(out, "Zxid: {}", server.zxid);
+    line!(out, "Received: {}", server.clients.received);
+    line!(out, "Sent: {}", server.clients.sent);
+    line!(out, "Connections: {}", server.clients.alive_connections);
+    line!(out, "Outstanding: {}", server.clients.outstanding);
+    line!(out, "Zxid: {}", server.tree.zxid);
     line!(out, "Mode: {}", server.mode.name());
     line!(out, "Node count: {}", server.shown_node_count());
     if server.mode == Mode::Leader {
-        let sizes = server.proposal_size;
+        let sizes = server.consensus.proposal_size;
         line!(out, "Proposal sizes last/min/max: {}/{}/{}", sizes.last, sizes.min, sizes.max);
     }
     // ZooKeeper has no such lines. They appear only while there is a problem.
     server.warnings.iter().for_each(|warning| line!(out, "Warning: {warning}"));
-    if server.is_upgrade_pending {
+    if server.consensus.is_upgrade_pending {
         line!(out, "Upgrade: not finalized");
     }
-    if server.is_takeover_pending && server.serving {
+    if server.consensus.is_takeover_pending && server.serving {
         line!(out, "Takeover: not finalized");
     }
 }
@@ -86,12 +86,13 @@ const OWN: [&Key; 10] = [
 
 /// conf: ZooKeeper's lines in their order, then those of this server alone.
 pub(super) fn conf(server: &ServerStatus, out: &mut String) {
-    let directories = &server.directories;
+    let directories = &server.storage.directories;
     let value = |key: &Key| server.settings.text(key).unwrap_or_default().to_owned();
     let setting = |key: &Key, out: &mut String| line!(out, "{}={}", key.name, value(key));
-    for (key, port) in
-        [(&keys::CLIENT_PORT, server.client_port), (&keys::SECURE_CLIENT_PORT, server.secure_client_port)]
-    {
+    for (key, port) in [
+        (&keys::CLIENT_PORT, server.clients.client_port),
+        (&keys::SECURE_CLIENT_PORT, server.clients.secure_client_port),
+    ] {
         line!(out, "{}={}", key.name, port.map_or(-1, i32::from));
     }
     line!(out, "{}={}", keys::DATA_DIR.name, directories.data.display());
@@ -107,8 +108,8 @@ pub(super) fn conf(server: &ServerStatus, out: &mut String) {
     ] {
         setting(key, out);
     }
-    line!(out, "serverId={}", server.server_id);
-    if let Some(all) = &server.members {
+    line!(out, "serverId={}", server.consensus.server_id);
+    if let Some(all) = &server.consensus.members {
         members(all, server, out);
     }
     OWN.iter().for_each(|key| setting(key, out));
@@ -129,8 +130,8 @@ fn members(members: &Members, server: &ServerStatus, out: &mut String) {
 }
 
 pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
-    line!(out, "datadir_size: {}", server.directories.data_bytes);
-    line!(out, "logdir_size: {}", server.directories.log_bytes);
+    line!(out, "datadir_size: {}", server.storage.directories.data_bytes);
+    line!(out, "logdir_size: {}", server.storage.directories.log_bytes);
 }
 
 // dump: sessions, ephemeral nodes and connections.
@@ -138,30 +139,32 @@ pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
 pub(super) fn dump(server: &ServerStatus, out: &mut String) {
     line!(out, "SessionTracker dump:");
     let session = |session: &SessionId, out: &mut String| line!(out, "\t{session}");
-    if let Some(own) = &server.own_sessions {
+    if let Some(own) = &server.listings.own_sessions {
         sets("Local Session", own, out, session);
     }
     match server.mode {
         Mode::Standalone | Mode::Leader => {
-            let title = if server.own_sessions.is_some() { "Global Session" } else { "Session" };
-            sets(title, &server.sessions, out, session);
+            let title = if server.listings.own_sessions.is_some() { "Global Session" } else { "Session" };
+            sets(title, &server.listings.sessions, out, session);
         }
         // Only the leader knows when a session ends.
         Mode::Follower | Mode::Observer | Mode::ReadOnly => {
-            line!(out, "Global Sessions({}):", server.session_timeouts.len());
-            for (session, timeout_ms) in &server.session_timeouts {
+            line!(out, "Global Sessions({}):", server.listings.session_timeouts.len());
+            for (session, timeout_ms) in &server.listings.session_timeouts {
                 line!(out, "{session}\t{timeout_ms}ms");
             }
         }
     }
     line!(out, "ephemeral nodes dump:");
-    line!(out, "Sessions with Ephemerals ({}):", server.ephemerals.len());
-    for (session, paths) in &server.ephemerals {
+    line!(out, "Sessions with Ephemerals ({}):", server.listings.ephemerals.len());
+    for (session, paths) in &server.listings.ephemerals {
         line!(out, "{session}:");
         paths.iter().for_each(|path| line!(out, "\t{path}"));
     }
     line!(out, "Connections dump:");
-    sets("Connections", &server.connection_deadlines, out, |(peer, session), out| dumped(*peer, *session, out));
+    sets("Connections", &server.listings.connection_deadlines, out, |(peer, session), out| {
+        dumped(*peer, *session, out)
+    });
 }
 
 /// Writes items by the time at which they end: the number of times, the number of items, then the items of each time.
@@ -297,7 +300,7 @@ pub(crate) fn rates(hot: &HotPaths) -> Vec<HotRate> {
 /// end of its line. Paths with a single sample are left out, since it says nothing about the rate.
 pub(super) fn hotp(server: &ServerStatus, out: &mut String) {
     line!(out, "reads_per_second\twrites_per_second\tpath");
-    let sure = rates(&server.hot).into_iter().filter(|rate| rate.path.samples() > 1);
+    let sure = rates(&server.clients.hot).into_iter().filter(|rate| rate.path.samples() > 1);
     for HotRate { path, reads_per_second, writes_per_second } in sure {
         line!(out, "{reads_per_second}\t{writes_per_second}\t{}", on_one_line(&path.path));
     }
@@ -312,7 +315,7 @@ fn on_one_line(path: &str) -> String {
 /// hotc: a line of column names, then the busiest client addresses with their load and connections, separated by tabs.
 pub(super) fn hotc(server: &ServerStatus, out: &mut String) {
     line!(out, "estimated_load\tconnections\taddress");
-    for ClientLoad { address, connections, load } in &server.busiest_clients {
+    for ClientLoad { address, connections, load } in &server.clients.busiest_clients {
         line!(out, "{load}\t{connections}\t{address}");
     }
 }
@@ -342,12 +345,12 @@ pub fn values(server: &ServerStatus) -> Vec<(String, String)> {
         ("server_state".to_owned(), server.mode.name().to_owned()),
     ];
     all.extend(peer_state(server).map(|state| ("peer_state".to_owned(), state)));
-    let source = server.source.filter(|_| server.mode == Mode::Observer);
+    let source = server.consensus.source.filter(|_| server.mode == Mode::Observer);
     all.extend(source.map(|source| ("observer_master_id".to_owned(), source.0.to_string())));
     all.extend(metrics::gauges(server).into_iter().map(|(name, _, value)| (name.to_owned(), value)));
     metrics::zookeeper_families(server).iter().for_each(|family| of_family(family, &mut all));
-    if !server.runtime.is_empty() {
-        all.push(("runtime".to_owned(), server.runtime.to_owned()));
+    if !server.process.runtime.is_empty() {
+        all.push(("runtime".to_owned(), server.process.runtime.to_owned()));
     }
     all.extend(server.metrics.iter().map(|(name, count)| (name.clone(), count.to_string())));
     all
@@ -396,7 +399,7 @@ fn summary(name: &str, seen: &Histogram, unit: Unit, depth: Depth, all: &mut Vec
 // cons, and the clients of stat.
 
 pub(super) fn cons(server: &ServerStatus, out: &mut String) {
-    for connection in &server.connections {
+    for connection in &server.listings.connections {
         counters(connection, out);
         if let Some(session) = &connection.session {
             session_fields(session, out);
@@ -408,7 +411,7 @@ pub(super) fn cons(server: &ServerStatus, out: &mut String) {
 
 /// The clients of stat.
 pub(super) fn brief(server: &ServerStatus, out: &mut String) {
-    for connection in &server.connections {
+    for connection in &server.listings.connections {
         counters(connection, out);
         out.push_str(")\n");
     }
@@ -460,8 +463,8 @@ pub(super) fn watch_summary(server: &ServerStatus, out: &mut String) {
 }
 
 pub fn watch_counts(server: &ServerStatus) -> WatchCounts {
-    let sessions = &server.watches.by_session;
-    server.watch_counts.unwrap_or_else(|| WatchCounts {
+    let sessions = &server.listings.watches.by_session;
+    server.listings.watch_counts.unwrap_or_else(|| WatchCounts {
         sessions: sessions.len(),
         paths: sessions_by_path(server).len(),
         watches: sessions.iter().map(|(_, paths)| paths.len()).sum(),
@@ -469,7 +472,7 @@ pub fn watch_counts(server: &ServerStatus) -> WatchCounts {
 }
 
 pub(super) fn by_session(server: &ServerStatus, out: &mut String) {
-    for (session, paths) in &server.watches.by_session {
+    for (session, paths) in &server.listings.watches.by_session {
         line!(out, "{session}");
         paths.iter().for_each(|path| line!(out, "\t{path}"));
     }
@@ -487,7 +490,7 @@ pub(super) fn by_path(server: &ServerStatus, out: &mut String) {
 /// Returns the sessions that watch each path.
 pub fn sessions_by_path(server: &ServerStatus) -> BTreeMap<&str, Vec<SessionId>> {
     let mut by_path: BTreeMap<&str, Vec<SessionId>> = BTreeMap::new();
-    for (session, paths) in &server.watches.by_session {
+    for (session, paths) in &server.listings.watches.by_session {
         for path in paths {
             by_path.entry(path).or_default().push(*session);
         }

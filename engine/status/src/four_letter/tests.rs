@@ -1,6 +1,7 @@
 //! Compares each word's answer, built from the facts of the recorded session, with ZooKeeper's answer at that time.
 
 use super::*;
+use crate::model::{ClientsStatus, ConsensusStatus, Listings, StorageStatus, TreeStatus};
 use crate::model::{Connection, ConnectionSession, Deadlines, Directories, Latency, Members, Watches};
 use crate::version;
 use ringkeeper_config::{Config, Inputs};
@@ -56,30 +57,41 @@ fn facts() -> ServerStatus {
     let at = |(port, session): (u16, SessionId)| (std::net::SocketAddr::from(([127, 0, 0, 1], port)), session);
     let data = std::path::PathBuf::from("/tmp/zkcap/data/version-2");
     ServerStatus {
-        zxid: Zxid(6),
-        latency: Latency { min_us: 0, avg_us: 1_818.2, max_us: 6_900 },
-        received: 15,
-        sent: 14,
-        alive_connections: 4,
-        node_count: 8,
-        connections: vec![
-            connection(56482, 1, (4, 4), Some(second)),
-            connection(56544, 0, (1, 0), None),
-            connection(56478, 1, (7, 7), Some(first)),
-            connection(56490, 1, (0, 0), None),
-        ],
-        watches: Watches {
-            by_session: vec![(SECOND, vec!["/app".into()]), (FIRST, vec!["/missing".into(), "/app".into()])],
-        },
-        sessions: Deadlines(vec![(WallMs(1_795_257_686_000), vec![SECOND]), (WallMs(1_795_257_706_000), vec![FIRST])]),
-        ephemerals: vec![(SECOND, vec!["/b-e".into()]), (FIRST, vec!["/app/e1".into(), "/app/e2".into()])],
-        connection_deadlines: Deadlines(vec![
-            (WallMs(1_795_257_688_000), [(56482, SECOND), (56614, NONE), (56490, NONE)].map(at).to_vec()),
-            (WallMs(1_795_257_708_000), vec![at((56478, FIRST))]),
-        ]),
-        directories: Directories { data: data.clone(), data_bytes: 67_109_337, log: data, log_bytes: 67_109_337 },
-        client_port: Some(23_817),
         settings: Arc::new(config.settings),
+        tree: TreeStatus { zxid: Zxid(6), node_count: 8, ..TreeStatus::default() },
+        clients: ClientsStatus {
+            latency: Latency { min_us: 0, avg_us: 1_818.2, max_us: 6_900 },
+            received: 15,
+            sent: 14,
+            alive_connections: 4,
+            client_port: Some(23_817),
+            ..ClientsStatus::default()
+        },
+        listings: Listings {
+            connections: vec![
+                connection(56482, 1, (4, 4), Some(second)),
+                connection(56544, 0, (1, 0), None),
+                connection(56478, 1, (7, 7), Some(first)),
+                connection(56490, 1, (0, 0), None),
+            ],
+            watches: Watches {
+                by_session: vec![(SECOND, vec!["/app".into()]), (FIRST, vec!["/missing".into(), "/app".into()])],
+            },
+            sessions: Deadlines(vec![
+                (WallMs(1_795_257_686_000), vec![SECOND]),
+                (WallMs(1_795_257_706_000), vec![FIRST]),
+            ]),
+            ephemerals: vec![(SECOND, vec!["/b-e".into()]), (FIRST, vec!["/app/e1".into(), "/app/e2".into()])],
+            connection_deadlines: Deadlines(vec![
+                (WallMs(1_795_257_688_000), [(56482, SECOND), (56614, NONE), (56490, NONE)].map(at).to_vec()),
+                (WallMs(1_795_257_708_000), vec![at((56478, FIRST))]),
+            ]),
+            ..Listings::default()
+        },
+        storage: StorageStatus {
+            directories: Directories { data: data.clone(), data_bytes: 67_109_337, log: data, log_bytes: 67_109_337 },
+            ..StorageStatus::default()
+        },
         ..ServerStatus::default()
     }
 }
@@ -91,7 +103,10 @@ fn answers_equal_the_recorded_ones() {
     for word in exact.into_iter().chain([Word::Stmk, Word::Wchc, Word::Wchs]) {
         assert_eq!(ours(word, &facts()), recorded(word), "{}", word.name());
     }
-    let fresh = ServerStatus { received: 1, sent: 1, latency: Latency::default(), ..facts() };
+    let fresh = ServerStatus {
+        clients: ClientsStatus { received: 1, sent: 1, latency: Latency::default(), ..facts().clients },
+        ..facts()
+    };
     assert_eq!(ours(Word::Srvr, &fresh), recorded(Word::Srvr));
 }
 
@@ -99,7 +114,7 @@ fn answers_equal_the_recorded_ones() {
 #[test]
 fn stat_is_srvr_with_clients() {
     let mut server = facts();
-    let connections = &mut server.connections;
+    let connections = &mut server.listings.connections;
     connections.retain(|connection| connection.peer.port() != 56544);
     connections.push(connection(56520, 0, (1, 0), None));
     assert_eq!(ours(Word::Stat, &server), recorded(Word::Stat));
@@ -163,8 +178,11 @@ fn words_outside_the_whitelist_and_servers_that_do_not_serve() {
 
 #[test]
 fn read_only_servers_say_so_and_digests_are_listed() {
-    let server =
-        ServerStatus { mode: Mode::ReadOnly, digests: vec![(Zxid(0x1f), 42), (Zxid(0x20), u64::MAX)], ..facts() };
+    let server = ServerStatus {
+        mode: Mode::ReadOnly,
+        tree: TreeStatus { digests: vec![(Zxid(0x1f), 42), (Zxid(0x20), u64::MAX)], ..facts().tree },
+        ..facts()
+    };
     let srvr = ours(Word::Srvr, &server);
     assert_eq!(srvr.lines().nth(1), Some("READ-ONLY mode; serving only read-only clients"));
     assert!(srvr.contains("Mode: read-only\n"));
@@ -179,7 +197,7 @@ fn hot_paths_are_lines_whatever_clients_ask_for() {
         vec![of_path("/a b", 1, 1), of_path("/odd\n\tpath", 0, 3), of_path("/once", 1, 0)],
         Duration::from_secs(4),
     );
-    let server = ServerStatus { hot, ..ServerStatus::default() };
+    let server = ServerStatus { clients: ClientsStatus { hot, ..ClientsStatus::default() }, ..ServerStatus::default() };
     assert!(ours(Word::Hotp, &server).ends_with("path\n0\t24\t/odd\\n\\tpath\n8\t8\t/a b\n"));
 }
 
@@ -199,9 +217,12 @@ fn leader() -> ServerStatus {
     let (config, _) = Config::load(&Inputs { file: Some(("zoo.cfg".into(), file)), ..Inputs::default() }, 2).unwrap();
     ServerStatus {
         mode: Mode::Leader,
-        server_id: 1,
-        members: config.ensemble.map(|ensemble| Members::of(&ensemble, None)),
         settings: Arc::new(config.settings),
+        consensus: ConsensusStatus {
+            server_id: 1,
+            members: config.ensemble.map(|ensemble| Members::of(&ensemble, None)),
+            ..ConsensusStatus::default()
+        },
         ..ServerStatus::default()
     }
 }
@@ -222,7 +243,11 @@ fn members_of_an_ensemble_tell_who_else_is_in_it() {
 
 #[test]
 fn a_follower_knows_timeouts_and_not_when_sessions_end() {
-    let server = ServerStatus { mode: Mode::Follower, session_timeouts: vec![(FIRST, 30_000)], ..leader() };
+    let server = ServerStatus {
+        mode: Mode::Follower,
+        listings: Listings { session_timeouts: vec![(FIRST, 30_000)], ..leader().listings },
+        ..leader()
+    };
     let dump = ours(Word::Dump, &server);
     let expected = "SessionTracker dump:\nGlobal Sessions(1):\n0x10000171aa20000\t30000ms\nephemeral nodes dump:\n";
     assert!(dump.starts_with(expected), "{dump}");

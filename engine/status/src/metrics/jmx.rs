@@ -44,5 +44,5 @@ fn labels(server: &ServerStatus) -> Labels {
         Mode::Observer => "Observer",
         Mode::ReadOnly => "ReadOnlyServer",
     };
-    vec![("server_id", server.server_id.to_string()), ("member_type", part.to_owned())]
+    vec![("server_id", server.consensus.server_id.to_string()), ("member_type", part.to_owned())]
 }

@@ -30,7 +30,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
     all.extend(zookeeper_families(server));
     all.extend(jmx::families(server, &gauges));
     all.extend(ringkeeper::families(server));
-    all.extend(ringkeeper::process(&server.descriptors));
+    all.extend(ringkeeper::process(&server.process.descriptors));
     all
 }
 
@@ -64,11 +64,11 @@ pub(crate) fn own_metrics(server: &ServerStatus) -> Vec<(String, i64)> {
         ("memory_used", memory.used),
         ("memory_limit", memory.limit),
         ("memory_short", memory.short.into()),
-        ("process_resident_memory_bytes", server.resident_bytes),
-        ("clock_us", server.clock_us),
+        ("process_resident_memory_bytes", server.process.resident_bytes),
+        ("clock_us", server.process.clock_us),
     ];
     let counts = counts.map(|(name, count)| (name.to_owned(), count));
-    let lines = counts.into_iter().chain(ringkeeper::lines(server.leader_change));
+    let lines = counts.into_iter().chain(ringkeeper::lines(server.consensus.leader_change));
     let lines = lines.map(|(name, count)| (name, count.cast_signed()));
     let certificate = server.measures.certificate_seconds.map(|seconds| ("tls_certificate_expiry_seconds", seconds));
     let clock = server.measures.clock_difference_ms.map(|ms| ("clock_difference_ms", ms));

@@ -14,7 +14,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
     let measures = &*server.measures;
     let mut all = state(server);
     all.extend(ensemble(server));
-    all.extend(change(server.leader_change));
+    all.extend(change(server.consensus.leader_change));
     all.extend(clients(measures));
     all.push(client_load(server));
     all.extend(limits(measures));
@@ -46,8 +46,9 @@ fn state(server: &ServerStatus) -> Vec<Family> {
             "ringkeeper_runtime",
             "1 for the runtime that the executors use: ring, io_uring (glommio) or epoll.",
             "runtime",
-            [Runtime::Uring, Runtime::Epoll, Runtime::Ring]
-                .map(|runtime| (runtime.name().to_owned(), f64::from(u8::from(server.runtime == runtime.name())))),
+            [Runtime::Uring, Runtime::Epoll, Runtime::Ring].map(|runtime| {
+                (runtime.name().to_owned(), f64::from(u8::from(server.process.runtime == runtime.name())))
+            }),
         ),
         Family::gauge(
             "ringkeeper_serving",
@@ -60,16 +61,20 @@ fn state(server: &ServerStatus) -> Vec<Family> {
             "role",
             MODES.map(|mode| (mode.name().to_owned(), is(mode))),
         ),
-        Family::gauge("ringkeeper_epoch", "The established epoch, or the last one known.", f64::from(server.epoch.0)),
+        Family::gauge(
+            "ringkeeper_epoch",
+            "The established epoch, or the last one known.",
+            f64::from(server.consensus.epoch.0),
+        ),
         Family::gauge(
             "ringkeeper_zxid_in_epoch",
             "Counter part of the last applied zxid: the transaction's number within its epoch.",
-            f64::from(server.zxid.counter()),
+            f64::from(server.tree.zxid.counter()),
         ),
         Family::gauge(
             "ringkeeper_log_room",
             "1 if there is disk space for the transaction log; 0 while the disk is full and writes are rejected.",
-            f64::from(u8::from(server.log_room)),
+            f64::from(u8::from(server.storage.log_room)),
         ),
     ];
     let clock = server.measures.clock_difference_ms.map(|ms| {
@@ -82,9 +87,9 @@ fn state(server: &ServerStatus) -> Vec<Family> {
 fn ensemble(server: &ServerStatus) -> Vec<Family> {
     let role = &server.measures.io.role;
     let synced = &server.measures.io.synchronised;
-    let leads = matches!(server.role, Some(RoleChange::Leading { .. }));
+    let leads = matches!(server.consensus.role, Some(RoleChange::Leading { .. }));
     let of = |value: fn(&Learner) -> f64| {
-        let learners = if leads { server.learners.as_slice() } else { &[] };
+        let learners = if leads { server.consensus.learners.as_slice() } else { &[] };
         learners.iter().map(move |learner| (learner.status.id.0.to_string(), value(learner))).collect::<Vec<_>>()
     };
     vec![
@@ -226,7 +231,7 @@ fn client_load(server: &ServerStatus) -> Family {
         "Server time per second that the 10 busiest client addresses used in the last 10 seconds: 1 is one core. An \
          estimate from counted work, not a measurement.",
         "address",
-        server.busiest_clients.iter().map(|client| (client.address.to_string(), client.load)),
+        server.clients.busiest_clients.iter().map(|client| (client.address.to_string(), client.load)),
     )
 }
 

@@ -6,6 +6,7 @@ use crate::metrics::own_metrics;
 use crate::model::{
     AdminMeasures, ChangeTimes, ClientLoad, ExecutorLoad, Loaded, Measures, Members, MemoryUse, Mode, ServerStatus,
 };
+use crate::model::{ClientsStatus, ConsensusStatus, TreeStatus};
 use ringkeeper_config::{Config, Inputs};
 use ringkeeper_core::frontend::{FrontendMeasures, LimitCounts};
 use ringkeeper_core::histogram::Histogram;
@@ -115,7 +116,7 @@ fn text(mode: Mode) -> String {
         serving: true,
         answers: true,
         measures: Box::new(measures()),
-        learners,
+        consensus: ConsensusStatus { learners, ..ConsensusStatus::default() },
         ..ServerStatus::default()
     };
     prometheus::text(&families(&server))
@@ -216,8 +217,13 @@ fn zookeepers_names_have_what_they_mean_there() {
 
 #[test]
 fn beans_attributes_have_the_gauges_values() {
-    let server =
-        ServerStatus { answers: true, mode: Mode::Follower, server_id: 2, watch_count: 7, ..ServerStatus::default() };
+    let server = ServerStatus {
+        answers: true,
+        mode: Mode::Follower,
+        consensus: ConsensusStatus { server_id: 2, ..ConsensusStatus::default() },
+        clients: ClientsStatus { watch_count: 7, ..ClientsStatus::default() },
+        ..ServerStatus::default()
+    };
     let told = |server: &ServerStatus| prometheus::text(&families(server));
     let labels = "{server_id=\"2\",member_type=\"Follower\"}";
     for (name, value) in [("inmemorydatatree_watchcount", 7.0), ("watchcount", 7.0), ("nodecount", 1.0)] {
@@ -283,13 +289,19 @@ fn leader_with_all_metrics() -> ServerStatus {
     let phase = Duration::from_millis(1);
     let change = ChangeTimes { noticed_us: 1, elect: phase, synchronise: phase, first_commit: Some(phase) };
     ServerStatus {
-        role: Some(RoleChange::Leading { epoch: Epoch(1) }),
-        learners: vec![learner(2, true, true)],
-        members: config.ensemble.map(|ensemble| Members::of(&ensemble, None)),
-        leader_change: Some(change),
-        busiest_clients: vec![ClientLoad { address: [10, 0, 0, 1].into(), connections: 1, load: 0.5 }],
-        quotas: BTreeMap::from([("app".to_owned(), NamespaceQuota::default())]),
         measures: Box::new(measures),
+        consensus: ConsensusStatus {
+            role: Some(RoleChange::Leading { epoch: Epoch(1) }),
+            learners: vec![learner(2, true, true)],
+            members: config.ensemble.map(|ensemble| Members::of(&ensemble, None)),
+            leader_change: Some(change),
+            ..leader().consensus
+        },
+        clients: ClientsStatus {
+            busiest_clients: vec![ClientLoad { address: [10, 0, 0, 1].into(), connections: 1, load: 0.5 }],
+            ..leader().clients
+        },
+        tree: TreeStatus { quotas: BTreeMap::from([("app".to_owned(), NamespaceQuota::default())]), ..leader().tree },
         ..leader()
     }
 }

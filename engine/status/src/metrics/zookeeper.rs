@@ -14,43 +14,67 @@ pub type Gauge = (&'static str, &'static str, String);
 
 /// Returns the gauges in the order of ZooKeeper's mntr, those of a leader last.
 pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
-    let latency = &server.latency;
+    let latency = &server.clients.latency;
     let mut all = vec![
-        ("ephemerals_count", "Number of ephemeral znodes.", server.ephemeral_count.to_string()),
-        ("num_alive_connections", "Open client connections.", server.alive_connections.to_string()),
+        ("ephemerals_count", "Number of ephemeral znodes.", server.tree.ephemeral_count.to_string()),
+        ("num_alive_connections", "Open client connections.", server.clients.alive_connections.to_string()),
         ("avg_latency", "Mean request latency, in milliseconds.", decimals(latency.avg_us / 1000.0)),
-        ("outstanding_requests", "Requests awaiting a response.", server.outstanding.to_string()),
+        ("outstanding_requests", "Requests awaiting a response.", server.clients.outstanding.to_string()),
         (
             "znode_count",
             "Number of znodes. As in ZooKeeper, the root counts twice.",
             server.shown_node_count().to_string(),
         ),
-        ("global_sessions", "Sessions in the ensemble.", server.global_sessions.to_string()),
+        ("global_sessions", "Sessions in the ensemble.", server.clients.global_sessions.to_string()),
         (
             "non_mtls_remote_conn_count",
             "Plaintext connections from remote hosts since startup. Counted only if TLS is enabled.",
             server.measures.sockets.plain_remote.to_string(),
         ),
-        ("last_client_response_size", "Size of the last response, in bytes.", server.response_size.last.to_string()),
-        ("packets_sent", "Responses and watch events sent.", server.sent.to_string()),
-        ("packets_received", "Requests received.", server.received.to_string()),
-        ("max_client_response_size", "Size of the largest response, in bytes.", server.response_size.max.to_string()),
+        (
+            "last_client_response_size",
+            "Size of the last response, in bytes.",
+            server.clients.response_size.last.to_string(),
+        ),
+        ("packets_sent", "Responses and watch events sent.", server.clients.sent.to_string()),
+        ("packets_received", "Requests received.", server.clients.received.to_string()),
+        (
+            "max_client_response_size",
+            "Size of the largest response, in bytes.",
+            server.clients.response_size.max.to_string(),
+        ),
         (
             "connection_drop_probability",
             "Always 0: connection_throttle_tokens applies a rate limit instead of dropping connections at random.",
             "0.0".into(),
         ),
-        ("watch_count", "Watches set by this server's clients.", server.watch_count.to_string()),
-        ("auth_failed_count", "Failed authentications.", server.auth_failed.to_string()),
+        ("watch_count", "Watches set by this server's clients.", server.clients.watch_count.to_string()),
+        ("auth_failed_count", "Failed authentications.", server.clients.auth_failed.to_string()),
         ("min_latency", "Minimum request latency, in milliseconds.", (latency.min_us / 1000).to_string()),
-        ("max_file_descriptor_count", "Maximum number of open file descriptors.", server.descriptors.max.to_string()),
-        ("approximate_data_size", "Total size of all znode paths and data, in bytes.", server.data_size.to_string()),
-        ("open_file_descriptor_count", "Open file descriptors.", server.descriptors.open.to_string()),
-        ("local_sessions", "Local sessions, which exist only on this server.", server.local_sessions.to_string()),
-        ("uptime", "Milliseconds since the server started.", server.uptime_ms.to_string()),
+        (
+            "max_file_descriptor_count",
+            "Maximum number of open file descriptors.",
+            server.process.descriptors.max.to_string(),
+        ),
+        (
+            "approximate_data_size",
+            "Total size of all znode paths and data, in bytes.",
+            server.tree.data_size.to_string(),
+        ),
+        ("open_file_descriptor_count", "Open file descriptors.", server.process.descriptors.open.to_string()),
+        (
+            "local_sessions",
+            "Local sessions, which exist only on this server.",
+            server.clients.local_sessions.to_string(),
+        ),
+        ("uptime", "Milliseconds since the server started.", server.process.uptime_ms.to_string()),
         ("max_latency", "Maximum request latency, in milliseconds.", (latency.max_us / 1000).to_string()),
         ("outstanding_tls_handshake", "TLS handshakes in progress.", server.measures.handshakes.to_string()),
-        ("min_client_response_size", "Size of the smallest response, in bytes.", server.response_size.min.to_string()),
+        (
+            "min_client_response_size",
+            "Size of the smallest response, in bytes.",
+            server.clients.response_size.min.to_string(),
+        ),
         (
             "non_mtls_local_conn_count",
             "Plaintext connections from the local host since startup. Counted only if TLS is enabled.",
@@ -60,7 +84,7 @@ pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
     if server.mode == Mode::Leader {
         all.extend(leader_gauges(server));
     }
-    if let Some(members) = &server.members {
+    if let Some(members) = &server.consensus.members {
         all.push(("quorum_size", "Number of voters. Only in an ensemble.", members.voters().count().to_string()));
     }
     all
@@ -68,10 +92,10 @@ pub fn gauges(server: &ServerStatus) -> Vec<Gauge> {
 
 fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
     let count = |wanted: &dyn Fn(&LearnerStatus) -> bool| {
-        server.learners.iter().filter(|learner| wanted(&learner.status)).count().to_string()
+        server.consensus.learners.iter().filter(|learner| wanted(&learner.status)).count().to_string()
     };
     let observes = |learner: &LearnerStatus| !learner.votes && server.is_member(learner.id);
-    let sizes = server.proposal_size;
+    let sizes = server.consensus.proposal_size;
     [
         ("learners", "On the leader: connected learners (followers and observers).", count(&|_| true)),
         (
@@ -86,7 +110,11 @@ fn leader_gauges(server: &ServerStatus) -> [Gauge; 9] {
         ),
         ("synced_observers", "On the leader: observers that have caught up.", count(&|l| observes(l) && l.up_to_date)),
         ("pending_syncs", "On the leader: learners that are still catching up.", count(&|l| !l.up_to_date)),
-        ("leader_uptime", "On the leader: milliseconds since it became leader.", server.part_since_ms.to_string()),
+        (
+            "leader_uptime",
+            "On the leader: milliseconds since it became leader.",
+            server.consensus.part_since_ms.to_string(),
+        ),
         ("last_proposal_size", "On the leader: size of the last transaction, in bytes.", sizes.last.to_string()),
         ("max_proposal_size", "On the leader: size of the largest transaction, in bytes.", sizes.max.to_string()),
         ("min_proposal_size", "On the leader: size of the smallest transaction, in bytes.", sizes.min.to_string()),
@@ -180,7 +208,7 @@ pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
 /// Returns ZooKeeper's metrics of quotas, grouped by child of the root.
 pub(super) fn quotas(server: &ServerStatus) -> [Family; 5] {
     let gauges = |name, help, of: fn(&NamespaceQuota) -> i64| {
-        Family::gauges(name, help, "key", server.quotas.iter().map(|(key, quota)| (key.clone(), of(quota) as f64)))
+        Family::gauges(name, help, "key", server.tree.quotas.iter().map(|(key, quota)| (key.clone(), of(quota) as f64)))
     };
     let exceeded = server.measures.frontend.quota_exceeded.iter().map(|(key, times)| (key.to_string(), *times as f64));
     [

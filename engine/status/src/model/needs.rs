@@ -4,21 +4,21 @@ use ringkeeper_config::four_letter::Word;
 /// Facts that are costly to collect. A snapshot has only those that the word needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Needs {
-    /// `ServerStatus::connections`.
+    /// `Listings::connections`.
     pub connections: bool,
-    /// `ServerStatus::watches`.
+    /// `Listings::watches`.
     pub watches: bool,
-    /// `ServerStatus::watch_counts`.
+    /// `Listings::watch_counts`.
     pub watch_counts: bool,
-    /// `ServerStatus::sessions`, `session_timeouts`, `ephemerals` and `connection_deadlines`.
+    /// `Listings::sessions`, `session_timeouts`, `ephemerals` and `connection_deadlines`.
     pub sessions: bool,
-    /// `ServerStatus::directories` with their sizes.
+    /// `StorageStatus::directories` with their sizes.
     pub directories: bool,
     /// `ServerStatus::metrics`, `measures`, `leader_change`, `quotas` and the gauges that only mntr shows.
     pub metrics: bool,
-    /// `ServerStatus::hot` and `slow`.
+    /// `ClientsStatus::hot` and `slow`.
     pub paths: bool,
-    /// `ServerStatus::root_acl`.
+    /// `TreeStatus::root_acl`.
     pub root_acl: bool,
 }
 

@@ -20,7 +20,7 @@ pub(super) fn now(call: &ConsoleRequest<'_>) -> JsonResult {
     let own = call.own_number();
     let configured = call.context.status.ensemble.as_deref();
     let members = match &facts {
-        Ok(facts) => facts.members.clone(),
+        Ok(facts) => facts.consensus.members.clone(),
         Err(_) => configured.map(|ensemble| Members::of(ensemble, None)),
     };
     let voters = members.as_ref().map_or_else(|| [ServerId(own)].into_iter().collect(), voters);

@@ -72,7 +72,7 @@ impl ConsoleRequest<'_> {
     /// Returns what the visitor may see of paths that it has not named itself.
     fn viewer(&self) -> Result<Viewer, Refused> {
         let server = self.context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
-        Ok(Viewer::new(&self.context.status, self.who(), &server.root_acl))
+        Ok(Viewer::new(&self.context.status, self.who(), &server.tree.root_acl))
     }
 
     /// Asks this server and all others. Returns their answers, and false if some are missing.

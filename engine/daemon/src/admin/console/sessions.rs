@@ -19,7 +19,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Returns true if the visitor may see and change everything: the super user, and whoever the ACL of the root names
 /// with all permissions. An address does not replace required authentication.
 pub(super) fn may_do_all(call: &ConsoleRequest<'_>, server: &ServerStatus) -> bool {
-    Viewer::new(&call.context.status, call.who(), &server.root_acl).sees_everything()
+    Viewer::new(&call.context.status, call.who(), &server.tree.root_acl).sees_everything()
 }
 
 /// A row of the session list.
@@ -89,7 +89,7 @@ pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
         })
     });
     Ok(json!({
-        "total": server.global_sessions + server.local_sessions,
+        "total": server.clients.global_sessions + server.clients.local_sessions,
         "connected": connected,
         "found": found.max(matching),
         "isComplete": are_all && is_sorted,

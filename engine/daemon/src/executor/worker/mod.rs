@@ -331,8 +331,8 @@ impl Worker {
                 server.measures.executors.extend(self.link_executor.get().and_then(|links| links.load()));
             }
             if query.needs.paths {
-                server.slow = self.slow.borrow().entries();
-                work += work::bytes(server.slow.iter().flat_map(|slow| &slow.path).map(String::len).sum());
+                server.clients.slow = self.slow.borrow().entries();
+                work += work::bytes(server.clients.slow.iter().flat_map(|slow| &slow.path).map(String::len).sum());
             }
             facts.push(StatusPart::Replica(Box::new(server)));
         }

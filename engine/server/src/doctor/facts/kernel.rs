@@ -325,7 +325,6 @@ mod tests {
 #[cfg(test)]
 mod recorded {
     use ringkeeper_host::procfs::Files;
-    use ringkeeper_host::procfs::Host;
     use std::collections::{BTreeMap, BTreeSet};
 
     /// Recorded files: a line `@ /path` and then the text, or `@ /path -> /target` for a symbolic link.

@@ -1,0 +1,194 @@
+//! A server's status, grouped by subject.
+
+use super::{
+    ChangeTimes, ClientLoad, Connection, Deadlines, Descriptors, Directories, Latency, Measures, Members, Mode,
+    SlowEntry, WatchCounts, Watches,
+};
+use ringkeeper_config::Settings;
+use ringkeeper_core::acl::AclRef;
+use ringkeeper_core::frontend::{HotPaths, ResponseSize};
+use ringkeeper_core::ids::{Epoch, ServerId, SessionId, Zxid};
+use ringkeeper_core::jute::keeper::Features;
+use ringkeeper_core::tree::NamespaceQuota;
+use ringkeeper_core::zab::RoleChange;
+use ringkeeper_node::Learner;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// The status of a running server at one moment.
+#[derive(Debug, Clone, Default)]
+pub struct ServerStatus {
+    /// True if the server takes requests: it leads, or it follows and is up to date.
+    pub serving: bool,
+    /// True if the server answers words with its facts: it serves all clients, or only read-only ones.
+    pub answers: bool,
+    /// True once the ensemble has ended its service, as a ZooKeeper ensemble goes on with its data.
+    pub has_ended: bool,
+    pub mode: Mode,
+    /// Warnings for operators about a server that serves.
+    pub warnings: Vec<String>,
+    pub consensus: ConsensusStatus,
+    pub storage: StorageStatus,
+    pub tree: TreeStatus,
+    pub clients: ClientsStatus,
+    pub listings: Listings,
+    pub process: ProcessStatus,
+    /// Further lines of mntr, in this order, without the prefix `zk_`. A metric with ZooKeeper's meaning has ZooKeeper's name.
+    pub metrics: Vec<(String, i64)>,
+    /// Measurements for monitoring.
+    pub measures: Box<Measures>,
+    /// The effective configuration.
+    pub settings: Arc<Settings>,
+}
+
+impl ServerStatus {
+    /// Returns the reason why the server does not serve, if it is known: a short phrase, a colon, details.
+    pub fn why_not_serving(&self) -> Option<String> {
+        match (self.storage.log_room, &*self.consensus.why_no_leader) {
+            (false, _) => Some("disk full: no space for the transaction log".to_owned()),
+            (true, "") => None,
+            (true, why) => Some(format!("no leader: {}", why.replace('\n', " "))),
+        }
+    }
+
+    /// Returns true if this server's ensemble has the other one as a member. Others may follow, too, where members can change.
+    pub fn is_member(&self, id: ServerId) -> bool {
+        self.consensus.members.as_ref().is_none_or(|members| members.get(id.0).is_some())
+    }
+
+    /// Returns the number of nodes as ZooKeeper counts them: its table holds the root twice, as "" and as "/".
+    pub fn shown_node_count(&self) -> u64 {
+        self.tree.node_count + 1
+    }
+}
+
+/// The server's place in its ensemble.
+#[derive(Debug, Clone, Default)]
+pub struct ConsensusStatus {
+    /// ID of the ensemble that the server's data belongs to; 0 for none.
+    pub ensemble_id: u64,
+    /// Number of this server; 0 without an ensemble.
+    pub server_id: u8,
+    /// Members of the ensemble; `None` for a stand-alone server.
+    pub members: Option<Members>,
+    /// Role in the consensus protocol.
+    pub role: Option<RoleChange>,
+    /// Server that sends this one the transactions, if it follows.
+    pub source: Option<ServerId>,
+    /// Established epoch, or the last one known.
+    pub epoch: Epoch,
+    /// Reason why there is no leader; empty while the server is serving.
+    pub why_no_leader: String,
+    /// Milliseconds since the server took on its role.
+    pub part_since_ms: u64,
+    /// Last change of leaders; `None` for a stand-alone server.
+    pub leader_change: Option<ChangeTimes>,
+    /// Servers that follow this one.
+    pub learners: Vec<Learner>,
+    /// Sizes of the transactions that this server has proposed.
+    pub proposal_size: ResponseSize,
+    /// True if the ensemble writes only formats that the previous release reads.
+    pub is_upgrade_pending: bool,
+    /// True if session passwords are ZooKeeper's, so that the rollback of a takeover keeps the sessions.
+    pub is_takeover_pending: bool,
+}
+
+/// The transaction log and the snapshots.
+#[derive(Debug, Clone, Default)]
+pub struct StorageStatus {
+    /// True if the log takes writes; false while the disk is full.
+    pub log_room: bool,
+    /// Zxid through which the log is durable.
+    pub logged: Zxid,
+    /// Zxid after which the log on disk begins.
+    pub log_base: Zxid,
+    /// Zxid of the newest snapshot on disk.
+    pub newest_snapshot: Option<Zxid>,
+    pub snapshot_failures: u64,
+    pub directories: Directories,
+}
+
+/// The data tree.
+#[derive(Debug, Clone, Default)]
+pub struct TreeStatus {
+    /// Zxid of the last transaction in the tree.
+    pub zxid: Zxid,
+    /// Nodes in the tree. The root counts once.
+    pub node_count: u64,
+    pub ephemeral_count: u64,
+    /// Bytes of paths and data.
+    pub data_size: u64,
+    /// Quotas, grouped by child of the root.
+    pub quotas: BTreeMap<String, NamespaceQuota>,
+    /// Digests of the tree at past transactions, oldest first.
+    pub digests: Vec<(Zxid, u64)>,
+    /// ACL of the root; `None` for the open one.
+    pub root_acl: AclRef,
+}
+
+/// Client ports, and totals of connections, sessions and requests.
+#[derive(Debug, Clone, Default)]
+pub struct ClientsStatus {
+    /// Port that the server listens on, even if the configured one is 0; `None` if all clients use TLS.
+    pub client_port: Option<u16>,
+    /// Port for clients with TLS, if there is one.
+    pub secure_client_port: Option<u16>,
+    /// Extensions of the protocol that clients may use.
+    pub features: Features,
+    /// Open client connections, including the one that asked.
+    pub alive_connections: u64,
+    /// Sessions known to the ensemble.
+    pub global_sessions: u64,
+    /// Sessions known to this server only.
+    pub local_sessions: u64,
+    pub watch_count: u64,
+    /// Packets from clients since start or the last reset.
+    pub received: u64,
+    /// Packets to clients since start or the last reset.
+    pub sent: u64,
+    pub outstanding: u64,
+    /// Latency of all requests since the start or the last reset.
+    pub latency: Latency,
+    pub response_size: ResponseSize,
+    pub auth_failed: u64,
+    pub hot: HotPaths,
+    /// The last slow requests, oldest first.
+    pub slow: Vec<SlowEntry>,
+    /// Client addresses that have used most server time recently, in descending order.
+    pub busiest_clients: Vec<ClientLoad>,
+}
+
+/// The parts whose size depends on the clients. They are empty unless [`Needs`](super::Needs) names them.
+#[derive(Debug, Clone, Default)]
+pub struct Listings {
+    pub connections: Vec<Connection>,
+    /// Connections by the time at which they are closed if nothing arrives, soonest first.
+    pub connection_deadlines: Deadlines<(SocketAddr, SessionId)>,
+    pub watches: Watches,
+    /// Counts of the watches; `None`: they follow from `watches`.
+    pub watch_counts: Option<WatchCounts>,
+    /// Sessions by expiry time, soonest first.
+    pub sessions: Deadlines<SessionId>,
+    /// Sessions that only this server knows, by expiry time; `None` if the server opens none.
+    pub own_sessions: Option<Deadlines<SessionId>>,
+    /// All sessions and their timeouts in milliseconds.
+    pub session_timeouts: Vec<(SessionId, i32)>,
+    /// Paths of ephemeral nodes by their session.
+    pub ephemerals: Vec<(SessionId, Vec<String>)>,
+    /// True if the watches or the ephemeral znodes are left out, because there is too little memory to list them.
+    pub is_too_large: bool,
+}
+
+/// The operating system process.
+#[derive(Debug, Clone, Default)]
+pub struct ProcessStatus {
+    pub uptime_ms: u64,
+    /// Microseconds since 1970, by this server's clock.
+    pub clock_us: u64,
+    /// Resident memory of this process, bytes.
+    pub resident_bytes: u64,
+    pub descriptors: Descriptors,
+    /// Runtime of the executors; empty if it is not known.
+    pub runtime: &'static str,
+}
