@@ -309,30 +309,11 @@ fn show(id: u8, messages: impl io::Read, mut log: File) {
     }
 }
 
-// Determines the role of a server from its answer to `srvr`.
-
 /// Time limit for an answer. A slower server is asked again.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the server's role (`standalone`, `leader`, `follower`); `None` if it does not serve.
 fn mode(port: u16) -> Option<String> {
-    mode_in(&four_letter::send_command((Ipv4Addr::LOCALHOST, port).into(), "srvr", TIMEOUT).ok()?)
-}
-
-/// Returns the mode in an answer. A server without a leader answers, too, but without a mode.
-fn mode_in(answer: &str) -> Option<String> {
-    answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(|mode| mode.trim().to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_server_serves_when_it_has_a_mode() {
-        let serving = "Zookeeper version: 3.9.5\nZxid: 0x0\nMode: follower\nNode count: 5\n";
-        assert_eq!(mode_in(serving).as_deref(), Some("follower"));
-        assert_eq!(mode_in("This ZooKeeper instance is not currently serving requests\n"), None);
-        assert_eq!(mode_in(""), None);
-    }
+    let response = four_letter::send_command((Ipv4Addr::LOCALHOST, port).into(), "srvr", TIMEOUT).ok()?;
+    four_letter::Fields::from_srvr(&response).mode().map(str::to_owned)
 }

@@ -3,6 +3,7 @@
 use super::super::offline::{Lockout, tree_facts};
 use anyhow::Context as _;
 use clap::ArgMatches;
+use ringkeeper_client::four_letter::{Fields, send_command_on};
 use ringkeeper_config::Origin;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_daemon::takeover::dial::{Dialler, connect};
@@ -13,7 +14,6 @@ use ringkeeper_daemon::tls::Renewals;
 use ringkeeper_zookeeper_files::{into_tree, nodes};
 use ringkeeper_zookeeper_observer::{Joined, Learner, Start, State, Vote};
 use std::collections::BTreeMap;
-use std::io::{Read as _, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -135,7 +135,7 @@ fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<
 /// Returns true if the server reports local sessions. It can do so only if it allows `mntr`.
 fn has_local_sessions(origin: &Origin, members: &OldMembers) -> bool {
     let text = word(origin, members, "mntr").unwrap_or_default();
-    text.lines().filter_map(|line| line.strip_prefix("zk_local_sessions")).any(|count| count.trim() != "0")
+    Fields::from_mntr(&text).get("zk_local_sessions").is_some_and(|count| count != "0")
 }
 
 /// Counts the entries of ACLs by their scheme, without those of lists that are open to everyone or ZooKeeper's own.
@@ -163,7 +163,7 @@ fn role(state: State) -> &'static str {
 fn version(vote: &Vote, origin: &Origin) -> String {
     let Some(membership) = &vote.membership else { return "3.4".to_owned() };
     let text = word(origin, &OldMembers::parse(membership), "srvr").unwrap_or_default();
-    let version = text.lines().next().and_then(|line| line.split_once("version: ")?.1.split(['-', ',']).next());
+    let version = Fields::from_srvr(&text).version().and_then(|version| version.split(['-', ',']).next());
     version.unwrap_or("3.5 or later").to_owned()
 }
 
@@ -172,9 +172,7 @@ fn word(origin: &Origin, members: &OldMembers, word: &str) -> Option<String> {
     let has_ports = |at: &Origin| (at.quorum, at.election) == (origin.quorum, origin.election);
     let port = members.servers.values().find(|member| member.addresses.iter().any(has_ports));
     let port = port.and_then(|member| member.client_port).or((origin.quorum == QUORUM).then_some(CLIENT_PORT))?;
-    let (mut stream, mut text) = (connect(&origin.host, port).ok()?, String::new());
+    let stream = connect(&origin.host, port).ok()?;
     stream.set_read_timeout(Some(TIMEOUT)).ok()?;
-    stream.write_all(word.as_bytes()).ok()?;
-    stream.read_to_string(&mut text).ok()?;
-    Some(text)
+    send_command_on(stream, word, u64::MAX).ok()
 }
