@@ -7,8 +7,8 @@
 //! | event loop | `executor`, which calls the features only through the traits in `executor/hooks.rs` |
 //! | services | `audit`, `directory`, `logging`, `membership_files`, `reload`, `sasl`, `storage`, `tls` |
 //!
-//! A module imports only from its own layer and those below, without cycles. `.ci/layers` checks for cycles, and that the
-//! event loop imports no feature.
+//! A module imports only from its own layer and those below, without cycles. `.ci/layers` checks for cycles, and that
+//! the event loop imports no feature.
 //!
 //! **Where a setting is read.** `ringkeeper-config` parses and checks it. [`start`] passes it to the part that uses it;
 //! `reload` and `executor/worker/tick.rs` apply the settings that can change at run time.

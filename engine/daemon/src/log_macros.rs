@@ -1,7 +1,8 @@
-//! The daemon's `error!`, `warn!`, `info!` and `debug!`: those of `tracing`, with targets that begin with `ringkeeper::`.
+//! The daemon's `error!`, `warn!`, `info!` and `debug!`: those of `tracing`, with targets that begin with
+//! `ringkeeper::`.
 //!
-//! Targets appear in the log, and operators name them in `logging.level`, so they must not follow the name of this crate.
-//! For the same reason, a module whose target differs from its path calls `tracing` with an explicit `target:`.
+//! Targets appear in the log, and operators name them in `logging.level`, so they must not follow the name of this
+//! crate. For the same reason, a module whose target differs from its path calls `tracing` with an explicit `target:`.
 
 const CRATE: &str = env!("CARGO_CRATE_NAME");
 const PROGRAM: &str = "ringkeeper";

@@ -1,5 +1,5 @@
-//! Works on stored state while no server uses it: reads it, backs it up, and creates directories that a server can start
-//! from.
+//! Works on stored state while no server uses it: reads it, backs it up, and creates directories that a server can
+//! start from.
 //!
 //! This crate is internal: its API may change in any release.
 

@@ -141,7 +141,8 @@ impl ServerContext {
         facts
     }
 
-    /// Returns warnings about a server that serves: its disk, memory and clock. An executor calls this, so it reads no files.
+    /// Returns warnings about a server that serves: its disk, memory and clock. An executor calls this, so it reads no
+    /// files.
     fn warnings(&self, log_room: bool) -> Vec<String> {
         let mut warnings = Vec::new();
         if !log_room {
@@ -160,8 +161,8 @@ impl ServerContext {
         warnings
     }
 
-    /// Adds the facts that the operating system provides. This reads files unless [`super::Lane::of`] is `None`, so only then may
-    /// an executor call it.
+    /// Adds the facts that the operating system provides. This reads files unless [`super::Lane::of`] is `None`, so
+    /// only then may an executor call it.
     pub(crate) fn completed(&self, mut facts: ServerStatus, needs: Needs) -> ServerStatus {
         facts.warnings.extend(self.warnings(facts.storage.log_room));
         facts.clients.busiest_clients = self.reports.busiest_clients();

@@ -18,8 +18,8 @@ pub(crate) const REPORTS_SINCE_VERSION: u16 = 3;
 
 /// A source of transactions other than consensus: the ZooKeeper ensemble that is being taken over.
 pub(crate) trait ExternalSource: Debug + Send + Sync {
-    /// Starts to copy, until this server takes part in consensus. `sessions` are those that the copy has already; `None` if
-    /// this server takes part in consensus.
+    /// Starts to copy, until this server takes part in consensus. `sessions` are those that the copy has already;
+    /// `None` if this server takes part in consensus.
     fn start(self: Arc<Self>, executors: Executors, sessions: Option<BTreeSet<i64>>) -> io::Result<()>;
 
     /// Moves the copied transactions to the replica's inputs, before an iteration.
@@ -69,8 +69,8 @@ pub(crate) trait PeerReports: Debug + Send + Sync {
 
 /// The parts of four-letter words that take too long for an executor.
 pub(crate) trait Monitoring: Debug + Send + Sync {
-    /// Runs the command, and collects the status with its listings. Blocks, so no executor may call it. Returns `None` if an
-    /// executor does not respond in time.
+    /// Runs the command, and collects the status with its listings. Blocks, so no executor may call it. Returns `None`
+    /// if an executor does not respond in time.
     fn collect(&self, context: &ServerContext, executors: &Executors, request: StatusRequest) -> Option<ServerStatus>;
 
     /// Starts to transfer the leadership to the first of these servers that can lead. Does not block.

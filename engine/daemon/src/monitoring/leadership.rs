@@ -22,7 +22,8 @@ pub(crate) fn move_to(servers: Vec<ServerId>, progress: &Arc<Progress>) {
     let progress = Arc::clone(progress);
     let work = move || match try_each(&servers, &progress) {
         Ok(Some(server)) => {
-            tracing::info!(target: LOG_TARGET, server = server.0, "leadership transferred, as requested by a four-letter word")
+            let server = server.0;
+            tracing::info!(target: LOG_TARGET, server, "leadership transferred, as requested by a four-letter word")
         }
         Ok(None) => tracing::warn!(target: LOG_TARGET, "leadership not transferred: no other server can take over"),
         Err(error) => tracing::warn!(target: LOG_TARGET, %error, "leadership transfer may have failed"),

@@ -1,5 +1,5 @@
-//! Collects a server's status with its listings, limited to what the caller may see. Four-letter words, the admin server
-//! and the console all use it.
+//! Collects a server's status with its listings, limited to what the caller may see. Four-letter words, the admin
+//! server and the console all use it.
 
 mod leadership;
 mod listings;

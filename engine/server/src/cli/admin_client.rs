@@ -70,7 +70,7 @@ pub(super) fn request(
     send_body(to, method, command, file.map(Body::file).transpose()?, progress)
 }
 
-/// As [`ask`], with any body.
+/// As [`request`], with any body.
 pub(super) fn send_body(
     to: &Address,
     method: &str,

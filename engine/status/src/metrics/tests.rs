@@ -328,7 +328,7 @@ fn the_page_in_the_repository_is_current() {
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         stored == current_page(),
-        "docs/metrics.md is not current: run `WRITE_DOCS=1 cargo test -p ringkeeper --lib metrics`"
+        "docs/metrics.md is not current: run `WRITE_DOCS=1 cargo test -p ringkeeper-status metrics`"
     );
 }
 

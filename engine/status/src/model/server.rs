@@ -34,7 +34,8 @@ pub struct ServerStatus {
     pub clients: ClientsStatus,
     pub listings: Listings,
     pub process: ProcessStatus,
-    /// Further lines of mntr, in this order, without the prefix `zk_`. A metric with ZooKeeper's meaning has ZooKeeper's name.
+    /// Further lines of mntr, in this order, without the prefix `zk_`. A metric with ZooKeeper's meaning has
+    /// ZooKeeper's name.
     pub metrics: Vec<(String, i64)>,
     /// Measurements for monitoring.
     pub measures: Box<Measures>,
@@ -52,7 +53,8 @@ impl ServerStatus {
         }
     }
 
-    /// Returns true if this server's ensemble has the other one as a member. Others may follow, too, where members can change.
+    /// Returns true if this server's ensemble has the other one as a member. Others may follow, too, where members can
+    /// change.
     pub fn is_member(&self, id: ServerId) -> bool {
         self.consensus.members.as_ref().is_none_or(|members| members.get(id.0).is_some())
     }

@@ -100,7 +100,8 @@ impl Worker {
             drop((response, permit));
         };
         if let Err(error) = ringkeeper_runtime::spawn_thread("four-letter", build) {
-            tracing::warn!(target: LOG_TARGET, %error, word = request.word.name(), "cannot start a thread for a four-letter command");
+            let word = request.word.name();
+            tracing::warn!(target: LOG_TARGET, %error, word, "cannot start a thread for a four-letter command");
             return None;
         }
         let sockets = self.sockets.get()?;
