@@ -10,6 +10,7 @@ import subprocess
 import pytest
 from kazoo.client import KazooClient
 from playwright.sync_api import expect, sync_playwright
+from steps import wait_for
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 BINARY = os.environ.get("RINGKEEPER_BIN", REPOSITORY / "target/debug/ringkeeper")
@@ -125,6 +126,10 @@ def visit(browser):
         page.set_default_timeout(PATIENCE_MS)
         page.on("pageerror", lambda error: faults.append(str(error)))
         page.goto(address)
+        if address != "about:blank":
+            # Until the page has its login session, a request of the test would start a second one, and the later cookie
+            # would invalidate the token of the other.
+            wait_for(page.context.cookies)
         return page
 
     yield opened
