@@ -5,8 +5,8 @@
 //! [`SessionPool`] has all sessions of a thread. [`Reconnector`] decides where and when they reconnect.
 
 use crate::engine::{
-    Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, Identity, Nanos, ReconnectPolicy, Reconnector,
-    Result, SECOND, State, Stop, Timer,
+    CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, Identity, Nanos, ReconnectPolicy,
+    Reconnector, Result, SECOND, State, Stop, Timer,
 };
 use crate::keyspace::Random;
 use mio::{Events, Poll, Registry, Token};
@@ -23,7 +23,8 @@ pub trait SessionHandler {
     fn send_requests(&mut self, _: &mut Connection, _: Nanos, _: &mut Self::Observations) {}
 
     /// Handles a reply, an event, or the beginning or end of a session.
-    fn received(&mut self, _: &Connection, _: Arrived<'_>, _: Nanos, _: &mut Self::Observations) -> CheckResult;
+    fn received(&mut self, _: &Connection, _: ConnectionEvent<'_>, _: Nanos, _: &mut Self::Observations)
+    -> CheckResult;
 
     /// Handles the loss of a connection with a session. Operations in flight have an unknown outcome.
     fn lost(&mut self, _: &Connection, _: &Failure, _: Nanos, _: &mut Self::Observations) {}
@@ -159,8 +160,8 @@ impl<T: SessionHandler> ReconnectingSession<T> {
         let handled = connection.handle_io(scratch, clock, ended, |connection, arrived, now| {
             let Some(arrived) = arrived else { return Ok(()) };
             match arrived {
-                Arrived::Session => self.reconnector.on_connected(),
-                Arrived::SessionClosed { .. } => connection.state = State::Closed,
+                ConnectionEvent::Session => self.reconnector.on_connected(),
+                ConnectionEvent::SessionClosed { .. } => connection.state = State::Closed,
                 _ => {}
             }
             self.handler

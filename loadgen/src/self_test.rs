@@ -96,12 +96,12 @@ pub struct SelfTestResults {
     /// Measurement at half of the maximum or at the given rate; `None` if the first one did not complete.
     pub half: Option<Measured>,
     /// Share of the machine in these latencies; `None` without the second measurement.
-    pub floor: Option<Floor>,
+    pub floor: Option<BaselineLatency>,
 }
 
 /// Latencies of the machine, measured without loadgen's event loop and without load.
 #[derive(Clone, Debug, Serialize)]
-pub struct Floor {
+pub struct BaselineLatency {
     /// Lateness of a thread that only sleeps until the times of such a schedule.
     pub timer_us: Times,
     /// Round trip between two threads over loopback.
@@ -133,7 +133,7 @@ fn measure(args: &SelfTestArgs, stop: &Stop) -> Result<(SelfTestResults, Vec<Tot
         let (measured, more) = server.measure(args, Some(rate), stop)?;
         half = Some(measured);
         totals.push(more);
-        floor = Some(Floor {
+        floor = Some(BaselineLatency {
             timer_us: probe::lateness(FLOOR.min(rate as u64), rate, stop).context("timer")?,
             loopback_us: probe::over_loopback(TRIPS, stop)?.latency_us,
         });
@@ -242,7 +242,8 @@ fn summary(found: &SelfTestResults) -> String {
     if let Some(half) = &found.half {
         text +=
             &format!("open loop of {}/s, {}/s completed:\n", count(half.offered_rate.unwrap_or(0.0)), count(half.rate));
-        let floor = |times: fn(&Floor) -> &Times| found.floor.as_ref().and_then(|floor| times(floor).percentiles());
+        let floor =
+            |times: fn(&BaselineLatency) -> &Times| found.floor.as_ref().and_then(|floor| times(floor).percentiles());
         for (name, times) in [
             ("from the scheduled time", half.all.latency_us),
             ("from the send time", half.all.service_us),

@@ -3,7 +3,7 @@
 use crate::cli::{OutputArgs, positive_count, seconds};
 use crate::cpu::{self, Usage};
 use crate::engine::{
-    Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, HANDSHAKES, Nanos, SECOND, Stop, nanos,
+    CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, HANDSHAKES, Nanos, SECOND, Stop, nanos,
 };
 use crate::faults::{self, FaultArgs, FaultInjector, Server};
 use crate::keyspace::Random;
@@ -185,15 +185,19 @@ impl SessionHandler for IdleSession {
     fn received(
         &mut self,
         _: &Connection,
-        arrived: Arrived<'_>,
+        event: ConnectionEvent<'_>,
         now: Nanos,
         observations: &mut Observations,
     ) -> CheckResult {
-        match arrived {
-            Arrived::Session => self.lost_at.take().into_iter().for_each(|lost| observations.gaps.record(now - lost)),
-            Arrived::Pong { sent } => observations.pings.record(now.saturating_sub(sent)),
-            Arrived::SessionClosed { .. } => {}
-            Arrived::Reply { .. } | Arrived::Event { .. } => return Err("reply to a request that was not sent".into()),
+        match event {
+            ConnectionEvent::Session => {
+                self.lost_at.take().into_iter().for_each(|lost| observations.gaps.record(now - lost))
+            }
+            ConnectionEvent::Pong { sent } => observations.pings.record(now.saturating_sub(sent)),
+            ConnectionEvent::SessionClosed { .. } => {}
+            ConnectionEvent::Reply { .. } | ConnectionEvent::Event { .. } => {
+                return Err("reply to a request that was not sent".into());
+            }
         }
         Ok(())
     }

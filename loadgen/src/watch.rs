@@ -2,7 +2,9 @@
 
 use crate::cli::{OutputArgs, TargetArgs, positive_count, prefix, resolve};
 use crate::cpu;
-use crate::engine::{Arrived, CheckResult, Clock, Connection, Failure, HANDSHAKES, InFlight, Nanos, SECOND, Stop};
+use crate::engine::{
+    CheckResult, Clock, Connection, ConnectionEvent, Failure, HANDSHAKES, InFlight, Nanos, SECOND, Stop,
+};
 use crate::keyspace::{KeySpace, Random};
 use crate::live::Progress;
 use crate::prepare::Bench;
@@ -157,23 +159,23 @@ impl SessionHandler for Watcher {
         }
     }
 
-    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, _: &mut String) -> CheckResult {
+    fn received(&mut self, _: &Connection, arrived: ConnectionEvent<'_>, now: Nanos, _: &mut String) -> CheckResult {
         match arrived {
-            Arrived::Session => self.to_do = !self.changes,
-            Arrived::Reply { err: 0, .. } => self.ready_at = Some(now),
-            Arrived::Reply { err, .. } => {
+            ConnectionEvent::Session => self.to_do = !self.changes,
+            ConnectionEvent::Reply { err: 0, .. } => self.ready_at = Some(now),
+            ConnectionEvent::Reply { err, .. } => {
                 return Err(format!("setting a watch returned {}", error_name(err)));
             }
-            Arrived::Event { .. } if self.told_at.is_some() => {
+            ConnectionEvent::Event { .. } if self.told_at.is_some() => {
                 return Err("duplicate watch event".into());
             }
-            Arrived::Event { .. } => {
+            ConnectionEvent::Event { .. } => {
                 self.told_at = Some(now);
                 if !self.persistent {
                     (self.ready_at, self.to_do) = (None, true);
                 }
             }
-            Arrived::Pong { .. } | Arrived::SessionClosed { .. } => {}
+            ConnectionEvent::Pong { .. } | ConnectionEvent::SessionClosed { .. } => {}
         }
         Ok(())
     }

@@ -59,7 +59,7 @@ pub enum Fault {
     },
     /// The connection began with neither a length nor a word.
     #[error("{0}")]
-    Foreign(Foreign),
+    Foreign(ForeignProtocol),
     /// The length is below zero.
     #[error("negative frame length {0}")]
     Negative(i32),
@@ -74,7 +74,7 @@ pub enum Fault {
 /// Protocols other than ZooKeeper's, recognised by the first four bytes of a connection. As lengths these would stand
 /// for hundreds of megabytes, which no client begins with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-pub enum Foreign {
+pub enum ForeignProtocol {
     /// A browser, a health check, a scraper of metrics.
     #[error(
         "the client sent HTTP to the ZooKeeper client port: HTTP is served on admin.serverPort, and metrics also on \
@@ -95,14 +95,16 @@ pub enum Foreign {
     Text([u8; PREFIX]),
 }
 
-impl Foreign {
-    fn of(first: [u8; PREFIX]) -> Option<Foreign> {
+impl ForeignProtocol {
+    fn of(first: [u8; PREFIX]) -> Option<ForeignProtocol> {
         match first {
             // A handshake record of any version of TLS.
-            [0x16, 3, ..] => Some(Foreign::Tls),
-            _ if HTTP.contains(&&first) => Some(Foreign::Http),
-            _ if PROXY.contains(&&first) => Some(Foreign::Proxy),
-            _ if first.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\r' | b'\n')) => Some(Foreign::Text(first)),
+            [0x16, 3, ..] => Some(ForeignProtocol::Tls),
+            _ if HTTP.contains(&&first) => Some(ForeignProtocol::Http),
+            _ if PROXY.contains(&&first) => Some(ForeignProtocol::Proxy),
+            _ if first.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\r' | b'\n')) => {
+                Some(ForeignProtocol::Text(first))
+            }
             _ => None,
         }
     }
@@ -334,7 +336,8 @@ impl Frames<'_> {
                 Some(word) if rest.len() < word.argument_bytes => return None,
                 Some(word) => Outcome::Word(word.name),
                 None if *prefix == TELNET_INTERRUPT => Outcome::Fault(Fault::Interrupt),
-                None => Foreign::of(*prefix).map_or(Outcome::More, |foreign| Outcome::Fault(Fault::Foreign(foreign))),
+                None => ForeignProtocol::of(*prefix)
+                    .map_or(Outcome::More, |foreign| Outcome::Fault(Fault::Foreign(foreign))),
             };
             self.framer.begun = true;
         }
@@ -499,14 +502,14 @@ mod tests {
                 other => panic!("{bytes:?}: {other:?}"),
             }
         };
-        assert_eq!(fault(b"GET /metrics HTTP/1.1\r\n"), Foreign::Http);
-        assert_eq!(fault(b"PRI * HTTP/2.0\r\n"), Foreign::Http);
-        assert_eq!(fault(&[0x16, 3, 1, 2, 0, 1]), Foreign::Tls);
-        assert_eq!(fault(b"PROXY TCP4 10.0.0.1"), Foreign::Proxy);
-        assert_eq!(fault(b"\r\n\r\n\0\r\nQUIT\n"), Foreign::Proxy);
-        assert_eq!(fault(b"quux"), Foreign::Text(*b"quux"));
-        assert_eq!(fault(b"ls\r\n"), Foreign::Text(*b"ls\r\n"));
-        assert!(Fault::Foreign(Foreign::Text(*b"ls\r\n")).to_string().contains(r#""ls\r\n""#));
+        assert_eq!(fault(b"GET /metrics HTTP/1.1\r\n"), ForeignProtocol::Http);
+        assert_eq!(fault(b"PRI * HTTP/2.0\r\n"), ForeignProtocol::Http);
+        assert_eq!(fault(&[0x16, 3, 1, 2, 0, 1]), ForeignProtocol::Tls);
+        assert_eq!(fault(b"PROXY TCP4 10.0.0.1"), ForeignProtocol::Proxy);
+        assert_eq!(fault(b"\r\n\r\n\0\r\nQUIT\n"), ForeignProtocol::Proxy);
+        assert_eq!(fault(b"quux"), ForeignProtocol::Text(*b"quux"));
+        assert_eq!(fault(b"ls\r\n"), ForeignProtocol::Text(*b"ls\r\n"));
+        assert!(Fault::Foreign(ForeignProtocol::Text(*b"ls\r\n")).to_string().contains(r#""ls\r\n""#));
         assert!(too_long_text().contains("jute.maxbuffer=100"));
     }
 

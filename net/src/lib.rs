@@ -7,10 +7,10 @@
 //! system call for all output of a connection in a turn.
 
 mod accept;
+mod backpressure;
 mod connection;
 mod events;
 mod framer;
-mod held_back;
 mod input;
 pub mod links;
 mod output;
@@ -24,7 +24,7 @@ mod wake;
 pub use accept::Handover;
 pub use accept::{ConnectionLimiter, ConnectionLimits};
 pub use accept::{DEFAULT_BACKLOG, SocketOptions, first_that_listens, listen, raise_fd_limit};
-pub use framer::{Fault, Foreign, Framer, Frames, Outcome, Rules, Word};
+pub use framer::{Fault, ForeignProtocol, Framer, Frames, Outcome, Rules, Word};
 pub use sockets::Service;
 pub use sockets::{Listening, MemoryLimits, SocketStats, Sockets, SocketsConfig};
 pub use tls::{BadRevocationList, OcspRequest, RevocationList, Revocations};

@@ -1,9 +1,9 @@
 //! All client connections of one executor, as the turn sees them: send, resume, tick, stop.
 
 use crate::accept::{ConnectionLimiter, EXHAUSTED_PAUSE, Handover, SocketOptions, Warnings};
+use crate::backpressure::PausedConnections;
 use crate::connection::{Connection, Phase, Table};
 use crate::framer::{Frames, Rules};
-use crate::held_back::HeldBack;
 use crate::input::Input;
 use crate::output::Backlog;
 use crate::readiness::Readiness;
@@ -149,7 +149,7 @@ pub struct Sockets {
     pub(crate) memory_warnings: RefCell<Warnings>,
     pub(crate) input: RefCell<Input>,
     pub(crate) backlog: RefCell<Backlog>,
-    pub(crate) held_back: RefCell<HeldBack>,
+    pub(crate) held_back: RefCell<PausedConnections>,
     /// Encrypted output on its way to a socket.
     pub(crate) wire: RefCell<Vec<u8>>,
     /// Work that the current part of a pass may still do.

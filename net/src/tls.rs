@@ -132,7 +132,7 @@ impl TlsEndpoint {
     /// Begins the server's side of a new connection.
     pub(crate) fn accept(&self) -> Result<Session, TlsRefusal> {
         let terms = self.terms();
-        let place = UnderWay::begin(&self.0);
+        let place = HandshakePermit::begin(&self.0);
         // Counted first: two executors must not both take the last place.
         if terms.max_handshakes != 0 && self.handshakes_under_way() > terms.max_handshakes {
             return Err(TlsRefusal::TooMany(terms.max_handshakes));
@@ -149,21 +149,21 @@ impl TlsEndpoint {
         let terms = self.terms();
         let config = terms.connect.clone().expect("whoever connects was given terms for it");
         let conn = ClientConnection::new(config, name)?.into();
-        Ok(Session::new(conn, UnderWay::begin(&self.0), terms))
+        Ok(Session::new(conn, HandshakePermit::begin(&self.0), terms))
     }
 }
 
 /// A place among the handshakes under way, given back when it is dropped.
-struct UnderWay(Arc<Shared>);
+struct HandshakePermit(Arc<Shared>);
 
-impl UnderWay {
-    fn begin(shared: &Arc<Shared>) -> UnderWay {
+impl HandshakePermit {
+    fn begin(shared: &Arc<Shared>) -> HandshakePermit {
         shared.under_way.fetch_add(1, Ordering::Relaxed);
-        UnderWay(Arc::clone(shared))
+        HandshakePermit(Arc::clone(shared))
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
         self.0.under_way.fetch_sub(1, Ordering::Relaxed);
     }
@@ -211,7 +211,7 @@ fn explain(error: &rustls::Error) -> String {
 /// TLS session of one connection.
 pub(crate) struct Session {
     conn: Connection,
-    handshake: Option<UnderWay>,
+    handshake: Option<HandshakePermit>,
     terms: TlsConfig,
 }
 
@@ -231,7 +231,7 @@ pub(crate) struct Opened {
 }
 
 impl Session {
-    fn new(mut conn: Connection, place: UnderWay, terms: TlsConfig) -> Session {
+    fn new(mut conn: Connection, place: HandshakePermit, terms: TlsConfig) -> Session {
         // Unsent output is counted and limited where it waits for the socket.
         conn.set_buffer_limit(None);
         Session { conn, handshake: Some(place), terms }

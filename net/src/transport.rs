@@ -176,7 +176,7 @@ impl Sockets {
     }
 
     /// Passes the received bytes to TLS, and sends its answer to them. An error is the socket's.
-    fn exchange(&self, conn: &Connection, scratch: &mut Scratch, taken: usize) -> io::Result<Exchanged> {
+    fn exchange(&self, conn: &Connection, scratch: &mut Scratch, taken: usize) -> io::Result<Decrypted> {
         let mut transport = conn.transport.borrow_mut();
         let Transport::Tls(session) = &mut *transport else { unreachable!("only what speaks TLS is opened") };
         let opened = session.open(&scratch.wire[..taken], &mut scratch.plain);
@@ -243,7 +243,7 @@ impl Sockets {
 }
 
 /// Decrypted input, and the result of the handshake if these bytes have ended it.
-type Exchanged = (Result<Opened, TlsRefusal>, Option<Result<Option<Vec<u8>>, TlsRefusal>>);
+type Decrypted = (Result<Opened, TlsRefusal>, Option<Result<Option<Vec<u8>>, TlsRefusal>>);
 
 fn is_handshaking(conn: &Connection) -> bool {
     matches!(&*conn.transport.borrow(), Transport::Tls(session) if session.is_handshaking())

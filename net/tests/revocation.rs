@@ -35,9 +35,9 @@ impl Checker {
 
     /// Responds to the only OCSP request.
     fn respond(&self, signer: &Cert, is_revoked: bool, this: &str, next: Option<&str>) -> Result<(), String> {
-        let [inquiry] = &self.revocations.inquiries(NOW, 1 << 30)[..] else { panic!("not one request") };
-        let response = signer.ocsp_response(&inquiry.request, is_revoked, this, next);
-        self.revocations.answered(inquiry, &response, NOW, &crypto_provider())
+        let [ocsp_request] = &self.revocations.ocsp_requests(NOW, 1 << 30)[..] else { panic!("not one request") };
+        let response = signer.ocsp_response(&ocsp_request.request, is_revoked, this, next);
+        self.revocations.answered(ocsp_request, &response, NOW, &crypto_provider())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Settings of the log and of snapshots, with their bounds.
 
+use crate::bug::InjectedBug;
 use crate::format::BLOCK;
-use crate::planted::Defects;
 use ringkeeper_base::settings;
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ settings! {
         pub slow_write: Duration = Duration::from_secs(1),
         /// Time between two checks for files that were removed from outside. `None`: no checks.
         pub look_every: Option<Duration> = Some(Duration::from_secs(60)),
-        pub defects: Defects = Defects::default(),
+        pub bug: InjectedBug = InjectedBug::default(),
     }
 }
 
@@ -115,7 +115,7 @@ settings! {
         pub rate: u64 = 128 << 20,
         /// A thread reads and decompresses ahead when a snapshot is loaded.
         pub read_ahead: bool = true,
-        pub defects: Defects = Defects::default(),
+        pub bug: InjectedBug = InjectedBug::default(),
     }
 }
 

@@ -1,10 +1,10 @@
 //! The epoch record: the epochs that this server has promised to leaders, and the ensemble that it belongs to. It is
 //! replaced as a whole, durably, or not at all.
 
+use crate::bug::{Bug, InjectedBug};
 use crate::disk::{Disk, is_full};
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BlockBuf, check_head, head_block, u32_at, u64_at, zeros};
-use crate::planted::{Defects, Planted};
 use crate::segment::{sync_dir, sync_file};
 use ringkeeper_protocol::ids::Epoch;
 pub use ringkeeper_protocol::ids::{Epochs, Standing};
@@ -106,7 +106,7 @@ fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
 }
 
 #[derive(Debug)]
-pub enum NotSaved {
+pub enum SaveError {
     /// The disk was full, and the old record is there as before.
     NoRoom(String),
     /// Either record may be found, and the process must not go on as if it knew which.
@@ -115,33 +115,33 @@ pub enum NotSaved {
 
 /// Replaces the record. When this returns, the new one is durable; before, either may be found.
 /// After an error, too, either may be found, and the process must not go on as if it knew which.
-pub fn save(disk: &dyn Disk, epochs: Epochs, defects: Defects) -> io::Result<()> {
-    replace(disk, epochs, defects, &mut false)
+pub fn save(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Result<()> {
+    replace(disk, epochs, bug, &mut false)
 }
 
 /// `placing` tells whether the old record may have been replaced.
-fn replace(disk: &dyn Disk, epochs: Epochs, defects: Defects, placing: &mut bool) -> io::Result<()> {
+fn replace(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug, placing: &mut bool) -> io::Result<()> {
     assert_eq!(flaw(&epochs), None, "{epochs:?}");
-    match write_successor(disk, epochs, defects) {
+    match write_successor(disk, epochs, bug) {
         Err(error) if is_full(&error) && disk.remove(RESERVE).is_ok() => {
-            sync_dir(disk, defects)?;
-            write_successor(disk, epochs, defects)?;
+            sync_dir(disk, bug)?;
+            write_successor(disk, epochs, bug)?;
         }
         written => written?,
     }
     *placing = true;
     disk.rename(EPOCHS_TMP, EPOCHS)?;
-    sync_dir(disk, defects)?;
+    sync_dir(disk, bug)?;
     // The record is safe without these.
     let _ = disk.create(COPY).and_then(|file| file.write_at(0, &encode(epochs)));
     keep_reserve(disk);
     Ok(())
 }
 
-fn write_successor(disk: &dyn Disk, epochs: Epochs, defects: Defects) -> io::Result<()> {
+fn write_successor(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Result<()> {
     let file = disk.create(EPOCHS_TMP)?;
     file.write_at(0, &encode(epochs))?;
-    if defects.has(Planted::RenameBeforeSync) { Ok(()) } else { sync_file(&*file, defects) }
+    if bug.has(Bug::RenameBeforeSync) { Ok(()) } else { sync_file(&*file, bug) }
 }
 
 /// Makes the reserve if there is none, and room for it.
@@ -157,11 +157,11 @@ fn keep_reserve(disk: &dyn Disk) {
 
 /// Like [`save`], for a server that goes on when the disk is full. Some file systems find that out only when the new record
 /// is synced; the old one is in its place then, and the next attempt begins again.
-pub(crate) fn save_described(disk: &dyn Disk, epochs: Epochs, defects: Defects) -> Result<(), NotSaved> {
+pub(crate) fn save_described(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> Result<(), SaveError> {
     let mut placing = false;
-    replace(disk, epochs, defects, &mut placing).map_err(|e| {
+    replace(disk, epochs, bug, &mut placing).map_err(|e| {
         let what = format!("saving {}: {e}", disk.describe(EPOCHS));
-        if is_full(&e) && !placing { NotSaved::NoRoom(what) } else { NotSaved::Failed(what) }
+        if is_full(&e) && !placing { SaveError::NoRoom(what) } else { SaveError::Failed(what) }
     })
 }
 
@@ -204,9 +204,9 @@ mod tests {
         for style in CrashStyle::ALL {
             for after in 0.. {
                 let disk = SimDisk::new(after);
-                save(&disk, epochs(1), Defects::default()).unwrap();
+                save(&disk, epochs(1), InjectedBug::default()).unwrap();
                 disk.crash_after(after);
-                let saved = save(&disk, epochs(2), Defects::default()).is_ok();
+                let saved = save(&disk, epochs(2), InjectedBug::default()).is_ok();
                 disk.power_loss(style);
                 let found = load(&disk).unwrap().expect("there was a record before");
                 assert!(found == epochs(2) || (!saved && found == epochs(1)), "{style:?} after {after}");
@@ -220,17 +220,17 @@ mod tests {
     #[test]
     fn a_full_disk_takes_new_records() {
         let disk = SimDisk::new(0);
-        save(&disk, epochs(1), Defects::default()).unwrap();
+        save(&disk, epochs(1), InjectedBug::default()).unwrap();
         let taken: usize = disk.names().iter().map(|name| disk.content(name).unwrap().len()).sum();
         disk.set_capacity(taken as u64);
         assert!(disk.create("log").and_then(|log| log.write_at(0, &zeros(BLOCK))).is_err(), "it is full");
         for n in 2..10 {
-            save(&disk, epochs(n), Defects::default()).unwrap();
+            save(&disk, epochs(n), InjectedBug::default()).unwrap();
             assert_eq!(load(&disk).unwrap(), Some(epochs(n)));
         }
         disk.remove(RESERVE).unwrap();
         disk.set_capacity(taken as u64 - RESERVED as u64);
-        assert!(matches!(save_described(&disk, epochs(10), Defects::default()), Err(NotSaved::NoRoom(_))));
+        assert!(matches!(save_described(&disk, epochs(10), InjectedBug::default()), Err(SaveError::NoRoom(_))));
     }
 
     #[test]

@@ -9,13 +9,13 @@ use thiserror::Error;
 pub struct Corruption {
     pub file: String,
     pub offset: u64,
-    /// Last transaction before the damage that is intact, as far as known.
+    /// Last transaction before the corruption that is intact, as far as known.
     pub after: Option<Zxid>,
-    /// First transaction (or end of the chain) behind the damage that is known to have existed.
+    /// First transaction (or end of the chain) behind the corruption that is known to have existed.
     pub until: Option<Zxid>,
-    /// Description of the damage, for people.
+    /// Description of the corruption, for people.
     pub what: String,
-    /// Reading has failed: that is no proof of damage, and may pass.
+    /// Reading has failed: that is no proof of corruption, and may pass.
     pub unreadable: bool,
 }
 
@@ -70,10 +70,10 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Returns true if stored data is damaged or missing. A member of an ensemble can then get it again from its peers:
+    /// Returns true if stored data is corrupt or missing. A member of an ensemble can then get it again from its peers:
     /// see [`Recovery::discard_after`](crate::recovery::Recovery::discard_after) and
     /// [`start_over`](crate::recovery::start_over).
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         matches!(self, OpenError::Corrupt(_) | OpenError::Incomplete(_))
     }
 

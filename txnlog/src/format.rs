@@ -104,7 +104,7 @@ impl SegmentHeader {
     /// Reads the first block of the file called `name`, whose length is `file_len`.
     ///
     /// # Errors
-    /// A segment gets its name only after its header is on the disk, so any defect here is corruption.
+    /// A segment gets its name only after its header is on the disk, so any fault here is corruption.
     pub fn parse(block: &[u8], name: &str, file_len: u64) -> Result<SegmentHeader, OpenError> {
         let bad = |what: String| OpenError::Corrupt(Corruption::new(name, 0, what));
         if block.len() < BLOCK {

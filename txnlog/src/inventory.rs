@@ -18,22 +18,22 @@ const NAMED: usize = 64;
 
 /// A segment that the log has gone on in, and the last transaction before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Entered {
+pub struct EnteredSegment {
     pub segment: u64,
     pub after: Zxid,
 }
 
 /// Adds a segment to those that the record names. The oldest one drops out if there are too many.
-pub(crate) fn note(entered: &mut Vec<Entered>, next: Entered) {
+pub(crate) fn note(entered: &mut Vec<EnteredSegment>, next: EnteredSegment) {
     entered.retain(|earlier| earlier.segment < next.segment);
     entered.push(next);
     entered.drain(..entered.len().saturating_sub(NAMED));
 }
 
 /// Replaces the record. It is not synced: one that is older or gone only means that less is noticed.
-pub(crate) fn save(disk: &dyn Disk, entered: &[Entered]) -> io::Result<()> {
+pub(crate) fn save(disk: &dyn Disk, entered: &[EnteredSegment]) -> io::Result<()> {
     let mut text = String::with_capacity(BLOCK);
-    for Entered { segment, after } in entered {
+    for EnteredSegment { segment, after } in entered {
         writeln!(text, "{} after {after}", segment_name(*segment)).map_err(io::Error::other)?;
     }
     let mut block = zeros(BLOCK);
@@ -52,13 +52,13 @@ pub(crate) fn forget(disk: &dyn Disk) -> Result<(), OpenError> {
 }
 
 /// Reads the record, as far as it can be read.
-pub(crate) fn load(disk: &dyn Disk) -> Vec<Entered> {
+pub(crate) fn load(disk: &dyn Disk) -> Vec<EnteredSegment> {
     let mut block = zeros(BLOCK);
     let read = disk.open(SEGMENTS).and_then(|file| file.read_at(0, &mut block));
     let text = String::from_utf8_lossy(&block[..read.unwrap_or(0)]);
     let entered = |line: &str| {
         let (name, after) = line.split_once(" after 0x")?;
-        Some(Entered { segment: segment_sequence(name)?, after: Zxid(u64::from_str_radix(after, 16).ok()?) })
+        Some(EnteredSegment { segment: segment_sequence(name)?, after: Zxid(u64::from_str_radix(after, 16).ok()?) })
     };
     text.trim_end().lines().filter_map(entered).collect()
 }
@@ -105,13 +105,13 @@ mod tests {
         assert_eq!(load(&disk), []);
         let mut entered = Vec::new();
         for segment in 1..=100 {
-            note(&mut entered, Entered { segment, after: Zxid(u64::MAX - segment) });
+            note(&mut entered, EnteredSegment { segment, after: Zxid(u64::MAX - segment) });
         }
         save(&disk, &entered).unwrap();
         assert_eq!((load(&disk), entered.len(), entered[0].segment), (entered.clone(), NAMED, 37));
         // The log was begun again.
-        note(&mut entered, Entered { segment: 2, after: Zxid(5) });
-        assert_eq!(entered, [Entered { segment: 2, after: Zxid(5) }]);
+        note(&mut entered, EnteredSegment { segment: 2, after: Zxid(5) });
+        assert_eq!(entered, [EnteredSegment { segment: 2, after: Zxid(5) }]);
     }
 
     #[test]
@@ -122,6 +122,6 @@ mod tests {
             b"segment.0000000000000007 after 0x10000002a\nsegment.8 after 0x1\nsegment.0000000000000009 aft\xff\0";
         block[..text.len()].copy_from_slice(text);
         disk.create(SEGMENTS).unwrap().write_at(0, &block).unwrap();
-        assert_eq!(load(&disk), [Entered { segment: 7, after: Zxid(0x1_0000_002a) }]);
+        assert_eq!(load(&disk), [EnteredSegment { segment: 7, after: Zxid(0x1_0000_002a) }]);
     }
 }

@@ -19,9 +19,9 @@
 //! `driver`, `disk::fs` and [`background::Threads`] know the operating system.
 
 pub mod background;
+#[doc(hidden)]
+pub mod bug;
 pub mod config;
-#[cfg(test)]
-mod crash_tests;
 pub mod disk;
 pub mod driver;
 pub mod epochs;
@@ -31,8 +31,6 @@ pub mod format;
 mod golden;
 pub mod inventory;
 pub mod log;
-#[doc(hidden)]
-pub mod planted;
 pub mod reader;
 pub mod recovery;
 mod rng;
@@ -40,6 +38,8 @@ pub mod segment;
 pub mod snapshot;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 pub mod writer;
 
 /// A simulated disk and a log device that is driven by hand, for tests and for simulations of whole ensembles.

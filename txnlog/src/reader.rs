@@ -2,17 +2,17 @@
 //!
 //! A read sees the log as it was when it was asked for, and only what was durable then. Segments can be used again
 //! under it: their new content fails the checksums, which are seeded with the segment's generation, and the name tells
-//! a segment that is gone from one that is damaged.
+//! a segment that is gone from one that is corrupt.
 
 use crate::background::Step;
+use crate::bug::InjectedBug;
 use crate::disk::Disk;
 use crate::driver::Completion;
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader};
-use crate::planted::Defects;
 use crate::recovery::BatchFrames;
 use crate::recovery::scan::{Expected, Found, Scanner, Segment};
-use crate::writer::Stretch;
+use crate::writer::ValidSegment;
 use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// ended, so that the next one need not search for its beginning.
 #[derive(Clone, Default, Debug)]
 pub struct LogReader {
-    place: Arc<Mutex<Option<Place>>>,
+    place: Arc<Mutex<Option<ReadPosition>>>,
 }
 
 /// Names a read until its answer comes.
@@ -46,7 +46,7 @@ pub enum ReadOutcome {
 
 /// Place at which a read ended.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct ReadPosition {
     /// Generation of the log, which counts its resets.
     log_generation: u32,
     generation: u64,
@@ -57,12 +57,12 @@ struct Place {
 
 pub(crate) struct Reading {
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) defects: Defects,
+    pub(crate) bug: InjectedBug,
     pub(crate) ticket: ReadTicket,
     pub(crate) reader: LogReader,
     /// Generation of the log when the read was requested.
     pub(crate) log_generation: u32,
-    pub(crate) stretches: Vec<Stretch>,
+    pub(crate) stretches: Vec<ValidSegment>,
     pub(crate) through: Zxid,
     pub(crate) after: Zxid,
     pub(crate) max_bytes: usize,
@@ -117,7 +117,7 @@ impl Reading {
         }
         let (log_generation, generation, sequence) =
             (self.log_generation, segment.header.generation, segment.sequence());
-        let place = Place { log_generation, generation, sequence, expected };
+        let place = ReadPosition { log_generation, generation, sequence, expected };
         *self.reader.place.lock().unwrap_or_else(PoisonError::into_inner) = Some(place);
         Ok(Some(FrameBatch::new(collected.bytes)))
     }
@@ -139,10 +139,10 @@ impl Reading {
     }
 
     /// The stretch to begin with, and the place in it, if it is known.
-    fn find(&self) -> Option<(usize, Option<Place>)> {
+    fn find(&self) -> Option<(usize, Option<ReadPosition>)> {
         let remembered = *self.reader.place.lock().unwrap_or_else(PoisonError::into_inner);
         let index = self.stretches.iter().rposition(|s| s.prev <= self.after)?;
-        let fits = |p: &Place| {
+        let fits = |p: &ReadPosition| {
             let here = p.sequence == self.stretches[index].sequence && p.log_generation == self.log_generation;
             here && p.expected.last <= self.after
         };
@@ -156,7 +156,7 @@ impl Reading {
     }
 
     fn open(&self, index: usize, generation: Option<u64>) -> Result<Segment, ReadOutcome> {
-        let Stretch { sequence, len, .. } = self.stretches[index];
+        let ValidSegment { sequence, len, .. } = self.stretches[index];
         match Segment::open(&*self.disk, sequence, len) {
             Ok(segment) if generation.is_none_or(|g| g == segment.header.generation) => Ok(segment),
             Ok(_) => Err(ReadOutcome::Gone),
@@ -190,7 +190,7 @@ impl Reading {
     fn segment(&self, progress: &mut Progress) -> Result<(), ReadOutcome> {
         let Progress { index, segment, expected, collected } = progress;
         let limit = self.limit(*index);
-        let mut scanner = Scanner::new(segment, self.defects);
+        let mut scanner = Scanner::new(segment, self.bug);
         loop {
             let (header, payload) = match scanner.read(*expected) {
                 Found::Batch(header, payload) => (header, payload),
@@ -204,8 +204,8 @@ impl Reading {
             match self.take(&header, payload, limit, collected) {
                 Ok(()) if collected.full => return Ok(()),
                 Ok(()) => {}
-                Err(Misfit::Diverged(before)) => return Err(ReadOutcome::Diverged(before)),
-                Err(Misfit::Bad(why)) => return Err(self.damage(*index, segment, *expected, &why)),
+                Err(FrameMismatch::Diverged(before)) => return Err(ReadOutcome::Diverged(before)),
+                Err(FrameMismatch::Bad(why)) => return Err(self.damage(*index, segment, *expected, &why)),
             }
             expected.offset += header.padded_len();
             (expected.sequence, expected.last) = (header.sequence + 1, header.last);
@@ -213,9 +213,15 @@ impl Reading {
     }
 
     /// Collects frames of a batch. When that is enough, the place stays at the batch: something may be left of it.
-    fn take(&self, header: &BatchHeader, payload: &[u8], limit: Zxid, collected: &mut Collected) -> Result<(), Misfit> {
-        for frame in BatchFrames::new(header, payload, self.defects) {
-            let frame = frame.map_err(|bad| Misfit::Bad(bad.why))?;
+    fn take(
+        &self,
+        header: &BatchHeader,
+        payload: &[u8],
+        limit: Zxid,
+        collected: &mut Collected,
+    ) -> Result<(), FrameMismatch> {
+        for frame in BatchFrames::new(header, payload, self.bug) {
+            let frame = frame.map_err(|bad| FrameMismatch::Bad(bad.why))?;
             if frame.zxid() > self.after && frame.zxid() <= limit {
                 self.add(&frame, collected)?;
             }
@@ -226,14 +232,18 @@ impl Reading {
         Ok(())
     }
 
-    fn add(&self, frame: &Frame<'_>, collected: &mut Collected) -> Result<(), Misfit> {
+    fn add(&self, frame: &Frame<'_>, collected: &mut Collected) -> Result<(), FrameMismatch> {
         let Collected { bytes, last, full } = collected;
         if frame.prev_zxid() != *last {
             if bytes.is_empty() {
                 // The log does not have the transaction asked for: the first frame behind it follows an older one.
-                return Err(Misfit::Diverged(frame.prev_zxid()));
+                return Err(FrameMismatch::Diverged(frame.prev_zxid()));
             }
-            return Err(Misfit::Bad(format!("frame {} follows {}, not {last}", frame.zxid(), frame.prev_zxid())));
+            return Err(FrameMismatch::Bad(format!(
+                "frame {} follows {}, not {last}",
+                frame.zxid(),
+                frame.prev_zxid()
+            )));
         }
         if !bytes.is_empty() && bytes.len() + frame.as_bytes().len() > self.max_bytes {
             *full = true;
@@ -251,9 +261,9 @@ impl Reading {
         self.lost(index, Some(segment), corruption.between(Some(expected.last), Some(self.through)))
     }
 
-    /// Damaged, or just used again: a segment loses its name before anything in it changes.
+    /// Corrupt, or just used again: a segment loses its name before anything in it changes.
     fn lost(&self, index: usize, read: Option<&Segment>, corruption: Corruption) -> ReadOutcome {
-        let Stretch { sequence, len, .. } = self.stretches[index];
+        let ValidSegment { sequence, len, .. } = self.stretches[index];
         match Segment::open(&*self.disk, sequence, len) {
             Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => ReadOutcome::Gone,
             Ok(now) if read.is_some_and(|s| s.header.generation != now.header.generation) => ReadOutcome::Gone,
@@ -263,7 +273,7 @@ impl Reading {
 }
 
 /// Reason for which a frame cannot be handed out.
-enum Misfit {
+enum FrameMismatch {
     Diverged(Zxid),
     Bad(String),
 }

@@ -1,10 +1,10 @@
 //! Making, wiping and removing segment files. Each function leaves, if it is interrupted anywhere, a directory that
 //! recovery accepts; `docs/formats.md` lists the states.
 
+use crate::bug::{Bug, InjectedBug};
 use crate::disk::{Disk, DiskFile, is_full};
 use crate::error::OpenError;
 use crate::format::{BLOCK, SegmentHeader, segment_name, segment_tmp_name, zeros};
-use crate::planted::{Defects, Planted};
 use crate::writer::{PrepareOp, WriteError, WriteOp};
 use std::io;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ const ZEROS: usize = 256 << 10;
 pub fn prepare(
     disk: &dyn Disk,
     op: &PrepareOp,
-    defects: Defects,
+    bug: InjectedBug,
     pace: &mut dyn FnMut(u64),
 ) -> Result<Arc<dyn DiskFile>, WriteError> {
-    make(disk, op, defects, pace).map_err(|error| {
+    make(disk, op, bug, pace).map_err(|error| {
         // The next attempt starts afresh; a file that stays because even this fails is removed at the next start.
         if !is_full(&error) {
             keep_from_use(disk, op.segment);
@@ -47,18 +47,18 @@ fn keep_from_use(disk: &dyn Disk, segment: u64) {
 }
 
 /// Makes a segment again whose file was removed before its first batch.
-pub(crate) fn make_again(disk: &dyn Disk, op: &WriteOp, defects: Defects) -> io::Result<Arc<dyn DiskFile>> {
+pub(crate) fn make_again(disk: &dyn Disk, op: &WriteOp, bug: InjectedBug) -> io::Result<Arc<dyn DiskFile>> {
     tracing::error!(
         file = disk.describe(&segment_name(op.segment)),
         "this transaction log file was deleted: creating it again"
     );
     let (segment, generation, len) = (op.segment, op.batch.header.generation, op.segment_len);
-    make(disk, &PrepareOp { segment, generation, len, reuse: None, filled: false, urgent: true }, defects, &mut |_| {})
+    make(disk, &PrepareOp { segment, generation, len, reuse: None, filled: false, urgent: true }, bug, &mut |_| {})
 }
 
 /// Like [`prepare`], at once and for a caller that cannot go on without the segment.
-pub(crate) fn prepare_now(disk: &dyn Disk, op: &PrepareOp, defects: Defects) -> Result<Arc<dyn DiskFile>, OpenError> {
-    prepare(disk, op, defects, &mut |_| {}).map_err(|e| {
+pub(crate) fn prepare_now(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug) -> Result<Arc<dyn DiskFile>, OpenError> {
+    prepare(disk, op, bug, &mut |_| {}).map_err(|e| {
         let source = match e {
             WriteError::NoSpace => io::Error::from(io::ErrorKind::StorageFull),
             WriteError::Failed(e) => io::Error::other(e),
@@ -67,7 +67,7 @@ pub(crate) fn prepare_now(disk: &dyn Disk, op: &PrepareOp, defects: Defects) -> 
     })
 }
 
-fn make(disk: &dyn Disk, op: &PrepareOp, defects: Defects, pace: &mut dyn FnMut(u64)) -> io::Result<Arc<dyn DiskFile>> {
+fn make(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug, pace: &mut dyn FnMut(u64)) -> io::Result<Arc<dyn DiskFile>> {
     let tmp = segment_tmp_name(op.segment);
     let reused = match op.reuse.map(|old| disk.rename(&segment_name(old), &tmp)) {
         // The old segment was removed from outside.
@@ -77,7 +77,7 @@ fn make(disk: &dyn Disk, op: &PrepareOp, defects: Defects, pace: &mut dyn FnMut(
     let file = match reused {
         Some(()) => {
             // The new header must not show under the old name.
-            sync_dir(disk, defects)?;
+            sync_dir(disk, bug)?;
             disk.open(&tmp)?
         }
         None => {
@@ -91,21 +91,21 @@ fn make(disk: &dyn Disk, op: &PrepareOp, defects: Defects, pace: &mut dyn FnMut(
     };
     let header = SegmentHeader { generation: op.generation, sequence: op.segment, len: op.len };
     file.write_at(0, &header.encode())?;
-    if !defects.has(Planted::RenameBeforeSync) {
-        sync_file(&*file, defects)?;
+    if !bug.has(Bug::RenameBeforeSync) {
+        sync_file(&*file, bug)?;
     }
     disk.rename(&tmp, &segment_name(op.segment))?;
-    sync_dir(disk, defects)?;
+    sync_dir(disk, bug)?;
     Ok(file)
 }
 
 /// Removes a segment, durably. Succeeds also if the file is gone already.
-pub fn delete(disk: &dyn Disk, segment: u64, defects: Defects) -> io::Result<()> {
+pub fn delete(disk: &dyn Disk, segment: u64, bug: InjectedBug) -> io::Result<()> {
     match disk.remove(&segment_name(segment)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    sync_dir(disk, defects)
+    sync_dir(disk, bug)
 }
 
 pub(crate) fn write_zeros(file: &dyn DiskFile, from: u64, to: u64, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
@@ -120,13 +120,13 @@ pub(crate) fn write_zeros(file: &dyn DiskFile, from: u64, to: u64, pace: &mut dy
     Ok(())
 }
 
-pub(crate) fn sync_file(file: &dyn DiskFile, defects: Defects) -> io::Result<()> {
+pub(crate) fn sync_file(file: &dyn DiskFile, bug: InjectedBug) -> io::Result<()> {
     let result = file.sync_data();
-    if defects.has(Planted::SyncErrorIgnored) { Ok(()) } else { result }
+    if bug.has(Bug::SyncErrorIgnored) { Ok(()) } else { result }
 }
 
-pub(crate) fn sync_dir(disk: &dyn Disk, defects: Defects) -> io::Result<()> {
-    if defects.has(Planted::DirectoryNotSynced) { Ok(()) } else { disk.sync_dir() }
+pub(crate) fn sync_dir(disk: &dyn Disk, bug: InjectedBug) -> io::Result<()> {
+    if bug.has(Bug::DirectoryNotSynced) { Ok(()) } else { disk.sync_dir() }
 }
 
 /// Time that writing should take: a bound on the rate of background writing. PURE: the caller reads the clock and
@@ -170,7 +170,7 @@ mod tests {
     }
 
     fn run(disk: &SimDisk, op: &PrepareOp) -> Result<(), WriteError> {
-        prepare(disk, op, Defects::default(), &mut |_| {}).map(drop)
+        prepare(disk, op, InjectedBug::default(), &mut |_| {}).map(drop)
     }
 
     #[test]
@@ -212,7 +212,7 @@ mod tests {
         let disk = crate::disk::FsDisk::open(dir.path()).unwrap();
         let mut written = 0;
         let op = PrepareOp { filled: false, ..op(1, None) };
-        prepare(&*disk, &op, Defects::default(), &mut |bytes| written += bytes).unwrap();
+        prepare(&*disk, &op, InjectedBug::default(), &mut |bytes| written += bytes).unwrap();
         let content = std::fs::read(dir.path().join(segment_name(1))).unwrap();
         assert_eq!(SegmentHeader::parse(&content, &segment_name(1), op.len).unwrap().sequence, 1);
         assert!(content.len() as u64 == op.len && content[BLOCK..].iter().all(|&b| b == 0));

@@ -5,7 +5,7 @@ use crate::error::{Error, code};
 use crate::session::PendingReply;
 use crate::{operations, path};
 use ringkeeper_protocol::ids::Stat;
-use ringkeeper_protocol::jute::keeper::{FEATURE_FLAGS, Feature, Features, ListChildren, Wanted};
+use ringkeeper_protocol::jute::keeper::{FEATURE_FLAGS, Feature, Features, ListChildren, ListFields};
 use ringkeeper_protocol::jute::{Request, Response};
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -54,7 +54,7 @@ impl Client {
     }
 
     fn list_atomically(&self, path: &str) -> Result<Vec<Child>, Error> {
-        let with = Some(Wanted { stats: true, data: true });
+        let with = Some(ListFields { stats: true, data: true });
         let list = ListChildren { path: self.to_server(path).into(), watch: false, filter: 0, with };
         let reply = self.call(&Request::ListChildren(list), Some(path), None)?;
         let Response::Listing(listing) = reply.response()? else { return Err(Error::Mismatch) };

@@ -271,7 +271,7 @@ impl Client {
     /// Has the server of this session close the connections of idle clients, at most so many, so that they go to other servers. Only
     /// Ringkeeper's servers know the request.
     pub fn shed_clients(&self, clients: u16) -> Result<(), Error> {
-        self.call(&Request::Reconfig(Reconfig::to_send_away(clients)), None, None).map(drop)
+        self.call(&Request::Reconfig(Reconfig::to_rebalance(clients)), None, None).map(drop)
     }
 
     /// Former name of [`Client::transfer_leadership`].

@@ -54,7 +54,7 @@ pub const TELNET_INTERRUPT: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
 /// Meaning of the first four bytes of a client connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Opening {
+pub enum ConnectionPrefix {
     /// Length of the first request. (No word can be one: as lengths they all exceed a gigabyte.)
     Length(i32),
     /// A word, followed by [`Word::argument_bytes`] more bytes.
@@ -63,13 +63,13 @@ pub enum Opening {
     TelnetInterrupt,
 }
 
-impl Opening {
+impl ConnectionPrefix {
     /// Interprets the first four bytes of a connection.
-    pub fn of(first: [u8; 4]) -> Opening {
+    pub fn of(first: [u8; 4]) -> ConnectionPrefix {
         match Word::ALL.into_iter().find(|word| word.bytes() == first) {
-            Some(word) => Opening::Word(word),
-            None if first == TELNET_INTERRUPT => Opening::TelnetInterrupt,
-            None => Opening::Length(i32::from_be_bytes(first)),
+            Some(word) => ConnectionPrefix::Word(word),
+            None if first == TELNET_INTERRUPT => ConnectionPrefix::TelnetInterrupt,
+            None => ConnectionPrefix::Length(i32::from_be_bytes(first)),
         }
     }
 }
@@ -144,13 +144,13 @@ mod tests {
 
     #[test]
     fn first_bytes() {
-        assert_eq!(Opening::of(*b"ruok"), Opening::Word(Word::Ruok));
-        assert_eq!(Opening::of(*b"RUOK"), Opening::Length(i32::from_be_bytes(*b"RUOK")));
-        assert_eq!(Opening::of([0, 0, 0, 45]), Opening::Length(45));
-        assert_eq!(Opening::of([0xff; 4]), Opening::Length(-1));
-        assert_eq!(Opening::of(TELNET_INTERRUPT), Opening::TelnetInterrupt);
+        assert_eq!(ConnectionPrefix::of(*b"ruok"), ConnectionPrefix::Word(Word::Ruok));
+        assert_eq!(ConnectionPrefix::of(*b"RUOK"), ConnectionPrefix::Length(i32::from_be_bytes(*b"RUOK")));
+        assert_eq!(ConnectionPrefix::of([0, 0, 0, 45]), ConnectionPrefix::Length(45));
+        assert_eq!(ConnectionPrefix::of([0xff; 4]), ConnectionPrefix::Length(-1));
+        assert_eq!(ConnectionPrefix::of(TELNET_INTERRUPT), ConnectionPrefix::TelnetInterrupt);
         for word in Word::ALL {
-            assert_eq!(Opening::of(word.bytes()), Opening::Word(word));
+            assert_eq!(ConnectionPrefix::of(word.bytes()), ConnectionPrefix::Word(word));
             assert!(i32::from_be_bytes(word.bytes()) > 1 << 30);
         }
     }

@@ -39,12 +39,12 @@ pub use typed::admin::Admin;
 pub use typed::ensemble::Ensemble;
 pub use typed::limits::Limits;
 pub use typed::membership::Member;
-pub use typed::peer_sasl::{OwnLogin, PeerSasl, login};
+pub use typed::peer_sasl::{OwnCredentials, PeerSasl, login};
 pub use typed::reconfig::beside;
 pub use typed::sasl::{Logins, Sasl};
-pub use typed::tls::{CONVERT, ClientAuth, Password, PeerTls, Revocation, Store, Tls, Whom};
+pub use typed::tls::{CONVERT, ClientAuth, Password, PeerKind, PeerTls, Revocation, Store, Tls};
 pub use typed::{
     Access, AlternativeName, Audit, Clients, Config, Data, Executors, Log, Logging, LoggingFormat, Profile,
     RuntimeChoice, Sessions, Snapshots, TreeRules, driver_name, needs_uring,
 };
-pub use unusable::Unusable;
+pub use unusable::UnusablePath;

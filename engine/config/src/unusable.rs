@@ -6,7 +6,7 @@ use thiserror::Error;
 /// A directory, or a file with keys or certificates, that a setting names and that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{setting} {wrong}; {remedy}")]
-pub struct Unusable {
+pub struct UnusablePath {
     /// The setting with its source and value: `zoo.cfg:3: dataDir=/data`.
     pub setting: String,
     /// Description of the problem; it continues the sentence that begins with the setting.
@@ -15,10 +15,10 @@ pub struct Unusable {
     pub status: Status,
 }
 
-impl Unusable {
+impl UnusablePath {
     /// Describes a file from the configuration that does not have the expected content.
-    pub fn file(setting: &str, wrong: impl Into<String>, remedy: impl Into<String>) -> Unusable {
+    pub fn file(setting: &str, wrong: impl Into<String>, remedy: impl Into<String>) -> UnusablePath {
         let (wrong, remedy, status) = (wrong.into(), remedy.into(), Status::Configuration);
-        Unusable { setting: setting.to_owned(), wrong, remedy, status }
+        UnusablePath { setting: setting.to_owned(), wrong, remedy, status }
     }
 }

@@ -665,7 +665,7 @@ mod tests {
     fn servers_that_do_not_know_an_operator_request_reject_it_as_a_change() {
         use crate::jute::Reconfig;
         let (members, _) = Membership::read("server.1=a:1:2;3\nserver.2=b:1:2;3").unwrap();
-        for request in [Reconfig::to_lead(ServerId(2), Zxid(7)), Reconfig::to_send_away(300), Reconfig::to_finalize()] {
+        for request in [Reconfig::to_lead(ServerId(2), Zxid(7)), Reconfig::to_rebalance(300), Reconfig::to_finalize()] {
             let changed = members.changed(request.joining.as_deref(), request.leaving.as_deref());
             assert_eq!(changed.unwrap_err(), ErrorCode::MarshallingError);
         }

@@ -4,7 +4,9 @@ use crate::support::*;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{FrontendConfig, KeeperConfig};
 use ringkeeper_core::ids::{ConnId, Stat};
-use ringkeeper_core::jute::keeper::{CheckStat, FEATURE_FLAGS, Feature, Features, ListChildren, Part, SERVED, Wanted};
+use ringkeeper_core::jute::keeper::{
+    CheckStat, FEATURE_FLAGS, Feature, Features, ListChildren, ListFields, Part, SERVED,
+};
 use ringkeeper_core::jute::{
     AclItem, ConnectRequest, ConnectResponse, Create, MultiOp, MultiRead, MultiResult, OpCode, PREFIX_LEN, Request,
     Response, append_connect_request, first_payload,
@@ -282,10 +284,10 @@ fn lists_with_more_than_names() {
     for (filter, expected) in [(0, &["c", "b"][..]), (1, &["b"]), (2, &["c"])] {
         assert_eq!(ask(filter, None), (expected.iter().map(|name| (*name).to_owned()).collect(), 2, vec![], vec![]));
     }
-    let (names, _, stats, data) = ask(0, Some(Wanted { stats: true, data: true }));
+    let (names, _, stats, data) = ask(0, Some(ListFields { stats: true, data: true }));
     assert_eq!((names, data), (vec!["c".into(), "b".into()], vec![b"mine".to_vec(), b"/a/b".to_vec()]));
     assert_eq!(stats.iter().map(|stat| stat.num_children).collect::<Vec<_>>(), [0, 1]);
-    let (_, _, stats, data) = ask(2, Some(Wanted { stats: true, data: false }));
+    let (_, _, stats, data) = ask(2, Some(ListFields { stats: true, data: false }));
     assert_eq!((stats.len(), data.len()), (1, 0));
     let mut below = |path: &'static str, limit| {
         let body = server.call(client, &Request::ListRecursive { path: path.into(), limit }).unwrap();
@@ -305,7 +307,7 @@ fn the_members_are_shown_as_everywhere() {
         path: "/zookeeper".into(),
         watch: false,
         filter: 0,
-        with: Some(Wanted { stats: true, data: true }),
+        with: Some(ListFields { stats: true, data: true }),
     };
     let body = server.call(client, &Request::ListChildren(list)).unwrap();
     let Ok(Response::Listing(listing)) = Response::decode(OpCode::ListWithStatsAndData, &body) else {
@@ -327,8 +329,8 @@ fn nobody_learns_or_does_more_than_alone() {
         |filter, with| Request::ListChildren(ListChildren { path: "/open".into(), watch: false, filter, with });
     let mut ask = |request: &Request<'_>| server.call(other, request).map(drop);
     assert_eq!(ask(&listing(0, None)), Ok(()), "names are no secret");
-    assert_eq!(ask(&listing(0, Some(Wanted::default()))), Ok(()));
-    for secret in [listing(1, None), listing(2, None), listing(0, Some(Wanted { stats: true, data: false }))] {
+    assert_eq!(ask(&listing(0, Some(ListFields::default()))), Ok(()));
+    for secret in [listing(1, None), listing(2, None), listing(0, Some(ListFields { stats: true, data: false }))] {
         assert_eq!(ask(&secret), Err(NO_AUTH), "{secret:?}");
     }
     assert_eq!(ask(&Request::CheckNotExists { path: "/open/closed".into(), version: 5 }), Err(NO_AUTH));

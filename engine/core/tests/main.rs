@@ -5,6 +5,7 @@
 
 mod access;
 mod answers;
+mod console_users;
 mod fairness;
 mod jute;
 mod keeper;
@@ -19,5 +20,4 @@ mod session_passwords;
 mod spread;
 mod support;
 mod takeover;
-mod visitors;
 mod work_budget;

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use ringkeeper_core::ids::ConnId;
-use ringkeeper_core::jute::keeper::{FEATURE_FLAGS, ListChildren, Part, Wanted};
+use ringkeeper_core::jute::keeper::{FEATURE_FLAGS, ListChildren, ListFields, Part};
 use ringkeeper_core::jute::{Item, MultiOp, MultiResult, Reader, Request, SetData, WatcherEvent};
 use ringkeeper_core::memory::Budgets;
 
@@ -94,7 +94,7 @@ fn a_listing_that_begins_again_sends_no_event_before_its_reply() {
         writes.iter().for_each(|write| server.send(writer, 1, write));
         server.turn();
         // While a read that shows data is running, the history keeps the old data, and overflows.
-        let with = Some(Wanted { stats: true, data: true });
+        let with = Some(ListFields { stats: true, data: true });
         server.send(
             reader,
             1,

@@ -3,7 +3,7 @@
 use crate::support::*;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::{ConnId, Stat, Zxid};
-use ringkeeper_core::jute::keeper::{CheckStat, ListChildren, Wanted};
+use ringkeeper_core::jute::keeper::{CheckStat, ListChildren, ListFields};
 use ringkeeper_core::jute::{
     AclItem, Create, MultiOp, MultiRead, OpCode, Reconfig, Request, SetData, SetWatches, append_request,
 };
@@ -77,7 +77,7 @@ fn expensive(op: OpCode, rng: &mut Rng, out: &mut Vec<u8>) {
         OpCode::GetChildren2 => Request::GetChildren2 { path, watch },
         OpCode::FilteredList => Request::ListChildren(ListChildren { path, watch, filter: 2, with: None }),
         OpCode::ListWithStatsAndData => {
-            let with = Some(Wanted { stats: true, data: true });
+            let with = Some(ListFields { stats: true, data: true });
             Request::ListChildren(ListChildren { path, watch, filter: 0, with })
         }
         OpCode::ListRecursive => Request::ListRecursive { path, limit: u32::MAX },
@@ -184,7 +184,7 @@ fn no_iteration_exceeds_the_budget_whatever_is_requested() {
 #[test]
 fn a_walk_takes_as_many_iterations_as_its_znodes_cost() {
     let (mut server, clients) = loaded_server();
-    let (path, with) = (text("/wide"), Some(Wanted { stats: true, data: true }));
+    let (path, with) = (text("/wide"), Some(ListFields { stats: true, data: true }));
     let parts = [MultiRead::GetChildren { path: text("/owned"), watch: false }];
     for (request, znodes) in [
         (Request::GetChildren { path: path.clone(), watch: false }, WIDE),
@@ -234,7 +234,7 @@ fn a_paused_read_shows_the_state_of_its_zxid_while_writes_continue() {
         server.create_all(writer, ["/top".to_owned()], 0);
         server.create_all(writer, (0..100).map(|n| format!("/top/{n}")), 0);
         server.create_all(reader, (0..100).map(|n| format!("/top/{}/{}", n / 10, n % 10)), 1);
-        let (path, with) = (text("/top"), Some(Wanted { stats: true, data: true }));
+        let (path, with) = (text("/top"), Some(ListFields { stats: true, data: true }));
         let names: Vec<String> = (0..40).map(|_| some_path(rng)).collect();
         let data = names.iter().map(|path| MultiRead::GetData { path: text(path), watch: false });
         let parts: Vec<_> = data.chain([MultiRead::GetChildren { path: path.clone(), watch: false }]).collect();

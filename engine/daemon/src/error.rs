@@ -1,7 +1,7 @@
 //! Errors that keep a server from starting or stop it, with their messages and exit statuses.
 
 use crate::directory;
-use ringkeeper_config::Unusable;
+use ringkeeper_config::UnusablePath;
 use ringkeeper_config::exit::Status;
 use ringkeeper_runtime::Unavailable;
 use ringkeeper_txnlog::error::{LogFailed, OpenError};
@@ -16,7 +16,7 @@ pub enum ServerFailed {
     UringUnavailable(#[from] UringUnavailable),
     /// A directory or a TLS file cannot be used.
     #[error(transparent)]
-    Unusable(#[from] Unusable),
+    Unusable(#[from] UnusablePath),
     /// A host name of this server cannot be resolved.
     #[error("{setting} cannot be resolved: {source}; correct the name, or use an IP address")]
     Resolve {

@@ -22,7 +22,7 @@ const TIMEOUT_MS: i32 = 60_000;
 const MAX_REPLY: usize = 32 << 20;
 
 #[derive(Debug, Error)]
-pub(crate) enum Failed {
+pub(crate) enum OwnSessionError {
     /// The leader refused the request.
     #[error("{what}: {}", .code.map_or_else(|| "request rejected".to_owned(), |code| format!("{code:?}")))]
     Refused {
@@ -50,7 +50,7 @@ pub(crate) struct OwnSession {
 }
 
 impl OwnSession {
-    pub(crate) fn open(progress: &Progress) -> Result<OwnSession, Failed> {
+    pub(crate) fn open(progress: &Progress) -> Result<OwnSession, OwnSessionError> {
         let session = OwnSession::connect(progress, TIMEOUT, SessionId::NONE, &[0; 16])?;
         session.ok_or_else(|| io::Error::other("cannot open an internal session").into())
     }
@@ -61,7 +61,7 @@ impl OwnSession {
         timeout: Duration,
         client: SocketAddr,
         who: &[Id],
-    ) -> Result<OwnSession, Failed> {
+    ) -> Result<OwnSession, OwnSessionError> {
         let session = OwnSession::connect(progress, timeout, SessionId::NONE, &[0; 16])?;
         let mut session = session.ok_or_else(|| io::Error::other("cannot open an internal session"))?;
         let mut bytes = Vec::new();
@@ -78,12 +78,12 @@ impl OwnSession {
         timeout: Duration,
         id: SessionId,
         password: &[u8; 16],
-    ) -> Result<Option<OwnSession>, Failed> {
+    ) -> Result<Option<OwnSession>, OwnSessionError> {
         OwnSession::connect(progress, timeout, id, password)
     }
 
     /// Ends the session, and waits until it has ended.
-    pub(crate) fn end(mut self) -> Result<(), Failed> {
+    pub(crate) fn end(mut self) -> Result<(), OwnSessionError> {
         self.send(&jute::Request::CloseSession)?;
         self.reply(|| "closing the session".to_owned()).map(drop)
     }
@@ -93,7 +93,7 @@ impl OwnSession {
         timeout: Duration,
         session: SessionId,
         password: &[u8; 16],
-    ) -> Result<Option<OwnSession>, Failed> {
+    ) -> Result<Option<OwnSession>, OwnSessionError> {
         let handover = progress.handover().ok_or_else(|| io::Error::other("the server is starting"))?;
         let (stream, other) = UnixStream::pair()?;
         stream.set_read_timeout(Some(timeout))?;
@@ -122,7 +122,7 @@ impl OwnSession {
     }
 
     /// Sends a request; [`OwnSession::reply`] returns the reply to the oldest one.
-    pub(crate) fn send(&mut self, request: &jute::Request<'_>) -> Result<(), Failed> {
+    pub(crate) fn send(&mut self, request: &jute::Request<'_>) -> Result<(), OwnSessionError> {
         let mut bytes = Vec::new();
         self.xid += 1;
         append_request(&mut bytes, self.xid, request);
@@ -130,7 +130,7 @@ impl OwnSession {
     }
 
     /// Replaces the tree by the snapshot whose pieces are below `path`.
-    pub(crate) fn restore(&mut self, path: &str) -> Result<Reply, Failed> {
+    pub(crate) fn restore(&mut self, path: &str) -> Result<Reply, OwnSessionError> {
         let mut bytes = Vec::new();
         self.xid += 1;
         append_restore_request(&mut bytes, self.xid, path);
@@ -139,7 +139,7 @@ impl OwnSession {
     }
 
     /// Ends the ensemble's service for good.
-    pub(crate) fn end_service(&mut self) -> Result<Reply, Failed> {
+    pub(crate) fn end_service(&mut self) -> Result<Reply, OwnSessionError> {
         let mut bytes = Vec::new();
         self.xid += 1;
         append_end_request(&mut bytes, self.xid);
@@ -148,20 +148,20 @@ impl OwnSession {
     }
 
     /// Waits for the reply to the oldest unanswered request. `what` describes it in the error if it was refused.
-    pub(crate) fn reply(&mut self, what: impl FnOnce() -> String) -> Result<Reply, Failed> {
+    pub(crate) fn reply(&mut self, what: impl FnOnce() -> String) -> Result<Reply, OwnSessionError> {
         let payload = self.payload()?;
         let (header, body) = ReplyHeader::decode(&payload).map_err(io::Error::other)?;
         match header.err {
             0 => Ok(Reply { zxid: header.zxid, body: body.to_vec() }),
-            err => Err(Failed::Refused { what: what(), code: ErrorCode::from_wire(err) }),
+            err => Err(OwnSessionError::Refused { what: what(), code: ErrorCode::from_wire(err) }),
         }
     }
 
     /// Returns the names of a node's children; none if there is no such node.
-    pub(crate) fn children(&mut self, path: &str) -> Result<Vec<String>, Failed> {
+    pub(crate) fn children(&mut self, path: &str) -> Result<Vec<String>, OwnSessionError> {
         self.send(&jute::Request::GetChildren { path: path.into(), watch: false })?;
         let reply = match self.reply(|| path.to_owned()) {
-            Err(Failed::Refused { code: Some(ErrorCode::NoNode), .. }) => return Ok(Vec::new()),
+            Err(OwnSessionError::Refused { code: Some(ErrorCode::NoNode), .. }) => return Ok(Vec::new()),
             reply => reply?,
         };
         match jute::Response::decode(OpCode::GetChildren, &reply.body) {

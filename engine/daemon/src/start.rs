@@ -1,6 +1,6 @@
 //! Starts a server from its configuration, and runs it.
 
-use crate::admin::{self, Access, AdminContext, Secure, Site};
+use crate::admin::{self, Access, AdminContext, PortTls, Site};
 use crate::audit::AuditLog;
 use crate::error::ServerFailed;
 use crate::executor::{self, ClientPort, Executors, Plan, ServerContext};
@@ -59,7 +59,7 @@ const SNAPSHOTS_PER_DISK: u64 = 16;
 const SNAPSHOT_PART: u64 = 4;
 
 /// Means to change the settings and the log level of a running server.
-pub struct Operating {
+pub struct RuntimeControls {
     /// Reads the configuration again.
     pub reload: Reload,
     /// Changes the log filter.
@@ -67,14 +67,14 @@ pub struct Operating {
 }
 
 /// Runs the server until a signal stops it.
-pub fn run(config: Config, operating: Operating) -> Result<(), ServerFailed> {
+pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed> {
     let chosen = executor::choose(&config);
     let name = chosen.as_ref().map_or("none", |runtime| runtime.name());
     info!("ringkeeper {}: {}; runtime {name}", version::long(), config.announcement());
     let runtime = chosen?;
     let start = |what| move |source| ServerFailed::Start { what, source };
     let descriptors = raise_fd_limit().map_err(start("raising the open file limit"))?;
-    let Some(config) = directory::until_there(config, &operating.reload)? else { return Ok(()) };
+    let Some(config) = directory::until_there(config, &controls.reload)? else { return Ok(()) };
     directory::examine_access(&config)?;
     let tls = Renewals::begin(&config)?;
     let sasl = sasl::of(&config)?;
@@ -100,7 +100,7 @@ pub fn run(config: Config, operating: Operating) -> Result<(), ServerFailed> {
     let room = u32::try_from(descriptors.saturating_sub(reserved)).unwrap_or(u32::MAX).max(1);
     let limiter = ConnectionLimiter::new(connection_limits(&config.limits, room));
     let live = Arc::new(Live::new(Current { sasl: sasl.clone(), ..Current::of(&config) }));
-    let Operating { reload, logging } = operating;
+    let RuntimeControls { reload, logging } = controls;
     let oracle = config.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone());
     let operator = Operator {
         live: Arc::clone(&live),
@@ -247,13 +247,13 @@ fn serve_http(
         digest: config.access.digest,
         certificate_names: certificate_names(config),
     };
-    let admin_tls = tls.admin.map(|endpoint| Secure { endpoint, or_plain: settings.or_plain });
-    let metrics_tls = tls.metrics.map(|endpoint| Secure { endpoint, or_plain: false });
+    let admin_tls = tls.admin.map(|endpoint| PortTls { endpoint, or_plain: settings.or_plain });
+    let metrics_tls = tls.metrics.map(|endpoint| PortTls { endpoint, or_plain: false });
     let (takeover, reports) = (features.takeover.clone(), Arc::clone(&features.reports));
     let context = AdminContext::new(executors.clone(), Arc::clone(status), takeover, reports, settings.clone(), access);
     let context = Arc::new(context);
     let secure_metrics = settings.secure_metrics.as_ref().map(|(address, _)| address);
-    let sites: [(Option<&Address>, Site, &'static str, Option<Secure>); 3] = [
+    let sites: [(Option<&Address>, Site, &'static str, Option<PortTls>); 3] = [
         (settings.listen.as_ref(), Site::Admin, "admin.serverPort", admin_tls),
         (settings.metrics.as_ref(), Site::Metrics, "metricsProvider.httpPort", None),
         (secure_metrics, Site::Metrics, "metricsProvider.httpsPort", metrics_tls),
@@ -263,7 +263,7 @@ fn serve_http(
         let failed = |source| ServerFailed::ListenHttp { address: address.to_string(), key, source };
         let listener = admin::listen(address).map_err(failed)?;
         let port = listener.local_addr().map_err(failed)?.port();
-        let speaks = secure.as_ref().map_or("HTTP", Secure::speaks);
+        let speaks = secure.as_ref().map_or("HTTP", PortTls::speaks);
         admin::serve(listener, site, Arc::clone(&context), secure).map_err(failed)?;
         match site {
             Site::Admin => info!(port, commands = settings.command_url, speaks, "admin server listening"),

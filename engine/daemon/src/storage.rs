@@ -4,7 +4,7 @@ use crate::directory::{Owner, Places};
 use ringkeeper_config::key_type::parse_purge_interval;
 use ringkeeper_config::{Config, keys};
 use ringkeeper_host::clock::Clock;
-use ringkeeper_node::{Clock as _, OnDamage, Recovered, recover_or_give_up};
+use ringkeeper_node::{Clock as _, OnCorruption, Recovered, recover_or_give_up};
 use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::FsDisk;
@@ -128,12 +128,12 @@ pub(crate) async fn recover(settings: StorageSettings, clock: Clock) -> Result<(
     let dirs = Dirs { log: Arc::clone(&log_disk) as _, data };
     places.take(&dirs)?;
     settings.own()?;
-    let on_damage = match settings.peers {
-        Peers::None => OnDamage::Alone,
-        Peers::NotAsked => OnDamage::Refuse,
-        Peers::Asked => OnDamage::GiveUp,
+    let on_corruption = match settings.peers {
+        Peers::None => OnCorruption::Alone,
+        Peers::NotAsked => OnCorruption::Refuse,
+        Peers::Asked => OnCorruption::GiveUp,
     };
-    let (recovery, state) = recover_or_give_up(&dirs, &settings.log, &settings.snapshot, on_damage)?;
+    let (recovery, state) = recover_or_give_up(&dirs, &settings.log, &settings.snapshot, on_corruption)?;
     let log = Log::go_live(recovery, &log_disk, settings.driver, clock.now()).await?;
     report(&state, began);
     if settings.bootstrap && state.epochs.shared {

@@ -168,12 +168,12 @@ impl Copies {
 pub struct Reading<'a> {
     /// Dropped before `leaving`.
     tree: RwLockReadGuard<'a, Tree>,
-    leaving: Leaving<'a>,
+    leaving: ReadGuard<'a>,
 }
 
-struct Leaving<'a>(&'a Copies, usize);
+struct ReadGuard<'a>(&'a Copies, usize);
 
-impl Drop for Leaving<'_> {
+impl Drop for ReadGuard<'_> {
     fn drop(&mut self) {
         self.0.left(self.1);
     }
@@ -207,7 +207,7 @@ impl PublishedTree {
             let at = published.load(Ordering::Acquire);
             // Locking fails only if the copy is not published any more. A reader that was held up for an iteration may lock
             // it when it is written but not published yet: that state must not be seen.
-            let reading = copies[at].tree.try_read().map(|tree| Reading { tree, leaving: Leaving(&self.0, at) });
+            let reading = copies[at].tree.try_read().map(|tree| Reading { tree, leaving: ReadGuard(&self.0, at) });
             if let Ok(reading) = reading
                 && published.load(Ordering::Acquire) == at
             {

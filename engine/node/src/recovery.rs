@@ -36,7 +36,7 @@ const ATTEMPTS: usize = 16;
 
 /// Reaction of a server to damaged data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OnDamage {
+pub enum OnCorruption {
     /// The server does not start.
     Refuse,
     /// The server has no other voters: it does not start either, unless everything that its state needs is there.
@@ -45,7 +45,7 @@ pub enum OnDamage {
     GiveUp,
 }
 
-/// Opens the directories and recovers the stored state, as [`recover`]; with [`OnDamage::GiveUp`] also if it is
+/// Opens the directories and recovers the stored state, as [`recover`]; with [`OnCorruption::GiveUp`] also if it is
 /// damaged.
 ///
 /// A server that gives up acknowledged data must not vote before a leader has brought it up to date. That is durable
@@ -58,9 +58,9 @@ pub fn recover_or_give_up(
     dirs: &Dirs,
     log: &LogConfig,
     snapshots: &SnapshotConfig,
-    on_damage: OnDamage,
+    on_corruption: OnCorruption,
 ) -> Result<(Recovery, Recovered), OpenError> {
-    let open = if on_damage == OnDamage::Alone { Recovery::open_alone } else { Recovery::open };
+    let open = if on_corruption == OnCorruption::Alone { Recovery::open_alone } else { Recovery::open };
     let mut suspected = None;
     for attempt in 1.. {
         let taken_up = match open(dirs.clone(), log.clone(), snapshots.clone()) {
@@ -77,7 +77,7 @@ pub fn recover_or_give_up(
                 return taken_up.map_err(|(error, _)| error);
             }
             Err((error, _)) if error.is_read_error() => {
-                if on_damage != OnDamage::GiveUp || read_errors::may_pass(&*dirs.data) {
+                if on_corruption != OnCorruption::GiveUp || read_errors::may_pass(&*dirs.data) {
                     return Err(read_errors::described(error));
                 }
                 error.to_string()
@@ -87,14 +87,16 @@ pub fn recover_or_give_up(
         // An error on the way from the disk seldom occurs twice.
         let is_certain = suspected.as_ref() == Some(&found);
         match taken_up {
-            Err((error, _)) if !error.is_damage() || on_damage != OnDamage::GiveUp || attempt > ATTEMPTS => {
+            Err((error, _))
+                if !error.is_corruption() || on_corruption != OnCorruption::GiveUp || attempt > ATTEMPTS =>
+            {
                 return Err(error);
             }
             _ if !is_certain => {
                 tracing::warn!(damage = found, "stored data appears to be corrupt: reading it again");
                 suspected = Some(found);
             }
-            Ok((recovery, recovered)) => go_on_without(recovery, &recovered, on_damage)?,
+            Ok((recovery, recovered)) => go_on_without(recovery, &recovered, on_corruption)?,
             Err((error, recovery)) => {
                 tracing::error!(
                     damage = %error,
@@ -115,10 +117,10 @@ pub fn recover_or_give_up(
 ///
 /// # Errors
 /// [`OpenError::Incomplete`] if not.
-fn go_on_without(recovery: Recovery, recovered: &Recovered, on_damage: OnDamage) -> Result<(), OpenError> {
+fn go_on_without(recovery: Recovery, recovered: &Recovered, on_corruption: OnCorruption) -> Result<(), OpenError> {
     let loss = recovered.summary.loss.as_ref().expect("something is lost");
     let was_removed = loss.log.as_ref().is_some_and(|log| log.removed.is_some());
-    if on_damage == OnDamage::Refuse || on_damage == OnDamage::Alone && was_removed {
+    if on_corruption == OnCorruption::Refuse || on_corruption == OnCorruption::Alone && was_removed {
         return Err(OpenError::Incomplete(loss.to_string()));
     }
     let (loss, through) = (loss.to_string(), recovered.summary.last);
@@ -172,7 +174,7 @@ mod read_errors {
 
 /// Gives up all data. If the server may not do that, returns the damage itself.
 fn give_up_all(dirs: &Dirs, log: &LogConfig, damage: OpenError) -> Result<(), OpenError> {
-    match start_over(dirs, log.defects) {
+    match start_over(dirs, log.bug) {
         Ok(_) => Ok(()),
         Err(OpenError::Refused(_)) => Err(damage),
         Err(error) => Err(error),
@@ -181,7 +183,7 @@ fn give_up_all(dirs: &Dirs, log: &LogConfig, damage: OpenError) -> Result<(), Op
 
 /// Gives up the data behind the last good transaction. Returns false if that does not repair the rest.
 fn give_up_a_part(recovery: Recovery) -> Result<bool, OpenError> {
-    let Some(good_through) = recovery.damage().map(|damage| damage.good_through) else { return Ok(false) };
+    let Some(good_through) = recovery.corrupt_range().map(|damage| damage.good_through) else { return Ok(false) };
     match recovery.discard_after(good_through) {
         Ok(_) => Ok(true),
         Err(OpenError::Refused(why)) => {
@@ -251,9 +253,9 @@ mod tests {
     use ringkeeper_core::ids::Standing;
     use ringkeeper_core::ids::{Epoch, Instant, SessionId, Tag, WallMs, Zxid};
     use ringkeeper_txnlog::Log;
+    use ringkeeper_txnlog::bug::InjectedBug;
     use ringkeeper_txnlog::epochs;
     use ringkeeper_txnlog::format::{BLOCK, segment_name};
-    use ringkeeper_txnlog::planted::Defects;
     use ringkeeper_txnlog::recovery::Ignore;
     use ringkeeper_txnlog::sim::{Fault, SimDisk};
 
@@ -273,7 +275,7 @@ mod tests {
         let epoch = Epoch(1);
         let member =
             Epochs { accepted: epoch, current: epoch, ensemble: 7, standing: Standing::Member, ..Epochs::default() };
-        epochs::save(&disk, Epochs::default(), Defects::default()).unwrap();
+        epochs::save(&disk, Epochs::default(), InjectedBug::default()).unwrap();
         let mut recovery = Recovery::open(dirs(&disk), config(), SnapshotConfig::default()).unwrap();
         recovery.replay(&mut Ignore).unwrap();
         let (mut log, device) = Log::simulated(recovery, 1, Instant(1)).unwrap();
@@ -291,13 +293,13 @@ mod tests {
             device.step(0);
             log.turn(Instant(1), &mut Vec::new());
         }
-        epochs::save(&disk, member, Defects::default()).unwrap();
+        epochs::save(&disk, member, InjectedBug::default()).unwrap();
         disk
     }
 
     /// Returns the number of transactions that a start finds, and whether the server is still a member.
     fn start(disk: &SimDisk) -> Result<(u64, bool), OpenError> {
-        let started = recover_or_give_up(&dirs(disk), &config(), &SnapshotConfig::default(), OnDamage::GiveUp);
+        let started = recover_or_give_up(&dirs(disk), &config(), &SnapshotConfig::default(), OnCorruption::GiveUp);
         let (recovery, recovered) = started?;
         let tail: u64 = recovered.tail.iter().map(|batch| u64::from(batch.count())).sum();
         Ok((recovered.summary.frames + tail, recovery.epochs().is_member()))
@@ -312,7 +314,7 @@ mod tests {
             match start(&disk) {
                 Ok(found) => assert_eq!(found, (TRANSACTIONS, true), "read {read}"),
                 Err(error) => {
-                    assert!(!error.is_damage(), "read {read}: {error}");
+                    assert!(!error.is_corruption(), "read {read}: {error}");
                     failed += 1;
                 }
             }

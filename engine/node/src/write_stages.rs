@@ -43,7 +43,7 @@ pub struct Stages {
 
 /// Times at which a batch has reached each stage.
 #[derive(Clone, Copy, Debug)]
-struct Moments {
+struct StageTimes {
     first: Zxid,
     last: Zxid,
     frames: u32,
@@ -63,7 +63,7 @@ struct Moments {
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     /// Oldest first.
-    batches: VecDeque<Moments>,
+    batches: VecDeque<StageTimes>,
     /// Number of leading batches that are durable, and of those that are applied.
     durable: usize,
     applied: usize,
@@ -79,7 +79,7 @@ impl Timeline {
     pub(crate) fn append(&mut self, now: Instant, batch: &FrameBatch) {
         let (first, last, frames) = (batch.first(), batch.last(), batch.count());
         let moments =
-            Moments { first, last, frames, seen: now, appended: now, durable: None, committed: None, applied: now };
+            StageTimes { first, last, frames, seen: now, appended: now, durable: None, committed: None, applied: now };
         self.batches.push_back(moments);
         self.fresh += 1;
     }

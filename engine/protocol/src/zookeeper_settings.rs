@@ -3,12 +3,12 @@
 //!
 //! The names are from `QuorumPeerConfig` and from all code that reads a Java system property.
 
-use Place::{Any, Bare, File, Property};
-use Takes::{Decimal, Number, Switch, Text, True, Word};
+use SettingLocation::{Any, Bare, File, Property};
+use ValueSyntax::{Decimal, Number, Switch, Text, True, Word};
 
 /// Place where ZooKeeper looks for a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum SettingLocation {
     File,
     /// In the file, or as the system property `zookeeper.NAME`.
     Property,
@@ -20,7 +20,7 @@ pub enum Place {
 
 /// Way in which ZooKeeper reads a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Takes {
+pub enum ValueSyntax {
     /// Any text.
     Text,
     /// A decimal number.
@@ -37,7 +37,7 @@ pub enum Takes {
 
 /// The names by place and kind. `N` stands for a number or a name that the administrator chooses.
 #[rustfmt::skip]
-static NAMES: &[(Place, Takes, &[&str])] = &[
+static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
     (File, Text, &[
         "dataDir", "dataLogDir", "clientPortAddress", "secureClientPortAddress", "dynamicConfigFile", "peerType", "oraclePath",
         "server.N", "group.N", "weight.N", "quorum.auth.kerberos.servicePrincipal", "quorum.auth.learner.saslLoginContext",
@@ -126,7 +126,7 @@ static NAMES: &[(Place, Takes, &[&str])] = &[
     (Any, True, &["leader.closeSocketAsync", "learner.asyncSending", "learner.closeSocketAsync"]),
 ];
 
-pub type Row = (Place, Takes);
+pub type Row = (SettingLocation, ValueSyntax);
 
 /// Returns the place and the kind of a setting; `None` if ZooKeeper does not know the name.
 pub fn find(name: &str) -> Option<Row> {

@@ -71,7 +71,7 @@ fn current() -> Runtime {
 
 /// Reason that an executor gave no result.
 #[derive(Debug, Error)]
-pub enum Failed {
+pub enum ExecutorError {
     /// The executor could not be started.
     #[error("it could not be started: {0}")]
     Start(#[source] io::Error),
@@ -98,7 +98,7 @@ impl<T: Send + 'static> Executor<T> {
         runtime: Runtime,
         name: &str,
         main: impl FnOnce() -> F + Send + 'static,
-    ) -> Result<Executor<T>, Failed> {
+    ) -> Result<Executor<T>, ExecutorError> {
         let (tell, started) = channel();
         let main = move || begin(runtime, &tell, main);
         let executor = match runtime {
@@ -114,11 +114,11 @@ impl<T: Send + 'static> Executor<T> {
                 std::thread::Builder::new().name(name.to_owned()).spawn(run).map(ExecutorOn::Own)
             }
         };
-        let executor = Executor(executor.map_err(Failed::Start)?);
+        let executor = Executor(executor.map_err(ExecutorError::Start)?);
         match started.recv() {
             Ok(()) => Ok(executor),
             // The executor has ended before it ran: joining it returns the reason.
-            Err(_) => Err(executor.join().err().unwrap_or(Failed::Panic)),
+            Err(_) => Err(executor.join().err().unwrap_or(ExecutorError::Panic)),
         }
     }
 
@@ -126,10 +126,10 @@ impl<T: Send + 'static> Executor<T> {
     ///
     /// # Errors
     /// If it has ended by a panic.
-    pub fn join(self) -> Result<T, Failed> {
+    pub fn join(self) -> Result<T, ExecutorError> {
         match self.0 {
             ExecutorOn::Uring(executor) => uring::join(executor),
-            ExecutorOn::Own(thread) => thread.join().map_err(|_| Failed::Panic)?.map_err(Failed::Start),
+            ExecutorOn::Own(thread) => thread.join().map_err(|_| ExecutorError::Panic)?.map_err(ExecutorError::Start),
         }
     }
 }

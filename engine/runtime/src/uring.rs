@@ -6,7 +6,7 @@
 //! - no spinning: servers share small machines, and a spinning executor starves the kernel
 //!   threads that complete its own writes.
 
-use crate::Failed;
+use crate::ExecutorError;
 use futures_io::AsyncRead;
 use glommio::net::TcpStream;
 use glommio::{BuilderErrorKind, ExecutorJoinHandle, GlommioError, LocalExecutorBuilder, Placement};
@@ -39,10 +39,10 @@ pub(crate) fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
     builder.spawn(main).map_err(io::Error::from)
 }
 
-pub(crate) fn join<T: Send + 'static>(executor: Executor<T>) -> Result<T, Failed> {
+pub(crate) fn join<T: Send + 'static>(executor: Executor<T>) -> Result<T, ExecutorError> {
     executor.join().map_err(|error| match error {
-        GlommioError::BuilderError(BuilderErrorKind::ThreadPanic(_)) => Failed::Panic,
-        other => Failed::Start(io::Error::from(other)),
+        GlommioError::BuilderError(BuilderErrorKind::ThreadPanic(_)) => ExecutorError::Panic,
+        other => ExecutorError::Start(io::Error::from(other)),
     })
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct Input<R> {
     adler: Adler32,
 }
 
-impl<R: BufRead> Input<Ahead<R>> {
+impl<R: BufRead> Input<Pushback<R>> {
     /// Puts back the last bytes that were read.
     pub fn unread(&mut self, bytes: Vec<u8>) {
         self.at -= bytes.len() as u64;
@@ -28,14 +28,14 @@ impl<R: BufRead> Input<Ahead<R>> {
 }
 
 /// A stream preceded by bytes that were put back.
-pub(crate) struct Ahead<R> {
+pub(crate) struct Pushback<R> {
     bytes: Cursor<Vec<u8>>,
     from: R,
 }
 
-impl<R> Ahead<R> {
-    pub fn new(from: R) -> Ahead<R> {
-        Ahead { bytes: Cursor::default(), from }
+impl<R> Pushback<R> {
+    pub fn new(from: R) -> Pushback<R> {
+        Pushback { bytes: Cursor::default(), from }
     }
 
     fn is_used_up(&self) -> bool {
@@ -43,13 +43,13 @@ impl<R> Ahead<R> {
     }
 }
 
-impl<R: BufRead> Read for Ahead<R> {
+impl<R: BufRead> Read for Pushback<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         if self.is_used_up() { self.from.read(buf) } else { self.bytes.read(buf) }
     }
 }
 
-impl<R: BufRead> BufRead for Ahead<R> {
+impl<R: BufRead> BufRead for Pushback<R> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         if self.is_used_up() { self.from.fill_buf() } else { self.bytes.fill_buf() }
     }

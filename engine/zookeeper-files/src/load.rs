@@ -102,7 +102,7 @@ pub fn load(files: &impl Files, through: Option<i64>, progress: &mut dyn FnMut()
                     return replay.run(files, &logs, progress, tail.digest);
                 }
             },
-            Err(error) if error.is_damage() => passed_over.push(error.to_string()),
+            Err(error) if error.is_corruption() => passed_over.push(error.to_string()),
             Err(error) => return Err(error),
         }
     }

@@ -12,7 +12,7 @@
 //! surface 8.2.
 
 use crate::data_tree::{DataTree, TreeDigest};
-use crate::input::{Ahead, Input, decompressed};
+use crate::input::{Input, Pushback, decompressed};
 use crate::load::{DigestCheck, Files, Loaded, Report, open};
 use crate::snapshot::FileError;
 use ringkeeper_core::acl::Acl;
@@ -57,7 +57,7 @@ pub enum LogEnd {
 
 /// Reads a log file. Takes memory for its largest transaction; after damage, for the rest of the file.
 pub struct LogReader<R> {
-    input: Input<Ahead<R>>,
+    input: Input<Pushback<R>>,
     last: i64,
     /// A snapshot has all transactions up to this zxid.
     covered: i64,
@@ -69,7 +69,7 @@ pub struct LogReader<R> {
 impl<R: BufRead> LogReader<R> {
     /// Reads the header. `file` is the name in messages.
     pub fn open(file: &str, from: R) -> Result<LogReader<R>, FileError> {
-        let mut input = Input::new(Ahead::new(from), file, 0);
+        let mut input = Input::new(Pushback::new(from), file, 0);
         let header = input.up_to(FILE_HEADER as u64)?;
         if !header.starts_with(&MAGIC[..header.len().min(MAGIC.len())]) {
             let what = "not a ZooKeeper transaction log: it does not begin with ZKLG".to_owned();

@@ -254,7 +254,7 @@ pub enum FileError {
 
 impl FileError {
     /// Returns true if an older snapshot may be used instead of this one.
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         matches!(self, FileError::Damaged { .. } | FileError::Foreign { .. })
     }
 }

@@ -57,7 +57,7 @@ pub struct Joined<S> {
 }
 
 #[derive(Debug)]
-pub enum News {
+pub enum LeaderEvent {
     /// Committed transactions, in order and without a gap.
     Transactions(Vec<Entry>),
     /// Last transaction that the leader has proposed. It tells that while nothing else happens, too.
@@ -72,7 +72,7 @@ pub struct Learner<S> {
     /// Last transaction that was returned.
     last: i64,
     /// News that came behind others.
-    next: Option<News>,
+    next: Option<LeaderEvent>,
 }
 
 impl<S: Read + Write> Learner<S> {
@@ -107,38 +107,38 @@ impl<S: Read + Write> Learner<S> {
     }
 
     /// Waits for the next news. Transactions that have arrived together are returned together.
-    pub fn news(&mut self) -> Result<News, Error> {
-        if let Some(news) = self.next.take() {
-            return Ok(news);
+    pub fn event(&mut self) -> Result<LeaderEvent, Error> {
+        if let Some(event) = self.next.take() {
+            return Ok(event);
         }
         let mut transactions = Vec::new();
         loop {
             match self.receive()? {
-                Some(News::Transactions(mut more)) => transactions.append(&mut more),
-                Some(news) if transactions.is_empty() => return Ok(news),
-                news => self.next = news,
+                Some(LeaderEvent::Transactions(mut more)) => transactions.append(&mut more),
+                Some(event) if transactions.is_empty() => return Ok(event),
+                event => self.next = event,
             }
             let is_enough = self.next.is_some() || transactions.len() >= MOST || !self.packets.has_more();
             if is_enough && !transactions.is_empty() {
-                return Ok(News::Transactions(transactions));
+                return Ok(LeaderEvent::Transactions(transactions));
             }
         }
     }
 
-    fn receive(&mut self) -> Result<Option<News>, Error> {
+    fn receive(&mut self) -> Result<Option<LeaderEvent>, Error> {
         let packet = self.packets.receive()?;
         match packet.kind {
             INFORM => {
                 let entry = entry(&packet, 0)?;
-                Ok(succeeds(&mut self.last, &entry)?.then(|| News::Transactions(vec![entry])))
+                Ok(succeeds(&mut self.last, &entry)?.then(|| LeaderEvent::Transactions(vec![entry])))
             }
             INFORM_AND_ACTIVATE => {
                 let entry = entry(&packet, 8)?;
-                Ok(succeeds(&mut self.last, &entry)?.then_some(News::Membership(entry)))
+                Ok(succeeds(&mut self.last, &entry)?.then_some(LeaderEvent::Membership(entry)))
             }
             PING => {
                 self.packets.send(PING, packet.zxid, Some(&[]))?;
-                Ok(Some(News::Proposed(packet.zxid)))
+                Ok(Some(LeaderEvent::Proposed(packet.zxid)))
             }
             SYNC => Ok(None),
             _ => Err(unexpected(&packet)),

@@ -18,5 +18,5 @@ mod packet;
 mod tests;
 
 pub use election::{State, Vote, ask, elected};
-pub use learner::{Error, Joined, Learner, News, Start};
+pub use learner::{Error, Joined, LeaderEvent, Learner, Start};
 pub use login::log_in;

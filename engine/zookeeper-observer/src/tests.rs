@@ -4,7 +4,7 @@ use crate::packet::{
     ACK, ACK_EPOCH, COMMIT, DIFF, INFORM, INFORM_AND_ACTIVATE, LEADER_INFO, NEW_LEADER, OBSERVER_INFO, PING, PROPOSAL,
     SNAP, TRUNC, UP_TO_DATE,
 };
-use crate::{Error, Joined, Learner, News, Start, State, Vote, ask, elected};
+use crate::{Error, Joined, LeaderEvent, Learner, Start, State, Vote, ask, elected};
 use std::io::{self, Cursor, Read, Write};
 
 /// A connection whose other end has said everything already.
@@ -84,8 +84,8 @@ fn heard(mut bytes: &[u8]) -> Vec<(i32, i64)> {
     packets
 }
 
-fn zxids(news: &News) -> Vec<i64> {
-    let News::Transactions(entries) = news else { panic!("{news:?}") };
+fn zxids(event: &LeaderEvent) -> Vec<i64> {
+    let LeaderEvent::Transactions(entries) = event else { panic!("{event:?}") };
     entries.iter().map(|entry| entry.header.zxid).collect()
 }
 
@@ -110,9 +110,9 @@ fn a_new_learner_gets_the_state_and_what_is_committed_meanwhile() {
     let Start::State(tree) = start else { panic!("no state") };
     assert_eq!((tree.last_zxid(), epoch), (E1 + 4, 1));
     assert!(membership.unwrap().starts_with("server.1=a"));
-    assert_eq!(zxids(&learner.news().unwrap()), [E1 + 5, E1 + 6], "what comes again is left out");
-    assert!(matches!(learner.news().unwrap(), News::Proposed(zxid) if zxid == E1 + 9));
-    assert!(matches!(learner.news().unwrap_err(), Error::Protocol(why) if why.contains("in between are missing")));
+    assert_eq!(zxids(&learner.event().unwrap()), [E1 + 5, E1 + 6], "what comes again is left out");
+    assert!(matches!(learner.event().unwrap(), LeaderEvent::Proposed(zxid) if zxid == E1 + 9));
+    assert!(matches!(learner.event().unwrap_err(), Error::Protocol(why) if why.contains("in between are missing")));
     drop(learner);
     let expected = [(OBSERVER_INFO, 0), (ACK_EPOCH, 0), (ACK, E1), (ACK, E1), (PING, E1 + 9)];
     assert_eq!(heard(&wire.heard), expected);
@@ -134,10 +134,10 @@ fn a_learner_that_comes_back_gets_what_it_lacks() {
     ]);
     let Joined { mut learner, start, membership, .. } = Learner::join(&mut wire, 120, E1 + 4).unwrap();
     let Start::Transactions(entries) = start else { panic!("a state") };
-    assert_eq!(zxids(&News::Transactions(entries)), [E1 + 5, E1 + 6]);
+    assert_eq!(zxids(&LeaderEvent::Transactions(entries)), [E1 + 5, E1 + 6]);
     assert_eq!(membership, None);
-    assert!(matches!(learner.news().unwrap(), News::Membership(entry) if entry.header.zxid == E1 + 7));
-    assert!(matches!(learner.news().unwrap_err(), Error::Lost(_)));
+    assert!(matches!(learner.event().unwrap(), LeaderEvent::Membership(entry) if entry.header.zxid == E1 + 7));
+    assert!(matches!(learner.event().unwrap_err(), Error::Lost(_)));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use super::variant::{Settings, Software, System, Variant, find, own_build};
 use anyhow::{Context, Result, bail};
-use ringkeeper_protocol::zookeeper_settings::{self, Place, Takes};
+use ringkeeper_protocol::zookeeper_settings::{self, SettingLocation, ValueSyntax};
 use std::io::Write;
 use std::process::{Command, Stdio};
 
@@ -141,7 +141,7 @@ fn of_zookeeper(variant: &Variant) -> Vec<(String, Problem)> {
     in_file.chain(properties).map(|(key, why)| (key, Problem::NoEffect(why))).collect()
 }
 
-fn zookeeper_setting(name: &str) -> Option<(Place, Takes)> {
+fn zookeeper_setting(name: &str) -> Option<(SettingLocation, ValueSyntax)> {
     let of_family = || zookeeper_settings::find(&format!("{}.N", name.split_once('.')?.0));
     zookeeper_settings::find(name).or_else(of_family)
 }
@@ -149,7 +149,9 @@ fn zookeeper_setting(name: &str) -> Option<(Place, Takes)> {
 fn in_zoo_cfg(key: &str, value: &str) -> Option<String> {
     match zookeeper_setting(key) {
         None => Some(format!("{key} is not a setting of ZooKeeper")),
-        Some((Place::Bare, _)) => Some(format!("{key} has no effect in zoo.cfg: put -D{key}={value} into jvm")),
+        Some((SettingLocation::Bare, _)) => {
+            Some(format!("{key} has no effect in zoo.cfg: put -D{key}={value} into jvm"))
+        }
         Some((_, takes)) => unreadable(key, value, takes),
     }
 }
@@ -160,21 +162,21 @@ fn as_property(flag: &str) -> Option<String> {
     match zookeeper_setting(name) {
         _ if OF_LOGGING.iter().any(|prefix| name.starts_with(prefix)) => None,
         None => Some(format!("{flag} is not a setting of ZooKeeper")),
-        Some((Place::File, _)) => Some(format!("{flag} has no effect: put {name} into settings")),
-        Some((Place::Bare, _)) => Some(format!("{flag} has no effect: write -D{property}")),
+        Some((SettingLocation::File, _)) => Some(format!("{flag} has no effect: put {name} into settings")),
+        Some((SettingLocation::Bare, _)) => Some(format!("{flag} has no effect: write -D{property}")),
         Some((_, takes)) => unreadable(name, value, takes),
     }
 }
 
-fn unreadable(name: &str, value: &str, takes: Takes) -> Option<String> {
+fn unreadable(name: &str, value: &str, takes: ValueSyntax) -> Option<String> {
     let is_boolean = ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word));
     let (is_read, form) = match takes {
-        Takes::Text => (true, ""),
-        Takes::Decimal => (value.parse::<i64>().is_ok(), "an integer"),
-        Takes::Number => (value.parse::<i64>().is_ok() || value.starts_with("0x"), "an integer"),
-        Takes::Switch | Takes::True => (is_boolean, "true or false"),
-        Takes::Word("yes" | "no") => (["yes", "no"].contains(&value), "yes or no"),
-        Takes::Word(_) => (["true", "false"].contains(&value), "true or false"),
+        ValueSyntax::Text => (true, ""),
+        ValueSyntax::Decimal => (value.parse::<i64>().is_ok(), "an integer"),
+        ValueSyntax::Number => (value.parse::<i64>().is_ok() || value.starts_with("0x"), "an integer"),
+        ValueSyntax::Switch | ValueSyntax::True => (is_boolean, "true or false"),
+        ValueSyntax::Word("yes" | "no") => (["yes", "no"].contains(&value), "yes or no"),
+        ValueSyntax::Word(_) => (["true", "false"].contains(&value), "true or false"),
     };
     (!is_read).then(|| format!("{name}={value} has no effect on ZooKeeper, which expects {form}"))
 }

@@ -1,8 +1,8 @@
 //! Clients at each region: one that writes and one that reads, both connected to their own server and to no other.
 
 use crate::engine::{
-    Arrival, Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, InFlight, Nanos, Pacer, Result, SECOND,
-    State, Stop, nanos,
+    Arrival, CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, InFlight, Nanos, Pacer, Result,
+    SECOND, State, Stop, nanos,
 };
 use crate::keyspace::Random;
 use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
@@ -74,12 +74,12 @@ impl SessionHandler for Client {
     fn received(
         &mut self,
         _: &Connection,
-        arrived: Arrived<'_>,
+        arrived: ConnectionEvent<'_>,
         now: Nanos,
         observations: &mut Observations,
     ) -> CheckResult {
         match arrived {
-            Arrived::Reply { op, zxid, err, body } => {
+            ConnectionEvent::Reply { op, zxid, err, body } => {
                 check_body(op.kind, err, body)?;
                 observations.epoch = observations.epoch.max(zxid >> 32);
                 if err == 0 {
@@ -90,7 +90,7 @@ impl SessionHandler for Client {
                 }
                 Ok(())
             }
-            Arrived::Event { .. } => Err("received an event for a watch that was not set".into()),
+            ConnectionEvent::Event { .. } => Err("received an event for a watch that was not set".into()),
             _ => Ok(()),
         }
     }

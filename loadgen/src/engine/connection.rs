@@ -40,7 +40,7 @@ pub struct InFlight {
 /// 0) or to a ping, or the event of a watch. A zxid is that of the transaction, or of the newest one that the server had
 /// applied; for an event it is -1 if the server does not send it.
 #[derive(Debug)]
-pub enum Arrived<'a> {
+pub enum ConnectionEvent<'a> {
     Session,
     Reply { op: InFlight, zxid: i64, err: i32, body: &'a [u8] },
     Event { zxid: i64, event: WatcherEvent<'a> },
@@ -212,7 +212,7 @@ impl Connection {
         scratch: &mut [u8],
         clock: Clock,
         ended: bool,
-        mut handle: impl FnMut(&mut Connection, Option<Arrived<'_>>, Nanos) -> Result<()>,
+        mut handle: impl FnMut(&mut Connection, Option<ConnectionEvent<'_>>, Nanos) -> Result<()>,
     ) -> Result<()> {
         if self.state == State::Connecting {
             return self.send_connect_request(clock.now()).map_err(|cause| self.ended(Some(cause)));
@@ -244,7 +244,7 @@ impl Connection {
         &mut self,
         bytes: &[u8],
         now: Nanos,
-        mut handle: impl FnMut(&mut Connection, Arrived<'_>) -> Result<()>,
+        mut handle: impl FnMut(&mut Connection, ConnectionEvent<'_>) -> Result<()>,
     ) -> Result<()> {
         self.last_heard = now;
         let (discarded, bytes) = bytes.split_at(self.to_discard.min(bytes.len()));
@@ -282,7 +282,7 @@ impl Connection {
     fn frames(
         &mut self,
         bytes: &[u8],
-        handle: &mut impl FnMut(&mut Connection, Arrived<'_>) -> Result<()>,
+        handle: &mut impl FnMut(&mut Connection, ConnectionEvent<'_>) -> Result<()>,
     ) -> Result<usize> {
         let mut rest = bytes;
         while let Some((head, tail)) = rest.split_first_chunk::<4>() {
@@ -298,7 +298,7 @@ impl Connection {
         Ok(bytes.len() - rest.len())
     }
 
-    fn arrived<'a>(&mut self, payload: &'a [u8]) -> Result<Arrived<'a>> {
+    fn arrived<'a>(&mut self, payload: &'a [u8]) -> Result<ConnectionEvent<'a>> {
         if self.state == State::Handshaking {
             return self.on_connect_response(payload);
         }
@@ -309,12 +309,12 @@ impl Connection {
                 .ping_sent
                 .take()
                 .ok_or_else(|| self.protocol_violation("reply to a ping that was not sent".into()))?;
-            return Ok(Arrived::Pong { sent });
+            return Ok(ConnectionEvent::Pong { sent });
         }
         if header.xid == ReplyHeader::NOTIFICATION {
             let event = WatcherEvent::decode(body);
             let event = event.map_err(|_| self.protocol_violation(format!("event of {} bytes", body.len())))?;
-            return Ok(Arrived::Event { zxid: header.zxid, event });
+            return Ok(ConnectionEvent::Event { zxid: header.zxid, event });
         }
         if header.err == SESSION_EXPIRED {
             return Err(Failure::SessionExpired { server: self.server.to_string(), session: self.identity.session });
@@ -326,15 +326,15 @@ impl Connection {
         self.identity.last_zxid = self.identity.last_zxid.max(header.zxid);
         if let Some(op) = self.in_flight.pop_front() {
             self.awaited_xid = following(self.awaited_xid);
-            Ok(Arrived::Reply { op, zxid: header.zxid, err: header.err, body })
+            Ok(ConnectionEvent::Reply { op, zxid: header.zxid, err: header.err, body })
         } else if self.state == State::Closing {
-            Ok(Arrived::SessionClosed { zxid: header.zxid })
+            Ok(ConnectionEvent::SessionClosed { zxid: header.zxid })
         } else {
             Err(self.protocol_violation(format!("reply to xid {}, which was not sent", header.xid)))
         }
     }
 
-    fn on_connect_response<'a>(&mut self, payload: &[u8]) -> Result<Arrived<'a>> {
+    fn on_connect_response<'a>(&mut self, payload: &[u8]) -> Result<ConnectionEvent<'a>> {
         let response = ConnectResponse::decode(payload)
             .map_err(|_| self.protocol_violation(format!("connect response of {} bytes", payload.len())))?;
         if response.timeout_ms <= 0 || response.session_id == 0 {
@@ -344,7 +344,7 @@ impl Connection {
         self.identity.passwd = response.passwd.to_vec();
         self.timeout = response.timeout_ms as Nanos * 1_000_000;
         self.state = State::Ready;
-        Ok(Arrived::Session)
+        Ok(ConnectionEvent::Session)
     }
 
     /// Pings if the session is idle, and fails if the handshake or the server has timed out. `all_read` is false if

@@ -11,7 +11,7 @@ mod reconnect_policy;
 mod stream;
 
 pub use crate::results::OpKind;
-pub use connection::{Arrived, ConnectOptions, Connection, Identity, InFlight, State};
+pub use connection::{ConnectOptions, Connection, ConnectionEvent, Identity, InFlight, State};
 pub use drive::{Arrival, Clock, Drive, Length, Nanos, Pacer, SECOND, Timer, millis, nanos};
 pub use reconnect_policy::{ReconnectPolicy, Reconnector};
 
@@ -73,9 +73,9 @@ pub trait Job {
 }
 
 /// A job without requests that accepts all replies: sessions are only kept alive, or closed.
-struct Nothing;
+struct IdleJob;
 
-impl Job for Nothing {
+impl Job for IdleJob {
     fn next(&mut self, _: usize, _: &mut Vec<u8>, _: i32) -> Next {
         Next::NoMore
     }
@@ -177,7 +177,7 @@ impl Engine {
         let mut reported = 0;
         while engine.tally.established < servers.len() && !engine.stop.is_set() {
             engine.begin_handshakes(servers)?;
-            engine.poll_once(MAX_SLEEP, &mut Nothing, &mut None, None)?;
+            engine.poll_once(MAX_SLEEP, &mut IdleJob, &mut None, None)?;
             engine.check_sessions()?;
             progress(engine.tally.established - reported);
             reported = engine.tally.established;
@@ -238,7 +238,7 @@ impl Engine {
         let ended = event.is_read_closed();
         let handled = connection.handle_io(&mut self.scratch, self.clock, ended, |connection, arrived, now| {
             if let Some(arrived) = arrived {
-                if matches!(arrived, Arrived::Session) && disconnected.remove(&index).is_some() {
+                if matches!(arrived, ConnectionEvent::Session) && disconnected.remove(&index).is_some() {
                     tally.reconnected += 1;
                     return Ok(());
                 }
@@ -289,40 +289,40 @@ impl Engine {
         let deadline = self.clock.now() + CLOSE_TIMEOUT;
         while self.connections.iter().any(|c| c.state == State::Closing) && self.clock.now() < deadline {
             // Errors of a session that is being closed do not matter.
-            let _ = self.poll_once(MAX_SLEEP, &mut Nothing, &mut None, None);
+            let _ = self.poll_once(MAX_SLEEP, &mut IdleJob, &mut None, None);
         }
     }
 }
 
 fn settle<J: Job>(
     connection: &mut Connection,
-    arrived: Arrived<'_>,
+    arrived: ConnectionEvent<'_>,
     now: Nanos,
     tally: &mut Tally,
     job: &mut J,
     recorder: &mut Option<&mut Recorder>,
 ) -> Result<()> {
     match arrived {
-        Arrived::Session => tally.established += 1,
-        Arrived::Reply { op, err, body, .. } => {
+        ConnectionEvent::Session => tally.established += 1,
+        ConnectionEvent::Reply { op, err, body, .. } => {
             tally.settled += 1;
             job.check_reply(op.kind, op.tag, err, body).map_err(|what| connection.protocol_violation(what))?;
             if let Some(recorder) = recorder {
                 recorder.record(op.kind, op.intended, op.sent, now, err);
             }
         }
-        Arrived::Pong { sent } => {
+        ConnectionEvent::Pong { sent } => {
             if let Some(recorder) = recorder {
                 recorder.record(OpKind::Ping, sent, sent, now, 0);
             }
         }
-        Arrived::Event { .. } => {
+        ConnectionEvent::Event { .. } => {
             job.check_event().map_err(|what| connection.protocol_violation(what))?;
             if let Some(recorder) = recorder {
                 recorder.noticed();
             }
         }
-        Arrived::SessionClosed { .. } => connection.state = State::Closed,
+        ConnectionEvent::SessionClosed { .. } => connection.state = State::Closed,
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use super::verify::{WriteHistory, WriteId, WriteOutcome};
 use crate::engine::{
-    Arrival, Arrived, CheckResult, Connection, Failure, InFlight, Nanos, Pacer, Result, SECOND, State,
+    Arrival, CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, Pacer, Result, SECOND, State,
 };
 use crate::keyspace::Random;
 use crate::reconnect::{SessionHandler, SessionPool};
@@ -94,17 +94,17 @@ impl SessionHandler for Worker {
     fn received(
         &mut self,
         _: &Connection,
-        arrived: Arrived<'_>,
+        arrived: ConnectionEvent<'_>,
         now: Nanos,
         observations: &mut Observations,
     ) -> CheckResult {
         match arrived {
-            Arrived::Reply { op, err, body, .. } => {
+            ConnectionEvent::Reply { op, err, body, .. } => {
                 check_body(op.kind, err, body)?;
                 self.answered(op, err, body, now, observations);
                 Ok(())
             }
-            Arrived::Event { .. } => Err("received an event for a watch that was not set".into()),
+            ConnectionEvent::Event { .. } => Err("received an event for a watch that was not set".into()),
             _ => Ok(()),
         }
     }

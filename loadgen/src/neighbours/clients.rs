@@ -2,8 +2,8 @@
 
 use super::NeighboursArgs;
 use crate::engine::{
-    Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, HANDSHAKES, InFlight, Nanos, OpKind, SECOND,
-    Stop, nanos,
+    CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, HANDSHAKES, InFlight, Nanos, OpKind,
+    SECOND, Stop, nanos,
 };
 use crate::keyspace::Random;
 use crate::prepare::{NO_NODE, NODE_EXISTS, NOT_EMPTY};
@@ -224,8 +224,14 @@ impl SessionHandler for Client {
         }
     }
 
-    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, replies: &mut Replies) -> CheckResult {
-        let Arrived::Reply { op, zxid, err, body } = arrived else { return Ok(()) };
+    fn received(
+        &mut self,
+        _: &Connection,
+        event: ConnectionEvent<'_>,
+        now: Nanos,
+        replies: &mut Replies,
+    ) -> CheckResult {
+        let ConnectionEvent::Reply { op, zxid, err, body } = event else { return Ok(()) };
         let step = self.in_flight.pop_front().expect("the connection has the same requests in flight");
         (replies.zxid, replies.last_at) = (zxid, now);
         match step.error(err, body)? {

@@ -3,7 +3,7 @@
 //! Reads and writes use separate sessions, because a session's read waits for its earlier writes.
 
 use super::clients::{CLOSE_TIMEOUT, Target};
-use crate::engine::{Arrived, CheckResult, Connection, Failure, InFlight, Nanos, OpKind, SECOND, Stop, nanos};
+use crate::engine::{CheckResult, Connection, ConnectionEvent, Failure, InFlight, Nanos, OpKind, SECOND, Stop, nanos};
 use crate::reconnect::{SessionHandler, SessionPool};
 use crate::stats::Times;
 use crate::workload::check_body;
@@ -142,8 +142,14 @@ impl SessionHandler for Session {
         }
     }
 
-    fn received(&mut self, _: &Connection, arrived: Arrived<'_>, now: Nanos, samples: &mut Samples) -> CheckResult {
-        let Arrived::Reply { op, err, body, .. } = arrived else { return Ok(()) };
+    fn received(
+        &mut self,
+        _: &Connection,
+        event: ConnectionEvent<'_>,
+        now: Nanos,
+        samples: &mut Samples,
+    ) -> CheckResult {
+        let ConnectionEvent::Reply { op, err, body, .. } = event else { return Ok(()) };
         match err {
             0 => samples.latencies.push((op.kind, op.intended, now - op.intended)),
             code => *samples.errors.entry(code).or_default() += 1,

@@ -23,7 +23,7 @@ use serde::Serialize;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
-use wake::{ServerTrip, Trip, WakeResults};
+use wake::{ServerTrip, WakeLatency, WakeResults};
 
 /// Round trips, and wake-ups of each kind.
 const TRIPS: u32 = 5_000;
@@ -36,7 +36,7 @@ pub struct ProbeResults {
     /// Durable writes.
     pub disk: DiskResults,
     /// Round trip to another thread, by TCP over loopback.
-    pub loopback: Trip,
+    pub loopback: WakeLatency,
     pub wake: WakeResults,
     /// Ping on a session with each server that was given.
     pub servers: Vec<ServerTrip>,

@@ -118,7 +118,7 @@ const IO_TIMEOUT: Duration = Duration::from_secs(5);
 const LONGEST: usize = 4096;
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Trip {
+pub struct WakeLatency {
     pub trips: u64,
     pub latency_us: Times,
 }
@@ -127,11 +127,11 @@ pub struct Trip {
 pub struct ServerTrip {
     pub server: String,
     #[serde(flatten)]
-    pub trip: Trip,
+    pub trip: WakeLatency,
 }
 
 /// Measures round trips between two threads that wait in the kernel, by TCP over loopback.
-pub fn over_loopback(trips: u32, stop: &Stop) -> Result<Trip> {
+pub fn over_loopback(trips: u32, stop: &Stop) -> Result<WakeLatency> {
     let listener = TcpListener::bind("127.0.0.1:0").context("loopback")?;
     let mut here = TcpStream::connect(listener.local_addr().context("loopback")?).context("loopback")?;
     let (mut there, _) = listener.accept().context("loopback")?;
@@ -157,7 +157,7 @@ pub fn over_loopback(trips: u32, stop: &Stop) -> Result<Trip> {
 }
 
 /// Measures pings on a session of its own.
-pub fn to_server(address: SocketAddr, trips: u32, stop: &Stop) -> Result<Trip> {
+pub fn to_server(address: SocketAddr, trips: u32, stop: &Stop) -> Result<WakeLatency> {
     let mut stream = TcpStream::connect_timeout(&address, IO_TIMEOUT)?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(IO_TIMEOUT))?;
@@ -212,7 +212,7 @@ fn frame(stream: &mut TcpStream, body: &mut Vec<u8>) -> io::Result<()> {
     stream.read_exact(body)
 }
 
-fn many(trips: u32, stop: &Stop, mut once: impl FnMut() -> io::Result<()>) -> io::Result<Trip> {
+fn many(trips: u32, stop: &Stop, mut once: impl FnMut() -> io::Result<()>) -> io::Result<WakeLatency> {
     let mut times = Times::default();
     for _ in 0..trips {
         if stop.is_set() {
@@ -222,7 +222,7 @@ fn many(trips: u32, stop: &Stop, mut once: impl FnMut() -> io::Result<()>) -> io
         once()?;
         times.record(nanos(began.elapsed()));
     }
-    Ok(Trip { trips: times.0.len(), latency_us: times })
+    Ok(WakeLatency { trips: times.0.len(), latency_us: times })
 }
 
 // The kernel's description of the machine. Missing parts are left out.

@@ -121,31 +121,31 @@ struct Run<'a> {
     live: LiveLine,
 }
 
-struct Taken {
+struct RunOutput {
     measured: Measured,
     totals: Totals,
 }
 
 impl Run<'_> {
     /// Runs one measurement, in an open loop if there is a rate. Each step of a search makes nodes of its own.
-    fn measure(&mut self, rate: Option<f64>, step: u32) -> Taken {
+    fn measure(&mut self, rate: Option<f64>, step: u32) -> RunOutput {
         let mut load_spec = self.load_spec(rate, self.plan.warmup, self.plan.span());
         load_spec.keeps_log = self.plan.output.files.hdr_log.is_some();
         let mut live = std::mem::replace(&mut self.live, LiveLine::new(true, None));
         let outcome = self.execute(&load_spec, step, &mut live);
         self.live = live;
-        Taken { measured: Measured::new(&outcome, &load_spec), totals: outcome.totals }
+        RunOutput { measured: Measured::new(&outcome, &load_spec), totals: outcome.totals }
     }
 
     /// Returns the result of a run that an error or an interrupt ended before its measurement.
-    fn nothing(&mut self, error: Option<&anyhow::Error>) -> Taken {
+    fn nothing(&mut self, error: Option<&anyhow::Error>) -> RunOutput {
         let load_spec = self.load_spec(self.plan.rate, self.plan.warmup, self.plan.span());
         let outcome = load_spec.not_begun();
         let mut measured = Measured::new(&outcome, &load_spec);
         let failure = error.filter(|error| !matches!(error.downcast_ref(), Some(Failure::Interrupted)));
         measured.failures.extend(failure.map(|error| format!("{error:#}")));
         measured.status = Status::of(&measured.failures, true);
-        Taken { measured, totals: outcome.totals }
+        RunOutput { measured, totals: outcome.totals }
     }
 
     /// Runs a measurement without warm-up and without progress.

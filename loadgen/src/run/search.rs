@@ -1,6 +1,6 @@
 //! Search for the highest rate that holds: doubles the rate, then halves the distance. The search itself measures nothing.
 
-use super::{Run, Taken};
+use super::{Run, RunOutput};
 use crate::results::{Measured, Percentiles, Status};
 use crate::threshold::Threshold;
 use crate::units::{count, exact};
@@ -82,7 +82,7 @@ pub struct Step {
 }
 
 /// Runs the search. The result is the step at the rate found, or the last step if there is none or the search was interrupted.
-pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> Taken {
+pub fn saturate(run: &mut Run<'_>, bound: &Threshold) -> RunOutput {
     let mut rate = run.plan.rate.unwrap_or(BEGIN);
     let mut search = Search::new(rate);
     let mut steps: Vec<Step> = Vec::new();

@@ -4,8 +4,8 @@ use super::VerifyArgs;
 use super::history::{Entry, History, Op, OpRequest, OpResponse};
 use super::script::{self, Script};
 use crate::engine::{
-    Arrival, Arrived, CheckResult, Clock, ConnectOptions, Connection, Failure, InFlight, Nanos, Pacer, SECOND, State,
-    Stop, nanos,
+    Arrival, CheckResult, Clock, ConnectOptions, Connection, ConnectionEvent, Failure, InFlight, Nanos, Pacer, SECOND,
+    State, Stop, nanos,
 };
 use crate::faults::{self, FaultInjector, InjectedFault, Task};
 use crate::keyspace::Random;
@@ -277,13 +277,13 @@ impl SessionHandler for Client {
     fn received(
         &mut self,
         connection: &Connection,
-        arrived: Arrived<'_>,
+        arrived: ConnectionEvent<'_>,
         now: Nanos,
         history: &mut History,
     ) -> CheckResult {
         match arrived {
-            Arrived::Session => self.established(connection, now, history),
-            Arrived::Reply { zxid, err, body, .. } => {
+            ConnectionEvent::Session => self.established(connection, now, history),
+            ConnectionEvent::Reply { zxid, err, body, .. } => {
                 let Some((called, request)) = self.in_flight.pop_front() else {
                     return Err("reply to a request that was not sent".into());
                 };
@@ -294,7 +294,7 @@ impl SessionHandler for Client {
                 self.learn(&request, err, &response);
                 self.note(called, request, Some((now, zxid, err, response)), history);
             }
-            Arrived::Event { zxid, event } => {
+            ConnectionEvent::Event { zxid, event } => {
                 let (path, kind) = (event.path.into_owned(), event.kind);
                 if kind != WatcherEvent::CHILDREN_CHANGED {
                     self.watches.remove(&(path.clone(), false));
@@ -305,12 +305,12 @@ impl SessionHandler for Client {
                 history.note(Entry::Event { client: self.number, session: self.session, at: now, zxid, kind, path });
             }
             // Events may still arrive.
-            Arrived::SessionClosed { zxid } => {
+            ConnectionEvent::SessionClosed { zxid } => {
                 if let Some((called, request)) = self.in_flight.pop_front() {
                     self.note(called, request, Some((now, zxid, 0, OpResponse::Nothing)), history);
                 }
             }
-            Arrived::Pong { .. } => {}
+            ConnectionEvent::Pong { .. } => {}
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use crate::links::Links;
 use crate::links::credentials::{AddressCheck, AdmissionRules, Credentials};
-use crate::links::identity::{Greeted, Mismatch, Origin};
+use crate::links::identity::{AcceptedPeer, Mismatch, Origin};
 use crate::links::link::{End, Link, Stage};
 use crate::links::lookups::Lookup;
 use crate::tls::{TlsConfig, TlsEndpoint};
@@ -139,7 +139,7 @@ impl Links {
     }
 
     /// Ends the handshake of a peer that has presented all its credentials, or waits for DNS.
-    pub(crate) fn admit(&self, link: &Rc<Link>, greeted: Greeted) {
+    pub(crate) fn admit(&self, link: &Rc<Link>, greeted: AcceptedPeer) {
         let has_login = link.origin == Origin::Accepted && link.login.borrow().is_some();
         match self.is_admitted(link, greeted.peer) {
             Ok(true) => {

@@ -86,7 +86,7 @@ pub(crate) struct Greeting {
 
 /// Fault of bytes that are not a greeting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum NoGreeting {
+pub(crate) enum GreetingError {
     Magic,
     Checksum,
 }
@@ -110,12 +110,12 @@ impl Greeting {
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8; GREETING_BYTES]) -> Result<Greeting, NoGreeting> {
+    pub(crate) fn decode(bytes: &[u8; GREETING_BYTES]) -> Result<Greeting, GreetingError> {
         if !begins_well(bytes) {
-            return Err(NoGreeting::Magic);
+            return Err(GreetingError::Magic);
         }
         if crc32c(&bytes[..SUMMED_BYTES]) != u32::from_le_bytes(part(bytes, 60)) {
-            return Err(NoGreeting::Checksum);
+            return Err(GreetingError::Checksum);
         }
         Ok(Greeting {
             refusal: bytes[6],
@@ -365,14 +365,9 @@ mod tests {
         assert_ne!(Ensemble::new(&name), Ensemble::new(&name[1..]));
         assert_eq!(Ensemble::new("\u{1}é").shown(), "\\x01\\xc3\\xa9");
     }
-}
-
-#[cfg(test)]
-mod envelope_tests {
-    use super::*;
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_of_an_envelope_is_noticed() {
         let (head, tail) = (*b"head", *b"some tail");
         let sealed = Envelope::seal(&head, tail.len(), Some(tail_sum(&tail)));
         let whole = [&sealed[..], &head, &tail].concat();

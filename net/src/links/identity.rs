@@ -3,7 +3,7 @@
 
 use crate::links::Links;
 use crate::links::config::Entry;
-use crate::links::greeting::{Ensemble, GREETING_BYTES, Greeting, NoGreeting, VERSIONS};
+use crate::links::greeting::{Ensemble, GREETING_BYTES, Greeting, GreetingError, VERSIONS};
 use crate::links::link::Link;
 use ringkeeper_protocol::ids::ServerId;
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub(crate) enum Origin {
 
 /// Peer whose greeting was accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Greeted {
+pub(crate) struct AcceptedPeer {
     pub(crate) peer: ServerId,
     /// Port on which it listens; 0 if it does not say.
     pub(crate) port: u16,
@@ -285,14 +285,14 @@ impl Identity {
         bytes: &[u8; GREETING_BYTES],
         origin: Origin,
         may_connect: impl Fn(ServerId, u64) -> Result<(), Mismatch>,
-    ) -> Result<Greeted, (Mismatch, Option<ServerId>)> {
+    ) -> Result<AcceptedPeer, (Mismatch, Option<ServerId>)> {
         let greeting = Greeting::decode(bytes).map_err(|none| match none {
-            NoGreeting::Magic => (stranger(bytes), None),
-            NoGreeting::Checksum => (Mismatch::Checksum, None),
+            GreetingError::Magic => (stranger(bytes), None),
+            GreetingError::Checksum => (Mismatch::Checksum, None),
         })?;
         let version = self.check(&greeting, origin, may_connect).map_err(|why| (why, Some(greeting.sender)))?;
         let Greeting { sender: peer, port, incarnation, logs_in, .. } = greeting;
-        Ok(Greeted { peer, port, incarnation, version, logs_in })
+        Ok(AcceptedPeer { peer, port, incarnation, version, logs_in })
     }
 
     /// The checks are in the order of their use to the operator: another ensemble explains a wrong id, and not the
@@ -359,10 +359,10 @@ const MAX_STRANGERS: usize = 8;
 /// merely away is no contradiction. An operator who asks why there is no leader is shown them, for as long as they
 /// occur.
 #[derive(Default)]
-pub(crate) struct Contradictions(BTreeMap<With, (Instant, String)>);
+pub(crate) struct Contradictions(BTreeMap<ContradictionSource, (Instant, String)>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum With {
+enum ContradictionSource {
     /// A server of the list.
     Peer(ServerId),
     /// Connections from this address.
@@ -370,9 +370,9 @@ enum With {
 }
 
 impl Contradictions {
-    fn note(&mut self, with: With, what: String, now: Instant) {
+    fn note(&mut self, with: ContradictionSource, what: String, now: Instant) {
         self.0.retain(|_, (since, _)| now.saturating_duration_since(*since) < LASTS);
-        let is_stranger = |with: &With| matches!(with, With::Stranger(_));
+        let is_stranger = |with: &ContradictionSource| matches!(with, ContradictionSource::Stranger(_));
         if is_stranger(&with)
             && !self.0.contains_key(&with)
             && self.0.keys().filter(|w| is_stranger(w)).count() >= MAX_STRANGERS
@@ -384,7 +384,7 @@ impl Contradictions {
 
     /// Removes the contradiction with a peer that has a link now, or another entry in the list.
     pub(crate) fn settled(&mut self, peer: ServerId) {
-        self.0.remove(&With::Peer(peer));
+        self.0.remove(&ContradictionSource::Peer(peer));
     }
 }
 
@@ -404,9 +404,11 @@ impl Links {
     pub(crate) fn note(&self, link: &Link, mismatch: &Mismatch) {
         let remote = link.remote;
         let (with, what) = match link.origin {
-            Origin::Dialled(server) => (With::Peer(server), format!("server {} at {remote}: {mismatch}", server.0)),
+            Origin::Dialled(server) => {
+                (ContradictionSource::Peer(server), format!("server {} at {remote}: {mismatch}", server.0))
+            }
             _ if mismatch.is_of_a_server() => {
-                (With::Stranger(remote.ip()), format!("connection from {}: {mismatch}", remote.ip()))
+                (ContradictionSource::Stranger(remote.ip()), format!("connection from {}: {mismatch}", remote.ip()))
             }
             _ => return,
         };
@@ -422,7 +424,7 @@ mod tests {
         Identity { own: ServerId(own), port: 2888, incarnation: u64::from(own) * 11, ensemble: Ensemble::new(ensemble) }
     }
 
-    fn judge(bytes: &[u8; GREETING_BYTES], origin: Origin) -> Result<Greeted, Mismatch> {
+    fn judge(bytes: &[u8; GREETING_BYTES], origin: Origin) -> Result<AcceptedPeer, Mismatch> {
         let may_connect = |id: ServerId, _| match id.0 {
             9 => Err(Mismatch::Unknown(9)),
             1 => Err(Mismatch::Asks(1)),
@@ -437,9 +439,9 @@ mod tests {
 
     #[test]
     fn a_peer_is_welcome() {
-        let three = Greeted { peer: ServerId(3), port: 2888, incarnation: 33, version: 6, logs_in: false };
+        let three = AcceptedPeer { peer: ServerId(3), port: 2888, incarnation: 33, version: 6, logs_in: false };
         assert_eq!(judge(&from(3, "a", 2, 0), Origin::Accepted), Ok(three));
-        let one = Greeted { peer: ServerId(1), port: 2888, incarnation: 11, version: 6, logs_in: false };
+        let one = AcceptedPeer { peer: ServerId(1), port: 2888, incarnation: 11, version: 6, logs_in: false };
         assert_eq!(judge(&from(1, "a", 2, 0), Origin::Dialled(ServerId(1))), Ok(one));
     }
 
@@ -498,24 +500,19 @@ mod tests {
         assert_eq!(with(0, 0), Err(Mismatch::Versions { min: 0, max: 0 }));
         assert_eq!(with(2, 1), Err(Mismatch::Versions { min: 2, max: 1 }));
     }
-}
-
-#[cfg(test)]
-mod contradictions_tests {
-    use super::*;
 
     #[test]
     fn what_is_over_is_forgotten_and_strangers_are_few() {
         let (mut all, now) = (Contradictions::default(), Instant::now());
-        let stranger = |n: u8| With::Stranger(IpAddr::from([10, 0, 0, n]));
+        let stranger = |n: u8| ContradictionSource::Stranger(IpAddr::from([10, 0, 0, n]));
         (0..20).for_each(|n| all.note(stranger(n), "strange".to_owned(), now));
-        all.note(With::Peer(ServerId(3)), "odd".to_owned(), now);
+        all.note(ContradictionSource::Peer(ServerId(3)), "odd".to_owned(), now);
         assert_eq!(all.0.len(), MAX_STRANGERS + 1);
         all.note(stranger(0), "stranger".to_owned(), now);
         assert_eq!(all.0[&stranger(0)].1, "stranger", "the newest counts");
         all.settled(ServerId(3));
         assert_eq!(all.0.len(), MAX_STRANGERS);
-        all.note(With::Peer(ServerId(1)), "odd".to_owned(), now + LASTS);
-        assert_eq!(all.0.keys().copied().collect::<Vec<_>>(), [With::Peer(ServerId(1))]);
+        all.note(ContradictionSource::Peer(ServerId(1)), "odd".to_owned(), now + LASTS);
+        assert_eq!(all.0.keys().copied().collect::<Vec<_>>(), [ContradictionSource::Peer(ServerId(1))]);
     }
 }

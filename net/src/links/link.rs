@@ -3,7 +3,7 @@
 use crate::links::credentials::Credentials;
 use crate::links::greeting::{GREETING_BYTES, LinkDown};
 use crate::links::hints::Hint;
-use crate::links::identity::{Greeted, Mismatch, Origin};
+use crate::links::identity::{AcceptedPeer, Mismatch, Origin};
 use crate::links::inbound::Inbound;
 use crate::links::login::Login;
 use crate::links::outbound::{Sender, send_output};
@@ -82,12 +82,12 @@ pub(crate) struct Link {
     pub(crate) hints_sent: RefCell<Vec<Hint>>,
     /// Deadline of the current stage, if it is not `Up`.
     pub(crate) deadline: Cell<Instant>,
-    pub(crate) greeting: RefCell<GreetingIn>,
+    pub(crate) greeting: RefCell<PartialGreeting>,
     /// State of the login, if the connection needs one and has reached it.
     pub(crate) login: RefCell<Option<Login>>,
     pub(crate) credentials: RefCell<Credentials>,
     /// The peer's greeting, once the connection has reached [`Stage::Resolving`].
-    pub(crate) unresolved: Cell<Option<Greeted>>,
+    pub(crate) unresolved: Cell<Option<AcceptedPeer>>,
     pub(crate) inbound: RefCell<Inbound>,
     /// Dropped before `stream` closes the socket.
     pub(crate) ring: Option<RingSocket>,
@@ -111,12 +111,12 @@ pub(crate) struct Link {
 }
 
 /// Received part of the other side's greeting.
-pub(crate) struct GreetingIn {
+pub(crate) struct PartialGreeting {
     pub(crate) bytes: [u8; GREETING_BYTES],
     pub(crate) len: usize,
 }
 
-impl GreetingIn {
+impl PartialGreeting {
     /// Moves the bytes of the greeting from the chunk. Returns the part received so far.
     pub(crate) fn complete(&mut self, chunk: &mut &[u8]) -> &[u8] {
         let take = (GREETING_BYTES - self.len).min(chunk.len());
@@ -140,7 +140,7 @@ impl Link {
             hints_received: RefCell::default(),
             hints_sent: RefCell::default(),
             deadline: Cell::new(deadline),
-            greeting: RefCell::new(GreetingIn { bytes: [0; GREETING_BYTES], len: 0 }),
+            greeting: RefCell::new(PartialGreeting { bytes: [0; GREETING_BYTES], len: 0 }),
             login: RefCell::default(),
             credentials: RefCell::default(),
             unresolved: Cell::default(),

@@ -15,7 +15,7 @@
 
 use crate::links::Links;
 use crate::links::greeting::GREETING_BYTES;
-use crate::links::identity::{Greeted, Mismatch, Origin};
+use crate::links::identity::{AcceptedPeer, Mismatch, Origin};
 use crate::links::link::{End, Link, Stage};
 use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
@@ -70,7 +70,7 @@ pub struct LinkSasl {
 
 /// One connection's login.
 pub(crate) struct Login {
-    pub(crate) greeted: Greeted,
+    pub(crate) greeted: AcceptedPeer,
     side: Side,
     /// Received part of an incomplete frame.
     received: Vec<u8>,
@@ -86,28 +86,28 @@ enum Side {
 }
 
 /// Token that a thread has made.
-pub(crate) struct Said {
+pub(crate) struct GeneratedToken {
     link: u64,
     initiator: Box<dyn Initiator>,
     token: Result<Vec<u8>, String>,
 }
 
 /// Results on their way from the threads to the executor.
-pub(crate) struct Answers {
-    done: SegQueue<Said>,
+pub(crate) struct TokenResults {
+    done: SegQueue<GeneratedToken>,
     waker: Arc<ThreadWaker>,
 }
 
-impl Answers {
-    pub(crate) fn new(waker: Arc<ThreadWaker>) -> Arc<Answers> {
-        Arc::new(Answers { done: SegQueue::new(), waker })
+impl TokenResults {
+    pub(crate) fn new(waker: Arc<ThreadWaker>) -> Arc<TokenResults> {
+        Arc::new(TokenResults { done: SegQueue::new(), waker })
     }
 
     fn find(self: &Arc<Self>, link: u64, mut initiator: Box<dyn Initiator>, token: Vec<u8>) -> std::io::Result<()> {
         let answers = Arc::clone(self);
         let work = move || {
             let token = initiator.answer(&token);
-            answers.done.push(Said { link, initiator, token });
+            answers.done.push(GeneratedToken { link, initiator, token });
             answers.waker.wake();
         };
         ringkeeper_runtime::spawn_thread("login", work).map(drop)
@@ -138,7 +138,7 @@ impl Links {
     }
 
     /// Begins the login, after both greetings.
-    pub(crate) fn begin_login(&self, link: &Rc<Link>, greeted: Greeted) {
+    pub(crate) fn begin_login(&self, link: &Rc<Link>, greeted: AcceptedPeer) {
         let Some(sasl) = &self.sasl else { return };
         link.advance(Stage::LoggingIn);
         link.deadline.set(Instant::now() + LOGIN_TIMEOUT);
@@ -209,7 +209,7 @@ impl Links {
         }
     }
 
-    fn tell_verdict(&self, link: &Rc<Link>, greeted: Greeted, judged: Result<Answer, String>) {
+    fn tell_verdict(&self, link: &Rc<Link>, greeted: AcceptedPeer, judged: Result<Answer, String>) {
         let (token, principal) = match judged {
             Ok(Answer { token, principal }) => (token.unwrap_or_default(), principal),
             Err(why) => return self.reject_login(link, Mismatch::Login(why)),
@@ -265,7 +265,7 @@ impl Links {
 
     /// Sends the tokens that threads have made.
     pub(crate) fn take_answers(&self) {
-        while let Some(Said { link, initiator, token }) = self.answers.done.pop() {
+        while let Some(GeneratedToken { link, initiator, token }) = self.answers.done.pop() {
             // The connection may have ended meanwhile.
             let Some(link) = self.table.borrow().get(&link).cloned().filter(|link| link.stage() == Stage::LoggingIn)
             else {

@@ -105,7 +105,7 @@ impl Links {
         };
         let may = match peer.up.get().filter(|_| peer.link.borrow().is_some()) {
             _ if id > self.identity.own => true,
-            // Another process has the link: see `rivals.rs`.
+            // Another process has the link: see `duplicate_ids.rs`.
             Some(up) => up.incarnation != incarnation,
             None => !self.table.borrow().values().any(is_promising),
         };

@@ -23,6 +23,7 @@ mod config;
 mod credentials;
 mod dialler;
 mod discovery;
+mod duplicate_ids;
 mod greeting;
 mod hints;
 mod identity;
@@ -33,7 +34,6 @@ mod lookups;
 mod members;
 mod outbound;
 mod receiving;
-mod rivals;
 mod stream;
 mod timer;
 
@@ -54,7 +54,7 @@ use crate::links::greeting::{Ensemble, UNSUMMED_SINCE_VERSION, tail_sum};
 use crate::links::identity::{Contradictions, Identity, Mismatch, Origin};
 use crate::links::inbound::Port;
 use crate::links::link::{End, Link, Stage};
-use crate::links::login::Answers;
+use crate::links::login::TokenResults;
 use crate::links::lookups::Lookups;
 use crate::links::outbound::Outbound;
 use crate::links::timer::Timer;
@@ -97,7 +97,7 @@ pub struct Links {
     pub(crate) tls: Option<LinkTls>,
     /// `None`: servers do not log in to each other.
     pub(crate) sasl: Option<LinkSasl>,
-    pub(crate) answers: Arc<Answers>,
+    pub(crate) answers: Arc<TokenResults>,
     pub(crate) admission: RefCell<Option<Admission>>,
     pub(crate) lookups: RefCell<Lookups>,
     /// Limits the warnings about admitted peers.
@@ -169,7 +169,7 @@ impl Links {
             scratch: RefCell::new(vec![0; SCRATCH_BYTES]),
             tls,
             sasl,
-            answers: Answers::new(Arc::clone(&waker)),
+            answers: TokenResults::new(Arc::clone(&waker)),
             admission: RefCell::default(),
             lookups: RefCell::new(Lookups::new(Arc::clone(&waker))),
             admitted: RefCell::default(),

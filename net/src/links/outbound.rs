@@ -58,19 +58,19 @@ pub(crate) struct Sender<'a> {
     pub(crate) ring: Option<&'a RingSocket>,
 }
 
-enum Piece {
+enum Chunk {
     /// Envelopes and heads, and short tails.
     Own(Vec<u8>),
     Tail(Tail),
     Part(SharedBytes),
 }
 
-impl Piece {
+impl Chunk {
     fn bytes(&self) -> &[u8] {
         match self {
-            Piece::Own(bytes) => bytes,
-            Piece::Tail(tail) => tail.as_bytes(),
-            Piece::Part(bytes) => bytes,
+            Chunk::Own(bytes) => bytes,
+            Chunk::Tail(tail) => tail.as_bytes(),
+            Chunk::Part(bytes) => bytes,
         }
     }
 }
@@ -78,7 +78,7 @@ impl Piece {
 /// The unsent output of one link.
 #[derive(Default)]
 pub(crate) struct Outbound {
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<Chunk>,
     /// Number of leading bytes of the first piece already sent.
     sent: usize,
     len: usize,
@@ -109,7 +109,7 @@ impl Outbound {
         if bulk.len() <= COPIED_TAIL {
             own.extend_from_slice(bulk);
         } else {
-            self.pieces.push_back(Piece::Tail(tail));
+            self.pieces.push_back(Chunk::Tail(tail));
         }
         self.len += len;
         len
@@ -124,7 +124,7 @@ impl Outbound {
             if part.len() <= COPIED_TAIL {
                 self.push_raw(part);
             } else {
-                self.pieces.push_back(Piece::Part(part.clone()));
+                self.pieces.push_back(Chunk::Part(part.clone()));
                 self.len += part.len();
             }
         }
@@ -178,7 +178,7 @@ impl Outbound {
             && self.sent >= first.bytes().len()
         {
             self.sent -= first.bytes().len();
-            if let Some(Piece::Own(mut memory)) = self.pieces.pop_front()
+            if let Some(Chunk::Own(mut memory)) = self.pieces.pop_front()
                 && memory.capacity() <= 2 * OWN_BYTES
             {
                 memory.clear();
@@ -189,12 +189,12 @@ impl Outbound {
 
     /// Returns the last piece if it can take more, or else a new one.
     fn own(&mut self) -> &mut Vec<u8> {
-        let fits = matches!(self.pieces.back(), Some(Piece::Own(bytes)) if bytes.len() < OWN_BYTES);
+        let fits = matches!(self.pieces.back(), Some(Chunk::Own(bytes)) if bytes.len() < OWN_BYTES);
         if !fits {
-            self.pieces.push_back(Piece::Own(std::mem::take(&mut self.spare)));
+            self.pieces.push_back(Chunk::Own(std::mem::take(&mut self.spare)));
         }
         match self.pieces.back_mut() {
-            Some(Piece::Own(bytes)) => bytes,
+            Some(Chunk::Own(bytes)) => bytes,
             _ => unreachable!("the last piece is an own one"),
         }
     }

@@ -4,7 +4,7 @@ use crate::links::Links;
 use crate::links::config::{Peer, UpLink};
 use crate::links::credentials::PeerCertificate;
 use crate::links::greeting::{GREETING_BYTES, LinkDown, begins_well};
-use crate::links::identity::{Greeted, Mismatch, Origin, stranger};
+use crate::links::identity::{AcceptedPeer, Mismatch, Origin, stranger};
 use crate::links::link::{End, Link, Stage};
 use crate::sockets::SCRATCH_BYTES;
 use crate::tls::{RECORD_BYTES, Session, TlsEndpoint, TlsRefusal, begins_tls, refused};
@@ -180,7 +180,7 @@ impl Links {
         };
         let judged = self.identity.judge(&bytes, link.origin, |id, incarnation| self.may_connect(id, incarnation));
         let judged = judged.and_then(|greeted| {
-            let checked = self.authenticate(link, greeted.peer).and_then(|()| self.check_rivals(link, &greeted));
+            let checked = self.authenticate(link, greeted.peer).and_then(|()| self.check_duplicate_id(link, &greeted));
             let checked = checked.and_then(|()| self.must_log_in(link.origin, greeted.logs_in));
             checked.map(|logs_in| (greeted, logs_in)).map_err(|mismatch| (mismatch, Some(greeted.peer)))
         });
@@ -213,11 +213,12 @@ impl Links {
     }
 
     /// Makes the connection the link to its peer, in place of an older one.
-    pub(crate) fn come_up(&self, link: &Rc<Link>, greeted: Greeted) {
+    pub(crate) fn come_up(&self, link: &Rc<Link>, greeted: AcceptedPeer) {
         // The list, or the state of this server's own attempt, may have changed during the login.
         if link.origin == Origin::Accepted
-            && let Err(mismatch) =
-                self.may_connect(greeted.peer, greeted.incarnation).and_then(|()| self.check_rivals(link, &greeted))
+            && let Err(mismatch) = self
+                .may_connect(greeted.peer, greeted.incarnation)
+                .and_then(|()| self.check_duplicate_id(link, &greeted))
         {
             return self.end(link, End::Refused(mismatch));
         }
@@ -246,7 +247,7 @@ impl Links {
         }
         peer.stays_away.set(false);
         self.contradictions.borrow_mut().settled(peer.id);
-        let Greeted { incarnation, version, port, .. } = greeted;
+        let AcceptedPeer { incarnation, version, port, .. } = greeted;
         link.peer_port.set(port);
         peer.up.set(Some(UpLink { since: Instant::now(), remote: link.remote, incarnation, version }));
         peer.connects.set(peer.connects.get() + 1);
@@ -263,7 +264,7 @@ impl Links {
     }
 
     /// Ends the present link of a peer that has made a new connection.
-    fn replace_older(&self, link: &Link, greeted: &Greeted) {
+    fn replace_older(&self, link: &Link, greeted: &AcceptedPeer) {
         let Some(peer) = self.peer(greeted.peer) else { return };
         let older = peer.link.borrow().clone();
         let Some(older) = older else { return };

@@ -25,7 +25,7 @@ pub fn certificate_is_for(certificate: &CertificateDer<'_>, hosts: &[String]) ->
 /// # Errors
 /// The names in the certificate, as text for the operator.
 pub(crate) fn is_for_one_of(certificate: &CertificateDer<'_>, names: &[ServerName<'_>]) -> Result<(), String> {
-    let Some(presented) = X509::read(certificate).map(|x509| Presented::of(&x509)) else {
+    let Some(presented) = X509::read(certificate).map(|x509| PresentedNames::of(&x509)) else {
         return Err("no readable name".to_owned());
     };
     match names.iter().any(|name| presented.includes(name)) {
@@ -38,15 +38,15 @@ pub(crate) fn is_for_one_of(certificate: &CertificateDer<'_>, names: &[ServerNam
 ///
 /// Source: ZooKeeper's `ZKHostnameVerifier` and Java's `HostnameChecker`. Where these differ, a name that either
 /// accepts is enough: many certificates of clusters were made for one of them and never checked by the other.
-struct Presented {
+struct PresentedNames {
     hosts: Vec<String>,
     addresses: Vec<IpAddr>,
     /// The common name, which counts where there are no alternative ones.
     common: Option<String>,
 }
 
-impl Presented {
-    fn of(x509: &X509<'_>) -> Presented {
+impl PresentedNames {
+    fn of(x509: &X509<'_>) -> PresentedNames {
         let (mut hosts, mut addresses) = (Vec::new(), Vec::new());
         for name in x509.alternative_names() {
             match name {
@@ -55,7 +55,7 @@ impl Presented {
                 _ => {}
             }
         }
-        Presented { hosts, addresses, common: x509.common_name() }
+        PresentedNames { hosts, addresses, common: x509.common_name() }
     }
 
     fn includes(&self, name: &ServerName<'_>) -> bool {
@@ -74,7 +74,7 @@ impl Presented {
     }
 }
 
-impl fmt::Display for Presented {
+impl fmt::Display for PresentedNames {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hosts = self.hosts.iter().map(|host| format!("DnsName({host:?})"));
         let addresses = self.addresses.iter().map(|address| format!("IpAddress({address})"));
@@ -111,14 +111,14 @@ fn stands_for(name: &str, host: &str) -> bool {
 }
 
 /// Returns the hosts that a certificate matches beyond its literal alternative names, as `GeneralName`s in DER. Name
-/// constraints must hold for them too, so this has to agree with [`Presented::includes`].
+/// constraints must hold for them too, so this has to agree with [`PresentedNames::includes`].
 ///
 /// `may_be_host`: the certificate may be matched with host names. If not, a common name without a dot is taken for a
 /// user name, as by OpenSSL.
 pub(super) fn implied_names(x509: &X509<'_>, may_be_host: bool) -> Vec<u8> {
     const DNS_NAME: u8 = 0x82;
     const IP_ADDRESS: u8 = 0x87;
-    let Presented { hosts, addresses, common } = Presented::of(x509);
+    let PresentedNames { hosts, addresses, common } = PresentedNames::of(x509);
     let common = common.filter(|_| hosts.is_empty()).unwrap_or_default();
     let common_address = common.parse::<IpAddr>().ok();
 

@@ -34,13 +34,13 @@ pub struct Revocations {
     wanted: Mutex<BTreeSet<String>>,
     /// Responders are asked, if certificates name them.
     with_responders: bool,
-    asked_about: Mutex<BTreeMap<Vec<u8>, AskedAbout>>,
+    tracked: Mutex<BTreeMap<Vec<u8>, TrackedCertificate>>,
 }
 
 /// A certificate that a responder is, or was, asked about.
 #[derive(Clone)]
-struct AskedAbout {
-    inquiry: OcspRequest,
+struct TrackedCertificate {
+    ocsp_request: OcspRequest,
     /// `None` until a responder has answered.
     status: Option<Status>,
     /// Time at which the certificate was last shown, in seconds since 1970.
@@ -59,17 +59,17 @@ impl Revocations {
         Revocations { with_responders, ..Revocations::default() }
     }
 
-    fn asked_about(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, AskedAbout>> {
-        self.asked_about.lock().unwrap_or_else(PoisonError::into_inner)
+    fn tracked(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, TrackedCertificate>> {
+        self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the inquiries that have no answer, or one that ends in less than `soon` seconds, about certificates that
+    /// Returns the OCSP requests that have no answer, or one that ends in less than `soon` seconds, about certificates that
     /// were shown lately.
-    pub fn inquiries(&self, now: u64, soon: u64) -> Vec<OcspRequest> {
-        let is_due = |one: &&AskedAbout| {
+    pub fn ocsp_requests(&self, now: u64, soon: u64) -> Vec<OcspRequest> {
+        let is_due = |one: &&TrackedCertificate| {
             one.status.is_none_or(|status| status.until <= now + soon) && now.saturating_sub(one.shown) < LATELY
         };
-        self.asked_about().values().filter(is_due).map(|one| one.inquiry.clone()).collect()
+        self.tracked().values().filter(is_due).map(|one| one.ocsp_request.clone()).collect()
     }
 
     /// Takes the answer of a responder.
@@ -78,13 +78,13 @@ impl Revocations {
     /// The reason why the answer cannot be used.
     pub fn answered(
         &self,
-        inquiry: &OcspRequest,
+        ocsp_request: &OcspRequest,
         answer: &[u8],
         now: u64,
         provider: &CryptoProvider,
     ) -> Result<(), String> {
-        let status = inquiry.judge(answer, now, &provider.signature_verification_algorithms)?;
-        if let Some(one) = self.asked_about().get_mut(&inquiry.name()) {
+        let status = ocsp_request.judge(answer, now, &provider.signature_verification_algorithms)?;
+        if let Some(one) = self.tracked().get_mut(&ocsp_request.name()) {
             // Requests have no nonce, so an earlier response can be replayed.
             if one.status.is_some_and(|known| known.supersedes(&status)) {
                 return Err("the OCSP response is older than the previous one".to_owned());
@@ -99,14 +99,14 @@ impl Revocations {
         if !self.with_responders {
             return None;
         }
-        let inquiry = OcspRequest::about(x509, &issuer.key)?;
-        let name = inquiry.name();
-        let mut all = self.asked_about();
+        let ocsp_request = OcspRequest::about(x509, &issuer.key)?;
+        let name = ocsp_request.name();
+        let mut all = self.tracked();
         if all.len() >= MAX_ASKED_ABOUT && !all.contains_key(&name) {
             let oldest = all.iter().min_by_key(|(_, one)| one.shown).map(|(name, _)| name.clone());
             oldest.and_then(|name| all.remove(&name));
         }
-        let one = all.entry(name).or_insert(AskedAbout { inquiry, status: None, shown: now });
+        let one = all.entry(name).or_insert(TrackedCertificate { ocsp_request, status: None, shown: now });
         one.shown = now;
         // A revocation holds until a newer response lifts it.
         one.status.filter(|status| status.is_revoked || status.until > now).map(|status| status.is_revoked)
@@ -139,8 +139,8 @@ impl Revocations {
     /// Takes over the downloaded lists and the OCSP responses of `others`. The lists of its file are not taken over.
     pub fn take_over(&self, others: &Revocations) {
         if self.with_responders {
-            let asked_about = others.asked_about().clone();
-            self.asked_about().extend(asked_about);
+            let tracked = others.tracked().clone();
+            self.tracked().extend(tracked);
         }
         self.lists.take_over(&others.lists);
     }

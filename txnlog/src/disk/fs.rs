@@ -327,7 +327,7 @@ impl DiskFile for FsFile {
 }
 
 /// A read that fails is tried again after these pauses, for each file: the path to the storage may come back, and an
-/// error is no proof of damage. A longer outage fails the read, and takes a restart of the server.
+/// error is no proof of corruption. A longer outage fails the read, and takes a restart of the server.
 const PAUSES: [Duration; 4] =
     [Duration::from_millis(30), Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(1)];
 

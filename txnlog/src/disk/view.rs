@@ -23,7 +23,7 @@ impl ViewDisk {
         Arc::new(ViewDisk { dir: dir.into(), with_put_aside: false })
     }
 
-    /// Like [`new`](Self::new), but shows the directory as it was before its server gave up damaged files.
+    /// Like [`new`](Self::new), but shows the directory as it was before its server gave up corrupt files.
     pub fn before_repair(dir: impl Into<PathBuf>) -> Arc<ViewDisk> {
         Arc::new(ViewDisk { dir: dir.into(), with_put_aside: true })
     }

@@ -7,12 +7,12 @@ mod uring;
 pub use sim::{SimDevice, Waiting};
 pub use uring::UringDevice;
 
+use crate::bug::{Bug, InjectedBug};
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, FsDisk};
-use crate::epochs::{Epochs, NotSaved};
+use crate::epochs::{Epochs, SaveError};
 use crate::format::{BlockBuf, segment_name};
 use crate::inventory::Found;
-use crate::planted::{Defects, Planted};
 use crate::reader::{ReadOutcome, ReadTicket};
 use crate::segment::{self, Pacer, sync_file};
 use crate::snapshot::task::SnapshotEnd;
@@ -56,12 +56,12 @@ struct Files {
     disk: Arc<dyn Disk>,
     open: BTreeMap<u64, Arc<dyn DiskFile>>,
     buf: BlockBuf,
-    defects: Defects,
+    bug: InjectedBug,
 }
 
 impl Files {
-    fn new(disk: Arc<dyn Disk>, defects: Defects) -> Files {
-        Files { disk, open: BTreeMap::new(), buf: BlockBuf::new(), defects }
+    fn new(disk: Arc<dyn Disk>, bug: InjectedBug) -> Files {
+        Files { disk, open: BTreeMap::new(), buf: BlockBuf::new(), bug }
     }
 
     /// `pace` is told the bytes that a segment's making has just written, and may take its time.
@@ -73,11 +73,11 @@ impl Files {
             }
             LogOp::Sync { id, segment } => Done::Sync { id, result: self.sync(segment).map_err(|e| e.to_string()) },
             LogOp::Prepare(op) => {
-                let result = segment::prepare(&*self.disk, &op, self.defects, pace).map(drop);
+                let result = segment::prepare(&*self.disk, &op, self.bug, pace).map(drop);
                 Done::Prepared { segment: op.segment, result }
             }
             LogOp::Delete { segment } => {
-                let result = segment::delete(&*self.disk, segment, self.defects).map_err(|e| e.to_string());
+                let result = segment::delete(&*self.disk, segment, self.bug).map_err(|e| e.to_string());
                 Done::Deleted { segment, result }
             }
         }
@@ -96,7 +96,7 @@ impl Files {
     fn write(&mut self, op: &WriteOp) -> io::Result<()> {
         let file = match self.file(op.segment) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && op.is_first() => {
-                let file = segment::make_again(&*self.disk, op, self.defects)?;
+                let file = segment::make_again(&*self.disk, op, self.bug)?;
                 self.open.insert(op.segment, Arc::clone(&file));
                 file
             }
@@ -111,8 +111,8 @@ impl Files {
     }
 
     fn sync(&mut self, segment: u64) -> io::Result<()> {
-        let result = self.file(segment).and_then(|file| sync_file(&*file, self.defects));
-        if self.defects.has(Planted::SyncErrorIgnored) { Ok(()) } else { result }
+        let result = self.file(segment).and_then(|file| sync_file(&*file, self.bug));
+        if self.bug.has(Bug::SyncErrorIgnored) { Ok(()) } else { result }
     }
 
     /// Returns the answer to a write. A write that had no room is repeated as a whole, through a newly opened file,
@@ -179,7 +179,7 @@ struct Preparer {
 
 impl Preparer {
     fn start(disk: Arc<dyn Disk>, config: &LogConfig, completions: Arc<Completions>) -> io::Result<Preparer> {
-        let (rate, mut files) = (config.prepare_rate, Files::new(disk, config.defects));
+        let (rate, mut files) = (config.prepare_rate, Files::new(disk, config.bug));
         let hurry = Arc::new(AtomicBool::new(false));
         let is_urgent = Arc::clone(&hurry);
         let thread = Worker::start("log-prepare", move |op| {
@@ -223,7 +223,7 @@ pub struct ThreadDevice {
 impl ThreadDevice {
     /// Starts the log thread and the one that prepares segments.
     pub fn start(disk: Arc<dyn Disk>, config: &LogConfig, completions: Arc<Completions>) -> io::Result<ThreadDevice> {
-        let (mut files, answers) = (Files::new(Arc::clone(&disk), config.defects), Arc::clone(&completions));
+        let (mut files, answers) = (Files::new(Arc::clone(&disk), config.bug), Arc::clone(&completions));
         let sync_delay = config.sync_delay;
         let log = Worker::start("log", move |op| {
             let syncs = matches!(op, LogOp::Sync { .. } | LogOp::Write(WriteOp { sync: true, .. }));
@@ -258,7 +258,7 @@ pub enum Completion {
     /// A request of the log's writer.
     Log(Done),
     /// The epoch record was replaced, or not.
-    Epochs(Epochs, Result<(), NotSaved>),
+    Epochs(Epochs, Result<(), SaveError>),
     /// A snapshot has its name, or failed.
     Snapshot(SnapshotEnd),
     /// The record of the log's segments was replaced.

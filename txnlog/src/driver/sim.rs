@@ -3,9 +3,9 @@
 
 use super::{Completion, Completions, Files, LogDevice};
 use crate::background::{Background, Job, Step};
+use crate::bug::InjectedBug;
 use crate::disk::Disk;
 use crate::format::BatchHeader;
-use crate::planted::Defects;
 use crate::writer::{Done, LogOp, WriteOp};
 use std::collections::VecDeque;
 use std::io;
@@ -65,8 +65,8 @@ impl Running {
 }
 
 impl SimDevice {
-    pub fn new(disk: Arc<dyn Disk>, defects: Defects, completions: Arc<Completions>) -> SimDevice {
-        let (files, queues) = (Files::new(disk, defects), <[VecDeque<LogOp>; 2]>::default());
+    pub fn new(disk: Arc<dyn Disk>, bug: InjectedBug, completions: Arc<Completions>) -> SimDevice {
+        let (files, queues) = (Files::new(disk, bug), <[VecDeque<LogOp>; 2]>::default());
         let inner = Inner { completions, files, writes: Vec::new(), queues, jobs: Vec::new() };
         SimDevice { inner: Arc::new(Mutex::new(inner)) }
     }

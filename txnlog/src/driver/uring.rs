@@ -5,11 +5,11 @@
 //! worker thread.
 
 use super::{Completion, Completions, LogDevice, Preparer};
+use crate::bug::InjectedBug;
 use crate::config::{DriverKind, Durability, LogConfig};
 use crate::disk::FsDisk;
 use crate::error::{Attempt, OpenError};
 use crate::format::{BlockBuf, segment_name};
-use crate::planted::Defects;
 use crate::segment;
 use crate::writer::{Done, LogOp, WriteError, WriteOp};
 use io_uring::{IoUring, opcode, squeue, types};
@@ -51,7 +51,7 @@ pub struct UringDevice {
     /// Writes are synchronous: one that has ended is durable.
     dsync: bool,
     files: BTreeMap<u64, Rc<File>>,
-    defects: Defects,
+    bug: InjectedBug,
     completions: Arc<Completions>,
     ring: Rc<RefCell<Ring>>,
     preparer: Preparer,
@@ -101,7 +101,7 @@ impl UringDevice {
             dsync: wants_dsync && disk.synchronous_writes(),
             disk,
             files: BTreeMap::from([(current, Rc::new(file))]),
-            defects: config.defects,
+            bug: config.bug,
             completions,
             ring,
             preparer: preparer.attempt(|| "starting a thread".into())?,
@@ -121,7 +121,7 @@ impl UringDevice {
     /// Makes the segment again if it was removed since it was opened. Its first batch must not go into a file without a name.
     fn ensure_named(&mut self, op: &WriteOp) -> io::Result<()> {
         if self.file(op.segment).metadata()?.nlink() == 0 {
-            segment::make_again(&*self.disk, op, self.defects)?;
+            segment::make_again(&*self.disk, op, self.bug)?;
             let file = self.disk.open_file(&segment_name(op.segment))?;
             self.files.insert(op.segment, Rc::new(file));
         }

@@ -3,7 +3,7 @@
 use super::{Log, LogEvent};
 use crate::background::Job;
 use crate::driver::Completion;
-use crate::inventory::{self, Entered, Found};
+use crate::inventory::{self, EnteredSegment, Found};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(super) struct Files {
     /// The log's newest segments, as the data directory names them.
-    entered: Vec<Entered>,
+    entered: Vec<EnteredSegment>,
     /// Number of the last segment in that record, or in the one that is being written.
     named: u64,
     recording: bool,
@@ -25,7 +25,7 @@ pub(super) struct Files {
 }
 
 impl Files {
-    pub(super) fn new(entered: Vec<Entered>, now: Instant) -> Files {
+    pub(super) fn new(entered: Vec<EnteredSegment>, now: Instant) -> Files {
         Files { entered, look_at: now, ..Files::default() }
     }
 

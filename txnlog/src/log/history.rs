@@ -6,7 +6,7 @@ use crate::background::Job;
 use crate::driver::Completion;
 use crate::error::{Attempt, LogFailed, OpenError};
 use crate::segment::sync_dir;
-use crate::snapshot::task::{self, Making, SnapshotEnd, SnapshotTask};
+use crate::snapshot::task::{self, SnapshotEnd, SnapshotJob, SnapshotTask};
 use crate::snapshot::{Origin, SnapshotHead, snapshot_name};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
@@ -81,7 +81,7 @@ impl Log {
             data.remove(&name).attempt(|| format!("removing {}", data.describe(&name)))?;
         }
         if !void.is_empty() {
-            sync_dir(data, self.log_config.defects).attempt(|| format!("syncing {}", data.describe("")))?;
+            sync_dir(data, self.log_config.bug).attempt(|| format!("syncing {}", data.describe("")))?;
         }
         self.snapshots.retain(|&z| z <= to);
         self.generation += 1;
@@ -121,7 +121,7 @@ impl Log {
         if snapshot.task.is_some() || snapshot.finished || !(local || self.writer.is_still()) {
             return Ok(());
         }
-        let making = Making {
+        let making = SnapshotJob {
             disk: Arc::clone(&self.dirs.data),
             head: snapshot.head,
             origin: snapshot.origin,
@@ -245,12 +245,12 @@ impl Log {
         let plan = task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
         self.snapshots.retain(|z| !plan.snapshots.contains(z));
         self.purging = Some(zxid);
-        let (disk, defects) = (Arc::clone(&self.dirs.data), self.log_config.defects);
+        let (disk, bug) = (Arc::clone(&self.dirs.data), self.log_config.bug);
         let kept = self.snapshots.clone();
         let (log, has_space) = (Arc::clone(&self.dirs.log), Arc::clone(&self.retention.has_space));
         let job = Job::once("purge", Arc::clone(&self.completions), move || {
             has_space.store(disk.is_half_free() && log.is_half_free(), Ordering::Relaxed);
-            Completion::Purged(task::purge(&*disk, &kept, defects).map_err(|e| e.to_string()))
+            Completion::Purged(task::purge(&*disk, &kept, bug).map_err(|e| e.to_string()))
         });
         if let Err(e) = self.background.start(job) {
             self.completions.push(Completion::Purged(Err(format!("starting a thread: {e}"))));

@@ -31,7 +31,7 @@ use crate::background::{Background, Job, Threads};
 use crate::config::{DriverKind, LogConfig, SnapshotConfig};
 use crate::disk::FsDisk;
 use crate::driver::{self, Completion, Completions, LogDevice, SimDevice, ThreadDevice, UringDevice};
-use crate::epochs::{self, Epochs, NotSaved};
+use crate::epochs::{self, Epochs, SaveError};
 use crate::error::{Attempt, LogFailed, OpenError};
 use crate::format::segment_name;
 use crate::reader::{LogReader, ReadOutcome, ReadTicket, Reading};
@@ -128,7 +128,7 @@ impl Log {
     pub fn simulated(mut recovery: Recovery, salt: u64, now: Instant) -> Result<(Log, SimDevice), OpenError> {
         let repaired = recovery.repair(salt)?;
         let completions = Arc::new(Completions::default());
-        let device = SimDevice::new(recovery.log_disk(), recovery.log_config().defects, Arc::clone(&completions));
+        let device = SimDevice::new(recovery.log_disk(), recovery.log_config().bug, Arc::clone(&completions));
         let (own, background) = (Box::new(device.clone()), Box::new(device.clone()));
         Ok((Log::new(recovery, repaired, own, background, completions, salt, now), device))
     }
@@ -452,7 +452,7 @@ impl Log {
     fn start_reading(&self, ticket: ReadTicket, reader: &LogReader, after: Zxid, max_bytes: usize) -> ReadTicket {
         let mut reading = Reading {
             disk: Arc::clone(&self.dirs.log),
-            defects: self.log_config.defects,
+            bug: self.log_config.bug,
             ticket,
             reader: reader.clone(),
             log_generation: self.generation,
@@ -532,18 +532,24 @@ impl Log {
 
     fn start_saving(&mut self, epochs: Epochs) {
         self.saving.current = Some(epochs);
-        let (disk, defects) = (Arc::clone(&self.dirs.data), self.log_config.defects);
+        let (disk, bug) = (Arc::clone(&self.dirs.data), self.log_config.bug);
         let job = Job::once("epochs", Arc::clone(&self.completions), move || {
-            let result = epochs::save_described(&*disk, epochs, defects);
+            let result = epochs::save_described(&*disk, epochs, bug);
             Completion::Epochs(epochs, result)
         });
         if let Err(e) = self.background.start(job) {
-            let failed = NotSaved::Failed(format!("starting a thread: {e}"));
+            let failed = SaveError::Failed(format!("starting a thread: {e}"));
             self.completions.push(Completion::Epochs(epochs, Err(failed)));
         }
     }
 
-    fn epochs_ended(&mut self, now: Instant, epochs: Epochs, result: Result<(), NotSaved>, events: &mut Vec<LogEvent>) {
+    fn epochs_ended(
+        &mut self,
+        now: Instant,
+        epochs: Epochs,
+        result: Result<(), SaveError>,
+        events: &mut Vec<LogEvent>,
+    ) {
         match result {
             Ok(()) => {
                 self.epochs = epochs;
@@ -553,7 +559,7 @@ impl Log {
                     self.start_saving(next);
                 }
             }
-            Err(NotSaved::NoRoom(why)) => {
+            Err(SaveError::NoRoom(why)) => {
                 tracing::error!(
                     why,
                     "no disk space for the epoch record: this server cannot follow a new leader until space is \
@@ -561,7 +567,7 @@ impl Log {
                 );
                 self.saving.retry_at = Some(now.plus(self.log_config.retry_after));
             }
-            Err(NotSaved::Failed(error)) => {
+            Err(SaveError::Failed(error)) => {
                 self.fail(
                     LogFailed { what: "saving the epoch record".into(), error, durable: self.writer.durable() },
                     events,

@@ -7,7 +7,7 @@ use super::{Base, Outcome, Recovery};
 use crate::epochs::{self, EPOCHS, Epochs};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{segment_name, segment_tmp_name};
-use crate::inventory::{self, Entered};
+use crate::inventory::{self, EnteredSegment};
 use crate::snapshot::{snapshot_name, task};
 use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, Zxid};
@@ -17,9 +17,9 @@ use std::fmt;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Loss {
     pub log: Option<ShortLog>,
-    /// Damage to the epoch record.
+    /// Corruption of the epoch record.
     pub epochs: Option<Corruption>,
-    /// Damage that was passed over in order to save the rest; none at a start.
+    /// Corruption that was passed over in order to save the rest; none at a start.
     pub passed_over: Vec<String>,
 }
 
@@ -71,7 +71,7 @@ impl Recovery {
         let newest = self.segments.last().map_or(0, |segment| segment.sequence());
         // Earlier releases left a blank segment in the record when they had it made again, and could crash there.
         let is_being_made = |segment| self.dirs.log.open(&segment_tmp_name(segment)).is_ok();
-        let is_missing = |entered: &&Entered| entered.segment > newest && !is_being_made(entered.segment);
+        let is_missing = |entered: &&EnteredSegment| entered.segment > newest && !is_being_made(entered.segment);
         let missing = || self.entered.iter().filter(is_missing);
         let snapshot = Some(base.zxid).filter(|snapshot| *snapshot > ends_with);
         let (Some(first), Some(last)) = (missing().next(), missing().next_back()) else {
@@ -94,13 +94,13 @@ impl Recovery {
     pub fn go_on_without(self) -> Result<Epochs, OpenError> {
         let outcome = self.outcome.as_ref().expect("what is stored was read");
         let loss = outcome.summary.loss.as_ref().expect("something is lost");
-        let (data, defects) = (&*self.dirs.data, self.log_config.defects);
+        let (data, bug) = (&*self.dirs.data, self.log_config.bug);
         // First, since without the other steps the loss is found again.
         let epochs = self.epochs_after(loss, outcome.summary.last.epoch());
-        epochs::save(data, epochs, defects).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
+        epochs::save(data, epochs, bug).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
         if let Some(zxid) = loss.log.as_ref().and_then(|log| log.snapshot) {
             let next_batch = outcome.end.map_or(0, |(_, expected)| expected.sequence);
-            task::make_origin(data, &snapshot_name(zxid), next_batch, defects)?;
+            task::make_origin(data, &snapshot_name(zxid), next_batch, bug)?;
         }
         inventory::forget(data)?;
         Ok(epochs)

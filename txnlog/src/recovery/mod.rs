@@ -2,17 +2,17 @@
 //! makes the directories ready to be written.
 //!
 //! A torn tail is cut. Everything else that fails a check is [`Corruption`]: nothing that was acknowledged is ever
-//! dropped silently. A member of an ensemble can decide to give up the damaged part, and get it again from its peers:
+//! dropped silently. A member of an ensemble can decide to give up the corrupt part, and get it again from its peers:
 //! see [`Recovery::discard_after`] and [`start_over`].
 
-mod damage;
+mod corruption;
 mod loss;
 mod run;
 pub(crate) mod scan;
 
-pub use damage::{Damage, Repaired, start_over};
+pub use corruption::{CorruptRange, Repaired, start_over};
 pub use loss::{Loss, ShortLog};
-pub use run::{Behind, RecoveryDecision, Slot, decide};
+pub use run::{LaterEvidence, RecoveryDecision, Slot, decide};
 pub(crate) use scan::BatchFrames;
 
 use crate::config::{LogConfig, SnapshotConfig};
@@ -20,7 +20,7 @@ use crate::disk::Disk;
 use crate::epochs::{self, EPOCHS, Epochs};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader, BatchKind, segment_name};
-use crate::inventory::{self, Entered};
+use crate::inventory::{self, EnteredSegment};
 use crate::snapshot::{Origin, SnapshotHead, SnapshotReader, snapshot_zxid};
 use ringkeeper_protocol::frame::{Frame, FrameBatch};
 use ringkeeper_protocol::ids::Zxid;
@@ -43,7 +43,7 @@ impl Dirs {
     }
 }
 
-/// Receiver of the stored state, which it rebuilds. Errors are sentences: for a snapshot, they mean that it is damaged;
+/// Receiver of the stored state, which it rebuilds. Errors are sentences: for a snapshot, they mean that it is corrupt;
 /// for a transaction, that the server cannot start. A receiver that needs no state ignores the bytes of snapshots.
 pub trait Rebuild {
     /// A snapshot begins: forget everything given before.
@@ -106,32 +106,32 @@ enum Purpose {
     Start,
     /// Start of a server that has no peers.
     StartAlone,
-    /// To save the good part of damaged directories.
+    /// To save the good part of corrupt directories.
     Save,
 }
 
 /// Stored files of a server, opened and checked.
 pub struct Recovery {
     purpose: Purpose,
-    /// Damage that the reader of what can be saved has passed over.
+    /// Corruption that the reader of what can be saved has passed over.
     passed_over: Vec<String>,
     dirs: Dirs,
     log_config: LogConfig,
     snapshot_config: SnapshotConfig,
     epochs: Option<Epochs>,
-    /// Damage to the epoch record, in place of which `epochs` are those of its copy.
-    record_damage: Option<Corruption>,
+    /// Corruption of the epoch record, in place of which `epochs` are those of its copy.
+    record_corruption: Option<Corruption>,
     /// Segments that the data directory knows of, oldest first.
-    entered: Vec<Entered>,
+    entered: Vec<EnteredSegment>,
     segments: Vec<Segment>,
     snapshots: Vec<Candidate>,
     outcome: Option<Outcome>,
     /// Transactions that are not known to be committed.
     tail: Vec<Arc<FrameBatch>>,
-    damage: Option<Damage>,
+    corrupt_range: Option<CorruptRange>,
 }
 
-/// End of the log, and the damage found on the way to it.
+/// End of the log, and the corruption found on the way to it.
 #[derive(Clone, Default, Debug)]
 struct Outcome {
     summary: Summary,
@@ -141,7 +141,7 @@ struct Outcome {
     kind: BatchKind,
     /// An installed snapshot waits for the log to be restarted at it.
     restart_at: Option<Zxid>,
-    /// Files of snapshots that were found damaged.
+    /// Files of snapshots that were found corrupt.
     damaged: Vec<String>,
     /// Files of snapshots that could not be read.
     unreadable: Vec<String>,
@@ -161,8 +161,8 @@ impl Recovery {
         Recovery::open_for(Purpose::StartAlone, dirs, log, snapshot)
     }
 
-    /// Opens damaged directories to take out what can be saved: the newest good snapshot, and the log behind it up to
-    /// the first damage. [The loss](Summary::loss) names the damage that was passed over. The directories can then be
+    /// Opens corrupt directories to take out what can be saved: the newest good snapshot, and the log behind it up to
+    /// the first corruption. [The loss](Summary::loss) names the corruption that was passed over. The directories can then be
     /// read, and nothing else.
     pub fn open_to_save(dirs: Dirs) -> Result<Recovery, OpenError> {
         let mut recovery = Recovery::open_for(Purpose::Save, dirs, LogConfig::default(), SnapshotConfig::default())?;
@@ -184,8 +184,10 @@ impl Recovery {
 
     fn open_for(purpose: Purpose, dirs: Dirs, log: LogConfig, snapshot: SnapshotConfig) -> Result<Recovery, OpenError> {
         log.check().and_then(|()| snapshot.check()).map_err(OpenError::Config)?;
-        let (epochs, record_damage) = match epochs::load(&*dirs.data) {
-            Err(OpenError::Corrupt(damage)) if !damage.unreadable => (epochs::load_copy(&*dirs.data), Some(damage)),
+        let (epochs, record_corruption) = match epochs::load(&*dirs.data) {
+            Err(OpenError::Corrupt(corruption)) if !corruption.unreadable => {
+                (epochs::load_copy(&*dirs.data), Some(corruption))
+            }
             // Nothing is written before there is a record.
             Ok(None) => {
                 let copy = epochs::load_copy(&*dirs.data);
@@ -204,13 +206,13 @@ impl Recovery {
             log_config: log,
             snapshot_config: snapshot,
             epochs,
-            record_damage,
+            record_corruption,
             entered,
             segments,
             snapshots,
             outcome: None,
             tail: Vec::new(),
-            damage: None,
+            corrupt_range: None,
         };
         recovery.void_snapshots();
         recovery.do_without_record()?;
@@ -233,7 +235,7 @@ impl Recovery {
         Arc::clone(&self.dirs.log)
     }
 
-    pub(crate) fn into_parts(self) -> (Dirs, LogConfig, SnapshotConfig, Epochs, Vec<Entered>) {
+    pub(crate) fn into_parts(self) -> (Dirs, LogConfig, SnapshotConfig, Epochs, Vec<EnteredSegment>) {
         let epochs = self.epochs();
         (self.dirs, self.log_config, self.snapshot_config, epochs, self.entered)
     }
@@ -241,17 +243,17 @@ impl Recovery {
     /// Without the epoch record and its copy, the history that is there tells a standalone server enough.
     fn do_without_record(&mut self) -> Result<(), OpenError> {
         let has_history = self.segments.iter().any(|segment| segment.first.is_some()) || !self.snapshots.is_empty();
-        if self.epochs.is_some() || !has_history && self.record_damage.is_none() {
+        if self.epochs.is_some() || !has_history && self.record_corruption.is_none() {
             return Ok(());
         }
         let missing = || Corruption::new(EPOCHS, 0, "the epoch record is missing");
         match self.purpose {
             Purpose::StartAlone | Purpose::Save if has_history => {
-                self.record_damage.get_or_insert_with(missing);
+                self.record_corruption.get_or_insert_with(missing);
                 self.epochs = Some(Epochs::default());
                 Ok(())
             }
-            _ => self.record_damage.clone().map_or(Ok(()), |damage| Err(damage.into())),
+            _ => self.record_corruption.clone().map_or(Ok(()), |corruption| Err(corruption.into())),
         }
     }
 
@@ -274,7 +276,7 @@ impl Recovery {
         let what = "this segment does not begin with a batch, although the epoch record or a snapshot shows that the \
                     log was started";
         let any = Expected { offset: BLOCK as u64, sequence: 0, last: Zxid::ZERO };
-        let (_, until) = Scanner::new(first, self.log_config.defects).search(any, BLOCK as u64);
+        let (_, until) = Scanner::new(first, self.log_config.bug).search(any, BLOCK as u64);
         Err(Corruption::new(&first.name, BLOCK as u64, what).between(None, until).into())
     }
 
@@ -301,15 +303,15 @@ impl Recovery {
     /// The others are left for [`take_tail`](Self::take_tail).
     pub fn replay(&mut self, state: &mut impl Rebuild) -> Result<Summary, OpenError> {
         let mut outcome = Outcome::default();
-        if self.record_damage.is_some() || !self.passed_over.is_empty() {
-            let (epochs, passed_over) = (self.record_damage.clone(), self.passed_over.clone());
+        if self.record_corruption.is_some() || !self.passed_over.is_empty() {
+            let (epochs, passed_over) = (self.record_corruption.clone(), self.passed_over.clone());
             outcome.summary.loss = Some(Loss { log: None, epochs, passed_over });
         }
         let base = self.load_snapshot(state, &mut outcome)?;
         outcome.summary.committed = base.zxid;
         let replayed = self.replay_log(base, state, &mut outcome);
         if let (Err(OpenError::Corrupt(corruption)), Some(at)) = (&replayed, outcome.broken) {
-            self.damage = Some(self.assess(corruption.clone(), at));
+            self.corrupt_range = Some(self.assess(corruption.clone(), at));
         }
         self.tail = replayed?.into_batches();
         self.check_epochs(outcome.summary.last)?;
@@ -327,7 +329,7 @@ impl Recovery {
 
     fn check_epochs(&self, last: Zxid) -> Result<(), OpenError> {
         let accepted = self.epochs().accepted;
-        if last.epoch() <= accepted || self.record_damage.is_some() || self.purpose == Purpose::Save {
+        if last.epoch() <= accepted || self.record_corruption.is_some() || self.purpose == Purpose::Save {
             return Ok(());
         }
         Err(OpenError::Incomplete(format!(
@@ -414,7 +416,7 @@ impl Recovery {
         if let Some(start) = start {
             // A missing mark shows at the end of the batches before it.
             let read = self.read_log(start, Zxid::ZERO, &mut Ignore, outcome);
-            // The void log is no part of the state: damage to it does not tell which transactions are missing.
+            // The void log is no part of the state: corruption of it does not tell which transactions are missing.
             outcome.broken = None;
             read?;
         }
@@ -454,8 +456,8 @@ impl Recovery {
                 }
             }
         };
-        if let Some(damage) = run.ended_by.take() {
-            outcome.summary.loss.get_or_insert_default().passed_over.push(damage.to_string());
+        if let Some(corruption) = run.ended_by.take() {
+            outcome.summary.loss.get_or_insert_default().passed_over.push(corruption.to_string());
         }
         outcome.kind = run.kind;
         outcome.end = Some((index, run.expected));
@@ -561,21 +563,21 @@ impl Recovery {
                     outcome.summary.snapshot = Some(base.zxid);
                     return Ok(base);
                 }
-                Err(Unusable::Damaged(e)) => {
+                Err(UnusableSnapshot::Damaged(e)) => {
                     tracing::warn!(snapshot = %candidate.name, error = %e, "snapshot cannot be used, trying an older one");
                     outcome.summary.damaged_snapshots.push(format!("{}: {e}", candidate.name));
                     outcome.damaged.push(candidate.name.clone());
                 }
-                Err(Unusable::Unreadable(e)) => {
+                Err(UnusableSnapshot::Unreadable(e)) => {
                     tracing::warn!(snapshot = %candidate.name, error = %e, "snapshot cannot be read, trying an older one");
                     outcome.summary.damaged_snapshots.push(format!("{}: {e}", candidate.name));
                     outcome.unreadable.push(candidate.name.clone());
                 }
-                Err(Unusable::OutOfReach) => outcome
+                Err(UnusableSnapshot::OutOfReach) => outcome
                     .summary
                     .damaged_snapshots
                     .push(format!("{}: the log does not reach back to it", candidate.name)),
-                Err(Unusable::Fatal(e)) => return Err(e),
+                Err(UnusableSnapshot::Fatal(e)) => return Err(e),
             }
         }
         let begun = self.segments.iter().any(|s| s.first.is_some());
@@ -594,35 +596,35 @@ impl Recovery {
         Err(OpenError::Incomplete(format!("{missing}, and {reasons}")))
     }
 
-    fn try_load(&self, candidate: &Candidate, state: &mut impl Rebuild) -> Result<Base, Unusable> {
+    fn try_load(&self, candidate: &Candidate, state: &mut impl Rebuild) -> Result<Base, UnusableSnapshot> {
         let reader = match &candidate.reader {
             Ok(reader) => reader,
             Err(OpenError::Version { file, version, known }) => {
                 let (file, version, known) = (file.clone(), *version, *known);
-                return Err(Unusable::Fatal(OpenError::Version { file, version, known }));
+                return Err(UnusableSnapshot::Fatal(OpenError::Version { file, version, known }));
             }
-            Err(e) => return Err(Unusable::from(e)),
+            Err(e) => return Err(UnusableSnapshot::from(e)),
         };
         let head = reader.file_head();
         let installed = head.origin == Origin::Installed;
         let base = Base { zxid: candidate.zxid, installed, log_batch: head.log_batch };
         let begins_log = installed && !self.restarted_after(head.log_batch);
         if !begins_log && self.start_for(base.zxid).is_none() && self.purpose != Purpose::Save {
-            return Err(Unusable::OutOfReach);
+            return Err(UnusableSnapshot::OutOfReach);
         }
         state.begin(reader.head());
         let read = match self.snapshot_config.read_ahead {
             true => reader.read_ahead(|bytes| state.chunk(bytes)),
             false => reader.read(|bytes| state.chunk(bytes)),
         };
-        read.map_err(|e| Unusable::from(&e))?;
-        state.end().map_err(Unusable::Damaged)?;
+        read.map_err(|e| UnusableSnapshot::from(&e))?;
+        state.end().map_err(UnusableSnapshot::Damaged)?;
         Ok(base)
     }
 }
 
 /// Reason for which a snapshot is not the one to start from.
-enum Unusable {
+enum UnusableSnapshot {
     Damaged(String),
     /// It stays where it is: the next start may find it well.
     Unreadable(String),
@@ -630,9 +632,9 @@ enum Unusable {
     Fatal(OpenError),
 }
 
-impl From<&OpenError> for Unusable {
-    fn from(error: &OpenError) -> Unusable {
+impl From<&OpenError> for UnusableSnapshot {
+    fn from(error: &OpenError) -> UnusableSnapshot {
         let text = error.to_string();
-        if error.is_read_error() { Unusable::Unreadable(text) } else { Unusable::Damaged(text) }
+        if error.is_read_error() { UnusableSnapshot::Unreadable(text) } else { UnusableSnapshot::Damaged(text) }
     }
 }

@@ -2,9 +2,9 @@
 
 use super::scan::{self, Expected, Found, Scanner, Segment};
 use super::{BatchFrames, Purpose, Rebuild, Recovery};
+use crate::bug::Bug;
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader, BatchKind};
-use crate::planted::Planted;
 use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf};
 use ringkeeper_protocol::ids::Zxid;
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ pub(super) enum SegmentEnd {
 
 /// Evidence found behind the place of the next batch.
 struct Evidence {
-    behind: Behind,
+    behind: LaterEvidence,
     /// End of the chain that it speaks of.
     until: Option<Zxid>,
     /// Index of the segment it was found in, or that the log continues in.
@@ -41,7 +41,7 @@ pub(super) struct Run<'a, S> {
     /// Number of transactions given to the state, and their bytes.
     pub(super) frames: u64,
     pub(super) bytes: u64,
-    /// Damage at which the reader of what can be saved has stopped.
+    /// Corruption at which the reader of what can be saved has stopped.
     pub(super) ended_by: Option<Corruption>,
     state: &'a mut S,
 }
@@ -69,7 +69,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
     pub(super) fn segment(&mut self, index: usize) -> Result<SegmentEnd, OpenError> {
         let segment = &self.recovery.segments[index];
         let limit = self.recovery.limit(index);
-        let mut scanner = Scanner::new(segment, self.recovery.log_config.defects);
+        let mut scanner = Scanner::new(segment, self.recovery.log_config.bug);
         loop {
             let (slot, detail) = match scanner.read(self.expected) {
                 Found::Batch(header, payload) => {
@@ -123,7 +123,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
             let mut later = self.recovery.segments.iter().enumerate().skip(index + 1);
             later.find_map(|(index, segment)| {
                 let mut offset = BLOCK as u64;
-                let header = Scanner::new(segment, self.recovery.log_config.defects).next_header(&mut offset)?;
+                let header = Scanner::new(segment, self.recovery.log_config.bug).next_header(&mut offset)?;
                 Some((index, offset, header))
             })
         };
@@ -140,8 +140,8 @@ impl<'a, S: Rebuild> Run<'a, S> {
         let later = segments.iter().enumerate().skip(index + 1).find_map(|(i, s)| s.first.as_ref().map(|b| (i, b)));
         let mut evidence = match later {
             Some((i, first)) => match scan::judge_later(first, self.expected) {
-                Behind::Continues => place(i, Behind::Continues, None),
-                // If segments in between have lost their first batch, the damage is there.
+                LaterEvidence::Continues => place(i, LaterEvidence::Continues, None),
+                // If segments in between have lost their first batch, the corruption is there.
                 behind => place(i - 1, behind, Some(first.prev)),
             },
             None => {
@@ -150,18 +150,20 @@ impl<'a, S: Rebuild> Run<'a, S> {
             }
         };
         if later.is_none() {
-            // The first batch of a segment may be damaged and others behind it intact.
+            // The first batch of a segment may be corrupt and others behind it intact.
             for (i, segment) in segments.iter().enumerate().skip(index + 1) {
-                let mut scanner = Scanner::new(segment, self.recovery.log_config.defects);
+                let mut scanner = Scanner::new(segment, self.recovery.log_config.bug);
                 let (behind, until) = scanner.search(self.expected, BLOCK as u64);
-                if behind != Behind::Nothing && matches!(evidence.behind, Behind::Nothing | Behind::Unproven) {
+                if behind != LaterEvidence::Nothing
+                    && matches!(evidence.behind, LaterEvidence::Nothing | LaterEvidence::Unproven)
+                {
                     evidence = place(i, behind, until);
                 }
             }
         }
-        let defects = self.recovery.log_config.defects;
-        if evidence.behind == Behind::Proven && defects.has(Planted::CutAnywhere) {
-            evidence.behind = Behind::Unproven;
+        let bug = self.recovery.log_config.bug;
+        if evidence.behind == LaterEvidence::Proven && bug.has(Bug::CutAnywhere) {
+            evidence.behind = LaterEvidence::Unproven;
         }
         evidence
     }
@@ -169,7 +171,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
     fn batch(&mut self, segment: &Segment, header: &BatchHeader, payload: &[u8], limit: Zxid) -> Result<(), OpenError> {
         // Transactions that a later cut has removed were never committed, even if a batch says so.
         self.release(header.committed.min(limit))?;
-        let mut frames = BatchFrames::new(header, payload, self.recovery.log_config.defects);
+        let mut frames = BatchFrames::new(header, payload, self.recovery.log_config.bug);
         for frame in &mut frames {
             let frame = frame.map_err(|bad| self.bad_frame(segment, header, bad.after, &bad.why))?;
             if frame.zxid() <= limit {
@@ -194,7 +196,7 @@ impl<'a, S: Rebuild> Run<'a, S> {
             _ => (&self.recovery.segments[index].name, self.expected.offset),
         };
         let what = if detail.is_empty() { why.into() } else { format!("{why}: {detail}") };
-        let unreadable = slot == Slot::Unreadable || evidence.behind == Behind::Unreadable;
+        let unreadable = slot == Slot::Unreadable || evidence.behind == LaterEvidence::Unreadable;
         let found = Corruption::new(file, offset, what).between(Some(self.expected.last), evidence.until);
         Corruption { unreadable, ..found }
     }
@@ -325,7 +327,7 @@ pub enum Slot {
 
 /// Evidence behind that place, in this segment and in the later ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Behind {
+pub enum LaterEvidence {
     Nothing,
     /// The next segment starts with the very batch that is sought: this segment was left here.
     Continues,
@@ -349,30 +351,38 @@ pub enum RecoveryDecision {
     Corrupt(&'static str),
 }
 
-pub fn decide(slot: Slot, behind: Behind) -> RecoveryDecision {
+pub fn decide(slot: Slot, behind: LaterEvidence) -> RecoveryDecision {
     match (slot, behind) {
         // Nothing is missing: this is the unused end of a segment, with any content.
-        (Slot::Blank | Slot::Foreign | Slot::Unreadable | Slot::End, Behind::Continues) => {
+        (Slot::Blank | Slot::Foreign | Slot::Unreadable | Slot::End, LaterEvidence::Continues) => {
             RecoveryDecision::NextSegment
         }
         // A torn tail is wiped before anything else is written: the log never goes on behind one.
-        (Slot::Torn, Behind::Continues) => {
+        (Slot::Torn, LaterEvidence::Continues) => {
             RecoveryDecision::Corrupt("a torn batch before a segment that continues the log")
         }
         (Slot::Stray, _) => RecoveryDecision::Corrupt("a batch is out of sequence"),
         (Slot::Unreadable, _) => RecoveryDecision::Corrupt("unreadable"),
-        (_, Behind::Unreadable) => RecoveryDecision::Corrupt("the log may end here, but what follows is unreadable"),
-        (_, Behind::Stray) => RecoveryDecision::Corrupt("a batch is missing, and a later one is out of sequence"),
-        (Slot::Torn, Behind::Proven) => RecoveryDecision::Corrupt("the payload of a durable batch fails its checksum"),
-        (Slot::Blank, Behind::Proven) => {
+        (_, LaterEvidence::Unreadable) => {
+            RecoveryDecision::Corrupt("the log may end here, but what follows is unreadable")
+        }
+        (_, LaterEvidence::Stray) => {
+            RecoveryDecision::Corrupt("a batch is missing, and a later one is out of sequence")
+        }
+        (Slot::Torn, LaterEvidence::Proven) => {
+            RecoveryDecision::Corrupt("the payload of a durable batch fails its checksum")
+        }
+        (Slot::Blank, LaterEvidence::Proven) => {
             RecoveryDecision::Corrupt("a durable batch is missing: its position contains zeros")
         }
-        (Slot::Foreign, Behind::Proven) => RecoveryDecision::Corrupt("the header of a durable batch is corrupt"),
-        (Slot::End, Behind::Proven) => RecoveryDecision::Corrupt("the batches at the end of the segment are missing"),
-        (Slot::Blank | Slot::Foreign | Slot::End, Behind::Nothing) => RecoveryDecision::End,
-        (Slot::Torn, Behind::Nothing) => RecoveryDecision::CutAndWipe,
+        (Slot::Foreign, LaterEvidence::Proven) => RecoveryDecision::Corrupt("the header of a durable batch is corrupt"),
+        (Slot::End, LaterEvidence::Proven) => {
+            RecoveryDecision::Corrupt("the batches at the end of the segment are missing")
+        }
+        (Slot::Blank | Slot::Foreign | Slot::End, LaterEvidence::Nothing) => RecoveryDecision::End,
+        (Slot::Torn, LaterEvidence::Nothing) => RecoveryDecision::CutAndWipe,
         // At the end of a segment they stand in the next one, whose first batch did not make it.
-        (Slot::Torn | Slot::Blank | Slot::Foreign | Slot::End, Behind::Unproven) => RecoveryDecision::CutAndWipe,
+        (Slot::Torn | Slot::Blank | Slot::Foreign | Slot::End, LaterEvidence::Unproven) => RecoveryDecision::CutAndWipe,
     }
 }
 
@@ -431,8 +441,14 @@ mod tests {
     }
 
     const SLOTS: [Slot; 6] = [Slot::Torn, Slot::Stray, Slot::Blank, Slot::Foreign, Slot::Unreadable, Slot::End];
-    const BEHIND: [Behind; 6] =
-        [Behind::Nothing, Behind::Continues, Behind::Unproven, Behind::Proven, Behind::Stray, Behind::Unreadable];
+    const BEHIND: [LaterEvidence; 6] = [
+        LaterEvidence::Nothing,
+        LaterEvidence::Continues,
+        LaterEvidence::Unproven,
+        LaterEvidence::Proven,
+        LaterEvidence::Stray,
+        LaterEvidence::Unreadable,
+    ];
 
     /// A durable batch (`proven`) is never cut. One letter per case, rows by slot, columns by evidence behind it: N
     /// next segment, E end, W cut and wipe, C corrupt.

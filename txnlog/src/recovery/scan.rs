@@ -1,14 +1,14 @@
 //! Reading one segment: batches in order, and the search for evidence behind the last good one.
 
-use super::run::{Behind, Slot};
+use super::run::{LaterEvidence, Slot};
 use super::{Frames, Outcome, Recovery, Summary};
+use crate::bug::{Bug, InjectedBug};
 use crate::disk::{Disk, DiskFile, read_exact_at};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{
     self, BATCH_HEADER, BLOCK, BatchHeader, BatchKind, BlockBuf, NoBatch, SegmentHeader, segment_name,
     segment_sequence, zeros,
 };
-use crate::planted::{Defects, Planted};
 use crate::snapshot::Origin;
 use ringkeeper_protocol::frame::{Frame, FrameError};
 use ringkeeper_protocol::ids::Zxid;
@@ -25,12 +25,12 @@ pub(crate) struct Segment {
     pub(crate) file: Arc<dyn DiskFile>,
     /// The header of its first batch, if there is one.
     pub(crate) first: Option<BatchHeader>,
-    /// The first block was damaged: `header` is made up from the name, the length and the first batch.
+    /// The first block was corrupt: `header` is made up from the name, the length and the first batch.
     pub(crate) rebuilt: bool,
 }
 
 impl Segment {
-    /// Opens a segment and reads its first two blocks. A damaged header is no loss if the first batch is intact, which
+    /// Opens a segment and reads its first two blocks. A corrupt header is no loss if the first batch is intact, which
     /// repeats the generation.
     pub(crate) fn open(disk: &dyn Disk, sequence: u64, len: u64) -> Result<Segment, OpenError> {
         let name = segment_name(sequence);
@@ -54,8 +54,8 @@ impl Segment {
                 let first = first(&|block| BatchHeader::parse(block, header.generation));
                 Ok(Segment { name, header, file, first, rebuilt: false })
             }
-            Err(OpenError::Corrupt(damage)) => {
-                let Some(first) = first(&BatchHeader::parse_any) else { return Err(damage.into()) };
+            Err(OpenError::Corrupt(corruption)) => {
+                let Some(first) = first(&BatchHeader::parse_any) else { return Err(corruption.into()) };
                 let header = SegmentHeader { generation: first.generation, sequence, len };
                 Ok(Segment { name, header, file, first: Some(first), rebuilt: true })
             }
@@ -63,7 +63,7 @@ impl Segment {
         }
     }
 
-    /// A segment with a damaged header that the log has not begun: behind `before` there is no batch in it that is
+    /// A segment with a corrupt header that the log has not begun: behind `before` there is no batch in it that is
     /// newer. What it holds of an earlier use of the file counts for nothing.
     fn unbegun(disk: &dyn Disk, sequence: u64, len: u64, before: &Segment) -> Option<Segment> {
         let newest = before.first.as_ref()?.sequence;
@@ -155,13 +155,13 @@ pub(crate) enum Found<'b> {
 pub(crate) struct Scanner<'a> {
     segment: &'a Segment,
     window: Window<'a>,
-    defects: Defects,
+    bug: InjectedBug,
 }
 
 impl<'a> Scanner<'a> {
-    pub(crate) fn new(segment: &'a Segment, defects: Defects) -> Scanner<'a> {
+    pub(crate) fn new(segment: &'a Segment, bug: InjectedBug) -> Scanner<'a> {
         let window = Window::new(&*segment.file, segment.header.len);
-        Scanner { segment, window, defects }
+        Scanner { segment, window, bug }
     }
 
     pub(crate) fn read(&mut self, expected: Expected) -> Found<'_> {
@@ -179,7 +179,7 @@ impl<'a> Scanner<'a> {
             return Found::Else(Slot::Stray, why);
         }
         let generation = header.generation;
-        let no_checksum = self.defects.has(Planted::NoChecksum);
+        let no_checksum = self.bug.has(Bug::NoChecksum);
         let padded = header.padded_len() as usize;
         let batch = match self.window.slice(expected.offset, padded) {
             Err(e) => return Found::Else(Slot::Unreadable, e.to_string()),
@@ -196,7 +196,7 @@ impl<'a> Scanner<'a> {
 
     fn header_at(&mut self, offset: u64) -> io::Result<Result<BatchHeader, NoBatch>> {
         let generation = self.segment.header.generation;
-        let any = self.defects.has(Planted::GenerationNotChecked);
+        let any = self.bug.has(Bug::GenerationNotChecked);
         let block = self.window.slice(offset, BLOCK)?;
         Ok(if any { BatchHeader::parse_any(block) } else { BatchHeader::parse(block, generation) })
     }
@@ -214,7 +214,7 @@ impl<'a> Scanner<'a> {
 
     /// Returns the reason for which an intact header cannot be that of the batch expected, if there is one.
     fn misfit(&self, header: &BatchHeader, expected: Expected) -> Option<String> {
-        if self.defects.has(Planted::ChainNotChecked) && header.is_plausible() {
+        if self.bug.has(Bug::ChainNotChecked) && header.is_plausible() {
             return None;
         }
         if !header.is_plausible() {
@@ -241,17 +241,19 @@ impl<'a> Scanner<'a> {
 
     /// Looks for evidence about the expected batch in this segment, from `offset` on. Also returns the chain end that
     /// the evidence speaks of.
-    pub(crate) fn search(&mut self, expected: Expected, mut offset: u64) -> (Behind, Option<Zxid>) {
-        let mut result = (Behind::Nothing, None);
+    pub(crate) fn search(&mut self, expected: Expected, mut offset: u64) -> (LaterEvidence, Option<Zxid>) {
+        let mut result = (LaterEvidence::Nothing, None);
         while offset + BLOCK as u64 <= self.segment.header.len {
             match self.header_at(offset) {
-                Err(_) => return (Behind::Unreadable, None),
+                Err(_) => return (LaterEvidence::Unreadable, None),
                 Ok(Err(_)) => {}
-                Ok(Ok(header)) if header.sequence <= expected.sequence => return (Behind::Stray, Some(header.prev)),
-                Ok(Ok(header)) if header.durable_before() > expected.sequence => {
-                    return (Behind::Proven, Some(header.prev));
+                Ok(Ok(header)) if header.sequence <= expected.sequence => {
+                    return (LaterEvidence::Stray, Some(header.prev));
                 }
-                Ok(Ok(header)) => result = (Behind::Unproven, Some(header.prev)),
+                Ok(Ok(header)) if header.durable_before() > expected.sequence => {
+                    return (LaterEvidence::Proven, Some(header.prev));
+                }
+                Ok(Ok(header)) => result = (LaterEvidence::Unproven, Some(header.prev)),
             }
             offset += BLOCK as u64;
         }
@@ -260,16 +262,16 @@ impl<'a> Scanner<'a> {
 }
 
 /// Returns the evidence of a later segment's first batch about the expected one.
-pub(crate) fn judge_later(first: &BatchHeader, expected: Expected) -> Behind {
+pub(crate) fn judge_later(first: &BatchHeader, expected: Expected) -> LaterEvidence {
     match first.sequence.cmp(&expected.sequence) {
-        std::cmp::Ordering::Equal => Behind::Continues,
+        std::cmp::Ordering::Equal => LaterEvidence::Continues,
         // A segment is left only when all of it is durable.
-        std::cmp::Ordering::Greater => Behind::Proven,
-        std::cmp::Ordering::Less => Behind::Stray,
+        std::cmp::Ordering::Greater => LaterEvidence::Proven,
+        std::cmp::Ordering::Less => LaterEvidence::Stray,
     }
 }
 
-/// Opens all segments. With `passed_over`, damaged ones are named there and left out.
+/// Opens all segments. With `passed_over`, corrupt ones are named there and left out.
 pub(super) fn open_segments(
     disk: &dyn Disk,
     mut passed_over: Option<&mut Vec<String>>,
@@ -286,14 +288,14 @@ pub(super) fn open_segments(
             (Ok(segment), Some(before)) if segment.rebuilt && !is_newer(&segment, before) => {
                 Ok(Segment::unbegun(disk, sequence, entry.len, before).unwrap_or(segment))
             }
-            (Err(OpenError::Corrupt(damage)), Some(before)) => {
-                Segment::unbegun(disk, sequence, entry.len, before).ok_or(damage.into())
+            (Err(OpenError::Corrupt(corruption)), Some(before)) => {
+                Segment::unbegun(disk, sequence, entry.len, before).ok_or(corruption.into())
             }
             (opened, _) => opened,
         };
         let segment = match (segment, &mut passed_over) {
-            (Err(OpenError::Corrupt(damage)), Some(passed_over)) => {
-                passed_over.push(damage.to_string());
+            (Err(OpenError::Corrupt(corruption)), Some(passed_over)) => {
+                passed_over.push(corruption.to_string());
                 continue;
             }
             (segment, _) => segment?,
@@ -326,13 +328,13 @@ pub(crate) struct BatchFrames<'p> {
     last: Zxid,
     count: u32,
     over: bool,
-    /// An injected defect lets everything pass.
+    /// An injected bug lets everything pass.
     trusting: bool,
 }
 
 impl<'p> BatchFrames<'p> {
-    pub(crate) fn new(header: &BatchHeader, payload: &'p [u8], defects: Defects) -> BatchFrames<'p> {
-        let trusting = defects.has(Planted::NoChecksum) || defects.has(Planted::ChainNotChecked);
+    pub(crate) fn new(header: &BatchHeader, payload: &'p [u8], bug: InjectedBug) -> BatchFrames<'p> {
+        let trusting = bug.has(Bug::NoChecksum) || bug.has(Bug::ChainNotChecked);
         BatchFrames { header: *header, rest: payload, last: header.prev, count: 0, over: false, trusting }
     }
 

@@ -11,7 +11,7 @@ use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BlockBuf, check_head, head_block, numbered, seed, u32_at, u64_at};
 use ringkeeper_protocol::ids::{WallMs, Zxid};
 
-/// Most bytes of state in one block. A file that claims more is damaged.
+/// Most bytes of state in one block. A file that claims more is corrupt.
 pub const MAX_BLOCK: usize = 16 << 20;
 
 const MAGIC: &[u8; 8] = b"RK-SNAPS";

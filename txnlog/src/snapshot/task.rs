@@ -5,12 +5,12 @@ use super::{
     BlockHeader, Codec, FileHead, Origin, SnapshotHead, Totals, reader, snapshot_name, snapshot_tmp_name, snapshot_zxid,
 };
 use crate::background::{Background, Job, Step};
+use crate::bug::{Bug, InjectedBug};
 use crate::config::SnapshotConfig;
 use crate::disk::{Disk, DiskFile};
 use crate::driver::{Completion, Completions};
 use crate::error::{Attempt, OpenError};
 use crate::format::{BLOCK, BlockBuf, padded, zeros};
-use crate::planted::{Defects, Planted};
 use crate::segment::{sync_dir, sync_file};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
@@ -45,7 +45,7 @@ pub struct SnapshotTask {
     waker: Waker,
 }
 
-pub(crate) struct Making {
+pub(crate) struct SnapshotJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) head: SnapshotHead,
     pub(crate) origin: Origin,
@@ -57,7 +57,7 @@ pub(crate) struct Making {
 impl SnapshotTask {
     /// Starts the job. Its end comes as a [`Completion::Snapshot`].
     pub(crate) fn start(
-        making: Making,
+        making: SnapshotJob,
         background: &dyn Background,
         completions: &Arc<Completions>,
     ) -> std::io::Result<SnapshotTask> {
@@ -130,7 +130,7 @@ enum Stage {
 }
 
 struct Writing {
-    making: Making,
+    making: SnapshotJob,
     messages: Receiver<Message>,
     used: SyncSender<Vec<u8>>,
     completions: Arc<Completions>,
@@ -155,7 +155,7 @@ impl Writing {
     fn advance(&mut self) -> Result<Option<Step<Completion>>, OpenError> {
         match &mut self.stage {
             Stage::Begin => {
-                let Making { disk, head, origin, log_batch, config } = &self.making;
+                let SnapshotJob { disk, head, origin, log_batch, config } = &self.making;
                 let writer = SnapshotWriter::create(Arc::clone(disk), *head, *origin, *log_batch, config)?;
                 self.stage = Stage::Write(Box::new(writer));
                 Ok(Some(Step::More { written: 0 }))
@@ -193,13 +193,13 @@ impl Writing {
 
 /// Removes all snapshots but those kept, which are durable and verified: older ones, and those of a history that was
 /// cut off, because the mark that says so is in the part of the log that may go next. Oldest first.
-pub fn purge(disk: &dyn Disk, kept: &[Zxid], defects: Defects) -> Result<(), OpenError> {
+pub fn purge(disk: &dyn Disk, kept: &[Zxid], bug: InjectedBug) -> Result<(), OpenError> {
     for entry in disk.list().attempt(|| format!("listing {}", disk.describe("")))? {
         if snapshot_zxid(&entry.name).is_some_and(|zxid| !kept.contains(&zxid)) {
             disk.remove(&entry.name).attempt(|| format!("removing {}", disk.describe(&entry.name)))?;
         }
     }
-    sync_dir(disk, defects).attempt(|| format!("syncing {}", disk.describe("")))
+    sync_dir(disk, bug).attempt(|| format!("syncing {}", disk.describe("")))
 }
 
 // Retention of snapshots and of the log. PURE.
@@ -346,11 +346,11 @@ impl SnapshotWriter {
     }
 
     fn verify(&self) -> Result<(), OpenError> {
-        let (tmp, defects) = (snapshot_tmp_name(self.zxid), self.config.defects);
-        if !defects.has(Planted::RenameBeforeSync) {
-            sync_file(&*self.file, defects).attempt(|| format!("syncing {}", self.disk.describe(&tmp)))?;
+        let (tmp, bug) = (snapshot_tmp_name(self.zxid), self.config.bug);
+        if !bug.has(Bug::RenameBeforeSync) {
+            sync_file(&*self.file, bug).attempt(|| format!("syncing {}", self.disk.describe(&tmp)))?;
         }
-        if defects.has(Planted::PurgeBeforeVerify) { Ok(()) } else { reader::verify(&*self.disk, &tmp) }
+        if bug.has(Bug::PurgeBeforeVerify) { Ok(()) } else { reader::verify(&*self.disk, &tmp) }
     }
 
     /// Gives the completed file its name. Only when this has succeeded may anything older be removed.
@@ -359,7 +359,7 @@ impl SnapshotWriter {
     /// Of the disk. It is then not known under which name the file will be found.
     pub fn publish(&self) -> Result<(), OpenError> {
         let (tmp, name) = (snapshot_tmp_name(self.zxid), snapshot_name(self.zxid));
-        let renamed = self.disk.rename(&tmp, &name).and_then(|()| sync_dir(&*self.disk, self.config.defects));
+        let renamed = self.disk.rename(&tmp, &name).and_then(|()| sync_dir(&*self.disk, self.config.bug));
         renamed.attempt(|| format!("renaming the temporary file to {}", self.disk.describe(&name)))
     }
 
@@ -371,7 +371,7 @@ impl SnapshotWriter {
 
 /// Makes the log begin again at one of this server's own snapshots, as if a leader had sent it. `log_batch` is the
 /// number of the next batch. The file is replaced as a whole.
-pub(crate) fn make_origin(disk: &dyn Disk, name: &str, log_batch: u64, defects: Defects) -> Result<(), OpenError> {
+pub(crate) fn make_origin(disk: &dyn Disk, name: &str, log_batch: u64, bug: InjectedBug) -> Result<(), OpenError> {
     let mut head = *reader::SnapshotReader::open(disk, name)?.file_head();
     (head.origin, head.log_batch) = (Origin::Installed, log_batch);
     let tmp = format!("{name}.tmp");
@@ -384,13 +384,13 @@ pub(crate) fn make_origin(disk: &dyn Disk, name: &str, log_batch: u64, defects: 
             to.write_at(at, &buf[..got])?;
             at += got as u64;
             if got < buf.len() {
-                return sync_file(&*to, defects);
+                return sync_file(&*to, bug);
             }
         }
     };
     copy().attempt(|| format!("copying {}", disk.describe(name)))?;
     reader::verify(disk, &tmp)?;
-    let renamed = disk.rename(&tmp, name).and_then(|()| sync_dir(disk, defects));
+    let renamed = disk.rename(&tmp, name).and_then(|()| sync_dir(disk, bug));
     renamed.attempt(|| format!("renaming the temporary file to {}", disk.describe(name)))
 }
 

@@ -7,12 +7,12 @@ mod queue;
 mod segments;
 
 pub use queue::{BatchWrite, Done, LogMeasures, LogOp, PrepareOp, WriteError, WriteOp};
-pub use segments::{Chain, CurrentSegment, FirstBatch, SegmentStart, Stretch};
+pub use segments::{Chain, CurrentSegment, FirstBatch, SegmentStart, ValidSegment};
 
+use crate::bug::Bug;
 use crate::config::{Durability, LogConfig};
 use crate::error::LogFailed;
 use crate::format::{BATCH_HEADER, BLOCK, BatchHeader, BatchKind, SegmentHeader, padded};
-use crate::planted::Planted;
 use queue::Queue;
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::ids::{Instant, Zxid};
@@ -220,7 +220,7 @@ impl LogWriter {
         write.done = true;
         let InFlight { since, synced, last, .. } = *write;
         self.measures.ended(self.now, since, synced, self.config.slow_write);
-        if self.config.defects.has(Planted::AckOutOfOrder) {
+        if self.config.bug.has(Bug::AckOutOfOrder) {
             self.durable = self.durable.max(last);
         }
         while self.in_flight.front().is_some_and(|w| w.done) {
@@ -457,7 +457,7 @@ impl LogWriter {
         if let Some(op) = self.poll_write().or_else(|| self.poll_sync()) {
             return Some(op);
         }
-        let too_much = self.config.defects.has(Planted::ReleaseTooMuch) && self.released > Zxid::ZERO;
+        let too_much = self.config.bug.has(Bug::ReleaseTooMuch) && self.released > Zxid::ZERO;
         self.segments.retire(self.released, self.synced_before, too_much);
         if let Some(op) = self.segments.poll_delete(&self.config) {
             return Some(op);
@@ -585,7 +585,7 @@ impl LogWriter {
 
     /// Goes to the next segment if it is there and nothing in the current one is unfinished.
     fn try_rotate(&mut self, prev: Zxid, restart: bool) -> bool {
-        let synced = self.synced_before == self.next_batch || self.config.defects.has(Planted::RotateWithoutSync);
+        let synced = self.synced_before == self.next_batch || self.config.bug.has(Bug::RotateWithoutSync);
         let may = self.segments.next_is_ready() && self.in_flight.is_empty() && self.syncing.is_none() && synced;
         if may {
             self.segments.rotate(prev, self.next_batch, restart);
@@ -599,15 +599,15 @@ impl LogWriter {
     }
 
     /// Puts a batch at the end of the current segment.
-    fn place(&mut self, kind: BatchKind, prev: Zxid, taken: Option<queue::Taken>) -> LogOp {
+    fn place(&mut self, kind: BatchKind, prev: Zxid, taken: Option<queue::TakenFrames>) -> LogOp {
         let current = *self.segments.current().expect("a batch is placed in a segment");
-        let taken = taken.unwrap_or(queue::Taken { parts: Vec::new(), bytes: 0, frames: 0, last: prev });
+        let taken = taken.unwrap_or(queue::TakenFrames { parts: Vec::new(), bytes: 0, frames: 0, last: prev });
         let sequence = self.next_batch;
         let committed = self.committed.min(taken.last);
         let (last, stated) = (taken.last, self.stated);
         assert!(committed >= stated, "a {kind:?} at {last} does not take back that {stated} is committed");
         self.stated = committed;
-        let too_high = self.config.defects.has(Planted::WatermarkTooHigh);
+        let too_high = self.config.bug.has(Bug::WatermarkTooHigh);
         let unsynced = u32::try_from(sequence - self.synced_before).unwrap_or(u32::MAX);
         let header = BatchHeader {
             kind,
@@ -637,7 +637,7 @@ impl LogWriter {
         // Cuts and restarts are made durable under every policy, before anything follows them.
         let synced =
             self.config.durability == Durability::Always || matches!(kind, BatchKind::Cut | BatchKind::Restart);
-        let sync = synced && !self.config.defects.has(Planted::AckBeforeSync);
+        let sync = synced && !self.config.bug.has(Bug::AckBeforeSync);
         let SegmentHeader { sequence: segment, len: segment_len, .. } = current.header;
         let op = WriteOp { id, segment, segment_len, offset: current.offset, sync, batch };
         let write =

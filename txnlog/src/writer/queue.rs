@@ -23,7 +23,7 @@ pub(crate) struct Queue {
 }
 
 /// Frames that one write takes from the queue.
-pub(crate) struct Taken {
+pub(crate) struct TakenFrames {
     pub(crate) parts: Vec<Part>,
     pub(crate) bytes: usize,
     pub(crate) frames: u32,
@@ -55,9 +55,9 @@ impl Queue {
     }
 
     /// Takes frames of up to `room` bytes together, at least one. Something must wait.
-    pub(crate) fn take(&mut self, room: usize) -> Taken {
+    pub(crate) fn take(&mut self, room: usize) -> TakenFrames {
         let first = self.rest_of_first().next().expect("take() is called when something waits").zxid();
-        let mut taken = Taken { parts: Vec::new(), bytes: 0, frames: 0, last: first };
+        let mut taken = TakenFrames { parts: Vec::new(), bytes: 0, frames: 0, last: first };
         while !self.batches.is_empty() && (taken.bytes < room || taken.frames == 0) {
             if !self.take_from_first(room, &mut taken) {
                 break;
@@ -68,7 +68,7 @@ impl Queue {
     }
 
     /// Moves frames of the first batch; false if not all of them had room.
-    fn take_from_first(&mut self, room: usize, taken: &mut Taken) -> bool {
+    fn take_from_first(&mut self, room: usize, taken: &mut TakenFrames) -> bool {
         let batch = Arc::clone(&self.batches[0]);
         let rest = batch.as_bytes().len() - self.taken;
         let (mut bytes, mut frames, mut last) = (rest, batch.count() - self.taken_frames, batch.last());

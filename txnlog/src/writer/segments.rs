@@ -4,7 +4,7 @@ use super::LogWriter;
 use super::queue::{LogOp, PrepareOp, WriteError};
 use crate::config::LogConfig;
 use crate::format::{BLOCK, SegmentHeader};
-use crate::inventory::Entered;
+use crate::inventory::EnteredSegment;
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub struct FirstBatch {
 
 /// A segment that holds a valid part of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Stretch {
+pub struct ValidSegment {
     pub sequence: u64,
     pub len: u64,
     /// Last transaction before its first batch. Of the segments before it, only transactions through this one count.
@@ -227,9 +227,9 @@ impl Segments {
     }
 
     /// Returns the segment that the log entered last.
-    pub(crate) fn newest(&self) -> Option<Entered> {
+    pub(crate) fn newest(&self) -> Option<EnteredSegment> {
         let newest = self.chain.segments.back()?;
-        Some(Entered { segment: newest.sequence, after: newest.first?.prev })
+        Some(EnteredSegment { segment: newest.sequence, after: newest.first?.prev })
     }
 
     /// Returns the numbers of the log's files, with the next segment if that is ready.
@@ -304,12 +304,12 @@ impl Segments {
 
     /// Returns the segments of the valid log, oldest first. While a reset [is under way](LogWriter::is_resetting) they
     /// are still the former ones.
-    pub(crate) fn stretches(&self) -> Vec<Stretch> {
+    pub(crate) fn stretches(&self) -> Vec<ValidSegment> {
         let restarts = |s: &SegmentStart| s.first.is_some_and(|f| f.restart);
         let from = self.chain.segments.iter().rposition(restarts).unwrap_or(0);
         let stretch = |s: &SegmentStart| {
             let prev = s.first?.prev;
-            Some(Stretch { sequence: s.sequence, len: s.len, prev })
+            Some(ValidSegment { sequence: s.sequence, len: s.len, prev })
         };
         self.chain.segments.iter().skip(from).filter_map(stretch).collect()
     }

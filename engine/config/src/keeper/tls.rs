@@ -8,7 +8,7 @@ use super::output::Output;
 use super::tracked::Node;
 use super::translation::Source;
 use crate::settings::keys;
-use crate::{ClientAuth, Whom};
+use crate::{ClientAuth, PeerKind};
 use std::path::Path;
 
 /// Usual locations of the system's CA certificates.
@@ -37,7 +37,9 @@ const NO_CA: &str = "is strict, but caConfig does not name a file: put the CA ce
 
 /// Writes the settings for the secure client port. Returns false if that port cannot be opened.
 pub(super) fn for_clients(source: &Source<'_>, output: &mut Output) -> bool {
-    let Some(server) = common(source, Whom::Clients, &["keeper_server.tcp_port_secure"], output) else { return false };
+    let Some(server) = common(source, PeerKind::Clients, &["keeper_server.tcp_port_secure"], output) else {
+        return false;
+    };
     output.set(&keys::CLIENT_CERT_RELOAD, true);
     let mode = verification(server, output).unwrap_or(ClientAuth::Want);
     let authorities = match mode {
@@ -58,7 +60,7 @@ pub(super) fn for_servers(source: &Source<'_>, peers: bool, https: bool, output:
     if users.is_empty() {
         return false;
     }
-    let Some(server) = common(source, Whom::Servers, &users, output) else { return false };
+    let Some(server) = common(source, PeerKind::Servers, &users, output) else { return false };
     output.set(&keys::QUORUM_CERT_RELOAD, true);
     let mode = verification(server, output).unwrap_or(ClientAuth::None);
     let client = source.root.find("openSSL.client").filter(|_| peers);
@@ -115,8 +117,8 @@ pub(super) fn for_servers(source: &Source<'_>, peers: bool, https: bool, output:
 
 /// Writes the key, protocol versions and cipher suites. Returns `openSSL.server`, or `None` if TLS is not possible,
 /// which is then a loss for each of the settings that need it.
-fn common<'a>(source: &Source<'a>, whom: Whom, users: &[&str], output: &mut Output) -> Option<&'a Node<'a>> {
-    let prefix = whom.prefix();
+fn common<'a>(source: &Source<'a>, peer_kind: PeerKind, users: &[&str], output: &mut Output) -> Option<&'a Node<'a>> {
+    let prefix = peer_kind.prefix();
     let server = source.root.find("openSSL.server");
     let Some((server, certificate)) = server.zip(server.and_then(certificate)) else {
         users.iter().for_each(|path| output.lose(Loss::Tls, path, NO_KEY));

@@ -19,7 +19,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use zookeeper::Place;
+use zookeeper::SettingLocation;
 
 /// Source of a value, in rising precedence.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl Settings {
     /// Warns about flags for Java that ZooKeeper ignores: it reads some settings from its file alone.
     fn check_places(&self, problems: &mut Problems) {
         for given in self.exact.values().filter(|given| matches!(given.source, Source::Java(_))) {
-            if matches!(zookeeper::find(&given.name), Some((Place::File, _))) {
+            if matches!(zookeeper::find(&given.name), Some((SettingLocation::File, _))) {
                 let wrong =
                     "takes effect in Ringkeeper, but ZooKeeper reads this setting only from the configuration file";
                 problems.warn(Problem::new(given, wrong, "move it to the file if it is intended, or remove it"));

@@ -2,7 +2,7 @@
 
 use super::key_type::{ENV_PREFIX, Fallback, Key, Kind, list, parse_int};
 use super::problem::{Problem, Problems};
-use super::zookeeper::{self, Place, Takes};
+use super::zookeeper::{self, SettingLocation, ValueSyntax};
 use super::{Inputs, Setting, Source, image, keys, shell};
 use crate::four_letter::Word;
 use crate::properties::{self, Encoding};
@@ -26,7 +26,7 @@ const BOUNDED: [&str; 12] = [
 
 /// A value as the server uses it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Taken {
+pub struct EffectiveValue {
     pub value: String,
     /// Warning and remedy, if the value is probably not the one that the user meant.
     pub(crate) surprise: Option<(String, String)>,
@@ -39,14 +39,14 @@ fn is_zookeepers(given: &Setting) -> bool {
 }
 
 /// Interprets a value as ZooKeeper does; `None` if it is used as written.
-pub fn of(given: &Setting, key: &Key) -> Option<Taken> {
+pub fn of(given: &Setting, key: &Key) -> Option<EffectiveValue> {
     let value = &given.value;
     let takes = zookeeper::find(key.name).map(|(_, takes)| takes);
     let is_zookeepers = is_zookeepers(given);
     match (key.kind, takes) {
         (Kind::Int { min, max }, _) => {
-            let octal = if takes == Some(Takes::Number) && is_zookeepers { octal(value) } else { None };
-            bounded(key, min, max, octal.as_deref().unwrap_or(value)).or(octal.map(|octal| Taken {
+            let octal = if takes == Some(ValueSyntax::Number) && is_zookeepers { octal(value) } else { None };
+            bounded(key, min, max, octal.as_deref().unwrap_or(value)).or(octal.map(|octal| EffectiveValue {
                 surprise: Some((
                     format!("is treated as {octal}: as in Java, a leading 0 means octal, and a leading # hexadecimal"),
                     "write the intended value in decimal, without the prefix".to_owned(),
@@ -54,12 +54,12 @@ pub fn of(given: &Setting, key: &Key) -> Option<Taken> {
                 value: octal,
             }))
         }
-        (Kind::Bool, Some(Takes::True)) if is_zookeepers => switch(value),
+        (Kind::Bool, Some(ValueSyntax::True)) if is_zookeepers => switch(value),
         // ZooKeeper switches the admin server off for `false` alone. Here the other words for no do so, too.
-        (Kind::Bool, Some(Takes::Word(_))) if is_zookeepers => {
-            Some(Taken { value: (meant(value) != Some(false)).to_string(), surprise: None })
+        (Kind::Bool, Some(ValueSyntax::Word(_))) if is_zookeepers => {
+            Some(EffectiveValue { value: (meant(value) != Some(false)).to_string(), surprise: None })
         }
-        (Kind::YesNo, Some(Takes::Word(word))) if is_zookeepers => exact(key, value, word),
+        (Kind::YesNo, Some(ValueSyntax::Word(word))) if is_zookeepers => exact(key, value, word),
         (Kind::Shaped { .. }, _) if key.name == keys::WORDS_WHITELIST.name && is_zookeepers => known_words(value),
         _ => None,
     }
@@ -83,7 +83,7 @@ pub(crate) fn foreign_syntax(given: &Setting) -> Option<(&'static str, &'static 
 /// Returns true if the setting counts as not given. Templates leave names without values, and ZooKeeper ignores an empty value if
 /// it reads the setting as a Java property.
 pub(crate) fn is_nothing(given: &Setting, key: &Key) -> bool {
-    let is_property = zookeeper::find(key.name).is_some_and(|(place, _)| place != Place::File);
+    let is_property = zookeeper::find(key.name).is_some_and(|(place, _)| place != SettingLocation::File);
     given.value.is_empty()
         && is_property
         && is_zookeepers(given)
@@ -100,7 +100,7 @@ fn octal(value: &str) -> Option<String> {
     (parse_int(value) != Some(number)).then(|| number.to_string())
 }
 
-fn bounded(key: &Key, min: i64, max: i64, value: &str) -> Option<Taken> {
+fn bounded(key: &Key, min: i64, max: i64, value: &str) -> Option<EffectiveValue> {
     let number = parse_int(value).filter(|number| i32::try_from(*number).is_ok())?;
     let bound = number.clamp(min, max);
     if bound == number || !BOUNDED.contains(&key.name) {
@@ -108,7 +108,7 @@ fn bounded(key: &Key, min: i64, max: i64, value: &str) -> Option<Taken> {
     }
     // A bound of 0 or less means no limit, and so does every number below it.
     let surprise = (bound > 0).then(|| (format!("is treated as {bound}"), String::new()));
-    Some(Taken { value: bound.to_string(), surprise })
+    Some(EffectiveValue { value: bound.to_string(), surprise })
 }
 
 /// Interprets the usual words for yes and no; `None` for any other word.
@@ -120,17 +120,17 @@ fn meant(value: &str) -> Option<bool> {
     }
 }
 
-fn switch(value: &str) -> Option<Taken> {
+fn switch(value: &str) -> Option<EffectiveValue> {
     if ["true", "false"].iter().any(|word| word.eq_ignore_ascii_case(value)) {
         return None;
     }
     let remedy = "use true or false";
     let surprise = (meant(value) != Some(false))
         .then(|| ("is treated as false: as in ZooKeeper, only true enables it".to_owned(), remedy.to_owned()));
-    Some(Taken { value: "false".to_owned(), surprise })
+    Some(EffectiveValue { value: "false".to_owned(), surprise })
 }
 
-fn exact(key: &Key, value: &str, word: &str) -> Option<Taken> {
+fn exact(key: &Key, value: &str, word: &str) -> Option<EffectiveValue> {
     let Fallback::Value(default) = key.default else { return None };
     if value == word || value == default {
         return None;
@@ -139,14 +139,14 @@ fn exact(key: &Key, value: &str, word: &str) -> Option<Taken> {
         let wrong = format!("is treated as {default}: ZooKeeper recognizes only lowercase `{word}`");
         (wrong, format!("use {}={word} if that is intended, or remove it", key.name))
     });
-    Some(Taken { value: default.to_owned(), surprise })
+    Some(EffectiveValue { value: default.to_owned(), surprise })
 }
 
-fn known_words(value: &str) -> Option<Taken> {
+fn known_words(value: &str) -> Option<EffectiveValue> {
     let is_known = |word: &&str| *word == "*" || Word::named(word).is_some();
     let (known, unknown): (Vec<&str>, Vec<&str>) = list(value).partition(is_known);
     let wrong = format!("contains unknown four-letter words: {}", unknown.join(", "));
-    (!unknown.is_empty()).then(|| Taken { value: known.join(","), surprise: Some((wrong, String::new())) })
+    (!unknown.is_empty()).then(|| EffectiveValue { value: known.join(","), surprise: Some((wrong, String::new())) })
 }
 
 /// Returns true if the value means the same as the default, or if another check reports it.

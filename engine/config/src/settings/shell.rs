@@ -4,7 +4,7 @@
 //! output of a command, the result of a condition) are not guessed but marked as unknown.
 
 use super::problem::{Problem, Problems};
-use super::zookeeper::{self, Place};
+use super::zookeeper::{self, SettingLocation};
 use super::{Inputs, Setting, Source, keys};
 use crate::properties;
 use std::collections::BTreeMap;
@@ -388,7 +388,7 @@ fn property(word: &Word, written: &str, problems: &mut Problems) -> Option<Setti
         problems.warn(Problem::at(source.clone(), "", wrong, remedy));
         None
     };
-    if matches!(place, Some(Place::File | Place::Property)) {
+    if matches!(place, Some(SettingLocation::File | SettingLocation::Property)) {
         return lost(
             "has no effect without the zookeeper. prefix, as in ZooKeeper",
             &format!("use -Dzookeeper.{name}"),

@@ -1,6 +1,6 @@
 //! Settings of the HTTP ports: the admin server and Prometheus' metrics.
 
-use super::tls::{self, Tls, Whom};
+use super::tls::{self, PeerKind, Tls};
 use crate::address::Address;
 use crate::settings::key_type::list;
 use crate::settings::problem::{Problem, Problems};
@@ -51,10 +51,10 @@ pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
     let prometheus = serves_prometheus(settings, problems);
     let with_tls = settings.given(&keys::METRICS_HTTPS_PORT).is_some();
     let plain = !with_tls || settings.given(&keys::METRICS_PORT).is_some();
-    let secure = if prometheus { tls::build(settings, Whom::Metrics, problems) } else { None };
+    let secure = if prometheus { tls::build(settings, PeerKind::Metrics, problems) } else { None };
     let admin = Admin {
         listen: listens.then(|| settings.address(&keys::ADMIN_ADDRESS, &keys::ADMIN_PORT)),
-        tls: if listens { tls::build(settings, Whom::Admin, problems) } else { None },
+        tls: if listens { tls::build(settings, PeerKind::Admin, problems) } else { None },
         or_plain: !settings.is_on(&keys::ADMIN_FORCE_HTTPS),
         metrics: (prometheus && plain).then(|| settings.address(&keys::METRICS_HOST, &keys::METRICS_PORT)),
         secure_metrics: secure.map(|tls| (settings.address(&keys::METRICS_HOST, &keys::METRICS_HTTPS_PORT), tls)),

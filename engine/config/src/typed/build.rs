@@ -1,7 +1,7 @@
 //! Turns settings into [`Config`]: computes defaults that depend on other settings, and checks settings against each other.
 
 use super::ensemble::Ensemble;
-use super::tls::Whom;
+use super::tls::PeerKind;
 use super::{
     Access, AlternativeName, Audit, Clients, Config, Data, Executors, Log, Logging, LoggingFormat, Profile,
     RuntimeChoice, Sessions, Snapshots, TreeRules,
@@ -29,7 +29,7 @@ pub fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> O
     // The ensemble comes before the clients, because a server's own line may carry the client address.
     let ensemble = ensemble::build(&mut settings, data.as_ref().map(|data| data.dir.as_path()), problems);
     let clients = clients(&settings, problems);
-    let tls = tls::build(&settings, Whom::Clients, problems);
+    let tls = tls::build(&settings, PeerKind::Clients, problems);
     let limits = limits::build(&settings, problems);
     check_own_ports(&settings, ensemble.as_ref(), problems);
     let log = log(&mut settings, problems);

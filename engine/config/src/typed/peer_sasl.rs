@@ -16,7 +16,7 @@ pub struct PeerSasl {
     /// Logins that this server accepts from other servers.
     pub servers: Logins,
     /// Login of this server at the others.
-    pub own: OwnLogin,
+    pub own: OwnCredentials,
     /// This server logs in where it connects to, and refuses servers that ask for no login.
     pub dial: bool,
     /// Servers without a login are refused.
@@ -24,7 +24,7 @@ pub struct PeerSasl {
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub enum OwnLogin {
+pub enum OwnCredentials {
     Password {
         user: String,
         password: crate::secret::Secret,
@@ -37,9 +37,9 @@ pub enum OwnLogin {
     },
 }
 
-impl Debug for OwnLogin {
+impl Debug for OwnCredentials {
     fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
-        let (OwnLogin::Password { user: name, .. } | OwnLogin::Kerberos { principal: name, .. }) = self;
+        let (OwnCredentials::Password { user: name, .. } | OwnCredentials::Kerberos { principal: name, .. }) = self;
         f.debug_tuple("OwnLogin").field(name).finish()
     }
 }
@@ -59,7 +59,8 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     // A server that requires logins must log in itself: the other servers have the same settings.
     needs(&keys::QUORUM_SERVER_REQUIRE_SASL, &keys::QUORUM_LEARNER_REQUIRE_SASL, problems);
     let sasl = settings.is_on(&keys::QUORUM_SASL).then(|| logins(settings, dial, required, problems)).flatten();
-    let has_host = |own: &OwnLogin| matches!(own, OwnLogin::Kerberos { principal, .. } if principal.contains('/'));
+    let has_host =
+        |own: &OwnCredentials| matches!(own, OwnCredentials::Kerberos { principal, .. } if principal.contains('/'));
     let has_names = settings.is_on(&keys::SSL_QUORUM) || dial && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.own));
     if settings.text(&keys::QUORUM_SERVER_NAMES).is_some() && !has_names {
         let wrong = "requires certificates or per-host Kerberos principals between servers";
@@ -104,7 +105,9 @@ fn logins(settings: &Settings, dial: bool, required: bool, problems: &mut Proble
         own.map(|own| (servers, own)).map_err(|wrong| (learner_name, wrong))
     });
     let (wrong, remedy) = match made {
-        Ok((servers, own)) if matches!(servers, Logins::Passwords(_)) == matches!(own, OwnLogin::Password { .. }) => {
+        Ok((servers, own))
+            if matches!(servers, Logins::Passwords(_)) == matches!(own, OwnCredentials::Password { .. }) =>
+        {
             let servers = without_clients(servers, &own, settings, problems);
             return Some(PeerSasl { servers, own, dial, required });
         }
@@ -120,10 +123,10 @@ fn logins(settings: &Settings, dial: bool, required: bool, problems: &mut Proble
 }
 
 /// Removes the users whose passwords clients have too, except for the one as which this server authenticates.
-fn without_clients(mut servers: Logins, own: &OwnLogin, settings: &Settings, problems: &mut Problems) -> Logins {
+fn without_clients(mut servers: Logins, own: &OwnCredentials, settings: &Settings, problems: &mut Problems) -> Logins {
     // Problems with the clients' section are reported where it is read for clients.
     let clients = super::sasl::build(settings, &mut Problems::default()).map(|sasl| sasl.logins);
-    if let (Logins::Passwords(servers), Some(Logins::Passwords(clients)), OwnLogin::Password { user: own, .. }) =
+    if let (Logins::Passwords(servers), Some(Logins::Passwords(clients)), OwnCredentials::Password { user: own, .. }) =
         (&mut servers, clients, own)
     {
         servers.0.retain(|user, password| {
@@ -154,14 +157,14 @@ fn servers(module: Module) -> Result<Logins, String> {
 ///
 /// # Errors
 /// Describes the problem with the file.
-pub fn login(path: &Path, name: &str, service: &str) -> Result<OwnLogin, String> {
+pub fn login(path: &Path, name: &str, service: &str) -> Result<OwnCredentials, String> {
     let modules = section_of_file(path, name).map_err(|(wrong, _)| format!("{}: {wrong}", path.display()))?;
     let module = modules.and_then(|modules| modules.into_iter().next());
     let module = module.ok_or_else(|| format!("{} has no section {name}", path.display()))?;
     own(module, service).map_err(|wrong| format!("{}: the section {name} {wrong}", path.display()))
 }
 
-fn own(module: Module, service: &str) -> Result<OwnLogin, String> {
+fn own(module: Module, service: &str) -> Result<OwnCredentials, String> {
     let option = |name: &str| {
         let given = module.options.iter().find(|(given, _)| given == name).map(|(_, value)| value.clone());
         given.ok_or_else(|| format!("has no {name} option"))
@@ -170,12 +173,14 @@ fn own(module: Module, service: &str) -> Result<OwnLogin, String> {
         KERBEROS_MODULE => {
             match ticket_reader(&module.options).map_err(|missing| format!("has no {missing} option"))? {
                 Logins::Kerberos { principal, key_table } => {
-                    Ok(OwnLogin::Kerberos { principal, key_table, service: service.to_owned() })
+                    Ok(OwnCredentials::Kerberos { principal, key_table, service: service.to_owned() })
                 }
                 Logins::Passwords(_) => unreachable!("these are the options of Kerberos"),
             }
         }
-        DIGEST_MODULE => Ok(OwnLogin::Password { user: option("username")?, password: option("password")?.into() }),
+        DIGEST_MODULE => {
+            Ok(OwnCredentials::Password { user: option("username")?, password: option("password")?.into() })
+        }
         class => Err(format!("uses the unsupported login module {class}")),
     }
 }
@@ -207,7 +212,7 @@ mod tests {
             let (config, warnings) = valid(text);
             let sasl = config.ensemble.unwrap().sasl.unwrap();
             assert_eq!((sasl.dial, sasl.required, warnings), (true, false, Vec::new()));
-            assert_eq!(sasl.own, OwnLogin::Password { user: "zk".to_owned(), password: "s".into() });
+            assert_eq!(sasl.own, OwnCredentials::Password { user: "zk".to_owned(), password: "s".into() });
             assert!(!format!("{sasl:?}").contains("\"s\""), "{sasl:?}");
         });
         with(&passwords, "", |text| assert_eq!(valid(text).0.ensemble.unwrap().sasl, None));
@@ -219,7 +224,7 @@ mod tests {
         with(&kerberos, settings, |text| {
             let sasl = valid(text).0.ensemble.unwrap().sasl.unwrap();
             let service = "zkquorum/_HOST".to_owned();
-            let own = OwnLogin::Kerberos { principal: "learner/a@R".to_owned(), key_table: "/k".into(), service };
+            let own = OwnCredentials::Kerberos { principal: "learner/a@R".to_owned(), key_table: "/k".into(), service };
             assert_eq!(sasl.own, own);
         });
     }

@@ -51,7 +51,7 @@ impl Users {
 }
 
 /// Problem with the logins, and its remedy.
-pub(crate) type Wrong = (String, &'static str);
+pub(crate) type LoginsError = (String, &'static str);
 
 /// Returns the setting that contains the logins or names their file, and its name in messages; `None` if there are no logins.
 pub fn place(settings: &Settings) -> Option<(&'static Key, &str)> {
@@ -60,14 +60,14 @@ pub fn place(settings: &Settings) -> Option<(&'static Key, &str)> {
 }
 
 /// Returns the modules of a section; `None` if there is no such section.
-pub fn section(settings: &Settings, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
+pub fn section(settings: &Settings, name: &str) -> Result<Option<Vec<Module>>, LoginsError> {
     match (settings.text(&keys::JAAS_FILE), settings.secret(&keys::JAAS_TEXT)) {
         (Some(path), _) => section_of_file(Path::new(path), name),
         (None, text) => section_of(text.as_ref().map_or("", Secret::expose), name),
     }
 }
 
-pub(crate) fn section_of_file(path: &Path, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
+pub(crate) fn section_of_file(path: &Path, name: &str) -> Result<Option<Vec<Module>>, LoginsError> {
     let bytes = fs::read(path)
         .map_err(|error| (format!("cannot be read: {error}"), "specify a JAAS file with a Server section"))?;
     let decoded =
@@ -75,7 +75,7 @@ pub(crate) fn section_of_file(path: &Path, name: &str) -> Result<Option<Vec<Modu
     section_of(&decoded.text, name)
 }
 
-fn section_of(text: &str, name: &str) -> Result<Option<Vec<Module>>, Wrong> {
+fn section_of(text: &str, name: &str) -> Result<Option<Vec<Module>>, LoginsError> {
     let sections =
         jaas::parse(text).map_err(|error| (format!("is not a valid JAAS configuration: {error}"), "fix the syntax"))?;
     Ok(sections.into_iter().find(|one| one.name == name).map(|section| section.modules))

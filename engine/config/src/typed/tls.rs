@@ -11,7 +11,7 @@ use std::time::Duration;
 /// TLS settings for one kind of peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tls {
-    pub whom: Whom,
+    pub peer_kind: PeerKind,
     /// Key and certificate of the server.
     pub key_store: Store,
     /// Authorities that sign the peers' certificates; `None` only if peers need no certificate.
@@ -45,7 +45,7 @@ pub struct Tls {
 
 /// Kind of peer on a TLS connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Whom {
+pub enum PeerKind {
     Clients,
     Servers,
     /// Clients of the admin server.
@@ -54,23 +54,23 @@ pub enum Whom {
     Metrics,
 }
 
-impl Whom {
+impl PeerKind {
     /// Returns the common prefix of the setting names.
     pub const fn prefix(self) -> &'static str {
         match self {
-            Whom::Clients => "ssl.",
-            Whom::Servers | Whom::Admin => "ssl.quorum.",
-            Whom::Metrics => "metricsProvider.ssl.",
+            PeerKind::Clients => "ssl.",
+            PeerKind::Servers | PeerKind::Admin => "ssl.quorum.",
+            PeerKind::Metrics => "metricsProvider.ssl.",
         }
     }
 
     /// Returns the name of these peers for messages.
     pub const fn name(self) -> &'static str {
         match self {
-            Whom::Clients => "clients",
-            Whom::Servers => "servers",
-            Whom::Admin => "admin server clients",
-            Whom::Metrics => "metrics clients",
+            PeerKind::Clients => "clients",
+            PeerKind::Servers => "servers",
+            PeerKind::Admin => "admin server clients",
+            PeerKind::Metrics => "metrics clients",
         }
     }
 }
@@ -144,7 +144,7 @@ pub(crate) fn for_servers(settings: &mut Settings, problems: &mut Problems) -> O
     if settings.given(accepted).is_none() {
         settings.derive(accepted, settings.is_on(both).to_string(), both.name);
     }
-    let tls = build(settings, Whom::Servers, problems)?;
+    let tls = build(settings, PeerKind::Servers, problems)?;
     if tls.client_auth != ClientAuth::Need {
         let wrong = "lets anyone who can reach the quorum port impersonate a server";
         problems.warn(settings.problem(
@@ -158,33 +158,34 @@ pub(crate) fn for_servers(settings: &mut Settings, problems: &mut Problems) -> O
 
 /// Reads the TLS settings for one kind of peer. `None` if TLS is not enabled for it, or if a required setting is missing, which
 /// is then among the problems.
-pub fn build(settings: &Settings, whom: Whom, problems: &mut Problems) -> Option<Tls> {
+pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) -> Option<Tls> {
     // As in ZooKeeper, the admin server shares the settings of TLS between servers, except for those about client certificates.
-    let prefix = whom.prefix();
+    let prefix = peer_kind.prefix();
     let row = |name: &str| keys::find(&format!("{prefix}{name}")).expect("families are known, too");
-    let asked_for_by = match whom {
-        Whom::Clients => [&keys::SECURE_CLIENT_PORT, &keys::CLIENT_PORT_UNIFICATION],
-        Whom::Servers => [&keys::SSL_QUORUM, &keys::PORT_UNIFICATION],
-        Whom::Admin => [&keys::ADMIN_FORCE_HTTPS, &keys::ADMIN_PORT_UNIFICATION],
-        Whom::Metrics => [&keys::METRICS_HTTPS_PORT; 2],
+    let asked_for_by = match peer_kind {
+        PeerKind::Clients => [&keys::SECURE_CLIENT_PORT, &keys::CLIENT_PORT_UNIFICATION],
+        PeerKind::Servers => [&keys::SSL_QUORUM, &keys::PORT_UNIFICATION],
+        PeerKind::Admin => [&keys::ADMIN_FORCE_HTTPS, &keys::ADMIN_PORT_UNIFICATION],
+        PeerKind::Metrics => [&keys::METRICS_HTTPS_PORT; 2],
     };
-    let (follow_files, handshake_timeout) = match whom {
-        Whom::Clients | Whom::Metrics => (&keys::CLIENT_CERT_RELOAD, &keys::SSL_HANDSHAKE_TIMEOUT),
-        Whom::Servers | Whom::Admin => (&keys::QUORUM_CERT_RELOAD, &keys::QUORUM_HANDSHAKE_TIMEOUT),
+    let (follow_files, handshake_timeout) = match peer_kind {
+        PeerKind::Clients | PeerKind::Metrics => (&keys::CLIENT_CERT_RELOAD, &keys::SSL_HANDSHAKE_TIMEOUT),
+        PeerKind::Servers | PeerKind::Admin => (&keys::QUORUM_CERT_RELOAD, &keys::QUORUM_HANDSHAKE_TIMEOUT),
     };
     let key = asked_for_by.into_iter().find(|key| match key.kind {
         Kind::Bool => settings.is_on(key),
         _ => settings.given(key).is_some(),
     })?;
-    let client_auth = match whom {
-        Whom::Metrics => match (settings.is_on(&keys::METRICS_NEED_AUTH), settings.is_on(&keys::METRICS_WANT_AUTH)) {
+    let client_auth = match peer_kind {
+        PeerKind::Metrics => match (settings.is_on(&keys::METRICS_NEED_AUTH), settings.is_on(&keys::METRICS_WANT_AUTH))
+        {
             (true, _) => ClientAuth::Need,
             (false, true) => ClientAuth::Want,
             (false, false) => ClientAuth::None,
         },
-        Whom::Admin if settings.is_on(&keys::ADMIN_NEED_CLIENT_AUTH) => ClientAuth::Need,
-        Whom::Admin => ClientAuth::None,
-        Whom::Clients | Whom::Servers => {
+        PeerKind::Admin if settings.is_on(&keys::ADMIN_NEED_CLIENT_AUTH) => ClientAuth::Need,
+        PeerKind::Admin => ClientAuth::None,
+        PeerKind::Clients | PeerKind::Servers => {
             match settings.text(row("clientAuth")).map(str::to_ascii_lowercase).as_deref() {
                 Some("none") => ClientAuth::None,
                 Some("want") => ClientAuth::Want,
@@ -202,44 +203,49 @@ pub fn build(settings: &Settings, whom: Whom, problems: &mut Problems) -> Option
     }
     let trust_store = store(settings, &format!("{prefix}trustStore"), problems);
     // Each server connects to the others and must verify their certificates.
-    if trust_store.is_none() && (client_auth != ClientAuth::None || whom == Whom::Servers) {
-        let (they, or) = match whom {
-            Whom::Clients => ("clients", ", or set ssl.clientAuth=none if clients do not need certificates"),
-            Whom::Servers => ("the other servers", ""),
-            Whom::Admin => {
+    if trust_store.is_none() && (client_auth != ClientAuth::None || peer_kind == PeerKind::Servers) {
+        let (they, or) = match peer_kind {
+            PeerKind::Clients => ("clients", ", or set ssl.clientAuth=none if clients do not need certificates"),
+            PeerKind::Servers => ("the other servers", ""),
+            PeerKind::Admin => {
                 ("admin server clients", ", or set admin.needClientAuth=false if they do not need certificates")
             }
-            Whom::Metrics => {
+            PeerKind::Metrics => {
                 let both = "metricsProvider.ssl.need.client.auth=false and metricsProvider.ssl.want.client.auth=false";
                 return missing_metrics_trust(settings, key, both, problems);
             }
         };
         let wrong = format!("requires a trust store to verify the certificates of {they}");
-        let remedy =
-            format!("set {prefix}trustStore.location to a PEM file with the CA certificates for {}{or}", whom.name());
+        let remedy = format!(
+            "set {prefix}trustStore.location to a PEM file with the CA certificates for {}{or}",
+            peer_kind.name()
+        );
         problems.refuse(settings.problem(key, wrong, remedy));
     }
     let (v12, v13) = protocols(settings, prefix, problems);
     Some(Tls {
-        whom,
+        peer_kind,
         key_store: key_store?,
         trust_store,
         client_auth,
-        revocation: revocation(settings, prefix, whom),
+        revocation: revocation(settings, prefix, peer_kind),
         v12,
         v13,
         cipher_suites: settings.text(row("ciphersuites")).map(|text| list(text).map(str::to_owned).collect()),
-        verify_accepted: matches!(whom, Whom::Clients | Whom::Servers)
+        verify_accepted: matches!(peer_kind, PeerKind::Clients | PeerKind::Servers)
             && settings.is_on(row("clientHostnameVerification")),
-        verify_connected: whom == Whom::Servers && settings.is_on(&keys::QUORUM_VERIFY_NAME),
+        verify_connected: peer_kind == PeerKind::Servers && settings.is_on(&keys::QUORUM_VERIFY_NAME),
         follow_files: settings.is_on(follow_files),
         handshake_timeout: settings.millis(handshake_timeout),
-        max_handshakes: match whom {
-            Whom::Clients => u32::try_from(settings.int(&keys::TLS_HANDSHAKES_MAX)).unwrap_or(0),
-            Whom::Servers | Whom::Admin | Whom::Metrics => 0,
+        max_handshakes: match peer_kind {
+            PeerKind::Clients => u32::try_from(settings.int(&keys::TLS_HANDSHAKES_MAX)).unwrap_or(0),
+            PeerKind::Servers | PeerKind::Admin | PeerKind::Metrics => 0,
         },
-        own_hosts: if whom == Whom::Servers { own_hosts(settings) } else { Vec::new() },
-        server_names: settings.text(&keys::QUORUM_SERVER_NAMES).filter(|_| whom == Whom::Servers).map(str::to_owned),
+        own_hosts: if peer_kind == PeerKind::Servers { own_hosts(settings) } else { Vec::new() },
+        server_names: settings
+            .text(&keys::QUORUM_SERVER_NAMES)
+            .filter(|_| peer_kind == PeerKind::Servers)
+            .map(str::to_owned),
     })
 }
 
@@ -250,11 +256,11 @@ fn missing_metrics_trust(settings: &Settings, key: &Key, both: &str, problems: &
     None
 }
 
-fn revocation(settings: &Settings, prefix: &str, whom: Whom) -> Option<Revocation> {
-    let (lists, responders, file) = match whom {
-        Whom::Clients => (&keys::SSL_CRL, &keys::SSL_OCSP, &keys::SSL_CRL_FILE),
-        Whom::Servers | Whom::Admin => (&keys::QUORUM_CRL, &keys::QUORUM_OCSP, &keys::QUORUM_CRL_FILE),
-        Whom::Metrics => return None,
+fn revocation(settings: &Settings, prefix: &str, peer_kind: PeerKind) -> Option<Revocation> {
+    let (lists, responders, file) = match peer_kind {
+        PeerKind::Clients => (&keys::SSL_CRL, &keys::SSL_OCSP, &keys::SSL_CRL_FILE),
+        PeerKind::Servers | PeerKind::Admin => (&keys::QUORUM_CRL, &keys::QUORUM_OCSP, &keys::QUORUM_CRL_FILE),
+        PeerKind::Metrics => return None,
     };
     debug_assert!(lists.name.starts_with(prefix));
     let with_responders = settings.is_on(responders);
@@ -435,7 +441,7 @@ mod tests {
         );
         assert_eq!((peers.dial, peers.or_plain, warnings), (true, false, Vec::<String>::new()));
         let tls = peers.tls;
-        assert_eq!((tls.whom, tls.client_auth, tls.follow_files), (Whom::Servers, ClientAuth::Need, true));
+        assert_eq!((tls.peer_kind, tls.client_auth, tls.follow_files), (PeerKind::Servers, ClientAuth::Need, true));
         assert_eq!((tls.key_store.path, tls.key_store.password), ("/k.pem".into(), Password::Is("hunter2".into())));
         assert_eq!(tls.trust_store.unwrap().password, Password::In("/p".into()));
         assert_eq!((tls.v12, tls.v13, tls.cipher_suites), (true, false, Some(vec!["X".to_owned()])));

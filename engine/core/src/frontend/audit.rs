@@ -67,22 +67,22 @@ impl AuditRecord {
 /// Requests whose outcome must be recorded, and records that the driver has not taken yet.
 #[derive(Default, Debug)]
 pub(super) struct Audit {
-    waiting: BTreeMap<ConnId, VecDeque<Asked>>,
+    waiting: BTreeMap<ConnId, VecDeque<AuditedRequest>>,
     checked: Instant,
     records: Vec<AuditRecord>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct AuditedRequest {
     cxid: i32,
     since: Instant,
     session: SessionId,
     client: Option<(Arc<[Id]>, SocketAddr)>,
-    what: What,
+    what: AuditedSteps,
 }
 
 #[derive(Debug)]
-enum What {
+enum AuditedSteps {
     One(Step),
     Multi(Vec<Step>),
 }
@@ -108,15 +108,15 @@ impl Step {
     }
 }
 
-impl What {
-    fn of(op: i32, body: &[u8]) -> Option<What> {
+impl AuditedSteps {
+    fn of(op: i32, body: &[u8]) -> Option<AuditedSteps> {
         if op == RESTORE {
-            return Some(What::One(Step::new("restore", None)));
+            return Some(AuditedSteps::One(Step::new("restore", None)));
         }
         if op == END_SERVICE {
-            return Some(What::One(Step::new("endService", None)));
+            return Some(AuditedSteps::One(Step::new("endService", None)));
         }
-        Some(What::One(match Request::decode(op, body).ok()? {
+        Some(AuditedSteps::One(match Request::decode(op, body).ok()? {
             Request::Create(create) => Step::create(&create),
             Request::Delete { path, .. } => Step::new("delete", Some(&path)),
             Request::SetData(set) => Step::new("setData", Some(&set.path)),
@@ -125,11 +125,13 @@ impl What {
                 Step { acl: entries.map(|all| all.join(",").into()), ..Step::new("setAcl", Some(&path)) }
             }
             Request::Reconfig(change) if change.next_leader().is_some() => Step::new("moveLeadership", None),
-            Request::Reconfig(change) if change.departures().is_some() => Step::new("sendClientsAway", None),
+            Request::Reconfig(change) if change.clients_to_move().is_some() => Step::new("sendClientsAway", None),
             Request::Reconfig(_) => Step::new("reconfig", None),
             Request::TryRemove { path, version } => one_of_many(&MultiOp::TryRemove { path, version }),
             Request::RemoveRecursive { path, limit } => one_of_many(&MultiOp::RemoveRecursive { path, limit }),
-            Request::Multi(steps) => return Some(What::Multi(steps.iter().map(|step| one_of_many(&step)).collect())),
+            Request::Multi(steps) => {
+                return Some(AuditedSteps::Multi(steps.iter().map(|step| one_of_many(&step)).collect()));
+            }
             _ => return None,
         }))
     }
@@ -185,9 +187,9 @@ impl Frontend {
         if !self.config.audit {
             return;
         }
-        let (Some(what), Some(conn)) = (What::of(op, body), self.peek(id)) else { return };
+        let (Some(what), Some(conn)) = (AuditedSteps::of(op, body), self.peek(id)) else { return };
         let (session, client) = (conn.session, (!conn.own).then(|| (Arc::clone(&conn.auth), conn.peer)));
-        let asked = Asked { cxid, since: self.now, session, client, what };
+        let asked = AuditedRequest { cxid, since: self.now, session, client, what };
         self.audit.waiting.entry(id).or_default().push_back(asked);
     }
 
@@ -272,9 +274,9 @@ impl Frontend {
     }
 }
 
-impl Asked {
+impl AuditedRequest {
     fn records(self, results: Option<(&Applied, &[OpResult])>, otherwise: AuditOutcome) -> Vec<AuditRecord> {
-        let Asked { session, client, what, .. } = self;
+        let AuditedRequest { session, client, what, .. } = self;
         let record = |step: Step, result: Option<(&Applied, &OpResult)>, outcome| {
             let made = match result {
                 Some((applied, OpResult::Created { path, .. })) => Some(applied.path(path).into()),
@@ -292,13 +294,13 @@ impl Asked {
         };
         match (what, results) {
             // Nothing had to be changed.
-            (What::One(_), Some((_, [OpResult::Checked]))) => Vec::new(),
-            (What::One(step), results) => {
+            (AuditedSteps::One(_), Some((_, [OpResult::Checked]))) => Vec::new(),
+            (AuditedSteps::One(step), results) => {
                 let outcome = if results.is_some() { AuditOutcome::Success } else { otherwise };
                 let result = results.and_then(|(applied, results)| Some((applied, results.first()?)));
                 record(step, result, outcome).into_iter().collect()
             }
-            (What::Multi(steps), Some((applied, mut results))) => {
+            (AuditedSteps::Multi(steps), Some((applied, mut results))) => {
                 let one = |step: Step| {
                     let result =
                         step.expected.take(&mut results).first().filter(|result| **result != OpResult::Checked)?;
@@ -306,7 +308,9 @@ impl Asked {
                 };
                 steps.into_iter().filter_map(one).collect()
             }
-            (What::Multi(_), None) => record(Step::new("multiOperation", None), None, otherwise).into_iter().collect(),
+            (AuditedSteps::Multi(_), None) => {
+                record(Step::new("multiOperation", None), None, otherwise).into_iter().collect()
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use super::dialect::Dialect;
 use super::keeper::Expected;
 use super::long_reads::LongRead;
 use super::stats::Traffic;
-use super::wide::WideXids;
+use super::wide_xids::WideXids;
 use crate::acl::Id;
 use crate::ids::{Instant, SessionId, Tag};
 use crate::sasl::Exchange;

@@ -45,13 +45,13 @@ impl LongRead {
         self.body.len()
     }
 
-    fn place(&self, slot: u32) -> Place {
+    fn place(&self, slot: u32) -> QueueKey {
         (self.reply.len(), Reverse(self.number), slot)
     }
 }
 
 /// Place of a read that waits: the length of its reply so far, its number, and the slot of its connection. The greatest is next.
-type Place = (usize, Reverse<u64>, u32);
+type QueueKey = (usize, Reverse<u64>, u32);
 
 /// What the long reads of a frontend share.
 #[derive(Debug, Default)]
@@ -67,8 +67,8 @@ pub(super) struct LongReads {
     showing_data: usize,
     begun: u64,
     /// Reads that wait for memory, and those that wait to be the favoured one.
-    waiting: BTreeSet<Place>,
-    waiting_alone: BTreeSet<Place>,
+    waiting: BTreeSet<QueueKey>,
+    waiting_alone: BTreeSet<QueueKey>,
     /// The read that continues when there is no memory for all: it will free some.
     favoured: Option<u32>,
 }
@@ -109,7 +109,7 @@ impl LongReads {
             || self.history.has_garbage()
     }
 
-    fn stop_waiting(&mut self, place: Place) {
+    fn stop_waiting(&mut self, place: QueueKey) {
         self.waiting.remove(&place);
         self.waiting_alone.remove(&place);
     }

@@ -14,7 +14,7 @@ use crate::work::{self, Cause, Work};
 use std::borrow::Cow;
 
 /// A request that the replica has decided.
-struct Decided {
+struct DecidedRequest {
     xid: i32,
     operation: Operation,
     since: Instant,
@@ -137,7 +137,7 @@ impl Frontend {
         cxid: i32,
         zxid: i64,
         committed: Option<&Committed<'_>>,
-        write: impl FnOnce(&mut Vec<u8>, &Decided),
+        write: impl FnOnce(&mut Vec<u8>, &DecidedRequest),
     ) {
         self.note_decided(id, cxid, committed.map(|committed| committed.applied));
         let Some(conn) = self.conn(id) else { return };
@@ -161,7 +161,7 @@ impl Frontend {
         let dialect = conn.dialect;
         self.popped_pending(bytes);
         self.writes.answered(bytes, self.now.since(sent));
-        let decided = Decided { xid, operation, since, dialect };
+        let decided = DecidedRequest { xid, operation, since, dialect };
         let bytes = self.write_reply(id, |out| write(out, &decided));
         let op = match decided.operation {
             Operation::Write(op) | Operation::Keepers(op, _) => op,
@@ -247,7 +247,7 @@ fn first_path<'a>(committed: &Committed<'a>) -> Option<&'a str> {
     applied.changes.first().map(|change| applied.path(&change.path))
 }
 
-fn write_success(out: &mut Vec<u8>, decided: &Decided, zxid: i64, applied: &Applied) {
+fn write_success(out: &mut Vec<u8>, decided: &DecidedRequest, zxid: i64, applied: &Applied) {
     let mut reply = ReplyFrame::begin(out, decided.xid);
     match &decided.operation {
         Operation::Write(op) if *op == OpCode::Multi.wire() => {

@@ -5,7 +5,7 @@ use super::listing_cache::{ChildVersion, MIN_CHILDREN};
 use super::reads::{Reader, Step};
 use crate::acl::perms;
 use crate::error_code::ErrorCode;
-use crate::jute::keeper::{ListChildren, Wanted};
+use crate::jute::keeper::{ListChildren, ListFields};
 use crate::jute::{ReplyFrame, Response, Vector};
 use crate::tree::{NodeId, ViewNode};
 use crate::work;
@@ -58,7 +58,7 @@ impl Frontend {
         reply: &mut ReplyFrame<'_>,
     ) -> Result<Step, ErrorCode> {
         // Names are no secret; everything else about a child is, also whether it is ephemeral.
-        let inspects = list.filter != 0 || list.with.is_some_and(|wanted| wanted != Wanted::default());
+        let inspects = list.filter != 0 || list.with.is_some_and(|wanted| wanted != ListFields::default());
         let first = parent.first_child();
         let pass = if inspects { Pass::Permissions } else { Pass::Names };
         let walk = walk.get_or_insert_with(|| Walk::new(first, pass, reply.begin_vector()));

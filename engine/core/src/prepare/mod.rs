@@ -17,11 +17,11 @@ use crate::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
 use crate::ids::Stat;
 use crate::jute::{AclItem, AclList, Create, List, MultiOp, OpCode, Request, SetData};
 use crate::tree::path::Key;
-use crate::tree::{self, CONFIG_PATH, ENDED_PATH, Kind, Place, Tree, path};
+use crate::tree::{self, CONFIG_PATH, ENDED_PATH, Kind, NodeLocation, Tree, path};
 use crate::txn::{self, TxnType, v1};
 use crate::work::{self, Work};
 use core::fmt::Write as _;
-use removal::Allowance;
+use removal::DeleteBudget;
 use std::borrow::Cow;
 
 /// Longest body of a transaction, in bytes.
@@ -69,7 +69,7 @@ pub struct Prepare<'a> {
     /// If the request is a setData whose path was validated already, the hash of that.
     pub(crate) path_hash: Option<u64>,
     /// Limit of what the end of a session, or recursive deletes, may still put into the transaction.
-    allowance: Allowance,
+    allowance: DeleteBudget,
 }
 
 impl<'a> Prepare<'a> {
@@ -90,13 +90,13 @@ impl<'a> Prepare<'a> {
             expanded: 0,
             is_local_session: false,
             path_hash: None,
-            allowance: Allowance::new(TXN_ZNODES),
+            allowance: DeleteBudget::new(TXN_ZNODES),
         }
     }
 
     /// Sets the number of znodes above which a deletion takes several transactions.
     pub(crate) fn splitting_above(self, znodes: usize) -> Prepare<'a> {
-        Prepare { allowance: Allowance::new(znodes), ..self }
+        Prepare { allowance: DeleteBudget::new(znodes), ..self }
     }
 
     /// Checks a write of a client with the identities `who`, and appends its frame to `out`. A refused write changes nothing.
@@ -425,7 +425,7 @@ impl Prepare<'_> {
             data_len,
             acl: list,
             stamps,
-            slot: Place::UNKNOWN,
+            slot: NodeLocation::UNKNOWN,
         };
         self.overlay.put_by_key(parent_key, self.header.zxid, Some(parent));
         self.overlay.put_by_key(key, self.header.zxid, Some(node));

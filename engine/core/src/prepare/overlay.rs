@@ -6,7 +6,7 @@
 use crate::acl::AclRef;
 use crate::ids::{SessionId, Stat, Zxid};
 use crate::tree::path::{Key, PathHash};
-use crate::tree::{Kind, Node, Place, Tree, visible_cversion};
+use crate::tree::{Kind, Node, NodeLocation, Tree, visible_cversion};
 use crate::work::{self, Work};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
@@ -33,7 +33,7 @@ pub struct Record {
     pub acl: AclRef,
     /// Zxids and times; the other fields are not kept up to date.
     pub stamps: Stat,
-    /// Slot in the tree; [`Place::UNKNOWN`] if its creation is only proposed.
+    /// Slot in the tree; [`NodeLocation::UNKNOWN`] if its creation is only proposed.
     pub(super) slot: u32,
 }
 
@@ -254,9 +254,10 @@ impl Overlay {
     }
 
     /// Returns the changes in their order, each with its transaction and the place of its znode unless it deletes that.
-    pub(crate) fn places(&self) -> impl Iterator<Item = (Zxid, Option<Place>)> {
-        let place =
-            |change: &Change| change.record.as_ref().map(|record| Place { hash: change.hash, slot: record.slot });
+    pub(crate) fn places(&self) -> impl Iterator<Item = (Zxid, Option<NodeLocation>)> {
+        let place = |change: &Change| {
+            change.record.as_ref().map(|record| NodeLocation { hash: change.hash, slot: record.slot })
+        };
         self.changes.queue.iter().map(move |change| (change.zxid, place(change)))
     }
 
@@ -383,7 +384,7 @@ mod tests {
             data_len: 0,
             acl,
             stamps,
-            slot: Place::UNKNOWN,
+            slot: NodeLocation::UNKNOWN,
         })
     }
 

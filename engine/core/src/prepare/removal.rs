@@ -29,28 +29,28 @@ const PATH: Work = 150;
 
 /// What a transaction may still delete.
 #[derive(Clone, Copy)]
-pub(super) struct Allowance {
+pub(super) struct DeleteBudget {
     znodes: usize,
     bytes: usize,
 }
 
-impl Allowance {
-    pub(super) fn new(znodes: usize) -> Allowance {
-        Allowance { znodes: znodes.max(1), bytes: TXN_BYTES }
+impl DeleteBudget {
+    pub(super) fn new(znodes: usize) -> DeleteBudget {
+        DeleteBudget { znodes: znodes.max(1), bytes: TXN_BYTES }
     }
 
-    pub(super) fn atomic(self) -> Allowance {
-        Allowance { znodes: self.znodes.saturating_mul(ATOMIC_FACTOR), bytes: self.bytes * ATOMIC_FACTOR }
+    pub(super) fn atomic(self) -> DeleteBudget {
+        DeleteBudget { znodes: self.znodes.saturating_mul(ATOMIC_FACTOR), bytes: self.bytes * ATOMIC_FACTOR }
     }
 
-    fn part(self) -> Allowance {
-        Allowance { znodes: self.znodes.div_ceil(PART_FACTOR), bytes: self.bytes / PART_FACTOR }
+    fn part(self) -> DeleteBudget {
+        DeleteBudget { znodes: self.znodes.div_ceil(PART_FACTOR), bytes: self.bytes / PART_FACTOR }
     }
 
     /// Returns false if nothing is left. The last path may exceed the bytes, so that any znode can be deleted.
     fn take(&mut self, path: &str) -> bool {
         let fits = self.znodes > 0 && self.bytes > 0;
-        *self = Allowance { znodes: self.znodes.saturating_sub(1), bytes: self.bytes.saturating_sub(weight(path)) };
+        *self = DeleteBudget { znodes: self.znodes.saturating_sub(1), bytes: self.bytes.saturating_sub(weight(path)) };
         fits
     }
 }
@@ -111,7 +111,7 @@ impl Removal {
 impl<'a> Prepare<'a> {
     /// Ends a session and deletes all its ephemeral znodes in one transaction, however many they are. Cannot be rejected.
     pub fn close_session(mut self, out: &mut FrameBuf) {
-        self.allowance = Allowance { znodes: usize::MAX, bytes: usize::MAX };
+        self.allowance = DeleteBudget { znodes: usize::MAX, bytes: usize::MAX };
         self.close_step(false, out);
     }
 

@@ -9,7 +9,7 @@ use crate::exchange::{Answer, Committed, Origin, Outcome};
 use crate::frame::Frame;
 use crate::ids::{ConnId, Epoch, SessionId, Tag, Zxid};
 use crate::jute::OpCode;
-use crate::tree::{Applied, ENDED_PATH, OpResult, Place, Restored, SessionEntry, Tree};
+use crate::tree::{Applied, ENDED_PATH, NodeLocation, OpResult, Restored, SessionEntry, Tree};
 use crate::txn::TxnType;
 use crate::work::{self, Cause, Work};
 use crate::zab::RoleChange;
@@ -63,7 +63,7 @@ impl Replica {
         }
     }
 
-    fn apply(&mut self, turn: &mut Turn<'_>, frame: &Frame<'_>, place: Option<Place>) -> Result<(), String> {
+    fn apply(&mut self, turn: &mut Turn<'_>, frame: &Frame<'_>, place: Option<NodeLocation>) -> Result<(), String> {
         let tag = frame.tag();
         if tag.server() == self.config.id && tag != Tag::NONE && !self.submitted.is_oldest(tag) {
             // Decisions on earlier requests are sent before the tree shows the transaction: reads between those and this one must
@@ -255,7 +255,7 @@ impl Replica {
         self.measures.refused += u64::from(!matches!(outcome, Outcome::Synced | Outcome::Fulfilled));
         // The operator's own connection is not among those that leave: its answer is not sent yet.
         if outcome == Outcome::Fulfilled
-            && let Some(count) = self.wanted_departures(tag)
+            && let Some(count) = self.requested_rebalance(tag)
         {
             self.send_away(turn, count);
         }

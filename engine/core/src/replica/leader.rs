@@ -4,7 +4,7 @@
 use super::leadership::Move;
 use super::messages::{ForwardedDecision, ReplicaMessage};
 use super::parked::Parked;
-use super::passwords::WantedPassword;
+use super::passwords::RequestedPassword;
 use super::scheduling::Window;
 use super::submitted::{Decision, RequestKind};
 use super::ticks::TICKS_PER_MINUTE;
@@ -150,7 +150,7 @@ impl Replica {
             return;
         }
         let id = self.new_session_id(turn);
-        self.submitted.push(conn, id, RequestKind::Open { timeout_ms, password: WantedPassword::Any });
+        self.submitted.push(conn, id, RequestKind::Open { timeout_ms, password: RequestedPassword::Any });
     }
 
     pub(super) fn new_session_id(&mut self, turn: &Turn<'_>) -> SessionId {

@@ -5,7 +5,7 @@
 //! Source of the rules: ZooKeeper's `UpgradeableSessionTracker`.
 
 use super::leader::SessionRequest;
-use super::passwords::WantedPassword;
+use super::passwords::RequestedPassword;
 use super::submitted::RequestKind;
 use super::{Replica, Turn, millis};
 use crate::exchange::{Answer, Outcome};
@@ -182,7 +182,7 @@ impl Replica {
         let timeout = local.known.sessions.timeout(session).unwrap_or_default();
         local.known.end(session);
         let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-        let password = WantedPassword::Given(password);
+        let password = RequestedPassword::Given(password);
         let tag = self.submitted.push(conn, session, RequestKind::Open { timeout_ms, password });
         local.upgrades.insert(conn, tag);
     }

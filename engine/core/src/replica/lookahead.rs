@@ -4,13 +4,13 @@ use super::leader::LeaderState;
 use crate::frame::{Frame, Frames};
 use crate::ids::Zxid;
 use crate::tree::path::plain_hash;
-use crate::tree::{GROUP, Place, Tree};
+use crate::tree::{GROUP, NodeLocation, Tree};
 use crate::txn::{self, TxnType};
 use smallvec::SmallVec;
 
 #[derive(Default)]
 pub(super) struct Lookahead {
-    places: SmallVec<[(Zxid, Option<Place>); GROUP]>,
+    places: SmallVec<[(Zxid, Option<NodeLocation>); GROUP]>,
     next: usize,
 }
 
@@ -22,7 +22,7 @@ impl Lookahead {
         leader: Option<&LeaderState>,
         frames: &[u8],
         committed: Zxid,
-    ) -> Option<Place> {
+    ) -> Option<NodeLocation> {
         let zxid = Frame::trusted(frames).zxid();
         while self.places.get(self.next).is_some_and(|(of, _)| *of < zxid) {
             self.next += 1;
@@ -30,7 +30,7 @@ impl Lookahead {
         if self.next == self.places.len() {
             self.places.clear();
             self.next = 0;
-            let is_committed = |(zxid, _): &(Zxid, Option<Place>)| *zxid <= committed;
+            let is_committed = |(zxid, _): &(Zxid, Option<NodeLocation>)| *zxid <= committed;
             match leader {
                 // The leader has found these znodes when it checked the requests.
                 Some(leader) => self.places.extend(leader.overlay.places().take(GROUP).take_while(is_committed)),
@@ -42,7 +42,7 @@ impl Lookahead {
     }
 }
 
-fn place_of(frame: Frame<'_>) -> (Zxid, Option<Place>) {
+fn place_of(frame: Frame<'_>) -> (Zxid, Option<NodeLocation>) {
     let path = (frame.txn_type() == TxnType::SetData as i32).then(|| txn::path_of_set_data(frame.body())).flatten();
-    (frame.zxid(), path.and_then(plain_hash).map(Place::of))
+    (frame.zxid(), path.and_then(plain_hash).map(NodeLocation::of))
 }

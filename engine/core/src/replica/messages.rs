@@ -1,7 +1,7 @@
 //! Messages between replicas, in addition to those of ZAB: requests for the leader, its decisions, and the sessions that were
 //! heard from.
 
-use super::passwords::WantedPassword;
+use super::passwords::RequestedPassword;
 use super::submitted::{Decision, Entry, RequestKind, Submitted, SubmittedRequest};
 use crate::acl::Id;
 use crate::error_code::ErrorCode;
@@ -51,7 +51,7 @@ pub(super) enum ForwardedKind {
     Request { attached: u64, cxid: i32, op: i32, identity: u32, body: u32 },
 }
 
-/// A [`WantedPassword`]. It occupies bytes that are padding in release 0.1, which ignores them and sends zeros: the first variant.
+/// A [`RequestedPassword`]. It occupies bytes that are padding in release 0.1, which ignores them and sends zeros: the first variant.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy)]
 pub(super) enum ForwardedPassword {
     Derived,
@@ -59,29 +59,29 @@ pub(super) enum ForwardedPassword {
     Given([u8; 16]),
 }
 
-impl From<WantedPassword> for ForwardedPassword {
-    fn from(wanted: WantedPassword) -> ForwardedPassword {
+impl From<RequestedPassword> for ForwardedPassword {
+    fn from(wanted: RequestedPassword) -> ForwardedPassword {
         match wanted {
-            WantedPassword::Derived => ForwardedPassword::Derived,
-            WantedPassword::Any => ForwardedPassword::Any,
-            WantedPassword::Given(password) => ForwardedPassword::Given(password.0),
+            RequestedPassword::Derived => ForwardedPassword::Derived,
+            RequestedPassword::Any => ForwardedPassword::Any,
+            RequestedPassword::Given(password) => ForwardedPassword::Given(password.0),
         }
     }
 }
 
-impl From<ForwardedPassword> for WantedPassword {
-    fn from(forwarded: ForwardedPassword) -> WantedPassword {
+impl From<ForwardedPassword> for RequestedPassword {
+    fn from(forwarded: ForwardedPassword) -> RequestedPassword {
         match forwarded {
-            ForwardedPassword::Derived => WantedPassword::Derived,
-            ForwardedPassword::Any => WantedPassword::Any,
-            ForwardedPassword::Given(bytes) => WantedPassword::Given(Password(bytes)),
+            ForwardedPassword::Derived => RequestedPassword::Derived,
+            ForwardedPassword::Any => RequestedPassword::Any,
+            ForwardedPassword::Given(bytes) => RequestedPassword::Given(Password(bytes)),
         }
     }
 }
 
 impl core::fmt::Debug for ForwardedPassword {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        WantedPassword::from(*self).fmt(f)
+        RequestedPassword::from(*self).fmt(f)
     }
 }
 

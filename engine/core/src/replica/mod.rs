@@ -6,7 +6,6 @@
 mod apply;
 mod backlog;
 mod config;
-mod copying;
 mod deletions;
 mod identity;
 mod leader;
@@ -26,6 +25,7 @@ mod roles;
 mod scheduling;
 mod startup;
 mod submitted;
+mod takeover;
 mod ticks;
 mod tree_replacement;
 
@@ -45,8 +45,6 @@ use crate::zab::{
 };
 use backlog::Backlog;
 pub use config::ReplicaConfig;
-use copying::Comparison;
-pub use copying::CopyReport;
 use core::time::Duration;
 use leader::LeaderState;
 pub use lent_tree::LentTree;
@@ -60,6 +58,8 @@ use startup::Startup;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use submitted::Submitted;
+use takeover::Comparison;
+pub use takeover::CopyReport;
 
 pub use crate::zab::Effect;
 

@@ -12,7 +12,7 @@ use crate::tree::Tree;
 
 /// The password that the client's server wants for a new global session.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum WantedPassword {
+pub(super) enum RequestedPassword {
     /// The server runs release 0.1, and may have given the client the derived password already.
     Derived,
     /// The leader chooses, and the client gets the password from the transaction.
@@ -39,11 +39,11 @@ impl Replica {
     }
 
     /// Returns the password that the leader stores for a new session.
-    pub(super) fn global_password(&self, tree: &Tree, id: SessionId, wanted: WantedPassword) -> Password {
+    pub(super) fn global_password(&self, tree: &Tree, id: SessionId, wanted: RequestedPassword) -> Password {
         match wanted {
-            WantedPassword::Given(password) => password,
-            WantedPassword::Any if !self.derives_passwords(tree) => self.random_password(id),
-            WantedPassword::Any | WantedPassword::Derived => Password::derived(id),
+            RequestedPassword::Given(password) => password,
+            RequestedPassword::Any if !self.derives_passwords(tree) => self.random_password(id),
+            RequestedPassword::Any | RequestedPassword::Derived => Password::derived(id),
         }
     }
 

@@ -44,10 +44,10 @@ impl Rebalance {
 
 impl Replica {
     /// Returns the number of clients that this request of an operator asks to leave this server, if it does.
-    pub(super) fn wanted_departures(&self, tag: Tag) -> Option<usize> {
+    pub(super) fn requested_rebalance(&self, tag: Tag) -> Option<usize> {
         let (op, body) = self.submitted.request(tag).filter(|(op, _)| *op == OpCode::Reconfig.wire())?;
         let Ok(Request::Reconfig(change)) = Request::decode(op, body) else { return None };
-        change.departures().map(usize::from)
+        change.clients_to_move().map(usize::from)
     }
 
     /// Asks clients of this server to go to another one.

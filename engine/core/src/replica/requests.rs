@@ -5,9 +5,9 @@ use super::deletions::{Closing, Removing};
 use super::leader::{LeaderState, SessionRequest};
 use super::messages::ReplicaMessage;
 use super::parked::address_of;
-use super::passwords::WantedPassword;
+use super::passwords::RequestedPassword;
 use super::submitted::{Decision, RequestKind, SubmittedRequest};
-use super::tree_replacement::{TreeReplacement, Wanted};
+use super::tree_replacement::{ReplacementRequest, TreeReplacement};
 use super::{Attached, Replica, Turn};
 use crate::defect::inject_bug;
 use crate::error_code::ErrorCode;
@@ -107,7 +107,7 @@ impl Replica {
         tag: Tag,
         id: SessionId,
         timeout_ms: i32,
-        wanted: WantedPassword,
+        wanted: RequestedPassword,
     ) -> Result<(), Outcome> {
         let password = self.global_password(&turn.tree, id, wanted);
         let header = self.header(turn.wall, id, 0, tag);
@@ -171,7 +171,7 @@ impl Replica {
         }
         if op == RESTORE {
             let path = jute::Reader::new(body).required_string().map_err(|_| ErrorCode::MarshallingError)?;
-            let wanted = Wanted { tag, session, cxid, path: (*path).into() };
+            let wanted = ReplacementRequest { tag, session, cxid, path: (*path).into() };
             self.leader().replacement = TreeReplacement::Wanted(wanted);
             return Ok(());
         }
@@ -191,7 +191,7 @@ impl Replica {
         }
         let decoded = jute::Request::decode(op, body).map_err(|error| Outcome::Malformed(error.refusal(op)))?;
         if let jute::Request::Reconfig(change) = &decoded {
-            if change.departures().is_some() {
+            if change.clients_to_move().is_some() {
                 self.check_right_to_reconfigure(turn, &auth)?;
                 return Err(Outcome::Fulfilled);
             }

@@ -12,7 +12,7 @@ use crate::acl::Id;
 use crate::exchange::hash_of_path;
 use crate::ids::{ServerId, SessionId, Zxid};
 use crate::jute::OpCode;
-use crate::tree::{GROUP, Place};
+use crate::tree::{GROUP, NodeLocation};
 use crate::work::{self, Budget, Cause, Work};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -123,7 +123,7 @@ impl Replica {
                     request.path_hash = request.path_hash.or_else(|| hash_of_path(request.op, &request.body));
                     request.path_hash
                 });
-                turn.tree.prefetch(hashes.map(Place::of), false);
+                turn.tree.prefetch(hashes.map(NodeLocation::of), false);
             }
             let Some(request) = submitted.hand_over() else { break };
             let tag = request.tag;
@@ -169,7 +169,7 @@ impl Replica {
                     let request = message.requests.get(done + ahead)?;
                     request.path_hash(rest.split_off(..request.byte_count())?)
                 });
-                turn.tree.prefetch(hashes.into_iter().flatten().map(Place::of), false);
+                turn.tree.prefetch(hashes.into_iter().flatten().map(NodeLocation::of), false);
             }
             let path_hash = hashes[done % GROUP];
             let bytes = bodies[begin..].get(..forwarded.byte_count())?;

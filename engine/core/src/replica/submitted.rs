@@ -4,7 +4,7 @@
 //! with the old one. The transaction carries the request's tag, so a request that was executed after all is found in the history,
 //! and not submitted twice.
 
-use super::passwords::WantedPassword;
+use super::passwords::RequestedPassword;
 use crate::exchange::{Outcome, Request};
 use crate::frame::FrameBuf;
 use crate::ids::{ConnId, SessionId, Tag, Zxid};
@@ -41,7 +41,7 @@ pub(super) struct SubmittedRequest<B> {
 #[derive(Clone, Debug)]
 pub(super) enum RequestKind<B> {
     /// Asks for a new session, whose id is chosen. With a given password, the client has it already as a local session.
-    Open { timeout_ms: i32, password: WantedPassword },
+    Open { timeout_ms: i32, password: RequestedPassword },
     /// Asks for the client's own session back.
     Resume { passwd: B, timeout_ms: i32 },
     /// Any request of an open session.
@@ -118,7 +118,7 @@ impl Entry {
 
     /// Returns session, timeout and password if this asks for a session that the client has already, and expects no answer to.
     pub(super) fn upgraded(&self) -> Option<(SessionId, i32, Password)> {
-        if let RequestKind::Open { timeout_ms, password: WantedPassword::Given(password) } = self.kind {
+        if let RequestKind::Open { timeout_ms, password: RequestedPassword::Given(password) } = self.kind {
             Some((self.session, timeout_ms, password))
         } else {
             None
@@ -520,7 +520,7 @@ mod tests {
         let mut submitted = Submitted::new(Tag(7));
         let conn = ConnId { frontend: 0, slot: 0, generation: 0 };
         let tag =
-            submitted.push(conn, SessionId(1), RequestKind::Open { timeout_ms: 1, password: WantedPassword::Any });
+            submitted.push(conn, SessionId(1), RequestKind::Open { timeout_ms: 1, password: RequestedPassword::Any });
         let outcome = Outcome::Refused(ErrorCode::NoNode);
         submitted.decide(tag, Decision { outcome, released_by, round: 2 });
         (submitted, tag)

@@ -17,14 +17,14 @@ pub(super) enum TreeReplacement {
     /// No replacement: requests do not wait.
     None,
     /// All proposals must be applied before the tree can be replaced.
-    Wanted(Wanted),
+    Wanted(ReplacementRequest),
     /// The replacement is proposed, and must be applied.
     Proposed(Zxid),
 }
 
 /// Request to replace the tree.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct ReplacementRequest {
     pub(super) tag: Tag,
     pub(super) session: SessionId,
     pub(super) cxid: i32,
@@ -65,7 +65,7 @@ impl Replica {
         }
     }
 
-    fn propose_restore(&mut self, turn: &Turn<'_>, wanted: &Wanted) -> Result<Zxid, ErrorCode> {
+    fn propose_restore(&mut self, turn: &Turn<'_>, wanted: &ReplacementRequest) -> Result<Zxid, ErrorCode> {
         if self.config.prepare.memory_short {
             return Err(ErrorCode::ThrottledOp);
         }

@@ -6,7 +6,7 @@ use super::history::{Changing, Image};
 use super::node::{Kind, NONE, NodeRecord, ROOT, Slot};
 use super::path::{Hashed, PathHash};
 use super::twin::Twin;
-use super::{Place, SessionEntry, Tree, digest};
+use super::{NodeLocation, SessionEntry, Tree, digest};
 use crate::acl::AclRef;
 use crate::frame::Frame;
 use crate::ids::{SessionId, Stat, Zxid};
@@ -40,7 +40,7 @@ impl Tree {
     pub(crate) fn apply_at(
         &mut self,
         frame: &Frame<'_>,
-        place: Option<Place>,
+        place: Option<NodeLocation>,
         out: &mut Applied,
     ) -> Result<(), ApplyError> {
         out.clear();
@@ -241,7 +241,7 @@ impl Tree {
         &mut self,
         stamp: Stamp,
         txn: &v1::ArchivedSetData<'_>,
-        place: Option<Place>,
+        place: Option<NodeLocation>,
         out: &mut Applied,
     ) -> Result<(), ApplyError> {
         self.put_data(stamp, (&txn.path, place), txn.data.as_ref().map(|data| &**data), txn.version.to_native(), out)
@@ -250,17 +250,18 @@ impl Tree {
     fn put_data(
         &mut self,
         stamp: Stamp,
-        (path, place): (&str, Option<Place>),
+        (path, place): (&str, Option<NodeLocation>),
         data: Option<&[u8]>,
         version: i32,
         out: &mut Applied,
     ) -> Result<(), ApplyError> {
-        let Place { hash, slot } = match self.twin.next_place().or(place) {
-            Some(Place { hash, slot: Place::UNKNOWN }) => {
-                Place { hash, slot: self.find_hashed(hash, path).ok_or_else(|| ApplyError::NoNode(path.into()))? }
-            }
+        let NodeLocation { hash, slot } = match self.twin.next_place().or(place) {
+            Some(NodeLocation { hash, slot: NodeLocation::UNKNOWN }) => NodeLocation {
+                hash,
+                slot: self.find_hashed(hash, path).ok_or_else(|| ApplyError::NoNode(path.into()))?,
+            },
             Some(known) => known,
-            None => self.existing(path).map(|(at, slot)| Place { hash: at.hash, slot })?,
+            None => self.existing(path).map(|(at, slot)| NodeLocation { hash: at.hash, slot })?,
         };
         debug_assert_eq!(self.existing(path).ok().map(|(at, slot)| (at.hash, slot)), Some((hash, slot)), "{path}");
         self.save_for_snapshot(slot);
@@ -292,7 +293,7 @@ impl Tree {
         }
         let less = digest::of_data(hash, node);
         let more = data.map_or(0, <[u8]>::len) as i64 - node.data_len() as i64;
-        self.twin.set_data(node, Place { hash, slot }, data);
+        self.twin.set_data(node, NodeLocation { hash, slot }, data);
         (node.mzxid, node.mtime, node.version) = (mzxid, mtime, version);
         self.digest = self.digest.wrapping_sub(less).wrapping_add(digest::of_data(hash, node));
         if reapable {

@@ -83,7 +83,7 @@ impl Buckets {
 
 /// Place of a bucket: in the table, or among the spare ones.
 #[derive(Clone, Copy)]
-enum Place {
+enum BucketLocation {
     Home(u32),
     Spare(u32),
 }
@@ -152,18 +152,18 @@ impl PathIndex {
 
     pub fn remove(&mut self, hash: PathHash, slot: Slot) {
         let home = self.home(hash as u32);
-        let (mut before, mut at) = (Place::Home(home), Place::Home(home));
+        let (mut before, mut at) = (BucketLocation::Home(home), BucketLocation::Home(home));
         let (found, index) = loop {
             let bucket = self.bucket(at);
             if let Some(index) = bucket.entries().position(|(_, other)| other == slot) {
                 break (at, index);
             }
             assert!(bucket.next != NONE, "every node is in the index");
-            (before, at) = (at, Place::Spare(bucket.next));
+            (before, at) = (at, BucketLocation::Spare(bucket.next));
         };
         // The last entry of the chain replaces the removed one.
         while self.bucket(at).next != NONE {
-            (before, at) = (at, Place::Spare(self.bucket(at).next));
+            (before, at) = (at, BucketLocation::Spare(self.bucket(at).next));
         }
         let last = self.bucket_mut(at);
         last.len -= 1;
@@ -171,7 +171,7 @@ impl PathIndex {
         let (moved, is_empty) = ((last.hashes[end], last.slots[end]), end == 0);
         let target = self.bucket_mut(found);
         (target.hashes[index], target.slots[index]) = moved;
-        if let (true, Place::Spare(spare)) = (is_empty, at) {
+        if let (true, BucketLocation::Spare(spare)) = (is_empty, at) {
             self.bucket_mut(before).next = NONE;
             self.free_spare(spare);
         }
@@ -185,30 +185,30 @@ impl PathIndex {
         if wide < self.homes.len { wide } else { hash & (below - 1) }
     }
 
-    fn bucket(&self, at: Place) -> &Bucket {
+    fn bucket(&self, at: BucketLocation) -> &Bucket {
         match at {
-            Place::Home(at) => self.homes.get(at),
-            Place::Spare(at) => self.spares.get(at),
+            BucketLocation::Home(at) => self.homes.get(at),
+            BucketLocation::Spare(at) => self.spares.get(at),
         }
     }
 
-    fn bucket_mut(&mut self, at: Place) -> &mut Bucket {
+    fn bucket_mut(&mut self, at: BucketLocation) -> &mut Bucket {
         match at {
-            Place::Home(at) => self.homes.get_mut(at),
-            Place::Spare(at) => self.spares.get_mut(at),
+            BucketLocation::Home(at) => self.homes.get_mut(at),
+            BucketLocation::Spare(at) => self.spares.get_mut(at),
         }
     }
 
     /// Adds an entry to the chain that begins at `home`. Only the last bucket of a chain has room.
     fn put(&mut self, home: u32, hash: u32, slot: Slot) {
-        let mut at = Place::Home(home);
+        let mut at = BucketLocation::Home(home);
         while self.bucket(at).next != NONE {
-            at = Place::Spare(self.bucket(at).next);
+            at = BucketLocation::Spare(self.bucket(at).next);
         }
         if self.bucket(at).is_full() {
             let spare = self.take_spare();
             self.bucket_mut(at).next = spare;
-            at = Place::Spare(spare);
+            at = BucketLocation::Spare(spare);
         }
         self.bucket_mut(at).push(hash, slot);
     }
@@ -343,20 +343,20 @@ mod tests {
         let mut found = BTreeMap::new();
         let mut chained = 0;
         for home in 0..index.homes.len {
-            let mut at = Place::Home(home);
+            let mut at = BucketLocation::Home(home);
             loop {
                 let bucket = index.bucket(at);
                 for (hash, slot) in bucket.entries() {
                     assert_eq!(index.home(hash), home);
                     assert_eq!(found.insert(slot, hash), None);
                 }
-                chained += u32::from(matches!(at, Place::Spare(_)));
-                assert!(matches!(at, Place::Home(_)) || bucket.len > 0, "no empty spare bucket is chained");
+                chained += u32::from(matches!(at, BucketLocation::Spare(_)));
+                assert!(matches!(at, BucketLocation::Home(_)) || bucket.len > 0, "no empty spare bucket is chained");
                 if bucket.next == NONE {
                     break;
                 }
                 assert!(bucket.is_full(), "only the last bucket of a chain has room");
-                at = Place::Spare(bucket.next);
+                at = BucketLocation::Spare(bucket.next);
             }
         }
         assert_eq!(found, expected.iter().map(|(slot, hash)| (*slot, *hash as u32)).collect());

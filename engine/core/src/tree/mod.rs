@@ -46,7 +46,7 @@ pub use listing::{ChildCursor, EphemeralCursor, ListedChild, ListedEphemeral, Li
 pub use loader::{Builder, LoadError, Loader, NodeState};
 pub use node::Kind;
 pub(crate) use node::visible_cversion;
-pub(crate) use prefetch::{GROUP, Place};
+pub(crate) use prefetch::{GROUP, NodeLocation};
 pub use quota::{NamespaceQuota, QuotaUse};
 pub(crate) use quota::{counted_root, namespace};
 pub(crate) use removal::Bookmark;

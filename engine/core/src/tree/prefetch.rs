@@ -15,17 +15,17 @@ const DATA_BYTES: usize = 1024;
 
 /// What is known about where a znode is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct NodeLocation {
     pub hash: PathHash,
-    /// Its slot, if that is certain; otherwise [`Place::UNKNOWN`].
+    /// Its slot, if that is certain; otherwise [`NodeLocation::UNKNOWN`].
     pub slot: Slot,
 }
 
-impl Place {
+impl NodeLocation {
     pub const UNKNOWN: Slot = NONE;
 
-    pub fn of(hash: PathHash) -> Place {
-        Place { hash, slot: Place::UNKNOWN }
+    pub fn of(hash: PathHash) -> NodeLocation {
+        NodeLocation { hash, slot: NodeLocation::UNKNOWN }
     }
 }
 
@@ -61,11 +61,11 @@ pub(super) fn prefetch<T: ?Sized>(value: &T) {
 
 impl Tree {
     /// Loads the first [`GROUP`] of these znodes, if they exist, and `with_data` their values too.
-    pub(crate) fn prefetch(&self, places: impl Iterator<Item = Place>, with_data: bool) {
-        let (mut group, mut count) = ([Place::of(0); GROUP], 0);
+    pub(crate) fn prefetch(&self, places: impl Iterator<Item = NodeLocation>, with_data: bool) {
+        let (mut group, mut count) = ([NodeLocation::of(0); GROUP], 0);
         for (place, next) in group.iter_mut().zip(places) {
             (*place, count) = (next, count + 1);
-            if next.slot == Place::UNKNOWN {
+            if next.slot == NodeLocation::UNKNOWN {
                 self.index.prefetch(next.hash);
             }
         }
@@ -73,7 +73,7 @@ impl Tree {
             return;
         }
         for place in &mut group[..count] {
-            if place.slot == Place::UNKNOWN {
+            if place.slot == NodeLocation::UNKNOWN {
                 place.slot = self.index.find(place.hash, |_| true).unwrap_or(NONE);
             }
             if let Some(record) = self.slab.get(place.slot) {

@@ -4,7 +4,7 @@
 //! transaction later: it neither looks the znode up, nor copies or checksums a long value. Both copies have the same slots.
 
 use super::node::{Kind, NodeRecord, SharedContent};
-use super::{Applied, ApplyError, GROUP, Place, Tree};
+use super::{Applied, ApplyError, GROUP, NodeLocation, Tree};
 use crate::frame::Frame;
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ pub struct Journal(VecDeque<Written>);
 #[derive(Debug)]
 struct Written {
     /// The znode; unused for a new one.
-    place: Place,
+    place: NodeLocation,
     checksum: u32,
     /// `None` if the value is short, and so stored in both copies.
     content: Option<SharedContent>,
@@ -47,7 +47,7 @@ impl Twin {
     }
 
     /// Returns the znode whose data is replaced next, if the other copy has found it already.
-    pub(super) fn next_place(&self) -> Option<Place> {
+    pub(super) fn next_place(&self) -> Option<NodeLocation> {
         let Twin::Repeating(journal) = self else { return None };
         journal.0.front().map(|written| written.place)
     }
@@ -56,13 +56,13 @@ impl Twin {
         let mut record = NodeRecord::new(name, data.filter(|_| !self.is_repeating()), kind, acl);
         match self {
             Twin::None => {}
-            Twin::Recording(journal) => journal.record(&mut record, Place::of(0)),
+            Twin::Recording(journal) => journal.record(&mut record, NodeLocation::of(0)),
             Twin::Repeating(journal) => journal.repeat(&mut record, data),
         }
         record
     }
 
-    pub(super) fn set_data(&mut self, node: &mut NodeRecord, place: Place, data: Option<&[u8]>) {
+    pub(super) fn set_data(&mut self, node: &mut NodeRecord, place: NodeLocation, data: Option<&[u8]>) {
         match self {
             Twin::None => node.set_data(data),
             Twin::Recording(journal) => {
@@ -75,7 +75,7 @@ impl Twin {
 }
 
 impl Journal {
-    fn record(&mut self, node: &mut NodeRecord, place: Place) {
+    fn record(&mut self, node: &mut NodeRecord, place: NodeLocation) {
         node.share_content();
         self.0.push_back(Written { place, checksum: node.data_checksum, content: node.shared_content() });
     }

@@ -16,5 +16,5 @@ mod takeover;
 mod viewer;
 
 pub(crate) use context::{Access, AdminContext};
-pub(crate) use http::{Secure, listen, serve};
+pub(crate) use http::{PortTls, listen, serve};
 pub(crate) use routes::Site;

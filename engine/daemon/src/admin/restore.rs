@@ -4,8 +4,8 @@
 use super::answer;
 use super::context::{AdminContext, Caller, Refusal, alone};
 use super::http::{Method, Request, Response, Upload, status};
-use crate::admin::snapshot::Folder;
-use crate::own_session::{Failed, OwnSession};
+use crate::admin::snapshot::TempDirectory;
+use crate::own_session::{OwnSession, OwnSessionError};
 use ringkeeper_config::keys;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::jute::{self, AclItem, AclList, Create, OpCode};
@@ -131,7 +131,7 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Refusal> {
     let mut staging = Staging::begin(&mut session).map_err(nothing_replaced)?;
     let (zxid, told) = match staging.put(tree, PIECE.min(largest / 2)).map(|()| staging.take_over()) {
         Ok(Ok(told)) => told,
-        Ok(Err(lost @ Failed::Lost(_))) => {
+        Ok(Err(lost @ OwnSessionError::Lost(_))) => {
             let why = format!(
                 "the outcome of the restore is unknown; check `srvr` and the znodes to see whether the state was \
                  replaced: {lost}"
@@ -163,9 +163,9 @@ fn replace(tree: Tree, context: &AdminContext) -> Result<Value, Refusal> {
     }))
 }
 
-fn nothing_replaced(why: Failed) -> Refusal {
+fn nothing_replaced(why: OwnSessionError) -> Refusal {
     let status = match why {
-        Failed::Refused { code: Some(ErrorCode::BadVersion | ErrorCode::NoNode), .. } => status::CONFLICT,
+        OwnSessionError::Refused { code: Some(ErrorCode::BadVersion | ErrorCode::NoNode), .. } => status::CONFLICT,
         _ => status::SERVICE_UNAVAILABLE,
     };
     Refusal::new(status, format!("nothing was replaced: {why}"))
@@ -186,7 +186,7 @@ fn receive(upload: &mut Upload<'_>, data_dir: &Path) -> Result<Tree, Refusal> {
     let path = data_dir.join(FOLDER);
     let in_folder =
         |error: io::Error| Refusal::new(status::INTERNAL_SERVER_ERROR, format!("{}: {error}", path.display()));
-    let folder = Folder::new(data_dir, FOLDER).map_err(in_folder)?;
+    let folder = TempDirectory::new(data_dir, FOLDER).map_err(in_folder)?;
     let path = folder.path().join("received");
     let mut file = File::create(&path).map_err(in_folder)?;
     upload.save(&mut file).map_err(|error| bad(format!("cannot receive the snapshot: {error}")))?;
@@ -242,7 +242,7 @@ struct Staging<'a> {
 
 impl<'a> Staging<'a> {
     /// Removes the remains of earlier restores, and creates the node for the pieces.
-    fn begin(session: &'a mut OwnSession) -> Result<Staging<'a>, Failed> {
+    fn begin(session: &'a mut OwnSession) -> Result<Staging<'a>, OwnSessionError> {
         close(session, TOP)?;
         for left in session.children(TOP)? {
             remove(session, &format!("{TOP}/{left}"))?;
@@ -251,7 +251,7 @@ impl<'a> Staging<'a> {
         let mut staging = Staging { session, path: path.clone(), pieces: 0, unanswered: 0 };
         for path in [TOP, &path] {
             match staging.create(path, &[]).and_then(|()| staging.settle(0)) {
-                Err(Failed::Refused { code: Some(ErrorCode::NodeExists), .. }) if path == TOP => {}
+                Err(OwnSessionError::Refused { code: Some(ErrorCode::NodeExists), .. }) if path == TOP => {}
                 other => other?,
             }
         }
@@ -259,7 +259,7 @@ impl<'a> Staging<'a> {
     }
 
     /// Writes a whole tree, in pieces of this size.
-    fn put(&mut self, mut tree: Tree, piece: usize) -> Result<(), Failed> {
+    fn put(&mut self, mut tree: Tree, piece: usize) -> Result<(), OwnSessionError> {
         // The ensemble keeps its own, and may not be finalized.
         tree.forget_admissions();
         let mut bytes = Vec::new();
@@ -281,18 +281,18 @@ impl<'a> Staging<'a> {
     }
 
     /// Replaces the tree with the snapshot. Returns the transaction's zxid and the replica's answer.
-    fn take_over(&mut self) -> Result<(i64, String), Failed> {
+    fn take_over(&mut self) -> Result<(i64, String), OwnSessionError> {
         let reply = self.session.restore(&self.path)?;
         let text = ringkeeper_core::jute::Reader::new(&reply.body).required_string();
         Ok((reply.zxid, text.map(Cow::into_owned).map_err(std::io::Error::other)?))
     }
 
     /// Removes the pieces from the tree.
-    fn give_up(self) -> Result<(), Failed> {
+    fn give_up(self) -> Result<(), OwnSessionError> {
         remove(self.session, &self.path)
     }
 
-    fn create(&mut self, path: &str, data: &[u8]) -> Result<(), Failed> {
+    fn create(&mut self, path: &str, data: &[u8]) -> Result<(), OwnSessionError> {
         let (path, acl) = (Some(Cow::Borrowed(path)), Some(NOBODY));
         let create = Create { op: OpCode::Create, path, data: Some(data), acl, flags: 0, ttl: None };
         self.unanswered += 1;
@@ -300,7 +300,7 @@ impl<'a> Staging<'a> {
     }
 
     /// Waits until at most `most` requests are unanswered.
-    fn settle(&mut self, most: usize) -> Result<(), Failed> {
+    fn settle(&mut self, most: usize) -> Result<(), OwnSessionError> {
         while self.unanswered > most {
             self.unanswered -= 1;
             self.session.reply(|| format!("uploading the snapshot to {}", self.path))?;
@@ -310,16 +310,16 @@ impl<'a> Staging<'a> {
 }
 
 /// Removes a node and everything below it, if they exist.
-fn remove(session: &mut OwnSession, path: &str) -> Result<(), Failed> {
+fn remove(session: &mut OwnSession, path: &str) -> Result<(), OwnSessionError> {
     let mut left = vec![path.to_owned()];
     while let Some(path) = left.last().cloned() {
         session.send(&jute::Request::Delete { path: Cow::Borrowed(&path), version: -1 })?;
         match session.reply(|| format!("removing {path}")) {
-            Err(Failed::Refused { code: Some(ErrorCode::NotEmpty), .. }) => {
+            Err(OwnSessionError::Refused { code: Some(ErrorCode::NotEmpty), .. }) => {
                 close(session, &path)?;
                 left.extend(session.children(&path)?.into_iter().map(|name| format!("{path}/{name}")));
             }
-            Err(Failed::Refused { code: Some(ErrorCode::NoNode), .. }) => drop(left.pop()),
+            Err(OwnSessionError::Refused { code: Some(ErrorCode::NoNode), .. }) => drop(left.pop()),
             other => {
                 other?;
                 left.pop();
@@ -330,10 +330,10 @@ fn remove(session: &mut OwnSession, path: &str) -> Result<(), Failed> {
 }
 
 /// Keeps clients from creating nodes below this one.
-fn close(session: &mut OwnSession, path: &str) -> Result<(), Failed> {
+fn close(session: &mut OwnSession, path: &str) -> Result<(), OwnSessionError> {
     session.send(&jute::Request::SetAcl { path: Cow::Borrowed(path), acl: Some(NOBODY), version: -1 })?;
     match session.reply(|| format!("setting the ACL of {path} to deny client access")) {
-        Err(Failed::Refused { code: Some(ErrorCode::NoNode), .. }) => Ok(()),
+        Err(OwnSessionError::Refused { code: Some(ErrorCode::NoNode), .. }) => Ok(()),
         other => other.map(drop),
     }
 }

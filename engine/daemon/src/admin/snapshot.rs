@@ -99,15 +99,15 @@ fn there(asked: &ServerStatus, now: &ServerStatus) -> Option<Zxid> {
 // Folder in the data directory for files that are needed only while a request is answered.
 
 /// Path of the folder, which is removed when the value is dropped.
-pub(super) struct Folder(PathBuf);
+pub(super) struct TempDirectory(PathBuf);
 
-impl Folder {
+impl TempDirectory {
     /// Creates an empty folder. Remains of a server that was killed are removed first.
-    pub(super) fn new(data_dir: &Path, name: &str) -> io::Result<Folder> {
+    pub(super) fn new(data_dir: &Path, name: &str) -> io::Result<TempDirectory> {
         let path = data_dir.join(name);
         let _ = fs::remove_dir_all(&path);
         fs::create_dir(&path)?;
-        Ok(Folder(path))
+        Ok(TempDirectory(path))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -115,7 +115,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDirectory {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
             warn!(folder = %self.0.display(), %error, "cannot remove a temporary directory");
@@ -180,12 +180,12 @@ fn send(
 }
 
 /// A piece of a backup, and its file with the length if there are transactions.
-type Sent = (Piece, Option<(File, u64)>);
+type BackupChunk = (Piece, Option<(File, u64)>);
 
 /// Returns the id of the log's ensemble and the piece to send; no piece if the log does not reach back to `after`.
-fn make(context: &AdminContext, after: Zxid) -> anyhow::Result<(u64, Option<Sent>)> {
+fn make(context: &AdminContext, after: Zxid) -> anyhow::Result<(u64, Option<BackupChunk>)> {
     let data = context.data();
-    let folder = Folder::new(&data.dir, FOLDER)?;
+    let folder = TempDirectory::new(&data.dir, FOLDER)?;
     let from = Directories::new(&data.dir, Some(&data.log_dir));
     let (ensemble, piece) = backup::take_after(&from, folder.path(), after)?;
     let Some(piece) = piece else { return Ok((ensemble, None)) };

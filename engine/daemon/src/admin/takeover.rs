@@ -4,7 +4,7 @@ use super::context::{AdminContext, Caller, Refusal};
 use super::http::{Body, Method, Request, Response, Upload, status};
 use super::{answer, snapshot};
 use crate::monitoring::visibility::Viewer;
-use crate::own_session::{Failed, OwnSession};
+use crate::own_session::{OwnSession, OwnSessionError};
 use crate::takeover::Takeover;
 use crate::takeover::receipt::{MOST_BYTES, Receipt};
 use crate::takeover::record::{Record, Standing};
@@ -160,7 +160,7 @@ fn back(request: &Request, caller: &Caller, context: &AdminContext) -> Result<Va
         );
         let ended = OwnSession::open(&context.progress).and_then(|mut session| session.end_service());
         // The connection may end with the service, before the answer.
-        if let Err(Failed::Refused { what, code }) = ended {
+        if let Err(OwnSessionError::Refused { what, code }) = ended {
             return Err(Refusal::new(status::SERVICE_UNAVAILABLE, format!("{what}: {code:?}")));
         }
     }

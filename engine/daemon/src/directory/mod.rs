@@ -6,7 +6,7 @@ mod record;
 
 use places::Contents;
 use ringkeeper_config::exit::Status;
-use ringkeeper_config::{Config, Unusable, keys};
+use ringkeeper_config::{Config, UnusablePath, keys};
 use ringkeeper_offline::unfinished;
 use rustix::fs::Access;
 use std::path::Path;
@@ -20,17 +20,17 @@ pub use record::Owner;
 const ZOOKEEPER: &str = "version-2";
 
 /// Directory that the server needs.
-struct Needed<'a> {
+struct RequiredDirectory<'a> {
     path: &'a Path,
     setting: String,
 }
 
-impl Needed<'_> {
-    fn unusable(&self, (status, wrong, remedy): Diagnosis) -> Unusable {
-        Unusable { setting: self.setting.clone(), wrong, remedy, status }
+impl RequiredDirectory<'_> {
+    fn unusable(&self, (status, wrong, remedy): Diagnosis) -> UnusablePath {
+        UnusablePath { setting: self.setting.clone(), wrong, remedy, status }
     }
 
-    fn failed(&self, error: &io::Error) -> Unusable {
+    fn failed(&self, error: &io::Error) -> UnusablePath {
         self.unusable(failed(error))
     }
 }
@@ -45,19 +45,19 @@ fn failed(error: &io::Error) -> Diagnosis {
 
 /// Reason why the server cannot use its directories.
 struct DirectoryError {
-    unusable: Unusable,
+    unusable: UnusablePath,
     /// True if mounting a disk can solve it.
     may_pass: bool,
 }
 
-impl From<Unusable> for DirectoryError {
-    fn from(unusable: Unusable) -> DirectoryError {
+impl From<UnusablePath> for DirectoryError {
+    fn from(unusable: UnusablePath) -> DirectoryError {
         DirectoryError { unusable, may_pass: false }
     }
 }
 
 /// Checks that the directories are free for this server, and belong together. Changes nothing.
-pub fn examine(config: &Config) -> Result<(), Unusable> {
+pub fn examine(config: &Config) -> Result<(), UnusablePath> {
     look(config).map_err(|failure| failure.unusable)
 }
 
@@ -89,7 +89,7 @@ fn look(config: &Config) -> Result<(), DirectoryError> {
 }
 
 /// Checks that the directories can be written, or made if they are missing. Changes nothing.
-pub fn examine_access(config: &Config) -> Result<(), Unusable> {
+pub fn examine_access(config: &Config) -> Result<(), UnusablePath> {
     for needed in needed(config) {
         let there = needed.path.ancestors().map(|path| if path.as_os_str().is_empty() { Path::new(".") } else { path });
         let nearest = there.into_iter().find(|path| path.exists()).unwrap_or(Path::new("/"));
@@ -117,15 +117,15 @@ pub fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
-fn needed(config: &Config) -> Vec<Needed<'_>> {
-    let mut all = vec![Needed { path: &config.data.dir, setting: config.settings.named(&keys::DATA_DIR) }];
+fn needed(config: &Config) -> Vec<RequiredDirectory<'_>> {
+    let mut all = vec![RequiredDirectory { path: &config.data.dir, setting: config.settings.named(&keys::DATA_DIR) }];
     if config.data.log_dir != config.data.dir {
-        all.push(Needed { path: &config.data.log_dir, setting: config.settings.named(&keys::DATA_LOG_DIR) });
+        all.push(RequiredDirectory { path: &config.data.log_dir, setting: config.settings.named(&keys::DATA_LOG_DIR) });
     }
     all
 }
 
-fn may_be_made(config: &Config, needed: &Needed<'_>) -> Result<(), Unusable> {
+fn may_be_made(config: &Config, needed: &RequiredDirectory<'_>) -> Result<(), UnusablePath> {
     if config.data.create {
         return Ok(());
     }

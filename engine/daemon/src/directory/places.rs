@@ -1,14 +1,14 @@
 //! Finds the two parts of a server, data and log, and takes them for a start.
 
-use super::record::{self, Apart, Found, Identity};
+use super::record::{self, Found, Identity, PairMismatch};
 use super::{Diagnosis, DirectoryError, ZOOKEEPER, failed, look};
-use ringkeeper_config::{Config, Problems, Unusable};
+use ringkeeper_config::{Config, Problems, UnusablePath};
 use ringkeeper_offline::Directories;
+use ringkeeper_txnlog::bug::InjectedBug;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::{ViewDisk, is_full};
 use ringkeeper_txnlog::epochs::{self, EPOCHS};
 use ringkeeper_txnlog::error::OpenError;
-use ringkeeper_txnlog::planted::Defects;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery, Summary, start_over};
 use sd_notify::NotifyState;
 use serde::Serialize;
@@ -55,10 +55,12 @@ impl Places {
     }
 
     /// Decides how the server would start with these contents. Changes nothing.
-    pub(super) fn compare(&self, data: &Contents, log: Option<&Contents>) -> Result<Start, Apart> {
+    pub(super) fn compare(&self, data: &Contents, log: Option<&Contents>) -> Result<Start, PairMismatch> {
         let initialize = data.initialize || log.is_some_and(|log| log.initialize);
         let found = record::check_pair(data, log).and_then(|found| match found {
-            Found::Nothing if !initialize => self.expected_disk().map_or(Ok(found), |at| Err(Apart::NotMounted(at))),
+            Found::Nothing if !initialize => {
+                self.expected_disk().map_or(Ok(found), |at| Err(PairMismatch::NotMounted(at)))
+            }
             Found::Untied if !self.together() => self.prove().map(|()| found),
             _ => Ok(found),
         });
@@ -77,17 +79,17 @@ impl Places {
     }
 
     /// Returns true if the missing part was on a volume that loses its content by design.
-    fn is_volatile(&self, apart: &Apart) -> bool {
+    fn is_volatile(&self, apart: &PairMismatch) -> bool {
         self.repair
             && match apart {
-                Apart::LogMissing => begins_anew(&self.log),
-                Apart::DataMissing => begins_anew(&self.data),
+                PairMismatch::LogMissing => begins_anew(&self.log),
+                PairMismatch::DataMissing => begins_anew(&self.data),
                 _ => false,
             }
     }
 
     /// Checks that files without identity records fit together. Damage is reported and repaired later, by recovery.
-    fn prove(&self) -> Result<(), Apart> {
+    fn prove(&self) -> Result<(), PairMismatch> {
         // The files of a running server change while they are read.
         if Directories::new(&self.data, Some(&self.log)).in_use() {
             return Ok(());
@@ -95,8 +97,8 @@ impl Places {
         let dirs = Dirs { log: ViewDisk::new(&self.log), data: ViewDisk::new(&self.data) };
         let opened = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default());
         match opened.and_then(|mut recovery| recovery.replay(&mut Ignore)) {
-            Err(OpenError::Incomplete(why)) => Err(Apart::Unfit(why)),
-            Ok(Summary { loss: Some(loss), .. }) => Err(Apart::Unfit(loss.to_string())),
+            Err(OpenError::Incomplete(why)) => Err(PairMismatch::Unfit(why)),
+            Ok(Summary { loss: Some(loss), .. }) => Err(PairMismatch::Unfit(loss.to_string())),
             _ => Ok(()),
         }
     }
@@ -119,7 +121,7 @@ impl Places {
                     "part of this server's data is permanently lost: it starts with an empty state, and cannot \
                      vote until it has caught up with a leader"
                 );
-                start_over(dirs, Defects::default())?;
+                start_over(dirs, InjectedBug::default())?;
                 None
             }
         };
@@ -238,11 +240,11 @@ const ASK_EVERY: Duration = Duration::from_secs(60);
 
 /// Waits until the directories hold parts that belong together. SIGHUP reads the configuration again, since the mistake may be
 /// there. Returns `None` if the server is asked to stop.
-/// Errors: [`Unusable`], for a problem that mounting a disk does not solve.
+/// Errors: [`UnusablePath`], for a problem that mounting a disk does not solve.
 pub(crate) fn until_there(
     mut config: Config,
     read_again: &dyn Fn() -> Result<(Config, Problems), Vec<String>>,
-) -> Result<Option<Config>, Unusable> {
+) -> Result<Option<Config>, UnusablePath> {
     let Some(mut failure) = passing(&config)? else { return Ok(Some(config)) };
     let signals = Signals::hold();
     let mut asked: Option<(Instant, String)> = None;
@@ -280,7 +282,7 @@ pub(crate) fn until_there(
 }
 
 /// Returns the problem with the directories if mounting a disk can solve it.
-fn passing(config: &Config) -> Result<Option<DirectoryError>, Unusable> {
+fn passing(config: &Config) -> Result<Option<DirectoryError>, UnusablePath> {
     match look(config) {
         Ok(()) => Ok(None),
         Err(failure) if failure.may_pass => Ok(Some(failure)),

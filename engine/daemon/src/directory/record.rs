@@ -6,7 +6,7 @@ use super::places::{Contents, Part, Places};
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::key_type::parse_int;
 use ringkeeper_config::properties::{self, Entry};
-use ringkeeper_config::{Config, Unusable, keys};
+use ringkeeper_config::{Config, UnusablePath, keys};
 use ringkeeper_offline::directories::new_identity;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -199,7 +199,7 @@ pub(super) enum Found {
 
 /// Reason why the two parts must not be used together.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Apart {
+pub(super) enum PairMismatch {
     /// There is data of a server that has had a log, and no log.
     LogMissing,
     /// There is a log, and no data.
@@ -226,21 +226,21 @@ pub(super) enum Apart {
     DataElsewhere,
 }
 
-impl Apart {
+impl PairMismatch {
     /// Returns true if mounting a disk can solve it while the server waits. The others are mostly mistakes in a configuration.
     pub(super) fn may_pass(&self) -> bool {
-        use Apart::{DataMissing, LogMissing, NotMounted, OlderData, OlderLog, Strangers, Unfit};
+        use PairMismatch::{DataMissing, LogMissing, NotMounted, OlderData, OlderLog, Strangers, Unfit};
         matches!(self, LogMissing | DataMissing | NotMounted(_) | Strangers | OlderLog | OlderData | Unfit(_))
     }
 
     /// Returns true if the operator may give up the missing part, and have the server get everything from the others.
     pub(super) fn may_be_given_up(&self) -> bool {
-        self.may_pass() || *self == Apart::LogElsewhere
+        self.may_pass() || *self == PairMismatch::LogElsewhere
     }
 }
 
 /// Compares the contents of the two directories. `log` is `None` if the log is in the data directory.
-pub(super) fn check_pair(data: &Contents, log: Option<&Contents>) -> Result<Found, Apart> {
+pub(super) fn check_pair(data: &Contents, log: Option<&Contents>) -> Result<Found, PairMismatch> {
     if data.damaged_record || log.is_some_and(|log| log.damaged_record) {
         // One record proves nothing without the other.
         return check_pair(&data.without_records(), log.map(Contents::without_records).as_ref());
@@ -248,58 +248,58 @@ pub(super) fn check_pair(data: &Contents, log: Option<&Contents>) -> Result<Foun
     log.map_or_else(|| together(data), |log| apart(data, log))
 }
 
-fn together(both: &Contents) -> Result<Found, Apart> {
+fn together(both: &Contents) -> Result<Found, PairMismatch> {
     let (data, log) = (both.data, both.log);
     match (data.identity, log.identity) {
         (Some(data), Some(log)) => tied(data, log),
         // The data's record is here, and the log's has gone with the log.
-        (Some(_), None) => Err(Apart::LogElsewhere),
-        _ if log.files && !data.files => Err(Apart::DataElsewhere),
-        _ if both.history && !log.files => Err(Apart::LogElsewhere),
+        (Some(_), None) => Err(PairMismatch::LogElsewhere),
+        _ if log.files && !data.files => Err(PairMismatch::DataElsewhere),
+        _ if both.history && !log.files => Err(PairMismatch::LogElsewhere),
         _ => Ok(untied(data.files || log.files)),
     }
 }
 
-fn apart(data: &Contents, log: &Contents) -> Result<Found, Apart> {
+fn apart(data: &Contents, log: &Contents) -> Result<Found, PairMismatch> {
     let there = |part: Part| part.files || part.identity.is_some();
     match (data.data.identity, log.log.identity) {
         (Some(data), Some(log)) => tied(data, log),
-        (Some(_), None) if there(data.log) => Err(Apart::LogWithData),
-        (Some(_), None) if log.log.files => Err(Apart::Strangers),
-        (Some(_), None) => Err(Apart::LogMissing),
+        (Some(_), None) if there(data.log) => Err(PairMismatch::LogWithData),
+        (Some(_), None) if log.log.files => Err(PairMismatch::Strangers),
+        (Some(_), None) => Err(PairMismatch::LogMissing),
         // The first start with records was interrupted between the two; the log's is written before any segment.
         (None, Some(_)) if data.data.files || !log.log.files => Ok(untied(data.data.files)),
-        (None, Some(_)) if log.data.identity.is_some() => Err(Apart::DataWithLog),
-        (None, Some(_)) => Err(Apart::DataMissing),
-        (None, None) if data.log.identity.is_some() || log.data.identity.is_some() => Err(Apart::Exchanged),
+        (None, Some(_)) if log.data.identity.is_some() => Err(PairMismatch::DataWithLog),
+        (None, Some(_)) => Err(PairMismatch::DataMissing),
+        (None, None) if data.log.identity.is_some() || log.data.identity.is_some() => Err(PairMismatch::Exchanged),
         (None, None) => by_files(data, log),
     }
 }
 
-fn by_files(data: &Contents, log: &Contents) -> Result<Found, Apart> {
+fn by_files(data: &Contents, log: &Contents) -> Result<Found, PairMismatch> {
     match (data.data.files, log.log.files) {
         (true, true) => Ok(Found::Untied),
-        (true, false) if data.history && data.log.files => Err(Apart::LogWithData),
-        (true, false) if data.history => Err(Apart::LogMissing),
+        (true, false) if data.history && data.log.files => Err(PairMismatch::LogWithData),
+        (true, false) if data.history => Err(PairMismatch::LogMissing),
         // The server has begun, and has no log yet, or no longer.
         (true, false) => Ok(Found::Untied),
-        (false, true) if log.data.files => Err(Apart::DataWithLog),
-        (false, true) => Err(Apart::DataMissing),
-        (false, false) if data.log.files || log.data.files => Err(Apart::Exchanged),
+        (false, true) if log.data.files => Err(PairMismatch::DataWithLog),
+        (false, true) => Err(PairMismatch::DataMissing),
+        (false, false) if data.log.files || log.data.files => Err(PairMismatch::Exchanged),
         (false, false) => Ok(Found::Nothing),
     }
 }
 
 /// Compares the identity records of the two parts.
-fn tied(data: Identity, log: Identity) -> Result<Found, Apart> {
+fn tied(data: Identity, log: Identity) -> Result<Found, PairMismatch> {
     if data.id != log.id {
-        Err(Apart::Strangers)
+        Err(PairMismatch::Strangers)
     } else if data.start == log.start || Some(data.start) == log.next {
         Ok(Found::Tied(data))
     } else if data.start < log.start {
-        Err(Apart::OlderData)
+        Err(PairMismatch::OlderData)
     } else {
-        Err(Apart::OlderLog)
+        Err(PairMismatch::OlderLog)
     }
 }
 
@@ -310,7 +310,7 @@ fn untied(files: bool) -> Found {
 // Messages about directories that do not belong together: which one, why, and a remedy that costs no data.
 
 /// Returns the message for the operator.
-pub(super) fn on(apart: &Apart, config: &Config, places: &Places) -> Unusable {
+pub(super) fn on(apart: &PairMismatch, config: &Config, places: &Places) -> UnusablePath {
     let (data, log) = (places.data.display(), places.log.display());
     let lost = match places.others {
         true => format!(
@@ -320,49 +320,53 @@ pub(super) fn on(apart: &Apart, config: &Config, places: &Places) -> Unusable {
     };
     let ask = |which: &str| format!("is the {which} mounted? If the missing data is permanently lost, {lost}");
     let wrong = match apart {
-        Apart::LogMissing => format!("has no transaction log, but {data} has the data of a server that had one"),
-        Apart::DataMissing => format!("has no data, but {log} has the transaction log of a server"),
-        Apart::NotMounted(at) => format!("has no data, and the disk that /etc/fstab lists for {at} is not mounted"),
-        Apart::Strangers => format!("has a transaction log that does not belong to the data in {data}"),
-        Apart::OlderLog => {
+        PairMismatch::LogMissing => format!("has no transaction log, but {data} has the data of a server that had one"),
+        PairMismatch::DataMissing => format!("has no data, but {log} has the transaction log of a server"),
+        PairMismatch::NotMounted(at) => {
+            format!("has no data, and the disk that /etc/fstab lists for {at} is not mounted")
+        }
+        PairMismatch::Strangers => format!("has a transaction log that does not belong to the data in {data}"),
+        PairMismatch::OlderLog => {
             format!("has an outdated copy of the transaction log: the data in {data} has since been used without it")
         }
-        Apart::OlderData => {
+        PairMismatch::OlderData => {
             format!("has an outdated copy of the data: the transaction log in {log} has since been used without it")
         }
-        Apart::Unfit(why) => format!("has a transaction log that does not match the data in {data} ({why})"),
-        Apart::Exchanged => format!(
+        PairMismatch::Unfit(why) => format!("has a transaction log that does not match the data in {data} ({why})"),
+        PairMismatch::Exchanged => format!(
             "is swapped with dataLogDir={log}: the data or the transaction log is in the directory meant for the other"
         ),
-        Apart::LogWithData => format!("does not contain the transaction log, which is in {data} with the data"),
-        Apart::DataWithLog => format!("does not contain the data, which is in {log} with the transaction log"),
-        Apart::LogElsewhere => "has the data of a server but not its transaction log".to_owned(),
-        Apart::DataElsewhere => "has a transaction log but no data".to_owned(),
+        PairMismatch::LogWithData => format!("does not contain the transaction log, which is in {data} with the data"),
+        PairMismatch::DataWithLog => format!("does not contain the data, which is in {log} with the transaction log"),
+        PairMismatch::LogElsewhere => "has the data of a server but not its transaction log".to_owned(),
+        PairMismatch::DataElsewhere => "has a transaction log but no data".to_owned(),
     };
     let remedy = match apart {
-        Apart::LogMissing | Apart::DataMissing => ask("disk"),
-        Apart::Strangers | Apart::OlderLog | Apart::OlderData | Apart::Unfit(_) => ask("right disk"),
-        Apart::NotMounted(_) => {
+        PairMismatch::LogMissing | PairMismatch::DataMissing => ask("disk"),
+        PairMismatch::Strangers | PairMismatch::OlderLog | PairMismatch::OlderData | PairMismatch::Unfit(_) => {
+            ask("right disk")
+        }
+        PairMismatch::NotMounted(_) => {
             format!("is the disk mounted? To start without data anyway, create the file {data}/initialize")
         }
-        Apart::Exchanged => "swap the two settings, or the mounts; nothing was written".to_owned(),
-        Apart::LogWithData => {
+        PairMismatch::Exchanged => "swap the two settings, or the mounts; nothing was written".to_owned(),
+        PairMismatch::LogWithData => {
             format!("remove the dataLogDir setting, or first move segment.* and {LOG} from there to {log}")
         }
-        Apart::DataWithLog => format!("set dataDir={log} and remove the dataLogDir setting"),
-        Apart::LogElsewhere => format!(
+        PairMismatch::DataWithLog => format!("set dataDir={log} and remove the dataLogDir setting"),
+        PairMismatch::LogElsewhere => format!(
             "is dataLogDir missing? Set it, or move segment.* and {LOG} from there to {data}; if the transaction log \
              is permanently lost, {lost}"
         ),
-        Apart::DataElsewhere => format!(
+        PairMismatch::DataElsewhere => format!(
             "is it a server's dataLogDir? If so, set it as dataLogDir, and set dataDir to the directory that \
              contains {DATA} or epochs"
         ),
     };
-    use Apart::{LogMissing, LogWithData, OlderLog, Strangers, Unfit};
+    use PairMismatch::{LogMissing, LogWithData, OlderLog, Strangers, Unfit};
     let is_the_log = matches!(apart, LogMissing | Strangers | OlderLog | Unfit(_) | LogWithData);
     let setting = config.settings.named(if is_the_log { &keys::DATA_LOG_DIR } else { &keys::DATA_DIR });
-    Unusable { setting, wrong, remedy, status: Status::Mismatch }
+    UnusablePath { setting, wrong, remedy, status: Status::Mismatch }
 }
 
 #[cfg(test)]
@@ -383,10 +387,10 @@ mod tests {
         let second = read(data.path(), DATA);
         assert_eq!(second, Identity { start: 2, ..first });
         assert_eq!(tied(second, read(log.path(), LOG)), Ok(Found::Tied(second)));
-        assert_eq!(tied(first, read(log.path(), LOG)), Err(Apart::OlderData));
-        assert_eq!(tied(second, first), Err(Apart::OlderLog));
+        assert_eq!(tied(first, read(log.path(), LOG)), Err(PairMismatch::OlderData));
+        assert_eq!(tied(second, first), Err(PairMismatch::OlderLog));
         record_start(data.path(), log.path(), None).unwrap();
-        assert_eq!(tied(second, read(log.path(), LOG)), Err(Apart::Strangers));
+        assert_eq!(tied(second, read(log.path(), LOG)), Err(PairMismatch::Strangers));
     }
 
     #[test]
@@ -454,17 +458,17 @@ mod tests {
         let (id, nothing) = (Some(ID), Contents::default());
         let check_pair = |data: &Contents, log: &Contents| check_pair(data, Some(log));
         assert_eq!(check_pair(&data(id), &log(id)), Ok(Found::Tied(ID)));
-        assert_eq!(check_pair(&data(id), &nothing), Err(Apart::LogMissing));
-        assert_eq!(check_pair(&nothing, &log(id)), Err(Apart::DataMissing));
-        assert_eq!(check_pair(&log(id), &data(id)), Err(Apart::Exchanged));
-        assert_eq!(check_pair(&log(id), &nothing), Err(Apart::Exchanged), "with the log's disk not there");
-        assert_eq!(check_pair(&nothing, &data(id)), Err(Apart::Exchanged));
-        assert_eq!(check_pair(&both(id), &nothing), Err(Apart::LogWithData));
-        assert_eq!(check_pair(&nothing, &both(id)), Err(Apart::DataWithLog));
-        assert_eq!(check_pair(&data(id), &log(Some(OTHER))), Err(Apart::Strangers));
-        assert_eq!(check_pair(&data(id), &log(None)), Err(Apart::Strangers), "a log that says nothing");
-        assert_eq!(check_pair(&data(id), &log(Some(Identity { start: 2, ..ID }))), Err(Apart::OlderLog));
-        assert_eq!(check_pair(&data(Some(Identity { start: 2, ..ID })), &log(id)), Err(Apart::OlderData));
+        assert_eq!(check_pair(&data(id), &nothing), Err(PairMismatch::LogMissing));
+        assert_eq!(check_pair(&nothing, &log(id)), Err(PairMismatch::DataMissing));
+        assert_eq!(check_pair(&log(id), &data(id)), Err(PairMismatch::Exchanged));
+        assert_eq!(check_pair(&log(id), &nothing), Err(PairMismatch::Exchanged), "with the log's disk not there");
+        assert_eq!(check_pair(&nothing, &data(id)), Err(PairMismatch::Exchanged));
+        assert_eq!(check_pair(&both(id), &nothing), Err(PairMismatch::LogWithData));
+        assert_eq!(check_pair(&nothing, &both(id)), Err(PairMismatch::DataWithLog));
+        assert_eq!(check_pair(&data(id), &log(Some(OTHER))), Err(PairMismatch::Strangers));
+        assert_eq!(check_pair(&data(id), &log(None)), Err(PairMismatch::Strangers), "a log that says nothing");
+        assert_eq!(check_pair(&data(id), &log(Some(Identity { start: 2, ..ID }))), Err(PairMismatch::OlderLog));
+        assert_eq!(check_pair(&data(Some(Identity { start: 2, ..ID })), &log(id)), Err(PairMismatch::OlderData));
     }
 
     #[test]
@@ -473,12 +477,12 @@ mod tests {
         assert_eq!(check_pair(&both(id), None), Ok(Found::Tied(ID)));
         assert_eq!(check_pair(&nothing, None), Ok(Found::Nothing));
         for identity in [id, None] {
-            assert_eq!(check_pair(&data(identity), None), Err(Apart::LogElsewhere));
-            assert_eq!(check_pair(&log(identity), None), Err(Apart::DataElsewhere));
+            assert_eq!(check_pair(&data(identity), None), Err(PairMismatch::LogElsewhere));
+            assert_eq!(check_pair(&log(identity), None), Err(PairMismatch::DataElsewhere));
         }
         assert_eq!(check_pair(&both(None), None), Ok(Found::Untied));
         let stale = Contents { log: log(Some(Identity { start: 1, ..ID })).log, ..data(id) };
-        assert_eq!(check_pair(&stale, None), Err(Apart::OlderLog), "the log was copied away, and used there");
+        assert_eq!(check_pair(&stale, None), Err(PairMismatch::OlderLog), "the log was copied away, and used there");
     }
 
     #[test]
@@ -486,11 +490,11 @@ mod tests {
         let nothing = Contents::default();
         let check_pair = |data: &Contents, log: &Contents| check_pair(data, Some(log));
         assert_eq!(check_pair(&data(None), &log(None)), Ok(Found::Untied));
-        assert_eq!(check_pair(&data(None), &nothing), Err(Apart::LogMissing));
-        assert_eq!(check_pair(&nothing, &log(None)), Err(Apart::DataMissing));
-        assert_eq!(check_pair(&log(None), &data(None)), Err(Apart::Exchanged));
-        assert_eq!(check_pair(&both(None), &nothing), Err(Apart::LogWithData));
-        assert_eq!(check_pair(&nothing, &both(None)), Err(Apart::DataWithLog));
+        assert_eq!(check_pair(&data(None), &nothing), Err(PairMismatch::LogMissing));
+        assert_eq!(check_pair(&nothing, &log(None)), Err(PairMismatch::DataMissing));
+        assert_eq!(check_pair(&log(None), &data(None)), Err(PairMismatch::Exchanged));
+        assert_eq!(check_pair(&both(None), &nothing), Err(PairMismatch::LogWithData));
+        assert_eq!(check_pair(&nothing, &both(None)), Err(PairMismatch::DataWithLog));
         // Such a release had served an empty tree from exchanged directories: now they are right again.
         assert_eq!(check_pair(&both(None), &both(None)), Ok(Found::Untied));
     }

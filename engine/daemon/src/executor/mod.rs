@@ -96,7 +96,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let advice = plan.storage.advice();
     let began = Instant::now();
     let recovered = storage::recover(plan.storage, clock).await;
-    let (recovered, log) = recovered.map_err(|error| match error.is_damage() {
+    let (recovered, log) = recovered.map_err(|error| match error.is_corruption() {
         true => ServerFailed::Damaged { error, advice },
         false => ServerFailed::Storage(error),
     })?;
@@ -178,8 +178,8 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         Ok::<_, ServerFailed>(started)
     };
     let clients = match until_first(turns, serving).await {
-        First::Left(Halted(reason)) => halt(&reason),
-        First::Right(clients) => clients?,
+        Either::Left(Halted(reason)) => halt(&reason),
+        Either::Right(clients) => clients?,
     };
     for executor in clients {
         // These have ended already, or their grace period ends together with the replica's.
@@ -341,19 +341,19 @@ fn halt(reason: &str) -> ! {
     std::process::exit(Status::Failed.number().into())
 }
 
-enum First<A, B> {
+enum Either<A, B> {
     Left(A),
     Right(B),
 }
 
 /// Returns the result of the future that ends first; drops the other.
-async fn until_first<A, B>(left: impl Future<Output = A>, right: impl Future<Output = B>) -> First<A, B> {
+async fn until_first<A, B>(left: impl Future<Output = A>, right: impl Future<Output = B>) -> Either<A, B> {
     let (mut left, mut right) = (pin!(left), pin!(right));
     poll_fn(|cx| {
         if let Poll::Ready(a) = left.as_mut().poll(cx) {
-            return Poll::Ready(First::Left(a));
+            return Poll::Ready(Either::Left(a));
         }
-        right.as_mut().poll(cx).map(First::Right)
+        right.as_mut().poll(cx).map(Either::Right)
     })
     .await
 }

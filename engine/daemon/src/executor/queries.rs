@@ -140,7 +140,7 @@ struct Executor {
 
 /// The queries of one iteration.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Served {
+pub(crate) struct ServedQueries {
     /// Name of the most expensive query.
     pub(crate) heaviest: Option<&'static str>,
     /// True if queries are left for the next iteration.
@@ -190,7 +190,7 @@ impl Executors {
         executor: usize,
         view: &mut View<'_>,
         mut answer: impl FnMut(&mut View<'_>, &StatusQuery) -> Work,
-    ) -> Served {
+    ) -> ServedQueries {
         let Executor { queries, reads, .. } = &self.all[executor];
         let has_more = || !queries.is_empty() || !reads.is_empty();
         let (mut budget, mut heaviest) = (Budget::new(QUERIES), None);
@@ -206,7 +206,7 @@ impl Executors {
                 heaviest = heaviest.max(Some((work, what)));
             }
         }
-        Served { heaviest: heaviest.map(|(_, what)| what), has_more: has_more() }
+        ServedQueries { heaviest: heaviest.map(|(_, what)| what), has_more: has_more() }
     }
 
     /// Returns the numbers of the executors with clients: the replica's has them all if there are no others.
@@ -405,7 +405,7 @@ mod tests {
     }
 
     /// Runs the queries of one iteration. A status query costs `price`.
-    fn iterate(executors: &Executors, event_loop: &mut EventLoop, price: Work) -> Served {
+    fn iterate(executors: &Executors, event_loop: &mut EventLoop, price: Work) -> ServedQueries {
         let clocks = Clocks { now: ids::Instant(1), wall: WallMs(1) };
         executors.serve(0, &mut View { event_loop, clocks, stopping: false }, |_, query| {
             query.answer([StatusPart::Replica(Box::default())]);

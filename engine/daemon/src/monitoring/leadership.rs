@@ -1,7 +1,7 @@
 //! Moves the leadership for the four-letter words rqld and ydld, as `ringkeeper members lead` does for a client.
 
 use crate::executor::Progress;
-use crate::own_session::{Failed, OwnSession};
+use crate::own_session::{OwnSession, OwnSessionError};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::jute::{Reconfig, Request};
@@ -33,19 +33,19 @@ pub(crate) fn move_to(servers: Vec<ServerId>, progress: &Arc<Progress>) {
     }
 }
 
-fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, Failed> {
+fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId>, OwnSessionError> {
     let deadline = Instant::now() + TIMEOUT;
     for server in servers {
         loop {
             match hand_over(*server, progress) {
                 Ok(()) => return Ok(Some(*server)),
                 // There was a change of leaders meanwhile.
-                Err(Failed::Refused { code: Some(ErrorCode::BadVersion), .. } | Failed::Lost(_))
+                Err(OwnSessionError::Refused { code: Some(ErrorCode::BadVersion), .. } | OwnSessionError::Lost(_))
                     if Instant::now() < deadline =>
                 {
                     thread::sleep(PAUSE);
                 }
-                Err(Failed::Refused { what, code }) => {
+                Err(OwnSessionError::Refused { what, code }) => {
                     tracing::info!(target: LOG_TARGET, ?code, "{what} was rejected");
                     break;
                 }
@@ -56,7 +56,7 @@ fn try_each(servers: &[ServerId], progress: &Progress) -> Result<Option<ServerId
     Ok(None)
 }
 
-fn hand_over(to: ServerId, progress: &Progress) -> Result<(), Failed> {
+fn hand_over(to: ServerId, progress: &Progress) -> Result<(), OwnSessionError> {
     let mut session = OwnSession::open(progress)?;
     session.send(&Request::Sync { path: Some("/".into()) })?;
     // The request is for the leader of this epoch.

@@ -31,7 +31,7 @@ impl ServerContext {
             reader("reset of connection statistics").reset_connections()?;
         }
         let mut facts = executors.query(needs, command).wait(timeout)?;
-        let mut allowance = Allowance::of(self.live.memory());
+        let mut allowance = ByteBudget::of(self.live.memory());
         if needs.connections {
             reader("connection listing")
                 .connections(listed_connection, |some| facts.listings.connections.extend(some))?;
@@ -64,18 +64,18 @@ impl ServerContext {
 }
 
 /// Bytes that a listing of paths may still have; `None` once it has exceeded them.
-struct Allowance(Option<usize>);
+struct ByteBudget(Option<usize>);
 
-impl Allowance {
+impl ByteBudget {
     /// Collecting and formatting take several times the memory of the result.
     const HEADROOM_FRACTION: u64 = 6;
     const MIN_BYTES: usize = 1 << 20;
     /// Bytes of a line without its path.
     const LINE_BYTES: usize = 32;
 
-    fn of(memory: MemoryUse) -> Allowance {
+    fn of(memory: MemoryUse) -> ByteBudget {
         let headroom = if memory.limit == 0 { u64::MAX } else { memory.limit.saturating_sub(memory.used) };
-        Allowance(Some(usize::try_from(headroom / Self::HEADROOM_FRACTION).unwrap_or(usize::MAX).max(Self::MIN_BYTES)))
+        ByteBudget(Some(usize::try_from(headroom / Self::HEADROOM_FRACTION).unwrap_or(usize::MAX).max(Self::MIN_BYTES)))
     }
 
     /// Counts a path that is shown in so many lines. Returns false if it does not fit.
@@ -159,7 +159,7 @@ impl Reader<'_> {
         self.executors.with_clients().try_for_each(list)
     }
 
-    fn watches(self, viewer: &Viewer, allowance: &mut Allowance) -> Option<Watches> {
+    fn watches(self, viewer: &Viewer, allowance: &mut ByteBudget) -> Option<Watches> {
         let mut all = Vec::new();
         self.watched_paths(usize::MAX, |some| {
             all.extend(some.into_iter().filter(|(path, sessions)| allowance.take(path, sessions.len())));
@@ -198,7 +198,7 @@ impl Reader<'_> {
     }
 
     /// Adds the sessions with their deadlines, ephemeral znodes and connections.
-    fn dump(self, viewer: &Viewer, facts: &mut ServerStatus, allowance: &mut Allowance) -> Option<()> {
+    fn dump(self, viewer: &Viewer, facts: &mut ServerStatus, allowance: &mut ByteBudget) -> Option<()> {
         self.deadlines(facts)?;
         let timeouts = &mut facts.listings.session_timeouts;
         self.sessions(|some| timeouts.extend(some.iter().map(|session| (session.id, session.timeout_ms))))?;

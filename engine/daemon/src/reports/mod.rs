@@ -3,12 +3,12 @@
 
 mod clients;
 mod history;
-mod questions;
+mod peer_queries;
 mod report;
 mod sessions;
 
 pub(crate) use history::Point;
-pub(crate) use questions::{Answer, MOST, Wanted, answer};
+pub(crate) use peer_queries::{MOST, PeerResponse, QueryKind, answer};
 #[cfg(test)]
 pub(crate) use report::Lag;
 pub(crate) use report::{Load, Report};
@@ -19,7 +19,7 @@ use crate::executor::{Executors, ServerContext};
 use clients::Ranking;
 use crossbeam::queue::SegQueue;
 use history::History;
-use questions::Question;
+use peer_queries::PeerQuery;
 use report::{Reporter, Usage};
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::work::{self, Work};
@@ -45,10 +45,10 @@ pub(crate) const OLD: Duration = Duration::from_secs(7);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the answers of other servers.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// Questions that wait at most; further ones are not answered.
+/// Queries that wait at most; further ones are not answered.
 const QUESTIONS: usize = 32;
 
-/// First bytes of reports, questions and answers as messages. Their length is odd, unlike that of any other message.
+/// First bytes of reports, queries and answers as messages. Their length is odd, unlike that of any other message.
 const REPORT: &[u8] = b"report:1";
 const QUESTION: &[u8] = b"asking:1";
 const ANSWER: &[u8] = b"answer:1";
@@ -60,33 +60,33 @@ const MAX_BYTES: usize = 256 << 10;
 pub(crate) struct Reports {
     /// Number of this server's reports so far. It spares executors the lock while there is none to send.
     made: AtomicU64,
-    known: Mutex<Known>,
+    known: Mutex<ReportCache>,
     /// This server's busiest client addresses.
     busiest_clients: Mutex<Vec<ClientLoad>>,
-    /// Questions and answers to be sent, with the server that they are for.
+    /// Queries and answers to be sent, with the server that they are for.
     outgoing: SegQueue<(ServerId, Vec<u8>)>,
-    /// Questions of other servers.
-    incoming: SegQueue<(ServerId, Question)>,
+    /// Queries of other servers.
+    incoming: SegQueue<(ServerId, PeerQuery)>,
     /// The thread that answers them.
     answering: OnceLock<Thread>,
     asked: AtomicU64,
-    /// Threads that wait for answers, by the number of their question.
-    waiting: Mutex<HashMap<u64, Sender<(u8, Answer)>>>,
+    /// Threads that wait for answers, by the number of their query.
+    waiting: Mutex<HashMap<u64, Sender<(u8, PeerResponse)>>>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct ReportCache {
     /// This server's newest report as a message.
     message: Arc<[u8]>,
     reports: BTreeMap<u8, (Instant, Report)>,
     links: BTreeMap<u8, LinkState>,
-    /// Servers that have missed a question, and have not been heard from since.
+    /// Servers that have missed a query, and have not been heard from since.
     unresponsive: BTreeSet<u8>,
     history: History,
 }
 
-impl Known {
-    /// Returns the servers that can be expected to answer a question. Waiting for a frozen one would delay every page.
+impl ReportCache {
+    /// Returns the servers that can be expected to answer a query. Waiting for a frozen one would delay every page.
     fn responsive(&self) -> Vec<u8> {
         let linked = self
             .links
@@ -101,7 +101,7 @@ impl Known {
 }
 
 impl Reports {
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, ReportCache> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -126,7 +126,7 @@ impl Reports {
     }
 
     /// Asks all other servers. Returns the answers that come in time, by server, and false if some are missing.
-    pub(crate) fn query_peers(&self, wanted: Wanted, executors: &Executors) -> (Vec<(u8, Answer)>, bool) {
+    pub(crate) fn query_peers(&self, wanted: QueryKind, executors: &Executors) -> (Vec<(u8, PeerResponse)>, bool) {
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
         let (links, others) = {
             let known = self.known();
@@ -137,8 +137,8 @@ impl Reports {
         }
         let (tell, told) = channel();
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(number, tell);
-        let question = encode(QUESTION, &Question::new(number, wanted));
-        others.iter().for_each(|server| self.outgoing.push((ServerId(*server), question.clone())));
+        let query = encode(QUESTION, &PeerQuery::new(number, wanted));
+        others.iter().for_each(|server| self.outgoing.push((ServerId(*server), query.clone())));
         executors.wake(REPLICA);
         let deadline = Instant::now() + ANSWER_TIME;
         let mut answers = Vec::new();
@@ -194,13 +194,13 @@ impl PeerReports for Reports {
             REPORT => serde_json::from_slice(json).map(|report| {
                 self.known().reports.insert(from.0, (Instant::now(), Report { server: from.0, ..report }));
             }),
-            QUESTION => serde_json::from_slice(json).map(|question| {
+            QUESTION => serde_json::from_slice(json).map(|query| {
                 if self.incoming.len() < QUESTIONS {
-                    self.incoming.push((from, question));
+                    self.incoming.push((from, query));
                     self.answering.get().into_iter().for_each(Thread::unpark);
                 }
             }),
-            ANSWER => serde_json::from_slice(json).map(|answer: Answer| {
+            ANSWER => serde_json::from_slice(json).map(|answer: PeerResponse| {
                 let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
                 // The thread may have given up waiting.
                 waiting.get(&answer.number).into_iter().for_each(|asker| drop(asker.send((from.0, answer.clone()))));
@@ -237,7 +237,7 @@ fn encode(kind: &[u8], content: &impl Serialize) -> Vec<u8> {
     message
 }
 
-/// Starts the thread that makes the reports of this server, and answers the others' questions.
+/// Starts the thread that makes the reports of this server, and answers the others' queries.
 pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors: Executors) -> io::Result<()> {
     let needs = Needs { metrics: true, ..Needs::default() };
     thread::Builder::new().name("reports".to_owned()).spawn(move || {
@@ -245,13 +245,13 @@ pub(crate) fn start(reports: Arc<Reports>, status: Arc<ServerContext>, executors
         let (mut reporter, mut made, mut next) = (Reporter::default(), 0u32, Instant::now() + INTERVAL);
         let mut ranking = Ranking::new(Instant::now());
         loop {
-            // Waiting for an executor also parks this thread, and may have consumed the wake-up of a question.
+            // Waiting for an executor also parks this thread, and may have consumed the wake-up of a query.
             if reports.incoming.is_empty() {
                 thread::park_timeout(next.saturating_duration_since(Instant::now()));
             }
-            while let Some((from, question)) = reports.incoming.pop() {
-                if let Some(answer) = questions::answer(&status, &executors, &question.wanted()) {
-                    let answer = Answer { number: question.number, ..answer };
+            while let Some((from, query)) = reports.incoming.pop() {
+                if let Some(answer) = peer_queries::answer(&status, &executors, &query.wanted()) {
+                    let answer = PeerResponse { number: query.number, ..answer };
                     reports.outgoing.push((from, encode(ANSWER, &answer)));
                     executors.wake(REPLICA);
                 }
@@ -321,18 +321,18 @@ mod tests {
         one.set_links(BTreeMap::from([(2, LinkState::Up(3)), (3, LinkState::Up(2))]));
         let asking = thread::spawn({
             let one = Arc::clone(&one);
-            move || one.query_peers(Wanted::WatchersOf("/a".to_owned()), &executors)
+            move || one.query_peers(QueryKind::WatchersOf("/a".to_owned()), &executors)
         });
-        let (to, question) = loop {
+        let (to, query) = loop {
             if let Some(outgoing) = one.next_outgoing() {
                 break outgoing;
             }
             thread::yield_now();
         };
-        assert!(to == ServerId(2) && other.receive(ServerId(1), &question));
-        let (from, question) = other.incoming.pop().unwrap();
-        assert_eq!((from, question.wanted()), (ServerId(1), Wanted::WatchersOf("/a".to_owned())));
-        let answer = Answer { number: question.number, names: vec!["0x1".to_owned()], ..Answer::default() };
+        assert!(to == ServerId(2) && other.receive(ServerId(1), &query));
+        let (from, query) = other.incoming.pop().unwrap();
+        assert_eq!((from, query.wanted()), (ServerId(1), QueryKind::WatchersOf("/a".to_owned())));
+        let answer = PeerResponse { number: query.number, names: vec!["0x1".to_owned()], ..PeerResponse::default() };
         assert!(one.receive(ServerId(2), &encode(ANSWER, &answer)));
         assert_eq!(asking.join().unwrap(), (vec![(2, answer)], false), "the third server cannot be asked");
     }
@@ -342,7 +342,7 @@ mod tests {
         let (one, executors) = (Reports::default(), Executors::new(0));
         one.set_links(BTreeMap::from([(2, LinkState::Up(3))]));
         let query =
-            || (one.query_peers(Wanted::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
+            || (one.query_peers(QueryKind::WatchersOf("/a".to_owned()), &executors).1, one.next_outgoing().is_some());
         assert_eq!([query(), query()], [(false, true), (false, false)]);
         one.receive(ServerId(2), &encode(REPORT, &report(2)));
         assert_eq!(one.known().responsive(), [2]);

@@ -83,7 +83,7 @@ pub(crate) struct Load {
 }
 
 /// Counters of a server at one time.
-struct Counted {
+struct CounterSample {
     at: Instant,
     reads: Histogram,
     writes: Histogram,
@@ -94,7 +94,7 @@ struct Counted {
 #[derive(Default)]
 pub(super) struct Reporter {
     /// Counters of the last [`PERIOD`], oldest first.
-    counted: VecDeque<Counted>,
+    counted: VecDeque<CounterSample>,
 }
 
 impl Reporter {
@@ -137,7 +137,7 @@ impl Reporter {
             disk,
             disk_full: !server.storage.log_room,
             followers: server.consensus.learners.iter().map(lag).collect(),
-            load: self.load(Counted {
+            load: self.load(CounterSample {
                 at: now,
                 reads: measures.frontend.reads.clone(),
                 writes: measures.frontend.updates.clone(),
@@ -154,7 +154,7 @@ impl Reporter {
         }
     }
 
-    fn load(&mut self, now: Counted) -> Load {
+    fn load(&mut self, now: CounterSample) -> Load {
         while self.counted.len() > 1 && now.at.duration_since(self.counted[1].at) >= PERIOD {
             self.counted.pop_front();
         }
@@ -173,7 +173,7 @@ fn millis(nanos: f64) -> f32 {
 }
 
 impl Load {
-    fn between(then: &Counted, now: &Counted) -> Load {
+    fn between(then: &CounterSample, now: &CounterSample) -> Load {
         let seconds = now.at.duration_since(then.at).as_secs_f64().max(1e-3);
         let (reads, writes) = (now.reads.since(&then.reads), now.writes.since(&then.writes));
         let per_second = |seen: &Histogram| ((seen.count() as f64 / seconds) * 10.0).round() as f32 / 10.0;
@@ -193,11 +193,11 @@ impl Load {
 mod tests {
     use super::*;
 
-    fn counted(at: Instant, writes: u64) -> Counted {
+    fn counted(at: Instant, writes: u64) -> CounterSample {
         let mut seen = Histogram::default();
         seen.record_many(2_000_000, writes);
         let stages = std::array::from_fn(|at| if at == 2 { seen.clone() } else { Histogram::default() });
-        Counted { at, reads: Histogram::default(), writes: seen, stages }
+        CounterSample { at, reads: Histogram::default(), writes: seen, stages }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A server's connected sessions for the console: filtered, sorted, and cut to the first ones.
 
-use super::questions::{Answer, MOST, TIMEOUT};
+use super::peer_queries::{MOST, PeerResponse, TIMEOUT};
 use crate::executor::Executors;
 use ringkeeper_core::acl::{Id, user_name};
 use ringkeeper_core::tree::ListedSession;
@@ -131,7 +131,7 @@ pub(crate) fn user_names(who: &[Id]) -> Option<String> {
 }
 
 /// Answers a query for this server; `None` if an executor does not answer.
-pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<Answer> {
+pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<PeerResponse> {
     let reader = executors.reader("console: sessions", TIMEOUT);
     let mut ephemerals = HashMap::new();
     if query.order == SessionOrder::Ephemerals {
@@ -174,5 +174,5 @@ pub(super) fn connected(executors: &Executors, query: &SessionQuery) -> Option<A
         },
     )?;
     let sessions = first.into_iter().map(|(_, row)| row).collect();
-    Some(Answer { connected, found: Some(found), sessions, ..Answer::default() })
+    Some(PeerResponse { connected, found: Some(found), sessions, ..PeerResponse::default() })
 }

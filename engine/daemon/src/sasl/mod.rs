@@ -11,7 +11,7 @@ pub(crate) use failures::LoginFailures;
 use kerberos::{Kerberos, TicketLogin};
 pub(crate) use peers::PeerLogin;
 use ringkeeper_client::Login;
-use ringkeeper_config::{Config, Logins, OwnLogin, PeerSasl, keys, login};
+use ringkeeper_config::{Config, Logins, OwnCredentials, PeerSasl, keys, login};
 use ringkeeper_core::sasl::digest_md5::{DigestMd5, DigestMd5Login};
 use ringkeeper_core::sasl::{Initiator, Mechanism, Sasl};
 use std::io;
@@ -54,8 +54,10 @@ pub fn of_client(file: &Path, section: &str) -> Result<Login, String> {
     let own = login(file, section, "zookeeper/_HOST")?;
     Ok(Login::new(move |host| {
         Ok(match &own {
-            OwnLogin::Password { user, password } => Box::new(DigestMd5Login::new(user, password.expose(), nonce())),
-            OwnLogin::Kerberos { principal, key_table, service } => {
+            OwnCredentials::Password { user, password } => {
+                Box::new(DigestMd5Login::new(user, password.expose(), nonce()))
+            }
+            OwnCredentials::Kerberos { principal, key_table, service } => {
                 Box::new(TicketLogin::new(principal, key_table, service.replace("_HOST", &host.to_lowercase())))
             }
         })
@@ -63,12 +65,12 @@ pub fn of_client(file: &Path, section: &str) -> Result<Login, String> {
 }
 
 /// Begins the login of this server at a server of a ZooKeeper ensemble.
-pub(crate) fn at_zookeeper(own: &OwnLogin, host: &str) -> Box<dyn Initiator> {
+pub(crate) fn at_zookeeper(own: &OwnCredentials, host: &str) -> Box<dyn Initiator> {
     match own {
-        OwnLogin::Password { user, password } => {
+        OwnCredentials::Password { user, password } => {
             Box::new(DigestMd5Login::new(user, password.expose(), nonce()).between_servers())
         }
-        OwnLogin::Kerberos { principal, key_table, service } => {
+        OwnCredentials::Kerberos { principal, key_table, service } => {
             Box::new(TicketLogin::new(principal, key_table, service.replace("_HOST", &host.to_lowercase())))
         }
     }

@@ -3,7 +3,7 @@
 use super::kerberos::{Kerberos, TicketLogin};
 use super::{nonce, random};
 use crate::error::ServerFailed;
-use ringkeeper_config::{Logins, OwnLogin, PeerSasl};
+use ringkeeper_config::{Logins, OwnCredentials, PeerSasl};
 use ringkeeper_core::sasl::names::Principal;
 use ringkeeper_core::sasl::scram::{Scram, ScramLogin};
 use ringkeeper_core::sasl::{Exchange, Initiator, Mechanism};
@@ -18,7 +18,7 @@ pub(crate) struct PeerLogin(Mutex<Arc<Inner>>);
 #[derive(Debug)]
 struct Inner {
     mechanism: Box<dyn Mechanism>,
-    own: OwnLogin,
+    own: OwnCredentials,
 }
 
 impl Inner {
@@ -29,7 +29,7 @@ impl Inner {
             Logins::Kerberos { principal, key_table } => {
                 let kerberos = Kerberos::open(principal, key_table)?;
                 // Peers are compared with this principal, and a trusted realm may have one of the same name.
-                if let OwnLogin::Kerberos { principal, .. } = &mut own
+                if let OwnCredentials::Kerberos { principal, .. } = &mut own
                     && !principal.contains('@')
                 {
                     *principal = format!("{principal}@{}", kerberos.realm()?);
@@ -67,20 +67,20 @@ impl LinkLogin for PeerLogin {
 
     fn admits(&self, principal: &str, hosts: &[String]) -> Result<(), String> {
         match &self.current().own {
-            OwnLogin::Password { .. } => Ok(()),
-            OwnLogin::Kerberos { principal: own, .. } => may_be_server(principal, own, hosts),
+            OwnCredentials::Password { .. } => Ok(()),
+            OwnCredentials::Kerberos { principal: own, .. } => may_be_server(principal, own, hosts),
         }
     }
 
     fn host_of(&self, principal: &str) -> Option<String> {
-        let is_kerberos = matches!(self.current().own, OwnLogin::Kerberos { .. });
+        let is_kerberos = matches!(self.current().own, OwnCredentials::Kerberos { .. });
         Principal::parse(principal)?.host.filter(|_| is_kerberos).map(str::to_owned)
     }
 
     fn initiate(&self, hosts: &[String]) -> Result<Box<dyn Initiator>, String> {
         Ok(match &self.current().own {
-            OwnLogin::Password { user, password } => Box::new(ScramLogin::new(user, password.expose(), nonce())),
-            OwnLogin::Kerberos { principal, key_table, service } => {
+            OwnCredentials::Password { user, password } => Box::new(ScramLogin::new(user, password.expose(), nonce())),
+            OwnCredentials::Kerberos { principal, key_table, service } => {
                 let host = hosts.first().map(|host| host.to_lowercase()).unwrap_or_default();
                 Box::new(TicketLogin::new(principal, key_table, service.replace("_HOST", &host)))
             }

@@ -2,7 +2,7 @@
 //! ensemble: both ensembles have the same settings for that.
 
 use crate::sasl;
-use ringkeeper_config::{Config, Origin, OwnLogin};
+use ringkeeper_config::{Config, Origin, OwnCredentials};
 use ringkeeper_core::sasl::Initiator;
 use ringkeeper_net::{TlsEndpoint, certificate_is_for};
 use ringkeeper_zookeeper_observer::log_in;
@@ -26,7 +26,7 @@ impl<T: Read + Write + Send> Stream for T {}
 #[derive(Clone, Debug)]
 pub struct Dialler {
     tls: Option<TlsEndpoint>,
-    login: Option<OwnLogin>,
+    login: Option<OwnCredentials>,
 }
 
 impl Dialler {

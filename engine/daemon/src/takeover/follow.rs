@@ -11,7 +11,7 @@ use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::CopyStep;
 use ringkeeper_zookeeper_files::{DataTree, Entry, Txn, append_frame, into_tree};
-use ringkeeper_zookeeper_observer::{Error, Joined, Learner, News, Start};
+use ringkeeper_zookeeper_observer::{Error, Joined, LeaderEvent, Learner, Start};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub const ORPHAN_TIMEOUT_MS: i32 = 30_000;
 const SLICE_NODES: usize = 1 << 14;
 
 /// Part of a copy, and the digests that ZooKeeper's servers had after its transactions.
-type Compared = (CopyStep, Vec<(Zxid, u64)>);
+type DigestedChunk = (CopyStep, Vec<(Zxid, u64)>);
 
 /// When and how the next attempt to follow is made.
 struct Attempts {
@@ -150,13 +150,13 @@ impl Takeover {
             }
         }
         loop {
-            match learner.news().with_context(|| format!("following {leader}"))? {
-                News::Transactions(entries) => last = self.take(executors, &entries, last)?,
-                News::Membership(entry) => {
+            match learner.event().with_context(|| format!("following {leader}"))? {
+                LeaderEvent::Transactions(entries) => last = self.take(executors, &entries, last)?,
+                LeaderEvent::Membership(entry) => {
                     self.take(executors, &[entry], last)?;
                     anyhow::bail!("the members of the ensemble have changed");
                 }
-                News::Proposed(zxid) => self.lock().source.proposed = zxid,
+                LeaderEvent::Proposed(zxid) => self.lock().source.proposed = zxid,
             }
         }
     }
@@ -210,7 +210,7 @@ impl Takeover {
 
 /// Makes frames of transactions behind `last`, and collects the digests that ZooKeeper's servers had after them; `None` without any.
 /// The transactions that create `early` sessions change nothing: the copy has these already.
-pub(super) fn batch(entries: &[Entry], last: Zxid, early: &BTreeSet<i64>) -> anyhow::Result<Option<Compared>> {
+pub(super) fn batch(entries: &[Entry], last: Zxid, early: &BTreeSet<i64>) -> anyhow::Result<Option<DigestedChunk>> {
     let (mut frames, mut digests, mut prev) = (FrameBuf::new(), Vec::new(), last);
     for entry in entries {
         if matches!(entry.txn, Txn::CreateSession { .. }) && early.contains(&entry.header.session) {

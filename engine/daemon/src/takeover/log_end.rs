@@ -12,7 +12,7 @@ pub(crate) fn is_epoch_start(zxid: i64) -> bool {
 
 /// Whether a log belongs to the copied history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Kinship {
+pub enum HistoryMatch {
     /// The log has none of the marks.
     #[default]
     Unknown,
@@ -26,9 +26,9 @@ pub struct LogEnd {
     pub last: i64,
     /// The last transaction up to the wanted one, and all later ones, with their zxids.
     entries: Vec<(i64, Vec<u8>)>,
-    by_transaction: Kinship,
+    by_transaction: HistoryMatch,
     /// Counts only without a common transaction: now and then, ZooKeeper logs a wrong digest.
-    by_digest: Kinship,
+    by_digest: HistoryMatch,
 }
 
 impl LogEnd {
@@ -61,16 +61,17 @@ impl LogEnd {
     }
 
     fn compare(&mut self, entry: &Entry, mark: Mark) {
-        let kinship = |is_same| if is_same { Kinship::Same } else { Kinship::Differs(entry.header.zxid) };
+        let history_match =
+            |is_same| if is_same { HistoryMatch::Same } else { HistoryMatch::Differs(entry.header.zxid) };
         match (mark, entry.digest.filter(|digest| digest.is_known())) {
-            (Mark::Transaction { .. }, _) => self.by_transaction = kinship(Mark::of(entry) == mark),
-            (Mark::Snapshot { digest, .. }, Some(logged)) => self.by_digest = kinship(logged.value == digest),
+            (Mark::Transaction { .. }, _) => self.by_transaction = history_match(Mark::of(entry) == mark),
+            (Mark::Snapshot { digest, .. }, Some(logged)) => self.by_digest = history_match(logged.value == digest),
             (Mark::Snapshot { .. }, None) => {}
         }
     }
 
-    pub fn kinship(&self) -> Kinship {
-        if self.by_transaction == Kinship::Unknown { self.by_digest } else { self.by_transaction }
+    pub fn history_match(&self) -> HistoryMatch {
+        if self.by_transaction == HistoryMatch::Unknown { self.by_digest } else { self.by_transaction }
     }
 
     /// Returns what a copy that ends with `last` needs: the last transaction up to that one, as proof, and all later ones.

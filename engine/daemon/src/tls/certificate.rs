@@ -24,18 +24,18 @@ const WORDS: [(Oid<'static>, &str); 9] = [
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Facts {
+pub(super) struct CertificateInfo {
     pub(super) subject: String,
     pub(super) begins: WallMs,
     pub(super) ends: WallMs,
 }
 
 /// Reads a certificate (DER). Returns `None` if it is invalid.
-pub(super) fn facts(der: &[u8]) -> Option<Facts> {
+pub(super) fn facts(der: &[u8]) -> Option<CertificateInfo> {
     let (_, certificate) = parse_x509_certificate(der).ok()?;
     let wall = |seconds: i64| WallMs(seconds.saturating_mul(1000));
     let validity = certificate.validity();
-    Some(Facts {
+    Some(CertificateInfo {
         subject: java_name(certificate.subject()),
         begins: wall(validity.not_before.timestamp()),
         ends: wall(validity.not_after.timestamp()),

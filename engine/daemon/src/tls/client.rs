@@ -1,9 +1,9 @@
 //! TLS of the tools, from ZooKeeper's client properties or from files on the command line; and the loading of all TLS settings.
 
-use super::certificate::{Facts, facts};
+use super::certificate::{CertificateInfo, facts};
 use super::store::{Identity, KINDS, StoreReader, objections};
-use super::{Loaded, Served, revocation};
-use ringkeeper_config::{ClientAuth, Password, Store, Tls, Unusable, Whom, properties};
+use super::{Loaded, ServedCertificate, revocation};
+use ringkeeper_config::{ClientAuth, Password, PeerKind, Store, Tls, UnusablePath, properties};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_host::date;
 use ringkeeper_net::{Revocations, TlsConfig, Trust, crypto_provider};
@@ -52,9 +52,13 @@ impl ClientTls {
         of_entries(&entries, path).map_err(wrong)
     }
 
-    pub fn load(&self) -> Result<Arc<ClientConfig>, Unusable> {
+    pub fn load(&self) -> Result<Arc<ClientConfig>, UnusablePath> {
         let unusable = |why: &dyn std::fmt::Display| {
-            Unusable::file(&self.trust_store.setting, format!("cannot be used: {why}"), "provide valid CA certificates")
+            UnusablePath::file(
+                &self.trust_store.setting,
+                format!("cannot be used: {why}"),
+                "provide valid CA certificates",
+            )
         };
         let provider = Arc::new(crypto_provider());
         let trust =
@@ -108,12 +112,12 @@ fn of_entries(entries: &BTreeMap<String, String>, path: &Path) -> Result<Option<
 /// Remaining validity below which a certificate gets a warning.
 const SOON_MS: i64 = 14 * 86_400_000;
 
-pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, Unusable> {
+pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, UnusablePath> {
     let mut warnings = Vec::new();
     let provider = Arc::new(provider(tls, &mut warnings)?);
     let certified = StoreReader(&tls.key_store).certified(&provider)?;
     let facts = facts(&certified.cert[0]).expect("it was read to find the key's");
-    warnings.extend(validity(&facts, now, tls.whom).map(|said| format!("{} {said}", tls.key_store.setting)));
+    warnings.extend(validity(&facts, now, tls.peer_kind).map(|said| format!("{} {said}", tls.key_store.setting)));
     let fingerprint = crc32c::crc32c(&certified.cert[0]);
     let revocations = tls.revocation.as_ref().map(revocation::read).transpose()?;
     let (trust, names) = trust(tls, &provider, revocations.clone())?;
@@ -124,8 +128,8 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, Unusable> {
         let ignored = revocations.verify_configured(u64::try_from(now.0 / 1000).unwrap_or(0), &provider);
         warnings.extend(ignored.iter().map(|warning| format!("{}: {warning}", config.setting)));
     }
-    let unusable = |wrong: String, remedy: &str| Unusable::file(&tls.key_store.setting, wrong, remedy);
-    if let Some(trust) = trust.as_ref().filter(|_| tls.whom == Whom::Servers) {
+    let unusable = |wrong: String, remedy: &str| UnusablePath::file(&tls.key_store.setting, wrong, remedy);
+    if let Some(trust) = trust.as_ref().filter(|_| tls.peer_kind == PeerKind::Servers) {
         warnings.extend(objections(tls, trust, &certified.cert, now));
     }
     let nothing_to_speak = |why: rustls::Error| {
@@ -143,7 +147,7 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, Unusable> {
     // TLS sessions are never resumed: connections live long, and each must be checked by the current settings.
     accept.session_storage = Arc::new(NoServerSessionStorage {});
     accept.send_tls13_tickets = 0;
-    let connect = trust.filter(|_| tls.whom == Whom::Servers).map(|trust| {
+    let connect = trust.filter(|_| tls.peer_kind == PeerKind::Servers).map(|trust| {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_protocol_versions(versions(tls)).map_err(nothing_to_speak)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(trust.of_peers());
@@ -160,7 +164,13 @@ pub fn load(tls: &Tls, now: WallMs) -> Result<Loaded, Unusable> {
         verify_connected: tls.verify_connected,
     };
     let authorities = if tls.client_auth == ClientAuth::None { Vec::new() } else { names };
-    let served = Served { whom: tls.whom, subject: facts.subject, ends: facts.ends, fingerprint, authorities };
+    let served = ServedCertificate {
+        peer_kind: tls.peer_kind,
+        subject: facts.subject,
+        ends: facts.ends,
+        fingerprint,
+        authorities,
+    };
     Ok(Loaded { terms, served, revocations, warnings })
 }
 
@@ -175,11 +185,14 @@ fn versions(tls: &Tls) -> &'static [&'static SupportedProtocolVersion] {
 }
 
 /// Returns a warning if the certificate has expired, expires soon, or is not valid yet.
-fn validity(facts: &Facts, now: WallMs, whom: Whom) -> Option<String> {
-    let Facts { subject, begins, ends } = facts;
+fn validity(facts: &CertificateInfo, now: WallMs, peer_kind: PeerKind) -> Option<String> {
+    let CertificateInfo { subject, begins, ends } = facts;
     if now.0 >= ends.0 {
         let at = date::minute(*ends);
-        return Some(format!("has a certificate ({subject}) that expired on {at} UTC: {} will reject it", whom.name()));
+        return Some(format!(
+            "has a certificate ({subject}) that expired on {at} UTC: {} will reject it",
+            peer_kind.name()
+        ));
     }
     if now.0 < begins.0 {
         return Some(format!("has a certificate ({subject}) that is not valid before {} UTC", date::minute(*begins)));
@@ -193,14 +206,14 @@ fn trust(
     tls: &Tls,
     provider: &CryptoProvider,
     revocations: Option<Arc<Revocations>>,
-) -> Result<(Option<Arc<Trust>>, Vec<String>), Unusable> {
-    let is_needed = tls.client_auth != ClientAuth::None || tls.whom == Whom::Servers;
+) -> Result<(Option<Arc<Trust>>, Vec<String>), UnusablePath> {
+    let is_needed = tls.client_auth != ClientAuth::None || tls.peer_kind == PeerKind::Servers;
     let Some(store) = tls.trust_store.as_ref().filter(|_| is_needed) else { return Ok((None, Vec::new())) };
     let certificates = StoreReader(store).certificates()?;
     let names = certificates.iter().filter_map(|der| facts(der)).map(|facts| facts.subject).collect();
     let trust = Trust::with_revocations(certificates, provider, revocations).map_err(|why| {
-        let remedy = format!("provide the certificates of the CAs that issue certificates to {}", tls.whom.name());
-        Unusable::file(&store.setting, format!("cannot be used: {why}"), remedy)
+        let remedy = format!("provide the certificates of the CAs that issue certificates to {}", tls.peer_kind.name());
+        UnusablePath::file(&store.setting, format!("cannot be used: {why}"), remedy)
     })?;
     Ok((Some(trust), names))
 }
@@ -209,16 +222,16 @@ fn trust(
 fn verifier(tls: &Tls, trust: Option<&Arc<Trust>>) -> Arc<dyn ClientCertVerifier> {
     match (tls.client_auth, trust) {
         (ClientAuth::None, _) | (_, None) => Arc::new(NoClientAuth),
-        (auth, Some(trust)) if tls.whom == Whom::Servers => trust.of_clients(auth == ClientAuth::Need),
+        (auth, Some(trust)) if tls.peer_kind == PeerKind::Servers => trust.of_clients(auth == ClientAuth::Need),
         (auth, Some(trust)) => trust.of_applications(auth == ClientAuth::Need),
     }
 }
 
 /// Returns the cryptography provider with the configured cipher suites.
-fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, Unusable> {
+fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, UnusablePath> {
     let all = crypto_provider();
     let Some(wanted) = &tls.cipher_suites else { return Ok(all) };
-    let name = format!("{}ciphersuites", tls.whom.prefix());
+    let name = format!("{}ciphersuites", tls.peer_kind.prefix());
     let suite = |name: &String| all.cipher_suites.iter().copied().find(|suite| java_name(suite) == *name);
     let (suites, missing): (Vec<_>, Vec<_>) =
         wanted.iter().map(|name| (name, suite(name))).partition(|(_, s)| s.is_some());
@@ -226,7 +239,7 @@ fn provider(tls: &Tls, warnings: &mut Vec<String>) -> Result<CryptoProvider, Unu
     let known = || all.cipher_suites.iter().map(java_name).collect::<Vec<_>>().join(", ");
     if suites.is_empty() {
         let (setting, remedy) = (format!("{name}={}", wanted.join(",")), format!("use one or more of {}", known()));
-        return Err(Unusable::file(&setting, "contains no supported cipher suite", remedy));
+        return Err(UnusablePath::file(&setting, "contains no supported cipher suite", remedy));
     }
     if !missing.is_empty() {
         warnings.push(format!(
@@ -247,7 +260,7 @@ fn java_name(suite: &SupportedCipherSuite) -> String {
 
 impl StoreReader<'_> {
     /// Returns the key in the store with its certificate chain.
-    pub(super) fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Unusable> {
+    pub(super) fn certified(&self, provider: &CryptoProvider) -> Result<CertifiedKey, UnusablePath> {
         let Identity { certificates, key } = self.identity()?;
         let key = provider.key_provider.load_private_key(key);
         let key = key.map_err(|why| self.unusable_key(format!("contains a key that cannot be used: {why}"), KINDS))?;

@@ -14,7 +14,7 @@ pub(crate) use identity::CertificateNames;
 
 use revocation::Fetching;
 use ringkeeper_config::key_type::Group;
-use ringkeeper_config::{Config, Password, Tls, Unusable, Whom};
+use ringkeeper_config::{Config, Password, PeerKind, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_net::{Revocations, TlsConfig, TlsEndpoint};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use std::{fmt, fs};
 #[derive(Debug)]
 pub struct Loaded {
     pub(crate) terms: TlsConfig,
-    pub(crate) served: Served,
+    pub(crate) served: ServedCertificate,
     /// Lists of revoked certificates, if the configuration asks for them.
     pub(crate) revocations: Option<Arc<Revocations>>,
     /// Problems that do not stop TLS now, but may later.
@@ -34,9 +34,9 @@ pub struct Loaded {
 
 /// Certificate that other parties see.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Served {
+pub(crate) struct ServedCertificate {
     /// Parties that see it: clients or servers.
-    pub(crate) whom: Whom,
+    pub(crate) peer_kind: PeerKind,
     pub(crate) subject: String,
     /// End of its validity.
     pub ends: WallMs,
@@ -46,13 +46,13 @@ pub(crate) struct Served {
     pub authorities: Vec<String>,
 }
 
-impl fmt::Display for Served {
+impl fmt::Display for ServedCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let until = ringkeeper_host::date::minute(self.ends);
         write!(f, "certificate of {}, valid until {until} UTC; ", self.subject)?;
         match self.authorities.as_slice() {
-            [] => write!(f, "{} need no certificates", self.whom.name()),
-            all => write!(f, "trusted CAs for {}: {}", self.whom.name(), all.join(" and ")),
+            [] => write!(f, "{} need no certificates", self.peer_kind.name()),
+            all => write!(f, "trusted CAs for {}: {}", self.peer_kind.name(), all.join(" and ")),
         }
     }
 }
@@ -77,7 +77,7 @@ pub struct Renewals {
 }
 
 impl Renewals {
-    pub fn begin(config: &Config) -> Result<Renewals, Unusable> {
+    pub fn begin(config: &Config) -> Result<Renewals, UnusablePath> {
         let begin = |tls: Option<&Tls>| tls.cloned().map(Renewal::begin).transpose();
         let (clients, peers) = (begin(config.tls.as_ref())?, begin(config.peer_tls())?);
         let metrics = begin(config.admin.secure_metrics.as_ref().map(|(_, tls)| tls))?;
@@ -120,8 +120,8 @@ impl Renewals {
     }
 
     /// Reads all files again, with this configuration.
-    /// Errors: [`Unusable`]; then nothing has changed.
-    pub(crate) fn renew(&mut self, config: &Config) -> Result<(), Unusable> {
+    /// Errors: [`UnusablePath`]; then nothing has changed.
+    pub(crate) fn renew(&mut self, config: &Config) -> Result<(), UnusablePath> {
         let pairs = [
             (&mut self.clients, config.tls.as_ref()),
             (&mut self.peers, config.peer_tls()),
@@ -149,7 +149,7 @@ struct Read {
 }
 
 impl Read {
-    fn of(tls: &Tls) -> Result<Read, Unusable> {
+    fn of(tls: &Tls) -> Result<Read, UnusablePath> {
         // The stamps come first, so that a change while the files are read is noticed.
         let stamps = stamps(tls);
         Ok(Read { loaded: load(tls, now())?, stamps })
@@ -160,7 +160,7 @@ impl Read {
 struct Renewal {
     config: Tls,
     endpoint: TlsEndpoint,
-    served: Served,
+    served: ServedCertificate,
     revocations: Option<Arc<Revocations>>,
     fetching: Fetching,
     looked: Option<Instant>,
@@ -173,7 +173,7 @@ struct Renewal {
 type Stamp = Option<(u64, SystemTime)>;
 
 impl Renewal {
-    fn begin(config: Tls) -> Result<Renewal, Unusable> {
+    fn begin(config: Tls) -> Result<Renewal, UnusablePath> {
         let Read { loaded: Loaded { terms, served, revocations, warnings }, stamps } = Read::of(&config)?;
         warnings.iter().for_each(|warning| warn!("{warning}"));
         info!("TLS: {served}");

@@ -1,6 +1,6 @@
 //! Gets lists of revoked certificates: from a file, or from the addresses in certificates.
 
-use ringkeeper_config::{Revocation, Unusable, properties};
+use ringkeeper_config::{Revocation, UnusablePath, properties};
 use ringkeeper_net::{BadRevocationList, OcspRequest, RevocationList, Revocations, crypto_provider};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
@@ -29,10 +29,10 @@ const MAX_URLS: usize = 256;
 const RETRY_FOR: Duration = Duration::from_secs(3600);
 
 /// Reads the file from the settings.
-pub(super) fn read(config: &Revocation) -> Result<Arc<Revocations>, Unusable> {
+pub(super) fn read(config: &Revocation) -> Result<Arc<Revocations>, UnusablePath> {
     let revocations = Arc::new(Revocations::new(config.with_responders));
     let Some(path) = &config.file else { return Ok(revocations) };
-    let unusable = |wrong: String, remedy: &str| Unusable::file(&config.setting, wrong, remedy);
+    let unusable = |wrong: String, remedy: &str| UnusablePath::file(&config.setting, wrong, remedy);
     let bytes = fs::metadata(path).and_then(|file| match file.len() {
         0..=MAX_BYTES => fs::read(path),
         _ => Err(std::io::Error::other("the file is too large")),
@@ -106,14 +106,14 @@ impl Schedule {
     }
 
     /// Returns those of the requests that may be sent now.
-    fn due_requests(&mut self, mut inquiries: Vec<OcspRequest>, now: Instant) -> Vec<OcspRequest> {
+    fn due_requests(&mut self, mut ocsp_requests: Vec<OcspRequest>, now: Instant) -> Vec<OcspRequest> {
         self.requests.retain(|_, next| *next > now);
-        inquiries.retain(|inquiry| !self.requests.contains_key(&inquiry.request));
-        inquiries
+        ocsp_requests.retain(|ocsp_request| !self.requests.contains_key(&ocsp_request.request));
+        ocsp_requests
     }
 
-    fn requested(&mut self, inquiry: OcspRequest, succeeded: bool, now: Instant) {
-        self.requests.insert(inquiry.request, now + if succeeded { RENEW / 4 } else { PAUSE });
+    fn requested(&mut self, ocsp_request: OcspRequest, succeeded: bool, now: Instant) {
+        self.requests.insert(ocsp_request.request, now + if succeeded { RENEW / 4 } else { PAUSE });
     }
 }
 
@@ -131,15 +131,16 @@ impl Fetching {
             return;
         }
         let urls = lock(&self.schedule).due_urls(&revocations.take_wanted(), now);
-        let inquiries = lock(&self.schedule).due_requests(revocations.inquiries(seconds(), RENEW.as_secs()), now);
-        if urls.is_empty() && inquiries.is_empty() {
+        let ocsp_requests =
+            lock(&self.schedule).due_requests(revocations.ocsp_requests(seconds(), RENEW.as_secs()), now);
+        if urls.is_empty() && ocsp_requests.is_empty() {
             return;
         }
         self.busy.store(true, Ordering::Relaxed);
         let (schedule, busy) = (Arc::clone(&self.schedule), Arc::clone(&self.busy));
         let revocations = Arc::clone(revocations);
         let work = move || {
-            send_requests(inquiries, &revocations, &schedule, now);
+            send_requests(ocsp_requests, &revocations, &schedule, now);
             for place in urls {
                 let result = download(&place, &revocations);
                 match &result {
@@ -170,24 +171,25 @@ fn seconds() -> u64 {
     u64::try_from(super::now().0 / 1000).unwrap_or(0)
 }
 
-fn send_requests(inquiries: Vec<OcspRequest>, revocations: &Revocations, schedule: &Mutex<Schedule>, now: Instant) {
+fn send_requests(ocsp_requests: Vec<OcspRequest>, revocations: &Revocations, schedule: &Mutex<Schedule>, now: Instant) {
     // A responder that is down costs one timeout per round, not one per certificate.
     let mut down = BTreeSet::new();
-    for inquiry in inquiries {
-        let place = &inquiry.place;
+    for ocsp_request in ocsp_requests {
+        let place = &ocsp_request.place;
         let mut succeeded = false;
         if !down.contains(place) {
-            let response = post(&inquiry);
+            let response = post(&ocsp_request);
             if matches!(response, Err(ureq::Error::Timeout(_) | ureq::Error::Io(_) | ureq::Error::HostNotFound)) {
                 down.insert(place.clone());
             }
             let response = response.map_err(|error| error.to_string());
-            match response.and_then(|bytes| revocations.answered(&inquiry, &bytes, seconds(), &crypto_provider())) {
+            match response.and_then(|bytes| revocations.answered(&ocsp_request, &bytes, seconds(), &crypto_provider()))
+            {
                 Ok(()) => succeeded = true,
                 Err(why) => error!(place, "cannot check a certificate's revocation status (OCSP): {why}"),
             }
         }
-        lock(schedule).requested(inquiry, succeeded, now);
+        lock(schedule).requested(ocsp_request, succeeded, now);
     }
 }
 
@@ -195,9 +197,9 @@ fn agent() -> Agent {
     Agent::config_builder().timeout_global(Some(TIMEOUT)).build().into()
 }
 
-fn post(inquiry: &OcspRequest) -> Result<Vec<u8>, ureq::Error> {
+fn post(ocsp_request: &OcspRequest) -> Result<Vec<u8>, ureq::Error> {
     let mut response =
-        agent().post(&inquiry.place).content_type("application/ocsp-request").send(&inquiry.request[..])?;
+        agent().post(&ocsp_request.place).content_type("application/ocsp-request").send(&ocsp_request.request[..])?;
     response.body_mut().with_config().limit(MAX_ANSWER).read_to_vec()
 }
 

@@ -4,7 +4,7 @@
 use super::certificate::{self, BadJks, Jks, Key, Pem};
 use p12_keystore::Pkcs12Archive;
 use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
-use ringkeeper_config::{CONVERT, Password, Store, Tls, Unusable, server_names};
+use ringkeeper_config::{CONVERT, Password, Store, Tls, UnusablePath, server_names};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_net::links::certificate_matches;
 use ringkeeper_net::{Trust, certificate_is_for};
@@ -43,20 +43,22 @@ impl Deref for StoreReader<'_> {
 }
 
 impl StoreReader<'_> {
-    pub(super) fn unusable(&self, wrong: impl Into<String>, remedy: &str) -> Unusable {
-        Unusable::file(&self.setting, wrong, remedy)
+    pub(super) fn unusable(&self, wrong: impl Into<String>, remedy: &str) -> UnusablePath {
+        UnusablePath::file(&self.setting, wrong, remedy)
     }
 
     /// Describes a problem with the private key, and names its file if that is not the store.
-    pub(super) fn unusable_key(&self, wrong: impl Into<String>, remedy: &str) -> Unusable {
+    pub(super) fn unusable_key(&self, wrong: impl Into<String>, remedy: &str) -> UnusablePath {
         match &self.key_path {
-            Some(path) => Unusable::file(&format!("{} with keyPath={}", self.setting, path.display()), wrong, remedy),
+            Some(path) => {
+                UnusablePath::file(&format!("{} with keyPath={}", self.setting, path.display()), wrong, remedy)
+            }
             None => self.unusable(wrong, remedy),
         }
     }
 
     /// Returns the key in the store, with the certificates.
-    pub(super) fn identity(&self) -> Result<Identity, Unusable> {
+    pub(super) fn identity(&self) -> Result<Identity, UnusablePath> {
         let identity = match self.read()? {
             Contents::Pem(pem) => self.pem_identity(&pem)?,
             Contents::Pkcs12(mut archive) => {
@@ -73,7 +75,7 @@ impl StoreReader<'_> {
         Ok(identity)
     }
 
-    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
         let all = match self.read()? {
             Contents::Pem(pem) => self.pem_certificates(&pem)?,
             Contents::Pkcs12(archive) => {
@@ -89,7 +91,7 @@ impl StoreReader<'_> {
         }
     }
 
-    fn read(&self) -> Result<Contents, Unusable> {
+    fn read(&self) -> Result<Contents, UnusablePath> {
         let bytes = read_bounded(&self.path).map_err(|error| {
             let remedy = match error.kind() {
                 io::ErrorKind::PermissionDenied => "make it readable by the user that the server runs as",
@@ -110,7 +112,7 @@ impl StoreReader<'_> {
         }
     }
 
-    fn jks(&self, bytes: &[u8]) -> Result<Jks, Unusable> {
+    fn jks(&self, bytes: &[u8]) -> Result<Jks, UnusablePath> {
         let password = self.password()?;
         Jks::read(bytes, password.as_deref()).map_err(|why| {
             let remedy = match why {
@@ -124,7 +126,7 @@ impl StoreReader<'_> {
         })
     }
 
-    fn pkcs12(&self, bytes: &[u8]) -> Result<Pkcs12Archive, Unusable> {
+    fn pkcs12(&self, bytes: &[u8]) -> Result<Pkcs12Archive, UnusablePath> {
         let password = self.password()?.unwrap_or_default();
         Pkcs12Archive::from_pkcs12(bytes, &password).map_err(|why| {
             let remedy =
@@ -133,7 +135,7 @@ impl StoreReader<'_> {
         })
     }
 
-    fn password(&self) -> Result<Option<String>, Unusable> {
+    fn password(&self) -> Result<Option<String>, UnusablePath> {
         match &self.password {
             Password::None => Ok(None),
             Password::Is(password) => Ok(Some(password.expose().to_owned())),
@@ -152,7 +154,7 @@ impl StoreReader<'_> {
         &self,
         mut keys: impl Iterator<Item = Vec<u8>>,
         certificates: Vec<CertificateDer<'static>>,
-    ) -> Result<Identity, Unusable> {
+    ) -> Result<Identity, UnusablePath> {
         let Some(key) = keys.next() else {
             let needs = if matches!(self.password, Password::None) { ", and set its password" } else { "" };
             let remedy = format!("add the server's private key and certificate{needs}");
@@ -163,11 +165,11 @@ impl StoreReader<'_> {
         Ok(Identity { certificates, key })
     }
 
-    fn pem_certificates(&self, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+    fn pem_certificates(&self, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, UnusablePath> {
         pem.certificates().map_err(|why| self.unusable(format!("is not valid PEM: {why}"), "recreate the file"))
     }
 
-    fn pem_identity(&self, pem: &Pem) -> Result<Identity, Unusable> {
+    fn pem_identity(&self, pem: &Pem) -> Result<Identity, UnusablePath> {
         let certificates = self.pem_certificates(pem)?;
         let separate = self.key_path.as_deref().map(|path| self.key_file(path)).transpose()?;
         let pem = separate.as_ref().unwrap_or(pem);
@@ -190,7 +192,7 @@ impl StoreReader<'_> {
     }
 
     /// Reads the separate file with the private key.
-    fn key_file(&self, path: &Path) -> Result<Pem, Unusable> {
+    fn key_file(&self, path: &Path) -> Result<Pem, UnusablePath> {
         let unusable = |wrong: &str, remedy| {
             self.unusable(format!("has its private key in {}, which {wrong}", path.display()), remedy)
         };
@@ -201,7 +203,7 @@ impl StoreReader<'_> {
         pem.ok_or_else(|| unusable("contains no private key in PEM format", "correct keyPath"))
     }
 
-    fn decrypted(&self, block: &str) -> Result<PrivateKeyDer<'static>, Unusable> {
+    fn decrypted(&self, block: &str) -> Result<PrivateKeyDer<'static>, UnusablePath> {
         let password = self.password()?;
         let refused = |why: String| match &password {
             None => self.unusable_key(

@@ -7,7 +7,7 @@ use rcgen::{
     date_time_ymd,
 };
 use ringkeeper_config::key_type::Group;
-use ringkeeper_config::{AlternativeName, ClientAuth, Config, Inputs, Password, Store, Whom};
+use ringkeeper_config::{AlternativeName, ClientAuth, Config, Inputs, Password, PeerKind, Store};
 use ringkeeper_core::acl::Id;
 use std::fs;
 use std::path::PathBuf;
@@ -48,7 +48,7 @@ impl Bench {
         let store =
             |path| Store { path, key_path: None, password: Password::None, setting: "zoo.cfg:1: store".to_owned() };
         Tls {
-            whom: Whom::Clients,
+            peer_kind: PeerKind::Clients,
             key_store: store(key_store),
             trust_store: Some(store(self.file("ca.pem", &self.issuer.pem()))),
             client_auth: ClientAuth::Need,
@@ -124,7 +124,8 @@ fn what_the_other_servers_will_refuse_is_said_before_they_do() {
     let key_store = bench.file("k.pem", &format!("{certificate}{key}"));
     let said = |own_host: &str, change: &dyn Fn(&mut Tls)| {
         let own_hosts = vec![own_host.to_owned()];
-        let mut tls = Tls { whom: Whom::Servers, verify_connected: true, own_hosts, ..bench.tls(key_store.clone()) };
+        let mut tls =
+            Tls { peer_kind: PeerKind::Servers, verify_connected: true, own_hosts, ..bench.tls(key_store.clone()) };
         change(&mut tls);
         load(&tls, NOW).unwrap().warnings.join("; ")
     };
@@ -288,15 +289,15 @@ fn servers_connect_and_have_to_know_whom_they_reach() {
     let bench = Bench::new();
     let (certificate, key) = bench.certificate(server_name(), 2040);
     let path = bench.file("k.pem", &format!("{certificate}{key}"));
-    let of = |whom, client_auth, verify_accepted| {
-        let tls = Tls { whom, client_auth, verify_accepted, verify_connected: true, ..bench.tls(path.clone()) };
+    let of = |peer_kind, client_auth, verify_accepted| {
+        let tls = Tls { peer_kind, client_auth, verify_accepted, verify_connected: true, ..bench.tls(path.clone()) };
         load(&tls, NOW).unwrap()
     };
-    assert!(of(Whom::Clients, ClientAuth::Need, true).terms.connect.is_none());
-    let Loaded { terms, served, .. } = of(Whom::Servers, ClientAuth::None, false);
+    assert!(of(PeerKind::Clients, ClientAuth::Need, true).terms.connect.is_none());
+    let Loaded { terms, served, .. } = of(PeerKind::Servers, ClientAuth::None, false);
     assert!(terms.connect.is_some() && terms.verify_connected && !terms.verify_accepted);
     assert!(served.to_string().ends_with("servers need no certificates"), "{served}");
-    let loaded = of(Whom::Servers, ClientAuth::Need, true);
+    let loaded = of(PeerKind::Servers, ClientAuth::Need, true);
     assert!(
         loaded.terms.verify_accepted && loaded.served.to_string().contains("trusted CAs for servers: CN="),
         "{}",

@@ -15,14 +15,14 @@
 mod restore;
 
 pub use restore::Head as Piece;
-pub use restore::{EndsEarlier, Restored, Target, rebuild};
+pub use restore::{BackupTooShort, Restored, Target, rebuild};
 
 use crate::Directories;
 use crate::directories::create;
 use crate::source::must_be_empty;
 use crate::zookeeper::{self, whole_file};
 use anyhow::Context as _;
-use restore::{Head, PieceWriter};
+use restore::{AtomicFileWriter, Head};
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::{Disk, Entry, ViewDisk};
@@ -38,7 +38,7 @@ use std::path::{Path, PathBuf};
 
 /// Result of a run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Taken {
+pub struct BackupResult {
     /// Files of the backup that cannot be read, with the errors.
     pub damaged: Vec<String>,
     /// New snapshot, if the backup had none, or the log no longer reached back to the backup's end.
@@ -49,7 +49,7 @@ pub struct Taken {
     pub piece: Head,
 }
 
-impl Taken {
+impl BackupResult {
     /// Returns the last transaction before a permanent gap in the backup, if this run has left one.
     pub fn gap_after(&self) -> Option<Zxid> {
         self.before.filter(|_| self.snapshot.is_some())
@@ -58,7 +58,7 @@ impl Taken {
 
 /// Adds all new transactions to the backup. Calls `progress` for each.
 /// Errors: the server's directories are damaged, they belong to another ensemble than the backup, or the file system fails.
-pub fn take(from: &Directories, to: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<Taken> {
+pub fn take(from: &Directories, to: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<BackupResult> {
     from.patiently(|dirs| try_take(from, dirs, to, progress)).with_context(|| from.data.display().to_string())
 }
 
@@ -73,7 +73,7 @@ pub fn take_after(from: &Directories, to: &Path, after: Zxid) -> anyhow::Result<
     taken.with_context(|| from.data.display().to_string())
 }
 
-fn try_take(from: &Directories, dirs: Dirs, to: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<Taken> {
+fn try_take(from: &Directories, dirs: Dirs, to: &Path, progress: &mut dyn FnMut()) -> anyhow::Result<BackupResult> {
     let data = dirs.data.clone();
     let recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default())?;
     let dir = BackupDir::open_or_begin(to, recovery.epochs().ensemble)?;
@@ -84,13 +84,13 @@ fn try_take(from: &Directories, dirs: Dirs, to: &Path, progress: &mut dyn FnMut(
         && let Some(piece) = take_frames(from, &recovery, &dir.path, after, progress)?
     {
         dir.reaches(piece.last)?;
-        return Ok(Taken { damaged, snapshot: None, before, piece });
+        return Ok(BackupResult { damaged, snapshot: None, before, piece });
     }
     let zxid = copy_newest(&recovery, &*data, &dir, before)?;
     let piece = take_frames(from, &recovery, &dir.path, zxid, progress)?;
     let piece = piece.with_context(|| format!("the transaction log does not go back to the snapshot at {zxid}"))?;
     dir.reaches(piece.last)?;
-    Ok(Taken { damaged, snapshot: Some(zxid), before, piece })
+    Ok(BackupResult { damaged, snapshot: Some(zxid), before, piece })
 }
 
 /// Copies the newest intact snapshot. The log continues from there.
@@ -122,7 +122,7 @@ fn take_frames(
         // A killed server may have left transactions unsynced. They must not get lost once the backup has them.
         from.sync_log()?;
     }
-    let mut piece = PieceWriter::create(to, after, recovery.epochs().ensemble)?;
+    let mut piece = AtomicFileWriter::create(to, after, recovery.epochs().ensemble)?;
     let read = recovery.frames(Some(after), |frame, committed| {
         progress();
         // Transactions that a leader may still truncate are left for the next backup.

@@ -29,14 +29,14 @@ pub enum Target {
     "the backup ends with transaction {last} at {at}, so writes between then and the requested time may be missing: \
      run `ringkeeper backup` again after a later write, or restore that state with --to-zxid {last}"
 )]
-pub struct EndsEarlier {
+pub struct BackupTooShort {
     last: Zxid,
     at: String,
 }
 
 /// Last transaction before a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Moment {
+struct TxnBeforeTime {
     zxid: Zxid,
     /// Number of transactions before it with a later time, and after it with an earlier one.
     contradicting: u64,
@@ -48,7 +48,7 @@ fn find(
     chains: &[Chain],
     wanted: WallMs,
     progress: &mut dyn FnMut(),
-) -> anyhow::Result<Option<Moment>> {
+) -> anyhow::Result<Option<TxnBeforeTime>> {
     // A snapshot has a time, too. It counts if the backup lacks the snapshot's last transaction.
     let mut states: Vec<(Zxid, WallMs)> =
         chains.iter().filter_map(|chain| chain.base).map(|base| (base.zxid, base.wall)).collect();
@@ -75,7 +75,7 @@ fn find(
 
 /// Finds the transaction that divides the history at a time with the fewest contradicting times. So a leader whose clock was
 /// wrong for a while is outvoted by the other transactions.
-fn divide(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<Moment> {
+fn divide(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<TxnBeforeTime> {
     let mut contradicting = states.iter().filter(|(_, wall)| *wall <= wanted).count() as u64;
     let mut best = (contradicting, None);
     for (zxid, wall) in states {
@@ -88,7 +88,7 @@ fn divide(states: &[(Zxid, WallMs)], wanted: WallMs) -> Option<Moment> {
             best = (contradicting, Some(*zxid));
         }
     }
-    best.1.map(|zxid| Moment { zxid, contradicting: best.0 })
+    best.1.map(|zxid| TxnBeforeTime { zxid, contradicting: best.0 })
 }
 
 pub struct Restored {
@@ -148,7 +148,7 @@ pub fn rebuild(from: &BackupDir, target: Target, progress: &mut dyn FnMut()) -> 
         && is_end
         && chain.last_wall() < wanted
     {
-        return Err(EndsEarlier { last, at: describe::moment(chain.last_wall()) }.into());
+        return Err(BackupTooShort { last, at: describe::moment(chain.last_wall()) }.into());
     }
     let before = if zxid == Zxid::ZERO {
         "there is no earlier one either".into()
@@ -291,19 +291,19 @@ impl Head {
 }
 
 /// Writes a file, which gets its name only when it is complete.
-pub(crate) struct PieceWriter {
+pub(crate) struct AtomicFileWriter {
     dir: PathBuf,
     file: BufWriter<File>,
     head: Head,
 }
 
-impl PieceWriter {
-    pub fn create(dir: &Path, prev: Zxid, ensemble: u64) -> anyhow::Result<PieceWriter> {
+impl AtomicFileWriter {
+    pub fn create(dir: &Path, prev: Zxid, ensemble: u64) -> anyhow::Result<AtomicFileWriter> {
         let tmp = dir.join("frames.tmp");
         let mut file =
             BufWriter::with_capacity(1 << 20, create(&tmp).with_context(|| format!("creating {}", tmp.display()))?);
         file.write_all(&[0; HEADER])?;
-        Ok(PieceWriter { dir: dir.to_owned(), file, head: Head::nothing(prev, ensemble) })
+        Ok(AtomicFileWriter { dir: dir.to_owned(), file, head: Head::nothing(prev, ensemble) })
     }
 
     pub fn add(&mut self, frame: &Frame<'_>) -> anyhow::Result<()> {
@@ -319,7 +319,7 @@ impl PieceWriter {
 
     /// Completes the file: once this returns, it is on the disk and has its name. Without transactions there is no file.
     pub fn finish(self) -> anyhow::Result<Head> {
-        let PieceWriter { dir, file, head } = self;
+        let AtomicFileWriter { dir, file, head } = self;
         let tmp = dir.join("frames.tmp");
         if head.frames == 0 {
             std::fs::remove_file(&tmp)?;
@@ -415,7 +415,7 @@ mod tests {
     }
 
     fn piece(dir: &Path, ensemble: u64, mut prev: u64, transactions: &[(u64, i64)]) -> Head {
-        let mut writer = PieceWriter::create(dir, Zxid(prev), ensemble).unwrap();
+        let mut writer = AtomicFileWriter::create(dir, Zxid(prev), ensemble).unwrap();
         for (zxid, wall) in transactions {
             writer.add(&Frame::parse(&frame(prev, *zxid, *wall)).unwrap()).unwrap();
             prev = *zxid;
@@ -562,7 +562,7 @@ mod tests {
     #[test]
     fn a_gap_is_refused_and_nothing_new_is_no_file() {
         let tmp = tempfile::tempdir().unwrap();
-        let mut writer = PieceWriter::create(tmp.path(), Zxid(3), 7).unwrap();
+        let mut writer = AtomicFileWriter::create(tmp.path(), Zxid(3), 7).unwrap();
         assert!(writer.add(&Frame::parse(&frame(4, 5, 0)).unwrap()).is_err());
         assert_eq!(piece(tmp.path(), 7, 4, &[]).frames, 0);
         assert_eq!(std::fs::read_dir(tmp.path()).unwrap().count(), 0);

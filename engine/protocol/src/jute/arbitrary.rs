@@ -1,7 +1,7 @@
 //! Generates records from bytes: the same bytes make the same record, and a change of few bytes makes a similar one.
 //! For property tests and fuzzing, here and wherever generated requests are needed.
 
-use super::keeper::{CheckStat, ListChildren, Listing, Wanted, read_parts, write_parts};
+use super::keeper::{CheckStat, ListChildren, ListFields, Listing, read_parts, write_parts};
 use super::{
     AclItem, AuthPacket, ClientInfo, ConnectRequest, ConnectResponse, Create, List, MultiOp, MultiRead, MultiResult,
     OpCode, PREFIX_LEN, Reconfig, ReplyHeader, Request, RequestHeader, Response, SetData, SetWatches, WatcherEvent,
@@ -249,7 +249,7 @@ impl Parts {
             | OpCode::CreateTtl
             | OpCode::CreateIfNotExists => Request::Create(self.create(op)),
             OpCode::FilteredList | OpCode::ListWithStatsAndData => {
-                let with = Wanted { stats: number % 2 == 0, data: !watch };
+                let with = ListFields { stats: number % 2 == 0, data: !watch };
                 let with = (op == OpCode::ListWithStatsAndData).then_some(with);
                 Request::ListChildren(ListChildren { path, watch, filter: self.choice as u8, with })
             }

@@ -190,12 +190,12 @@ pub struct ListChildren<'a> {
     /// 0 all, 1 persistent, 2 ephemeral; not checked.
     pub filter: u8,
     /// Stats and data wanted; `None` for a `FilteredList`, which has no place for them.
-    pub with: Option<Wanted>,
+    pub with: Option<ListFields>,
 }
 
 /// Parts that a `ListWithStatsAndData` lists for each child, beside its name.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Wanted {
+pub struct ListFields {
     pub stats: bool,
     pub data: bool,
 }
@@ -208,7 +208,7 @@ impl<'a> ListChildren<'a> {
     pub(super) fn read(op: OpCode, r: &mut Reader<'a>) -> Result<ListChildren<'a>, ReadError> {
         let (path, watch, filter) = (r.string()?, r.bool()?, r.byte()?);
         let with = match op {
-            OpCode::ListWithStatsAndData => Some(Wanted { stats: r.bool()?, data: r.bool()? }),
+            OpCode::ListWithStatsAndData => Some(ListFields { stats: r.bool()?, data: r.bool()? }),
             _ => None,
         };
         Ok(ListChildren { path: path.ok_or(ReadError::Null)?, watch, filter, with })
@@ -218,7 +218,7 @@ impl<'a> ListChildren<'a> {
         w.string(&self.path);
         w.bool(self.watch);
         w.raw(&[self.filter]);
-        if let Some(Wanted { stats, data }) = self.with {
+        if let Some(ListFields { stats, data }) = self.with {
             w.bool(stats);
             w.bool(data);
         }

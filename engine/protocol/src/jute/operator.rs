@@ -34,7 +34,7 @@ impl Reconfig<'_> {
     }
 
     /// Creates the request that so many clients leave the server that gets it.
-    pub fn to_send_away(clients: u16) -> Reconfig<'static> {
+    pub fn to_rebalance(clients: u16) -> Reconfig<'static> {
         Reconfig {
             joining: None,
             leaving: Some(format!("{CLIENTS}{clients}").into()),
@@ -49,7 +49,7 @@ impl Reconfig<'_> {
     }
 
     /// Returns the number of clients that are to leave; `None` for other requests.
-    pub fn departures(&self) -> Option<u16> {
+    pub fn clients_to_move(&self) -> Option<u16> {
         self.number_behind(CLIENTS)
     }
 
@@ -67,9 +67,9 @@ mod tests {
     #[test]
     fn each_request_is_recognized_and_other_changes_are_not() {
         let request = Reconfig::to_lead(ServerId(2), Zxid(7));
-        assert_eq!((request.next_leader(), request.departures(), request.config_id), (Some(ServerId(2)), None, 7));
-        let departures = Reconfig::to_send_away(300);
-        assert_eq!((departures.next_leader(), departures.departures()), (None, Some(300)));
+        assert_eq!((request.next_leader(), request.clients_to_move(), request.config_id), (Some(ServerId(2)), None, 7));
+        let rebalance = Reconfig::to_rebalance(300);
+        assert_eq!((rebalance.next_leader(), rebalance.clients_to_move()), (None, Some(300)));
         assert!(Reconfig::to_finalize().finalizes() && !request.finalizes());
         for other in ["2", "leader=", "leader=x", "leader=300", "2,leader=2"] {
             let change = Reconfig { leaving: Some(other.into()), ..request.clone() };

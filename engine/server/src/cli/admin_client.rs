@@ -29,7 +29,7 @@ const AUTHENTICATED: [&str; 7] =
 /// starting or overloaded.
 const PROBE: &str = "identify";
 
-pub(super) struct Answer {
+pub(super) struct HttpResponse {
     pub(super) status: u16,
     headers: Vec<(String, String)>,
     /// Part of the body that arrived with the head.
@@ -66,7 +66,7 @@ pub(super) fn request(
     command: &str,
     file: Option<File>,
     progress: &mut dyn FnMut(u64),
-) -> anyhow::Result<Answer> {
+) -> anyhow::Result<HttpResponse> {
     send_body(to, method, command, file.map(Body::file).transpose()?, progress)
 }
 
@@ -77,7 +77,7 @@ pub(super) fn send_body(
     command: &str,
     body: Option<Body>,
     progress: &mut dyn FnMut(u64),
-) -> anyhow::Result<Answer> {
+) -> anyhow::Result<HttpResponse> {
     let is_needed = AUTHENTICATED.contains(&command.split('?').next().unwrap_or_default());
     let authorization = to.authorization.as_ref().filter(|_| is_needed).map(Secret::expose);
     if authorization.is_some_and(|text| text.starts_with("digest ")) {
@@ -115,7 +115,7 @@ fn identify(to: &Address) -> anyhow::Result<()> {
         format!("{authority}{commands} does not respond like an admin server, so the password was not sent")
     };
     let answer = request(to, "GET", PROBE, None, &mut |_| {})?;
-    let fields = answer.or_refusal().and_then(Answer::json).with_context(not_sent)?;
+    let fields = answer.or_refusal().and_then(HttpResponse::json).with_context(not_sent)?;
     anyhow::ensure!(fields["command"] == PROBE, not_sent());
     to.is_identified.store(true, Ordering::Relaxed);
     Ok(())
@@ -156,7 +156,7 @@ fn send(mut file: impl Read, to: &mut dyn Write, progress: &mut dyn FnMut(u64)) 
     }
 }
 
-fn read_head(mut stream: Box<dyn Stream>) -> anyhow::Result<Answer> {
+fn read_head(mut stream: Box<dyn Stream>) -> anyhow::Result<HttpResponse> {
     let (mut bytes, mut piece) = (Vec::new(), [0; 4096]);
     loop {
         let read = stream.read(&mut piece)?;
@@ -171,13 +171,13 @@ fn read_head(mut stream: Box<dyn Stream>) -> anyhow::Result<Answer> {
                     (h.name.to_ascii_lowercase(), String::from_utf8_lossy(h.value).trim().to_owned())
                 };
                 let (status, headers) = (head.code.unwrap_or(0), head.headers.iter().map(header).collect());
-                return Ok(Answer { status, headers, begun: bytes.split_off(length), stream });
+                return Ok(HttpResponse { status, headers, begun: bytes.split_off(length), stream });
             }
         }
     }
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns the value of a header.
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
@@ -219,7 +219,7 @@ impl Answer {
     }
 
     /// Returns the answer if the server did what it was asked for, otherwise the server's message as an error.
-    pub(super) fn or_refusal(mut self) -> anyhow::Result<Answer> {
+    pub(super) fn or_refusal(mut self) -> anyhow::Result<HttpResponse> {
         if self.status == 200 {
             return Ok(self);
         }

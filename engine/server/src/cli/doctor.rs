@@ -2,7 +2,7 @@
 
 use super::offline::Progress;
 use super::{inputs, option, print, refused, switch};
-use crate::doctor::{Order, Severity, examine};
+use crate::doctor::{DoctorOptions, Severity, examine};
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use ringkeeper_config::exit::Status;
@@ -98,7 +98,7 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
     }
 }
 
-fn order(arguments: &ArgMatches, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> Order {
+fn order(arguments: &ArgMatches, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> DoctorOptions {
     // Problems are ignored here, because loading the configuration below reports them. The directories may still be right.
     let settings = Settings::resolve(&inputs, &mut Problems::default());
     let named = |key| settings.text(key).map(PathBuf::from);
@@ -110,7 +110,7 @@ fn order(arguments: &ArgMatches, mut inputs: Inputs, stop: &Arc<AtomicBool>) -> 
     });
     let config = Config::load(&inputs, super::cores());
     let here = config.as_ref().map(|(config, _)| super::machine::check(config)).unwrap_or_default();
-    Order {
+    DoctorOptions {
         config,
         here: (here.errors.into_iter().map(|(_, error)| error).collect(), here.warnings),
         log_dir: named(&keys::DATA_LOG_DIR).unwrap_or_else(|| data_dir.clone()),

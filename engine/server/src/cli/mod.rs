@@ -20,7 +20,7 @@ use ringkeeper_config::exit::{self, Status};
 use ringkeeper_config::key_type::{Effect, Fallback, Key, Kind};
 use ringkeeper_config::{Config, Inputs, Problems, keys};
 use ringkeeper_daemon::logging;
-use ringkeeper_daemon::start::{self, Operating};
+use ringkeeper_daemon::start::{self, RuntimeControls};
 use ringkeeper_daemon::tls::ClientTls;
 use ringkeeper_status::version;
 use std::io::{self, Write};
@@ -172,7 +172,7 @@ fn serve(arguments: &ArgMatches) -> ExitCode {
     }
     let again = arguments.clone();
     let reload = Box::new(move || load(&again).map_err(|refusal| refusal.lines()));
-    match start::run(config, Operating { reload, logging }) {
+    match start::run(config, RuntimeControls { reload, logging }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error}");

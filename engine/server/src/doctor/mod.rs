@@ -27,7 +27,7 @@ use std::sync::atomic::AtomicBool;
 use timing::Timing;
 
 /// Parameters of an examination.
-pub(crate) struct Order {
+pub(crate) struct DoctorOptions {
     /// Configuration of the server with its warnings, or the errors for which it is refused.
     pub(crate) config: Result<(Config, Problems), Problems>,
     /// Errors and warnings that the configuration has on this machine only: directories, names, certificates.
@@ -53,7 +53,7 @@ pub(crate) struct Report {
 }
 
 /// Examines this host. `progress` gets the number of timed log writes, and that of all.
-pub(crate) fn examine(order: &Order, progress: impl FnMut(u32, u32)) -> Report {
+pub(crate) fn examine(order: &DoctorOptions, progress: impl FnMut(u32, u32)) -> Report {
     let mut wanted = match &order.config {
         Ok((config, problems)) => Wanted::of(config, problems),
         Err(problems) => Wanted::refused(problems, &order.data_dir, &order.log_dir),
@@ -68,7 +68,7 @@ pub(crate) fn examine(order: &Order, progress: impl FnMut(u32, u32)) -> Report {
 }
 
 /// Times log writes. Skips a log directory that is not writable: there is a finding for that already.
-fn time_log(facts: &mut Facts, order: &Order, progress: impl FnMut(u32, u32)) {
+fn time_log(facts: &mut Facts, order: &DoctorOptions, progress: impl FnMut(u32, u32)) {
     let Some(dir) = facts.log_storage().filter(|storage| storage.not_writable.is_none()) else { return };
     if order.writes == 0 {
         return;

@@ -105,7 +105,7 @@ async fn time_all(dir: &Path, writes: u32, stop: &AtomicBool, tell: &Sender<u32>
     let began = std::time::Instant::now();
     let mut timed = Vec::new();
     for (kind, name) in DRIVERS {
-        timed.push((name, Timed::open(&dir.join(name), kind).await));
+        timed.push((name, TimedLog::open(&dir.join(name), kind).await));
     }
     let mut done = 0;
     for turn in 0..TURNS {
@@ -143,14 +143,14 @@ async fn time_all(dir: &Path, writes: u32, stop: &AtomicBool, tell: &Sender<u32>
 }
 
 /// Log that is timed.
-struct Timed {
+struct TimedLog {
     log: Log,
     last: u32,
     times: Vec<f64>,
 }
 
-impl Timed {
-    async fn open(dir: &Path, kind: DriverKind) -> Result<Timed> {
+impl TimedLog {
+    async fn open(dir: &Path, kind: DriverKind) -> Result<TimedLog> {
         let disk = FsDisk::open(dir)?;
         let dirs = Dirs { log: Arc::clone(&disk) as _, data: Arc::clone(&disk) as _ };
         let config = LogConfig { segment_bytes: SEGMENT_BYTES, seal_after: None, ..LogConfig::default() };
@@ -159,7 +159,7 @@ impl Timed {
         let mut log = Log::go_live(recovery, &disk, kind, now()).await?;
         log.save_epochs(Epochs { accepted: EPOCH, current: EPOCH, ..Epochs::default() });
         until(&mut log, |_, event| matches!(event, Some(LogEvent::EpochsSaved(_)))).await?;
-        let mut timed = Timed { log, last: 0, times: Vec::new() };
+        let mut timed = TimedLog { log, last: 0, times: Vec::new() };
         // The first write also pays for the set-up, so it is not counted.
         timed.write().await?;
         timed.times.clear();

@@ -6,7 +6,7 @@ use crate::trace::Time;
 use crate::world::{Carried, World, lines};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{ServerId, Zxid};
-use ringkeeper_core::jute::keeper::{ListChildren, Wanted};
+use ringkeeper_core::jute::keeper::{ListChildren, ListFields};
 use ringkeeper_core::jute::{
     AuthPacket, Create, List, MultiOp, OPEN_ACL, OpCode, Reconfig, Request, SetData, SetWatches, append_request,
     append_restore_request,
@@ -240,7 +240,7 @@ impl Client {
                     OpCode::GetData => Request::GetData { path, watch },
                     OpCode::Exists => Request::Exists { path, watch },
                     OpCode::ListWithStatsAndData => {
-                        let with = Some(Wanted { stats: true, data: true });
+                        let with = Some(ListFields { stats: true, data: true });
                         Request::ListChildren(ListChildren { path, watch, filter: 0, with })
                     }
                     _ => Request::GetChildren2 { path, watch },

@@ -13,7 +13,7 @@ use ringkeeper_core::replica::{Input, ReconfigConfig, Replica, ReplicaConfig};
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::{Message, Quorum, Timing};
-use ringkeeper_node::{Clock, EventLoop, OnDamage, PeerLinks, Queues, ReplicaLoop, recover_or_give_up};
+use ringkeeper_node::{Clock, EventLoop, OnCorruption, PeerLinks, Queues, ReplicaLoop, recover_or_give_up};
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::recovery::Dirs;
 use ringkeeper_txnlog::sim::{Rng, SimDevice, SimDisk};
@@ -283,7 +283,7 @@ fn open(disk: &SimDisk, now: Time, rng: &mut Rng) -> (Log, SimDevice, ringkeeper
     let snapshots = SnapshotConfig { level: -5, rate: 0, read_ahead: false, ..SnapshotConfig::default() };
     let dirs = Dirs::one(Arc::new(disk.clone()));
     let (recovery, recovered) =
-        recover_or_give_up(&dirs, &log, &snapshots, OnDamage::GiveUp).expect("no disk is corrupted here");
+        recover_or_give_up(&dirs, &log, &snapshots, OnCorruption::GiveUp).expect("no disk is corrupted here");
     let (log, device) = Log::simulated(recovery, rng.next_u64(), At(now).now()).expect("no disk fails here");
     (log, device, recovered)
 }

@@ -15,8 +15,8 @@ use ringkeeper_core::session::PasswordKey;
 use ringkeeper_core::voters::VoterList;
 use ringkeeper_core::zab::{Quorum, RoleChange};
 use ringkeeper_node::{
-    ClientLoop, Clock, EventLoop, LinkLoop, LinkQueues, OnDamage, QueuedLinks, Queues, REPLICA, Recovered, ReplicaLoop,
-    TreeRef, Watchdog, recover_or_give_up,
+    ClientLoop, Clock, EventLoop, LinkLoop, LinkQueues, OnCorruption, QueuedLinks, Queues, REPLICA, Recovered,
+    ReplicaLoop, TreeRef, Watchdog, recover_or_give_up,
 };
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Recovery};
@@ -208,7 +208,7 @@ impl Server {
         self.life += 1;
         self.clock.origin = rng.below(1_000_000) * MS;
         let (log, snapshots) = (plan.limits.log(), plan.limits.snapshots());
-        let (recovery, mut recovered) = recover_or_give_up(&dirs(&self.disk), &log, &snapshots, OnDamage::GiveUp)?;
+        let (recovery, mut recovered) = recover_or_give_up(&dirs(&self.disk), &log, &snapshots, OnCorruption::GiveUp)?;
         let (log, device) = Log::simulated(recovery, rng.next_u64(), self.clock.read(now).now())?;
         let config = self.config(plan, alone || self.runs_alone, rng.next_u64());
         let tail = std::mem::take(&mut recovered.tail);

@@ -545,7 +545,7 @@ fn what_a_snapshot_has_made_superfluous_is_out_of_reach() {
     assert!(matches!(frames(&bench, Some(103)), Err(OpenError::Incomplete(_))), "none of its transactions");
 }
 
-// Damage at places that a start does not need.
+// Corruption at places that a start does not need.
 
 /// Last transaction that a start on this disk finds, its snapshot's, and whether the log can be written again.
 fn taken_up(disk: &SimDisk) -> Result<(Option<Zxid>, Zxid), OpenError> {
@@ -589,7 +589,7 @@ fn only_damage_to_what_a_start_needs_is_damage() {
                 }
                 // The last batch may pass for one that was torn.
                 Ok(found) => assert!(needed && found.1 >= Zxid(38), "{name}, block {block}: {found:?}"),
-                Err(error) => assert!(needed && error.is_damage(), "{name}, block {block}: {error}"),
+                Err(error) => assert!(needed && error.is_corruption(), "{name}, block {block}: {error}"),
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Decides from the head of a POST request whether the console accepts it, and how long its body may be.
 
-use super::{reject, visits};
+use super::{browser_sessions, reject};
 use crate::admin::context::AdminContext;
 use crate::admin::http::{Method, Request, Response, status};
 use crate::admin::routes::BodyLimit;
@@ -24,7 +24,9 @@ pub(in crate::admin) fn body_limit(
         Some(name) if request.method == Method::Post && name != "visit" => name,
         _ => return Ok(None),
     };
-    if !visits::of(request, context).is_some_and(|visit| visit.has_token(request.token.as_deref())) {
+    if !browser_sessions::of(request, context)
+        .is_some_and(|browser_session| browser_session.has_token(request.token.as_deref()))
+    {
         return Err(reject(status::FORBIDDEN, EXPIRED));
     }
     let at_most = |bytes| BodyLimit { bytes, error: format!("the request is larger than {} KiB", bytes >> 10) };

@@ -1,11 +1,11 @@
 //! Changes of the tree, which the server makes in a session of its own for the user, with the user's rights.
 
 use super::acl::{self, Entry, Rights};
-use super::{ConsoleRequest, JsonResult, Refused, tree};
+use super::{ConsoleError, ConsoleRequest, JsonResult, tree};
 use crate::admin::context::StatusError;
 use crate::admin::http::status;
 use crate::monitoring::visibility::lacks_authentication;
-use crate::own_session::{Failed, OwnSession};
+use crate::own_session::{OwnSession, OwnSessionError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ringkeeper_config::keys;
@@ -21,31 +21,31 @@ use std::time::Duration;
 /// Time limit for a change. After that its outcome is unknown.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
-impl From<Failed> for Refused {
-    fn from(failed: Failed) -> Refused {
+impl From<OwnSessionError> for ConsoleError {
+    fn from(failed: OwnSessionError) -> ConsoleError {
         match failed {
-            Failed::Refused { code: Some(code), .. } => code.into(),
-            refused @ Failed::Refused { .. } => Refused::new(status::CONFLICT, refused),
-            Failed::Lost(error) => {
+            OwnSessionError::Refused { code: Some(code), .. } => code.into(),
+            refused @ OwnSessionError::Refused { .. } => ConsoleError::new(status::CONFLICT, refused),
+            OwnSessionError::Lost(error) => {
                 info!(%error, "no response to a write from the console");
                 let why = "no response, possibly because there is no leader: check whether the change was applied";
-                Refused::new(status::SERVICE_UNAVAILABLE, why)
+                ConsoleError::new(status::SERVICE_UNAVAILABLE, why)
             }
         }
     }
 }
 
 /// Parses a request body. Unknown fields are skipped without taking memory.
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ConsoleError> {
     serde_json::from_slice(body).map_err(|error| {
         // The error may quote a string of the body.
         let error: String = error.to_string().chars().take(200).collect();
-        Refused::new(status::BAD_REQUEST, format!("invalid request body: {error}"))
+        ConsoleError::new(status::BAD_REQUEST, format!("invalid request body: {error}"))
     })
 }
 
 /// Returns the identities of a user whom the client port would admit.
-fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Refused> {
+fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, ConsoleError> {
     let who = call.reader()?;
     if lacks_authentication(&call.context.status, &who) {
         return Err(ErrorCode::SessionClosedRequireSaslAuth.into());
@@ -54,12 +54,12 @@ fn admitted(call: &ConsoleRequest<'_>) -> Result<Vec<Id>, Refused> {
 }
 
 /// Opens a session with the user's identities.
-pub(super) fn session(call: &ConsoleRequest<'_>) -> Result<OwnSession, Refused> {
+pub(super) fn session(call: &ConsoleRequest<'_>) -> Result<OwnSession, ConsoleError> {
     Ok(OwnSession::open_for(&call.context.progress, TIMEOUT, call.caller.addr, &admitted(call)?)?)
 }
 
 /// Refuses a request that is longer than a client's may be: the server would close the session without a reply.
-fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), Refused> {
+fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), ConsoleError> {
     let mut bytes = Vec::new();
     append_request(&mut bytes, 0, request);
     let (length, limit) = (bytes.len() - PREFIX_LEN, server.settings.int(&keys::MAX_BUFFER));
@@ -67,21 +67,21 @@ fn check_length(request: &Request<'_>, server: &ServerStatus) -> Result<(), Refu
         return Ok(());
     }
     let why = format!("the request is too large: {length} bytes, but jute.maxbuffer allows {limit}");
-    Err(Refused::new(status::CONTENT_TOO_LARGE, why))
+    Err(ConsoleError::new(status::CONTENT_TOO_LARGE, why))
 }
 
 /// What the user saw of a znode in addition to its version. A version alone also fits a znode that was created again,
 /// or whose ACL has changed.
 #[derive(Debug, Default)]
-struct Seen<'a> {
+struct Precondition<'a> {
     path: &'a str,
     czxid: Option<&'a str>,
     aversion: Option<i32>,
 }
 
-impl Seen<'_> {
+impl Precondition<'_> {
     /// The client protocol has no such condition for a write, so it is checked right before the write.
-    fn check(&self, session: &mut OwnSession) -> Result<(), Refused> {
+    fn check(&self, session: &mut OwnSession) -> Result<(), ConsoleError> {
         if self.czxid.is_none() && self.aversion.is_none() {
             return Ok(());
         }
@@ -102,7 +102,7 @@ impl Seen<'_> {
 }
 
 /// Sends the request for the user, and waits for its reply.
-fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, seen: &Seen<'_>) -> JsonResult {
+fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, seen: &Precondition<'_>) -> JsonResult {
     check_length(request, &tree::server(call)?)?;
     let mut session = session(call)?;
     seen.check(&mut session)?;
@@ -111,14 +111,16 @@ fn send(call: &ConsoleRequest<'_>, request: &Request<'_>, seen: &Seen<'_>) -> Js
     Ok(json!({}))
 }
 
-fn decode(data: Option<String>) -> Result<Option<Vec<u8>>, Refused> {
+fn decode(data: Option<String>) -> Result<Option<Vec<u8>>, ConsoleError> {
     let decoded = data.map(|text| BASE64.decode(text)).transpose();
-    decoded.map_err(|_| Refused::new(status::BAD_REQUEST, "the data is not valid base64"))
+    decoded.map_err(|_| ConsoleError::new(status::BAD_REQUEST, "the data is not valid base64"))
 }
 
 /// Returns the version that the znode must have. Without one nobody would notice that a newer value is overwritten.
-fn required(version: Option<i32>) -> Result<i32, Refused> {
-    version.filter(|version| *version >= 0).ok_or_else(|| Refused::new(status::BAD_REQUEST, "the version is missing"))
+fn required(version: Option<i32>) -> Result<i32, ConsoleError> {
+    version
+        .filter(|version| *version >= 0)
+        .ok_or_else(|| ConsoleError::new(status::BAD_REQUEST, "the version is missing"))
 }
 
 /// Body of `set` and `delete`.
@@ -135,13 +137,13 @@ pub(super) fn set(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Change { path, data, version, czxid, aversion } = parse(body)?;
     let (data, version) = (decode(data)?, required(version)?);
     let request = Request::SetData(SetData { path: (&path).into(), data: data.as_deref(), version });
-    send(call, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion })
+    send(call, &request, &Precondition { path: &path, czxid: czxid.as_deref(), aversion })
 }
 
 pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let Change { path, version, czxid, aversion, .. } = parse(body)?;
     let request = Request::Delete { path: (&path).into(), version: required(version)? };
-    send(call, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion })
+    send(call, &request, &Precondition { path: &path, czxid: czxid.as_deref(), aversion })
 }
 
 #[derive(Deserialize)]
@@ -162,10 +164,10 @@ pub(super) fn create(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let items = acl::items(&acl);
     let (data, acl) = (data.as_deref(), Some(List::new(&items)));
     let create = Create { op: OpCode::Create, path: Some((&path).into()), data, acl, flags: 0, ttl: None };
-    send(call, &Request::Create(create), &Seen::default())
+    send(call, &Request::Create(create), &Precondition::default())
 }
 
-fn acl_of_parent(call: &ConsoleRequest<'_>, path: &str) -> Result<Vec<Acl>, Refused> {
+fn acl_of_parent(call: &ConsoleRequest<'_>, path: &str) -> Result<Vec<Acl>, ConsoleError> {
     // The result tells whether the parent exists.
     admitted(call)?;
     let parent = ringkeeper_core::tree::path::parent(path).to_owned();
@@ -197,7 +199,7 @@ pub(super) fn set_acl(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     if !dry_run {
         let items = acl::items(&acl);
         let request = Request::SetAcl { path: (&path).into(), acl: Some(List::new(&items)), version };
-        send(call, &request, &Seen { path: &path, czxid: czxid.as_deref(), aversion: None })?;
+        send(call, &request, &Precondition { path: &path, czxid: czxid.as_deref(), aversion: None })?;
     }
     Ok(json!({ "permissions": permissions }))
 }

@@ -5,11 +5,12 @@
 //! /console/api/…       JSON for the page: reads with GET, changes with POST
 //! ```
 //!
-//! A visitor has the rights of a client with the same identities.
+//! A user has the rights of a client with the same identities.
 
 mod acl;
 mod admission;
 mod assets;
+mod browser_sessions;
 mod changes;
 mod ensemble;
 mod problems;
@@ -19,13 +20,13 @@ mod search;
 mod sessions;
 mod subtree;
 mod tree;
-mod visits;
 
 use super::context::{AdminContext, Caller, StatusError};
 use super::http::{Method, Request, Response, Status, status};
 use crate::executor::Reader;
 use crate::monitoring::visibility::{Viewer, lacks_certificate};
-use crate::reports::{self, Answer, Wanted};
+use crate::reports::{self, PeerResponse, QueryKind};
+use browser_sessions::{BrowserSession, BrowserSessions};
 use ringkeeper_core::acl::{Id, host_address};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_status::Needs;
@@ -34,7 +35,6 @@ use serde_json::{Value, json};
 use std::sync::Mutex;
 use std::time::Duration;
 use tree::Lists;
-use visits::{Visit, Visits};
 
 pub(super) use admission::body_limit;
 
@@ -47,36 +47,36 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// State of the console between two requests.
 #[derive(Default)]
 pub(crate) struct Console {
-    visits: Visits,
+    browser_sessions: BrowserSessions,
     lists: Lists,
     /// Held during a search: one runs at a time.
     searching: Mutex<()>,
 }
 
-/// A request to the console, and its visitor.
+/// A request to the console, and its user.
 struct ConsoleRequest<'a> {
     request: &'a Request,
     caller: &'a Caller,
     context: &'a AdminContext,
-    visit: Option<Visit>,
+    browser_session: Option<BrowserSession>,
 }
 
 impl ConsoleRequest<'_> {
-    /// Returns the visitor's identities, as a client with the same address, certificate and password would have them.
+    /// Returns the user's identities, as a client with the same address, certificate and password would have them.
     fn who(&self) -> Vec<Id> {
         let address = Id::new("ip", &host_address(self.caller.addr));
-        let proved = self.visit.iter().flat_map(|visit| &visit.identities);
+        let proved = self.browser_session.iter().flat_map(|browser_session| &browser_session.identities);
         [&address].into_iter().chain(&self.caller.identities).chain(proved).cloned().collect()
     }
 
-    /// Returns what the visitor may see of paths that it has not named itself.
-    fn viewer(&self) -> Result<Viewer, Refused> {
+    /// Returns what the user may see of paths that it has not named itself.
+    fn viewer(&self) -> Result<Viewer, ConsoleError> {
         let server = self.context.query(Needs { root_acl: true, ..Needs::default() }, None)?;
         Ok(Viewer::new(&self.context.status, self.who(), &server.tree.root_acl))
     }
 
     /// Asks this server and all others. Returns their answers, and false if some are missing.
-    fn everywhere(&self, wanted: Wanted) -> Result<(Vec<(u8, Answer)>, bool), Refused> {
+    fn everywhere(&self, wanted: QueryKind) -> Result<(Vec<(u8, PeerResponse)>, bool), ConsoleError> {
         let (executors, reports) = (&self.context.executors, &self.context.reports);
         if !self.context.progress.is_started() {
             return Err(StatusError::Starting.into());
@@ -101,42 +101,42 @@ impl ConsoleRequest<'_> {
         self.request.argument(name).unwrap_or_default()
     }
 
-    /// Returns the identities of a visitor who may read the tree.
+    /// Returns the identities of a user who may read the tree.
     ///
     /// # Errors
-    /// Every client needs a certificate, and the visitor has proved no identity.
-    fn reader(&self) -> Result<Vec<Id>, Refused> {
+    /// Every client needs a certificate, and the user has proved no identity.
+    fn reader(&self) -> Result<Vec<Id>, ConsoleError> {
         let who = self.who();
         if lacks_certificate(&self.context.status, &who) {
             let why =
                 "this server requires a client certificate: present one, or log in as a SASL user or the super user";
-            return Err(Refused::new(status::FORBIDDEN, why));
+            return Err(ConsoleError::new(status::FORBIDDEN, why));
         }
         Ok(who)
     }
 }
 
-/// Refusal of a request, with its reason for the visitor.
+/// Error response to a request, with a message for the user.
 #[derive(Debug)]
-struct Refused {
+struct ConsoleError {
     status: Status,
     why: String,
 }
 
-impl Refused {
-    fn new(status: Status, why: impl ToString) -> Refused {
-        Refused { status, why: why.to_string() }
+impl ConsoleError {
+    fn new(status: Status, why: impl ToString) -> ConsoleError {
+        ConsoleError { status, why: why.to_string() }
     }
 }
 
-impl From<StatusError> for Refused {
-    fn from(why: StatusError) -> Refused {
-        Refused::new(status::SERVICE_UNAVAILABLE, why)
+impl From<StatusError> for ConsoleError {
+    fn from(why: StatusError) -> ConsoleError {
+        ConsoleError::new(status::SERVICE_UNAVAILABLE, why)
     }
 }
 
-impl From<ErrorCode> for Refused {
-    fn from(code: ErrorCode) -> Refused {
+impl From<ErrorCode> for ConsoleError {
+    fn from(code: ErrorCode) -> ConsoleError {
         let (status, why) = match code {
             ErrorCode::NoNode => (status::NOT_FOUND, "the znode does not exist"),
             ErrorCode::NoAuth => {
@@ -152,19 +152,20 @@ impl From<ErrorCode> for Refused {
             ErrorCode::BadArguments => (status::BAD_REQUEST, "invalid znode path"),
             ErrorCode::QuotaExceeded => (status::CONFLICT, "quota exceeded"),
             ErrorCode::InvalidAcl => (status::BAD_REQUEST, "invalid ACL"),
-            other => return Refused::new(status::CONFLICT, format!("the server rejected the request: {other:?}")),
+            other => return ConsoleError::new(status::CONFLICT, format!("the server rejected the request: {other:?}")),
         };
-        Refused::new(status, why)
+        ConsoleError::new(status, why)
     }
 }
 
-type JsonResult = Result<Value, Refused>;
+type JsonResult = Result<Value, ConsoleError>;
 
 /// Answers a request to a path below [`ROOT`], given without it.
 pub(super) fn answer(path: &str, request: &Request, body: &[u8], caller: &Caller, context: &AdminContext) -> Response {
     let mut response = match path.strip_prefix("/api/") {
         Some(name) => {
-            let call = ConsoleRequest { request, caller, context, visit: visits::of(request, context) };
+            let call =
+                ConsoleRequest { request, caller, context, browser_session: browser_sessions::of(request, context) };
             match request.method {
                 Method::Post => change(name, &call, body),
                 Method::Get | Method::Head => read(name, &call),
@@ -179,7 +180,7 @@ pub(super) fn answer(path: &str, request: &Request, body: &[u8], caller: &Caller
 
 /// Returns an error in the form that the page expects.
 pub(super) fn reject(status: Status, why: impl ToString) -> Response {
-    let mut response = respond(Err(Refused::new(status, why)));
+    let mut response = respond(Err(ConsoleError::new(status, why)));
     response.headers.extend(assets::protection());
     response
 }
@@ -188,10 +189,10 @@ fn respond(told: JsonResult) -> Response {
     serialize(told)
 }
 
-fn serialize<T: Serialize>(result: Result<T, Refused>) -> Response {
+fn serialize<T: Serialize>(result: Result<T, ConsoleError>) -> Response {
     let (status, body) = match result {
         Ok(value) => (status::OK, serde_json::to_vec(&value)),
-        Err(Refused { status, why }) => (status, serde_json::to_vec(&json!({ "error": why }))),
+        Err(ConsoleError { status, why }) => (status, serde_json::to_vec(&json!({ "error": why }))),
     };
     Response::new(status, "application/json; charset=utf-8", body.expect("all keys are strings"))
 }
@@ -210,17 +211,17 @@ fn read(name: &str, call: &ConsoleRequest<'_>) -> Response {
         "sessions" => serialize(sessions::list(call)),
         "session" => serialize(sessions::one(call)),
         "requests" => serialize(requests::answer(call)),
-        _ => respond(Err(Refused::new(status::NOT_FOUND, "unknown console API endpoint"))),
+        _ => respond(Err(ConsoleError::new(status::NOT_FOUND, "unknown console API endpoint"))),
     }
 }
 
 /// Answers a POST request that [`body_limit`] has admitted.
 fn change(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> Response {
-    match (name, &call.visit) {
-        ("visit", _) => visits::begin(call),
-        (_, None) => respond(Err(Refused::new(status::FORBIDDEN, admission::EXPIRED))),
-        ("login", Some(visit)) => visits::log_in(call, visit, body),
-        ("logout", Some(visit)) => visits::log_out(call, visit),
+    match (name, &call.browser_session) {
+        ("visit", _) => browser_sessions::begin(call),
+        (_, None) => respond(Err(ConsoleError::new(status::FORBIDDEN, admission::EXPIRED))),
+        ("login", Some(browser_session)) => browser_sessions::log_in(call, browser_session, body),
+        ("logout", Some(browser_session)) => browser_sessions::log_out(call, browser_session),
         _ => respond(write(name, call, body)),
     }
 }
@@ -233,6 +234,6 @@ fn write(name: &str, call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
         "delete-subtree" => subtree::delete(call, body),
         "set-acl" => changes::set_acl(call, body),
         "end-session" => sessions::end(call, body),
-        _ => Err(Refused::new(status::NOT_FOUND, "unknown console command")),
+        _ => Err(ConsoleError::new(status::NOT_FOUND, "unknown console command")),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{ConsoleRequest, JsonResult};
 use crate::admin::context::StatusError;
-use crate::reports::Wanted;
+use crate::reports::QueryKind;
 use ringkeeper_config::keys;
 use ringkeeper_status::ClientLoad;
 use serde_json::{Value, json};
@@ -13,8 +13,8 @@ const MOST: usize = 100;
 
 pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
     let viewer = call.viewer()?;
-    // The other servers do not know the visitor, so they send whole paths and this server shortens them.
-    let (mut answers, are_all) = call.everywhere(Wanted::Requests { sees_all: true })?;
+    // The other servers do not know the user, so they send whole paths and this server shortens them.
+    let (mut answers, are_all) = call.everywhere(QueryKind::Requests { sees_all: true })?;
     let entries = answers.iter_mut().flat_map(|(_, answer)| answer.hot.iter_mut().chain(&mut answer.slow));
     let named: Vec<&mut Value> = entries.filter_map(|entry| entry.get_mut("path")).collect();
     let whole = named.iter().filter_map(|path| path.as_str()).map(str::to_owned).collect();

@@ -17,7 +17,7 @@ const MOST: usize = 200;
 const TIME: Duration = Duration::from_secs(10);
 
 /// Children of one znode, or some of them.
-struct Family {
+struct Siblings {
     parent: String,
     children: Vec<ListedChild>,
 }
@@ -31,7 +31,7 @@ pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
         return Err(StatusError::Starting.into());
     }
     let _alone = alone(&call.context.console.searching, "another search is in progress: try again")
-        .map_err(|busy| super::Refused::new(busy.status, busy.why))?;
+        .map_err(|busy| super::ConsoleError::new(busy.status, busy.why))?;
     let began = Instant::now();
     let wanted = call.argument("text").to_lowercase();
     let mut parents = vec![("/".to_owned(), ChildCursor::default())];
@@ -42,7 +42,7 @@ pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
             call.state("console: search").read(move |frontend, tree, budget| slice(frontend, tree, &who, rest, budget));
         let (families, rest) = read.ok_or(StatusError::Silent)?;
         parents = rest;
-        for Family { parent, children } in families {
+        for Siblings { parent, children } in families {
             for child in children {
                 let path = format!("{}/{}", parent.trim_end_matches('/'), child.name);
                 seen += 1;
@@ -67,7 +67,7 @@ fn slice(
     who: &[Id],
     mut parents: Parents,
     budget: &mut Budget,
-) -> (Vec<Family>, Parents) {
+) -> (Vec<Siblings>, Parents) {
     let mut families = Vec::new();
     while !budget.is_exhausted()
         && let Some((parent, from)) = parents.pop()
@@ -75,7 +75,7 @@ fn slice(
         let Ok(node) = visible(frontend, tree, &parent, who, budget) else { continue };
         let listed = node.node.list_children(&parent, &from, budget);
         parents.extend(listed.next.map(|next| (parent.clone(), next)));
-        families.push(Family { parent, children: listed.entries });
+        families.push(Siblings { parent, children: listed.entries });
     }
     (families, parents)
 }
@@ -116,7 +116,7 @@ mod tests {
         let frontend = Frontend::new(FrontendConfig::default());
         let parents = || ["/", "/closed", "/open"].map(|path| (path.to_owned(), ChildCursor::default())).to_vec();
         let (families, left) = slice(&frontend, &tree, &[], parents(), &mut Budget::default());
-        let listed = |family: &Family| {
+        let listed = |family: &Siblings| {
             family.children.iter().map(|child| (child.name.clone(), child.has_children)).collect::<BTreeSet<_>>()
         };
         assert_eq!(families.iter().map(|family| &*family.parent).collect::<Vec<_>>(), ["/open", "/"]);

@@ -1,11 +1,11 @@
 //! Sessions of the ensemble with their connections, and what they hold and watch.
 
-use super::{ConsoleRequest, JsonResult, Refused, changes};
+use super::{ConsoleError, ConsoleRequest, JsonResult, changes};
 use crate::admin::context::StatusError;
 use crate::admin::http::status;
 use crate::monitoring::visibility::Viewer;
 use crate::own_session::OwnSession;
-use crate::reports::{Connected, MOST, SessionOrder, SessionQuery, Wanted, user_names};
+use crate::reports::{Connected, MOST, QueryKind, SessionOrder, SessionQuery, user_names};
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, WallMs};
 use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, ListedSession, Tree};
@@ -16,7 +16,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Returns true if the visitor may see and change everything: the super user, and whoever the ACL of the root names
+/// Returns true if the user may see and change everything: the super user, and whoever the ACL of the root names
 /// with all permissions. An address does not replace required authentication.
 pub(super) fn may_do_all(call: &ConsoleRequest<'_>, server: &ServerStatus) -> bool {
     Viewer::new(&call.context.status, call.who(), &server.tree.root_acl).sees_everything()
@@ -45,7 +45,7 @@ pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     // The client protocol tells a client only its own identities.
     let sees_all = may_do_all(call, &server);
     let query = query(call, sees_all);
-    let (answers, are_all) = call.everywhere(Wanted::Sessions(query.clone()))?;
+    let (answers, are_all) = call.everywhere(QueryKind::Sessions(query.clone()))?;
     let connected: usize = answers.iter().map(|(_, answer)| answer.connected).sum();
     let matching: usize = answers.iter().map(|(_, answer)| answer.found.unwrap_or(answer.sessions.len())).sum();
     // A server of an earlier release sends its lowest IDs, whatever the order.
@@ -100,11 +100,11 @@ pub(super) fn list(call: &ConsoleRequest<'_>) -> JsonResult {
     }))
 }
 
-/// Returns the nodes that a session holds and watches, as far as the visitor may know of them.
+/// Returns the nodes that a session holds and watches, as far as the user may know of them.
 pub(super) fn one(call: &ConsoleRequest<'_>) -> JsonResult {
     let shown = call.argument("id").to_owned();
     let id = SessionId::parse(&shown).ok_or_else(no_session)?;
-    let (answers, _) = call.everywhere(Wanted::WatchesOf(shown))?;
+    let (answers, _) = call.everywhere(QueryKind::WatchesOf(shown))?;
     let watched: Vec<String> = answers.into_iter().flat_map(|(_, answer)| answer.names).collect();
     call.reader()?;
     let (viewer, state) = (call.viewer()?, call.state("console: session"));
@@ -133,8 +133,8 @@ pub(super) fn one(call: &ConsoleRequest<'_>) -> JsonResult {
     Ok(json!({ "id": id.to_string(), "ephemerals": ephemerals, "watches": watches }))
 }
 
-fn no_session() -> Refused {
-    Refused::new(status::BAD_REQUEST, "invalid session ID")
+fn no_session() -> ConsoleError {
+    ConsoleError::new(status::BAD_REQUEST, "invalid session ID")
 }
 
 #[derive(Deserialize)]
@@ -149,7 +149,7 @@ pub(super) fn end(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     if !may_do_all(call, &server) {
         let why = "permission denied: to close a session, you must be the super user, or the ACL of / must explicitly \
             grant you all permissions";
-        return Err(Refused::new(status::FORBIDDEN, why));
+        return Err(ConsoleError::new(status::FORBIDDEN, why));
     }
     let (peer, user) = (call.caller.addr, user_names(&call.who()));
     info!(%peer, user, session = %id, "closing a session at the request of a console user");
@@ -178,7 +178,7 @@ fn close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
     let secret = call.state("console: session").session_password(id).ok_or(StatusError::Silent)?.unwrap_or_default();
     let session = OwnSession::take_over(&call.context.progress, changes::TIMEOUT, id, &secret)?;
     let Some(session) = session else {
-        return Err(Refused::new(status::NOT_FOUND, "the session is already closed or expired"));
+        return Err(ConsoleError::new(status::NOT_FOUND, "the session is already closed or expired"));
     };
     session.end()?;
     Ok(json!({}))

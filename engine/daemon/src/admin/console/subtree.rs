@@ -2,11 +2,11 @@
 
 use super::acl::{Entry, Rights, WithAcl};
 use super::tree::{self, kind_name, visible};
-use super::{ConsoleRequest, JsonResult, Refused, changes};
+use super::{ConsoleError, ConsoleRequest, JsonResult, changes};
 use crate::admin::context::StatusError;
 use crate::admin::http::status;
 use crate::executor::Lane;
-use crate::own_session::{Failed, OwnSession};
+use crate::own_session::{OwnSession, OwnSessionError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ringkeeper_core::acl::perms;
@@ -127,19 +127,22 @@ impl Walk {
         self.znodes.len() + self.unreadable.len()
     }
 
-    fn within_limits(self) -> Result<Walk, Refused> {
+    fn within_limits(self) -> Result<Walk, ConsoleError> {
         let why = format!(
             "the subtree is too large for the console (limit: {MAX_ZNODES} znodes, {} MiB): use ringkeeper cli",
             MAX_BYTES >> 20
         );
-        if self.is_too_large() { Err(Refused::new(status::CONFLICT, why)) } else { Ok(self) }
+        if self.is_too_large() { Err(ConsoleError::new(status::CONFLICT, why)) } else { Ok(self) }
     }
 }
 
-fn check_root(root: &str) -> Result<(), Refused> {
+fn check_root(root: &str) -> Result<(), ConsoleError> {
     path::validate(root).map_err(|()| ErrorCode::BadArguments)?;
     if root == "/" || root.split('/').nth(1) == Some("zookeeper") {
-        return Err(Refused::new(status::BAD_REQUEST, "/ and /zookeeper cannot be exported or deleted recursively"));
+        return Err(ConsoleError::new(
+            status::BAD_REQUEST,
+            "/ and /zookeeper cannot be exported or deleted recursively",
+        ));
     }
     Ok(())
 }
@@ -150,7 +153,7 @@ fn walk(
     call: &ConsoleRequest<'_>,
     root: &str,
     with_content: bool,
-) -> Result<(Walk, bool, OwnedSemaphorePermit), Refused> {
+) -> Result<(Walk, bool, OwnedSemaphorePermit), ConsoleError> {
     check_root(root)?;
     let server = tree::server(call)?;
     let (rights, state) = (Rights::of(call, &server)?, call.state("console: subtree"));
@@ -221,7 +224,7 @@ fn serialize_znodes<S: Serializer>(znodes: &BTreeMap<String, Znode>, serializer:
 }
 
 /// Returns the znodes that the user may read, parents first, and the paths of the others.
-pub(super) fn export(call: &ConsoleRequest<'_>) -> Result<Export, Refused> {
+pub(super) fn export(call: &ConsoleRequest<'_>) -> Result<Export, ConsoleError> {
     let root = call.argument("path");
     let (walk, stale, permit) = walk(call, root, true)?;
     let Walk { znodes, unreadable, .. } = walk.within_limits()?;
@@ -251,7 +254,7 @@ struct Outcome {
 
 impl Outcome {
     /// Sends one batch and counts its replies. Fails if the session is lost.
-    fn delete(&mut self, session: &mut OwnSession, batch: &[(&String, &Znode)]) -> Result<(), Failed> {
+    fn delete(&mut self, session: &mut OwnSession, batch: &[(&String, &Znode)]) -> Result<(), OwnSessionError> {
         self.unknown = batch.len();
         for (path, znode) in batch {
             session.send(&Request::Delete { path: path.as_str().into(), version: znode.stat.version })?;
@@ -259,9 +262,13 @@ impl Outcome {
         for (path, _) in batch {
             match session.reply(String::new) {
                 Ok(_) => self.deleted += 1,
-                Err(Failed::Refused { code: Some(ErrorCode::NoNode), .. }) => self.missing += 1,
-                Err(Failed::Refused { code: Some(ErrorCode::NotEmpty), .. }) => self.not_empty.push((*path).clone()),
-                Err(refused @ Failed::Refused { .. }) => self.kept.push(((*path).clone(), Refused::from(refused).why)),
+                Err(OwnSessionError::Refused { code: Some(ErrorCode::NoNode), .. }) => self.missing += 1,
+                Err(OwnSessionError::Refused { code: Some(ErrorCode::NotEmpty), .. }) => {
+                    self.not_empty.push((*path).clone())
+                }
+                Err(refused @ OwnSessionError::Refused { .. }) => {
+                    self.kept.push(((*path).clone(), ConsoleError::from(refused).why))
+                }
                 Err(lost) => return Err(lost),
             }
             self.unknown -= 1;
@@ -282,7 +289,7 @@ pub(super) fn delete(call: &ConsoleRequest<'_>, body: &[u8]) -> JsonResult {
     let total = walk.count();
     if total > count {
         let why = format!("nothing was deleted: the subtree now has {total} znodes, but you confirmed {count}");
-        return Err(Refused::new(status::CONFLICT, why));
+        return Err(ConsoleError::new(status::CONFLICT, why));
     }
     let denied = |path: &String| (path.clone(), "permission denied: you may not read the znode".to_owned());
     let mut outcome = Outcome { kept: walk.unreadable.iter().map(denied).collect(), ..Outcome::default() };

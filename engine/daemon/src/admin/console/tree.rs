@@ -1,10 +1,10 @@
 //! Nodes and lists of children, read from this server's tree.
 
 use super::acl::{Entry, Rights, WithAcl};
-use super::{ConsoleRequest, JsonResult, Refused};
+use super::{ConsoleError, ConsoleRequest, JsonResult};
 use crate::admin::context::StatusError;
 use crate::executor::Lane;
-use crate::reports::Wanted;
+use crate::reports::QueryKind;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ringkeeper_core::acl::Id;
@@ -39,7 +39,7 @@ pub(super) fn child(parent: &str, name: &str) -> String {
 }
 
 /// Returns a znode's data, stat, ACL and quota and, unless `watchers=false`, the sessions that watch it.
-pub(super) fn node(call: &ConsoleRequest<'_>) -> Result<WithAcl, Refused> {
+pub(super) fn node(call: &ConsoleRequest<'_>) -> Result<WithAcl, ConsoleError> {
     let server = server(call)?;
     let (path, rights) = (call.argument("path").to_owned(), Rights::of(call, &server)?);
     let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
@@ -72,12 +72,12 @@ pub(super) fn watchers(call: &ConsoleRequest<'_>) -> JsonResult {
     Ok(json!({ "watchers": watchers, "isComplete": is_complete }))
 }
 
-fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<(Vec<String>, bool), Refused> {
-    let (answers, is_complete) = call.everywhere(Wanted::WatchersOf(call.argument("path").to_owned()))?;
+fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<(Vec<String>, bool), ConsoleError> {
+    let (answers, is_complete) = call.everywhere(QueryKind::WatchersOf(call.argument("path").to_owned()))?;
     Ok((answers.into_iter().flat_map(|(_, answer)| answer.names).collect(), is_complete))
 }
 
-fn readable_stat(call: &ConsoleRequest<'_>, path: String, who: Vec<Id>) -> Result<Stat, Refused> {
+fn readable_stat(call: &ConsoleRequest<'_>, path: String, who: Vec<Id>) -> Result<Stat, ConsoleError> {
     if !call.context.progress.is_started() {
         return Err(StatusError::Starting.into());
     }
@@ -217,7 +217,7 @@ pub(super) fn children(call: &ConsoleRequest<'_>) -> JsonResult {
     }))
 }
 
-fn names(call: &ConsoleRequest<'_>, path: &str, who: &[Id]) -> Result<Names, Refused> {
+fn names(call: &ConsoleRequest<'_>, path: &str, who: &[Id]) -> Result<Names, ConsoleError> {
     let (lists, state) = (&call.context.console.lists, call.state("console: children"));
     let stat = readable_stat(call, path.to_owned(), who.to_vec())?;
     let at = (stat.czxid, stat.pzxid);
@@ -227,7 +227,7 @@ fn names(call: &ConsoleRequest<'_>, path: &str, who: &[Id]) -> Result<Names, Ref
     let _permit = (stat.num_children >= LARGE_LIST).then(|| call.context.enter(Lane::Children)).transpose()?;
     let wanted = path.to_owned();
     let slice = move |_: &Frontend, tree: &Tree, from: ChildCursor, budget: &mut Budget| {
-        // The visitor's permission was checked for this znode, not for a later one with its path.
+        // The user's permission was checked for this znode, not for a later one with its path.
         match tree.get(&wanted).filter(|node| node.stat().czxid == stat.czxid) {
             Some(node) => node.list_children(&wanted, &from, budget),
             None => Slice { entries: Vec::new(), next: None },

@@ -2,9 +2,9 @@
 
 use super::connections::{Connections, Slot};
 use super::exchange;
+use super::http_version::{self, AlwaysHttp11};
 use super::origin::HostPolicy;
 use super::pace::PacedSocket;
-use super::spelling::{self, AlwaysHttp11};
 use super::workers::Workers;
 use crate::admin::context::{AdminContext, Caller};
 use crate::admin::routes::Site;
@@ -38,13 +38,13 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// TLS settings of a port.
 #[derive(Debug, Clone)]
-pub(crate) struct Secure {
+pub(crate) struct PortTls {
     pub(crate) endpoint: TlsEndpoint,
     /// Connections without TLS are accepted, too.
     pub(crate) or_plain: bool,
 }
 
-impl Secure {
+impl PortTls {
     /// Returns the protocols of the port, for messages.
     pub(crate) const fn speaks(&self) -> &'static str {
         if self.or_plain { "HTTP and HTTPS" } else { "HTTPS" }
@@ -58,7 +58,7 @@ pub(super) struct Port {
     pub(super) hosts: HostPolicy,
     pub(super) workers: Workers,
     pub(super) header_spellings: Extensions,
-    secure: Option<Secure>,
+    secure: Option<PortTls>,
 }
 
 impl Port {
@@ -83,7 +83,7 @@ pub(crate) fn serve(
     listener: std::net::TcpListener,
     site: Site,
     context: Arc<AdminContext>,
-    secure: Option<Secure>,
+    secure: Option<PortTls>,
 ) -> io::Result<()> {
     let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let bound_name = context.settings.listen.as_ref().and_then(|address| address.host.clone());
@@ -92,7 +92,7 @@ pub(crate) fn serve(
     let runtime = tokio::runtime::Builder::new_current_thread().thread_name("admin-worker").enable_all().build()?;
     listener.set_nonblocking(true)?;
     let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
-    let header_spellings = runtime.block_on(spelling::header_names());
+    let header_spellings = runtime.block_on(http_version::header_names());
     let port = Arc::new(Port { site, context, hosts, workers: Workers::new(), header_spellings, secure });
     std::thread::Builder::new().name("admin".into()).spawn(move || runtime.block_on(accept(listener, port)))?;
     Ok(())

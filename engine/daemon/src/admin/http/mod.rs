@@ -5,16 +5,16 @@
 
 mod connections;
 mod exchange;
+mod http_version;
 mod listener;
 mod origin;
 mod pace;
 mod request;
 mod response;
-mod spelling;
 mod upload;
 mod workers;
 
-pub(crate) use listener::{Secure, listen, serve};
+pub(crate) use listener::{PortTls, listen, serve};
 pub(super) use request::{Method, Request};
 pub(super) use response::{Body, Response, Status, status};
 pub(super) use upload::Upload;

@@ -5,8 +5,8 @@ use super::Worker;
 use crate::executor::context::ServerContext;
 use crate::executor::hooks::StatusRequest;
 use crate::executor::queries::{AdminCommand, Lane};
-use crate::executor::{First, until_first};
-use ringkeeper_config::four_letter::{Opening, Whitelist, Word};
+use crate::executor::{Either, until_first};
+use ringkeeper_config::four_letter::{ConnectionPrefix, Whitelist, Word};
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_node::Clock as _;
 use ringkeeper_runtime::{sleep, yield_to_io};
@@ -57,7 +57,7 @@ impl Request {
 impl Worker {
     /// Collects the facts that the word shows, responds, and closes the connection.
     pub(super) async fn answer_word(self: Rc<Self>, conn: ConnId, name: [u8; 4], mask: u64) {
-        let Opening::Word(word) = Opening::of(name) else {
+        let ConnectionPrefix::Word(word) = ConnectionPrefix::of(name) else {
             unreachable!("the sockets know the words of the same table")
         };
         let status = &self.status;
@@ -132,8 +132,8 @@ impl Worker {
             let first = until_first(future.as_mut(), sleep(CONNECTION_POLL)).await;
             match first {
                 _ if !self.keep_open(conn) => return None,
-                First::Left(output) => return Some(output),
-                First::Right(()) => {}
+                Either::Left(output) => return Some(output),
+                Either::Right(()) => {}
             }
         }
     }

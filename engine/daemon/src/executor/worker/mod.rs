@@ -10,7 +10,7 @@ use super::frontend_status::FrontendStatus;
 use super::link_executor::LinkExecutor;
 use super::queries::{AdminCommand, Executors, StatusPart, StatusQuery, View};
 use super::watchdog::WatchdogThread;
-use super::{First, TICK, until_first};
+use super::{Either, TICK, until_first};
 use crate::executor::slow_log::SlowLog;
 use crate::membership_files::MembershipFiles;
 use crate::reload::{Follower, LimitWarnings};
@@ -445,7 +445,7 @@ async fn until_due(due: &Signal, deadline: Option<Instant>, now: Instant) {
     match deadline.map(|at| at.since(now)).filter(|wait| *wait < TICK) {
         // The timer may end a little early; a turn before the deadline would do nothing and wait again.
         Some(wait) => match until_first(due.wait(), sleep(wait + Duration::from_micros(1))).await {
-            First::Left(()) | First::Right(()) => {}
+            Either::Left(()) | Either::Right(()) => {}
         },
         None => due.wait().await,
     }
@@ -471,7 +471,7 @@ mod tests {
     async fn ends(deadline: Option<Duration>, timeout: Duration) -> bool {
         let due = Signal::default();
         let wait = until_due(&due, deadline.map(|d| NOW.plus(d)), NOW);
-        matches!(until_first(wait, sleep(timeout)).await, First::Left(()))
+        matches!(until_first(wait, sleep(timeout)).await, Either::Left(()))
     }
 
     #[test]

@@ -29,7 +29,7 @@ impl Line {
 
 /// Change that the operator asks for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Wish {
+pub(super) enum RequestedChange {
     Add(Vec<Line>),
     Remove(Vec<u8>),
     Replace(u8, Line),
@@ -50,22 +50,22 @@ pub(super) struct Change {
 
 impl Change {
     /// Returns the request for a wish. `lines` are those of the present members.
-    pub(super) fn of(wish: Wish, lines: &Lines) -> Result<Change, String> {
+    pub(super) fn of(requested: RequestedChange, lines: &Lines) -> Result<Change, String> {
         let mut change = Change::default();
-        match wish {
-            Wish::Add(new) => change.joining.extend(new.into_iter().map(|line| (line.id, line.value))),
-            Wish::Replace(old, new) => {
+        match requested {
+            RequestedChange::Add(new) => change.joining.extend(new.into_iter().map(|line| (line.id, line.value))),
+            RequestedChange::Replace(old, new) => {
                 present(lines, old)?;
                 change.leaving.insert(old);
                 change.joining.insert(new.id, new.value);
             }
-            Wish::Remove(ids) => {
+            RequestedChange::Remove(ids) => {
                 for id in ids {
                     present(lines, id)?;
                     change.leaving.insert(id);
                 }
             }
-            Wish::Vote(ids, votes) => {
+            RequestedChange::Vote(ids, votes) => {
                 for id in ids {
                     let member: &Member = present(lines, id)?;
                     if member.votes == votes {
@@ -173,48 +173,65 @@ mod tests {
 
     #[test]
     fn each_wish_is_one_request_and_has_a_command_that_undoes_it() {
-        for (wish, joining, leaving, back) in [
+        for (requested, joining, leaving, back) in [
             (
-                Wish::Add(vec![line("4=d:1:2;3"), line("5=e:1:2;3")]),
+                RequestedChange::Add(vec![line("4=d:1:2;3"), line("5=e:1:2;3")]),
                 "server.4=d:1:2;3,server.5=e:1:2;3",
                 "",
                 "remove 4 5",
             ),
-            (Wish::Remove(vec![2, 3]), "", "2,3", "add 2=b:1:2:participant;0.0.0.0:3 3=c:1:2:observer;0.0.0.0:3"),
-            (Wish::Replace(2, line("4=d:1:2;3")), "server.4=d:1:2;3", "2", "replace 4 2=b:1:2:participant;0.0.0.0:3"),
-            (Wish::Vote(vec![3], true), "server.3=c:1:2:participant;0.0.0.0:3", "", "demote 3"),
-            (Wish::Vote(vec![2], false), "server.2=b:1:2:observer;0.0.0.0:3", "", "promote 2"),
-            (Wish::Add(vec![line("2=x:1:2;3")]), "server.2=x:1:2;3", "", "add 2=b:1:2:participant;0.0.0.0:3"),
             (
-                Wish::Add(vec![line("2=x:1:2;3"), line("4=d:1:2;3")]),
+                RequestedChange::Remove(vec![2, 3]),
+                "",
+                "2,3",
+                "add 2=b:1:2:participant;0.0.0.0:3 3=c:1:2:observer;0.0.0.0:3",
+            ),
+            (
+                RequestedChange::Replace(2, line("4=d:1:2;3")),
+                "server.4=d:1:2;3",
+                "2",
+                "replace 4 2=b:1:2:participant;0.0.0.0:3",
+            ),
+            (RequestedChange::Vote(vec![3], true), "server.3=c:1:2:participant;0.0.0.0:3", "", "demote 3"),
+            (RequestedChange::Vote(vec![2], false), "server.2=b:1:2:observer;0.0.0.0:3", "", "promote 2"),
+            (
+                RequestedChange::Add(vec![line("2=x:1:2;3")]),
+                "server.2=x:1:2;3",
+                "",
+                "add 2=b:1:2:participant;0.0.0.0:3",
+            ),
+            (
+                RequestedChange::Add(vec![line("2=x:1:2;3"), line("4=d:1:2;3")]),
                 "server.2=x:1:2;3,server.4=d:1:2;3",
                 "",
                 "replace 4 2=b:1:2:participant;0.0.0.0:3",
             ),
         ] {
-            let change = Change::of(wish.clone(), &three()).unwrap();
+            let change = Change::of(requested.clone(), &three()).unwrap();
             let texts = (change.joining_text().unwrap_or_default(), change.leaving_text().unwrap_or_default());
-            assert_eq!(texts, (joining.to_owned(), leaving.to_owned()), "{wish:?}");
+            assert_eq!(texts, (joining.to_owned(), leaving.to_owned()), "{requested:?}");
             let mut after = three();
             after.retain(|id, _| !change.leaving.contains(id));
             after.extend(change.joining_text().map(|text| members(&text)).unwrap_or_default());
             let commands: Vec<String> = undo(&three(), &after).iter().map(|words| words.join(" ")).collect();
-            assert_eq!(commands.join("; "), back, "{wish:?}");
+            assert_eq!(commands.join("; "), back, "{requested:?}");
         }
         assert!(undo(&three(), &three()).is_empty());
     }
 
     #[test]
     fn what_is_so_already_is_refused() {
-        for (wish, why) in [
-            (Wish::Remove(vec![7]), "not a member; the members are 1 2 3"),
-            (Wish::Vote(vec![1], true), "already a participant"),
-            (Wish::Vote(vec![3], false), "already an observer"),
+        for (requested, why) in [
+            (RequestedChange::Remove(vec![7]), "not a member; the members are 1 2 3"),
+            (RequestedChange::Vote(vec![1], true), "already a participant"),
+            (RequestedChange::Vote(vec![3], false), "already an observer"),
         ] {
-            assert!(Change::of(wish, &three()).unwrap_err().contains(why), "{why}");
+            assert!(Change::of(requested, &three()).unwrap_err().contains(why), "{why}");
         }
         let without_port = members("server.1=a:1:2\nserver.2=b:1:2");
-        assert!(Change::of(Wish::Vote(vec![1], false), &without_port).unwrap_err().contains("no client port"));
+        assert!(
+            Change::of(RequestedChange::Vote(vec![1], false), &without_port).unwrap_err().contains("no client port")
+        );
         assert_eq!(undo(&without_port, &members("server.1=a:1:2")), [["add", "2=b:1:2:participant;CLIENT_PORT"]]);
     }
 
@@ -222,10 +239,10 @@ mod tests {
     fn a_promotion_can_take_two_steps() {
         let (now, _) = Membership::read("server.1=a:1:2;3\nserver.3=c:1:2:observer;3").unwrap();
         let lines = members("server.1=a:1:2;3\nserver.3=c:1:2:observer;3");
-        let change = Change::of(Wish::Vote(vec![3], true), &lines).unwrap();
+        let change = Change::of(RequestedChange::Vote(vec![3], true), &lines).unwrap();
         let [first, second] = change.in_two_steps(&now).unwrap();
         assert_eq!((first.leaving_text().as_deref(), first.joining_text()), (Some("3"), None));
         assert_eq!(second, change);
-        assert_eq!(Change::of(Wish::Remove(vec![3]), &lines).unwrap().in_two_steps(&now), None);
+        assert_eq!(Change::of(RequestedChange::Remove(vec![3]), &lines).unwrap().in_two_steps(&now), None);
     }
 }

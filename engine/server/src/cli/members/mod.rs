@@ -13,7 +13,7 @@ mod survey;
 use super::ensemble::{seconds, seconds_option};
 use super::{option, print, shell, switch, tls_arguments, tls_given};
 use access::{Access, Current};
-use change::{Change, Line, Wish, undo};
+use change::{Change, Line, RequestedChange, undo};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use ringkeeper_client as client;
@@ -109,7 +109,7 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
         Some(("balance", _)) => balance::balance(&access),
         Some(("finalize", _)) => finalize::finalize(&access),
         Some(("lead", given)) => lead::lead(&access, *given.get_one("id").expect("it is required")),
-        Some((name, given)) => change_members(&access, wish(name, given), given.get_flag("force")),
+        Some((name, given)) => change_members(&access, requested(name, given), given.get_flag("force")),
     };
     match done {
         Ok(report) if arguments.get_flag("json") => print(&report.json()),
@@ -133,15 +133,15 @@ fn access(arguments: &ArgMatches) -> Result<Access, String> {
     Ok(Access { servers, tls, login: shell::login(arguments)?, auth, timeout: seconds(arguments, "timeout") })
 }
 
-fn wish(name: &str, given: &ArgMatches) -> Wish {
+fn requested(name: &str, given: &ArgMatches) -> RequestedChange {
     let ids = || given.get_many::<u8>("id").into_iter().flatten().copied().collect::<Vec<u8>>();
     let lines = || given.get_many::<Line>("line").into_iter().flatten().cloned().collect::<Vec<Line>>();
     match name {
-        "add" => Wish::Add(lines()),
-        "remove" => Wish::Remove(ids()),
-        "replace" => Wish::Replace(ids()[0], lines().remove(0)),
-        "promote" => Wish::Vote(ids(), true),
-        _ => Wish::Vote(ids(), false),
+        "add" => RequestedChange::Add(lines()),
+        "remove" => RequestedChange::Remove(ids()),
+        "replace" => RequestedChange::Replace(ids()[0], lines().remove(0)),
+        "promote" => RequestedChange::Vote(ids(), true),
+        _ => RequestedChange::Vote(ids(), false),
     }
 }
 
@@ -190,14 +190,14 @@ fn current(client: &Client) -> Result<Current, String> {
     Current::read(text).ok_or_else(|| refusal::words(&Error::refused(code::UNIMPLEMENTED, None)))
 }
 
-fn change_members(access: &Access, wish: Wish, force: bool) -> Result<Report, String> {
+fn change_members(access: &Access, requested: RequestedChange, force: bool) -> Result<Report, String> {
     let in_words = |error: Error| refusal::words(&error);
     let client: Client = access.session().map_err(in_words)?;
     client.sync("/").map_err(in_words)?;
     let now: Current = current(&client)?;
     let survey = Survey::of(access, &now);
     let before = survey.lines();
-    let change = Change::of(wish, &before)?;
+    let change = Change::of(requested, &before)?;
     let next: Membership = after(&now.members, &change)?;
     if !force {
         checks::check(access, &survey, &now, &next, &change)?;

@@ -10,7 +10,7 @@ use ringkeeper_core::acl::{Acl, perms};
 use ringkeeper_core::ids::Zxid;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{self, BackupDir, Contents, Restored, Taken, Target};
+use ringkeeper_offline::backup::{self, BackupDir, BackupResult, Contents, Restored, Target};
 use ringkeeper_offline::describe::{self, moment};
 use ringkeeper_offline::source::{self, Stored, read_snapshot};
 use ringkeeper_zookeeper_files::nodes;
@@ -109,7 +109,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
 }
 
 /// Reports the additions to a backup; `snapshot` is the name of the snapshot among the facts.
-pub(super) fn report(taken: &Taken, to: &Path, snapshot: &str, json: bool) -> anyhow::Result<ExitCode> {
+pub(super) fn report(taken: &BackupResult, to: &Path, snapshot: &str, json: bool) -> anyhow::Result<ExitCode> {
     warn_of_damage(&taken.damaged);
     if let Some(after) = taken.gap_after() {
         eprintln!(

@@ -3,14 +3,14 @@
 
 use super::plan::{Difference, Plan, agree};
 use super::{Progress, counted, tell};
-use crate::cli::admin_client::{self, Address, Answer};
+use crate::cli::admin_client::{self, Address, HttpResponse};
 use crate::cli::option;
 use anyhow::Context as _;
 use clap::{Arg, ArgMatches};
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_host::scratch::Scratch;
 use ringkeeper_offline::Directories;
-use ringkeeper_offline::backup::{self, BackupDir, Chain, EndsEarlier, Piece, Taken, Target};
+use ringkeeper_offline::backup::{self, BackupDir, BackupResult, BackupTooShort, Chain, Piece, Target};
 use ringkeeper_offline::directories::create;
 use ringkeeper_offline::source::{found, read_snapshot};
 use ringkeeper_txnlog::snapshot::{snapshot_name, snapshot_zxid};
@@ -77,7 +77,7 @@ pub(super) fn restore(server: &Address, arguments: &ArgMatches, target: Target) 
     let (snapshot, wall) = if from.is_dir() {
         scratch = Scratch::new(&std::env::temp_dir(), "ringkeeper-restore")?;
         match rebuilt(from, target, scratch.path()) {
-            Err(error) if error.is::<EndsEarlier>() => with_the_rest(server, from, target, scratch.path())?,
+            Err(error) if error.is::<BackupTooShort>() => with_the_rest(server, from, target, scratch.path())?,
             rebuilt => rebuilt?,
         }
     } else {
@@ -138,7 +138,7 @@ fn with_the_rest(
     grow_to_present(server, from).context("the backup ends before that time, and cannot be extended")?;
     match rebuilt(from, target, dir) {
         // The server has confirmed that nothing was written since.
-        Err(error) if error.is::<EndsEarlier>() => rebuilt(from, Target::Newest, dir),
+        Err(error) if error.is::<BackupTooShort>() => rebuilt(from, Target::Newest, dir),
         rebuilt => rebuilt,
     }
 }
@@ -202,7 +202,7 @@ fn keep_present(server: &Address, from: &Path) -> anyhow::Result<PathBuf> {
 const GONE: u16 = 410;
 
 /// Begins or continues a backup.
-fn grow(server: &Address, to: &Path, progress: &mut dyn FnMut(u64)) -> anyhow::Result<Taken> {
+fn grow(server: &Address, to: &Path, progress: &mut dyn FnMut(u64)) -> anyhow::Result<BackupResult> {
     let there = BackupDir::is_one(to).then(|| BackupDir::open(to)).transpose()?;
     let (before, damaged) = match there.map(|dir| dir.contents()).transpose()? {
         Some(contents) => (contents.chains.last().map(Chain::last), contents.damaged),
@@ -228,7 +228,7 @@ fn grow(server: &Address, to: &Path, progress: &mut dyn FnMut(u64)) -> anyhow::R
     let after = snapshot.or(before).unwrap_or(Zxid::ZERO);
     let piece = receive_piece(answer, &dir, after, progress)?;
     dir.reaches(piece.last)?;
-    Ok(Taken { damaged, snapshot, before, piece })
+    Ok(BackupResult { damaged, snapshot, before, piece })
 }
 
 /// Extends a backup until it has everything that the server has applied, and returns its last zxid. The server sends a
@@ -250,12 +250,12 @@ fn grow_to_present(server: &Address, to: &Path) -> anyhow::Result<Zxid> {
 }
 
 /// Asks for the transactions after a zxid. The status [`GONE`] counts as an answer, not as an error.
-fn request_transactions(server: &Address, after: Zxid) -> anyhow::Result<Answer> {
+fn request_transactions(server: &Address, after: Zxid) -> anyhow::Result<HttpResponse> {
     let answer = admin_client::request(server, "GET", &format!("transactions?after={after}"), None, &mut |_| {})?;
     if answer.status == GONE { Ok(answer) } else { answer.or_refusal() }
 }
 
-fn ensemble(answer: &Answer) -> anyhow::Result<u64> {
+fn ensemble(answer: &HttpResponse) -> anyhow::Result<u64> {
     let told = answer.header("ensemble").and_then(|text| u64::from_str_radix(text, 16).ok());
     told.context("the response has no valid ensemble header")
 }
@@ -268,7 +268,7 @@ fn receive_snapshot(server: &Address, dir: &BackupDir, progress: &mut dyn FnMut(
 }
 
 fn receive_piece(
-    mut answer: Answer,
+    mut answer: HttpResponse,
     dir: &BackupDir,
     after: Zxid,
     progress: &mut dyn FnMut(u64),

@@ -5,7 +5,7 @@ use super::survey::{NewServer, Survey};
 use anyhow::Context as _;
 use ringkeeper_config::origin::origin;
 use ringkeeper_daemon::takeover::fence::{ENDS_WITHIN, OldServer};
-use ringkeeper_daemon::takeover::log_end::{Kinship, LogEnd};
+use ringkeeper_daemon::takeover::log_end::{HistoryMatch, LogEnd};
 use ringkeeper_daemon::takeover::members::{OldMembers, is_same};
 use ringkeeper_daemon::takeover::receipt::MOST_BYTES;
 use std::collections::BTreeSet;
@@ -70,9 +70,9 @@ pub(super) fn log_end(server: &OldServer, survey: &Survey) -> anyhow::Result<Log
     let log = LogEnd::read(&server.dirs()?, copies().min().unwrap_or(i64::MAX), &marks)?;
     let other = format!("server {} belongs to another ensemble than the one that was copied", server.id());
     let copied = survey.standings().map(|standing| OldMembers::parse(&standing.record.membership));
-    match (log.kinship(), copied.max_by_key(|members| (members.version, members.servers.len()))) {
-        (Kinship::Differs(zxid), _) => anyhow::bail!("{other}: its transaction 0x{zxid:x} differs"),
-        (Kinship::Unknown, Some(copied)) => {
+    match (log.history_match(), copied.max_by_key(|members| (members.version, members.servers.len()))) {
+        (HistoryMatch::Differs(zxid), _) => anyhow::bail!("{other}: its transaction 0x{zxid:x} differs"),
+        (HistoryMatch::Unknown, Some(copied)) => {
             if let Some(id) = server.config.members.conflict_with(&copied) {
                 anyhow::bail!("{other}: it has another address for server {id}");
             }

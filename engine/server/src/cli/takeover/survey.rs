@@ -143,7 +143,7 @@ impl Survey {
     }
 
     /// Sends a request to each server for which there is one.
-    pub(super) fn post(&self, request: impl Fn(&NewServer) -> Option<Request>) -> Answers {
+    pub(super) fn post(&self, request: impl Fn(&NewServer) -> Option<Request>) -> RoundResponses {
         let requests = self.servers.iter().filter_map(|server| Some((server.address.clone(), request(server)?)));
         post_all(requests.collect(), Some(GRACE).filter(|_| !self.waits_for_all))
     }
@@ -236,7 +236,7 @@ impl Survey {
 }
 
 #[derive(Default)]
-pub(super) struct Answers {
+pub(super) struct RoundResponses {
     /// The servers that have done their request.
     pub(super) servers: Vec<NewServer>,
     pub(super) errors: Vec<String>,
@@ -246,7 +246,7 @@ pub(super) struct Answers {
 }
 
 /// Sends requests at the same time. After a majority has answered, the others have only `grace`.
-fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration>) -> Answers {
+fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration>) -> RoundResponses {
     let ((sender, results), count) = (channel(), requests.len());
     let mut awaited: Vec<String> = requests.iter().map(|(to, _)| to.authority.clone()).collect();
     for (to, request) in requests {
@@ -254,7 +254,7 @@ fn post_all(requests: Vec<(Address, Request)>, grace: Option<Duration>) -> Answe
         thread::spawn(move || drop(sender.send((post(&to, request), to.authority))));
     }
     drop(sender);
-    let mut answers = Answers::default();
+    let mut answers = RoundResponses::default();
     loop {
         let grace = grace.filter(|_| answers.servers.len() * 2 > count);
         let Some((result, name)) = grace.map_or_else(|| results.recv().ok(), |grace| results.recv_timeout(grace).ok())
@@ -287,7 +287,7 @@ fn post(to: &Address, (query, body): Request) -> anyhow::Result<anyhow::Result<N
         Err(error) => return Ok(Err(error)),
     };
     let status = answer.status;
-    let facts = match answer.or_refusal().and_then(admin_client::Answer::json) {
+    let facts = match answer.or_refusal().and_then(admin_client::HttpResponse::json) {
         Err(error) if [401, 403].contains(&status) => return Err(error.context(name())),
         // Release 0.1 has accepted the credentials, and takes the request for a receipt.
         Err(_) if status == 411 => super::facts(to),

@@ -1,11 +1,11 @@
 //! Derives findings from facts. Each rule is a function of the facts alone; the table has all rules, in the order of the
 //! report.
 
+mod cpus;
 mod kernel;
 mod limits;
 mod memory;
 mod network;
-mod processors;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -27,13 +27,13 @@ const RULES: [Rule; 30] = [
     ("kernel", "container", kernel::container),
     ("kernel", "clock source", kernel::clock_source),
     ("kernel", "time of day", kernel::time_of_day),
-    ("processors", "cores", processors::cores),
-    ("processors", "quota", processors::quota),
-    ("processors", "other load", processors::other_load),
-    ("processors", "frequency", processors::frequency),
-    ("processors", "idle states", processors::idle_states),
-    ("processors", "NUMA", processors::numa),
-    ("processors", "interrupts", processors::interrupts),
+    ("processors", "cores", cpus::cores),
+    ("processors", "quota", cpus::quota),
+    ("processors", "other load", cpus::other_load),
+    ("processors", "frequency", cpus::frequency),
+    ("processors", "idle states", cpus::idle_states),
+    ("processors", "NUMA", cpus::numa),
+    ("processors", "interrupts", cpus::interrupts),
     ("memory", "room", memory::room),
     ("memory", "swap", memory::swap),
     ("memory", "huge pages", memory::huge_pages),

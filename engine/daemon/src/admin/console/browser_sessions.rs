@@ -1,9 +1,9 @@
-//! Visits of browsers: a cookie that no script can read, a token that every change needs, and the identities of those who have
+//! Browser sessions: a cookie that no script can read, a token that every change needs, and the identities of those who have
 //! logged in. They are lost when the server ends.
 
 use super::super::context::AdminContext;
 use super::super::http::{Request, Response, status};
-use super::{ConsoleRequest, Refused, respond};
+use super::{ConsoleError, ConsoleRequest, respond};
 use ringkeeper_core::acl::{Id, user_name};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -12,9 +12,10 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A visit ends after this time without a request.
+const LOG_TARGET: &str = "ringkeeper::admin::console::visits";
+/// A session ends after this time without a request.
 const IDLE: Duration = Duration::from_secs(60 * 60);
-/// Maximum number of visits; a further one ends the one that was idle for longest, if possible one without a login.
+/// Maximum number of sessions; a further one ends the one that was idle for longest, if possible one without a login.
 const MOST: usize = 1_000;
 /// Attempts to log in that an address has in each [`MINUTE`].
 const ATTEMPTS: usize = 10;
@@ -22,25 +23,25 @@ const LOGGED_USER_CHARS: usize = 128;
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
-pub(super) struct Visit {
+pub(super) struct BrowserSession {
     key: String,
     token: String,
-    /// Identities that the visitor has proved with a password.
+    /// Identities that the user has proved with a password.
     pub(super) identities: Vec<Id>,
     used: Instant,
 }
 
-impl Visit {
+impl BrowserSession {
     pub(super) fn has_token(&self, token: Option<&str>) -> bool {
         let Some(token) = token.filter(|token| token.len() == self.token.len()) else { return false };
         self.token.bytes().zip(token.bytes()).fold(0, |differ, (own, given)| differ | (own ^ given)) == 0
     }
 }
 
-/// All visits, and the last attempts to log in.
+/// All sessions, and the last attempts to log in.
 #[derive(Default)]
-pub(crate) struct Visits {
-    open: Mutex<HashMap<String, Visit>>,
+pub(crate) struct BrowserSessions {
+    open: Mutex<HashMap<String, BrowserSession>>,
     attempts: Mutex<HashMap<IpAddr, VecDeque<Instant>>>,
 }
 
@@ -55,30 +56,30 @@ fn secret() -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-impl Visits {
-    /// Returns the visit with this cookie, which is used now.
-    pub(super) fn find(&self, key: &str) -> Option<Visit> {
+impl BrowserSessions {
+    /// Returns the session with this cookie, which is used now.
+    pub(super) fn find(&self, key: &str) -> Option<BrowserSession> {
         let mut open = locked(&self.open);
-        let visit = open.get_mut(key).filter(|visit| visit.used.elapsed() < IDLE)?;
-        visit.used = Instant::now();
-        Some(visit.clone())
+        let session = open.get_mut(key).filter(|session| session.used.elapsed() < IDLE)?;
+        session.used = Instant::now();
+        Some(session.clone())
     }
 
-    fn begin(&self, identities: Vec<Id>) -> Visit {
-        let visit = Visit { key: secret(), token: secret(), identities, used: Instant::now() };
+    fn begin(&self, identities: Vec<Id>) -> BrowserSession {
+        let session = BrowserSession { key: secret(), token: secret(), identities, used: Instant::now() };
         let mut open = locked(&self.open);
-        open.retain(|_, visit| visit.used.elapsed() < IDLE);
+        open.retain(|_, session| session.used.elapsed() < IDLE);
         if open.len() >= MOST {
-            let value = |visit: &&Visit| (!visit.identities.is_empty(), visit.used);
-            let idlest = open.values().min_by_key(value).map(|visit| visit.key.clone());
+            let value = |session: &&BrowserSession| (!session.identities.is_empty(), session.used);
+            let idlest = open.values().min_by_key(value).map(|session| session.key.clone());
             idlest.into_iter().for_each(|key| drop(open.remove(&key)));
         }
-        open.insert(visit.key.clone(), visit.clone());
-        visit
+        open.insert(session.key.clone(), session.clone());
+        session
     }
 
-    fn end(&self, visit: &Visit) {
-        locked(&self.open).remove(&visit.key);
+    fn end(&self, session: &BrowserSession) {
+        locked(&self.open).remove(&session.key);
     }
 
     /// Counts an attempt to log in; returns false if there were too many from this address.
@@ -104,19 +105,19 @@ fn cookie_name(context: &AdminContext) -> String {
     format!("ringkeeper-console-{port}-{}", context.status.ensemble.as_ref().map_or(0, |ensemble| ensemble.id))
 }
 
-/// Returns the visit that the request's cookie names.
-pub(super) fn of(request: &Request, context: &AdminContext) -> Option<Visit> {
-    context.console.visits.find(request.cookie(&cookie_name(context))?)
+/// Returns the session that the request's cookie names.
+pub(super) fn of(request: &Request, context: &AdminContext) -> Option<BrowserSession> {
+    context.console.browser_sessions.find(request.cookie(&cookie_name(context))?)
 }
 
-/// Answers with the facts of a visit, and sets its cookie.
-fn welcome(call: &ConsoleRequest<'_>, visit: &Visit) -> Response {
-    let now = ConsoleRequest { visit: Some(visit.clone()), ..*call };
+/// Answers with the facts of a session, and sets its cookie.
+fn welcome(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
+    let now = ConsoleRequest { browser_session: Some(session.clone()), ..*call };
     let who = now.who();
     let names = who.iter().filter(|id| !matches!(&*id.scheme, "ip" | "sasl*" | "super"));
     let names: Vec<Value> = names.map(|id| json!({ "scheme": id.scheme, "name": user_name(id) })).collect();
     let mut response = respond(Ok(json!({
-        "token": visit.token,
+        "token": session.token,
         "identities": names,
         "super": who.iter().any(|id| &*id.scheme == "super"),
         "mayWrite": call.context.settings.console_writes,
@@ -125,22 +126,23 @@ fn welcome(call: &ConsoleRequest<'_>, visit: &Visit) -> Response {
     })));
     let secure = if call.caller.secure { "; Secure" } else { "" };
     // Without `Path`, a browser returns the cookie only to this API, under whichever prefix a proxy serves it.
-    let cookie = format!("{}={}; HttpOnly; SameSite=Strict{secure}", cookie_name(call.context), visit.key);
+    let cookie = format!("{}={}; HttpOnly; SameSite=Strict{secure}", cookie_name(call.context), session.key);
     response.headers.push(("Set-Cookie", cookie));
     response
 }
 
-/// Begins a visit, or goes on with the one that the browser's cookie names.
+/// Begins a session, or goes on with the one that the browser's cookie names.
 pub(super) fn begin(call: &ConsoleRequest<'_>) -> Response {
-    // Another site cannot set this header, and so cannot begin visits in the visitor's name.
+    // Another site cannot set this header, and so cannot begin sessions in the user's name.
     if call.request.token.is_none() {
-        return respond(Err(Refused::new(
+        return respond(Err(ConsoleError::new(
             status::FORBIDDEN,
             "missing X-Console-Token header: only the console page can start a console session",
         )));
     }
-    let visit = call.visit.clone().unwrap_or_else(|| call.context.console.visits.begin(Vec::new()));
-    welcome(call, &visit)
+    let session =
+        call.browser_session.clone().unwrap_or_else(|| call.context.console.browser_sessions.begin(Vec::new()));
+    welcome(call, &session)
 }
 
 #[derive(Default, Deserialize)]
@@ -151,15 +153,15 @@ struct Login {
     password: String,
 }
 
-pub(super) fn log_in(call: &ConsoleRequest<'_>, visit: &Visit, body: &[u8]) -> Response {
+pub(super) fn log_in(call: &ConsoleRequest<'_>, session: &BrowserSession, body: &[u8]) -> Response {
     let context = call.context;
-    if !context.console.visits.admits_attempt(call.caller.addr.ip(), Instant::now()) {
+    if !context.console.browser_sessions.admits_attempt(call.caller.addr.ip(), Instant::now()) {
         let why = format!("too many login attempts (limit: {ATTEMPTS} per minute): try again later");
-        return respond(Err(Refused::new(status::TOO_MANY_REQUESTS, why)));
+        return respond(Err(ConsoleError::new(status::TOO_MANY_REQUESTS, why)));
     }
     let Ok(Login { scheme, user, password }) = &serde_json::from_slice(body) else {
         let why = "the request body must be a JSON object with the strings scheme, user and password";
-        return respond(Err(Refused::new(status::BAD_REQUEST, why)));
+        return respond(Err(ConsoleError::new(status::BAD_REQUEST, why)));
     };
     let proved = match scheme.as_str() {
         _ if user.is_empty() => None,
@@ -173,17 +175,17 @@ pub(super) fn log_in(call: &ConsoleRequest<'_>, visit: &Visit, body: &[u8]) -> R
     };
     let Some(identities) = proved else {
         let user: String = user.chars().take(LOGGED_USER_CHARS).collect();
-        warn!(peer = %call.caller.addr, user, "console login failed");
-        return respond(Err(Refused::new(status::UNAUTHORIZED, "invalid user name or password")));
+        tracing::warn!(target: LOG_TARGET, peer = %call.caller.addr, user, "console login failed");
+        return respond(Err(ConsoleError::new(status::UNAUTHORIZED, "invalid user name or password")));
     };
     // A new cookie: whoever has injected the former one gets no rights by this login.
-    context.console.visits.end(visit);
-    welcome(call, &context.console.visits.begin(identities))
+    context.console.browser_sessions.end(session);
+    welcome(call, &context.console.browser_sessions.begin(identities))
 }
 
-pub(super) fn log_out(call: &ConsoleRequest<'_>, visit: &Visit) -> Response {
-    call.context.console.visits.end(visit);
-    welcome(call, &call.context.console.visits.begin(Vec::new()))
+pub(super) fn log_out(call: &ConsoleRequest<'_>, session: &BrowserSession) -> Response {
+    call.context.console.browser_sessions.end(session);
+    welcome(call, &call.context.console.browser_sessions.begin(Vec::new()))
 }
 
 #[cfg(test)]
@@ -191,36 +193,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_visit_is_known_by_its_cookie_until_it_ends() {
-        let visits = Visits::default();
-        let visit = visits.begin(vec![Id::new("digest", "anna:x")]);
-        let found = visits.find(&visit.key).unwrap();
-        assert_eq!(found.identities, visit.identities);
-        assert!(found.has_token(Some(&visit.token)) && !found.has_token(Some(&visit.key)) && !found.has_token(None));
-        visits.end(&visit);
-        assert!(visits.find(&visit.key).is_none());
+    fn a_session_is_found_by_its_cookie_until_it_ends() {
+        let sessions = BrowserSessions::default();
+        let session = sessions.begin(vec![Id::new("digest", "anna:x")]);
+        let found = sessions.find(&session.key).unwrap();
+        assert_eq!(found.identities, session.identities);
+        assert!(
+            found.has_token(Some(&session.token)) && !found.has_token(Some(&session.key)) && !found.has_token(None)
+        );
+        sessions.end(&session);
+        assert!(sessions.find(&session.key).is_none());
     }
 
     #[test]
-    fn the_number_of_visits_is_limited() {
-        let visits = Visits::default();
-        let first = visits.begin(Vec::new());
-        let second = visits.begin(Vec::new());
-        visits.find(&first.key).unwrap();
-        let logged_in = visits.begin(vec![Id::new("digest", "anna:x")]);
-        visits.find(&first.key).unwrap();
-        (3..=MOST).for_each(|_| drop(visits.begin(Vec::new())));
-        assert!(visits.find(&first.key).is_some() && visits.find(&second.key).is_none());
-        (0..2 * MOST).for_each(|_| drop(visits.begin(Vec::new())));
-        assert!(visits.find(&first.key).is_none() && visits.find(&logged_in.key).is_some());
+    fn the_number_of_sessions_is_limited() {
+        let sessions = BrowserSessions::default();
+        let first = sessions.begin(Vec::new());
+        let second = sessions.begin(Vec::new());
+        sessions.find(&first.key).unwrap();
+        let logged_in = sessions.begin(vec![Id::new("digest", "anna:x")]);
+        sessions.find(&first.key).unwrap();
+        (3..=MOST).for_each(|_| drop(sessions.begin(Vec::new())));
+        assert!(sessions.find(&first.key).is_some() && sessions.find(&second.key).is_none());
+        (0..2 * MOST).for_each(|_| drop(sessions.begin(Vec::new())));
+        assert!(sessions.find(&first.key).is_none() && sessions.find(&logged_in.key).is_some());
     }
 
     #[test]
     fn an_address_has_some_attempts_a_minute() {
-        let (visits, start) = (Visits::default(), Instant::now());
+        let (sessions, start) = (BrowserSessions::default(), Instant::now());
         let [one, other] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));
-        let admitted = (0..20).filter(|_| visits.admits_attempt(one, start)).count();
+        let admitted = (0..20).filter(|_| sessions.admits_attempt(one, start)).count();
         assert_eq!(admitted, ATTEMPTS);
-        assert!(visits.admits_attempt(other, start) && visits.admits_attempt(one, start + MINUTE));
+        assert!(sessions.admits_attempt(other, start) && sessions.admits_attempt(one, start + MINUTE));
     }
 }

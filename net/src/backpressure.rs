@@ -11,7 +11,7 @@ use std::rc::Rc;
 const CHECKED_PER_ITERATION: usize = 256;
 
 #[derive(Default)]
-pub(crate) struct HeldBack {
+pub(crate) struct PausedConnections {
     /// Checked round-robin. A connection that was resumed stays here until its next check.
     all: VecDeque<Rc<Connection>>,
     /// Those that had output since the last check, which is the usual reason for accepting input again.

@@ -1,4 +1,4 @@
-//! Visitors of the server's own pages: they read with a client's rights, but have no connection and no session. For a
+//! Users of the server's own pages: they read with a client's rights, but have no connection and no session. For a
 //! change, the server makes a connection that acts for them.
 
 use super::Frontend;
@@ -10,11 +10,11 @@ use crate::jute::{self, AclItem, ReadError, ReplyFrame};
 use crate::tree::{Node, Tree, View};
 use core::net::SocketAddr;
 
-/// A node as one visitor may see it.
+/// A node as one user may see it.
 pub struct VisibleNode<'t> {
     pub data: Option<&'t [u8]>,
     pub stat: Stat,
-    /// Entries of its ACL; without password hashes for visitors who may not change it.
+    /// Entries of its ACL; without password hashes for users who may not change it.
     pub acl: Vec<AclItem<'t>>,
     pub node: Node<'t>,
 }
@@ -44,10 +44,10 @@ impl Frontend {
         self.watches.watchers(path).filter_map(session).collect()
     }
 
-    /// Lets a connection of the server's own act for a visitor from now on: with the visitor's address and identities,
+    /// Lets a connection of the server's own act for a user from now on: with the user's address and identities,
     /// and a client's rights alone.
     pub(super) fn act_for(&mut self, id: ConnId, xid: i32, body: &[u8]) {
-        let Ok((peer, who)) = visitor(body) else { return self.close(id) };
+        let Ok((peer, who)) = read_user(body) else { return self.close(id) };
         if let Some(conn) = self.conn(id) {
             (conn.peer, conn.auth, conn.own) = (peer, who.into(), false);
         }
@@ -55,7 +55,7 @@ impl Frontend {
     }
 }
 
-fn visitor(body: &[u8]) -> Result<(SocketAddr, Vec<Id>), ReadError> {
+fn read_user(body: &[u8]) -> Result<(SocketAddr, Vec<Id>), ReadError> {
     let mut body = jute::Reader::new(body);
     let peer = body.required_string()?.parse().map_err(|_| ReadError::Null)?;
     let count = body.count(8)?.unwrap_or(0);

@@ -1,5 +1,5 @@
 //! Whole lives of a disk under crashes and faults, from seeds: everything acknowledged survives, nothing invented
-//! appears, damage is reported. Injected defects prove that these tests would notice if it were not so.
+//! appears, corruption is reported. Injected bugs prove that these tests would notice if it were not so.
 //!
 //! `CRASH_SEEDS=n` sets the number of seeds, `CRASH_FROM=s` the first; `CRASH_SEED=s` replays one and tells what
 //! happens in it (with `--nocapture`).
@@ -7,13 +7,13 @@
 mod actions;
 mod world;
 
+use crate::bug::{Bug, InjectedBug};
 use crate::disk::Disk as _;
 use crate::epochs::{self, EPOCHS, Epochs};
 use crate::error::OpenError;
 use crate::format::{BATCH_HEADER, BLOCK, BatchKind, segment_sequence};
-use crate::planted::{Defects, Planted};
 use crate::reader::{ReadOutcome, ReadTicket};
-use crate::recovery::{Damage, Dirs, start_over};
+use crate::recovery::{CorruptRange, Dirs, start_over};
 use crate::sim::{CrashStyle, SimDisk, Waiting};
 use crate::snapshot::snapshot_zxid;
 use crate::writer::LogWriter;
@@ -24,7 +24,7 @@ use ringkeeper_protocol::ids::Zxid;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Once};
-use world::{Entry, History, Life, Sometimes, World};
+use world::{Coverage, Entry, History, Incarnation, World};
 
 thread_local! {
     /// A panic of this thread is expected: the code that catches it reports it.
@@ -45,11 +45,11 @@ fn install_quiet_hook() {
 }
 
 /// Runs one seed; returns its panic message as the error.
-fn run(seed: u64, defects: Defects, seen: &mut Sometimes) -> Result<(), String> {
+fn run(seed: u64, bug: InjectedBug, seen: &mut Coverage) -> Result<(), String> {
     install_quiet_hook();
     QUIET.set(true);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        let mut world = World::new(seed, defects);
+        let mut world = World::new(seed, bug);
         world.run();
         world.seen
     }));
@@ -82,16 +82,16 @@ const MUST_HAPPEN: &str = "\
 #[test]
 fn what_is_acknowledged_survives_every_seed() {
     if let Some(seed) = number("CRASH_SEED") {
-        let mut world = World::new(seed, Defects::default());
+        let mut world = World::new(seed, InjectedBug::default());
         world.traced = true;
         world.run();
         return;
     }
-    let mut seen = Sometimes::new();
+    let mut seen = Coverage::new();
     let seeds = number("CRASH_SEEDS").unwrap_or(5_000);
     let from = number("CRASH_FROM").unwrap_or(0);
     for seed in from..from + seeds {
-        if let Err(error) = run(seed, Defects::default(), &mut seen) {
+        if let Err(error) = run(seed, InjectedBug::default(), &mut seen) {
             panic!(
                 "seed {seed} fails: {error}\nreplay: CRASH_SEED={seed} cargo test -p ringkeeper-txnlog --lib \
                  what_is_acknowledged -- --nocapture"
@@ -106,30 +106,30 @@ fn what_is_acknowledged_survives_every_seed() {
     }
 }
 
-/// Every deliberate defect, and within how many seeds it must be noticed.
-const PLANTED: [(Planted, u64); 15] = [
-    (Planted::AckBeforeSync, 20),
-    (Planted::NoChecksum, 100),
-    (Planted::TailNotWiped, 1_000),
-    (Planted::DirectoryNotSynced, 20),
-    (Planted::SyncErrorIgnored, 200),
-    (Planted::GenerationNotChecked, 50),
-    (Planted::RenameBeforeSync, 50),
-    (Planted::ChainNotChecked, 500),
-    (Planted::PurgeBeforeVerify, 500),
-    (Planted::CutAnywhere, 100),
-    (Planted::RecoveredTailNotSynced, 500),
-    (Planted::RotateWithoutSync, 500),
-    (Planted::ReleaseTooMuch, 50),
-    (Planted::AckOutOfOrder, 500),
-    (Planted::WatermarkTooHigh, 20),
+/// Every deliberate bug, and within how many seeds it must be noticed.
+const BUGS: [(Bug, u64); 15] = [
+    (Bug::AckBeforeSync, 20),
+    (Bug::NoChecksum, 100),
+    (Bug::TailNotWiped, 1_000),
+    (Bug::DirectoryNotSynced, 20),
+    (Bug::SyncErrorIgnored, 200),
+    (Bug::GenerationNotChecked, 50),
+    (Bug::RenameBeforeSync, 50),
+    (Bug::ChainNotChecked, 500),
+    (Bug::PurgeBeforeVerify, 500),
+    (Bug::CutAnywhere, 100),
+    (Bug::RecoveredTailNotSynced, 500),
+    (Bug::RotateWithoutSync, 500),
+    (Bug::ReleaseTooMuch, 50),
+    (Bug::AckOutOfOrder, 500),
+    (Bug::WatermarkTooHigh, 20),
 ];
 
 #[test]
-fn every_planted_defect_is_noticed() {
-    for (bug, bound) in PLANTED {
+fn every_injected_bug_is_detected() {
+    for (bug, bound) in BUGS {
         let caught = (0..bound).find_map(|seed| {
-            let error = run(seed, Defects::planted(bug), &mut Sometimes::new()).err()?;
+            let error = run(seed, InjectedBug::of(bug), &mut Coverage::new()).err()?;
             Some((seed, error))
         });
         let (seed, error) = caught.unwrap_or_else(|| panic!("{bug:?} goes unnoticed for {bound} seeds"));
@@ -141,7 +141,7 @@ fn every_planted_defect_is_noticed() {
 
 /// A read under way.
 #[derive(Debug)]
-struct Asked {
+struct PendingRead {
     ticket: ReadTicket,
     after: Zxid,
     max_bytes: usize,
@@ -154,7 +154,7 @@ struct Asked {
 
 impl World {
     /// Reads on after the last transaction read, or after some other zxid, which may not exist.
-    fn ask(&mut self, life: &mut Life) {
+    fn ask(&mut self, life: &mut Incarnation) {
         if life.asked.is_some() {
             return;
         }
@@ -166,7 +166,7 @@ impl World {
             _ => life.read,
         };
         let max_bytes = [0, 300, 3_000, 30_000][self.rng.below(4) as usize];
-        life.asked = Some(Asked {
+        life.asked = Some(PendingRead {
             after,
             max_bytes,
             durable: life.log.durable(),
@@ -177,7 +177,7 @@ impl World {
         });
     }
 
-    fn answered(&mut self, life: &mut Life, ticket: ReadTicket, outcome: ReadOutcome) {
+    fn answered(&mut self, life: &mut Incarnation, ticket: ReadTicket, outcome: ReadOutcome) {
         let asked = life.asked.take().expect("only what was asked is answered");
         assert_eq!(ticket, asked.ticket);
         match outcome {
@@ -211,7 +211,7 @@ impl World {
     }
 
     /// Exactly what follows in the history, whole frames, as many as were wanted.
-    fn check_frames(&self, asked: &Asked, frames: &FrameBatch) {
+    fn check_frames(&self, asked: &PendingRead, frames: &FrameBatch) {
         let found: Vec<Entry> =
             frames.frames().map(|f| Entry { zxid: f.zxid(), flavour: f.session().0 as u64 }).collect();
         let from = self.model.now.through(asked.after);
@@ -222,7 +222,7 @@ impl World {
         assert!(frames.frames().all(|f| Frame::parse(f.as_bytes()).is_ok()));
     }
 
-    fn why_gone(&self, life: &Life, asked: &Asked) -> &'static str {
+    fn why_gone(&self, life: &Incarnation, asked: &PendingRead) -> &'static str {
         if asked.resetting || asked.generation != life.log.generation() {
             "read after a reset"
         } else if life.log.writer().segments.reaches_back_to().is_none_or(|z| asked.after < z) {
@@ -235,7 +235,7 @@ impl World {
     }
 }
 
-// Damage that a member of an ensemble gives up, with the power failing at every step: the server then either still
+// Corruption that a member of an ensemble gives up, with the power failing at every step: the server then either still
 // refuses to start or says that it is no member.
 
 const SEEDS: u64 = 400;
@@ -251,20 +251,20 @@ fn is_stored(name: &str) -> bool {
 
 /// The disk of a member, after a long life.
 fn member(seed: u64) -> Option<(World, SimDisk, Epochs)> {
-    let mut world = World::new(seed, Defects::default());
+    let mut world = World::new(seed, InjectedBug::default());
     world.run();
     let epochs = Epochs { ensemble: 7, standing: Standing::Member, ..world.model.epochs };
     if epochs.accepted.0 == 0 || world.model.now.entries.is_empty() {
         return None;
     }
     let disk = world.disk.copy();
-    epochs::save(&disk, epochs, Defects::default()).unwrap();
+    epochs::save(&disk, epochs, InjectedBug::default()).unwrap();
     Some((world, disk, epochs))
 }
 
-/// Damages one batch of transactions. Returns `None` if that does not matter; otherwise the reported damage, if it can
+/// Damages one batch of transactions. Returns `None` if that does not matter; otherwise the reported corruption, if it can
 /// be given up alone.
-fn damage_a_batch(world: &mut World, disk: &SimDisk) -> Option<Option<Damage>> {
+fn damage_a_batch(world: &mut World, disk: &SimDisk) -> Option<Option<CorruptRange>> {
     let segments: Vec<String> = disk.names().into_iter().filter(|n| segment_sequence(n).is_some()).collect();
     let placed: Vec<_> = segments.iter().flat_map(|n| batches(disk, n).into_iter().map(move |b| (n, b))).collect();
     let frames: Vec<_> = placed.into_iter().filter(|(_, b)| b.header.kind == BatchKind::Frames).collect();
@@ -280,8 +280,8 @@ fn damage_a_batch(world: &mut World, disk: &SimDisk) -> Option<Option<Damage>> {
     }
     let mut recovery = world.open(disk).ok()?;
     let error = recovery.replay(&mut world::State::default()).err()?;
-    assert!(error.is_damage(), "{error}");
-    let Some(damage) = recovery.damage().cloned() else { return Some(None) };
+    assert!(error.is_corruption(), "{error}");
+    let Some(damage) = recovery.corrupt_range().cloned() else { return Some(None) };
     assert!(damage.good_through <= batch.header.prev, "{damage:?}, but {:?} is hit", batch.header);
     if let Some((after, through)) = damage.good_again {
         assert!(damage.good_through <= after && after < through, "{damage:?}");
@@ -309,14 +309,14 @@ impl World {
                 state.entries.len()
             }
             Err(e) => {
-                assert!(e.is_damage() && !done, "{e}");
+                assert!(e.is_corruption() && !done, "{e}");
                 self.note("crash: still reported");
                 0
             }
         }
     }
 
-    fn give_up(&mut self, disk: &SimDisk, before: Epochs, damage: &Damage) {
+    fn give_up(&mut self, disk: &SimDisk, before: Epochs, damage: &CorruptRange) {
         let good = self.model.now.through(damage.good_through);
         for step in 0.. {
             let trial = disk.copy();
@@ -347,12 +347,12 @@ impl World {
         }
     }
 
-    /// Gives up damage that is still reported after a crash, as before. It may have become less: a sector that could
+    /// Gives up corruption that is still reported after a crash, as before. It may have become less: a sector that could
     /// not be read can be read again when zeros in it were written over with zeros.
-    fn give_up_again(&self, disk: &SimDisk, damage: &Damage) {
+    fn give_up_again(&self, disk: &SimDisk, damage: &CorruptRange) {
         let mut recovery = self.open(disk).expect("no gap is left");
         recovery.replay(&mut world::State::default()).expect_err("it was just reported");
-        let good_through = recovery.damage().expect("of the log").good_through;
+        let good_through = recovery.corrupt_range().expect("of the log").good_through;
         assert!(good_through >= damage.good_through);
         recovery.discard_after(good_through).expect("as before");
         let (_, state, _) = self.read(disk).expect("then the start succeeds");
@@ -365,7 +365,7 @@ impl World {
             let intact = epochs::load(&trial).is_ok_and(|e| e.is_some());
             let stored = trial.names().into_iter().filter(|n| is_stored(n)).count() - usize::from(intact);
             trial.crash_after(step);
-            let result = start_over(&Dirs::one(Arc::new(trial.clone())), Defects::default());
+            let result = start_over(&Dirs::one(Arc::new(trial.clone())), InjectedBug::default());
             let style = self.rng.pick(&CrashStyle::ALL);
             trial.power_loss(style);
             let aside = trial.names().into_iter().filter(|n| n.ends_with(".damaged")).count();
@@ -381,7 +381,7 @@ impl World {
     }
 }
 
-fn add(seen: &mut Sometimes, counts: Sometimes) {
+fn add(seen: &mut Coverage, counts: Coverage) {
     for (what, n) in counts {
         *seen.entry(what).or_default() += n;
     }
@@ -389,7 +389,7 @@ fn add(seen: &mut Sometimes, counts: Sometimes) {
 
 #[test]
 fn what_is_damaged_is_given_up_without_ever_voting_on_it() {
-    let mut seen = Sometimes::new();
+    let mut seen = Coverage::new();
     for seed in 0..SEEDS {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };
         match damage_a_batch(&mut world, &disk) {
@@ -406,7 +406,7 @@ fn what_is_damaged_is_given_up_without_ever_voting_on_it() {
 
 #[test]
 fn a_server_that_has_lost_its_files_starts_over_as_no_member() {
-    let mut seen = Sometimes::new();
+    let mut seen = Coverage::new();
     for seed in 0..SEEDS {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };
         let lost = |which: &dyn Fn(&str) -> bool| {
@@ -424,7 +424,7 @@ fn a_server_that_has_lost_its_files_starts_over_as_no_member() {
             _ => lost(&|n| n != EPOCHS),
         }
         let error = world.open(&disk).map(drop).expect_err("something is missing");
-        assert!(error.is_damage(), "{error}");
+        assert!(error.is_corruption(), "{error}");
         world.start_over(&disk, epochs);
         add(&mut seen, world.seen);
     }
@@ -445,15 +445,15 @@ fn starting_over_brings_nothing_back() {
 }
 
 /// The log and the data are copied one after the other, or the newest log files are removed, or the epoch record is
-/// damaged: everything else is there, and a start goes on with it, whenever the power fails.
+/// corrupt: everything else is there, and a start goes on with it, whenever the power fails.
 #[test]
 fn a_start_goes_on_with_what_is_there() {
-    let mut seen = Sometimes::new();
+    let mut seen = Coverage::new();
     for seed in 0..SEEDS {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };
         let is_alone = seed % 3 == 0;
         let epochs = Epochs { shared: !is_alone, ..epochs };
-        epochs::save(&disk, epochs, Defects::default()).unwrap();
+        epochs::save(&disk, epochs, InjectedBug::default()).unwrap();
         // The copy of the record has reached the disk meanwhile.
         disk.open("epochs.copy").and_then(|copy| copy.sync_data()).and_then(|()| disk.sync_dir()).unwrap();
         let segments: Vec<String> = disk.names().into_iter().filter(|n| segment_sequence(n).is_some()).collect();
@@ -526,14 +526,14 @@ fn a_server_that_stands_alone_gives_nothing_up() {
     for seed in 0..50 {
         let Some((mut world, disk, epochs)) = member(seed) else { continue };
         let alone = Epochs { ensemble: 0, standing: Standing::Joining, ..epochs };
-        epochs::save(&disk, alone, Defects::default()).unwrap();
+        epochs::save(&disk, alone, InjectedBug::default()).unwrap();
         let Some(Some(damage)) = damage_a_batch(&mut world, &disk) else { continue };
         let names = disk.names();
         let mut recovery = world.open(&disk).unwrap();
         recovery.replay(&mut world::State::default()).unwrap_err();
         let result = recovery.discard_after(damage.good_through);
         assert!(matches!(result, Err(OpenError::Refused(_))), "{result:?}");
-        let result = start_over(&Dirs::one(Arc::new(disk.clone())), Defects::default());
+        let result = start_over(&Dirs::one(Arc::new(disk.clone())), InjectedBug::default());
         assert!(matches!(result, Err(OpenError::Refused(_))), "{result:?}");
         assert_eq!(disk.names(), names);
         refused += 1;
@@ -546,21 +546,21 @@ fn a_server_that_stands_alone_gives_nothing_up() {
 /// Batches in flight, with the committed transaction that each must state. The model computes it, and does not read it
 /// from the batch.
 #[derive(Default, Debug)]
-struct Stating {
-    batches: Vec<Placed>,
+struct ExpectedWatermarks {
+    batches: Vec<PendingBatch>,
     /// The newest batch: its number, the committed transaction that it states, and whether it is a seal.
     newest: (u64, Zxid, bool),
 }
 
 #[derive(Debug)]
-struct Placed {
+struct PendingBatch {
     sequence: u64,
     committed: Zxid,
     /// The last frame, if there is one: that it is acknowledged tells the same of the batch.
     last: Option<Zxid>,
 }
 
-impl Stating {
+impl ExpectedWatermarks {
     fn clear(&mut self) {
         self.batches.clear();
     }
@@ -602,12 +602,12 @@ impl World {
     }
 
     /// Tells the log the newest committed transaction, as its server does in each turn.
-    fn tell(&self, life: &mut Life) {
+    fn tell(&self, life: &mut Incarnation) {
         life.log.committed(self.told());
     }
 
     /// Notes the batches that were given to the device in the last turn.
-    fn placed(&mut self, life: &mut Life) {
+    fn placed(&mut self, life: &mut Incarnation) {
         let told = self.told();
         for waiting in life.device.waiting() {
             let Waiting::Write { header, .. } = waiting else { continue };
@@ -625,12 +625,12 @@ impl World {
                 self.note("watermark alone");
             }
             let last = (header.kind == BatchKind::Frames).then_some(header.last);
-            life.stating.batches.push(Placed { sequence: header.sequence, committed, last });
+            life.stating.batches.push(PendingBatch { sequence: header.sequence, committed, last });
         }
     }
 
     /// Checks that after a clean end everything is durable, and that the log says what is committed.
-    fn check_end(&self, life: &Life) {
+    fn check_end(&self, life: &Incarnation) {
         let now = &self.model.now;
         assert_eq!(now.stable, now.entries.len(), "all is durable after a clean end");
         // A seal is not waited for when the segment is full to the last block and the next one is not there yet.

@@ -1,4 +1,4 @@
-//! Questions that one server's console asks the others: about the connections that they have, and the watches.
+//! Queries that one server's console asks the others: about the connections that they have, and the watches.
 
 use super::sessions::{self, Connected, SessionOrder, SessionQuery};
 use crate::executor::{Executors, ServerContext};
@@ -19,34 +19,34 @@ const NAME_BYTES: usize = 32 << 10;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
-pub(crate) struct Question {
+pub(crate) struct PeerQuery {
     pub(super) number: u64,
-    wanted: Wanted,
-    /// Refines [`Wanted::Connected`]. Earlier releases ignore an unknown field, but would not answer an unknown variant.
+    wanted: QueryKind,
+    /// Refines [`QueryKind::Connected`]. Earlier releases ignore an unknown field, but would not answer an unknown variant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sessions: Option<SessionQuery>,
 }
 
-impl Question {
-    pub(super) fn new(number: u64, wanted: Wanted) -> Question {
+impl PeerQuery {
+    pub(super) fn new(number: u64, wanted: QueryKind) -> PeerQuery {
         match wanted {
-            Wanted::Sessions(query) => {
-                Question { number, wanted: Wanted::Connected(query.text.clone()), sessions: Some(query) }
+            QueryKind::Sessions(query) => {
+                PeerQuery { number, wanted: QueryKind::Connected(query.text.clone()), sessions: Some(query) }
             }
-            wanted => Question { number, wanted, sessions: None },
+            wanted => PeerQuery { number, wanted, sessions: None },
         }
     }
 
-    pub(super) fn wanted(&self) -> Wanted {
-        self.sessions.clone().map_or_else(|| self.wanted.clone(), Wanted::Sessions)
+    pub(super) fn wanted(&self) -> QueryKind {
+        self.sessions.clone().map_or_else(|| self.wanted.clone(), QueryKind::Sessions)
     }
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]
-pub(crate) enum Wanted {
+pub(crate) enum QueryKind {
     /// Connected sessions whose number or address contains this text.
     Connected(String),
-    /// The first connected sessions in an order. [`Question::new`] gives it a form that all releases understand.
+    /// The first connected sessions in an order. [`PeerQuery::new`] gives it a form that all releases understand.
     #[serde(skip)]
     Sessions(SessionQuery),
     /// Paths that this session watches.
@@ -57,10 +57,10 @@ pub(crate) enum Wanted {
     Requests { sees_all: bool },
 }
 
-/// Answer of one server. A kind of question fills some of the fields.
+/// Answer of one server. A kind of query fills some of the fields.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Default)]
 #[serde(default)]
-pub(crate) struct Answer {
+pub(crate) struct PeerResponse {
     pub(super) number: u64,
     /// Number of all connected sessions.
     pub(crate) connected: usize,
@@ -77,32 +77,32 @@ pub(crate) struct Answer {
     /// Fields of the busiest paths, and of slow requests, as the admin commands have them.
     pub(crate) hot: Vec<Value>,
     pub(crate) slow: Vec<Value>,
-    /// Last changes, the newest first; `None` without an audit log, or if the visitor may not know them.
+    /// Last changes, the newest first; `None` without an audit log, or if the user may not know them.
     pub(crate) changes: Option<Vec<Value>>,
 }
 
-/// Answers a question for this server; `None` if an executor does not answer.
-pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Wanted) -> Option<Answer> {
+/// Answers a query for this server; `None` if an executor does not answer.
+pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &QueryKind) -> Option<PeerResponse> {
     match wanted {
-        Wanted::Sessions(query) => sessions::connected(executors, query),
-        Wanted::Connected(text) => {
+        QueryKind::Sessions(query) => sessions::connected(executors, query),
+        QueryKind::Connected(text) => {
             let by_id = SessionQuery { text: text.clone(), ..SessionQuery::default() };
             let by_time = SessionQuery { order: SessionOrder::Time, descending: true, ..by_id.clone() };
             let busiest = sessions::connected(executors, &by_time)?.sessions;
-            Some(Answer { busiest, ..sessions::connected(executors, &by_id)? })
+            Some(PeerResponse { busiest, ..sessions::connected(executors, &by_id)? })
         }
-        Wanted::WatchesOf(session) => {
+        QueryKind::WatchesOf(session) => {
             let paths = executors.reader("console: session", TIMEOUT).watches_of(SessionId::parse(session)?, MOST)?;
-            Some(Answer { names: shortened(paths.into_iter()), ..Answer::default() })
+            Some(PeerResponse { names: shortened(paths.into_iter()), ..PeerResponse::default() })
         }
-        Wanted::WatchersOf(path) => {
+        QueryKind::WatchersOf(path) => {
             let path = path.clone();
             let reader = executors.reader("console: znode", TIMEOUT);
             let watchers = reader.read_each(move |frontend, _| frontend.some_watchers(&path, MOST))?;
             let names = shortened(watchers.into_iter().flatten().map(|session| session.to_string()));
-            Some(Answer { names, ..Answer::default() })
+            Some(PeerResponse { names, ..PeerResponse::default() })
         }
-        Wanted::Requests { sees_all } => {
+        QueryKind::Requests { sees_all } => {
             let viewer = if *sees_all { Viewer::Everything } else { Viewer::anonymous(status) };
             let server =
                 status.collect(&viewer, executors, Needs { paths: true, ..Needs::default() }, None, TIMEOUT)?;
@@ -110,13 +110,13 @@ pub(crate) fn answer(status: &ServerContext, executors: &Executors, wanted: &Wan
             let refused = refused.map(|n| format!("{n} connections closed: maxClientCnxns or maxCnxns reached"));
             let others = limit_lines(&LimitCounts::default(), &server.measures.limits);
             let audit = status.audit.as_ref().filter(|_| *sees_all);
-            Some(Answer {
+            Some(PeerResponse {
                 names: refused.into_iter().chain(others).collect(),
                 clients: server.clients.busiest_clients.clone(),
                 hot: limited(json::hot(&server)),
                 slow: limited(json::slow(&server)),
                 changes: audit.map(|audit| limited(audit.last().into_iter().rev())),
-                ..Answer::default()
+                ..PeerResponse::default()
             })
         }
     }
@@ -149,7 +149,7 @@ mod tests {
     fn an_answer_of_a_server_that_counts_no_server_time_is_read() {
         let old = r#"{"number":1,"connected":1,"sessions":[{"id":"0x1","address":"10.0.0.1:7","secure":false,
             "timeoutMs":4000,"silentMs":1,"received":2,"waiting":0}],"names":[],"hot":[],"slow":[],"changes":null}"#;
-        let answer: Answer = serde_json::from_str(old).unwrap();
+        let answer: PeerResponse = serde_json::from_str(old).unwrap();
         assert_eq!((answer.sessions[0].server_time_us, answer.busiest.len(), answer.clients.len()), (None, 0, 0));
     }
 
@@ -170,10 +170,13 @@ mod tests {
             user: None,
         };
         let named = Connected { user: Some("\0".repeat(sessions::USER_BYTES)), ..session.clone() };
-        let answer = Answer { sessions: vec![named; MOST], ..Answer::default() };
+        let answer = PeerResponse { sessions: vec![named; MOST], ..PeerResponse::default() };
         assert!(serde_json::to_vec(&answer).unwrap().len() < crate::reports::MAX_BYTES);
-        let answer =
-            Answer { sessions: vec![session.clone(); MOST], busiest: vec![session; MOST], ..Answer::default() };
+        let answer = PeerResponse {
+            sessions: vec![session.clone(); MOST],
+            busiest: vec![session; MOST],
+            ..PeerResponse::default()
+        };
         assert!(serde_json::to_vec(&answer).unwrap().len() < crate::reports::MAX_BYTES);
     }
 
@@ -188,11 +191,11 @@ mod tests {
             wanted: EarlierWanted,
         }
         let query = SessionQuery { text: "10.0".to_owned(), order: SessionOrder::Watches, ..SessionQuery::default() };
-        let sent = serde_json::to_string(&Question::new(1, Wanted::Sessions(query.clone()))).unwrap();
+        let sent = serde_json::to_string(&PeerQuery::new(1, QueryKind::Sessions(query.clone()))).unwrap();
         assert_eq!(serde_json::from_str::<Earlier>(&sent).unwrap().wanted, EarlierWanted::Connected("10.0".to_owned()));
-        assert_eq!(serde_json::from_str::<Question>(&sent).unwrap().wanted(), Wanted::Sessions(query));
-        let received: Question = serde_json::from_str(r#"{"number":1,"wanted":{"Connected":"a"}}"#).unwrap();
-        assert_eq!(received.wanted(), Wanted::Connected("a".to_owned()));
+        assert_eq!(serde_json::from_str::<PeerQuery>(&sent).unwrap().wanted(), QueryKind::Sessions(query));
+        let received: PeerQuery = serde_json::from_str(r#"{"number":1,"wanted":{"Connected":"a"}}"#).unwrap();
+        assert_eq!(received.wanted(), QueryKind::Connected("a".to_owned()));
     }
 
     #[test]

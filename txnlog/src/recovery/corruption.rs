@@ -1,4 +1,4 @@
-//! Damage that an ensemble can make good: finds the damaged part, and gives it up so that peers can send it again.
+//! Corruption that an ensemble can repair: finds the corrupt part, and discards it so that peers can send it again.
 //!
 //! A server that gives up what it may have acknowledged must not vote before an established leader has brought it up
 //! to date: a majority that counts on it may already have forgotten a committed transaction. So the epoch record says
@@ -6,7 +6,8 @@
 //! asks for it.
 
 use super::scan::{Expected, Found, Scanner, Segment};
-use super::{Dirs, Outcome, Recovery, damage};
+use super::{Dirs, Outcome, Recovery};
+use crate::bug::{Bug, InjectedBug};
 use crate::config::LogConfig;
 use crate::disk::{Disk, Entry};
 use crate::epochs::{self, EPOCHS, Epochs};
@@ -15,7 +16,6 @@ use crate::format::{
     BATCH_HEADER, BLOCK, BatchHeader, BatchKind, SegmentHeader, seed, segment_name, segment_sequence, zeros,
 };
 use crate::inventory;
-use crate::planted::{Defects, Planted};
 use crate::segment::{self, sync_dir, sync_file, write_zeros};
 use crate::snapshot::{self, snapshot_zxid, task};
 use crate::writer::{Chain, CurrentSegment, FirstBatch, PrepareOp, SegmentStart, Tail};
@@ -23,13 +23,16 @@ use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, Zxid};
 use std::collections::{BTreeSet, VecDeque};
 
-/// Damage in the middle of the log.
+/// Operators name this target in `logging.level`, so it does not follow the name of the module.
+const LOG_TARGET: &str = "ringkeeper_txnlog::recovery::damage";
+
+/// Corruption in the middle of the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Damage {
+pub struct CorruptRange {
     pub corruption: Corruption,
     /// Everything through this transaction is intact.
     pub good_through: Zxid,
-    /// The first transactions behind the damage that are intact: those after the first zxid, through the second.
+    /// The first transactions behind the corruption that are intact: those after the first zxid, through the second.
     pub good_again: Option<(Zxid, Zxid)>,
     /// Index of the segment, and the place in it up to which everything is intact.
     at: (usize, Expected),
@@ -37,22 +40,22 @@ pub struct Damage {
 
 impl Recovery {
     /// Returns the corruption that [`replay`](Recovery::replay) has found, if it is in the middle of the log. The
-    /// transactions after [`Damage::good_through`] are damaged.
-    pub fn damage(&self) -> Option<&Damage> {
-        self.damage.as_ref()
+    /// transactions after [`CorruptRange::good_through`] are corrupt.
+    pub fn corrupt_range(&self) -> Option<&CorruptRange> {
+        self.corrupt_range.as_ref()
     }
 
-    pub(super) fn assess(&self, corruption: Corruption, at: (usize, Expected)) -> Damage {
+    pub(super) fn assess(&self, corruption: Corruption, at: (usize, Expected)) -> CorruptRange {
         let (index, expected) = at;
         let good_through = expected.last.min(self.limit(index));
-        Damage { corruption, good_through, good_again: self.good_again(index, expected), at }
+        CorruptRange { corruption, good_through, good_again: self.good_again(index, expected), at }
     }
 
-    /// The first unbroken run of transactions behind the damage.
+    /// The first unbroken run of transactions behind the corruption.
     fn good_again(&self, index: usize, expected: Expected) -> Option<(Zxid, Zxid)> {
         let mut offset = expected.offset + BLOCK as u64;
         for segment in &self.segments[index..] {
-            let mut scanner = Scanner::new(segment, self.log_config.defects);
+            let mut scanner = Scanner::new(segment, self.log_config.bug);
             while let Some(header) = scanner.next_header(&mut offset) {
                 let mut run = Expected { offset, sequence: header.sequence, last: header.prev };
                 while let Found::Batch(header, _) = scanner.read(run) {
@@ -69,52 +72,51 @@ impl Recovery {
         None
     }
 
-    /// Gives up everything after `good_through`, which must be what [`damage`](Self::damage) says, so that the start
-    /// can go on with the part before it. The server is no member of its ensemble afterwards, which is durable before
-    /// anything is cut. Snapshots of later transactions and whole segments are put aside as `*.damaged`; the rest of
-    /// the segment that is damaged is overwritten. Then open the directories again: either this has succeeded, or the
-    /// damage is still reported, or at least the server is no member.
+    /// Discards everything after `good_through`, which must be that of the [corrupt range](Self::corrupt_range), so
+    /// that the start can continue with the part before it. The server is no member of its ensemble afterwards, which
+    /// is durable before anything is truncated. Snapshots of later transactions and whole segments are moved aside as
+    /// `*.damaged`; the rest of the corrupt segment is overwritten. Then open the directories again: either this has
+    /// succeeded, or the corruption is still reported, or at least the server is no member.
     ///
     /// # Errors
-    /// [`OpenError::Refused`], with nothing changed, if there is no such damage, if the server belongs to no ensemble,
-    /// or if the part before the damage is not enough to start from: then only [`start_over`] remains. Or the disk's.
+    /// [`OpenError::Refused`], with nothing changed, if there is no such corruption, if the server belongs to no ensemble,
+    /// or if the part before the corruption is not enough to start from: then only [`start_over`] remains. Or the disk's.
     pub fn discard_after(self, good_through: Zxid) -> Result<Epochs, OpenError> {
-        let Some(damage) = self.damage.clone().filter(|d| d.good_through == good_through) else {
+        let Some(range) = self.corrupt_range.clone().filter(|d| d.good_through == good_through) else {
             return Err(OpenError::Refused(format!("no known corruption begins after {good_through}")));
         };
         let epochs = self.epochs();
         if epochs.ensemble == 0 && !epochs.has_lost_data() {
             return Err(OpenError::Refused("a standalone server has no peer from which to fetch the lost data".into()));
         }
-        self.check_that_a_start_is_left(&damage)?;
-        let again =
-            damage.good_again.map_or("nothing".into(), |(after, through)| format!("after {after} to {through}"));
-        tracing::error!(
-            file = damage.corruption.file, offset = damage.corruption.offset, damage = %damage.corruption,
+        self.check_that_a_start_is_left(&range)?;
+        let again = range.good_again.map_or("nothing".into(), |(after, through)| format!("after {after} to {through}"));
+        tracing::error!(target: LOG_TARGET,
+            file = range.corruption.file, offset = range.corruption.offset, damage = %range.corruption,
             %good_through, intact_behind = again,
             "the transaction log is corrupt: discarding everything after the last valid transaction, to fetch it \
              again from the other servers"
         );
         let epochs = Epochs { standing: Standing::LostData, ..epochs };
-        let (data, defects) = (&*self.dirs.data, self.log_config.defects);
+        let (data, bug) = (&*self.dirs.data, self.log_config.bug);
         if self.epochs().is_member() {
             forget_former(&self.dirs)?;
         }
-        epochs::save(data, epochs, defects).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
-        self.cut(&damage)?;
+        epochs::save(data, epochs, bug).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
+        self.cut(&range)?;
         Ok(epochs)
     }
 
     /// There must be a state that the part of the log that stays continues.
-    fn check_that_a_start_is_left(&self, damage: &Damage) -> Result<(), OpenError> {
-        let (index, expected) = damage.at;
+    fn check_that_a_start_is_left(&self, range: &CorruptRange) -> Result<(), OpenError> {
+        let (index, expected) = range.at;
         let too_little = |why: String| Err(OpenError::Refused(format!("{why}: this server must discard all its data")));
         if expected.last > self.limit(index) {
             return too_little(
                 "the truncation marker that ends the history before the corruption would be lost".into(),
             );
         }
-        // A segment that is damaged from its first batch on becomes blank.
+        // A segment that is corrupt from its first batch on becomes blank.
         let kept = if expected.offset == BLOCK as u64 { index } else { index + 1 };
         let begins = |base: Zxid| {
             let usable = self.segments.iter().take(kept).skip(self.restart_index());
@@ -122,53 +124,53 @@ impl Recovery {
         };
         let data = &*self.dirs.data;
         let intact = self.snapshots.iter().rev().any(|c| {
-            let fits = !c.void && c.reader.is_ok() && c.zxid <= damage.good_through && begins(c.zxid);
+            let fits = !c.void && c.reader.is_ok() && c.zxid <= range.good_through && begins(c.zxid);
             fits && snapshot::verify(data, &c.name).is_ok()
         });
         if intact || begins(Zxid::ZERO) {
             return Ok(());
         }
-        too_little(format!("neither a snapshot nor the log reaches back to {}", damage.good_through))
+        too_little(format!("neither a snapshot nor the log reaches back to {}", range.good_through))
     }
 
-    /// Removes the snapshots that build on the damaged part, then that part, then the segments behind it: as long as
+    /// Removes the snapshots that build on the corrupt part, then that part, then the segments behind it: as long as
     /// any of those is left, it shows that something is missing.
-    fn cut(&self, damage: &Damage) -> Result<(), OpenError> {
-        let (index, expected) = damage.at;
+    fn cut(&self, range: &CorruptRange) -> Result<(), OpenError> {
+        let (index, expected) = range.at;
         let Dirs { log, data } = &self.dirs;
-        let defects = self.log_config.defects;
+        let bug = self.log_config.bug;
         inventory::forget(&**data)?;
-        let after = self.snapshots.iter().filter(|c| c.void || c.zxid > damage.good_through);
-        put_aside(&**data, after.map(|c| &*c.name), defects)?;
+        let after = self.snapshots.iter().filter(|c| c.void || c.zxid > range.good_through);
+        put_aside(&**data, after.map(|c| &*c.name), bug)?;
         let segment = &self.segments[index];
         let wiped = write_zeros(&*segment.file, expected.offset, segment.header.len, &mut |_| {});
-        let wiped = wiped.and_then(|()| sync_file(&*segment.file, defects));
+        let wiped = wiped.and_then(|()| sync_file(&*segment.file, bug));
         wiped.attempt(|| format!("wiping {} from offset {}", log.describe(&segment.name), expected.offset))?;
         for segment in self.segments[index + 1..].iter().rev() {
             // Each durably before the next, so that no gap can be left.
-            put_aside(&**log, [&*segment.name], defects)?;
+            put_aside(&**log, [&*segment.name], bug)?;
         }
         Ok(())
     }
 }
 
-/// Starts over as a server that has nothing: segments, snapshots and a damaged epoch record are put aside as
+/// Starts over as a server that has nothing: segments, snapshots and a corrupt epoch record are put aside as
 /// `*.damaged`. It is no member of its ensemble afterwards and has lapsed, but an intact record keeps what it has
 /// promised. For a server of an ensemble whose [`Recovery`] has failed with an error that
-/// [is damage](OpenError::is_damage), and only when the caller has decided so. Then open the directories again.
-/// Interrupted anywhere, it leaves directories in which the damage is still reported, or which are not those of a
+/// [is corruption](OpenError::is_corruption), and only when the caller has decided so. Then open the directories again.
+/// Interrupted anywhere, it leaves directories in which the corruption is still reported, or which are not those of a
 /// member.
 ///
 /// # Errors
 /// [`OpenError::Refused`], with nothing changed, if an intact record says that the server is standalone: no peer could
 /// give it its data back. Or the disk's.
-pub fn start_over(dirs: &Dirs, defects: Defects) -> Result<Epochs, OpenError> {
+pub fn start_over(dirs: &Dirs, bug: InjectedBug) -> Result<Epochs, OpenError> {
     let Dirs { log, data } = dirs;
     let before = match epochs::load(&**data) {
         Ok(epochs) => epochs,
         Err(OpenError::Corrupt(corruption)) => {
-            tracing::error!(%corruption, "the epoch record is corrupt: moving it aside");
-            put_aside(&**data, [EPOCHS], defects)?;
+            tracing::error!(target: LOG_TARGET, %corruption, "the epoch record is corrupt: moving it aside");
+            put_aside(&**data, [EPOCHS], bug)?;
             epochs::load_copy(&**data)
         }
         Err(e) => return Err(e),
@@ -182,11 +184,11 @@ pub fn start_over(dirs: &Dirs, defects: Defects) -> Result<Epochs, OpenError> {
         forget_former(dirs)?;
     }
     let epochs = Epochs { current: Epoch(0), standing: Standing::LostData, ..before };
-    epochs::save(&**data, epochs, defects).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
+    epochs::save(&**data, epochs, bug).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
     inventory::forget(&**data)?;
-    put_all_aside(&**data, |name| snapshot_zxid(name).is_some(), defects)?;
-    put_all_aside(&**log, |name| segment_sequence(name).is_some(), defects)?;
-    tracing::error!(
+    put_all_aside(&**data, |name| snapshot_zxid(name).is_some(), bug)?;
+    put_all_aside(&**log, |name| segment_sequence(name).is_some(), bug)?;
+    tracing::error!(target: LOG_TARGET,
         accepted = epochs.accepted.0,
         "this server starts again without data, and is no longer a member of its ensemble"
     );
@@ -195,10 +197,10 @@ pub fn start_over(dirs: &Dirs, defects: Defects) -> Result<Epochs, OpenError> {
 
 /// Puts files aside from the first one on, each durably before the next: the files that a crash leaves then never pass
 /// for a whole log, and a mark that ends a part of the history does not go before that part.
-fn put_all_aside(disk: &dyn Disk, which: impl Fn(&str) -> bool, defects: Defects) -> Result<(), OpenError> {
+fn put_all_aside(disk: &dyn Disk, which: impl Fn(&str) -> bool, bug: InjectedBug) -> Result<(), OpenError> {
     let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
     for entry in entries.iter().filter(|e| which(&e.name)) {
-        put_aside(disk, [&*entry.name], defects)?;
+        put_aside(disk, [&*entry.name], bug)?;
     }
     Ok(())
 }
@@ -221,7 +223,7 @@ fn forget_former(dirs: &Dirs) -> Result<(), OpenError> {
 pub(super) fn put_aside<'n>(
     disk: &dyn Disk,
     names: impl IntoIterator<Item = &'n str>,
-    defects: Defects,
+    bug: InjectedBug,
 ) -> Result<(), OpenError> {
     let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
     let taken: BTreeSet<String> = entries.into_iter().map(|e| e.name).collect();
@@ -234,12 +236,12 @@ pub(super) fn put_aside<'n>(
             }
             aside = format!("{name}.{n}.damaged");
         }
-        tracing::warn!(file = disk.describe(name), aside, "file moved aside");
+        tracing::warn!(target: LOG_TARGET, file = disk.describe(name), aside, "file moved aside");
         disk.rename(name, &aside).attempt(|| format!("renaming {}", disk.describe(name)))?;
         renamed = true;
     }
     if renamed {
-        sync_dir(disk, defects).attempt(|| format!("syncing {}", disk.describe("")))?;
+        sync_dir(disk, bug).attempt(|| format!("syncing {}", disk.describe("")))?;
     }
     Ok(())
 }
@@ -279,7 +281,7 @@ impl Recovery {
         self.mend_headers()?;
         self.clean_tail(&outcome)?;
         for disk in [&self.dirs.log, &self.dirs.data] {
-            sync_dir(&**disk, self.log_config.defects).attempt(|| format!("syncing {}", disk.describe("")))?;
+            sync_dir(&**disk, self.log_config.bug).attempt(|| format!("syncing {}", disk.describe("")))?;
         }
         let tail = match &outcome.end {
             Some(_) => self.tail(&outcome, blank),
@@ -293,8 +295,8 @@ impl Recovery {
         snapshots.retain(|zxid| !purge.snapshots.contains(zxid));
         if !purge.snapshots.is_empty() && outcome.summary.snapshot == snapshots.last().copied() {
             // The newest one has just been read. Without the part of the log that may go next, those before it would
-            // seem to be the damaged ones when it is damaged.
-            snapshot::task::purge(&*self.dirs.data, &snapshots, self.log_config.defects)?;
+            // seem to be the corrupt ones when it is corrupt.
+            snapshot::task::purge(&*self.dirs.data, &snapshots, self.log_config.bug)?;
         }
         Ok(Repaired { tail, restart_at: outcome.restart_at, snapshots, log_through: purge.log_through })
     }
@@ -310,7 +312,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Removes unfinished files and void snapshots; damaged snapshots are put aside.
+    /// Removes unfinished files and void snapshots; corrupt snapshots are put aside.
     fn remove_remains(&self, outcome: &Outcome) -> Result<(), OpenError> {
         for disk in [&self.dirs.log, &self.dirs.data] {
             let entries = disk.list().attempt(|| format!("listing {}", disk.describe("")))?;
@@ -324,7 +326,7 @@ impl Recovery {
         for candidate in self.snapshots.iter().filter(|c| c.void) {
             data.remove(&candidate.name).attempt(|| format!("removing {}", data.describe(&candidate.name)))?;
         }
-        damage::put_aside(&**data, outcome.damaged.iter().map(|n| &**n), self.log_config.defects)
+        put_aside(&**data, outcome.damaged.iter().map(|n| &**n), self.log_config.bug)
     }
 
     /// Segments behind the end of the log hold no batch that counts. One is kept as the next segment, if it is clean;
@@ -340,7 +342,7 @@ impl Recovery {
         let disk = &*self.dirs.log;
         // From the last one on, so that a crash leaves no gap.
         for segment in self.segments.drain(first_to_go..).rev() {
-            segment::delete(disk, segment.sequence(), self.log_config.defects)
+            segment::delete(disk, segment.sequence(), self.log_config.bug)
                 .attempt(|| format!("removing {}", disk.describe(&segment.name)))?;
         }
         Ok(keep)
@@ -350,7 +352,7 @@ impl Recovery {
     fn mend_headers(&self) -> Result<(), OpenError> {
         for segment in self.segments.iter().filter(|segment| segment.rebuilt) {
             let written = segment.file.write_at(0, &segment.header.encode());
-            let synced = written.and_then(|()| sync_file(&*segment.file, self.log_config.defects));
+            let synced = written.and_then(|()| sync_file(&*segment.file, self.log_config.bug));
             synced.attempt(|| format!("repairing {}", self.dirs.log.describe(&segment.name)))?;
         }
         Ok(())
@@ -361,14 +363,14 @@ impl Recovery {
         let Some((index, expected)) = &outcome.end else { return Ok(()) };
         let segment = &self.segments[*index];
         let attempt = |what: &str| format!("{what} {}", self.dirs.log.describe(&segment.name));
-        if outcome.summary.torn.is_some() && !self.log_config.defects.has(Planted::TailNotWiped) {
+        if outcome.summary.torn.is_some() && !self.log_config.bug.has(Bug::TailNotWiped) {
             write_zeros(&*segment.file, expected.offset, segment.header.len, &mut |_| {})
                 .attempt(|| attempt("wiping"))?;
         }
-        if self.log_config.defects.has(Planted::RecoveredTailNotSynced) {
+        if self.log_config.bug.has(Bug::RecoveredTailNotSynced) {
             return Ok(());
         }
-        sync_file(&*segment.file, self.log_config.defects).attempt(|| attempt("syncing"))
+        sync_file(&*segment.file, self.log_config.bug).attempt(|| attempt("syncing"))
     }
 
     fn tail(&self, outcome: &Outcome, blank: Option<u64>) -> Tail {
@@ -397,19 +399,19 @@ impl Recovery {
         inventory::forget(&*self.dirs.data)?;
         self.entered.clear();
         for segment in self.segments.iter().rev() {
-            segment::delete(disk, segment.sequence(), self.log_config.defects)
+            segment::delete(disk, segment.sequence(), self.log_config.bug)
                 .attempt(|| format!("removing {}", disk.describe(&segment.name)))?;
         }
-        let LogConfig { segment_bytes: len, defects, .. } = self.log_config;
+        let LogConfig { segment_bytes: len, bug, .. } = self.log_config;
         if self.epochs.is_none() {
             // Before the log: a log without a record then means that the record was lost.
             let data = &*self.dirs.data;
-            epochs::save(data, Epochs::default(), defects).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
+            epochs::save(data, Epochs::default(), bug).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
         }
         let sequence = 1;
         let generation = crate::rng::Rng::new(salt ^ 1).next_u64();
         let op = PrepareOp { segment: sequence, generation, len, reuse: None, filled: true, urgent: true };
-        let file = segment::prepare_now(disk, &op, defects)?;
+        let file = segment::prepare_now(disk, &op, bug)?;
         let header = BatchHeader {
             kind: BatchKind::Seal,
             generation,
@@ -424,7 +426,7 @@ impl Recovery {
         };
         let mut block = zeros(BLOCK);
         header.encode(&mut block[..BATCH_HEADER]);
-        let begun = file.write_at(BLOCK as u64, &block).and_then(|()| sync_file(&*file, defects));
+        let begun = file.write_at(BLOCK as u64, &block).and_then(|()| sync_file(&*file, bug));
         begun.attempt(|| format!("writing {}", disk.describe(&segment_name(sequence))))?;
         let segments = [SegmentStart { sequence, len, first: Some(FirstBatch::default()) }].into();
         let header = SegmentHeader { generation, sequence, len };
@@ -444,7 +446,7 @@ mod tests {
         let disk = SimDisk::new(0);
         for _ in 0..3 {
             disk.create("f").unwrap();
-            put_aside(&disk, ["f"], Defects::default()).unwrap();
+            put_aside(&disk, ["f"], InjectedBug::default()).unwrap();
         }
         assert_eq!(disk.names(), ["f.2.damaged", "f.3.damaged", "f.damaged"]);
     }

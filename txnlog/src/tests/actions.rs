@@ -1,6 +1,6 @@
 //! Actions of a server on its log during a life.
 
-use super::world::{End, Entry, Handing, History, Life, World, encode, trace};
+use super::world::{End, Entry, History, Incarnation, SnapshotUpload, World, encode, trace};
 use crate::epochs::Epochs;
 use crate::error::{Corruption, OpenError};
 use crate::format::{BATCH_HEADER, BLOCK, BatchHeader, BatchKind, SegmentHeader, segment_sequence};
@@ -17,7 +17,7 @@ use std::time::Duration;
 const CHUNK: usize = 1_000;
 
 impl World {
-    pub(super) fn append(&mut self, life: &mut Life) {
+    pub(super) fn append(&mut self, life: &mut Incarnation) {
         if self.model.epochs.accepted == Epoch(0) || life.restarting || self.model.installing.is_some() {
             return;
         }
@@ -34,7 +34,7 @@ impl World {
         self.note("append");
     }
 
-    fn append_sizes(&mut self, life: &mut Life, count: u64, size: impl Fn(&mut Rng) -> u64) {
+    fn append_sizes(&mut self, life: &mut Incarnation, count: u64, size: impl Fn(&mut Rng) -> u64) {
         let epoch = self.model.epochs.current;
         let mut buf = FrameBuf::new();
         for _ in 0..count {
@@ -49,7 +49,7 @@ impl World {
     }
 
     /// Fills the disk. Transactions accepted until the log says that there is no more room are still written.
-    pub(super) fn fill_up(&mut self, life: &mut Life) -> Result<(), End> {
+    pub(super) fn fill_up(&mut self, life: &mut Incarnation) -> Result<(), End> {
         if self.rng.percent(50) {
             self.disk.set_capacity(u64::MAX);
             return self.turn(life);
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// All segments that are to be made or removed.
-    fn chores(&mut self, life: &mut Life) -> Result<(), End> {
+    fn chores(&mut self, life: &mut Incarnation) -> Result<(), End> {
         self.turn(life)?;
         let is_chore = |w: &Waiting| matches!(w, Waiting::Prepare { .. } | Waiting::Delete { .. });
         while let Some(index) = life.device.waiting().iter().position(is_chore) {
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    pub(super) fn take_snapshot(&mut self, life: &mut Life) {
+    pub(super) fn take_snapshot(&mut self, life: &mut Incarnation) {
         if life.is_resetting() || self.model.before.is_some() || life.log.snapshot_under_way() {
             return;
         }
@@ -125,11 +125,11 @@ impl World {
             return;
         }
         life.log.begin_snapshot(head, Origin::Local).expect("nothing stands against it");
-        life.making = Some(Handing { bytes: encode(&entries), handed: 0, history: None });
+        life.making = Some(SnapshotUpload { bytes: encode(&entries), handed: 0, history: None });
     }
 
     /// Gives the log more of a snapshot's bytes.
-    pub(super) fn hand_over(&mut self, life: &mut Life) {
+    pub(super) fn hand_over(&mut self, life: &mut Incarnation) {
         if !life.log.snapshot_wants_more() {
             return;
         }
@@ -141,7 +141,7 @@ impl World {
         life.log.snapshot_chunk(buffer, end == handing.bytes.len());
     }
 
-    pub(super) fn save_epochs(&mut self, life: &mut Life) {
+    pub(super) fn save_epochs(&mut self, life: &mut Incarnation) {
         if self.model.saving.is_some() {
             return;
         }
@@ -160,7 +160,7 @@ impl World {
         life.log.save_epochs(epochs);
     }
 
-    pub(super) fn cut_back(&mut self, life: &mut Life) -> Result<(), End> {
+    pub(super) fn cut_back(&mut self, life: &mut Incarnation) -> Result<(), End> {
         let unsettled = self.model.before.is_some() || self.model.installing.is_some();
         if life.is_resetting() || unsettled || self.model.now.entries.is_empty() {
             return Ok(());
@@ -189,7 +189,7 @@ impl World {
     }
 
     /// A snapshot of another history arrives from a leader.
-    pub(super) fn install(&mut self, life: &mut Life) {
+    pub(super) fn install(&mut self, life: &mut Incarnation) {
         if life.is_resetting() || self.model.before.is_some() || life.log.snapshot_under_way() {
             return;
         }
@@ -210,12 +210,12 @@ impl World {
         // Until the log says that it has taken it up, either may be found after a crash.
         self.model.installing = Some(History::settled(entries.clone(), entries.len()));
         life.log.begin_snapshot(head, Origin::Installed).expect("nothing stands against it");
-        life.making = Some(Handing { bytes: encode(&entries), handed: 0, history: Some(entries) });
+        life.making = Some(SnapshotUpload { bytes: encode(&entries), handed: 0, history: Some(entries) });
     }
 
     /// The log counts a new generation: it was cut back, or the installed snapshot is durable under its name, and from
     /// here on nothing else may be found.
-    pub(super) fn restarted(&mut self, life: &mut Life) {
+    pub(super) fn restarted(&mut self, life: &mut Incarnation) {
         let Some(entries) = life.making.take().and_then(|m| m.history) else { return };
         self.note("snapshot installed");
         self.model.installing = None;
@@ -226,48 +226,48 @@ impl World {
     }
 }
 
-// Damage that no crash explains: rot, unreadable sectors, lost files, blocks in the wrong place. Recovery finds
+// Corruption that no crash explains: rot, unreadable sectors, lost files, blocks in the wrong place. Recovery finds
 // everything nevertheless, or says what is wrong. It never drops anything silently.
 
 /// Trials after each seed's lives.
 const TRIALS: u64 = 6;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Placed {
+pub(super) struct BatchLocation {
     pub(super) offset: u64,
     pub(super) header: BatchHeader,
 }
 
-impl Placed {
+impl BatchLocation {
     fn holds(&self, offset: u64) -> bool {
         (self.offset..self.offset + self.header.padded_len()).contains(&offset)
     }
 }
 
 /// The batches of a segment, as they stand.
-pub(super) fn batches(disk: &SimDisk, name: &str) -> Vec<Placed> {
+pub(super) fn batches(disk: &SimDisk, name: &str) -> Vec<BatchLocation> {
     let content = disk.content(name).expect("the segment exists");
     let header = SegmentHeader::parse(&content, name, content.len() as u64).expect("the segment is intact");
     let mut offset = BLOCK as u64;
     let mut found = Vec::new();
     while let Some(block) = content.get(offset as usize..offset as usize + BLOCK) {
         let Ok(header) = BatchHeader::parse(block, header.generation) else { break };
-        found.push(Placed { offset, header });
+        found.push(BatchLocation { offset, header });
         offset += header.padded_len();
     }
     found
 }
 
-/// Damage done to a file, and its place.
+/// Corruption that was injected into a file, and its position.
 #[derive(Debug)]
-struct Damage {
-    what: What,
+struct InjectedCorruption {
+    what: CorruptionKind,
     name: String,
     offset: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum What {
+enum CorruptionKind {
     Flipped,
     Unreadable,
     Lost,
@@ -295,31 +295,31 @@ fn pick_offset(rng: &mut Rng, disk: &SimDisk, name: &str) -> u64 {
     if rng.percent(50) { rng.below(len.min(512)) } else { rng.below(len) }
 }
 
-fn inflict(rng: &mut Rng, disk: &SimDisk) -> Damage {
+fn inflict(rng: &mut Rng, disk: &SimDisk) -> InjectedCorruption {
     let name = pick_name(rng, disk);
     let mut offset = pick_offset(rng, disk, &name);
     let what = match rng.below(10) {
         0..6 => {
             disk.flip(&name, offset, rng.below(8) as u8);
-            What::Flipped
+            CorruptionKind::Flipped
         }
         6 => {
             disk.make_unreadable(&name, offset);
-            What::Unreadable
+            CorruptionKind::Unreadable
         }
         7 => {
             disk.lose_file(&name);
-            What::Lost
+            CorruptionKind::Lost
         }
         _ => {
             let content = disk.content(&name).expect("the file exists");
             let from = offset as usize / BLOCK * BLOCK;
             offset = rng.below(content.len() as u64) / BLOCK as u64 * BLOCK as u64;
             disk.scribble(&name, offset, &content[from..content.len().min(from + BLOCK)]);
-            What::Overwritten
+            CorruptionKind::Overwritten
         }
     };
-    Damage { what, name, offset }
+    InjectedCorruption { what, name, offset }
 }
 
 impl World {
@@ -354,7 +354,7 @@ impl World {
 
     /// The batches at the end of the log that no later one proves to have been durable: rot of these cannot be told
     /// from a torn write. None if a seal closes the log.
-    fn unproven(&self) -> Vec<(String, Placed)> {
+    fn unproven(&self) -> Vec<(String, BatchLocation)> {
         let names = self.disk.names().into_iter().rev().filter(|n| segment_sequence(n).is_some());
         let last = names.map(|n| (n.clone(), batches(&self.disk, &n))).find(|(_, b)| !b.is_empty());
         let Some((name, batches)) = last else { return Vec::new() };
@@ -363,21 +363,21 @@ impl World {
         tail.map(|b| (name.clone(), b)).collect()
     }
 
-    /// Returns true if the recovered entries end before a damaged batch that nothing proves to have existed.
-    fn is_excused(&self, damage: &Damage, found: &[Entry]) -> bool {
-        let Damage { what, name, offset } = damage;
-        if *what == What::Lost {
+    /// Returns true if the recovered entries end before a corrupt batch that nothing proves to have existed.
+    fn is_excused(&self, damage: &InjectedCorruption, found: &[Entry]) -> bool {
+        let InjectedCorruption { what, name, offset } = damage;
+        if *what == CorruptionKind::Lost {
             // A segment that is lost as a whole leaves a gap, unless there was none behind it yet.
             return self.disk.names().iter().rfind(|n| segment_sequence(n).is_some()) == Some(name);
         }
-        let hit = |(segment, batch): &(String, Placed)| segment == name && batch.holds(*offset);
+        let hit = |(segment, batch): &(String, BatchLocation)| segment == name && batch.holds(*offset);
         let Some((_, batch)) = self.unproven().into_iter().find(hit) else { return false };
         found == &self.model.now.entries[..self.model.now.through(batch.header.prev)]
     }
 
     /// A flipped bit in a batch is reported with the batch's place and the transactions that it concerns.
-    fn check_report(&self, damage: &Damage, report: &Corruption) {
-        let Damage { what: What::Flipped, name, offset } = damage else { return };
+    fn check_report(&self, damage: &InjectedCorruption, report: &Corruption) {
+        let InjectedCorruption { what: CorruptionKind::Flipped, name, offset } = damage else { return };
         assert_eq!(&report.file, name, "{damage:?} is reported as {report}");
         if segment_sequence(name).is_none() || *offset < BLOCK as u64 {
             return;
@@ -386,7 +386,7 @@ impl World {
         let hit = placed.iter().find(|b| b.holds(*offset));
         let hit = hit.unwrap_or_else(|| panic!("{damage:?} hits no batch but is reported as {report}"));
         assert_eq!(report.offset, hit.offset, "{damage:?} is reported as {report}");
-        let Placed { header, .. } = hit;
+        let BatchLocation { header, .. } = hit;
         if !matches!(header.kind, BatchKind::Cut | BatchKind::Restart) {
             assert_eq!(report.after.unwrap_or(header.prev), header.prev, "{report}");
         }

@@ -1,9 +1,9 @@
-//! Deliberate defects, to prove that the tests would notice them. In builds without debug assertions, as those of released
+//! Deliberate bugs, to prove that the tests would notice them. In builds without debug assertions, as those of released
 //! programs, asking for one is a call that is always false.
 
-/// One deliberate defect of the durability machinery.
+/// One deliberate bug of the durability machinery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Planted {
+pub enum Bug {
     /// A write is acknowledged when it is done, without a sync.
     AckBeforeSync,
     /// Recovery believes payloads without comparing checksums.
@@ -36,16 +36,16 @@ pub enum Planted {
     WatermarkTooHigh,
 }
 
-/// The deliberate defect that is on: none, in every ordinary build.
+/// The deliberate bug that is on: none, in every ordinary build.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Defects(Option<Planted>);
+pub struct InjectedBug(Option<Bug>);
 
-impl Defects {
-    pub fn planted(bug: Planted) -> Defects {
-        Defects(Some(bug))
+impl InjectedBug {
+    pub fn of(bug: Bug) -> InjectedBug {
+        InjectedBug(Some(bug))
     }
 
-    pub(crate) fn has(self, bug: Planted) -> bool {
+    pub(crate) fn has(self, bug: Bug) -> bool {
         cfg!(any(test, debug_assertions)) && self.0 == Some(bug)
     }
 }

@@ -1,13 +1,13 @@
 //! A server's disk life: appends, snapshots, cuts, crashes at any operation, recovery, again and again. The very
 //! [`Log`] of a server, on a device that does nothing before it is told to.
 
-use super::{Asked, Stating};
+use super::{ExpectedWatermarks, PendingRead};
+use crate::bug::InjectedBug;
 use crate::config::{Durability, LogConfig, SnapshotConfig};
 use crate::epochs::Epochs;
 use crate::error::OpenError;
 use crate::format::{BLOCK, BatchKind};
 use crate::log::{Log, LogEvent};
-use crate::planted::Defects;
 use crate::reader::LogReader;
 use crate::recovery::{Dirs, Rebuild, Recovery, Summary};
 use crate::sim::{CrashStyle, Fault, Rng, SimDevice, SimDisk, Waiting};
@@ -29,7 +29,7 @@ macro_rules! trace {
 pub(super) use trace;
 
 /// Number of times that each rare event happened, over all seeds of a run.
-pub(crate) type Sometimes = BTreeMap<&'static str, u64>;
+pub(crate) type Coverage = BTreeMap<&'static str, u64>;
 
 /// Disk of one seed, and the promises made about it.
 pub(crate) struct World {
@@ -38,10 +38,10 @@ pub(crate) struct World {
     pub(crate) log: LogConfig,
     pub(crate) snapshot: SnapshotConfig,
     pub(crate) model: Model,
-    pub(crate) seen: Sometimes,
+    pub(crate) seen: Coverage,
     pub(crate) traced: bool,
     pub(super) now: Instant,
-    death: Death,
+    death: CrashKind,
     pub(super) faults: bool,
     cuts: bool,
     full: bool,
@@ -55,32 +55,32 @@ pub(crate) enum End {
 }
 
 /// A process between start and end.
-pub(crate) struct Life {
+pub(crate) struct Incarnation {
     pub(crate) log: Log,
     pub(super) device: SimDevice,
     /// The snapshot that is being handed over.
-    pub(super) making: Option<Handing>,
+    pub(super) making: Option<SnapshotUpload>,
     /// The log restarts at an installed snapshot.
     pub(super) restarting: bool,
     /// As of the last turn.
     pub(super) generation: u32,
     /// Reader of the log, and its read in flight.
     pub(super) reader: LogReader,
-    pub(super) asked: Option<Asked>,
+    pub(super) asked: Option<PendingRead>,
     /// The last transaction that it has read.
     pub(super) read: Zxid,
-    pub(super) stating: Stating,
+    pub(super) stating: ExpectedWatermarks,
 }
 
 /// Bytes of a snapshot on their way to the log.
-pub(super) struct Handing {
+pub(super) struct SnapshotUpload {
     pub(super) bytes: Vec<u8>,
     pub(super) handed: usize,
     /// Of an installed one: the history that it brings.
     pub(super) history: Option<Vec<Entry>>,
 }
 
-impl Life {
+impl Incarnation {
     pub(super) fn is_resetting(&self) -> bool {
         self.log.writer().is_resetting()
     }
@@ -88,7 +88,7 @@ impl Life {
 
 impl World {
     /// Settings drawn from the seed: each run has its own mixture.
-    pub(crate) fn new(seed: u64, defects: Defects) -> World {
+    pub(crate) fn new(seed: u64, bug: InjectedBug) -> World {
         let mut rng = Rng::new(seed);
         let r = &mut rng;
         let interval = Durability::Interval(Duration::from_millis(5));
@@ -106,7 +106,7 @@ impl World {
             prepare_rate: 0,
             slow_write: Duration::from_millis(1),
             look_every: None,
-            defects,
+            bug,
         };
         let snapshot = SnapshotConfig {
             purge_interval: std::time::Duration::ZERO,
@@ -115,7 +115,7 @@ impl World {
             block_bytes: r.pick(&[256, 1024, 4096]),
             rate: 0,
             read_ahead: false,
-            defects,
+            bug,
         };
         let disk = SimDisk::new(rng.next_u64());
         let (faults, cuts, full) = (rng.percent(30), rng.percent(30), rng.percent(20));
@@ -125,10 +125,10 @@ impl World {
             log,
             snapshot,
             model: Model::default(),
-            seen: Sometimes::new(),
+            seen: Coverage::new(),
             traced: false,
             now: Instant(1),
-            death: Death::Power,
+            death: CrashKind::Power,
             faults,
             cuts,
             full,
@@ -180,21 +180,21 @@ impl World {
     pub(crate) fn die(&mut self) {
         if self.disk.faults_struck() > 0 {
             // A failed sync loses data that was not stable, as power loss does.
-            self.death = Death::Power;
+            self.death = CrashKind::Power;
         }
         self.disk.heal();
         self.disk.set_capacity(u64::MAX);
         if self.disk.has_crashed() && self.rng.percent(80) || self.rng.percent(50) {
             let style = self.rng.pick(&CrashStyle::ALL);
             self.disk.power_loss(style);
-            self.death = Death::Power;
+            self.death = CrashKind::Power;
         } else {
             self.disk.restart();
         }
     }
 
     /// Recovery, compared with the model.
-    pub(crate) fn start(&mut self) -> Result<Life, OpenError> {
+    pub(crate) fn start(&mut self) -> Result<Incarnation, OpenError> {
         trace!(self, "starting {:?}", self.disk.names());
         let (recovery, state, summary) = self.read(&self.disk)?;
         let epochs = recovery.epochs();
@@ -214,10 +214,10 @@ impl World {
         if let Err(e) = self.model.recovered(state, epochs, self.death) {
             panic!("{e}");
         }
-        self.death = Death::Process;
+        self.death = CrashKind::Process;
         self.now = self.now.plus(Duration::from_millis(1));
-        let (reader, asked, read, stating) = (LogReader::default(), None, Zxid::ZERO, Stating::default());
-        Ok(Life { log, device, making: None, restarting, generation: 0, reader, asked, read, stating })
+        let (reader, asked, read, stating) = (LogReader::default(), None, Zxid::ZERO, ExpectedWatermarks::default());
+        Ok(Incarnation { log, device, making: None, restarting, generation: 0, reader, asked, read, stating })
     }
 
     /// Recovers the data of a disk, without changing it.
@@ -236,7 +236,7 @@ impl World {
         Recovery::open(Dirs::one(Arc::new(disk.clone())), self.log.clone(), self.snapshot.clone())
     }
 
-    fn live(&mut self, life: &mut Life) {
+    fn live(&mut self, life: &mut Incarnation) {
         if self.rng.percent(85) {
             self.disk.crash_after(self.rng.below(500));
         }
@@ -255,7 +255,7 @@ impl World {
         }
     }
 
-    fn action(&mut self, life: &mut Life) -> Result<(), End> {
+    fn action(&mut self, life: &mut Incarnation) -> Result<(), End> {
         match self.rng.below(100) {
             0..25 => self.append(life),
             25..75 => return self.device(life),
@@ -277,7 +277,7 @@ impl World {
         self.turn(life)
     }
 
-    pub(super) fn turn(&mut self, life: &mut Life) -> Result<(), End> {
+    pub(super) fn turn(&mut self, life: &mut Incarnation) -> Result<(), End> {
         let mut events = Vec::new();
         self.tell(life);
         life.log.turn(self.now, &mut events);
@@ -312,7 +312,7 @@ impl World {
         end
     }
 
-    fn acknowledge(&mut self, life: &mut Life) {
+    fn acknowledge(&mut self, life: &mut Incarnation) {
         let now = &mut self.model.now;
         now.acked = now.acked.max(now.through(life.log.durable()));
         now.stable = now.stable.max(now.through(life.log.writer().stable()));
@@ -320,7 +320,7 @@ impl World {
         life.stating.settle(life.log.writer(), now);
     }
 
-    pub(super) fn device(&mut self, life: &mut Life) -> Result<(), End> {
+    pub(super) fn device(&mut self, life: &mut Incarnation) -> Result<(), End> {
         self.turn(life)?;
         for _ in 0..1 + self.rng.below(3) {
             let count = life.device.waiting().len() as u64;
@@ -332,7 +332,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn step(&mut self, life: &mut Life, index: usize) -> Result<(), End> {
+    pub(super) fn step(&mut self, life: &mut Incarnation, index: usize) -> Result<(), End> {
         let what = life.device.waiting()[index].clone();
         trace!(self, "{what:?}");
         let misdirect = self.faults && what == Waiting::Job("snapshot") && self.rng.percent(5);
@@ -369,7 +369,7 @@ impl World {
 
     /// A clean end: everything appended is durable. (A log can be closed without what a full disk has no room for; here there
     /// is room sooner or later.)
-    pub(crate) fn close(&mut self, life: &mut Life) -> Result<(), End> {
+    pub(crate) fn close(&mut self, life: &mut Incarnation) -> Result<(), End> {
         life.log.finish();
         for _ in 0..10_000 {
             self.turn(life)?;
@@ -449,7 +449,7 @@ impl History {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Death {
+pub(crate) enum CrashKind {
     Process,
     Power,
 }
@@ -475,8 +475,8 @@ impl Model {
     }
 
     /// Compares what recovery found, and goes on from there.
-    pub(crate) fn recovered(&mut self, state: State, epochs: Epochs, death: Death) -> Result<(), String> {
-        let power = death == Death::Power;
+    pub(crate) fn recovered(&mut self, state: State, epochs: Epochs, death: CrashKind) -> Result<(), String> {
+        let power = death == CrashKind::Power;
         let fits = |h: &Option<History>| h.as_ref().is_some_and(|h| h.allows(&state, power));
         let installed = self.installing.as_ref().is_some_and(|h| h.allows(&state, true));
         let found = &state.entries;

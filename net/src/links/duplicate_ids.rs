@@ -4,7 +4,7 @@
 
 use crate::links::Links;
 use crate::links::config::Peer;
-use crate::links::identity::{Greeted, Mismatch, Origin};
+use crate::links::identity::{AcceptedPeer, Mismatch, Origin};
 use crate::links::link::Link;
 use ringkeeper_protocol::ids::ServerId;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ impl Links {
     }
 
     /// Checks that the process at the other end of a new connection may have the link of its server ID.
-    pub(crate) fn check_rivals(&self, link: &Link, greeted: &Greeted) -> Result<(), Mismatch> {
+    pub(crate) fn check_duplicate_id(&self, link: &Link, greeted: &AcceptedPeer) -> Result<(), Mismatch> {
         let Some(peer) = self.peer(greeted.peer) else { return Ok(()) };
         let is_listed = peer.is_at_listed_address(link, greeted.port);
         if !is_listed && peer.rejected.get() == Some(greeted.incarnation) {
