@@ -1,9 +1,9 @@
-//! Deliberate bugs, to prove that the tests would notice them. In builds without debug assertions, as those of released
-//! programs, asking for one is a call that is always false.
+//! Bugs that tests inject on purpose, to show that they would detect them. Each is a statement `inject_bug!` in the
+//! function whose rule it breaks. Only this crate's unit tests can inject one.
 
-/// One deliberate bug of the durability machinery.
+/// A mistake that could lose or corrupt stored data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Bug {
+pub(crate) enum Bug {
     /// A write is acknowledged when it is done, without a sync.
     AckBeforeSync,
     /// Recovery believes payloads without comparing checksums.
@@ -36,16 +36,29 @@ pub enum Bug {
     WatermarkTooHigh,
 }
 
-/// The deliberate bug that is on: none, in every ordinary build.
+/// The injected bug, if any.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct InjectedBug(Option<Bug>);
 
 impl InjectedBug {
-    pub fn of(bug: Bug) -> InjectedBug {
+    #[cfg(test)]
+    pub(crate) fn of(bug: Bug) -> InjectedBug {
         InjectedBug(Some(bug))
     }
 
-    pub(crate) fn has(self, bug: Bug) -> bool {
-        cfg!(any(test, debug_assertions)) && self.0 == Some(bug)
+    /// Only for `inject_bug!`: a bug must not be a term of a real condition.
+    pub(crate) fn is(self, bug: Bug) -> bool {
+        cfg!(test) && self.0 == Some(bug)
     }
 }
+
+/// Runs the code after the arrow if this [`Bug`] is injected. It is a statement of its own, so the code around it reads
+/// as it runs in a release.
+macro_rules! inject_bug {
+    ($injected:expr, $bug:ident => $wrong:expr) => {
+        if $injected.is($crate::bug::Bug::$bug) {
+            $wrong;
+        }
+    };
+}
+pub(crate) use inject_bug;

@@ -1,11 +1,11 @@
 //! The epoch record: the epochs that this server has promised to leaders, and the ensemble that it belongs to. It is
 //! replaced as a whole, durably, or not at all.
 
-use crate::bug::{Bug, InjectedBug};
+use crate::bug::InjectedBug;
 use crate::disk::{Disk, is_full};
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BlockBuf, check_head, head_block, u32_at, u64_at, zeros};
-use crate::segment::{sync_dir, sync_file};
+use crate::segment::{sync_before_rename, sync_dir};
 use ringkeeper_protocol::ids::Epoch;
 pub use ringkeeper_protocol::ids::{Epochs, Standing};
 use ringkeeper_protocol::voters::VoterLists;
@@ -141,7 +141,7 @@ fn replace(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug, placing: &mut bool
 fn write_successor(disk: &dyn Disk, epochs: Epochs, bug: InjectedBug) -> io::Result<()> {
     let file = disk.create(EPOCHS_TMP)?;
     file.write_at(0, &encode(epochs))?;
-    if bug.has(Bug::RenameBeforeSync) { Ok(()) } else { sync_file(&*file, bug) }
+    sync_before_rename(&*file, bug)
 }
 
 /// Makes the reserve if there is none, and room for it.

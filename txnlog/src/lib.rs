@@ -19,7 +19,6 @@
 //! `driver`, `disk::fs` and [`background::Threads`] know the operating system.
 
 pub mod background;
-#[doc(hidden)]
 pub mod bug;
 pub mod config;
 pub mod disk;

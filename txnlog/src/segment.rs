@@ -1,7 +1,7 @@
 //! Making, wiping and removing segment files. Each function leaves, if it is interrupted anywhere, a directory that
 //! recovery accepts; `docs/formats.md` lists the states.
 
-use crate::bug::{Bug, InjectedBug};
+use crate::bug::{InjectedBug, inject_bug};
 use crate::disk::{Disk, DiskFile, is_full};
 use crate::error::OpenError;
 use crate::format::{BLOCK, SegmentHeader, segment_name, segment_tmp_name, zeros};
@@ -91,9 +91,7 @@ fn make(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug, pace: &mut dyn FnMut(
     };
     let header = SegmentHeader { generation: op.generation, sequence: op.segment, len: op.len };
     file.write_at(0, &header.encode())?;
-    if !bug.has(Bug::RenameBeforeSync) {
-        sync_file(&*file, bug)?;
-    }
+    sync_before_rename(&*file, bug)?;
     disk.rename(&tmp, &segment_name(op.segment))?;
     sync_dir(disk, bug)?;
     Ok(file)
@@ -122,11 +120,19 @@ pub(crate) fn write_zeros(file: &dyn DiskFile, from: u64, to: u64, pace: &mut dy
 
 pub(crate) fn sync_file(file: &dyn DiskFile, bug: InjectedBug) -> io::Result<()> {
     let result = file.sync_data();
-    if bug.has(Bug::SyncErrorIgnored) { Ok(()) } else { result }
+    inject_bug!(bug, SyncErrorIgnored => return Ok(()));
+    result
+}
+
+/// Syncs a new file. Otherwise a crash could leave its final name with incomplete content.
+pub(crate) fn sync_before_rename(file: &dyn DiskFile, bug: InjectedBug) -> io::Result<()> {
+    inject_bug!(bug, RenameBeforeSync => return Ok(()));
+    sync_file(file, bug)
 }
 
 pub(crate) fn sync_dir(disk: &dyn Disk, bug: InjectedBug) -> io::Result<()> {
-    if bug.has(Bug::DirectoryNotSynced) { Ok(()) } else { disk.sync_dir() }
+    inject_bug!(bug, DirectoryNotSynced => return Ok(()));
+    disk.sync_dir()
 }
 
 /// Time that writing should take: a bound on the rate of background writing. PURE: the caller reads the clock and

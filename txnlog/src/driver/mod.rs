@@ -7,7 +7,7 @@ mod uring;
 pub use sim::{SimDevice, Waiting};
 pub use uring::UringDevice;
 
-use crate::bug::{Bug, InjectedBug};
+use crate::bug::{InjectedBug, inject_bug};
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, FsDisk};
 use crate::epochs::{Epochs, SaveError};
@@ -112,7 +112,8 @@ impl Files {
 
     fn sync(&mut self, segment: u64) -> io::Result<()> {
         let result = self.file(segment).and_then(|file| sync_file(&*file, self.bug));
-        if self.bug.has(Bug::SyncErrorIgnored) { Ok(()) } else { result }
+        inject_bug!(self.bug, SyncErrorIgnored => return Ok(()));
+        result
     }
 
     /// Returns the answer to a write. A write that had no room is repeated as a whole, through a newly opened file,

@@ -7,7 +7,7 @@
 
 use super::scan::{Expected, Found, Scanner, Segment};
 use super::{Dirs, Outcome, Recovery};
-use crate::bug::{Bug, InjectedBug};
+use crate::bug::{InjectedBug, inject_bug};
 use crate::config::LogConfig;
 use crate::disk::{Disk, Entry};
 use crate::epochs::{self, EPOCHS, Epochs};
@@ -363,13 +363,13 @@ impl Recovery {
         let Some((index, expected)) = &outcome.end else { return Ok(()) };
         let segment = &self.segments[*index];
         let attempt = |what: &str| format!("{what} {}", self.dirs.log.describe(&segment.name));
-        if outcome.summary.torn.is_some() && !self.log_config.bug.has(Bug::TailNotWiped) {
+        let mut must_wipe = outcome.summary.torn.is_some();
+        inject_bug!(self.log_config.bug, TailNotWiped => must_wipe = false);
+        if must_wipe {
             write_zeros(&*segment.file, expected.offset, segment.header.len, &mut |_| {})
                 .attempt(|| attempt("wiping"))?;
         }
-        if self.log_config.bug.has(Bug::RecoveredTailNotSynced) {
-            return Ok(());
-        }
+        inject_bug!(self.log_config.bug, RecoveredTailNotSynced => return Ok(()));
         sync_file(&*segment.file, self.log_config.bug).attempt(|| attempt("syncing"))
     }
 

@@ -2,7 +2,7 @@
 
 use super::scan::{self, Expected, Found, Scanner, Segment};
 use super::{BatchFrames, Purpose, Rebuild, Recovery};
-use crate::bug::Bug;
+use crate::bug::inject_bug;
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader, BatchKind};
 use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf};
@@ -161,10 +161,9 @@ impl<'a, S: Rebuild> Run<'a, S> {
                 }
             }
         }
-        let bug = self.recovery.log_config.bug;
-        if evidence.behind == LaterEvidence::Proven && bug.has(Bug::CutAnywhere) {
+        inject_bug!(self.recovery.log_config.bug, CutAnywhere => if evidence.behind == LaterEvidence::Proven {
             evidence.behind = LaterEvidence::Unproven;
-        }
+        });
         evidence
     }
 

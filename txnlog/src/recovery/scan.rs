@@ -2,7 +2,7 @@
 
 use super::run::{LaterEvidence, Slot};
 use super::{Frames, Outcome, Recovery, Summary};
-use crate::bug::{Bug, InjectedBug};
+use crate::bug::{InjectedBug, inject_bug};
 use crate::disk::{Disk, DiskFile, read_exact_at};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{
@@ -179,15 +179,15 @@ impl<'a> Scanner<'a> {
             return Found::Else(Slot::Stray, why);
         }
         let generation = header.generation;
-        let no_checksum = self.bug.has(Bug::NoChecksum);
         let padded = header.padded_len() as usize;
         let batch = match self.window.slice(expected.offset, padded) {
             Err(e) => return Found::Else(Slot::Unreadable, e.to_string()),
             Ok(batch) => batch,
         };
         let payload = &batch[BATCH_HEADER..BATCH_HEADER + header.payload as usize];
+        inject_bug!(self.bug, NoChecksum => return Found::Batch(header, payload));
         let crc = crc32c::crc32c_append(format::seed(generation), payload);
-        if crc != header.payload_crc && !no_checksum {
+        if crc != header.payload_crc {
             let why = format!("payload checksum mismatch: stored {:08x}, computed {crc:08x}", header.payload_crc);
             return Found::Else(Slot::Torn, why);
         }
@@ -196,9 +196,9 @@ impl<'a> Scanner<'a> {
 
     fn header_at(&mut self, offset: u64) -> io::Result<Result<BatchHeader, NoBatch>> {
         let generation = self.segment.header.generation;
-        let any = self.bug.has(Bug::GenerationNotChecked);
         let block = self.window.slice(offset, BLOCK)?;
-        Ok(if any { BatchHeader::parse_any(block) } else { BatchHeader::parse(block, generation) })
+        inject_bug!(self.bug, GenerationNotChecked => return Ok(BatchHeader::parse_any(block)));
+        Ok(BatchHeader::parse(block, generation))
     }
 
     /// Returns the next header from `offset` on that looks like one of this segment; `offset` is moved there.
@@ -214,12 +214,10 @@ impl<'a> Scanner<'a> {
 
     /// Returns the reason for which an intact header cannot be that of the batch expected, if there is one.
     fn misfit(&self, header: &BatchHeader, expected: Expected) -> Option<String> {
-        if self.bug.has(Bug::ChainNotChecked) && header.is_plausible() {
-            return None;
-        }
         if !header.is_plausible() {
             return Some(format!("batch header with invalid fields: {header:?}"));
         }
+        inject_bug!(self.bug, ChainNotChecked => return None);
         if header.sequence != expected.sequence {
             return Some(format!("found batch {}, expected batch {}", header.sequence, expected.sequence));
         }
@@ -328,14 +326,12 @@ pub(crate) struct BatchFrames<'p> {
     last: Zxid,
     count: u32,
     over: bool,
-    /// An injected bug lets everything pass.
-    trusting: bool,
+    bug: InjectedBug,
 }
 
 impl<'p> BatchFrames<'p> {
     pub(crate) fn new(header: &BatchHeader, payload: &'p [u8], bug: InjectedBug) -> BatchFrames<'p> {
-        let trusting = bug.has(Bug::NoChecksum) || bug.has(Bug::ChainNotChecked);
-        BatchFrames { header: *header, rest: payload, last: header.prev, count: 0, over: false, trusting }
+        BatchFrames { header: *header, rest: payload, last: header.prev, count: 0, over: false, bug }
     }
 
     pub(crate) fn last_zxid(&self) -> Zxid {
@@ -349,11 +345,27 @@ impl<'p> BatchFrames<'p> {
 
     fn end(&mut self) -> Option<Result<Frame<'p>, BadFrames>> {
         let whole = self.last == self.header.last && self.count == self.header.frames;
-        if self.over || whole || self.trusting {
+        if self.over || whole {
             self.over = true;
             return None;
         }
         self.bad("the frames do not match the batch header".into())
+    }
+
+    fn consume(&mut self, frame: Frame<'p>) -> Frame<'p> {
+        self.last = frame.zxid();
+        self.count += 1;
+        self.rest = &self.rest[frame.as_bytes().len()..];
+        frame
+    }
+
+    /// Only for injected bugs, which these checks of each frame would otherwise hide.
+    fn next_unchecked(&mut self) -> Option<Frame<'p>> {
+        match Frame::parse(self.rest) {
+            Ok(frame) => Some(self.consume(frame)),
+            Err(FrameError::Checksum { .. }) => Some(self.consume(Frame::trusted(self.rest))),
+            Err(_) => None,
+        }
     }
 }
 
@@ -361,25 +373,19 @@ impl<'p> Iterator for BatchFrames<'p> {
     type Item = Result<Frame<'p>, BadFrames>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        inject_bug!(self.bug, NoChecksum => return self.next_unchecked().map(Ok));
+        inject_bug!(self.bug, ChainNotChecked => return self.next_unchecked().map(Ok));
         if self.over || self.rest.is_empty() {
             return self.end();
         }
         let frame = match Frame::parse(self.rest) {
             Ok(frame) => frame,
-            Err(FrameError::Checksum { .. }) if self.trusting => Frame::trusted(self.rest),
-            Err(_) if self.trusting => {
-                self.over = true;
-                return None;
-            }
             Err(e) => return self.bad(e.to_string()),
         };
-        if frame.prev_zxid() != self.last && !self.trusting {
+        if frame.prev_zxid() != self.last {
             return self.bad(format!("frame {} follows {}, not {}", frame.zxid(), frame.prev_zxid(), self.last));
         }
-        self.last = frame.zxid();
-        self.count += 1;
-        self.rest = &self.rest[frame.as_bytes().len()..];
-        Some(Ok(frame))
+        Some(Ok(self.consume(frame)))
     }
 }
 

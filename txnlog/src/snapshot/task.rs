@@ -5,13 +5,13 @@ use super::{
     BlockHeader, Codec, FileHead, Origin, SnapshotHead, Totals, reader, snapshot_name, snapshot_tmp_name, snapshot_zxid,
 };
 use crate::background::{Background, Job, Step};
-use crate::bug::{Bug, InjectedBug};
+use crate::bug::{InjectedBug, inject_bug};
 use crate::config::SnapshotConfig;
 use crate::disk::{Disk, DiskFile};
 use crate::driver::{Completion, Completions};
 use crate::error::{Attempt, OpenError};
 use crate::format::{BLOCK, BlockBuf, padded, zeros};
-use crate::segment::{sync_dir, sync_file};
+use crate::segment::{sync_before_rename, sync_dir, sync_file};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
 use std::sync::Arc;
@@ -347,10 +347,9 @@ impl SnapshotWriter {
 
     fn verify(&self) -> Result<(), OpenError> {
         let (tmp, bug) = (snapshot_tmp_name(self.zxid), self.config.bug);
-        if !bug.has(Bug::RenameBeforeSync) {
-            sync_file(&*self.file, bug).attempt(|| format!("syncing {}", self.disk.describe(&tmp)))?;
-        }
-        if bug.has(Bug::PurgeBeforeVerify) { Ok(()) } else { reader::verify(&*self.disk, &tmp) }
+        sync_before_rename(&*self.file, bug).attempt(|| format!("syncing {}", self.disk.describe(&tmp)))?;
+        inject_bug!(bug, PurgeBeforeVerify => return Ok(()));
+        reader::verify(&*self.disk, &tmp)
     }
 
     /// Gives the completed file its name. Only when this has succeeded may anything older be removed.

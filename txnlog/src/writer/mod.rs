@@ -9,7 +9,7 @@ mod segments;
 pub use queue::{BatchWrite, Done, LogMeasures, LogOp, PrepareOp, WriteError, WriteOp};
 pub use segments::{Chain, CurrentSegment, FirstBatch, SegmentStart, ValidSegment};
 
-use crate::bug::Bug;
+use crate::bug::inject_bug;
 use crate::config::{Durability, LogConfig};
 use crate::error::LogFailed;
 use crate::format::{BATCH_HEADER, BLOCK, BatchHeader, BatchKind, SegmentHeader, padded};
@@ -220,9 +220,7 @@ impl LogWriter {
         write.done = true;
         let InFlight { since, synced, last, .. } = *write;
         self.measures.ended(self.now, since, synced, self.config.slow_write);
-        if self.config.bug.has(Bug::AckOutOfOrder) {
-            self.durable = self.durable.max(last);
-        }
+        inject_bug!(self.config.bug, AckOutOfOrder => self.durable = self.durable.max(last));
         while self.in_flight.front().is_some_and(|w| w.done) {
             let write = self.in_flight.pop_front().expect("the front was just seen");
             assert!(self.synced_before <= write.sequence, "a batch is not durable before it is written");
@@ -457,8 +455,7 @@ impl LogWriter {
         if let Some(op) = self.poll_write().or_else(|| self.poll_sync()) {
             return Some(op);
         }
-        let too_much = self.config.bug.has(Bug::ReleaseTooMuch) && self.released > Zxid::ZERO;
-        self.segments.retire(self.released, self.synced_before, too_much);
+        self.segments.retire(self.released, self.synced_before, self.config.bug);
         if let Some(op) = self.segments.poll_delete(&self.config) {
             return Some(op);
         }
@@ -585,7 +582,8 @@ impl LogWriter {
 
     /// Goes to the next segment if it is there and nothing in the current one is unfinished.
     fn try_rotate(&mut self, prev: Zxid, restart: bool) -> bool {
-        let synced = self.synced_before == self.next_batch || self.config.bug.has(Bug::RotateWithoutSync);
+        let mut synced = self.synced_before == self.next_batch;
+        inject_bug!(self.config.bug, RotateWithoutSync => synced = true);
         let may = self.segments.next_is_ready() && self.in_flight.is_empty() && self.syncing.is_none() && synced;
         if may {
             self.segments.rotate(prev, self.next_batch, restart);
@@ -603,11 +601,11 @@ impl LogWriter {
         let current = *self.segments.current().expect("a batch is placed in a segment");
         let taken = taken.unwrap_or(queue::TakenFrames { parts: Vec::new(), bytes: 0, frames: 0, last: prev });
         let sequence = self.next_batch;
-        let committed = self.committed.min(taken.last);
+        let mut committed = self.committed.min(taken.last);
         let (last, stated) = (taken.last, self.stated);
         assert!(committed >= stated, "a {kind:?} at {last} does not take back that {stated} is committed");
         self.stated = committed;
-        let too_high = self.config.bug.has(Bug::WatermarkTooHigh);
+        inject_bug!(self.config.bug, WatermarkTooHigh => committed = last);
         let unsynced = u32::try_from(sequence - self.synced_before).unwrap_or(u32::MAX);
         let header = BatchHeader {
             kind,
@@ -616,7 +614,7 @@ impl LogWriter {
             unsynced,
             prev,
             last,
-            committed: if too_high { last } else { committed },
+            committed,
             frames: taken.frames,
             payload: u32::try_from(taken.bytes).expect("frames are at most 64 MiB"),
             payload_crc: 0,
@@ -637,7 +635,8 @@ impl LogWriter {
         // Cuts and restarts are made durable under every policy, before anything follows them.
         let synced =
             self.config.durability == Durability::Always || matches!(kind, BatchKind::Cut | BatchKind::Restart);
-        let sync = synced && !self.config.bug.has(Bug::AckBeforeSync);
+        let mut sync = synced;
+        inject_bug!(self.config.bug, AckBeforeSync => sync = false);
         let SegmentHeader { sequence: segment, len: segment_len, .. } = current.header;
         let op = WriteOp { id, segment, segment_len, offset: current.offset, sync, batch };
         let write =

@@ -2,6 +2,7 @@
 
 use super::LogWriter;
 use super::queue::{LogOp, PrepareOp, WriteError};
+use crate::bug::{InjectedBug, inject_bug};
 use crate::config::LogConfig;
 use crate::format::{BLOCK, SegmentHeader};
 use crate::inventory::EnteredSegment;
@@ -270,10 +271,13 @@ impl Segments {
 
     /// Retires the segments that recovery from a snapshot of `zxid` or later would not read. They go only when the
     /// first batch of the segment to start with is on stable storage: the log must never lack its beginning.
-    pub(crate) fn retire(&mut self, zxid: Zxid, synced_before: u64, too_much: bool) {
+    pub(crate) fn retire(&mut self, zxid: Zxid, synced_before: u64, bug: InjectedBug) {
         let may_begin = |f: FirstBatch| (f.restart || f.prev <= zxid) && f.batch < synced_before;
-        let begins = |s: &SegmentStart| too_much || s.first.is_some_and(may_begin);
+        let begins = |s: &SegmentStart| s.first.is_some_and(may_begin);
         let mut begin = self.chain.segments.iter().rposition(begins).unwrap_or(0);
+        inject_bug!(bug, ReleaseTooMuch => if zxid > Zxid::ZERO {
+            begin = self.chain.segments.len().saturating_sub(1);
+        });
         // The mark of a restart is kept as long as the snapshot that the log restarted at.
         let is_needed_mark = |s: &SegmentStart| s.first.is_some_and(|f| f.restart && f.prev >= zxid);
         if let Some(mark) = self.chain.segments.iter().rposition(is_needed_mark) {
