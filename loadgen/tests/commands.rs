@@ -1,7 +1,7 @@
 //! Tests of `loadgen probe`, `self-test`, `fill` and `sessions`, and of the released command lines and result fields.
 
 use crate::support::null_server::{Behaviour, Handshake, NullServer};
-use crate::support::{NOBODY, await_that, finish, loadgen, logged_by, number, start, surface};
+use crate::support::{NOBODY, finish, loadgen, logged_by, number, start, surface, wait_until};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -105,7 +105,7 @@ fn sessions_are_pinged_held_and_closed() {
     assert!(result["rss_bytes_per_session"].is_number() && result["server_core_percent"].is_number());
     let counts = &server.counts;
     assert_eq!(counts.sessions.load(Ordering::Relaxed), 100);
-    await_that("the close of all sessions", || counts.closes.load(Ordering::Relaxed) == 100);
+    wait_until("the close of all sessions", || counts.closes.load(Ordering::Relaxed) == 100);
     let pings = counts.pings.load(Ordering::Relaxed);
     assert!(pings >= 100, "{pings} pings in 8 s of sessions that time out after 9 s");
     // The last ping of each session may have been in flight at the end.
@@ -125,7 +125,7 @@ fn connections_lost_while_sessions_are_held_are_a_failure_unless_there_is_a_thre
     });
     for (_, server, _) in &cases {
         // After a session's ping, loadgen knows that the session is open.
-        await_that("pings", || server.counts.pings.load(Ordering::Relaxed) >= 2);
+        wait_until("pings", || server.counts.pings.load(Ordering::Relaxed) >= 2);
         server.hang_up();
     }
     for (running, _server, status) in cases {
@@ -142,7 +142,7 @@ fn a_server_that_is_gone_for_good_ends_the_holding_of_its_sessions() {
     let server = NullServer::start(Behaviour { host: Ipv4Addr::new(127, 0, 0, 2), ..Behaviour::default() });
     let running = start(&format!("sessions -s {} -n 10 --session-timeout 1s --duration 1h", server.address));
     // After the first ping, all sessions are open.
-    await_that("ten sessions that are held", || server.counts.pings.load(Ordering::Relaxed) > 0);
+    wait_until("ten sessions that are held", || server.counts.pings.load(Ordering::Relaxed) > 0);
     drop(server);
     let ran = finish(running).expect(1);
     let failure = ran.result()["failures"][0].as_str().unwrap();

@@ -1,7 +1,7 @@
 //! Tests of `loadgen compare` with servers that it starts.
 
 use crate::support::comparison::Place;
-use crate::support::{await_that, finish, free_port, loadgen, number, ringkeeper, signal, skipped, start, word};
+use crate::support::{finish, free_port, loadgen, number, ringkeeper, signal, skipped, start, wait_until, word};
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -85,7 +85,7 @@ fn an_interrupt_ends_the_servers_and_keeps_what_was_measured() {
     );
     let running = start(&place.arguments(&definition));
     // After its sessions are open, the load handles an interrupt.
-    await_that("the second load", || {
+    wait_until("the second load", || {
         let said = fs::read_to_string(place.path("out/runs/r-endless-1.txt")).unwrap_or_default();
         let server = said.split(' ').find(|word| word.starts_with("127.0.0.1:"));
         let count =

@@ -1,6 +1,6 @@
 //! Tests of `loadgen distance` with three servers that it starts.
 
-use crate::support::{await_that, finish, loadgen, logged_by, number, ringkeeper, signal, skipped_anywhere, start};
+use crate::support::{finish, loadgen, logged_by, number, ringkeeper, signal, skipped_even_in_ci, start, wait_until};
 use serde_json::Value;
 use std::fs;
 use std::process::Command;
@@ -73,7 +73,7 @@ fn try_packets() -> Result<(), String> {
 #[test]
 fn a_cut_of_real_tcp_ends_links_that_would_come_back_late() {
     if let Err(reason) = try_packets() {
-        return skipped_anywhere(&format!("no network namespace with a TUN device: {reason}"));
+        return skipped_even_in_ci(&format!("no network namespace with a TUN device: {reason}"));
     }
     let (dir, logs, Some(program)) = (place(), place(), ringkeeper()) else { return };
     let line = format!(
@@ -127,7 +127,7 @@ fn an_interrupt_ends_the_servers_and_keeps_the_runs_that_were_complete() {
     let Some(line) = line(&dir, "--rtt 1ms --cut 0 -n 1000 --logs") else { return };
     let running = start(&format!("{line} {}", logs.path().display()));
     // The third run has started: two are complete.
-    await_that("three runs", || fs::read_dir(logs.path()).unwrap().count() > 2 * 3);
+    wait_until("three runs", || fs::read_dir(logs.path()).unwrap().count() > 2 * 3);
     signal(&running.0, libc::SIGINT);
     let ran = finish(running).expect(130);
     assert_eq!(ran.result()["status"], "interrupted");

@@ -1,7 +1,7 @@
 //! Tests of `loadgen failover` with three real servers.
 
 use crate::support::ensemble::Ensemble;
-use crate::support::{NOBODY, await_that, finish, loadgen, number, ringkeeper, signal, start};
+use crate::support::{NOBODY, finish, loadgen, number, ringkeeper, signal, start, wait_until};
 use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
@@ -141,7 +141,7 @@ fn an_interrupt_sets_the_server_going_and_reports_what_there_is() {
     // Only the interrupt ends this pause while the test waits.
     let flags = "--fault pause --lead 2s --downtime 50s --session-timeout 1s";
     let running = start(&format!("failover -s {} {flags}", ensemble.addresses()));
-    await_that("a paused server", || ensemble.processes().iter().any(|(_, state)| *state == 'T'));
+    wait_until("a paused server", || ensemble.processes().iter().any(|(_, state)| *state == 'T'));
     signal(&running.0, libc::SIGINT);
     let ran = finish(running).expect(130);
     assert_eq!(ran.result()["status"], "interrupted", "{ran:#?}");
@@ -184,7 +184,7 @@ fn servers_of_ringkeeper_dev_are_started_again_by_it_and_stopped_with_it() {
     dev.arg("dev").arg("--dir").arg(dir.path()).stdin(Stdio::null()).stdout(fs::File::create(&said).unwrap());
     let mut dev = Killed(dev.spawn().unwrap());
     let mut servers = String::new();
-    await_that("dev's servers", || {
+    wait_until("dev's servers", || {
         let text = fs::read_to_string(&said).unwrap();
         servers = text.lines().find_map(|line| line.strip_prefix("Connect to ")).unwrap_or_default().to_owned();
         !servers.is_empty()

@@ -2,7 +2,7 @@
 
 use crate::support::ensemble::Ensemble;
 use crate::support::{
-    NOBODY, await_that, figure, finish, loadgen, logged_by, number, operations_in, ringkeeper, signal, start, word,
+    NOBODY, figure, finish, loadgen, logged_by, number, operations_in, ringkeeper, signal, start, wait_until, word,
 };
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -17,9 +17,9 @@ fn znodes(server: &str) -> u64 {
 
 /// Waits until the light client and the heavy clients of the load write are running.
 fn await_writes(leader: &str) {
-    await_that("the sessions", || word(leader, "cons").matches("sid=").count() == 10);
+    wait_until("the sessions", || word(leader, "cons").matches("sid=").count() == 10);
     let received = figure(leader, "zk_packets_received");
-    await_that("the load", || figure(leader, "zk_packets_received") > received + 500);
+    wait_until("the load", || figure(leader, "zk_packets_received") > received + 500);
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn an_interrupt_keeps_finished_rows_and_removes_the_znodes() {
     let leader = ensemble.leader();
     let before = znodes(&leader);
     let running = start(&format!("neighbours -s {} -l none,expire --scale 0.01 -w 0s -t 10ms", ensemble.addresses()));
-    await_that("the ephemerals", || figure(&leader, "zk_ephemerals_count") == 1_000);
+    wait_until("the ephemerals", || figure(&leader, "zk_ephemerals_count") == 1_000);
     signal(&running.0, libc::SIGINT);
     let ran = finish(running).expect(130);
     assert_eq!(ran.result()["rows"].as_array().unwrap().len(), 1, "{ran:#?}");

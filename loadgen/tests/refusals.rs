@@ -2,7 +2,7 @@
 
 use crate::support::ensemble::Ensemble;
 use crate::support::null_server::{Behaviour, Fault, Handshake, NullServer};
-use crate::support::{NOBODY, Ran, await_that, figure, finish, loadgen, number, signal, start};
+use crate::support::{NOBODY, Ran, figure, finish, loadgen, number, signal, start, wait_until};
 use std::fs;
 use std::net::TcpListener;
 use std::process::Child;
@@ -206,7 +206,7 @@ fn a_fill() {
     let server = NullServer::start(Behaviour::default());
     let running = start(&format!("fill -s {} --count 1000m --keys-per-parent 1m", server.address));
     // The parents are created first; this is beyond them.
-    await_that("nodes", || server.counts.creates.load(Ordering::Relaxed) > 50_000);
+    wait_until("nodes", || server.counts.creates.load(Ordering::Relaxed) > 50_000);
     assert!(number(interrupt(running).result(), "fill/created") > 10_000.0);
 }
 
@@ -215,17 +215,17 @@ fn sessions_that_are_held() {
     let server = NullServer::start(Behaviour::default());
     let running = start(&format!("sessions -s {} -n 20 -t 1h --session-timeout 3s", server.address));
     // After a session's ping, loadgen knows that the session is open.
-    await_that("pings", || server.counts.pings.load(Ordering::Relaxed) >= 20);
+    wait_until("pings", || server.counts.pings.load(Ordering::Relaxed) >= 20);
     let ran = interrupt(running);
     assert_eq!(number(ran.result(), "opened"), 20.0, "{ran:#?}");
-    await_that("the close of all sessions", || server.counts.closes.load(Ordering::Relaxed) == 20);
+    wait_until("the close of all sessions", || server.counts.closes.load(Ordering::Relaxed) == 20);
 }
 
 #[test]
 fn a_probe() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let running = start(&format!("probe --dir {} -n 10m", dir.path().display()));
-    await_that("its file", || fs::read_dir(dir.path()).unwrap().count() > 0);
+    wait_until("its file", || fs::read_dir(dir.path()).unwrap().count() > 0);
     interrupt(running);
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "nothing is left behind");
 }
@@ -237,19 +237,19 @@ fn watchers_and_clients_of_verify() {
     let before = nodes();
     let running = start(&format!("watch -s {} -n 30 --rounds 1000m --prefix /a/b", ensemble.addresses()));
     let watches = || (0..3).map(|at| figure(&ensemble.address(at), "zk_watch_count")).sum::<u64>();
-    await_that("watches", || watches() >= 20);
+    wait_until("watches", || watches() >= 20);
     let ran = interrupt(running);
     assert!(number(ran.result(), "events") >= 0.0, "{ran:#?}");
     // The prefix and the node are removed. The prefix's parent stays, because it may have another owner. A follower may be
     // behind.
-    await_that("the removal of watch's nodes", || nodes() == before + 1);
+    wait_until("the removal of watch's nodes", || nodes() == before + 1);
 
     let history = ensemble.dir().join("seen.jsonl");
     let running = start(&format!("verify -s {} -t 1h --history {}", ensemble.addresses(), history.display()));
-    await_that("a history", || fs::metadata(&history).is_ok_and(|file| file.len() > 50_000));
+    wait_until("a history", || fs::metadata(&history).is_ok_and(|file| file.len() > 50_000));
     let ran = interrupt(running);
     assert!(number(ran.result(), "done") > 50.0, "{ran:#?}");
-    await_that("the removal of verify's nodes", || nodes() == before + 1);
+    wait_until("the removal of verify's nodes", || nodes() == before + 1);
 }
 
 #[test]
@@ -258,17 +258,17 @@ fn an_ensemble_that_dies_in_the_middle() {
     let servers = ensemble.addresses();
     // No other command is running: more than a few nodes are this one's writes, which start when all its clients are connected.
     let failing = start(&format!("failover -s {servers} --lead 30m"));
-    await_that("writes", || figure(&ensemble.address(0), "zk_znode_count") > 100);
+    wait_until("writes", || figure(&ensemble.address(0), "zk_znode_count") > 100);
     let sessions = || figure(&ensemble.address(0), "zk_global_sessions");
     let before = sessions();
     let holding = start(&format!("sessions -s {servers} -n 30 -t 1h"));
     let watching = start(&format!("watch -s {servers} -n 30 --rounds 1000m"));
     let history = ensemble.dir().join("seen.jsonl");
     let verifying = start(&format!("verify -s {servers} -t 1h --timeout 3s --history {}", history.display()));
-    await_that("a history", || fs::metadata(&history).is_ok_and(|file| file.len() > 50_000));
-    await_that("all sessions", || sessions() >= before + 30 + 31 + 12);
+    wait_until("a history", || fs::metadata(&history).is_ok_and(|file| file.len() > 50_000));
+    wait_until("all sessions", || sessions() >= before + 30 + 31 + 12);
     let watches = || (0..3).map(|at| figure(&ensemble.address(at), "zk_watch_count")).sum::<u64>();
-    await_that("all watches", || watches() >= 30);
+    wait_until("all watches", || watches() >= 30);
     ensemble.kill();
     // Clients of `verify` look for a server until they are interrupted.
     signal(&verifying.0, libc::SIGINT);

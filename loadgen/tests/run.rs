@@ -1,7 +1,7 @@
 //! Tests of `loadgen run` against the null server: counts, latencies, the document.
 
 use crate::support::null_server::{Behaviour, Fault, NullServer};
-use crate::support::{await_that, finish, intervals_in, loadgen, logged_by, number, signal, start};
+use crate::support::{finish, intervals_in, loadgen, logged_by, number, signal, start, wait_until};
 use serde_json::Value;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn as_many_latencies_as_operations_in_a_closed_loop() {
         assert!(result["kinds"]["set"]["service_us"].is_null(), "a closed loop has one latency");
     }
     let (sessions, closes) = (&server.counts.sessions, &server.counts.closes);
-    await_that("the close of every session", || sessions.load(Ordering::Relaxed) == closes.load(Ordering::Relaxed));
+    wait_until("the close of every session", || sessions.load(Ordering::Relaxed) == closes.load(Ordering::Relaxed));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn error_replies_are_counted_by_code_and_change_the_exit_status() {
 fn an_interrupt_ends_the_run_and_keeps_what_there_is() {
     let server = NullServer::start(Behaviour::default());
     let running = start(&format!("run -s {} -c 2 -d 2 --read-ratio 0 --keys 9 -w 0s -t 1h", server.address));
-    await_that("a thousand sets", || server.sets() > 1_000);
+    wait_until("a thousand sets", || server.sets() > 1_000);
     signal(&running.0, libc::SIGINT);
     let ran = finish(running).expect(130);
     assert_eq!(ran.result()["status"], "interrupted");

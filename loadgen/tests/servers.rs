@@ -1,7 +1,7 @@
 //! Tests with Debian's ZooKeeper, where it is installed, and with three real servers.
 
 use crate::support::ensemble::Ensemble;
-use crate::support::{await_that, figure, finish, free_port, loadgen, logged_by, number, signal, skipped, start, word};
+use crate::support::{figure, finish, free_port, loadgen, logged_by, number, signal, skipped, start, wait_until, word};
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -43,7 +43,7 @@ impl ZooKeeper {
             .spawn()
             .unwrap();
         let server = ZooKeeper { process, address: format!("127.0.0.1:{port}"), _dir: dir };
-        await_that("ZooKeeper serves", || word(&server.address, "srvr").contains("Mode: standalone"));
+        wait_until("ZooKeeper serves", || word(&server.address, "srvr").contains("Mode: standalone"));
         Some(server)
     }
 
@@ -135,7 +135,7 @@ fn a_limit_of_connections_is_explained() {
 fn the_death_of_the_server_ends_the_run_with_its_figures_kept() {
     let Some(mut server) = ZooKeeper::start(0) else { return };
     let running = start(&format!("run -s {} -c 2 -d 8 -w 0s -t 1h --prefix /x", server.address));
-    await_that("the load", || server.figure("zk_packets_received") > 50_000);
+    wait_until("the load", || server.figure("zk_packets_received") > 50_000);
     server.process.kill().unwrap();
     let ran = finish(running).expect(1);
     assert!(ran.result()["failures"][0].as_str().unwrap().contains("lost the connection"), "{ran:#?}");
@@ -224,7 +224,7 @@ fn a_run_goes_on_when_the_leader_is_killed() {
     let mut running =
         start(&format!("run -s {} -c 6 -d 4 --read-ratio 0.5 --keys 50 -w 0s -t 1h", ensemble.addresses()));
     let mut while_it_runs = |what: &str, so: &dyn Fn() -> bool| {
-        await_that(what, || {
+        wait_until(what, || {
             assert!(running.0.try_wait().unwrap().is_none(), "the run ended before: {what}");
             so()
         });
@@ -255,7 +255,7 @@ fn a_steady_warm_up_leaves_no_nodes_even_if_it_is_interrupted() {
     assert!(number(ran.result(), "warm_up/seconds") >= 0.6, "{ran:#?}");
     assert_eq!(nodes(), before + 1 + 10, "the prefix, and the measured creates");
     let running = start(&format!("{creates} --steady-warmup 1h --cleanup"));
-    await_that("the warm-up", || nodes() > before + 11);
+    wait_until("the warm-up", || nodes() > before + 11);
     signal(&running.0, libc::SIGINT);
     assert_eq!(finish(running).expect(130).result()["status"], "interrupted");
     assert_eq!(nodes(), before);

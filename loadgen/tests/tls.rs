@@ -1,6 +1,6 @@
 //! Tests with a server that requires TLS and client certificates.
 
-use crate::support::{Ran, await_that, free_port, loadgen, number, ringkeeper, word};
+use crate::support::{Ran, free_port, loadgen, number, ringkeeper, wait_until, word};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use std::fs;
 use std::path::Path;
@@ -38,7 +38,7 @@ impl Server {
             .spawn()
             .unwrap();
         let server = Server { process, secure_port, dir };
-        await_that("a server", || word(&format!("127.0.0.1:{port}"), "srvr").contains("Mode: "));
+        wait_until("a server", || word(&format!("127.0.0.1:{port}"), "srvr").contains("Mode: "));
         Some(server)
     }
 

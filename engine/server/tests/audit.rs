@@ -66,7 +66,7 @@ fn the_lines_are_those_of_zookeeper() {
     };
     let own = of(Target::Ringkeeper);
     assert!(own.len() > 10 && !own.iter().any(|line| line.contains("secret") || line.contains("password")), "{own:#?}");
-    if Target::ZooKeeper.is_there("the_lines_are_those_of_zookeeper") {
+    if Target::ZooKeeper.is_available("the_lines_are_those_of_zookeeper") {
         assert_eq!(own, of(Target::ZooKeeper));
     }
 }

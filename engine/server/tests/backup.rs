@@ -237,7 +237,7 @@ fn commands_find_the_log_where_it_is_said_to_be() {
 /// ZooKeeper may have a separate log directory, too.
 #[test]
 fn zookeepers_log_is_found_where_it_is_said_to_be() {
-    if !Target::ZooKeeper.is_there("zookeepers_log_is_found_where_it_is_said_to_be") {
+    if !Target::ZooKeeper.is_available("zookeepers_log_is_found_where_it_is_said_to_be") {
         return;
     }
     let tmp = tempfile::tempdir().unwrap();

@@ -10,7 +10,7 @@ mod leader_election;
 mod lock;
 
 use crate::support::server::{Server, Target};
-use crate::support::{PATIENCE, wait_until};
+use crate::support::{TIMEOUT, wait_until};
 use leader_election::Role;
 use ringkeeper_client::{Acl, Client, CreateMode, Error, HostList, MultiError, Op, OpResult, Options, code};
 use std::io::{Read, Write};
@@ -28,7 +28,7 @@ fn start() -> Server {
 }
 
 fn options(servers: impl ToString) -> Options {
-    Options::new(HostList::parse(&servers.to_string()).unwrap()).with_connection_timeout(PATIENCE)
+    Options::new(HostList::parse(&servers.to_string()).unwrap()).with_connection_timeout(TIMEOUT)
 }
 
 fn open(servers: impl ToString) -> Client {
@@ -147,7 +147,7 @@ fn a_partitioned_leader_steps_down_and_the_next_candidate_leads() {
         thread::spawn(move || leader_election::campaign(&options, "/election", name, on_change).unwrap());
         wait_until("it has joined", || observer.children("/election", false).is_ok_and(|(all, _)| all.len() > index));
     }
-    let next = || changes.recv_timeout(PATIENCE).unwrap();
+    let next = || changes.recv_timeout(TIMEOUT).unwrap();
     assert!(matches!(next(), ("a", Role::Leader(_))));
     partitioned.store(true, SeqCst);
     assert_eq!(next(), ("a", Role::Follower));

@@ -3,8 +3,8 @@
 
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{Said, printed, run};
-use crate::support::server::{Server, Settings, Target, ZOOKEEPER_CLASS_PATH, dies_with_us, java};
-use crate::support::{PATIENCE, skipped, wait_until};
+use crate::support::server::{Server, Settings, Target, ZOOKEEPER_CLASS_PATH, java, kill_with_parent};
+use crate::support::{TIMEOUT, skipped, wait_until};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -23,7 +23,7 @@ fn can_run(test: &str) -> bool {
         skipped(test, "no javac: install default-jdk-headless");
     }
     // The jars and the JVM are the same as those of the server.
-    compiles && Target::from_env().is_there(test) && Target::ZooKeeper.is_there(test)
+    compiles && Target::from_env().is_available(test) && Target::ZooKeeper.is_available(test)
 }
 
 /// Compiles the programs of a folder. Returns the directory of the classes.
@@ -83,7 +83,7 @@ fn curators_recipes_keep_their_promises_while_leaders_die() {
     let class_path = jars + ZOOKEEPER_CLASS_PATH;
     let classes = compiled("curator", &class_path);
     let mut command = program(&classes, "CuratorTest", &class_path, &ensemble.hosts());
-    dies_with_us(&mut command);
+    kill_with_parent(&mut command);
     let mut program = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut output = BufReader::new(program.stdout.take().unwrap());
     let mut out = String::new();
@@ -107,7 +107,7 @@ fn curators_recipes_keep_their_promises_while_leaders_die() {
 /// Waits until a server has applied `count` more transactions.
 fn wait_for_writes(server: &Server, count: u64) {
     let seen = || {
-        let srvr = server.word("srvr");
+        let srvr = server.try_query("srvr");
         let zxid = srvr.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("Zxid: 0x")?, 16).ok());
         zxid.unwrap_or_default()
     };
@@ -133,7 +133,7 @@ impl Cli {
         // The program also writes to standard error, and it would buffer its output to a pipe until it ends.
         let mut command = Command::new("sh");
         command.args(["-c", "exec stdbuf -oL \"$0\" \"$1\" 2>&1", CLI, hosts]);
-        dies_with_us(&mut command);
+        kill_with_parent(&mut command);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let (input, output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         let (sender, lines) = channel();
@@ -146,7 +146,7 @@ impl Cli {
     /// Returns the next line that contains `wanted`.
     fn wait_for(&mut self, wanted: &str) -> String {
         loop {
-            let line = self.lines.recv_timeout(PATIENCE);
+            let line = self.lines.recv_timeout(TIMEOUT);
             let line = line.unwrap_or_else(|_| panic!("waited in vain for {wanted:?}:\n{}", self.said.join("\n")));
             self.said.push(line.clone());
             if line.contains(wanted) {
@@ -165,7 +165,7 @@ impl Cli {
 #[test]
 fn the_c_client_works_and_goes_on_at_another_server() {
     const TEST: &str = "the_c_client_works_and_goes_on_at_another_server";
-    if !Target::from_env().is_there(TEST) {
+    if !Target::from_env().is_available(TEST) {
         return;
     }
     if !Path::new(CLI).exists() {
@@ -175,7 +175,7 @@ fn the_c_client_works_and_goes_on_at_another_server() {
     let mut cli = Cli::start(&ensemble.hosts());
     let session = cli.wait_for("Got a new session id: ");
     let session = session.rsplit(' ').next().unwrap().to_owned();
-    let has_it = |server: &Server| server.told("cons").contains(&session);
+    let has_it = |server: &Server| server.query("cons").contains(&session);
 
     cli.does("create /c", &["[/c]: rc = 0", "name = /c"]);
     cli.does("create +e /c/here", &["[/c/here]: rc = 0"]);

@@ -38,11 +38,12 @@ fn a_ttl_node_outlives_a_leader_whose_clock_is_an_hour_ahead() {
     ensemble[WRONG].environment.push(("LD_PRELOAD", library));
     ensemble.launch_all();
     wait_until("it notices", || {
-        ensemble[WRONG].has_said(&["this server's clock is 3600.0 s ahead of the majority of servers"])
+        ensemble[WRONG].has_logged(&["this server's clock is 3600.0 s ahead of the majority of servers"])
     });
     wait_until("it is measured", || (3_599_000..3_601_000).contains(&ensemble[WRONG].metric("clock_difference_ms")));
     assert!(ensemble[RIGHT].metric("clock_difference_ms").abs() < 1_000);
-    let warns = |server: usize| ensemble[server].word("srvr").contains("\nWarning: clock skew: the clock differs by 3");
+    let warns =
+        |server: usize| ensemble[server].try_query("srvr").contains("\nWarning: clock skew: the clock differs by 3");
     assert!(warns(WRONG) && !warns(RIGHT));
 
     lead(&mut ensemble, WRONG, false);

@@ -23,7 +23,7 @@ fn text(path: &str) -> String {
     std::fs::read_to_string(deploy(path)).unwrap()
 }
 
-fn is_there(program: &str) -> bool {
+fn is_available(program: &str) -> bool {
     Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success())
 }
 
@@ -149,7 +149,7 @@ fn the_unit_gives_what_doctor_asks_for() {
     let said = Status::ALL.into_iter().filter(|status| *status != Status::Stopped && !status.again_helps());
     let said: Vec<String> = said.map(|status| status.number().to_string()).collect();
     assert_eq!(hopeless, said.join(" "));
-    if !is_there("systemd-analyze") {
+    if !is_available("systemd-analyze") {
         return skipped("systemd-analyze verify", "it is not installed");
     }
     // systemd-analyze looks for the program, so a copy of the unit names the one under test.
@@ -270,7 +270,7 @@ fn zk_server_initialize_sh_lets_a_server_begin_anew() {
 /// Uses the real dpkg, in a temporary overlay of this machine.
 #[test]
 fn the_debian_package_installs_serves_and_goes() {
-    if !is_there("dpkg-deb") || !is_there("objdump") {
+    if !is_available("dpkg-deb") || !is_available("objdump") {
         return skipped("the Debian package", "dpkg-deb or objdump is not installed");
     }
     let dir = scratch();

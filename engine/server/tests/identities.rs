@@ -7,7 +7,7 @@ use crate::support::wire::{Acl, Dec, Enc, op};
 /// Runs `what` on each kind of server that is installed; the results must be the same.
 fn on_both(test: &str, settings: Settings<'_>, what: impl Fn(&Server) -> Vec<String>) {
     let own = what(&Server::start(Target::Ringkeeper, settings));
-    if Target::ZooKeeper.is_there(test) {
+    if Target::ZooKeeper.is_available(test) {
         assert_eq!(own, what(&Server::start(Target::ZooKeeper, settings)));
     }
 }

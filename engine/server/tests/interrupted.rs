@@ -23,9 +23,9 @@ fn is_empty(dir: &Path) -> bool {
 /// Starts a server on directories that may be incomplete. Returns true if it serves all nodes, and false if it refuses to start.
 fn serves_all_or_refuses(server: &mut Server) -> bool {
     server.launch();
-    wait_until("it serves or ends", || server.has_ended() || server.mode().is_some());
-    if server.has_ended() {
-        assert_eq!(server.wait_for_end(), Some(65));
+    wait_until("it serves or ends", || server.has_exited() || server.mode().is_some());
+    if server.has_exited() {
+        assert_eq!(server.wait_for_exit(), Some(65));
         return false;
     }
     let mut client = Client::connect(server.addr());

@@ -218,7 +218,7 @@ fn nodes(admin: &mut Client) -> BTreeMap<String, String> {
 
 #[test]
 fn each_request_does_what_several_do_in_zookeeper() {
-    if !Target::ZooKeeper.is_there("each_request_does_what_several_do_in_zookeeper") {
+    if !Target::ZooKeeper.is_available("each_request_does_what_several_do_in_zookeeper") {
         return;
     }
     let servers = [Target::Ringkeeper, Target::ZooKeeper].map(|target| Server::start(target, &[SUPER]));
@@ -303,32 +303,32 @@ fn operators_have_keepers_words() {
     let settings = [("4lw.commands.whitelist", "*,csnp,rqld,ydld"), ADMIN];
     let ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
     let first = ensemble.leader();
-    assert_eq!(ensemble[first].word("apiv"), "2");
+    assert_eq!(ensemble[first].try_query("apiv"), "2");
     // A server learns within a tick that its leader knows the extensions.
     wait_until("all extensions", || {
-        let flags = ensemble[1].word("ftfl");
+        let flags = ensemble[1].try_query("ftfl");
         flags.starts_with("filtered_list\t1\nmulti_read\t1\n") && !flags.contains("\t0")
     });
     let position = |server: &Server, name: &str| -> u64 {
-        let text = server.word("lgif");
+        let text = server.try_query("lgif");
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
         line.and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("{name} in {text}"))
     };
     let mut client = Client::connect(ensemble[first].addr());
     client.create("/a", b"", 0).unwrap();
-    let wanted: u64 = ensemble[first].word("csnp").parse().unwrap();
+    let wanted: u64 = ensemble[first].try_query("csnp").parse().unwrap();
     assert!((1..=position(&ensemble[first], "last_committed_log_idx")).contains(&wanted));
     wait_until("the snapshot", || position(&ensemble[first], "last_snapshot_idx") >= wanted);
 
-    assert_eq!(ensemble[first].word("ydld"), "Sent yield leadership request to leader.");
+    assert_eq!(ensemble[first].try_query("ydld"), "Sent yield leadership request to leader.");
     let second = wait_for("another leader", || Some(ensemble.leader()).filter(|leader| *leader != first));
     let third = 3 - first - second;
     // It follows the new leader a moment later than others see that one lead.
-    wait_until("the word to be taken", || ensemble[third].word("rqld") == "Sent leadership request to leader.");
+    wait_until("the word to be taken", || ensemble[third].try_query("rqld") == "Sent leadership request to leader.");
     wait_until("the named server to lead", || ensemble.leader() == third);
 
     let ready = http::get(ensemble[third].admin(), "/ready");
     assert_eq!(ready.json()["details"]["role"], "leader");
     let plain = Server::start(Target::Ringkeeper, &[("4lw.commands.whitelist", "*")]);
-    assert!(plain.word("ydld").contains("not in the whitelist"), "`*` is for words that only tell");
+    assert!(plain.try_query("ydld").contains("not in the whitelist"), "`*` is for words that only tell");
 }

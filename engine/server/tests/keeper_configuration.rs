@@ -4,7 +4,7 @@ use crate::support::client::{Client, mode};
 use crate::support::pki::Material;
 use crate::support::ports::free_port;
 use crate::support::program::{command, printed, ringkeeper};
-use crate::support::server::dies_with_us;
+use crate::support::server::kill_with_parent;
 use crate::support::wire::Acl;
 use crate::support::{http, wait_until};
 use std::fs;
@@ -77,7 +77,7 @@ fn an_ensemble_with_tls_starts_from_converted_files() {
         assert!(text.contains("\nsslQuorum=true\n"), "{text}");
         material.write(&file, &text);
         let mut serve = command(&[&"serve", &material.path(&file), &"--set", &"logging.level=warn"]);
-        dies_with_us(&mut serve);
+        kill_with_parent(&mut serve);
         Running(serve.spawn().unwrap())
     });
     wait_until("the ensemble has a leader", || {

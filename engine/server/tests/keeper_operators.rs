@@ -11,7 +11,7 @@ const WORDS: (&str, &str) = ("4lw.commands.whitelist", "*");
 
 fn fields(server: &Server, word: &str, separator: &str) -> BTreeMap<String, String> {
     let field = |line: &str| line.split_once(separator).map(|(name, value)| (name.to_owned(), value.to_owned()));
-    server.word(word).lines().filter_map(field).collect()
+    server.try_query(word).lines().filter_map(field).collect()
 }
 
 fn text(client: &mut Client, path: &str) -> String {

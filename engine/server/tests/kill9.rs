@@ -205,7 +205,7 @@ impl Writer {
 #[test]
 fn acknowledged_writes_survive_kill_9() {
     let target = Target::from_env();
-    if !target.is_there("acknowledged_writes_survive_kill_9") {
+    if !target.is_available("acknowledged_writes_survive_kill_9") {
         return;
     }
     let (seed, rounds) = (seed(9), env_number("RINGKEEPER_KILL_ROUNDS", 12));

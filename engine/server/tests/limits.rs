@@ -45,7 +45,7 @@ fn short_memory_refuses_what_grows_and_lets_go_on_what_does_not() {
             operators.len() == before
         });
         operators[0].get("/a", false).unwrap();
-        assert!(server.word("srvr").contains("\nWarning: memory pressure"), "{}", server.word("srvr"));
+        assert!(server.try_query("srvr").contains("\nWarning: memory pressure"), "{}", server.try_query("srvr"));
         wait_until("creates refused", || client.create("/probe-", b"", 2) == Err(THROTTLED));
         assert_eq!(client.set("/a", b"123456", -1), Err(THROTTLED), "longer data");
         client.set("/a", b"1234", -1).unwrap();
@@ -150,14 +150,14 @@ fn connections_have_limits_that_change_on_sighup() {
     let said = change(&mut server, &settings, "tickTime=1000 needs a restart");
     assert!(said.contains("until then it is 2000"), "{said}");
     for more in ["minSessionTimeout=2000 needs a restart", "logging.level changed from info to debug"] {
-        wait_until(more, || server.has_said(&[more]));
+        wait_until(more, || server.has_logged(&[more]));
     }
     wait_until("another limit", || gets_session(&server));
     // The limit may have taken effect after a further attempt.
     assert!(server.metric("connection_rejected") >= 2);
     (0..200).for_each(|_| drop(clients[0].create("/n-", b"", 2).unwrap()));
-    wait_until("a message for developers", || server.has_said(&["DEBUG", "snapshot started"]));
-    let conf = server.told("conf");
+    wait_until("a message for developers", || server.has_logged(&["DEBUG", "snapshot started"]));
+    let conf = server.query("conf");
     assert!(conf.contains("maxClientCnxns=5\n") && conf.contains("tickTime=2000\n"), "the effective settings: {conf}");
     // The executors share the new limit.
     assert_eq!(["/1", "/2"].map(|path| clients[0].exists(path, true)), [Err(NO_NODE); 2]);
@@ -182,12 +182,12 @@ fn a_word_is_answered_though_its_sender_has_nothing_more_to_say() {
 fn words_are_answered_as_the_whitelist_says() {
     let mut server = start(&[("client.cores", "3")]);
     let clients = [(); 8].map(|()| Client::connect(server.addr()));
-    let cons = server.told("cons");
+    let cons = server.query("cons");
     assert_eq!(cons.matches("sid=0x").count(), clients.len(), "those of all executors: {cons}");
     let said = "4lw.commands.whitelist changed from * to srvr,ruok";
     change(&mut server, &[("4lw.commands.whitelist", "srvr,ruok")], said);
-    wait_until("cons refused", || server.told("cons") == "cons is not executed because it is not in the whitelist.\n");
-    assert!(server.told("ruok") == "imok" && server.told("srvr").contains("Mode: standalone"));
+    wait_until("cons refused", || server.query("cons") == "cons is not executed because it is not in the whitelist.\n");
+    assert!(server.query("ruok") == "imok" && server.query("srvr").contains("Mode: standalone"));
 }
 
 #[test]
@@ -214,5 +214,5 @@ fn a_second_signal_ends_the_process_at_once() {
     server.signal(libc::SIGTERM);
     server.wait_for("stopping");
     server.signal(libc::SIGTERM);
-    assert_eq!(server.wait_for_end(), Some(130));
+    assert_eq!(server.wait_for_exit(), Some(130));
 }

@@ -2,7 +2,7 @@
 
 use crate::support::client::four_letter_word;
 use crate::support::ports::free_port;
-use crate::support::server::{dies_with_us, ringkeeper_binary, scratch};
+use crate::support::server::{kill_with_parent, ringkeeper_binary, scratch};
 use crate::support::wait_until;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,7 +13,7 @@ use std::time::Duration;
 fn start(config: &Path, addr: SocketAddr) -> Child {
     let mut command = Command::new(ringkeeper_binary());
     command.arg("serve").arg(config).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    dies_with_us(&mut command);
+    kill_with_parent(&mut command);
     let child = command.spawn().unwrap();
     wait_until("the server leads", || {
         four_letter_word(addr, "srvr", Duration::from_secs(1)).is_ok_and(|told| told.contains("Mode: leader"))

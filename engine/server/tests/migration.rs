@@ -40,7 +40,7 @@ fn assert_same(one: &Path, other: &Path) {
 
 #[test]
 fn a_copy_without_a_snapshot_is_imported_and_says_whom_it_locks_out() {
-    if !Target::ZooKeeper.is_there("a_copy_without_a_snapshot_is_imported_and_says_whom_it_locks_out") {
+    if !Target::ZooKeeper.is_available("a_copy_without_a_snapshot_is_imported_and_says_whom_it_locks_out") {
         return;
     }
     let sasl = ("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
@@ -139,7 +139,7 @@ fn check(settings: Settings<'_>, logs: Option<&Path>, digest: Value, snapshot: &
 
 #[test]
 fn compressed_and_older_snapshots_are_read() {
-    if Target::ZooKeeper.is_there("compressed_and_older_snapshots_are_read") {
+    if Target::ZooKeeper.is_available("compressed_and_older_snapshots_are_read") {
         check(&[("snapshot.compression.method", "gz")], None, true.into(), ".gz");
         check(&[("snapshot.compression.method", "snappy")], None, true.into(), ".snappy");
         let without = [("digest.enabled", "false"), ("closeSessionTxn.enabled", "false")];
@@ -200,7 +200,7 @@ const PASSING: &str = "/passing";
 
 #[test]
 fn there_and_back() {
-    if !Target::ZooKeeper.is_there("there_and_back") {
+    if !Target::ZooKeeper.is_available("there_and_back") {
         return;
     }
     let (nodes, seed) = (env_number("RINGKEEPER_MIGRATION_NODES", 1500), seed(11));

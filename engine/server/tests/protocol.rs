@@ -53,7 +53,7 @@ fn deliberate_differences() {
 #[test]
 fn what_taking_turns_does_not_show() {
     let target = Target::from_env();
-    if target.is_there("what_taking_turns_does_not_show") {
+    if target.is_available("what_taking_turns_does_not_show") {
         for cores in ["0", "3"] {
             let server = Server::start(target, &[SUPER, ("client.cores", cores)]);
             play(&server, &[events_come_before_newer_data, events_need_read_permission_when_they_are_sent]);
@@ -364,7 +364,7 @@ fn replies_may_be_far_longer_than_requests(addr: SocketAddr) {
 #[test]
 fn a_client_that_takes_a_long_reply_slowly_keeps_its_session() {
     let target = Target::from_env();
-    if !target.is_there("a_client_that_takes_a_long_reply_slowly_keeps_its_session") {
+    if !target.is_available("a_client_that_takes_a_long_reply_slowly_keeps_its_session") {
         return;
     }
     let server = Server::start(target, &[("tickTime", "250")]);
@@ -394,7 +394,7 @@ fn a_client_that_takes_a_long_reply_slowly_keeps_its_session() {
 #[test]
 fn expired_nodes_and_empty_containers_go() {
     let target = Target::from_env();
-    if target.is_there("expired_nodes_and_empty_containers_go") {
+    if target.is_available("expired_nodes_and_empty_containers_go") {
         let server = Server::start(target, &[("znode.container.checkIntervalMs", "50")]);
         let mut client = Client::connect(server.addr());
         client.call(op::CREATE_TTL, create_body("/t", b"", &open_acl(), 5).i64(20)).unwrap();

@@ -21,7 +21,7 @@ const USERS: &str = "Server {\n  org.apache.zookeeper.server.auth.DigestLoginMod
 /// Debian's client shows its ticket, and the server recognises its principal.
 #[test]
 fn clients_log_in_by_kerberos() {
-    if !Target::ZooKeeper.is_there("clients_log_in_by_kerberos") {
+    if !Target::ZooKeeper.is_available("clients_log_in_by_kerberos") {
         return;
     }
     let Some(realm) = Realm::start(&["zookeeper/localhost", "app/here", "zookeeper/other"]) else { return };
@@ -66,14 +66,14 @@ fn clients_log_in_by_kerberos() {
     server.stop();
     server.configure(&[("sessionRequireClientSASLAuth", "true")]);
     server.launch();
-    assert_ne!(server.wait_for_end(), Some(0));
+    assert_ne!(server.wait_for_exit(), Some(0));
 }
 
 /// The first token of a client is valid for one login, and no longer than its ticket.
 #[test]
 fn tickets_are_good_for_one_login_and_until_they_end() {
     const ENDS: Duration = Duration::from_secs(15);
-    if !Target::ZooKeeper.is_there("tickets_are_good_for_one_login") {
+    if !Target::ZooKeeper.is_available("tickets_are_good_for_one_login") {
         return;
     }
     let Some(realm) = Realm::start(&["zookeeper/localhost", "app/here"]) else { return };
@@ -172,7 +172,7 @@ pub fn log_in(client: &mut Client, user: &str, password: &str) -> Result<(), Fau
 /// Runs `what` on each kind of server that is installed; the results must be the same.
 fn on_both(settings: &[(&str, &str)], what: impl Fn(&Guarded) -> Vec<String>) {
     let own = what(&Guarded::start(Target::Ringkeeper, settings));
-    if Target::ZooKeeper.is_there("sasl") {
+    if Target::ZooKeeper.is_available("sasl") {
         assert_eq!(own, what(&Guarded::start(Target::ZooKeeper, settings)));
     }
 }
@@ -341,7 +341,7 @@ fn the_shell_logs_in() {
 /// Debian's client logs in by a login configuration of its own.
 #[test]
 fn zkcli_of_debian_logs_in() {
-    if !Target::ZooKeeper.is_there("zkcli_of_debian_logs_in") {
+    if !Target::ZooKeeper.is_available("zkcli_of_debian_logs_in") {
         return;
     }
     let guarded = Guarded::start(Target::Ringkeeper, &[]);

@@ -5,9 +5,11 @@ use crate::support::client::{Client, Conn, Fault, Refusal, get_body};
 use crate::support::pki::{Authority, Identity, Material};
 use crate::support::ports::free_port;
 use crate::support::program::{Said, command, run, run_with};
-use crate::support::server::{Server, Settings, Target, ZOOKEEPER_CLASS_PATH, dies_with_us, java, ringkeeper_binary};
+use crate::support::server::{
+    Server, Settings, Target, ZOOKEEPER_CLASS_PATH, java, kill_with_parent, ringkeeper_binary,
+};
 use crate::support::wire::{Acl, ConnectRequest, op};
-use crate::support::{PATIENCE, wait_for, wait_until};
+use crate::support::{TIMEOUT, wait_for, wait_until};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
@@ -131,7 +133,7 @@ fn whoever_is_not_let_in_is_told_of_in_the_log() {
     assert!(secure.admits(&stranger, Some(&ours.issue("app"))).is_err());
     // A silent client gets only the alert that ends TLS.
     let mut silent = TcpStream::connect(secure.addr).unwrap();
-    silent.set_read_timeout(Some(PATIENCE)).unwrap();
+    silent.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert!(silent.read_to_end(&mut Vec::new()).unwrap() < 10);
     assert_eq!(secure.server.metric("unsuccessful_handshake"), 5);
     // A second may be too short for an accepted client, too.
@@ -157,7 +159,7 @@ fn clients_may_do_without_certificates_where_they_may() {
 fn one_port_serves_both() {
     // The port for TLS alone is any free one; `conf` shows it.
     let mut secure = Secure::start(&[("client.portUnification", "true"), ("secureClientPort", "0")]);
-    let conf = secure.server.told("conf");
+    let conf = secure.server.query("conf");
     let port = conf.lines().find_map(|line| line.strip_prefix("secureClientPort=")).unwrap();
     secure.addr.set_port(port.parse().unwrap());
     secure.client("app").create("/a", b"secret", 0).unwrap();
@@ -271,7 +273,7 @@ fn responders_are_asked_whether_a_certificate_still_counts() {
     let mut responder = Command::new("openssl");
     responder.args(["ocsp", "-port", &port.to_string(), "-index", "index.txt", "-CA", "ca.pem"]);
     responder.args(["-rsigner", "ca.pem", "-rkey", "ca.key", "-nmin", "60"]).current_dir(dir.path());
-    dies_with_us(&mut responder);
+    kill_with_parent(&mut responder);
     let mut responder = responder.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
 
     let trust = dir.path().join("ca.pem");
@@ -286,7 +288,7 @@ fn responders_are_asked_whether_a_certificate_still_counts() {
     // Until the responder has answered, the revoked certificate is refused, too, for another reason.
     wait_until("it is known to be revoked", || {
         assert!(!is_let_in("bad.pem"));
-        secure.server.has_said(&["its certificate was revoked by the CA"])
+        secure.server.has_logged(&["its certificate was revoked by the CA"])
     });
     responder.kill().unwrap();
     responder.wait().unwrap();
@@ -389,7 +391,7 @@ fn the_live_view_speaks_tls() {
 /// Debian's ZooKeeper client over TLS, which speaks through Netty and Java's TLS.
 #[test]
 fn zkcli_of_debian_is_served() {
-    if !Target::ZooKeeper.is_there("zkcli_of_debian_is_served") {
+    if !Target::ZooKeeper.is_available("zkcli_of_debian_is_served") {
         return;
     }
     let secure = Secure::start(&[]);

@@ -45,7 +45,7 @@ fn whatever_is_in_the_way_of_io_uring_there_is_a_server() {
         let test = move || {
             obstacle().expect("the kernel has seccomp");
             let server = Server::start(Target::Ringkeeper, &[]);
-            assert!(has_log_thread(&server) && !server.has_said(&["panicked"]), "{name}: {}", server.output());
+            assert!(has_log_thread(&server) && !server.has_logged(&["panicked"]), "{name}: {}", server.output());
             Client::connect(server.addr()).create("/a", b"1", 0).unwrap();
         };
         std::thread::spawn(test).join().unwrap_or_else(|_| panic!("{name}"));

@@ -6,7 +6,7 @@
 //! client calls `sync` first, as with ZooKeeper. Runs against Debian's ZooKeeper too, with
 //! `RINGKEEPER_TARGET=zookeeper`.
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::server::{SUPER, Server, Target};
 use std::time::Duration;
@@ -48,7 +48,7 @@ async fn expect(watcher: &mut PersistentWatcher, events: &[(EventType, &str)]) {
 #[tokio::test]
 async fn the_whole_crate_works_with_three_servers() {
     let target = Target::from_env();
-    if target.is_there("the_whole_crate_works_with_three_servers") {
+    if target.is_available("the_whole_crate_works_with_three_servers") {
         let mut ensemble = Ensemble::of(&Plan { target, settings: &[SUPER], ..Plan::default() });
         let hosts = ensemble.hosts();
         let all = async {
@@ -61,7 +61,7 @@ async fn the_whole_crate_works_with_three_servers() {
             locks_exclude(two(&hosts, "/locks").await).await;
             sessions_are_taken_over_and_outlive_the_server(two(&hosts, "/sessions").await, &mut ensemble).await;
         };
-        tokio::time::timeout(PATIENCE, all).await.expect("the test has an end");
+        tokio::time::timeout(TIMEOUT, all).await.expect("the test has an end");
     }
 }
 
@@ -248,7 +248,7 @@ async fn sessions_are_taken_over_and_outlive_the_server([client, other]: [Client
     let id = client.session_id();
     let mut states = client.state_watcher();
     let (_, _, watcher) = client.get_and_watch_data("/e").await.unwrap();
-    let at = |server: &Server| server.told("cons").contains(&format!("sid=0x{:x},", id.0));
+    let at = |server: &Server| server.query("cons").contains(&format!("sid=0x{:x},", id.0));
     let at = ensemble.iter().position(at).expect("a server has the session");
     ensemble[at].stop();
     while states.changed().await != SessionState::Disconnected {}

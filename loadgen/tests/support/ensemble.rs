@@ -1,6 +1,6 @@
 //! Three real Ringkeeper servers on loopback.
 
-use super::{await_that, free_port, ringkeeper, word};
+use super::{free_port, ringkeeper, wait_until, word};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -37,7 +37,7 @@ impl Ensemble {
             fs::write(ensemble.config(at), own + settings + overrides + &peers).unwrap();
             ensemble.launch(&program, at);
         }
-        await_that("an ensemble", || (0..SERVERS).all(|at| word(&ensemble.address(at), "srvr").contains("Mode: ")));
+        wait_until("an ensemble", || (0..SERVERS).all(|at| word(&ensemble.address(at), "srvr").contains("Mode: ")));
         Some(ensemble)
     }
 
@@ -62,7 +62,7 @@ impl Ensemble {
         let leader = self.leader_index();
         let pid = self.processes_of(|at| at == leader)[0].0;
         self.kill_leader();
-        await_that("the leader's exit", || !Path::new(&format!("/proc/{pid}")).exists());
+        wait_until("the leader's exit", || !Path::new(&format!("/proc/{pid}")).exists());
         self.launch(&ringkeeper().unwrap(), leader);
     }
 

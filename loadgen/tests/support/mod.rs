@@ -131,7 +131,7 @@ pub fn signal(child: &Child, signal: i32) {
 }
 
 /// Waits until the condition holds. The only limit is that of the test runner: two minutes.
-pub fn await_that(what: &str, mut so: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut so: impl FnMut() -> bool) {
     let began = Instant::now();
     while !so() {
         assert!(began.elapsed() < Duration::from_secs(120), "in vain: {what}");
@@ -167,7 +167,7 @@ pub fn word(server: &str, word: &str) -> String {
 /// Returns a figure from a server's `mntr`.
 pub fn figure(server: &str, name: &str) -> u64 {
     let mut mntr = String::new();
-    await_that("mntr answers", || {
+    wait_until("mntr answers", || {
         mntr = word(server, "mntr");
         mntr.contains("zk_znode_count")
     });
@@ -178,11 +178,11 @@ pub fn figure(server: &str, name: &str) -> u64 {
 /// Prints the reason for a skipped test. In CI (`CI=true`) it panics instead.
 pub fn skipped(reason: &str) {
     assert!(std::env::var_os("CI").is_none_or(|ci| ci != "true"), "nothing may be skipped in CI: {reason}");
-    skipped_anywhere(reason);
+    skipped_even_in_ci(reason);
 }
 
 /// Prints the reason for a test that even CI may skip, without the test harness capturing it.
-pub fn skipped_anywhere(reason: &str) {
+pub fn skipped_even_in_ci(reason: &str) {
     let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
 }
 

@@ -232,7 +232,7 @@ fn compare_shells(ensemble: &Ensemble) -> Heard {
 
 #[test]
 fn both_shells_say_the_same() {
-    if !Target::ZooKeeper.is_there("both_shells_say_the_same") {
+    if !Target::ZooKeeper.is_available("both_shells_say_the_same") {
         return;
     }
     let settings = &[("enforceQuota", "false")];

@@ -68,7 +68,7 @@ fn members_are_listed_added_replaced_and_removed() {
     // Monitoring follows, and the audit log has who did it.
     let version = format!("version={}\n", shrunk["version"].as_str().unwrap());
     wait_until("all servers show the new members", || {
-        ensemble[1..].iter().all(|server| server.told("conf").contains(&version))
+        ensemble[1..].iter().all(|server| server.query("conf").contains(&version))
     });
     assert_eq!(ensemble[4].metric("quorum_size"), 3);
     ensemble[1].assert_logged(&["user=127.0.0.1,super", "operation=reconfig", "result=success"]);

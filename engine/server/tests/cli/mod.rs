@@ -35,7 +35,7 @@ fn prints(server: SocketAddr, words: &[&str], out: &str) {
 #[test]
 fn either_server_is_served_by_the_same_shell() {
     for target in [Target::Ringkeeper, Target::ZooKeeper] {
-        if target.is_there("either_server_is_served_by_the_same_shell") {
+        if target.is_available("either_server_is_served_by_the_same_shell") {
             let server = Server::start(target, &[]);
             // This test comes first: it needs a server without other nodes.
             terminal::a_person_at_a_terminal(server.addr());

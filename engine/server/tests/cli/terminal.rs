@@ -5,7 +5,7 @@ use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::ports::free_port;
 use crate::support::program::{Said, command, run};
-use crate::support::{PATIENCE, wait_for};
+use crate::support::{TIMEOUT, wait_for};
 use serde_json::Value;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -74,7 +74,7 @@ impl Terminal {
 
     /// Reads more output; panics if the program has ended or is silent.
     fn read(&mut self, text: &str) {
-        let bytes = self.output.recv_timeout(PATIENCE).unwrap_or_else(|error| {
+        let bytes = self.output.recv_timeout(TIMEOUT).unwrap_or_else(|error| {
             panic!("{error}: {text:?} is not shown, but:\n{}", self.screen.screen().contents())
         });
         self.shown += &String::from_utf8_lossy(&bytes);

@@ -108,7 +108,7 @@ fn minimal(a: &mut Side, b: &mut Side, case: u64, steps: Vec<Step>, first: Strin
 
 #[test]
 fn ringkeeper_agrees_with_zookeeper() {
-    if Target::ZooKeeper.is_there("ringkeeper_agrees_with_zookeeper") {
+    if Target::ZooKeeper.is_available("ringkeeper_agrees_with_zookeeper") {
         let ops = env_number("RINGKEEPER_DIFFERENTIAL_OPS", 25_000);
         for (cores, seed) in [("0", seed(1)), ("1", seed(1_000_000))] {
             play([Target::ZooKeeper, Target::Ringkeeper], cores, seed, ops / 2);
@@ -118,7 +118,7 @@ fn ringkeeper_agrees_with_zookeeper() {
 
 #[test]
 fn zookeeper_agrees_with_itself() {
-    if Target::ZooKeeper.is_there("zookeeper_agrees_with_itself") {
+    if Target::ZooKeeper.is_available("zookeeper_agrees_with_itself") {
         play([Target::ZooKeeper, Target::ZooKeeper], "0", seed(1), env_number("RINGKEEPER_SELF_OPS", 3_000));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::plan::{BadFrame, Dialect, Hello, Names, Op, PasswdRef, SessionRef, Step, ZxidRef};
 use super::render::{Meaning, acl, data};
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 use crate::support::client::{Client, Conn, Item, get_body};
 use crate::support::wire::{self, ConnectRequest, ConnectResponse, Enc, Event, ReplyHeader, op};
 use crate::support::workload::contents;
@@ -90,7 +90,7 @@ impl Side {
     /// Sends a connect request on a new connection. Returns `None` if the server closes it without a response.
     fn greet(&self, request: &[u8]) -> Option<(Conn, ConnectResponse)> {
         let mut conn = Conn::open(self.addr);
-        conn.give_up_after(PATIENCE);
+        conn.give_up_after(TIMEOUT);
         conn.send(request);
         let response = ConnectResponse::decode(&conn.frame()?).expect("a connect response");
         Some((conn, response))

@@ -46,7 +46,7 @@ fn a_server_whose_disk_is_full_sends_its_clients_away_and_comes_back_with_the_sp
             let ready = get(ensemble[full].admin(), "/health/ready");
             ready.status == 503 && ready.text().contains(WHY)
         });
-        wait_until("words say so", || ensemble[full].word("mntr").contains("not currently serving"));
+        wait_until("words say so", || ensemble[full].try_query("mntr").contains("not currently serving"));
         ensemble[full].wait_for(WHY);
         writers.progress(300);
         moving.progress(50);

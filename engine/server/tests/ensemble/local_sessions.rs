@@ -100,12 +100,12 @@ fn tell(ensemble: &Ensemble, at: usize) -> Vec<String> {
     let mut client = Client::connect(server.addr());
     tell("connect", format!("+{}", zxid(&mut watcher) - before));
     tell("sessions", sessions(server));
-    let dump = server.told("dump");
+    let dump = server.query("dump");
     let lists = dump.contains("\nLocal Session Sets (1)/(2):\n") || dump.contains("\nLocal Session Sets (2)/(2):\n");
     let global = dump.contains("\nGlobal Session Sets (0)/(0):\n") || dump.contains("\nGlobal Sessions(0):\n");
     let known = dump.contains(&format!("\t0x{:x}\n", client.session));
     tell("dump", if lists && global && known { "Local Session Sets, Global Session".to_owned() } else { dump });
-    assert!(server.told("cons").contains(&format!("sid=0x{:x}", client.session)));
+    assert!(server.query("cons").contains(&format!("sid=0x{:x}", client.session)));
     tell("create", count(&mut client, |client| client.create(&node("a"), b"", 0)));
     let container = create_body(&node("c"), b"", &open_acl(), 4);
     tell("container", count(&mut client, |client| client.call(op::CREATE_CONTAINER, container)));
@@ -188,7 +188,7 @@ fn sessions_are_local_until_they_own_an_ephemeral_node() {
 
 #[test]
 fn zookeepers_leader_has_local_sessions_in_the_same_way() {
-    if Target::ZooKeeper.is_there("zookeepers_leader_has_local_sessions_in_the_same_way") {
+    if Target::ZooKeeper.is_available("zookeepers_leader_has_local_sessions_in_the_same_way") {
         let ensemble = start(Target::ZooKeeper, 0, &[LOCAL, UPGRADING]);
         assert_eq!(tell(&ensemble, ensemble.leader()), STORY);
     }
@@ -205,7 +205,7 @@ fn without_upgrades_local_sessions_own_no_ephemeral_nodes() {
 
 #[test]
 fn zookeeper_refuses_the_same_ephemeral_nodes() {
-    if Target::ZooKeeper.is_there("zookeeper_refuses_the_same_ephemeral_nodes") {
+    if Target::ZooKeeper.is_available("zookeeper_refuses_the_same_ephemeral_nodes") {
         let ensemble = start(Target::ZooKeeper, 0, &[LOCAL]);
         assert_eq!(tell_without_upgrades(&ensemble[ensemble.leader()], 0), WITHOUT_UPGRADES);
     }

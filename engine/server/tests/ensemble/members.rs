@@ -10,7 +10,7 @@ use crate::support::program::fact;
 use crate::support::server::{SUPER, Settings};
 use crate::support::wire::ConnectRequest;
 use crate::support::writers::Writers;
-use crate::support::{PATIENCE, Rng, env_number, seed, wait_for, wait_until};
+use crate::support::{Rng, TIMEOUT, env_number, seed, wait_for, wait_until};
 use serde_json::json;
 use std::net::SocketAddr;
 use std::thread;
@@ -113,7 +113,7 @@ fn change_members(addrs: &[SocketAddr], joining: &str, leaving: &str) {
     let mut servers = addrs.iter().cycle();
     wait_for("the members are changed", || {
         let request = ConnectRequest::default();
-        let mut client = Client::try_connect(*servers.next().unwrap(), &request, PATIENCE).ok()?;
+        let mut client = Client::try_connect(*servers.next().unwrap(), &request, TIMEOUT).ok()?;
         client.auth("digest", b"super:admin").ok()?;
         loop {
             match client.reconfig(&Reconfig { joining: Some(joining), leaving: Some(leaving), ..Reconfig::default() }) {

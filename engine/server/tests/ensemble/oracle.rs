@@ -52,7 +52,8 @@ fn a_server_that_was_down_waits_for_the_other_one() {
 
     fs::write(&files[1], "1").unwrap();
     ensemble[1].launch();
-    let refuses = || ensemble[1].word("srvr").contains("the other server may have done so while this one was down");
+    let refuses =
+        || ensemble[1].try_query("srvr").contains("the other server may have done so while this one was down");
     wait_until("it says that it may lack what the other one has acknowledged", refuses);
     assert_eq!(ensemble[1].mode(), None);
 

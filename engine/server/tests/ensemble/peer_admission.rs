@@ -66,7 +66,7 @@ fn joins_with(server: &mut Server, material: &Material, identity: &Identity) -> 
 fn set_pattern(ensemble: &mut Ensemble, pattern: &str) {
     for member in &mut ensemble[..UNLISTED] {
         // A server that has just started rewrites its configuration file, and may overwrite the change.
-        while !member.has_said(&[PATTERN, "changed from"]) {
+        while !member.has_logged(&[PATTERN, "changed from"]) {
             let before = member.output().len();
             member.reconfigure(&[(PATTERN, pattern)]);
             wait_until("the configuration is reloaded", || member.output()[before..].contains(" changed"));

@@ -67,7 +67,7 @@ fn an_ensemble_goes_over_to_logins_while_it_is_written_to() {
     ensemble[2].launch();
     ensemble[2].wait_for("the peer rejected this server's SASL authentication");
     wait_until("the others say why", || {
-        (0..2).any(|at| ensemble[at].has_said(&["wrong password, or no such user: \"zk\""]))
+        (0..2).any(|at| ensemble[at].has_logged(&["wrong password, or no such user: \"zk\""]))
     });
     assert_eq!(ensemble[2].mode(), None);
 }
@@ -104,6 +104,6 @@ fn servers_show_each_other_tickets() {
     ensemble[2].wait_for("the peer rejected this server's SASL authentication");
     let why =
         format!("authenticated as alice@{REALM}, but a peer must have the same service name and realm as this server");
-    wait_until("the others say why", || (0..2).any(|at| ensemble[at].has_said(&[&why])));
+    wait_until("the others say why", || (0..2).any(|at| ensemble[at].has_logged(&[&why])));
     assert_eq!(ensemble[2].mode(), None);
 }

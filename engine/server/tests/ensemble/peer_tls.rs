@@ -103,6 +103,6 @@ fn servers_that_are_not_taken_are_told_of_by_both_sides_until_they_have_what_the
         "TLS between servers cannot be enabled or disabled without a restart",
         "ssl.quorum.keyStore.location=/nowhere needs a restart",
     ] {
-        wait_until(said, || ensemble[1].has_said(&[said]));
+        wait_until(said, || ensemble[1].has_logged(&[said]));
     }
 }

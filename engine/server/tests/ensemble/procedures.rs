@@ -54,9 +54,9 @@ fn an_observer_that_survives_becomes_the_seed_of_fewer_voters() {
         servers[..3].iter().for_each(Server::wipe);
         // All voters must be there for a bootstrap, so the observer is seen first.
         [3, 0, 1].into_iter().for_each(|at| servers[at].launch());
-        wait_until("links", || servers[3].word("srvr").contains("(servers 1, 2);"));
+        wait_until("links", || servers[3].try_query("srvr").contains("(servers 1, 2);"));
         servers[2].launch();
-        wait_until("a refusal", || servers[0].word("srvr").contains("no new ensemble is bootstrapped"));
+        wait_until("a refusal", || servers[0].try_query("srvr").contains("no new ensemble is bootstrapped"));
 
         servers.kill_all();
         let entries = format!("{}\n{}\n", servers.line(0), servers.line(3).replace(":observer", ""));
@@ -64,7 +64,7 @@ fn an_observer_that_survives_becomes_the_seed_of_fewer_voters() {
             servers[at].members.clone_from(&entries);
             servers[at].launch();
         }
-        let ensemble = wait_for("a command", || word_after(&servers[3].word("srvr"), "--leave "));
+        let ensemble = wait_for("a command", || word_after(&servers[3].try_query("srvr"), "--leave "));
         servers[3].stop();
         servers[3].configure(&[("ensemble.leave", &ensemble)]);
         servers[3].restart();
@@ -82,10 +82,10 @@ fn a_single_voter_that_has_moved_warns_until_its_entry_is_changed() {
     former[0].stop();
     copy_data(&former[0], &moved[0]);
     moved.launch_all();
-    assert!(moved[0].told("srvr").contains("--leave "));
+    assert!(moved[0].query("srvr").contains("--leave "));
     let line = moved.line(0);
     operator(&moved[0]).reconfig(&Reconfig { joining: Some(&line), ..Reconfig::default() }).unwrap();
-    assert!(!moved[0].told("srvr").contains("--leave "));
+    assert!(!moved[0].query("srvr").contains("--leave "));
     let joiner = moved.launch_another(&plan);
     moved[joiner].wait_until_serving();
 }
@@ -123,7 +123,7 @@ fn word_after(message: &str, before: &str) -> Option<String> {
 fn follow_advice(servers: &mut Ensemble) {
     let names_command = |said: &String| said.contains("--leave ") || said.contains("--bootstrap true");
     let advice: Vec<String> = wait_for("a leader, or a command", || {
-        let said: Vec<String> = servers.iter().map(|server| server.word("srvr")).collect();
+        let said: Vec<String> = servers.iter().map(|server| server.try_query("srvr")).collect();
         let is_decided = said.iter().all(|said| said.contains("Mode: ")) || said.iter().any(names_command);
         (is_decided && said.iter().all(|said| !said.is_empty())).then_some(said)
     });
@@ -310,7 +310,7 @@ impl Production {
         server.stop();
         let entries = std::mem::take(&mut server.members);
         server.launch();
-        assert_eq!(server.wait_for_end(), Some(FOREIGN));
+        assert_eq!(server.wait_for_exit(), Some(FOREIGN));
         let output = server.output();
         let ensemble = word_after(output.lines().last().unwrap(), "--leave ").expect("a command");
         self.ledger.use_servers(&self.servers.addrs_without(at));

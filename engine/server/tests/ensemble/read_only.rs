@@ -130,8 +130,8 @@ fn tell(target: Target) -> Vec<String> {
     wait_until("a read-only server", || server.mode().as_deref() == Some("read-only"));
     check_admin(true);
     let mut told = vec![
-        format!("srvr: {}", server.told("srvr").lines().nth(1).unwrap_or_default()),
-        format!("isro: {}", server.told("isro")),
+        format!("srvr: {}", server.query("srvr").lines().nth(1).unwrap_or_default()),
+        format!("isro: {}", server.query("isro")),
     ];
     let mut new = |who: &str, request: &ConnectRequest| told.push(format!("{who}: {}", apply(server, request)));
     new("new without the flag", &asks(Some(false)));
@@ -152,7 +152,7 @@ fn tell(target: Target) -> Vec<String> {
     others[0].launch();
     told.push(format!("a quorum again: {}", outcome(last.reply())));
     wait_until("a leader", || server.mode().is_some_and(|mode| mode == "leader" || mode == "follower"));
-    told.push(format!("isro: {}", server.told("isro")));
+    told.push(format!("isro: {}", server.query("isro")));
     told.push(format!("read-only session: {}", apply(server, &asks_for(&last))));
     told.push(format!("session of the ensemble: {}", apply(server, &asks_for(&owner))));
     let mut owner = Client::connect_with(server.addr(), &asks_for(&owner)).unwrap();
@@ -167,7 +167,7 @@ fn the_last_server_is_read_only_until_there_is_a_quorum_again() {
 
 #[test]
 fn zookeepers_last_server_is_read_only_in_the_same_way() {
-    if Target::ZooKeeper.is_there("zookeepers_last_server_is_read_only_in_the_same_way") {
+    if Target::ZooKeeper.is_available("zookeepers_last_server_is_read_only_in_the_same_way") {
         assert_eq!(tell(Target::ZooKeeper), STORY);
     }
 }

@@ -11,7 +11,7 @@ use crate::support::program::{fact, printed, refused};
 use crate::support::server::{SUPER, Server, Settings, Target, ringkeeper_binary};
 use crate::support::wire::ConnectRequest;
 use crate::support::workload::{self, Seen, contents};
-use crate::support::{PATIENCE, skipped, wait_until};
+use crate::support::{TIMEOUT, skipped, wait_until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -299,7 +299,7 @@ fn a_server_that_stands_alone_opens_what_a_former_release_has_stored() {
     let mut server = Server::prepare(Target::Ringkeeper, &[]);
     stored.unpack(&server);
     server.restart();
-    assert_eq!(server.told("hash").trim_end(), stored.hash);
+    assert_eq!(server.query("hash").trim_end(), stored.hash);
     stored.check(server.addr());
     server.stop();
     server.restart();
@@ -314,7 +314,7 @@ fn an_ensemble_opens_what_a_former_release_has_stored() {
     stored.unpack(&ensemble[0]);
     ensemble.launch_all();
     ensemble.wait_until_equal();
-    assert_eq!(ensemble[0].told("hash").trim_end(), stored.hash);
+    assert_eq!(ensemble[0].query("hash").trim_end(), stored.hash);
     ensemble.addrs().into_iter().for_each(|addr| stored.check(addr));
 }
 
@@ -350,7 +350,7 @@ fn replicated_members_with_groups_of_a_former_release_open() {
     ensemble[0].restart();
     ensemble[1..].iter_mut().for_each(Server::restart);
     ensemble.wait_until_equal();
-    assert_eq!(ensemble[0].told("hash").trim_end(), stored.hash);
+    assert_eq!(ensemble[0].query("hash").trim_end(), stored.hash);
     ensemble.addrs().into_iter().for_each(|addr| stored.check(addr));
     let (members, _) = operator(&ensemble[2]).get("/zookeeper/config", false).unwrap();
     assert!(String::from_utf8(members.unwrap()).unwrap().contains(WEIGHTS));
@@ -363,11 +363,11 @@ fn data_of_a_former_release_that_has_continued_alone_opens() {
     stored.unpack(&pair[0]);
     set_oracles(&mut pair, "0");
     pair[0].launch();
-    wait_until("it waits for the oracle", || pair[0].word("srvr").contains("if its oracle file begins with 1"));
+    wait_until("it waits for the oracle", || pair[0].try_query("srvr").contains("if its oracle file begins with 1"));
     pair[1].launch();
     pair.wait_until_serving();
     pair.wait_until_equal();
-    assert_eq!(pair[1].told("hash").trim_end(), stored.hash);
+    assert_eq!(pair[1].query("hash").trim_end(), stored.hash);
     pair.addrs().into_iter().for_each(|addr| stored.check(addr));
 }
 
@@ -416,7 +416,7 @@ fn store_replicated_members() {
     wait_until("the groups", || operator(&ensemble[0]).reconfig(&change).is_ok());
     let mut client = fill(ensemble[0].addr(), 3, || ());
     ensemble.wait_until_equal();
-    let listed = list(&mut client, &ensemble[0].told("hash"));
+    let listed = list(&mut client, &ensemble[0].query("hash"));
     ensemble.iter_mut().for_each(Server::stop);
     pack("groups", &ensemble[0], &["0", "1", "2"], listed);
 
@@ -425,9 +425,9 @@ fn store_replicated_members() {
     pair.launch_all();
     let mut client = fill(pair[0].addr(), 4, || {
         pair[1].kill();
-        wait_until("it continues alone", || Client::try_connect(pair[0].addr(), &Default::default(), PATIENCE).is_ok());
+        wait_until("it continues alone", || Client::try_connect(pair[0].addr(), &Default::default(), TIMEOUT).is_ok());
     });
-    let listed = list(&mut client, &pair[0].told("hash"));
+    let listed = list(&mut client, &pair[0].query("hash"));
     pair[0].stop();
     pack("oracle", &pair[0], &["0", "1"], listed);
 }
@@ -440,7 +440,7 @@ fn store() {
         server.stop();
         server.restart();
     });
-    let listed = list(&mut client, &server.told("hash"));
+    let listed = list(&mut client, &server.query("hash"));
     server.kill();
     pack("alone", &server, &["data"], listed);
 
@@ -450,7 +450,7 @@ fn store() {
         ensemble.launch_all();
     });
     ensemble.wait_until_equal();
-    let listed = list(&mut client, &ensemble[0].told("hash"));
+    let listed = list(&mut client, &ensemble[0].query("hash"));
     ensemble[0].stop();
     ensemble.kill_all();
     pack("ensemble", &ensemble[0], &["0", "1"], listed);

@@ -145,7 +145,7 @@ fn a_listing_of_watches_that_does_not_fit_is_rejected() {
         let path = format!("/{}", "w".repeat(500_000));
         let mut clients = connect(server, 300);
         clients.iter_mut().for_each(|client| assert_eq!(client.exists(&path, true), Err(NO_NODE)));
-        assert!(server.word("wchc").starts_with("wchc is not executed because the listing is too large"));
+        assert!(server.try_query("wchc").starts_with("wchc is not executed because the listing is too large"));
     });
 }
 

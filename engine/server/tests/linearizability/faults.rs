@@ -149,10 +149,10 @@ impl<'a> Sufferer<'a> {
 
     fn look_after(&mut self) {
         for at in 0..self.ensemble.len() {
-            if self.ensemble[at].has_ended() {
+            if self.ensemble[at].has_exited() {
                 self.crashes += 1;
                 self.note(&format!("server {} has ended by itself", at + 1));
-                self.ensemble[at].wait_for_end();
+                self.ensemble[at].wait_for_exit();
                 self.ensemble[at].launch();
             }
         }

@@ -12,7 +12,7 @@ mod mishaps;
 use crate::support::ensemble::{Ensemble, Plan as Servers};
 use crate::support::network::Network;
 use crate::support::program::{printed, run};
-use crate::support::server::{Settings, dies_with_us, ringkeeper_binary};
+use crate::support::server::{Settings, kill_with_parent, ringkeeper_binary};
 use crate::support::{Rng, env_number, seed, skipped, wait_until};
 use faults::{Kind, Plan, Sufferer};
 use mishaps::Mishaps;
@@ -237,7 +237,7 @@ impl Trial<'_> {
         command.args(["--session-timeout", "3s", "--duration", &duration, "--seed", &self.seed.to_string()]);
         command.args(["--servers", &ensemble.hosts(), "--history"]).arg(history);
         command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
-        dies_with_us(&mut command);
+        kill_with_parent(&mut command);
         command.spawn().unwrap()
     }
 

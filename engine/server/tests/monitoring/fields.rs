@@ -25,7 +25,7 @@ const COMMANDS: &str = "
 /// One test for all, since an ensemble of Java servers takes long to start.
 #[test]
 fn words_and_commands_have_zookeepers_fields() {
-    if !Target::ZooKeeper.is_there("words_and_commands_have_zookeepers_fields") {
+    if !Target::ZooKeeper.is_available("words_and_commands_have_zookeepers_fields") {
         return;
     }
     let (theirs, ours) = (Story::tell(Target::ZooKeeper), Story::tell(Target::Ringkeeper));
@@ -244,8 +244,9 @@ impl Story {
         let clients = clients.collect();
         drop(commits);
         // ZooKeeper's `srvr` has the last transaction, too.
-        let last =
-            |server: &Server| server.word("srvr").lines().find(|line| line.starts_with("Zxid: ")).map(str::to_owned);
+        let last = |server: &Server| {
+            server.try_query("srvr").lines().find(|line| line.starts_with("Zxid: ")).map(str::to_owned)
+        };
         wait_until("servers that have applied the same", || {
             let first = last(&ensemble[0]);
             first.is_some() && ensemble.iter().all(|server| last(server) == first)
@@ -259,7 +260,7 @@ impl Story {
     }
 
     fn word(&self, leads: bool, word: &str) -> String {
-        self.server(leads).told(word)
+        self.server(leads).query(word)
     }
 
     fn command(&self, leads: bool, command: &str) -> Value {

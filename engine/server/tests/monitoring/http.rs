@@ -3,7 +3,7 @@
 use crate::support::client::Client;
 use crate::support::http::{AUTHORIZATION, Answer, ask, get, read_answer};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
-use crate::support::{PATIENCE, wait_until};
+use crate::support::{TIMEOUT, wait_until};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
@@ -28,7 +28,7 @@ fn anonymous(server: &Server) -> String {
 
 fn send(server: &Server, bytes: impl AsRef<[u8]>) -> TcpStream {
     let mut stream = TcpStream::connect(server.admin()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(bytes.as_ref()).unwrap();
     stream
 }

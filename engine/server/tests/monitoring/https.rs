@@ -6,7 +6,7 @@ use crate::support::pki::{Authority, Identity, Material};
 use crate::support::ports::free_port;
 use crate::support::program::{command, run};
 use crate::support::server::{ADMIN, Server, Settings, Target};
-use crate::support::{PATIENCE, Rng, wait_until};
+use crate::support::{Rng, TIMEOUT, wait_until};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
@@ -57,7 +57,7 @@ fn it_speaks_tls_alone_or_both_as_it_is_asked_to() {
     secure.server.assert_logged(&["speaks=\"HTTPS\""]);
     // The server drops a client that does not continue the handshake, and logs it. The client gets only the alert that ends TLS.
     let mut silent = TcpStream::connect(addr).unwrap();
-    silent.set_read_timeout(Some(PATIENCE)).unwrap();
+    silent.set_read_timeout(Some(TIMEOUT)).unwrap();
     silent.write_all(&[0x16]).unwrap();
     assert!(silent.read_to_end(&mut Vec::new()).unwrap() < 10);
     secure.server.assert_logged(&["the TLS handshake timed out"]);
@@ -150,7 +150,7 @@ fn metrics_have_a_port_with_tls() {
     let prometheus = material.authority.issue("prometheus");
     assert!(asked(Some(&prometheus)).unwrap().text().contains("\nznode_count "));
     assert!(asked(None).is_err(), "who asks must show a certificate");
-    assert!(!server.has_said(&["metrics listening", "speaks=\"HTTP\""]), "there is no port without TLS");
+    assert!(!server.has_logged(&["metrics listening", "speaks=\"HTTP\""]), "there is no port without TLS");
     server.stop();
     let nobody = ["need", "want"].map(|how| format!("metricsProvider.ssl.{how}.client.auth"));
     server.configure(&[(&nobody[0], "false"), (&nobody[1], "false")]);

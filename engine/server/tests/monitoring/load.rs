@@ -4,7 +4,7 @@ use crate::support::client::{Client, create_body, four_letter_word, set_body};
 use crate::support::http::get;
 use crate::support::server::{ADMIN, Server, Target};
 use crate::support::wire::{Acl, Enc, multi, op, open_acl};
-use crate::support::{PATIENCE, wait_for, wait_until};
+use crate::support::{TIMEOUT, wait_for, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +38,7 @@ fn watch_listings_are_complete_and_sorted() {
         let by_session: BTreeMap<i64, &[String]> = clients.iter().map(|client| client.session).zip(watched).collect();
 
         let total = MANY + MANY / 2 + 3;
-        assert_eq!(server.told("wchs"), format!("3 connections watching {MANY} paths\nTotal watches:{total}\n"));
+        assert_eq!(server.query("wchs"), format!("3 connections watching {MANY} paths\nTotal watches:{total}\n"));
         let summary = get(server.admin(), "/commands/wchs").json();
         assert_eq!((&summary["num_paths"], &summary["num_total_watches"]), (&json!(MANY), &json!(total)));
 
@@ -46,11 +46,11 @@ fn watch_listings_are_complete_and_sorted() {
         let wchc = by_session.iter().map(lines).collect::<String>() + "\n";
         std::thread::scope(|scope| {
             let addr = server.addr();
-            let word = move || four_letter_word(addr, "wchc", PATIENCE).unwrap();
+            let word = move || four_letter_word(addr, "wchc", TIMEOUT).unwrap();
             let concurrent: Vec<_> = (0..3).map(|_| scope.spawn(word)).collect();
             concurrent.into_iter().for_each(|response| assert!(response.join().unwrap() == wchc));
         });
-        assert_eq!(server.told("wchp").lines().count(), MANY + total + 1);
+        assert_eq!(server.query("wchp").lines().count(), MANY + total + 1);
 
         let page = console(&server, &format!("session?id={:#x}", clients[2].session));
         assert_eq!(page["watches"], json!([]), "an anonymous visitor sees no missing znodes");
@@ -75,7 +75,7 @@ fn large_lists_of_znodes_are_complete() {
         }
         let id = client.session;
 
-        assert!(server.told("dump").contains(&format!("{id:#x}:\n\t/closed\n\t{}\nConnections", paths.join("\n\t"))));
+        assert!(server.query("dump").contains(&format!("{id:#x}:\n\t/closed\n\t{}\nConnections", paths.join("\n\t"))));
         let dump = get(server.admin(), "/commands/dump").json();
         let expiring: Vec<&Value> = dump["expiry_time_to_session_ids"].as_object().unwrap().values().collect();
         assert_eq!(expiring, [&json!([id])]);
@@ -103,7 +103,7 @@ fn clients_are_ranked_by_server_time() {
         metric(&server, "ringkeeper_client_load_ratio{address=\"127.0.0.1\"}").filter(|load| *load > 0.0)
     });
     assert!(load < 10.0, "{load}");
-    assert!(server.told("hotc").ends_with("\t127.0.0.1\n"));
+    assert!(server.query("hotc").ends_with("\t127.0.0.1\n"));
     assert_eq!(console(&server, "requests")["clients"][0]["address"], "127.0.0.1");
     let [light, heavy] = [&light, &heavy].map(|client| json!(format!("{:#x}", client.session)));
     let order = |request| [0, 1].map(|at| console(&server, request)["sessions"][at]["id"].clone());

@@ -266,7 +266,7 @@ fn clients_that_leave_and_the_start_are_measured() {
     let mut client = Client::connect(server.addr());
     (0..WRITES).for_each(|n| _ = client.create(&format!("/n{n}"), b"", 0).unwrap());
     client.close();
-    assert_eq!(server.word("ruok"), "imok");
+    assert_eq!(server.try_query("ruok"), "imok");
     drop(Client::connect(server.addr()));
     wait_until("the client is missed", || left(&server) > before);
     assert_eq!(left(&server), before + 1.0, "who says goodbye does not count");

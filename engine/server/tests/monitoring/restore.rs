@@ -7,7 +7,7 @@ use crate::support::http::{AUTHORIZATION, Answer, ask, get, read_answer};
 use crate::support::program::{command, fact, facts, printed, refused, run};
 use crate::support::server::{ADMIN, SUPER, Server, Settings};
 use crate::support::wire::{ConnectRequest, Enc};
-use crate::support::{PATIENCE, SetOnDrop, wait_until};
+use crate::support::{SetOnDrop, TIMEOUT, wait_until};
 use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_core::tree::{Builder, NodeState};
 use ringkeeper_txnlog::config::SnapshotConfig;
@@ -179,7 +179,7 @@ fn who_wants_to_be_told_before_the_snapshot_is_sent_is_told() {
     let server = start(&[]);
     let bytes = snapshot(server.admin());
     let mut stream = TcpStream::connect(server.admin()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(head(bytes.len(), "Expect: 100-continue\r\n").as_bytes()).unwrap();
     let mut told = [0; 25];
     stream.read_exact(&mut told).unwrap();

@@ -7,7 +7,7 @@ use crate::support::pki::{Identity, Material};
 use crate::support::ports::free_port;
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
 use crate::support::wire::{Acl, ConnectRequest, Enc, op};
-use crate::support::{PATIENCE, wait_until};
+use crate::support::{TIMEOUT, wait_until};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use regex::Regex;
@@ -118,7 +118,7 @@ impl Fixture {
         }
         server.launch();
         wait_until("the server is ready", || {
-            assert!(!server.has_ended());
+            assert!(!server.has_exited());
             TcpStream::connect(server.admin()).is_ok() && get(server.admin(), "/health/ready").status == 200
         });
         Fixture { server, material, secure, metrics, has_plain_port }
@@ -192,7 +192,7 @@ impl Fixture {
             return read_answer(stream).unwrap();
         }
         let mut stream = TcpStream::connect(addr).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
         read_answer(stream).unwrap()
     }
@@ -255,7 +255,7 @@ impl Fixture {
         responses.push(("metrics port".to_owned(), text(self.send(self.metrics, None, "GET /metrics", &headers, ""))));
         if caller == Caller::Anonymous && self.has_plain_port {
             let words = Word::ALL.into_iter().filter(|word| word.argument_bytes() == 0);
-            responses.extend(words.map(|word| (word.name().to_owned(), self.server.told(word.name()))));
+            responses.extend(words.map(|word| (word.name().to_owned(), self.server.query(word.name()))));
         }
         responses
     }
@@ -337,6 +337,6 @@ fn zookeepers_words_bypass_acls_only_if_the_whitelist_names_them() {
     let fixture = Fixture::start(&[("4lw.commands.whitelist", "dump,*,wchp,hotp")], true);
     let mut admin = fixture.populate();
     fixture.make_busy(&mut admin);
-    let shown = ["dump", "wchp", "wchc", "hotp"].map(|word| fixture.server.told(word).contains(&name("digest")));
+    let shown = ["dump", "wchp", "wchc", "hotp"].map(|word| fixture.server.query(word).contains(&name("digest")));
     assert_eq!(shown, [true, true, false, false]);
 }

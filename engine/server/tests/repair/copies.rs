@@ -79,7 +79,7 @@ fn an_ensemble_starts_from_copies_whose_logs_are_older_than_their_data() {
     ensemble.iter().zip(&copies).for_each(|(server, copied)| put_back(server, copied));
     ensemble.launch_all();
     ensemble.wait_until_serving();
-    assert!(ensemble.iter().any(|server| server.has_said(&["the log is older than the data directory"])));
+    assert!(ensemble.iter().any(|server| server.has_logged(&["the log is older than the data directory"])));
     must_have_nodes(&ensemble[0], "/before");
     // The ensemble works like any other.
     let writers = Load::start(&ensemble.addrs(), 4, "after");
@@ -134,7 +134,7 @@ fn what_is_left_of_a_log_can_be_saved() {
     drop(writers.stop());
     log_files(&server).iter().rev().take(2).for_each(|path| fs::remove_file(path).unwrap());
     server.launch();
-    assert_eq!(server.wait_for_end(), Some(Status::Damaged.number().into()));
+    assert_eq!(server.wait_for_exit(), Some(Status::Damaged.number().into()));
     server.assert_logged(&["log file", "missing, segment.", "ringkeeper restore DATA_DIR NEW_DIR"]);
 
     let saved = tmp.path().join("saved");

@@ -134,7 +134,7 @@ fn a_server_that_is_to_be_repaired_by_hand_does_not_start() {
     ensemble[follower].kill();
     flip(&ensemble[follower].data_dir().join("epochs"), 0.5);
     ensemble[follower].launch();
-    assert_eq!(ensemble[follower].wait_for_end(), Some(Status::Damaged.number().into()));
+    assert_eq!(ensemble[follower].wait_for_exit(), Some(Status::Damaged.number().into()));
     ensemble[follower].assert_logged(&["the epoch record fails its checksum", "ensemble.repair=auto"]);
     assert!(files(&ensemble[follower], "", true).is_empty());
 }
@@ -158,7 +158,7 @@ fn a_majority_that_has_lost_data_elects_nobody() {
         damaged[1] + 1
     );
     for server in ensemble.iter() {
-        wait_until("the operator is told", || server.has_said(&["still no leader", &who, "unreachable: none"]));
+        wait_until("the operator is told", || server.has_logged(&["still no leader", &who, "unreachable: none"]));
     }
     assert!(ensemble.iter().all(|server| server.mode().is_none()), "a leader was elected without the data");
 }

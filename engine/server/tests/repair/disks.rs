@@ -129,7 +129,7 @@ fn exchanged(ensemble: &mut Ensemble, name: &str) {
         configure(server, &data, &log);
         let before = (names(&data), names(&log));
         server.launch();
-        assert_eq!(server.wait_for_end(), Some(i32::from(Status::Mismatch.number())), "it serves");
+        assert_eq!(server.wait_for_exit(), Some(i32::from(Status::Mismatch.number())), "it serves");
         server.assert_logged(&["is swapped with dataLogDir"]);
         assert_eq!(before, (names(&data), names(&log)));
         configure(server, &log, &data);

@@ -64,11 +64,11 @@ fn data_of_another_ensemble_is_not_overwritten() {
     ensemble[0].configure(&[BOOTSTRAP]);
     ensemble[..2].iter_mut().for_each(Server::launch);
     wait_until("it is refused", || {
-        ensemble[0].has_said(&["still no leader", "there is data of another ensemble on server 2"])
+        ensemble[0].has_logged(&["still no leader", "there is data of another ensemble on server 2"])
     });
     // An empty server would form a majority with either of them, but follows neither.
     ensemble[2].launch();
-    wait_until("it is refused again", || ensemble[2].has_said(&["still no leader", "another ensemble on server 2"]));
+    wait_until("it is refused again", || ensemble[2].has_logged(&["still no leader", "another ensemble on server 2"]));
     assert!(ensemble.iter().all(|server| server.mode().is_none()), "somebody's data was taken");
 }
 
@@ -103,7 +103,7 @@ fn what_was_restored_is_a_stranger_to_the_ensemble_that_it_came_from() {
     fact(&[&"restore", &backup, &data]);
     ensemble[2].launch();
     wait_until("it is refused", || {
-        ensemble[2].has_said(&["different ensemble"]) || ensemble[2].has_said(&["still no leader"])
+        ensemble[2].has_logged(&["different ensemble"]) || ensemble[2].has_logged(&["still no leader"])
     });
     assert_eq!(ensemble[2].mode(), None, "a server of another ensemble is serving");
     client.create("/c", b"", 0).unwrap();

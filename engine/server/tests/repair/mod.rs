@@ -18,7 +18,7 @@ fn started(settings: Settings<'_>) -> Ensemble {
 /// Checks that no server has sent a snapshot to another one.
 fn no_state_was_sent(ensemble: &Ensemble, leader: usize) {
     assert!(ensemble[leader].metric("snap_count") == 0 && ensemble[leader].metric("diff_count") >= 1);
-    assert!(!ensemble.iter().any(|server| server.has_said(&["sending a snapshot to the learner"])));
+    assert!(!ensemble.iter().any(|server| server.has_logged(&["sending a snapshot to the learner"])));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A raw connection, which sends any bytes and returns replies and events in order, and a client on top of it for tests
 //! that use operations.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::wire::{self, Acl, ConnectRequest, ConnectResponse, Dec, Enc, Event, ReplyHeader, Stat, op};
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -53,7 +53,7 @@ impl Conn {
     /// The opposite of [`Conn::give_up_after`].
     pub fn wait_patiently(&mut self) {
         self.patient = true;
-        self.socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        self.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     }
 
     /// Returns true if the connection was given up because the server was silent.

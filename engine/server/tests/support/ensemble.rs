@@ -194,7 +194,7 @@ impl Ensemble {
     /// Waits until all running servers have applied the same transactions and have the same state.
     pub fn wait_until_equal(&self) {
         wait_until("all servers have the same state", || {
-            let mut states = self.iter().filter(|server| server.is_running()).map(|server| server.word("hash"));
+            let mut states = self.iter().filter(|server| server.is_running()).map(|server| server.try_query("hash"));
             let first = states.next().unwrap();
             !first.is_empty() && states.all(|state| state == first)
         });

@@ -1,6 +1,6 @@
 //! An HTTP client that sends one request per connection.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
@@ -43,7 +43,7 @@ pub fn get(addr: SocketAddr, path: &str) -> Answer {
 pub fn ask(addr: SocketAddr, request: impl AsRef<[u8]>) -> Answer {
     let mut stream = TcpStream::connect(addr).unwrap();
     stream.write_all(request.as_ref()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     read_answer(stream).unwrap()
 }
 

@@ -1,7 +1,7 @@
 //! A Kerberos realm with its server, and the keys of its principals.
 
 use super::ports::free_port;
-use super::server::dies_with_us;
+use super::server::kill_with_parent;
 use super::{skipped, wait_until};
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
@@ -46,7 +46,7 @@ impl Realm {
             run(dir.path(), "kadmin.local", &["ktadd", "-q", "-k", table.to_str().unwrap(), principal]);
         }
         let mut server = command(dir.path(), "krb5kdc");
-        dies_with_us(&mut server);
+        kill_with_parent(&mut server);
         let server = server.args(["-n", "-r", REALM]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         wait_until("the realm's server listens", || TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
         Some(Realm { dir, server })

@@ -8,7 +8,7 @@
 use super::client::{Client, Fault, Item, Refusal, set_body};
 use super::ensemble::Ensemble;
 use super::wire::{self, Dec, op};
-use super::{PATIENCE, wait_until};
+use super::{TIMEOUT, wait_until};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -234,7 +234,7 @@ impl Writer {
     fn arrive(&mut self) -> (Client, i32) {
         let session = self.client.again();
         let mut first_left = None;
-        for _ in 0..PATIENCE.as_millis() / 10 {
+        for _ in 0..TIMEOUT.as_millis() / 10 {
             self.at = (self.at + 1) % self.servers.len();
             match Client::try_connect(self.servers[self.at], &session, SILENCE) {
                 Ok(client) => {

@@ -1,6 +1,6 @@
 //! Runs programs that end by themselves, mostly our own.
 
-use super::server::{dies_with_us, ringkeeper_binary};
+use super::server::{kill_with_parent, ringkeeper_binary};
 use serde_json::Value;
 use std::ffi::OsStr;
 use std::io::Write;
@@ -33,7 +33,7 @@ fn operators(words: Words<'_>) -> Command {
 
 /// Runs a command with this standard input. Ends it after 180 seconds.
 pub fn run_with(command: &mut Command, input: &str) -> Said {
-    dies_with_us(command);
+    kill_with_parent(command);
     // SAFETY: alarm is async-signal-safe, and what it asks for concerns the new process.
     unsafe {
         command.pre_exec(|| {

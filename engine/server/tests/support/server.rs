@@ -36,7 +36,7 @@ impl Target {
     }
 
     /// Returns true if this kind of server can be started here; otherwise reports the test as skipped, with the reason.
-    pub fn is_there(self, test: &str) -> bool {
+    pub fn is_available(self, test: &str) -> bool {
         static JAVA: LazyLock<bool> = LazyLock::new(|| Command::new("java").arg("-version").output().is_ok());
         let there = self == Target::Ringkeeper || *JAVA && Path::new("/usr/share/java/zookeeper.jar").exists();
         if !there {
@@ -241,7 +241,7 @@ impl Server {
         let mut command = self.command();
         let output = File::options().create(true).append(true).open(self.path("log")).unwrap();
         command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
-        dies_with_us(&mut command);
+        kill_with_parent(&mut command);
         if let Some(namespace) = self.namespace.clone() {
             super::network::enter(&mut command, namespace);
         }
@@ -257,14 +257,14 @@ impl Server {
     /// Waits until it has a leader.
     pub fn wait_until_serving(&self) {
         wait_until("a server is serving", || {
-            assert!(!self.has_ended(), "it has ended");
+            assert!(!self.has_exited(), "it has ended");
             self.mode().is_some()
         });
     }
 
     /// Waits until it knows that it has no leader.
     pub fn wait_until_without_leader(&self) {
-        wait_until("a server has no leader", || self.word("srvr").contains("not currently serving"));
+        wait_until("a server has no leader", || self.try_query("srvr").contains("not currently serving"));
     }
 
     pub fn is_running(&self) -> bool {
@@ -275,8 +275,8 @@ impl Server {
         self.child.as_ref().expect("running")
     }
 
-    /// Returns true if the process has ended by itself. [`Server::wait_for_end`] still returns its status then.
-    pub fn has_ended(&self) -> bool {
+    /// Returns true if the process has ended by itself. [`Server::wait_for_exit`] still returns its status then.
+    pub fn has_exited(&self) -> bool {
         // SAFETY: a siginfo_t of zeros is valid; waitid fills it in, and with WNOWAIT leaves the child as it is.
         self.child.as_ref().is_some_and(|child| unsafe {
             let mut info: libc::siginfo_t = std::mem::zeroed();
@@ -341,12 +341,12 @@ impl Server {
     /// SIGTERM, and waits for the process to end as it should.
     pub fn stop(&mut self) {
         self.signal(libc::SIGTERM);
-        let status = self.wait_for_end();
+        let status = self.wait_for_exit();
         assert!(status == Some(0) || self.target == Target::ZooKeeper, "it ended with {status:?}");
     }
 
     /// Waits for the process to end by itself. Returns its exit status.
-    pub fn wait_for_end(&mut self) -> Option<i32> {
+    pub fn wait_for_exit(&mut self) -> Option<i32> {
         self.child.take().expect("running").wait().unwrap().code()
     }
 
@@ -358,25 +358,25 @@ impl Server {
     }
 
     /// Returns the answer to a four-letter word; empty if there is none within a second.
-    pub fn word(&self, word: &str) -> String {
+    pub fn try_query(&self, word: &str) -> String {
         four_letter_word(self.addr(), word, Duration::from_secs(1)).unwrap_or_default()
     }
 
     /// Returns the answer to a four-letter word. Asks again until there is one.
-    pub fn told(&self, word: &str) -> String {
+    pub fn query(&self, word: &str) -> String {
         let ask = || four_letter_word(self.addr(), word, Duration::from_secs(20)).ok().filter(|told| !told.is_empty());
         wait_for(&format!("an answer to {word}"), ask)
     }
 
     /// Returns the value of a line of mntr. `name` does not have the prefix `zk_`.
     pub fn metric(&self, name: &str) -> i64 {
-        let told = self.told("mntr");
+        let told = self.query("mntr");
         metric_in(&told, name).unwrap_or_else(|| panic!("no {name}: {told}"))
     }
 
     /// As [`Server::metric`]; `None` while the server does not serve requests.
     pub fn metric_if_serving(&self, name: &str) -> Option<i64> {
-        metric_in(&self.word("mntr"), name)
+        metric_in(&self.try_query("mntr"), name)
     }
 
     /// Returns the role that the server reports; `None` if it has no leader or does not answer.
@@ -390,13 +390,13 @@ impl Server {
     }
 
     /// Returns true if a line of the output has all of these parts.
-    pub fn has_said(&self, parts: &[&str]) -> bool {
+    pub fn has_logged(&self, parts: &[&str]) -> bool {
         self.output().lines().any(|line| parts.iter().all(|part| line.contains(part)))
     }
 
     /// Waits for a line of the output that has all of these parts. A client can see an event before it is logged.
     pub fn assert_logged(&self, parts: &[&str]) {
-        wait_for(&format!("a log line with {parts:?}"), || self.has_said(parts).then_some(()));
+        wait_for(&format!("a log line with {parts:?}"), || self.has_logged(parts).then_some(()));
     }
 
     /// Waits for the next line of the output that has this text, after the one that the last call found. Returns the line.
@@ -413,7 +413,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let ended = self.has_ended();
+        let ended = self.has_exited();
         self.kill();
         if std::thread::panicking() {
             let output = self.output();
@@ -436,7 +436,7 @@ pub fn checked(result: libc::c_int) -> io::Result<()> {
 }
 
 /// Makes the process end with the thread that starts it.
-pub fn dies_with_us(command: &mut Command) {
+pub fn kill_with_parent(command: &mut Command) {
     // SAFETY: prctl is async-signal-safe and touches only the new process.
     unsafe { command.pre_exec(|| checked(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))) };
 }

@@ -61,10 +61,10 @@ impl Takeover {
     /// Waits until all copies are up to date, and checks them by ZooKeeper's digests.
     fn wait_for_copies(&self) {
         let leader = self.old.leader();
-        let last = || self.old[leader].told("srvr").lines().find(|line| line.starts_with("Zxid")).map(str::to_owned);
+        let last = || self.old[leader].query("srvr").lines().find(|line| line.starts_with("Zxid")).map(str::to_owned);
         wait_until("copies of everything", || {
             let wanted = last();
-            self.new.iter().all(|server| server.told("srvr").lines().any(|line| Some(line) == wanted.as_deref()))
+            self.new.iter().all(|server| server.query("srvr").lines().any(|line| Some(line) == wanted.as_deref()))
         });
         for server in self.new.iter() {
             assert_eq!(facts(server)["digests_differ_since"], Value::Null, "{}", facts(server));
@@ -101,13 +101,13 @@ fn facts(server: &Server) -> Value {
     get(server.admin(), "/commands/takeover").json()
 }
 
-fn is_there(test: &str) -> bool {
-    Target::ZooKeeper.is_there(test)
+fn is_available(test: &str) -> bool {
+    Target::ZooKeeper.is_available(test)
 }
 
 #[test]
 fn sessions_data_and_numbers_go_on() {
-    if !is_there("sessions_data_and_numbers_go_on") {
+    if !is_available("sessions_data_and_numbers_go_on") {
         return;
     }
     let mut ensembles = Takeover::begin();
@@ -152,7 +152,7 @@ fn sessions_data_and_numbers_go_on() {
     // None of the old servers starts, and nothing can be undone.
     for at in 0..3 {
         ensembles.old[at].launch();
-        ensembles.old[at].wait_for_end();
+        ensembles.old[at].wait_for_exit();
         ensembles.old[at].assert_logged(&["taken over by Ringkeeper"]);
     }
     let late = ensembles.undo(0);
@@ -183,7 +183,7 @@ fn sessions_data_and_numbers_go_on() {
     ensembles.new[0].kill();
     ensembles.new[0].launch();
     wait_until("the restarted server says why it does not serve", || {
-        ensembles.new[0].word("srvr").contains("this data was handed back to a ZooKeeper ensemble")
+        ensembles.new[0].try_query("srvr").contains("this data was handed back to a ZooKeeper ensemble")
     });
     assert!(ensembles.new.iter().all(|server| server.mode().is_none()));
 }
@@ -202,7 +202,7 @@ fn assert_same(
 
 #[test]
 fn a_copy_survives_what_happens_to_either_side() {
-    if !is_there("a_copy_survives_what_happens_to_either_side") {
+    if !is_available("a_copy_survives_what_happens_to_either_side") {
         return;
     }
     let mut ensembles = Takeover::begin();
@@ -260,7 +260,7 @@ fn a_copy_survives_what_happens_to_either_side() {
 /// The new servers have the settings of the old ones for TLS and logins, as in a copied `zoo.cfg`.
 #[test]
 fn servers_that_want_tls_and_a_login_are_copied() {
-    if !is_there("servers_that_want_tls_and_a_login_are_copied") {
+    if !is_available("servers_that_want_tls_and_a_login_are_copied") {
         return;
     }
     let material = Material::new();
@@ -313,7 +313,7 @@ fn what_cannot_be_fenced_says_why() {
 /// Clients write all the time. A random server of either side is killed at a random step, and started again.
 #[test]
 fn no_write_and_no_session_is_lost_whatever_is_killed() {
-    if !is_there("no_write_and_no_session_is_lost_whatever_is_killed") {
+    if !is_available("no_write_and_no_session_is_lost_whatever_is_killed") {
         return;
     }
     let mut rng = Rng::new(seed(36));

@@ -1,6 +1,6 @@
 //! Session passwords are ZooKeeper's until the operator finalizes the takeover.
 
-use super::{EPHEMERAL, Takeover, config, facts, fence, is_there};
+use super::{EPHEMERAL, Takeover, config, facts, fence, is_available};
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{command, fact, printed, run};
@@ -43,7 +43,7 @@ impl Takeover {
 
 #[test]
 fn a_rollback_keeps_the_sessions_of_a_server_that_has_no_record_of_the_takeover() {
-    if !is_there("a_rollback_keeps_the_sessions_of_a_server_that_has_no_record_of_the_takeover") {
+    if !is_available("a_rollback_keeps_the_sessions_of_a_server_that_has_no_record_of_the_takeover") {
         return;
     }
     let mut ensembles = Takeover::begin();
@@ -66,7 +66,7 @@ fn a_rollback_keeps_the_sessions_of_a_server_that_has_no_record_of_the_takeover(
 
 #[test]
 fn after_finalize_passwords_are_random_and_a_rollback_needs_consent() {
-    if !is_there("after_finalize_passwords_are_random_and_a_rollback_needs_consent") {
+    if !is_available("after_finalize_passwords_are_random_and_a_rollback_needs_consent") {
         return;
     }
     let mut ensembles = Takeover::begin();
@@ -93,7 +93,7 @@ fn after_finalize_passwords_are_random_and_a_rollback_needs_consent() {
 
 #[test]
 fn a_standalone_server_finalizes_its_takeover() {
-    if !is_there("a_standalone_server_finalizes_its_takeover") {
+    if !is_available("a_standalone_server_finalizes_its_takeover") {
         return;
     }
     let mut old = Ensemble::of(&Plan { target: Target::ZooKeeper, ..Plan::default() });
@@ -101,7 +101,7 @@ fn a_standalone_server_finalizes_its_takeover() {
     let from: Vec<String> = (0..old.len()).map(|at| old.line(at)).collect();
     let mut new = Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER, ("takeover.from", &from.join(","))]);
     new.launch();
-    wait_until("a copy", || new.has_said(&["installed the leader's snapshot"]) && facts(&new)["sessions"] == 1);
+    wait_until("a copy", || new.has_logged(&["installed the leader's snapshot"]) && facts(&new)["sessions"] == 1);
     old.kill_all();
     let to = new.admin().to_string();
     wait_until("Ringkeeper serves", || old.iter().any(|server| fence(&config(server), &to).out.contains("serving")));

@@ -2,11 +2,11 @@
 //!
 //! `RINGKEEPER_TAKEOVERS=20` runs that many, and `RINGKEEPER_SEED` varies them. All kinds of slips come before one is repeated.
 
-use super::{Takeover, config, facts, is_there};
+use super::{Takeover, config, facts, is_available};
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{Said, command, run};
-use crate::support::server::{ADMIN, SUPER, Target, dies_with_us};
+use crate::support::server::{ADMIN, SUPER, Target, kill_with_parent};
 use crate::support::writers::Writers;
 use crate::support::{Rng, env_number, seed, wait_until};
 use std::process::{Command, Stdio};
@@ -119,7 +119,7 @@ impl Takeover {
                 self.old.kill_all();
                 let start = |at| {
                     let mut fence = self.command(at, "fence", &[]);
-                    dies_with_us(fence.stdout(Stdio::null()));
+                    kill_with_parent(fence.stdout(Stdio::null()));
                     fence.spawn().unwrap()
                 };
                 for mut fence in [0, 1, 2].map(start) {
@@ -147,7 +147,7 @@ fn succeeded(said: &Said) {
 
 #[test]
 fn no_write_and_no_session_is_lost_when_the_operator_slips() {
-    if !is_there("no_write_and_no_session_is_lost_when_the_operator_slips") {
+    if !is_available("no_write_and_no_session_is_lost_when_the_operator_slips") {
         return;
     }
     let mut rng = Rng::new(seed(54));
@@ -173,7 +173,7 @@ fn no_write_and_no_session_is_lost_when_the_operator_slips() {
 
 #[test]
 fn servers_with_their_own_data_and_servers_of_another_ensemble_are_refused() {
-    if !is_there("servers_with_their_own_data_and_servers_of_another_ensemble_are_refused") {
+    if !is_available("servers_with_their_own_data_and_servers_of_another_ensemble_are_refused") {
         return;
     }
     let mut ensembles = Takeover::begin();
