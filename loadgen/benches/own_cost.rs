@@ -7,7 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "a measurement that cannot be made ends")]
 
 #[path = "../tests/support/mod.rs"]
-#[allow(dead_code, reason = "the tests use the rest")]
+#[allow(dead_code, unused_imports, reason = "the tests use the rest")]
 mod support;
 
 use std::io::{BufRead, BufReader};

@@ -165,5 +165,5 @@ fn nothing_released_disappears() {
     }
     let ran = NullServer::start(Behaviour::default()).run("-c 2 --keys 9 -w 0s -n 100 --rate 1000").expect(0);
     surface::fields("run", &ran.json.unwrap(), &mut all);
-    surface::must_contain(&all, "tests/surface.txt");
+    surface::must_contain(&all, concat!(env!("CARGO_MANIFEST_DIR"), "/tests/surface.txt").as_ref());
 }

@@ -1,7 +1,9 @@
 //! Tests of `loadgen compare` with servers that it starts.
 
 use crate::support::comparison::Place;
-use crate::support::{finish, free_port, loadgen, number, ringkeeper, signal, skipped, start, wait_until, word};
+use crate::support::{finish, free_port, loadgen, number, ringkeeper, signal, skipped, start, wait_until};
+use ringkeeper_client::four_letter::Fields;
+use ringkeeper_test_harness::four_letter::try_query;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -88,8 +90,7 @@ fn an_interrupt_ends_the_servers_and_keeps_what_was_measured() {
     wait_until("the second load", || {
         let said = fs::read_to_string(place.path("out/runs/r-endless-1.txt")).unwrap_or_default();
         let server = said.split(' ').find(|word| word.starts_with("127.0.0.1:"));
-        let count =
-            |server| word(server, "srvr").lines().find_map(|line| line.strip_prefix("Connections: ")?.parse().ok());
+        let count = |server: &str| Fields::from_srvr(&try_query(server.parse().ok()?, "srvr")).number("Connections");
         server.and_then(count).is_some_and(|connections: u32| connections > 10)
     });
     signal(&running.0, libc::SIGINT);
@@ -249,7 +250,7 @@ fn the_reported_disk_is_that_of_the_servers_data() {
 #[test]
 fn a_jvm_is_warmed_up_before_anything_is_measured() {
     if !Path::new("/usr/share/java/zookeeper.jar").exists() {
-        return skipped("Debian's libzookeeper-java is not installed");
+        return skipped("the JVM warm-up", "Debian's libzookeeper-java is not installed");
     }
     let place = Place::new();
     let variant = "[[variant]]\nname = 'z'\nkind = 'zookeeper'\njvm = ['-Xmx256m']\n";

@@ -73,7 +73,10 @@ fn try_packets() -> Result<(), String> {
 #[test]
 fn a_cut_of_real_tcp_ends_links_that_would_come_back_late() {
     if let Err(reason) = try_packets() {
-        return skipped_even_in_ci(&format!("no network namespace with a TUN device: {reason}"));
+        return skipped_even_in_ci(
+            "packet-level WAN emulation",
+            &format!("no network namespace with a TUN device: {reason}"),
+        );
     }
     let (dir, logs, Some(program)) = (place(), place(), ringkeeper()) else { return };
     let line = format!(

@@ -2,11 +2,12 @@
 
 use crate::support::ensemble::Ensemble;
 use crate::support::{NOBODY, finish, loadgen, number, ringkeeper, signal, start, wait_until};
+use ringkeeper_test_harness::process::KillOnDrop;
 use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// Flags for short rounds.
 const SHORT: &str = "--lead 200ms --downtime 200ms --settle 200ms --clients 1 --session-timeout 9s";
@@ -16,8 +17,7 @@ fn a_killed_leader_is_started_again_and_every_acknowledged_write_is_everywhere()
     let Some(ensemble) = Ensemble::start() else { return };
     let before = pids(&ensemble);
     let hdr = ensemble.dir().join("latencies.hlog");
-    let ran =
-        loadgen(&format!("failover -s {} -n 2 {SHORT} --hdr-log {}", ensemble.addresses(), hdr.display())).expect(0);
+    let ran = loadgen(&format!("failover -s {} -n 2 {SHORT} --hdr-log {}", ensemble.hosts(), hdr.display())).expect(0);
     let result = ran.result();
     let rounds = result["rounds"].as_array().unwrap();
     assert_eq!(rounds.len(), 2, "{ran:#?}");
@@ -56,7 +56,7 @@ fn a_killed_leader_is_started_again_and_every_acknowledged_write_is_everywhere()
 fn a_paused_leader_goes_on_and_a_threshold_that_is_passed_has_an_exit_status() {
     let Some(ensemble) = Ensemble::start() else { return };
     let before = pids(&ensemble);
-    let servers = ensemble.addresses();
+    let servers = ensemble.hosts();
     let ran = loadgen(&format!("failover -s {servers} -n 1 --fault pause {SHORT} --fail-if write-gap.max>0ms"));
     assert!(ran.stderr.contains("threshold violated: write-gap.max>0ms: write-gap.max is "), "{ran:#?}");
     let ran = ran.expect(4);
@@ -73,7 +73,7 @@ fn a_server_that_is_stopped_in_order_is_started_by_a_command() {
     let serve = format!("exec {} serve {}/$(($1 - 1)).cfg", server.display(), ensemble.dir().display());
     let start = script(&ensemble, "start", &serve);
     let flags = format!("--fault stop --target follower {SHORT} --start-command '{} {{id}}'", start.display());
-    let ran = loadgen(&format!("failover -s {} -n 1 {flags}", ensemble.addresses())).expect(0);
+    let ran = loadgen(&format!("failover -s {} -n 1 {flags}", ensemble.hosts())).expect(0);
     assert_eq!(ran.result()["rounds"][0]["led"], false, "{ran:#?}");
     assert_eq!(ensemble.processes().len(), 3);
     assert_eq!(number(ran.result(), "verification/lost"), 0.0);
@@ -84,13 +84,13 @@ fn an_acknowledged_write_that_is_lost_fails_the_run() {
     let Some(ensemble) = Ensemble::start() else { return };
     // The fault deletes the first write of the first client, as soon as it exists.
     let (stolen, cli) = (ensemble.dir().join("stolen"), format!("{} cli -s", ringkeeper().unwrap().display()));
-    let cli = format!("{cli} {}", ensemble.address(0));
+    let cli = format!("{cli} {}", ensemble[0].addr());
     let find =
         format!("until {cli} ls -R /loadgen | grep '/c00/n00000000$' > {}; do sleep 0.1; done", stolen.display());
     let fault = script(&ensemble, "fault", &format!("{find}; {cli} delete $(cat {})", stolen.display()));
     let heal = script(&ensemble, "heal", "exit 0");
     let commands = format!("--fault-command {} --start-command {}", fault.display(), heal.display());
-    let ran = loadgen(&format!("failover -s {} -n 1 {SHORT} {commands}", ensemble.addresses())).expect(1);
+    let ran = loadgen(&format!("failover -s {} -n 1 {SHORT} {commands}", ensemble.hosts())).expect(1);
     let stolen = fs::read_to_string(stolen).unwrap();
     let failures = ran.result()["failures"].to_string();
     assert_eq!(number(ran.result(), "verification/lost"), 3.0, "on each of three servers: {ran:#?}");
@@ -102,7 +102,7 @@ fn an_acknowledged_write_that_is_lost_fails_the_run() {
 #[test]
 fn a_fault_command_that_changes_nothing_fails_the_run() {
     let Some(ensemble) = Ensemble::start() else { return };
-    let nothing = format!("-s {} --fault-command true --restarts-itself", ensemble.addresses());
+    let nothing = format!("-s {} --fault-command true --restarts-itself", ensemble.hosts());
     let ran = loadgen(&format!("failover {nothing} -n 1 {SHORT} --fail-if 'write-gap.max > 9s'")).expect(1);
     assert!(ran.stdout.contains("no failover happened") && !ran.stdout.contains("whitelist"), "{}", ran.stdout);
     assert_eq!(number(ran.result(), "write_gap_ms/count"), 0.0, "the round is not a result");
@@ -119,7 +119,7 @@ fn commands_get_the_process_id_and_a_paused_follower_is_an_effect() {
     let Some(ensemble) = Ensemble::start() else { return };
     let commands = "--fault-command 'kill -STOP {pid}' --start-command 'kill -CONT {pid}' --target follower";
     let short = SHORT.replace("9s", "2s");
-    let ran = loadgen(&format!("failover -s {} -n 1 {short} {commands}", ensemble.addresses())).expect(0);
+    let ran = loadgen(&format!("failover -s {} -n 1 {short} {commands}", ensemble.hosts())).expect(0);
     assert!(number(ran.result(), "displaced/connections_lost") >= 1.0, "{ran:#?}");
 }
 
@@ -140,7 +140,7 @@ fn an_interrupt_sets_the_server_going_and_reports_what_there_is() {
     let Some(ensemble) = Ensemble::start() else { return };
     // Only the interrupt ends this pause while the test waits.
     let flags = "--fault pause --lead 2s --downtime 50s --session-timeout 1s";
-    let running = start(&format!("failover -s {} {flags}", ensemble.addresses()));
+    let running = start(&format!("failover -s {} {flags}", ensemble.hosts()));
     wait_until("a paused server", || ensemble.processes().iter().any(|(_, state)| *state == 'T'));
     signal(&running.0, libc::SIGINT);
     let ran = finish(running).expect(130);
@@ -154,7 +154,7 @@ fn an_interrupt_sets_the_server_going_and_reports_what_there_is() {
 #[test]
 fn an_ensemble_that_is_none_is_told_before_anything_is_done() {
     let Some(ensemble) = Ensemble::start() else { return };
-    let ran = loadgen(&format!("failover -s {},{},{NOBODY}", ensemble.address(0), ensemble.address(1))).expect(1);
+    let ran = loadgen(&format!("failover -s {},{},{NOBODY}", ensemble[0].addr(), ensemble[1].addr())).expect(1);
     assert!(ran.stderr.contains(&format!("{NOBODY} does not respond")), "{}", ran.stderr);
     assert!(ran.json.is_none(), "nothing was measured");
 }
@@ -182,7 +182,7 @@ fn servers_of_ringkeeper_dev_are_started_again_by_it_and_stopped_with_it() {
     let said = dir.path().join("said");
     let mut dev = Command::new(program);
     dev.arg("dev").arg("--dir").arg(dir.path()).stdin(Stdio::null()).stdout(fs::File::create(&said).unwrap());
-    let mut dev = Killed(dev.spawn().unwrap());
+    let mut dev = KillOnDrop(dev.spawn().unwrap());
     let mut servers = String::new();
     wait_until("dev's servers", || {
         let text = fs::read_to_string(&said).unwrap();
@@ -199,15 +199,5 @@ fn servers_of_ringkeeper_dev_are_started_again_by_it_and_stopped_with_it() {
     assert!(dev.0.wait().unwrap().success());
     for server in servers.split(',') {
         assert!(TcpStream::connect(server).is_err(), "{server} outlives dev");
-    }
-}
-
-/// A child process that is killed when a test fails.
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }

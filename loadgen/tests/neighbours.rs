@@ -2,31 +2,32 @@
 
 use crate::support::ensemble::Ensemble;
 use crate::support::{
-    NOBODY, figure, finish, loadgen, logged_by, number, operations_in, ringkeeper, signal, start, wait_until, word,
+    NOBODY, finish, loadgen, logged_by, metric, number, operations_in, ringkeeper, signal, start, wait_until,
 };
+use ringkeeper_test_harness::four_letter::query;
 use std::io::{Read, Write};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
 
 /// Flags for short runs.
 const SHORT: &str = "--warmup 0s --duration 300ms --expire-timeout 5s";
 
-fn znodes(server: &str) -> u64 {
-    figure(server, "zk_znode_count")
+fn znodes(server: SocketAddr) -> u64 {
+    metric(server, "znode_count")
 }
 
 /// Waits until the light client and the heavy clients of the load write are running.
-fn await_writes(leader: &str) {
-    wait_until("the sessions", || word(leader, "cons").matches("sid=").count() == 10);
-    let received = figure(leader, "zk_packets_received");
-    wait_until("the load", || figure(leader, "zk_packets_received") > received + 500);
+fn await_writes(leader: SocketAddr) {
+    wait_until("the sessions", || query(leader, "cons").matches("sid=").count() == 10);
+    let received = metric(leader, "packets_received");
+    wait_until("the load", || metric(leader, "packets_received") > received + 500);
 }
 
 #[test]
 fn every_load_is_measured_and_its_znodes_are_removed() {
     let Some(ensemble) = Ensemble::start() else { return };
-    let (leader, servers) = (ensemble.leader(), ensemble.addresses());
-    let before = znodes(&leader);
+    let (leader, servers) = (ensemble.leader_addr(), ensemble.hosts());
+    let before = znodes(leader);
     let (ran, logged) = logged_by(&format!("neighbours -s {servers} --scale 0.01 {SHORT} --fail-if errors>0"));
     let rows = ran.result()["rows"].as_array().unwrap();
     let loads: Vec<&str> = rows.iter().map(|row| row["load"].as_str().unwrap()).collect();
@@ -48,14 +49,14 @@ fn every_load_is_measured_and_its_znodes_are_removed() {
     for says in ["over 1,000 znodes", "200 clients list 200 children", "after the session timeout"] {
         assert!(ran.stdout.contains(says), "{says}: {}", ran.stdout);
     }
-    assert_eq!(znodes(&leader), before);
+    assert_eq!(znodes(leader), before);
 }
 
 #[test]
 fn listings_longer_than_a_read_are_counted_and_thresholds_set_the_exit_status() {
     let Some(ensemble) = Ensemble::start() else { return };
     let thresholds = "--fail-if read.max>0us --fail-if elections>0";
-    let line = format!("neighbours -s {} -l list --scale 0.3 -w 100ms -t 300ms {thresholds}", ensemble.addresses());
+    let line = format!("neighbours -s {} -l list --scale 0.3 -w 100ms -t 300ms {thresholds}", ensemble.hosts());
     let ran = loadgen(&line).expect(4);
     assert!(ran.stderr.contains("threshold violated: read.max") && !ran.stderr.contains("elections"), "{ran:#?}");
     let row = &ran.result()["rows"][0];
@@ -64,13 +65,14 @@ fn listings_longer_than_a_read_are_counted_and_thresholds_set_the_exit_status() 
 
 #[test]
 fn an_election_and_its_lost_connections_are_counted() {
-    let Some(ensemble) = Ensemble::start() else { return };
-    let line =
-        format!("neighbours -s {} -l write --scale 0.001 -w 0s -t 8s --fail-if elections>0", ensemble.addresses());
+    let Some(mut ensemble) = Ensemble::start() else { return };
+    let line = format!("neighbours -s {} -l write --scale 0.001 -w 0s -t 8s --fail-if elections>0", ensemble.hosts());
     let log = ensemble.dir().join("latencies.hlog");
     let running = start(&format!("{line} --hdr-log {}", log.display()));
-    await_writes(&ensemble.leader());
-    ensemble.restart_leader();
+    await_writes(ensemble.leader_addr());
+    let leader = ensemble.leader();
+    ensemble[leader].kill();
+    ensemble[leader].launch();
     let ran = finish(running).expect(4);
     let row = &ran.result()["rows"][0];
     let logged = operations_in(&std::fs::read(log).unwrap());
@@ -85,25 +87,26 @@ fn an_election_and_its_lost_connections_are_counted() {
 #[test]
 fn an_interrupt_keeps_finished_rows_and_removes_the_znodes() {
     let Some(ensemble) = Ensemble::start() else { return };
-    let leader = ensemble.leader();
-    let before = znodes(&leader);
-    let running = start(&format!("neighbours -s {} -l none,expire --scale 0.01 -w 0s -t 10ms", ensemble.addresses()));
-    wait_until("the ephemerals", || figure(&leader, "zk_ephemerals_count") == 1_000);
+    let leader = ensemble.leader_addr();
+    let before = znodes(leader);
+    let running = start(&format!("neighbours -s {} -l none,expire --scale 0.01 -w 0s -t 10ms", ensemble.hosts()));
+    wait_until("the ephemerals", || metric(leader, "ephemerals_count") == 1_000);
     signal(&running.0, libc::SIGINT);
     let ran = finish(running).expect(130);
     assert_eq!(ran.result()["rows"].as_array().unwrap().len(), 1, "{ran:#?}");
-    assert_eq!(znodes(&leader), before);
+    assert_eq!(znodes(leader), before);
 }
 
 #[test]
 fn a_load_that_completes_nothing_fails() {
     let (Some(ensemble), Some(program)) = (Ensemble::start(), ringkeeper()) else { return };
-    let leader = ensemble.leader();
-    let running = start(&format!("neighbours -s {} -l write --scale 0.001 -w 8s -t 100ms", ensemble.addresses()));
-    await_writes(&leader);
+    let leader = ensemble.leader_addr();
+    let running = start(&format!("neighbours -s {} -l write --scale 0.001 -w 8s -t 100ms", ensemble.hosts()));
+    await_writes(leader);
     // During the warm-up, the znode that the heavy clients write is deleted.
-    let cli =
-        |words: [&str; 2]| Command::new(&program).args(["cli", "--server", &leader]).args(words).output().unwrap();
+    let cli = |words: [&str; 2]| {
+        Command::new(&program).args(["cli", "--server", &leader.to_string()]).args(words).output().unwrap()
+    };
     let listing = String::from_utf8(cli(["ls", "/loadgen"]).stdout).unwrap();
     let name = &listing[listing.find("write-").unwrap()..][.."write-01234567".len()];
     assert!(cli(["delete", &format!("/loadgen/{name}")]).status.success());
@@ -129,8 +132,8 @@ fn unsuitable_servers_are_named_with_the_reason() {
     ] {
         says(&format!("-s {} --timeout 1ms", answering(answer)), 1, reason);
     }
-    let Some(ensemble) = Ensemble::with("maxClientCnxns=60\n") else { return };
-    says(&format!("-s {}", ensemble.addresses()), 1, "of 203 connections: raise maxClientCnxns");
+    let Some(ensemble) = Ensemble::with(&[("maxClientCnxns", "60")]) else { return };
+    says(&format!("-s {}", ensemble.hosts()), 1, "of 203 connections: raise maxClientCnxns");
 }
 
 /// Starts a server that gives this answer to every four-letter command. Returns its address.

@@ -2,7 +2,7 @@
 
 use crate::support::ensemble::Ensemble;
 use crate::support::null_server::{Behaviour, Fault, Handshake, NullServer};
-use crate::support::{NOBODY, Ran, figure, finish, loadgen, number, signal, start, wait_until};
+use crate::support::{NOBODY, Ran, finish, loadgen, metric, number, signal, start, wait_until};
 use std::fs;
 use std::net::TcpListener;
 use std::process::Child;
@@ -233,10 +233,10 @@ fn a_probe() {
 #[test]
 fn watchers_and_clients_of_verify() {
     let Some(ensemble) = Ensemble::start() else { return };
-    let nodes = || figure(&ensemble.address(0), "zk_znode_count");
+    let nodes = || metric(ensemble[0].addr(), "znode_count");
     let before = nodes();
-    let running = start(&format!("watch -s {} -n 30 --rounds 1000m --prefix /a/b", ensemble.addresses()));
-    let watches = || (0..3).map(|at| figure(&ensemble.address(at), "zk_watch_count")).sum::<u64>();
+    let running = start(&format!("watch -s {} -n 30 --rounds 1000m --prefix /a/b", ensemble.hosts()));
+    let watches = || (0..3).map(|at| metric(ensemble[at].addr(), "watch_count")).sum::<u64>();
     wait_until("watches", || watches() >= 20);
     let ran = interrupt(running);
     assert!(number(ran.result(), "events") >= 0.0, "{ran:#?}");
@@ -245,7 +245,7 @@ fn watchers_and_clients_of_verify() {
     wait_until("the removal of watch's nodes", || nodes() == before + 1);
 
     let history = ensemble.dir().join("seen.jsonl");
-    let running = start(&format!("verify -s {} -t 1h --history {}", ensemble.addresses(), history.display()));
+    let running = start(&format!("verify -s {} -t 1h --history {}", ensemble.hosts(), history.display()));
     wait_until("a history", || fs::metadata(&history).is_ok_and(|file| file.len() > 50_000));
     let ran = interrupt(running);
     assert!(number(ran.result(), "done") > 50.0, "{ran:#?}");
@@ -254,12 +254,12 @@ fn watchers_and_clients_of_verify() {
 
 #[test]
 fn an_ensemble_that_dies_in_the_middle() {
-    let Some(ensemble) = Ensemble::start() else { return };
-    let servers = ensemble.addresses();
+    let Some(mut ensemble) = Ensemble::start() else { return };
+    let servers = ensemble.hosts();
     // No other command is running: more than a few nodes are this one's writes, which start when all its clients are connected.
     let failing = start(&format!("failover -s {servers} --lead 30m"));
-    wait_until("writes", || figure(&ensemble.address(0), "zk_znode_count") > 100);
-    let sessions = || figure(&ensemble.address(0), "zk_global_sessions");
+    wait_until("writes", || metric(ensemble[0].addr(), "znode_count") > 100);
+    let sessions = || metric(ensemble[0].addr(), "global_sessions");
     let before = sessions();
     let holding = start(&format!("sessions -s {servers} -n 30 -t 1h"));
     let watching = start(&format!("watch -s {servers} -n 30 --rounds 1000m"));
@@ -267,9 +267,9 @@ fn an_ensemble_that_dies_in_the_middle() {
     let verifying = start(&format!("verify -s {servers} -t 1h --timeout 3s --history {}", history.display()));
     wait_until("a history", || fs::metadata(&history).is_ok_and(|file| file.len() > 50_000));
     wait_until("all sessions", || sessions() >= before + 30 + 31 + 12);
-    let watches = || (0..3).map(|at| figure(&ensemble.address(at), "zk_watch_count")).sum::<u64>();
+    let watches = || (0..3).map(|at| metric(ensemble[at].addr(), "watch_count")).sum::<u64>();
     wait_until("all watches", || watches() >= 30);
-    ensemble.kill();
+    ensemble.kill_all();
     // Clients of `verify` look for a server until they are interrupted.
     signal(&verifying.0, libc::SIGINT);
     for (running, says) in

@@ -308,7 +308,7 @@ fn browse(page: &Path, profile: &Path) -> Option<(String, String)> {
     let programs = ["chromium", "chromium-browser", "google-chrome"];
     let Some(program) = programs.into_iter().find(|program| Command::new(program).arg("--version").output().is_ok())
     else {
-        skipped("there is no chromium to open a page with (Debian: chromium)");
+        skipped("the page in a browser", "there is no chromium to open a page with (Debian: chromium)");
         return None;
     };
     let output = Command::new(program)

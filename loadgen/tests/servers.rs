@@ -1,73 +1,25 @@
 //! Tests with Debian's ZooKeeper, where it is installed, and with three real servers.
 
 use crate::support::ensemble::Ensemble;
-use crate::support::{figure, finish, free_port, loadgen, logged_by, number, signal, skipped, start, wait_until, word};
+use crate::support::{Server, finish, loadgen, logged_by, metric, number, signal, start, wait_until};
+use ringkeeper_test_harness::target::Target;
 use std::fs;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
-const JAR: &str = "/usr/share/java/zookeeper.jar";
-
-struct ZooKeeper {
-    process: Child,
-    address: String,
-    _dir: tempfile::TempDir,
-}
-
-impl ZooKeeper {
-    /// Starts a standalone server; `None`, with the reason printed, if ZooKeeper or Java is missing.
-    fn start(max_connections: u32) -> Option<ZooKeeper> {
-        if !Path::new(JAR).exists() {
-            skipped(&format!("ZooKeeper is not installed ({JAR}; Debian: libzookeeper-java)"));
-            return None;
-        }
-        if Command::new("java").arg("-version").output().is_err() {
-            skipped("ZooKeeper is installed, but there is no java");
-            return None;
-        }
-        let dir = tempfile::tempdir().unwrap();
-        let port = free_port();
-        let config = format!(
-            "dataDir={}\nclientPortAddress=127.0.0.1\nclientPort={port}\nmaxClientCnxns={max_connections}\n\
-             tickTime=2000\nadmin.enableServer=false\n4lw.commands.whitelist=*\n",
-            dir.path().display()
-        );
-        let path = dir.path().join("zoo.cfg");
-        std::fs::write(&path, config).unwrap();
-        let process = Command::new("java")
-            .args(["-cp", &format!("{JAR}:/usr/share/java/*"), "org.apache.zookeeper.server.quorum.QuorumPeerMain"])
-            .arg(&path)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let server = ZooKeeper { process, address: format!("127.0.0.1:{port}"), _dir: dir };
-        wait_until("ZooKeeper serves", || word(&server.address, "srvr").contains("Mode: standalone"));
-        Some(server)
-    }
-
-    fn figure(&self, name: &str) -> u64 {
-        figure(&self.address, name)
-    }
-}
-
-impl Drop for ZooKeeper {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+/// Starts a standalone ZooKeeper; `None`, with the reason printed, if it is not installed.
+fn zookeeper(max_connections: u32) -> Option<Server> {
+    let settings = [("tickTime", "2000"), ("maxClientCnxns", &max_connections.to_string())];
+    Target::ZooKeeper.is_available("a test with ZooKeeper").then(|| Server::start(Target::ZooKeeper, &settings))
 }
 
 #[test]
 fn every_operation_works_and_is_counted_as_the_server_counts() {
-    let Some(server) = ZooKeeper::start(0) else { return };
-    let (nodes, packets) = (server.figure("zk_znode_count"), server.figure("zk_packets_received"));
+    let Some(server) = zookeeper(0) else { return };
+    let (nodes, packets) = (metric(server.addr(), "znode_count"), metric(server.addr(), "packets_received"));
     let mix = "set=3,get=3,create=2,delete=1,exists=1,children=1,multi:2=1,check-set=1,ephemeral=2,watch=2";
     let ran = loadgen(&format!(
         "run -s {} -c 70 -d 8 --mix {mix} --keys 200 --prefix /a/b -w 0s -n 30000 --server-pid {} --cleanup",
-        server.address,
-        server.process.id()
+        server.addr(),
+        server.pid()
     ))
     .expect(0);
     assert_eq!(number(ran.result(), "operations"), 30_000.0, "{ran:#?}");
@@ -75,48 +27,48 @@ fn every_operation_works_and_is_counted_as_the_server_counts() {
     let created = number(ran.result(), "kinds/create/operations") as u64;
     assert!(number(ran.result(), "events") > 0.0, "sets are noticed: {ran:#?}");
     // Other packets: sessions, preparation, `sync`, cleanup.
-    let extra = server.figure("zk_packets_received") - packets - 30_000;
+    let extra = metric(server.addr(), "packets_received") - packets - 30_000;
     assert!((500..2_500 + created).contains(&extra), "{extra} packets beside the operations");
     // The prefix's parent does not have a name of loadgen's, so it stays.
-    assert_eq!(server.figure("zk_znode_count"), nodes + 1, "cleaned up");
-    assert_eq!(server.figure("zk_ephemerals_count"), 0);
+    assert_eq!(metric(server.addr(), "znode_count"), nodes + 1, "cleaned up");
+    assert_eq!(metric(server.addr(), "ephemerals_count"), 0);
 }
 
 #[test]
 fn a_filled_tree_can_be_measured_and_removed() {
-    let Some(server) = ZooKeeper::start(0) else { return };
-    let nodes = server.figure("zk_znode_count");
-    let fill = format!("fill -s {} --count 3000 --keys-per-parent 100 --prefix /f", server.address);
+    let Some(server) = zookeeper(0) else { return };
+    let nodes = metric(server.addr(), "znode_count");
+    let fill = format!("fill -s {} --count 3000 --keys-per-parent 100 --prefix /f", server.addr());
     let ran = loadgen(&fill).expect(0);
     assert_eq!(number(ran.result(), "fill/created"), 3_000.0);
-    assert_eq!(server.figure("zk_znode_count"), nodes + 3_000 + 30 + 1);
+    assert_eq!(metric(server.addr(), "znode_count"), nodes + 3_000 + 30 + 1);
     let again = loadgen(&fill).expect(0);
     assert_eq!((number(again.result(), "fill/created"), number(again.result(), "fill/existed")), (0.0, 3_000.0));
     // The keys exist; only their size differs from the run's.
-    let run = format!("run -s {} --prefix /f --keys 3000 --keys-per-parent 100 -v 50 -w 0s -n 2000", server.address);
+    let run = format!("run -s {} --prefix /f --keys 3000 --keys-per-parent 100 -v 50 -w 0s -n 2000", server.addr());
     assert_eq!(number(loadgen(&run).expect(0).result(), "operations"), 2_000.0);
-    assert_eq!(server.figure("zk_znode_count"), nodes + 3_000 + 30 + 1);
-    let removed = loadgen(&format!("fill -s {} --prefix /f --remove", server.address)).expect(0);
+    assert_eq!(metric(server.addr(), "znode_count"), nodes + 3_000 + 30 + 1);
+    let removed = loadgen(&format!("fill -s {} --prefix /f --remove", server.addr())).expect(0);
     assert!(removed.stdout.contains("3,030 znodes deleted"), "{}", removed.stdout);
-    assert_eq!(server.figure("zk_znode_count"), nodes);
+    assert_eq!(metric(server.addr(), "znode_count"), nodes);
 }
 
 #[test]
 fn promises_watches_and_sessions() {
-    let Some(server) = ZooKeeper::start(0) else { return };
-    let nodes = server.figure("zk_znode_count");
+    let Some(server) = zookeeper(0) else { return };
+    let nodes = metric(server.addr(), "znode_count");
     for flags in ["", "--persistent"] {
-        let ran = loadgen(&format!("watch -s {} -n 40 --rounds 10 {flags}", server.address)).expect(0);
+        let ran = loadgen(&format!("watch -s {} -n 40 --rounds 10 {flags}", server.addr())).expect(0);
         assert_eq!((number(ran.result(), "rounds"), number(ran.result(), "events")), (10.0, 400.0), "{ran:#?}");
-        assert_eq!(server.figure("zk_znode_count"), nodes, "nothing is left behind");
+        assert_eq!(metric(server.addr(), "znode_count"), nodes, "nothing is left behind");
     }
-    let ran = loadgen(&format!("verify -s {} -t 3s -c 6", server.address)).expect(0);
+    let ran = loadgen(&format!("verify -s {} -t 3s -c 6", server.addr())).expect(0);
     assert!(ran.stdout.contains("No consistency violations found") && number(ran.result(), "done") > 30.0, "{ran:#?}");
-    assert_eq!(server.figure("zk_znode_count"), nodes, "nothing is left behind");
-    let pid = server.process.id();
+    assert_eq!(metric(server.addr(), "znode_count"), nodes, "nothing is left behind");
+    let pid = server.pid();
     let ran = loadgen(&format!(
         "sessions -s {} -n 100 -t 10s --session-timeout 20s --server-pid {pid} --fail-if ping.p50>10s",
-        server.address
+        server.addr()
     ))
     .expect(0);
     assert_eq!((number(ran.result(), "opened"), number(ran.result(), "sessions_expired")), (100.0, 0.0), "{ran:#?}");
@@ -125,18 +77,18 @@ fn promises_watches_and_sessions() {
 
 #[test]
 fn a_limit_of_connections_is_explained() {
-    let Some(server) = ZooKeeper::start(10) else { return };
+    let Some(server) = zookeeper(10) else { return };
     // ZooKeeper counts a connection some time after accepting it, so a few more than ten may succeed.
-    let ran = loadgen(&format!("run -s {} -c 100", server.address)).expect(1);
+    let ran = loadgen(&format!("run -s {} -c 100", server.addr())).expect(1);
     assert!(ran.stdout.contains("maxClientCnxns"), "{ran:#?}");
 }
 
 #[test]
 fn the_death_of_the_server_ends_the_run_with_its_figures_kept() {
-    let Some(mut server) = ZooKeeper::start(0) else { return };
-    let running = start(&format!("run -s {} -c 2 -d 8 -w 0s -t 1h --prefix /x", server.address));
-    wait_until("the load", || server.figure("zk_packets_received") > 50_000);
-    server.process.kill().unwrap();
+    let Some(mut server) = zookeeper(0) else { return };
+    let running = start(&format!("run -s {} -c 2 -d 8 -w 0s -t 1h --prefix /x", server.addr()));
+    wait_until("the load", || metric(server.addr(), "packets_received") > 50_000);
+    server.kill();
     let ran = finish(running).expect(1);
     assert!(ran.result()["failures"][0].as_str().unwrap().contains("lost the connection"), "{ran:#?}");
     assert!(number(ran.result(), "operations") > 1_000.0, "{ran:#?}");
@@ -149,8 +101,7 @@ fn promises_are_kept_while_the_leader_is_killed_and_the_history_can_be_checked_a
     let Some(ensemble) = Ensemble::start() else { return };
     let history = ensemble.dir().join("seen.jsonl");
     let flags = "-t 4s -c 6 --fault kill --fault-every 1s";
-    let (ran, logged) =
-        logged_by(&format!("verify -s {} {flags} --history {}", ensemble.addresses(), history.display()));
+    let (ran, logged) = logged_by(&format!("verify -s {} {flags} --history {}", ensemble.hosts(), history.display()));
     assert!(number(ran.result(), "done") > 50.0 && number(ran.result(), "events") > 0.0, "{ran:#?}");
     assert!(!ran.result()["faults"].as_array().unwrap().is_empty(), "{ran:#?}");
     assert!(ran.stdout.contains("No consistency violations found"), "{}", ran.stdout);
@@ -202,7 +153,7 @@ fn a_sync_that_shows_too_little_is_a_violation_unless_it_is_said_to_be_weak() {
 fn every_watcher_is_told_of_every_change() {
     let Some(ensemble) = Ensemble::start() else { return };
     for flags in ["", "--persistent"] {
-        let line = format!("watch -s {} --watchers 50 --rounds 10 -w 1 {flags}", ensemble.addresses());
+        let line = format!("watch -s {} --watchers 50 --rounds 10 -w 1 {flags}", ensemble.hosts());
         let ran = loadgen(&line).expect(0);
         assert_eq!((number(ran.result(), "rounds"), number(ran.result(), "events")), (10.0, 500.0), "{ran:#?}");
         assert!(number(ran.result(), "last_event_us/max") >= number(ran.result(), "from_sending_us/max") * 0.99);
@@ -212,7 +163,7 @@ fn every_watcher_is_told_of_every_change() {
 #[test]
 fn sessions_come_back_when_their_server_is_killed() {
     let Some(ensemble) = Ensemble::start() else { return };
-    let ran = loadgen(&format!("sessions -s {} -n 150 -t 1s --fault kill", ensemble.addresses())).expect(0);
+    let ran = loadgen(&format!("sessions -s {} -n 150 -t 1s --fault kill", ensemble.hosts())).expect(0);
     let result = ran.result();
     assert_eq!(number(result, "sessions_expired"), 0.0, "{ran:#?}");
     assert!(number(result, "connections_lost") >= 50.0 && number(result, "all_back_ms") > 0.0, "{ran:#?}");
@@ -220,20 +171,20 @@ fn sessions_come_back_when_their_server_is_killed() {
 
 #[test]
 fn a_run_goes_on_when_the_leader_is_killed() {
-    let Some(ensemble) = Ensemble::start() else { return };
-    let mut running =
-        start(&format!("run -s {} -c 6 -d 4 --read-ratio 0.5 --keys 50 -w 0s -t 1h", ensemble.addresses()));
+    let Some(mut ensemble) = Ensemble::start() else { return };
+    let mut running = start(&format!("run -s {} -c 6 -d 4 --read-ratio 0.5 --keys 50 -w 0s -t 1h", ensemble.hosts()));
     let mut while_it_runs = |what: &str, so: &dyn Fn() -> bool| {
         wait_until(what, || {
             assert!(running.0.try_wait().unwrap().is_none(), "the run ended before: {what}");
             so()
         });
     };
-    while_it_runs("writes", &|| figure(&ensemble.address(0), "zk_packets_received") > 1000);
-    let killed = ensemble.kill_leader();
-    let survivors: Vec<String> = (0..3).map(|at| ensemble.address(at)).filter(|address| *address != killed).collect();
-    let sent = || survivors.iter().map(|address| figure(address, "zk_packets_received")).sum::<u64>();
-    let connected = || survivors.iter().map(|address| figure(address, "zk_num_alive_connections")).sum::<u64>();
+    while_it_runs("writes", &|| metric(ensemble[0].addr(), "packets_received") > 1000);
+    let leader = ensemble.leader();
+    ensemble[leader].kill();
+    let survivors = ensemble.addrs_without(leader);
+    let sent = || survivors.iter().map(|address| metric(*address, "packets_received")).sum::<u64>();
+    let connected = || survivors.iter().map(|address| metric(*address, "num_alive_connections")).sum::<u64>();
     while_it_runs("all sessions at the other servers", &|| connected() >= 6);
     let then = sent();
     while_it_runs("more load", &|| sent() > then + 5000);
@@ -248,8 +199,8 @@ fn a_run_goes_on_when_the_leader_is_killed() {
 #[test]
 fn a_steady_warm_up_leaves_no_nodes_even_if_it_is_interrupted() {
     let Some(ensemble) = Ensemble::start() else { return };
-    let leader = ensemble.leader();
-    let (nodes, creates) = (|| figure(&leader, "zk_znode_count"), format!("run -s {leader} -c 1 --mix create=1 -w 0s"));
+    let leader = ensemble.leader_addr();
+    let (nodes, creates) = (|| metric(leader, "znode_count"), format!("run -s {leader} -c 1 --mix create=1 -w 0s"));
     let before = nodes();
     let ran = loadgen(&format!("{creates} -n 10 --steady-warmup 600ms")).expect(0);
     assert!(number(ran.result(), "warm_up/seconds") >= 0.6, "{ran:#?}");

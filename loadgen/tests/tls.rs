@@ -1,58 +1,42 @@
 //! Tests with a server that requires TLS and client certificates.
 
-use crate::support::{Ran, free_port, loadgen, number, ringkeeper, wait_until, word};
+use crate::support::{Ran, Server, free_port, loadgen, number, ringkeeper};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use ringkeeper_test_harness::target::Target;
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
-struct Server {
-    process: Child,
+struct TlsServer {
+    server: Server,
     secure_port: u16,
-    dir: tempfile::TempDir,
 }
 
-impl Server {
-    /// Starts a server. `ca.pem` is the authority of the server and of `client.pem`; `other.pem` is another one.
-    fn start() -> Option<Server> {
-        let program = ringkeeper()?;
-        let dir = tempfile::tempdir().unwrap();
+impl TlsServer {
+    /// Starts a server. `ca.pem` is the CA of the server and of `client.pem`; `other.pem` is another CA.
+    fn start() -> Option<TlsServer> {
+        ringkeeper()?;
+        let mut server = Server::prepare(Target::Ringkeeper, &[]);
         let [ca, other] = [authority(), authority()];
-        fs::write(dir.path().join("ca.pem"), ca.pem()).unwrap();
-        fs::write(dir.path().join("other.pem"), other.pem()).unwrap();
-        issue(&ca, "localhost", &dir.path().join("server.pem"));
-        issue(&ca, "client", &dir.path().join("client.pem"));
-        let (port, secure_port, at) = (free_port(), free_port(), dir.path().display());
-        let config = format!(
-            "dataDir={at}/data\nclientPort={port}\nsecureClientPort={secure_port}\nclientPortAddress=127.0.0.1\n\
-             secureClientPortAddress=127.0.0.1\nssl.keyStore.location={at}/server.pem\nssl.trustStore.location={at}/ca.pem\n\
-             admin.enableServer=false\n"
-        );
-        fs::write(dir.path().join("zoo.cfg"), config).unwrap();
-        let process = Command::new(program)
-            .arg("serve")
-            .arg(dir.path().join("zoo.cfg"))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let server = Server { process, secure_port, dir };
-        wait_until("a server", || word(&format!("127.0.0.1:{port}"), "srvr").contains("Mode: "));
-        Some(server)
+        let [keys, trusted] = ["server.pem", "ca.pem"].map(|name| server.dir().join(name));
+        fs::write(&trusted, ca.pem()).unwrap();
+        fs::write(server.dir().join("other.pem"), other.pem()).unwrap();
+        issue(&ca, "localhost", &keys);
+        issue(&ca, "client", &server.dir().join("client.pem"));
+        let secure_port = free_port();
+        server.configure(&[
+            ("secureClientPort", &secure_port.to_string()),
+            ("secureClientPortAddress", "127.0.0.1"),
+            ("ssl.keyStore.location", keys.to_str().unwrap()),
+            ("ssl.trustStore.location", trusted.to_str().unwrap()),
+        ]);
+        server.restart();
+        Some(TlsServer { server, secure_port })
     }
 
     /// Runs loadgen with TLS. `@/` in the flags stands for the directory of the files.
-    fn loadgen(&self, command: &str, server: &str, flags: &str) -> Ran {
-        let flags = flags.replace("@/", &format!("{}/", self.dir.path().display()));
-        loadgen(&format!("{command} -s {server}:{} {flags}", self.secure_port))
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+    fn loadgen(&self, command: &str, host: &str, flags: &str) -> Ran {
+        let flags = flags.replace("@/", &format!("{}/", self.server.dir().display()));
+        loadgen(&format!("{command} -s {host}:{} {flags}", self.secure_port))
     }
 }
 
@@ -70,7 +54,7 @@ fn issue(ca: &CertifiedIssuer<'static, KeyPair>, name: &str, into: &Path) {
 
 #[test]
 fn a_load_goes_through_tls() {
-    let Some(server) = Server::start() else { return };
+    let Some(server) = TlsServer::start() else { return };
     let ours = "--tls-ca @/ca.pem --tls-cert @/client.pem";
     // Values and pipelines that are longer than a TLS record, and than a socket takes at a time.
     let load = "-c 4 -d 64 --keys 100 -v 1k..40k -w 0s -n 20000 --cleanup";
@@ -83,7 +67,7 @@ fn a_load_goes_through_tls() {
 
 #[test]
 fn who_is_not_who_was_meant_is_not_measured() {
-    let Some(server) = Server::start() else { return };
+    let Some(server) = TlsServer::start() else { return };
     let load = "-c 1 -n 10 -w 0s";
     for (host, flags, says) in [
         ("localhost", "--tls-ca @/other.pem --tls-cert @/client.pem", "certificate"),
@@ -97,7 +81,7 @@ fn who_is_not_who_was_meant_is_not_measured() {
     }
     for (flags, says) in [
         ("--tls-ca @/none.pem", "No such file"),
-        ("--tls-ca @/zoo.cfg", "no certificate found"),
+        ("--tls-ca @/data.cfg", "no certificate found"),
         ("--tls-ca @/ca.pem --tls-cert @/other.pem", "no private key"),
         ("--tls-cert @/client.pem", "--tls-ca"),
     ] {

@@ -1,5 +1,5 @@
-// Ends a process just before its nth change of files, as SIGKILL does. Preloaded, it stands between the process and its C library.
-// The environment variable ENDS_AT has the number, from 1.
+// An LD_PRELOAD library that kills the process with SIGKILL just before its nth change to a file.
+// The environment variable CRASH_AT has the number, from 1.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -13,7 +13,7 @@
 static atomic_int left = -1;
 
 __attribute__((constructor)) static void begin(void) {
-    const char *at = getenv("ENDS_AT");
+    const char *at = getenv("CRASH_AT");
     left = at ? atoi(at) : -1;
 }
 

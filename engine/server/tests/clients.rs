@@ -5,6 +5,7 @@ use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::program::{Said, printed, run};
 use crate::support::server::{Server, Settings, Target, ZOOKEEPER_CLASS_PATH, java, kill_with_parent};
 use crate::support::{TIMEOUT, skipped, wait_until};
+use ringkeeper_client::four_letter::Fields;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -106,11 +107,7 @@ fn curators_recipes_keep_their_promises_while_leaders_die() {
 
 /// Waits until a server has applied `count` more transactions.
 fn wait_for_writes(server: &Server, count: u64) {
-    let seen = || {
-        let srvr = server.try_query("srvr");
-        let zxid = srvr.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("Zxid: 0x")?, 16).ok());
-        zxid.unwrap_or_default()
-    };
+    let seen = || Fields::from_srvr(&server.try_query("srvr")).zxid().unwrap_or_default();
     let from = seen();
     wait_until("transactions", || seen() >= from + count);
 }

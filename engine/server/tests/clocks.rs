@@ -2,10 +2,7 @@
 
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
-use crate::support::program::printed;
-use crate::support::wait_until;
-use std::path::Path;
-use std::process::Command;
+use crate::support::{preload, wait_until};
 
 /// Milliseconds that the node is to live: longer than the test, shorter than the clock is ahead.
 const TTL: i64 = 600_000;
@@ -30,9 +27,7 @@ fn lead(ensemble: &mut Ensemble, server: usize, wanted: bool) {
 #[test]
 fn a_ttl_node_outlives_a_leader_whose_clock_is_an_hour_ahead() {
     let tmp = tempfile::tempdir().unwrap();
-    let library = tmp.path().join("ahead.so");
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interposers/clock_ahead.c");
-    printed(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(source));
+    let library = preload::compile("clock_ahead", tmp.path());
     let settings = [HOLD, &[("znode.container.checkIntervalMs", "200")]].concat();
     let mut ensemble = Ensemble::prepare(&Plan { settings: &settings, ..Plan::default() });
     ensemble[WRONG].environment.push(("LD_PRELOAD", library));

@@ -1,20 +1,13 @@
 //! Kills commands before each of their file changes. Checks the files that are left, and a second run of the command.
 
 use crate::support::client::Client;
-use crate::support::program::{command, fact, facts, printed, run};
+use crate::support::program::{command, fact, facts, run};
 use crate::support::server::{Server, Target};
-use crate::support::wait_until;
+use crate::support::{preload, wait_until};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 const NODES: usize = 20;
-
-/// Compiles the library that ends a process before a file change.
-fn compile(library: &Path) {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interposers/crash_point.c");
-    printed(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(library).arg(source));
-}
 
 fn is_empty(dir: &Path) -> bool {
     fs::read_dir(dir).map_or(true, |mut entries| entries.next().is_none())
@@ -39,7 +32,7 @@ fn serves_all_or_refuses(server: &mut Server) -> bool {
 fn restore_at_every_change(log_apart: bool) {
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
-    compile(&at("ends.so"));
+    let library = preload::compile("crash_point", tmp.path());
     let mut server = Server::start(Target::Ringkeeper, &[]);
     let mut client = Client::connect(server.addr());
     (0..NODES).for_each(|n| drop(client.create(&format!("/n{n}"), b"data", 0).unwrap()));
@@ -62,7 +55,7 @@ fn restore_at_every_change(log_apart: bool) {
             }
             restore
         };
-        let ended = run(restore().env("LD_PRELOAD", at("ends.so")).env("ENDS_AT", change.to_string()));
+        let ended = run(restore().env("LD_PRELOAD", &library).env("CRASH_AT", change.to_string()));
         if ended.status.is_some() {
             assert_eq!(ended.status, Some(0), "{}", ended.err);
             assert!(serves_all_or_refuses(&mut server), "after the last change");

@@ -1,27 +1,17 @@
 //! `ringkeeper config --from-keeper` on real files, and servers that start from its output.
 
-use crate::support::client::{Client, mode};
+use crate::support::client::Client;
+use crate::support::four_letter::mode;
 use crate::support::pki::Material;
 use crate::support::ports::free_port;
 use crate::support::program::{command, printed, ringkeeper};
-use crate::support::server::kill_with_parent;
+use crate::support::server::{KillOnDrop, kill_with_parent};
 use crate::support::wire::Acl;
 use crate::support::{http, wait_until};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Child;
-
-/// A server that is killed at the end of the test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 fn local(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
@@ -78,7 +68,7 @@ fn an_ensemble_with_tls_starts_from_converted_files() {
         material.write(&file, &text);
         let mut serve = command(&[&"serve", &material.path(&file), &"--set", &"logging.level=warn"]);
         kill_with_parent(&mut serve);
-        Running(serve.spawn().unwrap())
+        KillOnDrop(serve.spawn().unwrap())
     });
     wait_until("the ensemble has a leader", || {
         assert!(servers.iter_mut().all(|server| server.0.try_wait().unwrap().is_none()), "a server has exited");

@@ -1,23 +1,20 @@
 //! The files in which a server keeps the members of its ensemble.
 
-use crate::support::client::four_letter_word;
+use crate::support::four_letter::mode;
 use crate::support::ports::free_port;
-use crate::support::server::{kill_with_parent, ringkeeper_binary, scratch};
+use crate::support::server::{KillOnDrop, kill_with_parent, ringkeeper_binary, scratch};
 use crate::support::wait_until;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::{Command, Stdio};
 
-fn start(config: &Path, addr: SocketAddr) -> Child {
+fn start(config: &Path, addr: SocketAddr) -> KillOnDrop {
     let mut command = Command::new(ringkeeper_binary());
     command.arg("serve").arg(config).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     kill_with_parent(&mut command);
-    let child = command.spawn().unwrap();
-    wait_until("the server leads", || {
-        four_letter_word(addr, "srvr", Duration::from_secs(1)).is_ok_and(|told| told.contains("Mode: leader"))
-    });
+    let child = KillOnDrop(command.spawn().unwrap());
+    wait_until("the server leads", || mode(addr).as_deref() == Some("leader"));
     child
 }
 
@@ -36,7 +33,7 @@ fn a_server_starts_with_the_files_that_it_has_written() {
     };
     fs::write(&config, text(&list)).unwrap();
 
-    let mut server = start(&config, addr);
+    let server = start(&config, addr);
     wait_until("the members are in a file of their own", || !fs::read_to_string(&config).unwrap().contains(&list));
     let rewritten = fs::read_to_string(&config).unwrap();
     let pointer = rewritten.lines().find(|line| line.starts_with("dynamicConfigFile=")).unwrap();
@@ -45,10 +42,7 @@ fn a_server_starts_with_the_files_that_it_has_written() {
     let members = fs::read_to_string(&pointer["dynamicConfigFile=".len()..]).unwrap();
     assert_eq!(members, list.trim_end().replace(';', ":participant;"));
 
-    server.kill().unwrap();
-    server.wait().unwrap();
-    let mut server = start(&config, addr);
-    server.kill().unwrap();
-    server.wait().unwrap();
+    drop(server);
+    drop(start(&config, addr));
     assert_eq!(fs::read_to_string(&config).unwrap(), rewritten);
 }

@@ -2,29 +2,24 @@
 
 pub mod comparison;
 pub mod ensemble;
-#[path = "../../../engine/server/tests/support/network.rs"]
-#[allow(dead_code, reason = "only the server's tests cut the network")]
-pub mod network;
 #[path = "../../src/null_server.rs"]
 pub mod null_server;
-#[path = "../../../engine/server/tests/support/ports.rs"]
-mod ports;
-#[path = "../../../engine/server/tests/support/surface.rs"]
-pub mod surface;
 
-pub use ports::free_port;
+pub use ringkeeper_test_harness::ports::free_port;
+pub use ringkeeper_test_harness::{network, skipped, skipped_even_in_ci, surface, wait_until};
 
 use base64::Engine as _;
 use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry, Tag};
+use ringkeeper_client::four_letter::is_not_serving;
+use ringkeeper_test_harness::four_letter::{metric_in, query};
+use ringkeeper_test_harness::{Suite, wait_for};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 impl null_server::NullServer {
     pub fn start(behaviour: null_server::Behaviour) -> null_server::NullServer {
@@ -130,60 +125,36 @@ pub fn signal(child: &Child, signal: i32) {
     assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
 }
 
-/// Waits until the condition holds. The only limit is that of the test runner: two minutes.
-pub fn wait_until(what: &str, mut so: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !so() {
-        assert!(began.elapsed() < Duration::from_secs(120), "in vain: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 /// Address without a server: the port is below all that the kernel or a test uses.
 pub const NOBODY: &str = "127.0.0.1:1";
 
-/// Returns the server program of the same build: a build of the workspace puts all programs into one directory. `None`, with
-/// the reason printed, if it does not exist.
+pub struct LoadgenSuite;
+
+pub type Server = ringkeeper_test_harness::server::Server<LoadgenSuite>;
+
+impl Suite for LoadgenSuite {
+    const TEMP_ROOT: &'static str = env!("CARGO_TARGET_TMPDIR");
+
+    /// A build of the workspace puts all programs into one directory.
+    fn binary() -> PathBuf {
+        Path::new(env!("CARGO_BIN_EXE_loadgen")).with_file_name("ringkeeper")
+    }
+}
+
+/// Returns the server program of the same build; `None`, with the reason printed, if it does not exist.
 pub fn ringkeeper() -> Option<PathBuf> {
-    let program = Path::new(env!("CARGO_BIN_EXE_loadgen")).with_file_name("ringkeeper");
+    let program = LoadgenSuite::binary();
     if !program.exists() {
-        skipped(&format!("{} is not built (cargo build -p ringkeeper)", program.display()));
+        skipped("a test with servers", &format!("{} is not built (cargo build -p ringkeeper)", program.display()));
         return None;
     }
     Some(program)
 }
 
-/// Returns the answer to a four-letter word; empty if there is none.
-pub fn word(server: &str, word: &str) -> String {
-    let mut answer = String::new();
-    if let Ok(mut stream) = TcpStream::connect(server) {
-        stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        let _ = stream.write_all(word.as_bytes());
-        let _ = stream.read_to_string(&mut answer);
-    }
-    answer
-}
-
-/// Returns a figure from a server's `mntr`.
-pub fn figure(server: &str, name: &str) -> u64 {
-    let mut mntr = String::new();
-    wait_until("mntr answers", || {
-        mntr = word(server, "mntr");
-        mntr.contains("zk_znode_count")
-    });
-    let line = mntr.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_else(|| panic!("{name}: {mntr}"));
-    line.trim().parse().unwrap()
-}
-
-/// Prints the reason for a skipped test. In CI (`CI=true`) it panics instead.
-pub fn skipped(reason: &str) {
-    assert!(std::env::var_os("CI").is_none_or(|ci| ci != "true"), "nothing may be skipped in CI: {reason}");
-    skipped_even_in_ci(reason);
-}
-
-/// Prints the reason for a test that even CI may skip, without the test harness capturing it.
-pub fn skipped_even_in_ci(reason: &str) {
-    let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
+/// Waits until a server is serving, and returns a value of its `mntr`. `name` does not have the prefix `zk_`.
+pub fn metric(server: SocketAddr, name: &str) -> u64 {
+    let mntr = wait_for("a serving server", || Some(query(server, "mntr")).filter(|mntr| !is_not_serving(mntr)));
+    metric_in(&mntr, name).unwrap_or_else(|| panic!("no {name}: {mntr}")).try_into().unwrap()
 }
 
 /// Returns a number of the result by its path.

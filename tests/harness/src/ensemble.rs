@@ -1,16 +1,14 @@
 //! An ensemble of real processes, each with a directory and addresses of its own: ports on loopback, or a network
 //! namespace for each.
 
-use super::client::Client;
-use super::network::Network;
-use super::ports::free_port;
-use super::server::{Server, Settings, Target, scratch};
-use super::wire::ConnectRequest;
-use super::{wait_for, wait_until};
+use crate::network::Network;
+use crate::ports::free_port;
+use crate::server::{Server, Settings};
+use crate::target::Target;
+use crate::{Suite, wait_for, wait_until};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::sync::Arc;
 use tempfile::TempDir;
 
 /// Ensemble that a test needs.
@@ -44,7 +42,7 @@ impl Default for Plan<'_> {
 
 impl Plan<'_> {
     /// Returns the line by which the servers know this one.
-    fn line(&self, at: usize, server: &Server, votes: bool) -> String {
+    fn line<S>(&self, at: usize, server: &Server<S>, votes: bool) -> String {
         let role = if votes { "" } else { ":observer" };
         let client = if self.client_ports { format!(";{}", server.addr()) } else { String::new() };
         // Only ZooKeeper listens on the second port.
@@ -53,48 +51,48 @@ impl Plan<'_> {
 }
 
 /// Some servers, numbered from 0; their ids are one higher.
-pub struct Ensemble(Vec<Server>);
+pub struct Ensemble<S>(Vec<Server<S>>);
 
-impl Deref for Ensemble {
-    type Target = [Server];
+impl<S> Deref for Ensemble<S> {
+    type Target = [Server<S>];
 
-    fn deref(&self) -> &[Server] {
+    fn deref(&self) -> &[Server<S>] {
         &self.0
     }
 }
 
-impl DerefMut for Ensemble {
-    fn deref_mut(&mut self) -> &mut [Server] {
+impl<S> DerefMut for Ensemble<S> {
+    fn deref_mut(&mut self) -> &mut [Server<S>] {
         &mut self.0
     }
 }
 
-impl Ensemble {
+impl<S: Suite> Ensemble<S> {
     /// Starts three servers with the usual timeouts between them, and waits until all serve.
-    pub fn start() -> Ensemble {
-        Ensemble::of(&Plan { steady: false, settings: HOLD, ..Plan::default() })
+    pub fn start() -> Self {
+        Self::of(&Plan { steady: false, settings: HOLD, ..Plan::default() })
     }
 
     /// Starts the servers of a plan and waits until all serve.
-    pub fn of(plan: &Plan<'_>) -> Ensemble {
-        let mut ensemble = Ensemble::prepare(plan);
+    pub fn of(plan: &Plan<'_>) -> Self {
+        let mut ensemble = Self::prepare(plan);
         ensemble.launch_all();
         ensemble
     }
 
     /// Prepares the servers of a plan, without a start: their directories can be filled, and their programs chosen,
     /// before [`Ensemble::launch_all`].
-    pub fn prepare(plan: &Plan<'_>) -> Ensemble {
-        let dir = scratch();
+    pub fn prepare(plan: &Plan<'_>) -> Self {
+        let dir = S::scratch();
         let count = plan.voters + plan.observers;
-        let mut servers: Vec<Server> = (0..count).map(|at| Ensemble::prepare_at(plan, &dir, at)).collect();
+        let mut servers: Vec<Server<S>> = (0..count).map(|at| Self::prepare_at(plan, &dir, at)).collect();
         let line = |(at, server)| plan.line(at, server, at < plan.voters);
         let members: String = servers.iter().enumerate().map(line).collect();
         servers.iter_mut().for_each(|server| server.members.clone_from(&members));
         Ensemble(servers)
     }
 
-    fn prepare_at(plan: &Plan<'_>, dir: &Arc<TempDir>, at: usize) -> Server {
+    fn prepare_at(plan: &Plan<'_>, dir: &Arc<TempDir>, at: usize) -> Server<S> {
         let steady = if plan.steady && plan.target == Target::Ringkeeper { STEADY } else { &[] };
         let place = plan.network.map(|network| (network, at));
         let mut server = Server::new(plan.target, dir, &at.to_string(), place, &[steady, plan.settings].concat());
@@ -112,7 +110,7 @@ impl Ensemble {
         let lines: String =
             (0..self.len()).filter(|at| self[*at].is_running()).map(|at| self.line(at) + "\n").collect();
         let at = (0..self.len()).find(|at| !self[*at].is_running()).unwrap_or(self.len());
-        let server = Ensemble::prepare_at(plan, &scratch(), at);
+        let server = Self::prepare_at(plan, &S::scratch(), at);
         if at == self.len() {
             self.0.push(server)
         } else {
@@ -138,26 +136,6 @@ impl Ensemble {
     /// Waits until all servers have a leader.
     pub fn wait_until_serving(&self) {
         self.iter().for_each(Server::wait_until_serving);
-    }
-
-    /// Helps real ZooKeeper over a fault while a test has few clients: a follower sometimes keeps a request until the
-    /// next commit of anybody (ZOOKEEPER-4537). A session is opened every few seconds, until the
-    /// returned value is dropped. Ringkeeper gets no such help.
-    pub fn commits_now_and_then(&self) -> Option<mpsc::Sender<()>> {
-        let addrs = self.addrs();
-        let (end, ended) = mpsc::channel();
-        let open = move || {
-            for addr in addrs.iter().cycle() {
-                if ended.recv_timeout(Duration::from_secs(5)) != Err(mpsc::RecvTimeoutError::Timeout) {
-                    break;
-                }
-                let _ = Client::try_connect(*addr, &ConnectRequest::default(), Duration::from_secs(1));
-            }
-        };
-        (self[0].target == Target::ZooKeeper).then(|| {
-            std::thread::spawn(open);
-            end
-        })
     }
 
     /// SIGKILL for all.

@@ -1,69 +1,24 @@
 //! One server under test, Debian's ZooKeeper or Ringkeeper. It has a directory and addresses of its own, and is killed
 //! when its value is dropped.
 
-use super::client::{four_letter_word, mode};
-use super::network::Network;
-use super::ports::free_port;
-use super::{wait_for, wait_until};
+use crate::four_letter::{self, metric_in};
+use crate::network::Network;
+use crate::ports::free_port;
+use crate::process::{checked, kill_with_parent};
+use crate::target::{Target, ZOOKEEPER_CLASS_PATH, java};
+use crate::{Suite, wait_for, wait_until};
+use ringkeeper_client::four_letter::is_not_serving;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::marker::PhantomData;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::sync::Arc;
 use tempfile::TempDir;
-
-/// Kind of server that a test talks to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Target {
-    ZooKeeper,
-    Ringkeeper,
-}
-
-impl Target {
-    /// Returns the kind that `RINGKEEPER_TARGET` names; Ringkeeper if it is not set.
-    pub fn from_env() -> Target {
-        match std::env::var("RINGKEEPER_TARGET").as_deref() {
-            Err(_) | Ok("ringkeeper") => Target::Ringkeeper,
-            Ok("zookeeper") => Target::ZooKeeper,
-            Ok(other) => panic!("RINGKEEPER_TARGET={other}: zookeeper or ringkeeper"),
-        }
-    }
-
-    /// Returns true if this kind of server can be started here; otherwise reports the test as skipped, with the reason.
-    pub fn is_available(self, test: &str) -> bool {
-        static JAVA: LazyLock<bool> = LazyLock::new(|| Command::new("java").arg("-version").output().is_ok());
-        let there = self == Target::Ringkeeper || *JAVA && Path::new("/usr/share/java/zookeeper.jar").exists();
-        if !there {
-            super::skipped(test, "no ZooKeeper: install Debian's libzookeeper-java and default-jre-headless");
-        }
-        there
-    }
-}
-
-/// Class path of Debian's ZooKeeper, server and client. Its archive names the other archives, except a log binding and
-/// parts of the admin server and of Netty.
-pub const ZOOKEEPER_CLASS_PATH: &str = "/usr/share/java/slf4j-simple.jar:/usr/share/java/zookeeper.jar\
-    :/usr/share/java/servlet-api.jar:/usr/share/java/netty-codec.jar:/usr/share/java/netty-resolver.jar\
-    :/usr/share/java/netty-transport-native-unix-common.jar";
-
-/// Returns a Java command that starts quickly and takes little memory; tests need no peak speed.
-pub fn java(class_path: &str) -> Command {
-    let mut command = Command::new("java");
-    command.args(["-Xms64m", "-Xmx768m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
-    command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", class_path]);
-    command
-}
-
-/// Returns the program under test: built by cargo for this test, or the one that `RINGKEEPER_BIN` names.
-pub fn ringkeeper_binary() -> PathBuf {
-    std::env::var_os("RINGKEEPER_BIN").map_or_else(|| PathBuf::from(env!("CARGO_BIN_EXE_ringkeeper")), PathBuf::from)
-}
 
 /// Lines of `zoo.cfg` that a test adds to the common ones; of lines with the same key the last one counts.
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
@@ -83,7 +38,7 @@ const COMMON: Settings<'static> = &[
     ("log.segment.bytes", "8388608"),
 ];
 
-/// ZooKeeper's log is not under test, and no test cuts the power: without syncs it is much faster.
+/// ZooKeeper's log is not under test, and no test simulates power loss: without fsync it is much faster.
 const UNSYNCED: Settings<'static> = &[("forceSync", "no")];
 
 /// The server has an admin server at [`Server::admin`].
@@ -92,8 +47,8 @@ pub const ADMIN: (&str, &str) = ("admin.enableServer", "true");
 /// `super:admin` may do everything.
 pub const SUPER: (&str, &str) = ("DigestAuthenticationProvider.superDigest", "super:xQJmxLMiHGwaqBvst5y6rkB6HQs=");
 
-/// See the module.
-pub struct Server {
+/// A server process of the test suite `S`, with its configuration, data and output.
+pub struct Server<S> {
     pub target: Target,
     /// Program of the server, if it is Ringkeeper.
     pub program: PathBuf,
@@ -104,43 +59,44 @@ pub struct Server {
     /// Shared with the other servers of its ensemble.
     dir: Arc<TempDir>,
     name: String,
-    pub(super) client: SocketAddr,
-    pub(super) peer: SocketAddr,
+    client: SocketAddr,
+    pub(crate) peer: SocketAddr,
     settings: BTreeMap<String, String>,
     namespace: Option<Arc<OwnedFd>>,
     child: Option<Child>,
     /// Bytes of its output that [`Server::wait_for`] has passed.
-    heard: Cell<usize>,
+    output_offset: Cell<usize>,
+    suite: PhantomData<S>,
 }
 
-impl Server {
+impl<S: Suite> Server<S> {
     /// Starts a fresh standalone server.
-    pub fn start(target: Target, settings: Settings<'_>) -> Server {
-        let mut server = Server::prepare(target, settings);
+    pub fn start(target: Target, settings: Settings<'_>) -> Self {
+        let mut server = Self::prepare(target, settings);
         server.restart();
         server
     }
 
     /// Prepares a server that is not started yet: its directory can be filled before.
-    pub fn prepare(target: Target, settings: Settings<'_>) -> Server {
+    pub fn prepare(target: Target, settings: Settings<'_>) -> Self {
         // Sessions must not expire while a test is busy.
         let settings = [&[("tickTime", "10000")], settings].concat();
-        Server::new(target, &scratch(), "data", None, &settings)
+        Self::new(target, &S::scratch(), "data", None, &settings)
     }
 
-    /// Prepares a server with its data in this folder of the directory, at this place of a network or on loopback.
-    pub(super) fn new(
+    /// Prepares a server with its data in `dir/name`. It is the given host of a network, or else on loopback.
+    pub(crate) fn new(
         target: Target,
         dir: &Arc<TempDir>,
         name: &str,
         network: Option<(&Network, usize)>,
         settings: Settings<'_>,
-    ) -> Server {
+    ) -> Self {
         let free = || SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let (client, peer) = network.map_or_else(|| (free(), free()), |(network, at)| network.addresses(at));
         let mut server = Server {
             target,
-            program: ringkeeper_binary(),
+            program: S::binary(),
             members: String::new(),
             environment: Vec::new(),
             dir: Arc::clone(dir),
@@ -150,7 +106,8 @@ impl Server {
             settings: BTreeMap::new(),
             namespace: network.map(|(network, at)| network.namespace(at)),
             child: None,
-            heard: Cell::new(0),
+            output_offset: Cell::new(0),
+            suite: PhantomData,
         };
         fs::create_dir_all(server.data_dir()).unwrap();
         let (data, port, admin) = (server.data_dir(), client.port().to_string(), free_port().to_string());
@@ -165,7 +122,9 @@ impl Server {
         }
         server
     }
+}
 
+impl<S> Server<S> {
     /// Adds settings for the next start.
     pub fn configure(&mut self, settings: Settings<'_>) {
         self.settings.extend(settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
@@ -185,8 +144,18 @@ impl Server {
 
     fn write_config(&self) -> PathBuf {
         let lines: String = self.settings.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        fs::write(self.path("cfg"), lines + &self.members).unwrap();
+        fs::write(self.config_file(), lines + &self.members).unwrap();
+        self.config_file()
+    }
+
+    /// Returns the path of its `zoo.cfg`, which is written at each start.
+    pub fn config_file(&self) -> PathBuf {
         self.path("cfg")
+    }
+
+    /// Returns its working directory, which it shares with the other servers of its ensemble.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     fn path(&self, ending: &str) -> PathBuf {
@@ -202,7 +171,7 @@ impl Server {
     }
 
     /// Gives the server the client address of another one, for the next start.
-    pub fn take_address_of(&mut self, other: &Server) {
+    pub fn take_address_of(&mut self, other: &Self) {
         self.client = other.client;
         self.configure(&[("clientPort", &other.client.port().to_string())]);
     }
@@ -243,7 +212,7 @@ impl Server {
         command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
         kill_with_parent(&mut command);
         if let Some(namespace) = self.namespace.clone() {
-            super::network::enter(&mut command, namespace);
+            crate::network::enter(&mut command, namespace);
         }
         self.child = Some(command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}")));
     }
@@ -257,25 +226,29 @@ impl Server {
     /// Waits until it has a leader.
     pub fn wait_until_serving(&self) {
         wait_until("a server is serving", || {
-            assert!(!self.has_exited(), "it has ended");
+            assert!(!self.has_exited(), "it has exited");
             self.mode().is_some()
         });
     }
 
     /// Waits until it knows that it has no leader.
     pub fn wait_until_without_leader(&self) {
-        wait_until("a server has no leader", || self.try_query("srvr").contains("not currently serving"));
+        wait_until("a server has no leader", || is_not_serving(&self.try_query("srvr")));
     }
 
     pub fn is_running(&self) -> bool {
         self.child.is_some()
     }
 
+    pub fn pid(&self) -> u32 {
+        self.child().id()
+    }
+
     fn child(&self) -> &Child {
         self.child.as_ref().expect("running")
     }
 
-    /// Returns true if the process has ended by itself. [`Server::wait_for_exit`] still returns its status then.
+    /// Returns true if the process has exited by itself. [`Server::wait_for_exit`] still returns its status then.
     pub fn has_exited(&self) -> bool {
         // SAFETY: a siginfo_t of zeros is valid; waitid fills it in, and with WNOWAIT leaves the child as it is.
         self.child.as_ref().is_some_and(|child| unsafe {
@@ -287,15 +260,15 @@ impl Server {
 
     pub fn signal(&self, signal: i32) {
         // SAFETY: a child that has not been waited for, so the process id is still its own.
-        unsafe { libc::kill(self.child().id() as libc::pid_t, signal) };
+        unsafe { libc::kill(self.pid() as libc::pid_t, signal) };
     }
 
-    /// SIGSTOP, and waits until every thread stands still.
+    /// SIGSTOP, and waits until every thread has stopped.
     pub fn pause(&self) {
         self.signal(libc::SIGSTOP);
         let mut status = 0;
         // SAFETY: asks about a child that has not been waited for, and does not end its waiting: it is only stopped.
-        let stopped = unsafe { libc::waitpid(self.child().id() as libc::pid_t, &mut status, libc::WUNTRACED) };
+        let stopped = unsafe { libc::waitpid(self.pid() as libc::pid_t, &mut status, libc::WUNTRACED) };
         assert!(stopped > 0 && libc::WIFSTOPPED(status), "the process ended instead of being stopped");
     }
 
@@ -307,7 +280,7 @@ impl Server {
     /// Limits the size of all files that the server writes from now on; `None` lifts the limit.
     pub fn limit_files(&self, bytes: Option<u64>) {
         let limit = libc::rlimit { rlim_cur: bytes.unwrap_or(libc::RLIM_INFINITY), rlim_max: libc::RLIM_INFINITY };
-        let pid = self.child().id() as libc::pid_t;
+        let pid = self.pid() as libc::pid_t;
         // SAFETY: the limit is only read, and there is nowhere to put the old one.
         checked(unsafe { libc::prlimit(pid, libc::RLIMIT_FSIZE, &limit, std::ptr::null_mut()) }).unwrap();
     }
@@ -315,14 +288,14 @@ impl Server {
     /// Makes allocations fail from now on that take the server's data beyond this many bytes of address space.
     pub fn limit_memory(&self, bytes: u64) {
         let limit = libc::rlimit { rlim_cur: bytes, rlim_max: libc::RLIM_INFINITY };
-        let pid = self.child().id() as libc::pid_t;
+        let pid = self.pid() as libc::pid_t;
         // SAFETY: the limit is only read, and there is nowhere to put the old one.
         checked(unsafe { libc::prlimit(pid, libc::RLIMIT_DATA, &limit, std::ptr::null_mut()) }).unwrap();
     }
 
     /// Returns the most resident memory that the server has had, in bytes, without the pages of its program.
     pub fn peak_memory(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child().id())).unwrap();
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
         let kib = |name: &str| -> u64 {
             let line = status.lines().find_map(|line| line.strip_prefix(name)).expect("the server runs");
             line.trim().trim_end_matches(" kB").parse().unwrap()
@@ -338,14 +311,14 @@ impl Server {
         }
     }
 
-    /// SIGTERM, and waits for the process to end as it should.
+    /// SIGTERM, and waits for the process to shut down gracefully.
     pub fn stop(&mut self) {
         self.signal(libc::SIGTERM);
         let status = self.wait_for_exit();
-        assert!(status == Some(0) || self.target == Target::ZooKeeper, "it ended with {status:?}");
+        assert!(status == Some(0) || self.target == Target::ZooKeeper, "it exited with {status:?}");
     }
 
-    /// Waits for the process to end by itself. Returns its exit status.
+    /// Waits for the process to exit by itself. Returns its exit status.
     pub fn wait_for_exit(&mut self) -> Option<i32> {
         self.child.take().expect("running").wait().unwrap().code()
     }
@@ -357,21 +330,20 @@ impl Server {
         fs::create_dir(self.data_dir()).unwrap();
     }
 
-    /// Returns the answer to a four-letter word; empty if there is none within a second.
-    pub fn try_query(&self, word: &str) -> String {
-        four_letter_word(self.addr(), word, Duration::from_secs(1)).unwrap_or_default()
+    /// Returns the response to a four-letter command; empty if there is none within a second.
+    pub fn try_query(&self, command: &str) -> String {
+        four_letter::try_query(self.addr(), command)
     }
 
-    /// Returns the answer to a four-letter word. Asks again until there is one.
-    pub fn query(&self, word: &str) -> String {
-        let ask = || four_letter_word(self.addr(), word, Duration::from_secs(20)).ok().filter(|told| !told.is_empty());
-        wait_for(&format!("an answer to {word}"), ask)
+    /// Returns the response to a four-letter command. Retries until there is one.
+    pub fn query(&self, command: &str) -> String {
+        four_letter::query(self.addr(), command)
     }
 
     /// Returns the value of a line of mntr. `name` does not have the prefix `zk_`.
     pub fn metric(&self, name: &str) -> i64 {
-        let told = self.query("mntr");
-        metric_in(&told, name).unwrap_or_else(|| panic!("no {name}: {told}"))
+        let mntr = self.query("mntr");
+        metric_in(&mntr, name).unwrap_or_else(|| panic!("no {name}: {mntr}"))
     }
 
     /// As [`Server::metric`]; `None` while the server does not serve requests.
@@ -379,9 +351,9 @@ impl Server {
         metric_in(&self.try_query("mntr"), name)
     }
 
-    /// Returns the role that the server reports; `None` if it has no leader or does not answer.
+    /// Returns the role that the server reports; `None` if it has no leader or does not respond.
     pub fn mode(&self) -> Option<String> {
-        mode(self.addr())
+        four_letter::mode(self.addr())
     }
 
     /// Returns all output so far.
@@ -396,52 +368,31 @@ impl Server {
 
     /// Waits for a line of the output that has all of these parts. A client can see an event before it is logged.
     pub fn assert_logged(&self, parts: &[&str]) {
-        wait_for(&format!("a log line with {parts:?}"), || self.has_logged(parts).then_some(()));
+        wait_until(&format!("a log line with {parts:?}"), || self.has_logged(parts));
     }
 
     /// Waits for the next line of the output that has this text, after the one that the last call found. Returns the line.
     pub fn wait_for(&self, text: &str) -> String {
         wait_for(text, || {
             let output = self.output();
-            let start = self.heard.get() + output[self.heard.get()..].find(text)?;
+            let start = self.output_offset.get() + output[self.output_offset.get()..].find(text)?;
             let end = start + output[start..].find('\n')?;
-            self.heard.set(end);
+            self.output_offset.set(end);
             Some(output[output[..start].rfind('\n').map_or(0, |at| at + 1)..end].to_owned())
         })
     }
 }
 
-impl Drop for Server {
+impl<S> Drop for Server<S> {
     fn drop(&mut self) {
-        let ended = self.has_exited();
+        let exited = self.has_exited();
         self.kill();
         if std::thread::panicking() {
             let output = self.output();
             let tail = output.char_indices().rev().nth(3000).map_or(0, |(at, _)| at);
             let _ = writeln!(io::stderr(), "--- end of the output of {} ---\n{}", self.name, &output[tail..]);
         } else {
-            assert!(!ended, "a server has ended of itself: {}", self.output());
+            assert!(!exited, "a server exited unexpectedly: {}", self.output());
         }
     }
-}
-
-/// A directory on a real disk: /tmp may be in memory, where direct I/O is refused.
-pub fn scratch() -> Arc<TempDir> {
-    Arc::new(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap())
-}
-
-/// Turns the result of a system call into a `Result`.
-pub fn checked(result: libc::c_int) -> io::Result<()> {
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-}
-
-/// Makes the process end with the thread that starts it.
-pub fn kill_with_parent(command: &mut Command) {
-    // SAFETY: prctl is async-signal-safe and touches only the new process.
-    unsafe { command.pre_exec(|| checked(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))) };
-}
-
-fn metric_in(mntr: &str, name: &str) -> Option<i64> {
-    let value = mntr.lines().find_map(|line| line.strip_prefix("zk_")?.strip_prefix(name)?.strip_prefix('\t'));
-    value?.parse().ok()
 }

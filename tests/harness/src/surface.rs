@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 /// Returns every command of a program with its flags, and its exit statuses, according to its help.
@@ -48,16 +48,15 @@ fn section<'a>(help: &'a str, heading: &'a str) -> impl Iterator<Item = &'a str>
 }
 
 /// Checks that every name in `file` is still there. With `WRITE_SURFACE=1` new ones are added to it.
-pub fn must_contain(now: &BTreeSet<String>, file: &str) {
-    let file: PathBuf = [env!("CARGO_MANIFEST_DIR"), file].iter().collect();
+pub fn must_contain(now: &BTreeSet<String>, file: &Path) {
     let released: BTreeSet<String> =
-        std::fs::read_to_string(&file).unwrap_or_default().lines().map(str::to_owned).collect();
+        std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect();
     let gone: Vec<&String> = released.difference(now).collect();
     assert!(gone.is_empty(), "no longer there, though released: {gone:#?}");
     let new: Vec<&String> = now.difference(&released).collect();
     if std::env::var_os("WRITE_SURFACE").is_some() {
         let all: Vec<&str> = now.iter().map(String::as_str).collect();
-        std::fs::write(&file, all.join("\n") + "\n").unwrap();
+        std::fs::write(file, all.join("\n") + "\n").unwrap();
     } else {
         assert!(new.is_empty(), "add these to {} with WRITE_SURFACE=1: {new:#?}", file.display());
     }

@@ -3,8 +3,9 @@
 //!
 //! `RINGKEEPER_MEMBER_ROUNDS` sets how many rounds follow in which the leader is killed at a random moment of each change.
 
-use crate::support::client::{Client, Fault, Reconfig, mode};
+use crate::support::client::{Client, Fault, Reconfig};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
+use crate::support::four_letter::mode;
 use crate::support::load::{self, Load};
 use crate::support::program::fact;
 use crate::support::server::{SUPER, Settings};

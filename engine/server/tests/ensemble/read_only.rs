@@ -1,7 +1,7 @@
 //! The last server of an ensemble serves read-only clients, as in ZooKeeper.
 
 use crate::support::client::{Client, Conn, Fault, create_body};
-use crate::support::ensemble::{Ensemble, Plan};
+use crate::support::ensemble::{Ensemble, Plan, commit_periodically};
 use crate::support::http::get;
 use crate::support::program::ringkeeper;
 use crate::support::server::{ADMIN, Server, Settings, Target};
@@ -114,7 +114,7 @@ fn check_admin(server: &Server, read_only: bool) {
 
 fn tell(target: Target) -> Vec<String> {
     let mut ensemble = Ensemble::of(&Plan { target, settings: settings(target), ..Plan::default() });
-    let _commits = ensemble.commits_now_and_then();
+    let _commits = commit_periodically(&ensemble);
     let (server, others) = ensemble.split_first_mut().unwrap();
     let check_admin = |read_only| {
         if target == Target::Ringkeeper {

@@ -2,9 +2,9 @@
 
 use super::mishaps::Mishaps;
 use crate::support::Rng;
-use crate::support::client::four_letter_word;
 use crate::support::ensemble::Ensemble;
 use crate::support::network::Network;
+use ringkeeper_client::four_letter::{Fields, send_command};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::thread;
@@ -165,11 +165,11 @@ impl<'a> Sufferer<'a> {
     fn leader(&self) -> Option<usize> {
         let paused = |at: usize| self.active.iter().any(|active| active.kind == Kind::Pause && active.server == at);
         // A server that does not answer soon is skipped: other faults are due.
-        let role = |at: usize| four_letter_word(self.ensemble[at].addr(), "srvr", Duration::from_millis(200));
+        let role = |at: usize| send_command(self.ensemble[at].addr(), "srvr", Duration::from_millis(200));
         let leads = |at: &usize| {
             self.ensemble[*at].is_running()
                 && !paused(*at)
-                && role(*at).is_ok_and(|answer| answer.contains("Mode: leader"))
+                && role(*at).is_ok_and(|answer| Fields::from_srvr(&answer).mode() == Some("leader"))
         };
         (0..self.ensemble.len()).find(leads)
     }

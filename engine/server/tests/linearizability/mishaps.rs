@@ -1,18 +1,16 @@
-//! Slow disks and wall clocks that jump, for a server that is started with the library of `mishaps.c`.
+//! Slow disks and wall clocks that jump, for a server that is started with the library of `disk_and_clock_faults.c`.
 
 use crate::support::client::Client;
-use crate::support::program::printed;
+use crate::support::preload;
 use crate::support::server::{Server, Target};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Compiles the library.
-pub fn compile(library: &Path) {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/interposers/disk_and_clock_faults.c");
-    printed(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(library).arg(source));
+/// Compiles the library into a directory. Returns its path.
+pub fn compile(dir: &Path) -> PathBuf {
+    preload::compile("disk_and_clock_faults", dir)
 }
 
 /// Numbers in the file that a server shares with the test, in the order of `struct mishaps`.
@@ -66,8 +64,7 @@ fn a_server_waits_for_the_slow_disk_and_believes_the_clock() {
     const HOUR: i64 = 3_600;
     let (built, mut server) =
         (tempfile::tempdir().unwrap(), Server::prepare(Target::Ringkeeper, &[("log.driver", "thread")]));
-    let library = built.path().join("mishaps.so");
-    compile(&library);
+    let library = compile(built.path());
     let mishaps = Mishaps::prepare(&mut server, &library);
     server.restart();
     let mut client = Client::connect(server.addr());

@@ -87,8 +87,10 @@ fn notices(defect: &'static str, plan: impl Fn(&mut Rng) -> Plan + Sync) {
 /// Programs that a history needs beside the servers.
 struct Tools {
     loadgen: PathBuf,
-    /// Directory of the programs built for this test.
-    built: TempDir,
+    checker: PathBuf,
+    library: PathBuf,
+    /// Holds the checker and the library.
+    _built: TempDir,
 }
 
 impl Tools {
@@ -104,7 +106,8 @@ impl Tools {
         } else if ["go", "cc"].iter().any(|name| Command::new(name).arg("--help").output().is_err()) {
             "it takes the commands `go` and `cc`"
         } else {
-            let tools = Tools { loadgen, built: tempfile::tempdir().unwrap() };
+            let built = tempfile::tempdir().unwrap();
+            let checker = built.path().join("checker");
             let go = |words: &[&str]| {
                 let mut command = Command::new("go");
                 command
@@ -113,20 +116,12 @@ impl Tools {
                 command
             };
             printed(&mut go(&["test"]));
-            printed(go(&["build", "-o"]).arg(tools.judge()));
-            mishaps::compile(&tools.library());
-            return Some(tools);
+            printed(go(&["build", "-o"]).arg(&checker));
+            let library = mishaps::compile(built.path());
+            return Some(Tools { loadgen, checker, library, _built: built });
         };
         skipped(test, missing);
         None
-    }
-
-    fn judge(&self) -> PathBuf {
-        self.built.path().join("judge")
-    }
-
-    fn library(&self) -> PathBuf {
-        self.built.path().join("mishaps.so")
     }
 }
 
@@ -182,8 +177,8 @@ impl Trial<'_> {
             ..Servers::default()
         };
         let mut ensemble = Ensemble::prepare(&servers);
-        let library = tools.library();
-        let mishaps: Vec<Mishaps> = ensemble.iter_mut().map(|server| Mishaps::prepare(server, &library)).collect();
+        let library = &tools.library;
+        let mishaps: Vec<Mishaps> = ensemble.iter_mut().map(|server| Mishaps::prepare(server, library)).collect();
         if let Some(defect) = self.defect {
             ensemble.iter_mut().for_each(|server| server.environment.push(("PLANTED_DEFECT", defect.into())));
         }
@@ -199,7 +194,7 @@ impl Trial<'_> {
         fs::write(dir.join("faults.txt"), format!("{self}\n{diary}")).unwrap();
         load.wait().unwrap();
 
-        let judged = run(Command::new(tools.judge()).arg(&history));
+        let judged = run(Command::new(&tools.checker).arg(&history));
         let told = fs::read_to_string(dir.join("load.txt")).unwrap();
         // loadgen's own checker also refuses creates that were never answered and soon overwritten, so porcupine decides.
         let complete = !told.contains("cannot read back");

@@ -3,7 +3,7 @@
 
 use super::provider::is_left_out;
 use crate::support::client::Client;
-use crate::support::ensemble::{Ensemble, Plan};
+use crate::support::ensemble::{Ensemble, Plan, commit_periodically};
 use crate::support::http::get;
 use crate::support::program::{command, printed};
 use crate::support::server::{ADMIN, Server, Target, ringkeeper_binary};
@@ -232,7 +232,7 @@ impl Story {
         // The sessions last until all is asked, although the clients send no pings.
         let settings = &[ADMIN, ("maxSessionTimeout", "600000")];
         let ensemble = Ensemble::of(&Plan { target, settings, ..Plan::default() });
-        let commits = ensemble.commits_now_and_then();
+        let commits = commit_periodically(&ensemble);
         let clients = ensemble.iter().enumerate().map(|(at, server)| {
             let mut client = Client::connect(server.addr());
             client.create(&format!("/node-{at}"), b"data", 0).unwrap();
@@ -302,5 +302,5 @@ fn nothing_released_disappears() {
             }
         }
     }
-    must_contain(&all, "tests/monitoring/surface.txt");
+    must_contain(&all, concat!(env!("CARGO_MANIFEST_DIR"), "/tests/monitoring/surface.txt").as_ref());
 }

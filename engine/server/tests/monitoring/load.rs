@@ -1,6 +1,6 @@
 //! Tests what operators see of a loaded server: large listings, the busiest clients, and long iterations.
 
-use crate::support::client::{Client, create_body, four_letter_word, set_body};
+use crate::support::client::{Client, create_body, set_body};
 use crate::support::http::get;
 use crate::support::server::{ADMIN, Server, Target};
 use crate::support::wire::{Acl, Enc, multi, op, open_acl};
@@ -46,7 +46,7 @@ fn watch_listings_are_complete_and_sorted() {
         let wchc = by_session.iter().map(lines).collect::<String>() + "\n";
         std::thread::scope(|scope| {
             let addr = server.addr();
-            let word = move || four_letter_word(addr, "wchc", TIMEOUT).unwrap();
+            let word = move || ringkeeper_client::four_letter::send_command(addr, "wchc", TIMEOUT).unwrap();
             let concurrent: Vec<_> = (0..3).map(|_| scope.spawn(word)).collect();
             concurrent.into_iter().for_each(|response| assert!(response.join().unwrap() == wchc));
         });

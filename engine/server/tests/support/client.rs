@@ -409,19 +409,3 @@ pub fn get_body(path: &str) -> Enc {
 pub fn set_body(path: &str, data: &[u8]) -> Enc {
     Enc::new().str(path).buf(Some(data)).i32(-1)
 }
-
-/// Returns the role that a server reports; `None` if it has no leader or does not answer.
-pub fn mode(addr: SocketAddr) -> Option<String> {
-    let told = four_letter_word(addr, "srvr", Duration::from_secs(1)).ok()?;
-    told.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
-}
-
-/// Asks a four-letter word and returns the whole answer; an error if there is none within `patience`.
-pub fn four_letter_word(addr: SocketAddr, word: &str, patience: Duration) -> io::Result<String> {
-    let mut stream = TcpStream::connect(addr)?;
-    stream.set_read_timeout(Some(patience))?;
-    stream.write_all(word.as_bytes())?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text)?;
-    Ok(text)
-}

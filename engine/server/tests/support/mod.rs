@@ -1,5 +1,5 @@
-//! Helpers for the tests of running servers: starting servers and ensembles of them, networks that can be cut, a wire
-//! client that is independent of the server's own codec, and a seeded generator of random numbers.
+//! Helpers for the tests of running servers: the launcher of `tests/harness`, a wire client that is independent of the
+//! server's own codec, workloads, and a seeded random number generator.
 //!
 //! A test chooses its server by [`server::Target`]. Most use the one that `RINGKEEPER_TARGET` names, so the same test
 //! checks Debian's ZooKeeper and Ringkeeper.
@@ -10,39 +10,18 @@ pub mod http;
 pub mod kerberos;
 pub mod ledger;
 pub mod load;
-pub mod network;
 pub mod pki;
-pub mod ports;
+pub mod preload;
 pub mod program;
 pub mod server;
-pub mod surface;
 pub mod wire;
 pub mod workload;
 pub mod writers;
 
 use ringkeeper_base::rng::SplitMix64;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
-/// Time after which a wait has failed. Generous: a loaded machine with two cores runs JVMs here.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Waits until `look` returns a value, and returns it.
-pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(started.elapsed() < TIMEOUT, "waited in vain: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
-/// Waits until a condition holds.
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    wait_for(what, || condition().then_some(()));
-}
+pub use ringkeeper_test_harness::{TIMEOUT, four_letter, network, ports, skipped, surface, wait_for, wait_until};
 
 /// Sets a flag when it is dropped, also by a panic: the threads of a scope end then, and the scope does not wait for ever.
 pub struct SetOnDrop<'a>(pub &'a AtomicBool);
@@ -64,12 +43,6 @@ pub fn env_number(name: &str, default: u64) -> u64 {
 /// Returns the seed of this run: from `RINGKEEPER_SEED`, else `default`. Tests print it.
 pub fn seed(default: u64) -> u64 {
     env_number("RINGKEEPER_SEED", default)
-}
-
-/// Reports that a test cannot run here, with the reason. In CI (`CI=true`) that is a failure.
-pub fn skipped(test: &str, reason: &str) {
-    assert!(std::env::var_os("CI").is_none_or(|v| v != "true"), "{test} must not be skipped in CI: {reason}");
-    eprintln!("SKIPPED {test}: {reason}");
 }
 
 /// Random numbers from a seed (SplitMix64): the same seed gives the same test, on any machine.

@@ -6,7 +6,7 @@ mod passwords;
 mod slips;
 
 use crate::support::client::{Client, Fault};
-use crate::support::ensemble::{Ensemble, Plan};
+use crate::support::ensemble::{Ensemble, Plan, commit_periodically};
 use crate::support::http::get;
 use crate::support::pki::Material;
 use crate::support::program::{Said, command, printed, refused, run};
@@ -111,7 +111,7 @@ fn sessions_data_and_numbers_go_on() {
         return;
     }
     let mut ensembles = Takeover::begin();
-    let _commits = ensembles.old.commits_now_and_then();
+    let _commits = commit_periodically(&ensembles.old);
     let mut owner = Client::connect(ensembles.old[0].addr());
     workload::fill(&mut owner, 300, seed(36));
     workload::session_that_goes(Client::connect(ensembles.old[1].addr()), "gone");
