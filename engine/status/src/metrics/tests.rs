@@ -308,7 +308,7 @@ fn leader_with_all_metrics() -> ServerStatus {
 
 /// Returns the groups of ZooKeeper's metrics that this server lacks, each with what to use instead.
 fn missing() -> Vec<(&'static str, Vec<&'static str>)> {
-    let list = include_str!("../../../server/tests/monitoring/provider.txt");
+    let list = include_str!("provider.txt");
     let groups = list.split("\n= ").skip(1).filter_map(|group| group.split_once('\n'));
     let names = |lines: &'static str| lines.lines().filter_map(|line| line.split_whitespace().next()).collect();
     groups.filter(|(instead, _)| *instead != "served").map(|(instead, lines)| (instead, names(lines))).collect()
