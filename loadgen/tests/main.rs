@@ -5,10 +5,10 @@
 mod commands;
 mod compare;
 mod distance;
+mod errors;
 mod failover;
 mod hosts;
 mod neighbours;
-mod refusals;
 mod report;
 mod run;
 mod servers;

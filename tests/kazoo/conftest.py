@@ -1,7 +1,7 @@
 """Fixtures: servers for kazoo to talk to, and clients.
 
 Every test runs against one server, against three with its clients at different ones, and against three with clients that
-wander from server to server (wanderer.py); those marked `stays` do without the last. Every test gets a directory of its own
+wander from server to server (reconnecting.py); those marked `stays` do without the last. Every test gets a directory of its own
 in the tree; tests that stop servers start their own.
 
 Clients of different servers see each other's writes in order, but not at once: a test that reads what another client has
@@ -12,8 +12,8 @@ import itertools
 
 import pytest
 from kazoo.client import KazooClient
+from reconnecting import Wanderer
 from servers import PATIENCE, Servers
-from wanderer import Wanderer
 
 # How many servers there are, and what clients are like.
 KINDS = {"one": (1, KazooClient), "three": (3, KazooClient), "wandering": (3, Wanderer)}

@@ -9,8 +9,8 @@ import pytest
 from conftest import fresh
 from kazoo.exceptions import CancelledError, LockTimeout
 from kazoo.recipe.cache import TreeCache, TreeEvent
+from reconnecting import TEST_THREAD
 from servers import PATIENCE
-from wanderer import TEST_THREAD
 
 numbers = itertools.count()
 

@@ -38,8 +38,8 @@ import org.apache.zookeeper.server.auth.DigestAuthenticationProvider;
 public final class ClientTest {
     private final String hosts;
     private final List<InetSocketAddress> servers = new ArrayList<>();
-    private final Map<ZooKeeper, Heard> connections = new HashMap<>();
-    private final Map<ZooKeeper, InTurn> ways = new HashMap<>();
+    private final Map<ZooKeeper, EventQueue> connections = new HashMap<>();
+    private final Map<ZooKeeper, RoundRobinHosts> ways = new HashMap<>();
 
     private ClientTest(String hosts) {
         this.hosts = hosts;
@@ -86,11 +86,11 @@ public final class ClientTest {
     }
 
     private ZooKeeper connect() throws Exception {
-        return connect(new Heard());
+        return connect(new EventQueue());
     }
 
-    private ZooKeeper connect(Heard heard) throws Exception {
-        InTurn way = elsewhere();
+    private ZooKeeper connect(EventQueue heard) throws Exception {
+        RoundRobinHosts way = elsewhere();
         ZooKeeper zk = new ZooKeeper(hosts, 30_000, heard, false, way);
         heard.state(KeeperState.SyncConnected);
         connections.put(zk, heard);
@@ -98,15 +98,15 @@ public final class ClientTest {
         return zk;
     }
 
-    private ZooKeeper takeOver(Heard heard, ZooKeeper from, byte[] password) throws Exception {
+    private ZooKeeper takeOver(EventQueue heard, ZooKeeper from, byte[] password) throws Exception {
         return new ZooKeeper(hosts, 30_000, heard, from.getSessionId(), password, false, elsewhere());
     }
 
     private int clients;
 
     /** Each client begins at another server than the one before. */
-    private InTurn elsewhere() {
-        return new InTurn(servers, clients++);
+    private RoundRobinHosts elsewhere() {
+        return new RoundRobinHosts(servers, clients++);
     }
 
     /** Of several servers, the client goes to the next one, with its session, its identities and its watches. */
@@ -124,7 +124,7 @@ public final class ClientTest {
     private static void sync(ZooKeeper zk) throws Exception {
         CountDownLatch done = new CountDownLatch(1);
         zk.sync("/", (rc, path, ctx) -> done.countDown(), null);
-        check(done.await(Heard.PATIENCE_MS, TimeUnit.MILLISECONDS), "sync is answered");
+        check(done.await(EventQueue.PATIENCE_MS, TimeUnit.MILLISECONDS), "sync is answered");
     }
 
     private static final List<ACL> OPEN = ZooDefs.Ids.OPEN_ACL_UNSAFE;
@@ -231,7 +231,7 @@ public final class ClientTest {
         }
         Collections.sort(users);
         same(List.of("digest:me", "ip:127.0.0.1"), users);
-        Heard heard = new Heard();
+        EventQueue heard = new EventQueue();
         ZooKeeper refused = connect(heard);
         refused.addAuthInfo("nothing", bytes("x"));
         heard.state(KeeperState.AuthFailed);
@@ -277,7 +277,7 @@ public final class ClientTest {
     }
 
     private void watches(ZooKeeper zk, String root) throws Exception {
-        Heard heard = new Heard();
+        EventQueue heard = new EventQueue();
         ZooKeeper other = connect();
         String node = root + "/w";
         same(null, zk.exists(node, heard));
@@ -305,8 +305,8 @@ public final class ClientTest {
     }
 
     private void persistentWatches(ZooKeeper zk, String root) throws Exception {
-        Heard persistent = new Heard();
-        Heard recursive = new Heard();
+        EventQueue persistent = new EventQueue();
+        EventQueue recursive = new EventQueue();
         String node = root + "/p";
         String deep = root + "/r";
         zk.addWatch(node, persistent, AddWatchMode.PERSISTENT);
@@ -340,8 +340,8 @@ public final class ClientTest {
     private void removeWatches(ZooKeeper zk, String root) throws Exception {
         String node = root + "/n";
         zk.create(node, null, OPEN, CreateMode.PERSISTENT);
-        Heard data = new Heard();
-        Heard children = new Heard();
+        EventQueue data = new EventQueue();
+        EventQueue children = new EventQueue();
         zk.getData(node, data, null);
         zk.getChildren(node, children);
         move(zk);
@@ -351,7 +351,7 @@ public final class ClientTest {
         zk.removeAllWatches(node, WatcherType.Children, false);
         children.expect(EventType.ChildWatchRemoved, node);
         fails(Code.NOWATCHER, () -> zk.removeAllWatches(node, WatcherType.Any, false));
-        Heard persistent = new Heard();
+        EventQueue persistent = new EventQueue();
         zk.addWatch(root + "/q", persistent, AddWatchMode.PERSISTENT);
         zk.removeWatches(root + "/q", persistent, WatcherType.Any, false);
         persistent.expect(EventType.PersistentWatchRemoved, root + "/q");
@@ -384,7 +384,7 @@ public final class ClientTest {
         }
         AsyncCallback.VoidCallback synced = (rc, path, ctx) -> done.countDown();
         zk.sync(root, synced, null);
-        check(done.await(Heard.PATIENCE_MS, TimeUnit.MILLISECONDS), "all are answered");
+        check(done.await(EventQueue.PATIENCE_MS, TimeUnit.MILLISECONDS), "all are answered");
         same(2 * n, order.size());
         for (int i = 0; i < 2 * n; i++) {
             same(i / 2, order.get(i));
@@ -410,12 +410,12 @@ public final class ClientTest {
     }
 
     private void sessionIsTakenOver(ZooKeeper zk, String root) throws Exception {
-        Heard first = new Heard();
+        EventQueue first = new EventQueue();
         ZooKeeper one = connect(first);
         one.create(root + "/e", null, OPEN, CreateMode.EPHEMERAL);
         // It would take its session back.
         ways.get(one).hold(true);
-        Heard second = new Heard();
+        EventQueue second = new EventQueue();
         ZooKeeper two = takeOver(second, one, one.getSessionPasswd());
         second.state(KeeperState.SyncConnected);
         same(one.getSessionId(), two.getSessionId());
@@ -428,7 +428,7 @@ public final class ClientTest {
         sync(zk);
         same(null, zk.exists(root + "/e", false));
         one.close();
-        Heard third = new Heard();
+        EventQueue third = new EventQueue();
         ZooKeeper owner = connect();
         ZooKeeper wrong = takeOver(third, owner, new byte[16]);
         third.state(KeeperState.Expired);
@@ -437,9 +437,9 @@ public final class ClientTest {
     }
 
     private void watchesAreSetAgain(ZooKeeper zk, String root) throws Exception {
-        Heard connection = new Heard();
+        EventQueue connection = new EventQueue();
         ZooKeeper client = connect(connection);
-        Heard heard = new Heard();
+        EventQueue heard = new EventQueue();
         for (String name : List.of("/changed", "/deleted", "/parent", "/quiet")) {
             zk.create(root + name, null, OPEN, CreateMode.PERSISTENT);
         }
@@ -448,12 +448,12 @@ public final class ClientTest {
         client.getData(root + "/deleted", heard, null);
         client.getChildren(root + "/parent", heard);
         client.exists(root + "/created", heard);
-        Heard quiet = new Heard();
+        EventQueue quiet = new EventQueue();
         client.getData(root + "/quiet", quiet, null);
-        Heard persistent = new Heard();
+        EventQueue persistent = new EventQueue();
         client.addWatch(root + "/quiet", persistent, AddWatchMode.PERSISTENT_RECURSIVE);
         // Somebody else takes the session's connection, changes what is watched, and lets it go.
-        Heard thief = new Heard();
+        EventQueue thief = new EventQueue();
         ZooKeeper other = takeOver(thief, client, client.getSessionPasswd());
         thief.state(KeeperState.SyncConnected);
         zk.setData(root + "/changed", bytes("x"), -1);
@@ -478,11 +478,11 @@ public final class ClientTest {
     }
 
     private void chroot(ZooKeeper zk, String root) throws Exception {
-        Heard connection = new Heard();
+        EventQueue connection = new EventQueue();
         ZooKeeper inside = new ZooKeeper(hosts + root, 30_000, connection);
         connection.state(KeeperState.SyncConnected);
         same("/a", inside.create("/a", null, OPEN, CreateMode.PERSISTENT));
-        Heard heard = new Heard();
+        EventQueue heard = new EventQueue();
         same(List.of("a"), inside.getChildren("/", heard));
         zk.create(root + "/b", null, OPEN, CreateMode.PERSISTENT);
         heard.expect(EventType.NodeChildrenChanged, "/");
@@ -492,7 +492,7 @@ public final class ClientTest {
     private void closing(ZooKeeper zk, String root) throws Exception {
         ZooKeeper other = connect();
         other.create(root + "/e", null, OPEN, CreateMode.EPHEMERAL);
-        Heard heard = new Heard();
+        EventQueue heard = new EventQueue();
         sync(zk);
         zk.exists(root + "/e", heard);
         other.close();

@@ -1,10 +1,10 @@
 //! Tests `ringkeeper cli` and `ringkeeper top` as processes: from scripts, at a terminal, and beside zkCli.sh.
 
-mod beside_zkcli;
 mod members;
 mod pages;
 mod recorded;
 mod terminal;
+mod zkcli_comparison;
 
 use crate::support::client::{Client, Fault, create_body};
 use crate::support::ports::free_port;

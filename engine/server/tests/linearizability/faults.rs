@@ -1,6 +1,6 @@
 //! Faults of the servers under load, drawn from a seed: several faults may overlap.
 
-use super::mishaps::Mishaps;
+use super::disk_and_clock::Mishaps;
 use crate::support::Rng;
 use crate::support::ensemble::Ensemble;
 use crate::support::network::Network;

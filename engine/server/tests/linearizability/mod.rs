@@ -6,16 +6,16 @@
 //!
 //! `RINGKEEPER_HISTORIES` sets the number of histories without an injected defect, `RINGKEEPER_SEED` the seed of the first.
 
+mod disk_and_clock;
 mod faults;
-mod mishaps;
 
 use crate::support::ensemble::{Ensemble, Plan as Servers};
 use crate::support::network::Network;
 use crate::support::program::{printed, run};
 use crate::support::server::{Settings, kill_with_parent, ringkeeper_binary};
 use crate::support::{Rng, env_number, seed, skipped, wait_until};
+use disk_and_clock::Mishaps;
 use faults::{Kind, Plan, Sufferer};
-use mishaps::Mishaps;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::fs::{self, File};
@@ -117,7 +117,7 @@ impl Tools {
             };
             printed(&mut go(&["test"]));
             printed(go(&["build", "-o"]).arg(&checker));
-            let library = mishaps::compile(built.path());
+            let library = disk_and_clock::compile(built.path());
             return Some(Tools { loadgen, checker, library, _built: built });
         };
         skipped(test, missing);

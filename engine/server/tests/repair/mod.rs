@@ -1,10 +1,10 @@
 //! Tests servers that have fallen far behind, or have a damaged disk: they get the missing data from the others, which
 //! go on meanwhile.
 
+mod bootstrap;
 mod copies;
-mod damage;
+mod corruption;
 mod disks;
-mod founding;
 
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check, check_written};

@@ -2,8 +2,8 @@
 //!
 //! `RINGKEEPER_TAKEOVERS=20` repeats the takeovers in which random servers are killed.
 
+mod operator_mistakes;
 mod passwords;
-mod slips;
 
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, Plan, commit_periodically};

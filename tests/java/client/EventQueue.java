@@ -5,7 +5,7 @@ import org.apache.zookeeper.WatchedEvent;
 import org.apache.zookeeper.Watcher;
 
 /** A queue of events that is a watcher. */
-final class Heard implements Watcher {
+final class EventQueue implements Watcher {
     /** Events that do not come within this never come. */
     static final long PATIENCE_MS = 60_000;
 

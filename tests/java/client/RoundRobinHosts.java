@@ -7,12 +7,12 @@ import org.apache.zookeeper.client.HostProvider;
  * The servers one after the other, from a given one on: so a test knows that its clients are at different servers, and that
  * each connection of a client is to another server than the one before. (The client's own provider shuffles.)
  */
-final class InTurn implements HostProvider {
+final class RoundRobinHosts implements HostProvider {
     private final List<InetSocketAddress> servers;
     private int next;
     private boolean held;
 
-    InTurn(List<InetSocketAddress> servers, int first) {
+    RoundRobinHosts(List<InetSocketAddress> servers, int first) {
         this.servers = servers;
         this.next = first;
     }
