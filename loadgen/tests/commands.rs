@@ -28,8 +28,8 @@ fn every_floor_is_measured_and_nothing_is_left_behind() {
     assert!(number(result, "wake/same_core_us/p50") > 0.0);
     assert!(number(&result["servers"][0], "latency_us/p99") > 0.0);
     assert_eq!(result["servers"][0]["server"], server.address.to_string());
-    for says in ["uring-dsync", "buffered", "loopback", "on another core", "timer delay", "(ping)", "mounted at"] {
-        assert!(ran.stdout.contains(says), "{says}: {}", ran.stdout);
+    for message in ["uring-dsync", "buffered", "loopback", "on another core", "timer delay", "(ping)", "mounted at"] {
+        assert!(ran.stdout.contains(message), "{message}: {}", ran.stdout);
     }
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
@@ -53,7 +53,7 @@ fn what_cannot_be_reached_is_named_and_the_rest_is_kept() {
     assert!(ran.json.is_none());
 }
 
-// `loadgen self-test`. The tests check that it measures, not the figures: those need an idle machine.
+// `loadgen self-test`. The tests check that it measures, not the results: those need an idle machine.
 
 #[test]
 fn loadgen_measures_itself() {

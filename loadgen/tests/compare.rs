@@ -1,6 +1,6 @@
 //! Tests of `loadgen compare` with servers that it starts.
 
-use crate::support::comparison::Place;
+use crate::support::comparison::Comparison;
 use crate::support::{finish, free_port, loadgen, number, ringkeeper, signal, skipped, start, wait_until};
 use ringkeeper_client::four_letter::Fields;
 use ringkeeper_test_harness::four_letter::try_query;
@@ -11,7 +11,7 @@ use std::path::Path;
 #[test]
 fn the_order_of_variants_rotates_and_every_repetition_is_kept() {
     let Some(program) = ringkeeper() else { return };
-    let place = Place::new();
+    let comparison = Comparison::new();
     let definition = format!(
         "title = 'Two <drivers>'\nservers = 1\nrepetitions = 2\n\
          [[variant]]\nname = 'r'\nbinary = '{0}'\n[variant.matrix]\nlog.durability = ['always', 'os']\n\
@@ -22,8 +22,8 @@ fn the_order_of_variants_rotates_and_every_repetition_is_kept() {
         program.display(),
         free_port()
     );
-    let ran = place.compare(&definition).expect(0);
-    let result = &place.document()["result"];
+    let ran = comparison.compare(&definition).expect(0);
+    let result = &comparison.document()["result"];
     let cells = result["cells"].as_array().unwrap();
     assert_eq!(cells.len(), 6, "three variants, two workloads");
     for cell in cells {
@@ -42,25 +42,25 @@ fn the_order_of_variants_rotates_and_every_repetition_is_kept() {
     // The order rotates: A B C, B C A.
     let order: Vec<&str> = ran.stderr.lines().filter(|line| line.contains("repetition")).collect();
     assert_eq!(order.len(), 12, "{}", ran.stderr);
-    for (line, says) in order.iter().step_by(2).zip(["always", "os", "command", "os", "command", "always"]) {
-        assert!(line.contains(says) && line.ends_with(": sets"), "{says}: {line}");
+    for (line, message) in order.iter().step_by(2).zip(["always", "os", "command", "os", "command", "always"]) {
+        assert!(line.contains(message) && line.ends_with(": sets"), "{message}: {line}");
     }
-    let page = place.page();
+    let page = comparison.page();
     assert!(page.starts_with("# Two &lt;drivers>") && page.contains("| r log.durability=os | "), "{page}");
     assert!(ran.stdout.contains(&page));
-    assert_eq!(fs::read_dir(place.path("out/runs")).unwrap().count(), 36, "a JSON, a log and a text of each");
-    assert_eq!(fs::read_dir(place.path("out/logs")).unwrap().count(), 6);
-    assert!(fs::read_to_string(place.path("out/report.html")).unwrap().contains("Two &lt;drivers"));
-    assert!(fs::read_dir(place.path("out/pictures")).unwrap().count() > 0);
-    place.assert_clean();
-    let again = place.compare(&definition).expect(1);
+    assert_eq!(fs::read_dir(comparison.path("out/runs")).unwrap().count(), 36, "a JSON, a log and a text of each");
+    assert_eq!(fs::read_dir(comparison.path("out/logs")).unwrap().count(), 6);
+    assert!(fs::read_to_string(comparison.path("out/report.html")).unwrap().contains("Two &lt;drivers"));
+    assert!(fs::read_dir(comparison.path("out/pictures")).unwrap().count() > 0);
+    comparison.assert_clean();
+    let again = comparison.compare(&definition).expect(1);
     assert!(again.stderr.contains("already contains results"), "{}", again.stderr);
 }
 
 #[test]
 fn a_leader_is_killed_and_the_server_that_came_back_is_ended_too() {
     let Some(program) = ringkeeper() else { return };
-    let place = Place::new();
+    let comparison = Comparison::new();
     let silence = "'ensemble.silence.min.ms' = 5000\n'ensemble.silence.max.ms' = 5000\n";
     let short = "--lead 200ms --downtime 200ms --settle 200ms --clients 1 --session-timeout 9s -n 1";
     let definition = format!(
@@ -68,61 +68,61 @@ fn a_leader_is_killed_and_the_server_that_came_back_is_ended_too() {
          [[workload]]\nname = 'kill'\nfailover = '{short}'\n[[workload]]\nname = 'sets'\nrun = '-c 3 --keys 9 -w 0s -n 90'\n",
         program.display()
     );
-    place.compare(&definition).expect(0);
-    let cells = &place.document()["result"]["cells"];
+    comparison.compare(&definition).expect(0);
+    let cells = &comparison.document()["result"]["cells"];
     assert!(number(&cells[0]["median"], "write_gap_p50_ms") > 0.0, "{cells:#}");
     assert_eq!(number(&cells[0]["median"], "lost_writes"), 0.0);
     assert_eq!(cells[1]["repetitions"][0]["server"]["pids"].as_array().unwrap().len(), 3, "those of now");
-    place.assert_clean();
+    comparison.assert_clean();
 }
 
 #[test]
 fn an_interrupt_ends_the_servers_and_keeps_what_was_measured() {
     let Some(program) = ringkeeper() else { return };
-    let place = Place::new();
+    let comparison = Comparison::new();
     let definition = format!(
         "servers = 1\n[[variant]]\nname = 'r'\nbinary = '{}'\n\
          [[workload]]\nname = 'short'\nrun = '--keys 9 -w 0s -n 90'\n[[workload]]\nname = 'endless'\nrun = '--keys 9 -w 0s -t 9h'\n",
         program.display()
     );
-    let running = start(&place.arguments(&definition));
+    let running = start(&comparison.arguments(&definition));
     // After its sessions are open, the load handles an interrupt.
     wait_until("the second load", || {
-        let said = fs::read_to_string(place.path("out/runs/r-endless-1.txt")).unwrap_or_default();
-        let server = said.split(' ').find(|word| word.starts_with("127.0.0.1:"));
+        let output = fs::read_to_string(comparison.path("out/runs/r-endless-1.txt")).unwrap_or_default();
+        let server = output.split(' ').find(|word| word.starts_with("127.0.0.1:"));
         let count = |server: &str| Fields::from_srvr(&try_query(server.parse().ok()?, "srvr")).number("Connections");
         server.and_then(count).is_some_and(|connections: u32| connections > 10)
     });
     signal(&running.0, libc::SIGINT);
     let ran = finish(running).expect(130);
     assert!(ran.stderr.contains("interrupted"), "{}", ran.stderr);
-    let document = place.document();
+    let document = comparison.document();
     assert_eq!(document["result"]["status"], "interrupted");
     let kept = |cell: usize| document["result"]["cells"][cell]["repetitions"].as_array().unwrap().len();
     assert_eq!((kept(0), kept(1)), (1, 0));
     // The run itself got the interrupt, and was not killed.
-    let said = fs::read_to_string(place.path("out/runs/r-endless-1.txt")).unwrap();
-    assert!(said.contains("loadgen: interrupted"), "{said}");
-    place.assert_clean();
+    let output = fs::read_to_string(comparison.path("out/runs/r-endless-1.txt")).unwrap();
+    assert!(output.contains("loadgen: interrupted"), "{output}");
+    comparison.assert_clean();
 }
 
 #[test]
 fn a_variant_that_does_not_start_ends_with_its_last_words() {
-    let place = Place::new();
+    let comparison = Comparison::new();
     let definition = format!(
         "repetitions = 1\n[[variant]]\nname = 'mute'\nkind = 'command'\nstart = 'echo the disk is full; exit 7'\n\
          addresses = ['127.0.0.1:{}']\n[[workload]]\nname = 'w'\nrun = '-n 9'\n",
         free_port()
     );
-    let ran = place.compare(&definition).expect(1);
+    let ran = comparison.compare(&definition).expect(1);
     assert!(ran.stderr.contains("mute did not start") && ran.stderr.contains("the disk is full"), "{}", ran.stderr);
-    assert!(!place.path("out/compare.json").exists(), "nothing was measured");
-    place.assert_clean();
+    assert!(!comparison.path("out/compare.json").exists(), "nothing was measured");
+    comparison.assert_clean();
 }
 
 #[test]
 fn servers_that_are_there_already_are_not_measured_in_anothers_place() {
-    let place = Place::new();
+    let comparison = Comparison::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
@@ -134,15 +134,15 @@ fn servers_that_are_there_already_are_not_measured_in_anothers_place() {
         "[[variant]]\nname = 'c'\nkind = 'command'\nstart = 'true'\naddresses = ['{address}']\n\
          [[workload]]\nname = 'w'\nrun = '-n 9'\n"
     );
-    let ran = place.compare(&definition).expect(1);
+    let ran = comparison.compare(&definition).expect(1);
     assert!(ran.stderr.contains(&format!("another process is already listening on {address}")), "{}", ran.stderr);
-    place.assert_clean();
+    comparison.assert_clean();
 }
 
 #[test]
 fn bad_definitions_are_refused_before_anything_is_started() {
-    let place = Place::new();
-    for (definition, says) in [
+    let comparison = Comparison::new();
+    for (definition, message) in [
         ("servers = 'three'\n", "compare.toml: TOML parse error at line 1"),
         (
             "[[variant]]\nname = 'r'\nbinary = '/no/such'\n[[workload]]\nname = 'w'\nrun = '-n 9'\n",
@@ -150,9 +150,9 @@ fn bad_definitions_are_refused_before_anything_is_started() {
         ),
         ("[[variant]]\nname = 'r'\nbinary = '/bin/sh'\n[[workload]]\nname = 'w'\nrun = '-x'\n", "workload \"w\""),
     ] {
-        let ran = place.compare(definition).expect(1);
-        assert!(ran.stderr.contains(says), "{definition}: {}", ran.stderr);
-        assert!(!place.path("out").exists());
+        let ran = comparison.compare(definition).expect(1);
+        assert!(ran.stderr.contains(message), "{definition}: {}", ran.stderr);
+        assert!(!comparison.path("out").exists());
     }
     let ran = loadgen("compare /no/such.toml -o x").expect(1);
     assert!(ran.stderr.contains("cannot read /no/such.toml"), "{}", ran.stderr);
@@ -171,11 +171,11 @@ const QUICK: &str = "[[workload]]\nname = 'w'\nrun = '-c 3 --read-ratio 0 --keys
 #[test]
 fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
     let Some(_) = ringkeeper() else { return };
-    let place = Place::new();
+    let comparison = Comparison::new();
     let variant = |settings: &str| format!("[[variant]]\nname = 'r'\n{settings}\n");
     let zookeeper = "kind = 'zookeeper'\njava = '/bin/sh'\nclass_path = '/'";
     let command = "kind = 'command'\nstart = 'false {settings}'\naddresses = ['127.0.0.1:1']";
-    for (definition, says) in [
+    for (definition, message) in [
         (variant("settings = { log.durabilty = 'os' }"), "did you mean log.durability?"),
         (variant("matrix = { flushDelay = [0, 10] }"), "\"flushDelay=10\": flushDelay has no effect"),
         (
@@ -189,25 +189,26 @@ fn settings_that_are_misspelt_or_have_no_effect_are_rejected_before_the_run() {
         (variant(&format!("{zookeeper}\nsettings = {{ log.durability = 'os' }}")), "not a setting of ZooKeeper"),
         (variant(&format!("{command}\nsettings = {{ log.durabilty = 'os' }}")), "did you mean log.durability?"),
     ] {
-        let ran = place.compare(&format!("repetitions = 1\n{definition}{QUICK}")).expect(1);
-        assert!(ran.stderr.contains(says), "{definition}: {}", ran.stderr);
-        assert!(!place.path("out").exists(), "{definition}");
+        let ran = comparison.compare(&format!("repetitions = 1\n{definition}{QUICK}")).expect(1);
+        assert!(ran.stderr.contains(message), "{definition}: {}", ran.stderr);
+        assert!(!comparison.path("out").exists(), "{definition}");
     }
     // Risky settings do have an effect, and a common one needs it on one variant only.
     let both = variant("settings = { forceSync = 'no' }") + &variant(zookeeper).replace("'r'", "'z'");
-    let ran = loadgen(&format!("{} --plan", place.arguments(&format!("[settings]\nflushDelay = 1\n{both}{QUICK}"))))
-        .expect(0);
+    let ran =
+        loadgen(&format!("{} --plan", comparison.arguments(&format!("[settings]\nflushDelay = 1\n{both}{QUICK}"))))
+            .expect(0);
     assert!(ran.stderr.contains("flushDelay is omitted for r") && ran.stdout.contains("r  forceSync=no\n"), "{ran:#?}");
     for risky in ["settings = { skipACL = 'yes' }", "settings = { log.sync.delay.us = 100 }"] {
-        loadgen(&format!("{} --plan", place.arguments(&format!("{}{QUICK}", variant(risky))))).expect(0);
+        loadgen(&format!("{} --plan", comparison.arguments(&format!("{}{QUICK}", variant(risky))))).expect(0);
     }
 }
 
 #[test]
 fn a_start_command_gets_the_settings_of_its_variant_as_flags() {
     let Some(program) = ringkeeper() else { return };
-    let (place, port) = (Place::new(), free_port());
-    let logs = place.path("it's a {config} disk");
+    let (comparison, port) = (Comparison::new(), free_port());
+    let logs = comparison.path("it's a {config} disk");
     let definition = format!(
         "repetitions = 1\n[[variant]]\nname = 'c'\nkind = 'command'\naddresses = ['127.0.0.1:{port}']\n\
          start = 'exec {} serve --data-dir {{dir}}/x --client-port {port} {{settings}}'\n\
@@ -215,35 +216,35 @@ fn a_start_command_gets_the_settings_of_its_variant_as_flags() {
         program.display(),
         logs.display()
     );
-    place.compare(&definition).expect(0);
+    comparison.compare(&definition).expect(0);
     assert!(fs::read_dir(&logs).unwrap().count() > 0, "the server wrote its transaction log there");
-    place.assert_clean();
+    comparison.assert_clean();
 }
 
 #[test]
 fn every_server_gets_a_log_directory_of_its_own_and_the_disk_of_the_data_is_reported() {
     let Some(_) = ringkeeper() else { return };
-    let place = Place::new();
-    let logs = place.path("other disk");
+    let comparison = Comparison::new();
+    let logs = comparison.path("other disk");
     fs::create_dir(&logs).unwrap();
     fs::write(logs.join("mine"), "stays").unwrap();
     let variant = format!("[[variant]]\nname = 'r'\nsettings = {{ dataLogDir = '{}' }}\n", logs.display());
-    place.compare(&format!("repetitions = 2\n{variant}{QUICK}")).expect(0);
-    let log = fs::read_to_string(place.path("out/logs/r-2-3.log")).unwrap();
+    comparison.compare(&format!("repetitions = 2\n{variant}{QUICK}")).expect(0);
+    let log = fs::read_to_string(comparison.path("out/logs/r-2-3.log")).unwrap();
     assert!(log.contains(&format!("log in {}/r-2-", logs.display())), "{log}");
     assert_eq!(fs::read_dir(&logs).unwrap().count(), 1, "only the user's file is left");
-    place.assert_clean();
+    comparison.assert_clean();
 }
 
 #[test]
 fn the_reported_disk_is_that_of_the_servers_data() {
     let Some(_) = ringkeeper() else { return };
-    let (place, memory) = (Place::new(), tempfile::tempdir_in("/dev/shm").unwrap());
+    let (comparison, memory) = (Comparison::new(), tempfile::tempdir_in("/dev/shm").unwrap());
     let definition = "servers = 1\nrepetitions = 1\n[settings]\nlog.segment.bytes = 1048576\n[[variant]]\nname = 'r'\n";
-    let arguments = place.arguments(&format!("{definition}{QUICK}"));
+    let arguments = comparison.arguments(&format!("{definition}{QUICK}"));
     let (arguments, _) = arguments.split_once(" --dir ").unwrap();
     loadgen(&format!("{arguments} --dir {}", memory.path().display())).expect(0);
-    let environment = &place.document()["environment"];
+    let environment = &comparison.document()["environment"];
     assert!(environment["file_system"].as_str().unwrap().contains("tmpfs"), "{environment:#}");
 }
 
@@ -252,10 +253,10 @@ fn a_jvm_is_warmed_up_before_anything_is_measured() {
     if !Path::new("/usr/share/java/zookeeper.jar").exists() {
         return skipped("the JVM warm-up", "Debian's libzookeeper-java is not installed");
     }
-    let place = Place::new();
+    let comparison = Comparison::new();
     let variant = "[[variant]]\nname = 'z'\nkind = 'zookeeper'\njvm = ['-Xmx256m']\n";
-    place.compare(&format!("servers = 1\nrepetitions = 1\n{variant}{QUICK}")).expect(0);
-    let result = &place.document()["result"];
+    comparison.compare(&format!("servers = 1\nrepetitions = 1\n{variant}{QUICK}")).expect(0);
+    let result = &comparison.document()["result"];
     assert!(number(&result["warm_ups"][0], "seconds") >= 30.0, "{:#}", result["warm_ups"]);
     let run = &result["cells"][0]["repetitions"][0];
     assert_eq!(run["warm_up"]["basis"], "cpu");
@@ -266,12 +267,12 @@ fn a_jvm_is_warmed_up_before_anything_is_measured() {
 #[test]
 fn slower_disks_are_emulated_and_the_page_opens_with_a_chart_and_a_verdict() {
     let Some(_) = ringkeeper() else { return };
-    let place = Place::new();
+    let comparison = Comparison::new();
     let definition = "servers = 1\nrepetitions = 1\nsync_delays = ['5ms', '20ms']\nsteady_warmup = false\n\
                       [[variant]]\nname = 'r'\nmatrix = { log.driver = ['auto', 'thread'] }\n\
                       [[workload]]\nname = 'w'\nrun = '-c 4 -d 16 --read-ratio 0 --keys 9 -w 0s -n 2000'\n";
-    place.compare(definition).expect(0);
-    let document = place.document();
+    comparison.compare(definition).expect(0);
+    let document = comparison.document();
     let cells = document["result"]["cells"].as_array().unwrap();
     assert_eq!(cells.len(), 4);
     for (cell, delay_us) in cells.iter().zip([5e3, 20e3, 5e3, 20e3]) {
@@ -280,8 +281,12 @@ fn slower_disks_are_emulated_and_the_page_opens_with_a_chart_and_a_verdict() {
         assert!(number(cell, "overall/p50_us") >= delay_us, "{cell:#}");
         assert!((1.0..=64.0).contains(&number(cell, "overall/writes_per_fsync")), "{cell:#}");
     }
-    assert!(place.page().contains("| writes per fsync | fsyncs/s per server | fsync p99 |"), "{}", place.page());
-    let html = fs::read_to_string(place.path("out/report.html")).unwrap();
+    assert!(
+        comparison.page().contains("| writes per fsync | fsyncs/s per server | fsync p99 |"),
+        "{}",
+        comparison.page()
+    );
+    let html = fs::read_to_string(comparison.path("out/report.html")).unwrap();
     let order =
         ["<svg", "<h3>Verdict", "w, fsync +5 ms: achieved", "<details>", "<table"].map(|part| html.find(part).unwrap());
     assert!(order.is_sorted(), "{order:?}");
@@ -290,11 +295,11 @@ fn slower_disks_are_emulated_and_the_page_opens_with_a_chart_and_a_verdict() {
 #[test]
 fn fixed_rates_make_one_curve_with_a_line_for_each_variant() {
     let Some(_) = ringkeeper() else { return };
-    let place = Place::new();
+    let comparison = Comparison::new();
     let at = |rate: u32| format!("[[workload]]\nname = 'at {rate}'\nrun = '-c 2 --keys 9 -w 0s -n 60 --rate {rate}'\n");
     let variants = "servers = 1\nrepetitions = 1\n[[variant]]\nname = 'a'\n[[variant]]\nname = 'b'\n";
-    place.compare(&format!("{variants}{}{}", at(200), at(400))).expect(0);
-    let curve = fs::read_to_string(place.path("out/pictures/00-throughput-latency-1.svg")).unwrap();
+    comparison.compare(&format!("{variants}{}{}", at(200), at(400))).expect(0);
+    let curve = fs::read_to_string(comparison.path("out/pictures/00-throughput-latency-1.svg")).unwrap();
     for part in
         ["p50 latency", "p99 latency", "achieved operations per second", "<title>a: ", "<title>b: ", "of 400/s offered"]
     {

@@ -16,7 +16,7 @@ fn line(dir: &tempfile::TempDir, flags: &str) -> Option<String> {
     ))
 }
 
-fn place() -> tempfile::TempDir {
+fn scratch() -> tempfile::TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
@@ -32,20 +32,23 @@ fn assert_clean(dir: &tempfile::TempDir) {
 
 #[test]
 fn a_write_takes_the_way_to_the_leader_and_a_place_that_was_cut_off_comes_back() {
-    let dir = place();
+    let dir = scratch();
     let Some(line) = line(&dir, "--rtt eu-us=10ms,eu-asia=40ms,us-asia=30ms --jitter 10% --cut 100ms") else { return };
     let (ran, logged) = logged_by(&line);
     let system = &ran.result()["systems"][0];
     let run = &system["runs"][0];
     let places = run["places"].as_array().unwrap();
-    assert_eq!(places.iter().map(|place| place["place"].as_str().unwrap()).collect::<Vec<_>>(), ["eu", "us", "asia"]);
-    let leader = places.iter().position(|place| place["place"] == run["leader"]).unwrap();
+    assert_eq!(
+        places.iter().map(|scratch| scratch["place"].as_str().unwrap()).collect::<Vec<_>>(),
+        ["eu", "us", "asia"]
+    );
+    let leader = places.iter().position(|scratch| scratch["place"] == run["leader"]).unwrap();
     let ways = [[10.0, 10.0, 40.0], [10.0, 10.0, 30.0], [40.0, 30.0, 30.0]][leader];
-    for (place, way) in places.iter().zip(ways) {
-        assert_eq!(number(place, "round_trip_ms"), way, "{run:#}");
+    for (scratch, way) in places.iter().zip(ways) {
+        assert_eq!(number(scratch, "round_trip_ms"), way, "{run:#}");
         // The histogram may round a value down by a thousandth.
-        assert!(number(place, "writes_us/min") >= way * 998.0, "no write is quicker than light: {place:#}");
-        assert!(number(place, "write_round_trips") >= 0.99 && number(place, "reads_us/p50") > 0.0, "{place:#}");
+        assert!(number(scratch, "writes_us/min") >= way * 998.0, "no write is quicker than light: {scratch:#}");
+        assert!(number(scratch, "write_round_trips") >= 0.99 && number(scratch, "reads_us/p50") > 0.0, "{scratch:#}");
     }
     let cuts = run["cuts"].as_array().unwrap();
     assert_eq!(cuts.iter().map(|cut| cut["led"].as_bool().unwrap()).collect::<Vec<_>>(), [true, false], "{run:#}");
@@ -56,8 +59,8 @@ fn a_write_takes_the_way_to_the_leader_and_a_place_that_was_cut_off_comes_back()
     }
     // Servers detect a cut only by silence, and a heartbeat may have come just before it.
     assert!(number(&cuts[0], "others_without_write_ms") > 1_000.0, "{run:#}");
-    for says in ["r (", "asia", "writes p50", "the leader's region partitioned", "a follower's region partitioned"] {
-        assert!(ran.stdout.contains(says), "{says}: {}", ran.stdout);
+    for message in ["r (", "asia", "writes p50", "the leader's region partitioned", "a follower's region partitioned"] {
+        assert!(ran.stdout.contains(message), "{message}: {}", ran.stdout);
     }
     assert!(["r.eu.writes", "r.asia.reads"].iter().all(|series| logged[*series] > 0), "{logged:?}");
     assert_clean(&dir);
@@ -78,7 +81,7 @@ fn a_cut_of_real_tcp_ends_links_that_would_come_back_late() {
             &format!("no network namespace with a TUN device: {reason}"),
         );
     }
-    let (dir, logs, Some(program)) = (place(), place(), ringkeeper()) else { return };
+    let (dir, logs, Some(program)) = (scratch(), scratch(), ringkeeper()) else { return };
     let line = format!(
         "distance --packets --rtt 10ms --cut 2s -w 0s -t 1s --quiet --dir {} --logs {} \
          --variant 'r=ringkeeper:{} ensemble.silence.max.ms=400'",
@@ -88,8 +91,8 @@ fn a_cut_of_real_tcp_ends_links_that_would_come_back_late() {
     );
     let ran = loadgen(&line).expect(0);
     let run = &ran.result()["systems"][0]["runs"][0];
-    for place in run["places"].as_array().unwrap() {
-        assert!(number(place, "writes_us/min") >= 9_980.0, "no write is quicker than light: {place:#}");
+    for scratch in run["places"].as_array().unwrap() {
+        assert!(number(scratch, "writes_us/min") >= 9_980.0, "no write is quicker than light: {scratch:#}");
     }
     assert_eq!(run["cuts"].as_array().map(Vec::len), Some(2), "{run:#}");
     let texts = fs::read_dir(logs.path()).unwrap().map(|log| fs::read_to_string(log.unwrap().path()).unwrap());
@@ -103,7 +106,7 @@ fn a_cut_of_real_tcp_ends_links_that_would_come_back_late() {
 
 #[test]
 fn systems_take_turns_and_are_compared() {
-    let (dir, logs) = (place(), place());
+    let (dir, logs) = (scratch(), scratch());
     let Some(line) = line(&dir, "--rtt 2ms --cut 0 -n 2 --fail-if 'round-trips < 100' --fail-if 'back > 1h'") else {
         return;
     };
@@ -126,7 +129,7 @@ fn systems_take_turns_and_are_compared() {
 
 #[test]
 fn an_interrupt_ends_the_servers_and_keeps_the_runs_that_were_complete() {
-    let (dir, logs) = (place(), place());
+    let (dir, logs) = (scratch(), scratch());
     let Some(line) = line(&dir, "--rtt 1ms --cut 0 -n 1000 --logs") else { return };
     let running = start(&format!("{line} {}", logs.path().display()));
     // The third run has started: two are complete.
@@ -141,16 +144,16 @@ fn an_interrupt_ends_the_servers_and_keeps_the_runs_that_were_complete() {
 
 #[test]
 fn a_system_that_does_not_start_is_named() {
-    let dir = place();
+    let dir = scratch();
     let line = format!("distance --variant r=ringkeeper:/bin/false --dir {}", dir.path().display());
     let ran = loadgen(&line).expect(1);
     assert!(ran.stderr.contains("r did not start: a server exited"), "{}", ran.stderr);
     assert_eq!(ran.json.as_ref().map(Value::is_object), None, "nothing was measured");
-    for (variant, says) in
+    for (variant, message) in
         [("etcd", "ringkeeper or zookeeper"), ("ringkeeper:/no/such", "cannot find the program /no/such")]
     {
         let ran = loadgen(&format!("distance --variant {variant} --dir {}", dir.path().display())).expect(1);
-        assert!(ran.stderr.contains(says), "{}", ran.stderr);
+        assert!(ran.stderr.contains(message), "{}", ran.stderr);
     }
     assert_clean(&dir);
 }

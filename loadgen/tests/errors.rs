@@ -8,7 +8,7 @@ use std::net::TcpListener;
 use std::process::Child;
 use std::sync::atomic::Ordering;
 
-fn troubled(fault: Fault) -> Ran {
+fn run_with_fault(fault: Fault) -> Ran {
     let server = NullServer::start(Behaviour { fault: Some((200, fault)), ..Behaviour::default() });
     loadgen(&format!("run -s {} -c 2 -d 4 --read-ratio 0 --keys 9 -w 0s -t 1h --session-timeout 3s", server.address))
         .expect(1)
@@ -16,7 +16,7 @@ fn troubled(fault: Fault) -> Ran {
 
 #[test]
 fn a_server_that_breaks_off_or_breaks_the_protocol_ends_the_run_with_its_figures_kept() {
-    for (fault, says) in [
+    for (fault, message) in [
         (Fault::Close, "lost the connection"),
         (Fault::Silence, "has not responded for"),
         (Fault::WrongXid, "violated the protocol: received a reply to xid"),
@@ -25,29 +25,29 @@ fn a_server_that_breaks_off_or_breaks_the_protocol_ends_the_run_with_its_figures
         (Fault::Garbage, "violated the protocol: frame of"),
         (Fault::Error(-112), "has expired"),
     ] {
-        let ran = troubled(fault);
+        let ran = run_with_fault(fault);
         let result = ran.result();
         assert_eq!(result["status"], "failed", "{fault:?}");
         let failure = result["failures"][0].as_str().unwrap();
-        assert!(failure.contains(says), "{fault:?}: {failure}");
-        assert!(ran.stdout.contains("FAILED: ") && ran.stdout.contains(says), "{fault:?}: {}", ran.stdout);
+        assert!(failure.contains(message), "{fault:?}: {failure}");
+        assert!(ran.stdout.contains("FAILED: ") && ran.stdout.contains(message), "{fault:?}: {}", ran.stdout);
         assert!(number(result, "operations") >= 100.0, "{fault:?}: {result:#}");
     }
-    let lost = troubled(Fault::Close);
+    let lost = run_with_fault(Fault::Close);
     assert!(number(lost.result(), "unanswered") >= 1.0, "the outcome of what was in flight is unknown");
 }
 
 #[test]
 fn servers_that_give_no_session_are_told_apart() {
-    for (handshake, patience, says) in [
+    for (handshake, timeout, message) in [
         (Handshake::Close, 60, "maxClientCnxns"),
         (Handshake::Silence, 1, "did not establish a session within 1 s"),
         (Handshake::Expired, 60, "has expired"),
     ] {
         let server = NullServer::start(Behaviour { handshake, ..Behaviour::default() });
         for command in ["run", "fill", "watch", "sessions -n 2"] {
-            let ran = loadgen(&format!("{command} -s {} --connect-timeout {patience}s", server.address)).expect(1);
-            assert!(format!("{}{}", ran.stdout, ran.stderr).contains(says), "{command} {handshake:?}: {ran:#?}");
+            let ran = loadgen(&format!("{command} -s {} --connect-timeout {timeout}s", server.address)).expect(1);
+            assert!(format!("{}{}", ran.stdout, ran.stderr).contains(message), "{command} {handshake:?}: {ran:#?}");
         }
     }
 }
@@ -105,7 +105,7 @@ fn a_process_that_is_not_there_is_said_before_anything_is_sent() {
 #[test]
 fn wrong_command_lines_end_with_status_2_and_name_the_flag() {
     let three = "-s 127.0.0.1:1,127.0.0.1:2,127.0.0.1:3";
-    for (line, says) in [
+    for (line, message) in [
         ("run --connections 0", "--connections"),
         ("run --depth x", "--depth"),
         ("run --read-ratio 1.5", "--read-ratio"),
@@ -162,7 +162,7 @@ fn wrong_command_lines_end_with_status_2_and_name_the_flag() {
         ("dance", "dance"),
     ] {
         let ran = loadgen(&line.replace("THREE", three)).expect(2);
-        assert!(ran.stderr.contains(says), "{line}: {}", ran.stderr);
+        assert!(ran.stderr.contains(message), "{line}: {}", ran.stderr);
     }
 }
 
@@ -187,7 +187,7 @@ fn the_help_of_each_command_teaches_with_examples() {
     assert!(loadgen("--help").expect(0).stdout.contains("Exit status"));
 }
 
-// Ctrl-C ends a command early, with its figures and its exit status, and leaves nothing behind.
+// Ctrl-C ends a command early, with its results and its exit status, and leaves nothing behind.
 
 /// Interrupts a command, and returns its results.
 fn interrupt(running: (Child, tempfile::NamedTempFile)) -> Ran {
@@ -272,12 +272,12 @@ fn an_ensemble_that_dies_in_the_middle() {
     ensemble.kill_all();
     // Clients of `verify` look for a server until they are interrupted.
     signal(&verifying.0, libc::SIGINT);
-    for (running, says) in
+    for (running, message) in
         [(watching, "lost the connection"), (verifying, "cannot read back"), (holding, "all sessions are disconnected")]
     {
         let ran = finish(running).expect(1);
         assert_eq!(ran.result()["status"], "failed", "{ran:#?}");
-        assert!(ran.stdout.contains("FAILED: ") && ran.stdout.contains(says), "{}", ran.stdout);
+        assert!(ran.stdout.contains("FAILED: ") && ran.stdout.contains(message), "{}", ran.stdout);
     }
     // This command is still before its first fault.
     signal(&failing.0, libc::SIGINT);

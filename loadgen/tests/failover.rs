@@ -179,13 +179,13 @@ fn script(ensemble: &Ensemble, name: &str, text: &str) -> PathBuf {
 fn servers_of_ringkeeper_dev_are_started_again_by_it_and_stopped_with_it() {
     let Some(program) = ringkeeper() else { return };
     let dir = tempfile::tempdir().unwrap();
-    let said = dir.path().join("said");
+    let output = dir.path().join("said");
     let mut dev = Command::new(program);
-    dev.arg("dev").arg("--dir").arg(dir.path()).stdin(Stdio::null()).stdout(fs::File::create(&said).unwrap());
+    dev.arg("dev").arg("--dir").arg(dir.path()).stdin(Stdio::null()).stdout(fs::File::create(&output).unwrap());
     let mut dev = KillOnDrop(dev.spawn().unwrap());
     let mut servers = String::new();
     wait_until("dev's servers", || {
-        let text = fs::read_to_string(&said).unwrap();
+        let text = fs::read_to_string(&output).unwrap();
         servers = text.lines().find_map(|line| line.strip_prefix("Connect to ")).unwrap_or_default().to_owned();
         !servers.is_empty()
     });
@@ -193,7 +193,7 @@ fn servers_of_ringkeeper_dev_are_started_again_by_it_and_stopped_with_it() {
     let ran = loadgen(&format!("failover -s {servers} -n 2 {SHORT}")).expect(0);
     assert_eq!(ran.result()["rounds"].as_array().unwrap().len(), 2, "{ran:#?}");
     assert!(!ran.stderr.contains("keeps running"), "{}", ran.stderr);
-    let text = fs::read_to_string(&said).unwrap();
+    let text = fs::read_to_string(&output).unwrap();
     assert_eq!(text.matches("restarting it").count(), 2, "each was killed, and none could not start: {text}");
     signal(&dev.0, libc::SIGINT);
     assert!(dev.0.wait().unwrap().success());

@@ -1,6 +1,6 @@
 //! Runs the manual's example for real hosts, `bench-results/hosts.toml`, with network namespaces as the five hosts.
 
-use crate::support::comparison::Place;
+use crate::support::comparison::Comparison;
 use crate::support::network::Network;
 use crate::support::{number, ringkeeper, skipped_even_in_ci};
 use std::fs;
@@ -16,9 +16,9 @@ fn a_matrix_runs_on_three_hosts_with_the_load_from_two_others() {
         Ok(network) => network,
         Err(why) => return skipped_even_in_ci("the example for real hosts", &why),
     };
-    let place = Place::new();
+    let comparison = Comparison::new();
     // As ssh does, it joins its arguments and gives them to a shell on the host.
-    let (ssh, calls) = (place.path("ssh"), place.path("calls"));
+    let (ssh, calls) = (comparison.path("ssh"), comparison.path("calls"));
     let mut script = format!("#!/bin/sh\necho \"$*\" >> {}\ncase $1 in\n", calls.display());
     let mut definition = include_str!("../../bench-results/hosts.toml").to_owned();
     for (at, name) in HOSTS.iter().enumerate() {
@@ -32,15 +32,15 @@ fn a_matrix_runs_on_three_hosts_with_the_load_from_two_others() {
     fs::set_permissions(&ssh, fs::Permissions::from_mode(0o755)).unwrap();
     let definition = definition
         .replace("ssh ", &format!("{} ", ssh.display()))
-        .replace("/var/tmp", &place.path("").display().to_string())
+        .replace("/var/tmp", &comparison.path("").display().to_string())
         .replace("repetitions = 3", "repetitions = 1")
         .replace("[16384, 262144]", "[16384]")
         .replace("-c 120", "-c 6 --keys 9 -w 0s --arrival fixed")
         .replace("10s", "1s")
         .replace("[10000, 50000, 200000]", "[100]");
-    place.compare(&definition).expect(0);
+    comparison.compare(&definition).expect(0);
 
-    let document = place.document();
+    let document = comparison.document();
     let cells = document["result"]["cells"].as_array().unwrap();
     assert_eq!(cells.len(), 2);
     for cell in cells {
@@ -51,7 +51,8 @@ fn a_matrix_runs_on_three_hosts_with_the_load_from_two_others() {
         assert_eq!(run["warm_up"]["basis"], "cpu");
     }
     assert!(number(&cells[0], "overall/fsync_p99_us") > 0.0, "{:#}", cells[0]);
-    let log = fs::read_to_string(place.path("out/logs/log.batch.max.bytes=16384-log.durability=os-1-2.log")).unwrap();
+    let log =
+        fs::read_to_string(comparison.path("out/logs/log.batch.max.bytes=16384-log.durability=os-1-2.log")).unwrap();
     assert!(log.contains("durability os"), "the settings arrived: {log}");
     let calls = fs::read_to_string(calls).unwrap();
     for generator in [3, 4].map(|at| network.addresses(at).0.ip()) {

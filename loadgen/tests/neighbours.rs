@@ -17,7 +17,7 @@ fn znodes(server: SocketAddr) -> u64 {
 }
 
 /// Waits until the light client and the heavy clients of the load write are running.
-fn await_writes(leader: SocketAddr) {
+fn wait_for_writes(leader: SocketAddr) {
     wait_until("the sessions", || query(leader, "cons").matches("sid=").count() == 10);
     let received = metric(leader, "packets_received");
     wait_until("the load", || metric(leader, "packets_received") > received + 500);
@@ -46,8 +46,8 @@ fn every_load_is_measured_and_its_znodes_are_removed() {
         assert!(number(row, "heavy/operations") >= in_flight, "{row:#}");
         assert!(number(row, "heavy/slowest_client_per_second") > 0.0, "{row:#}");
     }
-    for says in ["over 1,000 znodes", "200 clients list 200 children", "after the session timeout"] {
-        assert!(ran.stdout.contains(says), "{says}: {}", ran.stdout);
+    for message in ["over 1,000 znodes", "200 clients list 200 children", "after the session timeout"] {
+        assert!(ran.stdout.contains(message), "{message}: {}", ran.stdout);
     }
     assert_eq!(znodes(leader), before);
 }
@@ -69,7 +69,7 @@ fn an_election_and_its_lost_connections_are_counted() {
     let line = format!("neighbours -s {} -l write --scale 0.001 -w 0s -t 8s --fail-if elections>0", ensemble.hosts());
     let log = ensemble.dir().join("latencies.hlog");
     let running = start(&format!("{line} --hdr-log {}", log.display()));
-    await_writes(ensemble.leader_addr());
+    wait_for_writes(ensemble.leader_addr());
     let leader = ensemble.leader();
     ensemble[leader].kill();
     ensemble[leader].launch();
@@ -102,7 +102,7 @@ fn a_load_that_completes_nothing_fails() {
     let (Some(ensemble), Some(program)) = (Ensemble::start(), ringkeeper()) else { return };
     let leader = ensemble.leader_addr();
     let running = start(&format!("neighbours -s {} -l write --scale 0.001 -w 8s -t 100ms", ensemble.hosts()));
-    await_writes(leader);
+    wait_for_writes(leader);
     // During the warm-up, the znode that the heavy clients write is deleted.
     let cli = |words: [&str; 2]| {
         Command::new(&program).args(["cli", "--server", &leader.to_string()]).args(words).output().unwrap()
@@ -117,32 +117,32 @@ fn a_load_that_completes_nothing_fails() {
 
 #[test]
 fn unsuitable_servers_are_named_with_the_reason() {
-    let says = |line: &str, status, says: &str| {
+    let assert_reports = |line: &str, status, message: &str| {
         let ran = loadgen(&format!("neighbours {line}")).expect(status);
-        assert!(ran.stderr.contains(says) && ran.json.is_none(), "{says}: {ran:#?}");
+        assert!(ran.stderr.contains(message) && ran.json.is_none(), "{message}: {ran:#?}");
     };
-    says(&format!("-s {NOBODY} --timeout 1ms"), 1, "cannot find the leader");
-    says(&format!("-s {NOBODY} --scale 0"), 2, "between 0.001 and 100");
-    says(&format!("-s {NOBODY} --load lists"), 2, "none, count, list, write, close, expire");
-    says(&format!("-s {NOBODY} --duration 0s"), 2, "between 1ms and 24h");
-    for (answer, reason) in [
+    assert_reports(&format!("-s {NOBODY} --timeout 1ms"), 1, "cannot find the leader");
+    assert_reports(&format!("-s {NOBODY} --scale 0"), 2, "between 0.001 and 100");
+    assert_reports(&format!("-s {NOBODY} --load lists"), 2, "none, count, list, write, close, expire");
+    assert_reports(&format!("-s {NOBODY} --duration 0s"), 2, "between 1ms and 24h");
+    for (response, reason) in [
         ("Mode: standalone\n", "is a standalone server"),
         ("srvr is not executed because it is not in the whitelist.\n", "4lw.commands.whitelist"),
         ("Mode: follower\n", "must list the whole ensemble"),
     ] {
-        says(&format!("-s {} --timeout 1ms", answering(answer)), 1, reason);
+        assert_reports(&format!("-s {} --timeout 1ms", fake_server(response)), 1, reason);
     }
     let Some(ensemble) = Ensemble::with(&[("maxClientCnxns", "60")]) else { return };
-    says(&format!("-s {}", ensemble.hosts()), 1, "of 203 connections: raise maxClientCnxns");
+    assert_reports(&format!("-s {}", ensemble.hosts()), 1, "of 203 connections: raise maxClientCnxns");
 }
 
-/// Starts a server that gives this answer to every four-letter command. Returns its address.
-fn answering(answer: &'static str) -> String {
+/// Starts a server that gives this response to every four-letter command. Returns its address.
+fn fake_server(response: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let _ = stream.read_exact(&mut [0; 4]).and_then(|()| stream.write_all(answer.as_bytes()));
+            let _ = stream.read_exact(&mut [0; 4]).and_then(|()| stream.write_all(response.as_bytes()));
         }
     });
     address

@@ -139,8 +139,8 @@ fn a_command_that_is_not_known_shows_its_figures() {
 #[test]
 fn pictures_are_files_of_their_own() {
     let directory = tempfile::tempdir().unwrap();
-    let pictures = directory.path().join("new/pictures");
-    let ran = report(&["--svg-dir", pictures.to_str().unwrap()], &loads()).expect(0);
+    let charts = directory.path().join("new/pictures");
+    let ran = report(&["--svg-dir", charts.to_str().unwrap()], &loads()).expect(0);
     assert_eq!(ran.stdout.lines().count(), 3, "no page: {ran:#?}");
     for file in ran.stdout.lines() {
         let svg = fs::read_to_string(file).unwrap();
@@ -195,9 +195,9 @@ fn a_maximum_is_the_maximum_of_all_repetitions_and_tables_fit_the_page() {
 #[test]
 fn what_cannot_be_shown_is_named_with_the_reason() {
     let directory = tempfile::tempdir().unwrap();
-    let refused = |file: PathBuf, says: &str| {
+    let refused = |file: PathBuf, message: &str| {
         let ran = report(&["--html", "-"], std::slice::from_ref(&file)).expect(1);
-        assert!(ran.stderr.contains(says) && ran.stderr.contains(file.to_str().unwrap()), "{says}: {ran:#?}");
+        assert!(ran.stderr.contains(message) && ran.stderr.contains(file.to_str().unwrap()), "{message}: {ran:#?}");
         assert_eq!(ran.stdout, "");
     };
     refused(directory.path().join("none.json"), "cannot read");
@@ -239,7 +239,7 @@ fn infect(value: &mut Value) {
     }
 }
 
-/// Makes a page and its pictures from malicious files.
+/// Makes a page and its charts from malicious files.
 fn hostile_page(directory: &Path) -> (PathBuf, String) {
     let harm = |name: &str, command: &str| {
         let file = changed(name, directory, |document| {
@@ -258,11 +258,11 @@ fn hostile_page(directory: &Path) -> (PathBuf, String) {
         harm("failover-zookeeper-kill-1", "failover"),
         harm("zookeeper-writes64x1-2", HOSTILE),
     ];
-    let (html, pictures) = (directory.join("page.html"), directory.join("pictures"));
-    let arguments = ["--title", HOSTILE, "--html", html.to_str().unwrap(), "--svg-dir", pictures.to_str().unwrap()];
+    let (html, charts) = (directory.join("page.html"), directory.join("pictures"));
+    let arguments = ["--title", HOSTILE, "--html", html.to_str().unwrap(), "--svg-dir", charts.to_str().unwrap()];
     report(&arguments, &files).expect(0);
     let texts: Vec<String> =
-        fs::read_dir(pictures).unwrap().map(|entry| fs::read_to_string(entry.unwrap().path()).unwrap()).collect();
+        fs::read_dir(charts).unwrap().map(|entry| fs::read_to_string(entry.unwrap().path()).unwrap()).collect();
     assert!(texts.len() >= 6, "{}", texts.len());
     let all = texts.concat() + &fs::read_to_string(&html).unwrap();
     (html, all)
@@ -327,11 +327,11 @@ fn a_browser_shows_the_page_without_a_complaint() {
     let all: Vec<PathBuf> = loads().into_iter().chain(failovers()).collect();
     report(&["--html", file.to_str().unwrap()], &all).expect(0);
     let (hostile, _) = hostile_page(directory.path());
-    for (page, pictures) in [(file, 7), (hostile, 6)] {
+    for (page, charts) in [(file, 7), (hostile, 6)] {
         let Some((dom, log)) = browse(&page, &directory.path().join("profile")) else { return };
         let complaints: Vec<&str> = log.lines().filter(|line| line.contains("CONSOLE")).collect();
         assert!(complaints.is_empty(), "{complaints:#?}");
-        assert!(count(&dom, "<svg") >= pictures, "{} pictures: {dom}", count(&dom, "<svg"));
+        assert!(count(&dom, "<svg") >= charts, "{} pictures: {dom}", count(&dom, "<svg"));
         assert_eq!(count(&dom, "<svg"), count(&dom, "</svg>"));
         assert_eq!((count(&dom, "<script"), count(&dom, "<img")), (0, 0));
         assert!(dom.trim_end().ends_with("</html>"));

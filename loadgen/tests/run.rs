@@ -224,8 +224,8 @@ fn progress_goes_to_standard_error_in_plain_lines_where_there_is_no_terminal() {
     let ran = server.run("-c 4 --keys 9 -w 3s -t 3s --report-every 1").expect(0);
     let lines: Vec<&str> = ran.stderr.lines().collect();
     let (warm, measured): (Vec<&str>, Vec<&str>) = lines.iter().partition(|line| line.contains("warming up"));
-    let tells = |line: &&str| line.contains("/s  p50 ") && line.contains("no errors");
-    assert!(warm.iter().any(tells) && measured.iter().any(tells), "{lines:?}");
+    let is_progress = |line: &&str| line.contains("/s  p50 ") && line.contains("no errors");
+    assert!(warm.iter().any(is_progress) && measured.iter().any(is_progress), "{lines:?}");
     assert!(!ran.stderr.contains('\x1b') && !ran.stderr.contains('\r'));
 }
 

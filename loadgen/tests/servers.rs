@@ -123,14 +123,14 @@ fn promises_are_kept_while_the_leader_is_killed_and_the_history_can_be_checked_a
 fn files_that_are_no_histories_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("x.jsonl");
-    for (text, says) in [("", "it is empty"), ("{}\n", "line 1: not a history")] {
+    for (text, message) in [("", "it is empty"), ("{}\n", "line 1: not a history")] {
         fs::write(&path, text).unwrap();
         let ran = loadgen(&format!("verify --check {}", path.display())).expect(1);
-        assert!(ran.stderr.contains("x.jsonl") && ran.stderr.contains(says), "{}", ran.stderr);
+        assert!(ran.stderr.contains("x.jsonl") && ran.stderr.contains(message), "{}", ran.stderr);
     }
 }
 
-/// ZooKeeper's leader may answer a sync before it has applied what a follower has acknowledged.
+/// ZooKeeper's leader may respond to a sync before it has applied what a follower has acknowledged.
 #[test]
 fn a_sync_that_shows_too_little_is_a_violation_unless_it_is_said_to_be_weak() {
     let dir = tempfile::tempdir().unwrap();

@@ -16,7 +16,7 @@ impl TlsServer {
     fn start() -> Option<TlsServer> {
         ringkeeper()?;
         let mut server = Server::prepare(Target::Ringkeeper, &[]);
-        let [ca, other] = [authority(), authority()];
+        let [ca, other] = [new_ca(), new_ca()];
         let [keys, trusted] = ["server.pem", "ca.pem"].map(|name| server.dir().join(name));
         fs::write(&trusted, ca.pem()).unwrap();
         fs::write(server.dir().join("other.pem"), other.pem()).unwrap();
@@ -40,7 +40,7 @@ impl TlsServer {
     }
 }
 
-fn authority() -> CertifiedIssuer<'static, KeyPair> {
+fn new_ca() -> CertifiedIssuer<'static, KeyPair> {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
@@ -69,7 +69,7 @@ fn a_load_goes_through_tls() {
 fn who_is_not_who_was_meant_is_not_measured() {
     let Some(server) = TlsServer::start() else { return };
     let load = "-c 1 -n 10 -w 0s";
-    for (host, flags, says) in [
+    for (host, flags, message) in [
         ("localhost", "--tls-ca @/other.pem --tls-cert @/client.pem", "certificate"),
         // The certificate is for a name, not for this address.
         ("127.0.0.1", "--tls-ca @/ca.pem --tls-cert @/client.pem", "certificate"),
@@ -77,15 +77,15 @@ fn who_is_not_who_was_meant_is_not_measured() {
         ("localhost", "", "--tls-ca"),
     ] {
         let ran = server.loadgen("run", host, &format!("{flags} {load}")).expect(1);
-        assert!(ran.stderr.contains(says), "{host} {flags}: {ran:#?}");
+        assert!(ran.stderr.contains(message), "{host} {flags}: {ran:#?}");
     }
-    for (flags, says) in [
+    for (flags, message) in [
         ("--tls-ca @/none.pem", "No such file"),
         ("--tls-ca @/data.cfg", "no certificate found"),
         ("--tls-ca @/ca.pem --tls-cert @/other.pem", "no private key"),
         ("--tls-cert @/client.pem", "--tls-ca"),
     ] {
         let ran = server.loadgen("run", "localhost", &format!("{flags} {load}")).expect(2);
-        assert!(ran.stderr.contains(says), "{flags}: {ran:#?}");
+        assert!(ran.stderr.contains(message), "{flags}: {ran:#?}");
     }
 }

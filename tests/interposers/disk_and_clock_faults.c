@@ -12,15 +12,15 @@
 #include <unistd.h>
 
 // The contents of the file.
-struct mishaps {
+struct faults {
     _Atomic int64_t clock_shift_s;
     _Atomic int64_t sync_delay_us;
     _Atomic int64_t shifted_clocks;
     _Atomic int64_t delayed_syncs;
 };
 
-static struct mishaps none;
-static struct mishaps *mishaps = &none;
+static struct faults none;
+static struct faults *faults = &none;
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
 static int (*real_fdatasync)(int);
 static int (*real_fsync)(int);
@@ -29,14 +29,14 @@ __attribute__((constructor)) static void begin(void) {
     real_clock_gettime = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
     real_fdatasync = (int (*)(int))dlsym(RTLD_NEXT, "fdatasync");
     real_fsync = (int (*)(int))dlsym(RTLD_NEXT, "fsync");
-    const char *path = getenv("MISHAPS");
+    const char *path = getenv("FAULTS_FILE");
     int file = path ? open(path, O_RDWR | O_CLOEXEC) : -1;
     if (file < 0) {
         return;
     }
-    void *shared = mmap(NULL, sizeof *mishaps, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    void *shared = mmap(NULL, sizeof *faults, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
     if (shared != MAP_FAILED) {
-        mishaps = shared;
+        faults = shared;
     }
     close(file);
 }
@@ -47,18 +47,18 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
         begin();
     }
     int result = real_clock_gettime(clock, time);
-    int64_t shift = mishaps->clock_shift_s;
+    int64_t shift = faults->clock_shift_s;
     if (result == 0 && clock == CLOCK_REALTIME && shift != 0) {
         time->tv_sec += shift;
-        mishaps->shifted_clocks++;
+        faults->shifted_clocks++;
     }
     return result;
 }
 
 static void delay(void) {
-    int64_t us = mishaps->sync_delay_us;
+    int64_t us = faults->sync_delay_us;
     if (us != 0) {
-        mishaps->delayed_syncs++;
+        faults->delayed_syncs++;
         struct timespec time = {us / 1000000, us % 1000000 * 1000};
         nanosleep(&time, NULL);
     }

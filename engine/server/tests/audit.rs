@@ -6,7 +6,7 @@ use crate::support::wait_until;
 use crate::support::wire::{Acl, Enc, multi, op, open_acl};
 use std::fs;
 
-/// Returns the level and the fields of each record, with `SESSION` in place of session ids. Sorts users and drops
+/// Returns the level and the fields of each record, with `SESSION` instead of session ids. Sorts users and drops
 /// commas in lists: ZooKeeper names users in any order, and puts nothing between the entries of a list.
 fn records(log: &str) -> Vec<String> {
     let record = |line: &str| {

@@ -4,7 +4,7 @@
 use crate::support::client::{Client, create_body};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::load::Load;
-use crate::support::program::{command, fact, facts, printed, refused, ringkeeper};
+use crate::support::program::{assert_fails, command, json_object, json_objects, ringkeeper, stdout_of};
 use crate::support::server::{Server, Target};
 use crate::support::wire::{op, open_acl};
 use crate::support::{wait_until, workload};
@@ -13,13 +13,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Returns the last transaction and the digest, which identify a state.
-fn state(told: &Value) -> [&Value; 2] {
-    [&told["zxid"], &told["digest"]]
+fn state(reported: &Value) -> [&Value; 2] {
+    [&reported["zxid"], &reported["digest"]]
 }
 
 /// Returns a dump of all nodes in a data directory.
 fn dumped(state: &Path) -> String {
-    printed(&mut command(&[&"snapshot", &"dump", &state]))
+    stdout_of(&mut command(&[&"snapshot", &"dump", &state]))
 }
 
 fn nodes(server: &Server, count: usize) -> Client {
@@ -39,15 +39,15 @@ fn a_backup_under_load_restores_to_exactly_the_transaction_that_is_wanted() {
     for _ in 0..4 {
         // Enough writes for the server to take snapshots in between.
         writers.progress(300);
-        fact(&[&"backup", &data, &backup]);
+        json_object(&[&"backup", &data, &backup]);
     }
     writers.stop();
     server.stop();
-    fact(&[&"backup", &data, &backup]);
+    json_object(&[&"backup", &data, &backup]);
 
-    let range = fact(&[&"restore", &backup, &"--list"]);
+    let range = json_object(&[&"restore", &backup, &"--list"]);
     // States of the server's snapshots, and last of the directory as a whole.
-    let mut known = facts(&[&"snapshot", &"check", &data]);
+    let mut known = json_objects(&[&"snapshot", &"check", &data]);
     let number = |zxid: &Value| u64::from_str_radix(&zxid.as_str().unwrap()[2..], 16).unwrap();
     let (first, last) = (number(&range["from_zxid"]), number(&range["through_zxid"]));
     known.retain(|state| (first..=last).contains(&number(&state["zxid"])));
@@ -55,18 +55,20 @@ fn a_backup_under_load_restores_to_exactly_the_transaction_that_is_wanted() {
     assert_eq!(number(&known.last().unwrap()["zxid"]), last, "after its end everything is committed");
     for known in &known {
         let zxid = known["zxid"].as_str().unwrap();
-        let restored = fact(&[&"restore", &backup, &at(zxid), &"--to-zxid", &zxid]);
+        let restored = json_object(&[&"restore", &backup, &at(zxid), &"--to-zxid", &zxid]);
         assert_eq!(state(&restored), state(known));
-        assert!(facts(&[&"snapshot", &"check", &at(zxid)]).iter().all(|found| found["digest"] == known["digest"]));
+        assert!(
+            json_objects(&[&"snapshot", &"check", &at(zxid)]).iter().all(|found| found["digest"] == known["digest"])
+        );
     }
 
     // A restored directory serves and accepts writes. It belongs to another ensemble, so the old backup refuses it.
     let mut again = Server::prepare(Target::Ringkeeper, &[]);
-    fact(&[&"restore", &backup, &again.data_dir()]);
+    json_object(&[&"restore", &backup, &again.data_dir()]);
     again.restart();
     Client::connect(again.addr()).create("/after-the-restore", b"", 0).unwrap();
     again.stop();
-    refused(&[&"backup", &again.data_dir(), &backup], "a backup of another ensemble");
+    assert_fails(&[&"backup", &again.data_dir(), &backup], "a backup of another ensemble");
 }
 
 #[test]
@@ -77,31 +79,31 @@ fn a_moment_can_be_restored() {
     nodes(&server, 50).close();
     server.stop();
     let data = server.data_dir();
-    fact(&[&"backup", &data, &at("backup")]);
-    let log = facts(&[&"log", &"dump", &data]);
-    assert_eq!(fact(&[&"log", &"check", &data])["transactions"].as_u64(), Some(log.len() as u64));
+    json_object(&[&"backup", &data, &at("backup")]);
+    let log = json_objects(&[&"log", &"dump", &data]);
+    assert_eq!(json_object(&[&"log", &"check", &data])["transactions"].as_u64(), Some(log.len() as u64));
     let moment = log[log.len() / 2]["time"].as_str().unwrap();
     let expected = log.iter().take_while(|txn| txn["time"].as_str().unwrap() <= moment).last().unwrap();
     // The same time in another notation.
     let elsewhere = moment.replace('Z', "+00:00");
-    let restored = fact(&[&"restore", &at("backup"), &at("restored"), &"--to-time", &elsewhere]);
+    let restored = json_object(&[&"restore", &at("backup"), &at("restored"), &"--to-time", &elsewhere]);
     assert_eq!((&restored["zxid"], restored["last_transaction_at"].as_str()), (&expected["zxid"], Some(moment)));
 
     // A snapshot is one state, under any name.
     let mut files = fs::read_dir(at("restored")).unwrap().map(|entry| entry.unwrap().path());
     let snapshot = files.find(|path| path.to_str().unwrap().contains("/snap.")).unwrap();
     fs::copy(snapshot, at("today.snap")).unwrap();
-    assert_eq!(state(&fact(&[&"restore", &at("today.snap"), &at("again")])), state(&restored));
+    assert_eq!(state(&json_object(&[&"restore", &at("today.snap"), &at("again")])), state(&restored));
 
     fs::create_dir_all(at("zookeeper/version-2")).unwrap();
-    refused(&[&"restore", &at("backup"), &at("restored")], "is not empty");
+    assert_fails(&[&"restore", &at("backup"), &at("restored")], "is not empty");
     for (from, zxid, why) in [
         (at("today.snap"), "1", "is a single snapshot"),
         (at("backup"), "0x7000000000", "does not have that state"),
         (data, "1", "does not contain a backup"),
         (at("zookeeper"), "1", "convert it with `ringkeeper import`"),
     ] {
-        refused(&[&"restore", &from, &at("nowhere"), &"--to-zxid", &zxid], why);
+        assert_fails(&[&"restore", &from, &at("nowhere"), &"--to-zxid", &zxid], why);
     }
     assert!(!at("nowhere").exists());
 }
@@ -116,7 +118,7 @@ fn a_backup_whose_end_is_lost_says_so_and_is_completed_by_the_next_run() {
         Client::connect(server.addr()).create(path, b"", 0).unwrap();
         // Stopped, so that all is known to be committed.
         server.stop();
-        let end = fact(&[&"backup", &data, &backup])["reaches_zxid"].as_str().unwrap().to_owned();
+        let end = json_object(&[&"backup", &data, &backup])["reaches_zxid"].as_str().unwrap().to_owned();
         server.restart();
         end
     });
@@ -124,15 +126,18 @@ fn a_backup_whose_end_is_lost_says_so_and_is_completed_by_the_next_run() {
     fs::remove_file(pieces.filter(|path| path.to_str().unwrap().contains("frames.")).max().unwrap()).unwrap();
 
     let why = format!("was backed up through {second}, but the transactions after {first}");
-    let said = refused(&[&"restore", &backup, &at("newest")], &why);
-    assert!(!at("newest").exists() && said.contains(&format!("restore what is left with --to-zxid {first}")), "{said}");
-    let list = fact(&[&"restore", &backup, &"--list"]);
+    let output = assert_fails(&[&"restore", &backup, &at("newest")], &why);
+    assert!(
+        !at("newest").exists() && output.contains(&format!("restore what is left with --to-zxid {first}")),
+        "{output}"
+    );
+    let list = json_object(&[&"restore", &backup, &"--list"]);
     assert!(list["through_zxid"] == first && list["missing_through_zxid"] == second, "{list}");
-    fact(&[&"restore", &backup, &at("left"), &"--to-zxid", &first]);
+    json_object(&[&"restore", &backup, &at("left"), &"--to-zxid", &first]);
 
-    fact(&[&"backup", &data, &backup]);
-    fact(&[&"restore", &backup, &at("second"), &"--to-zxid", &second]);
-    assert!(fact(&[&"restore", &backup, &"--list"])["missing_through_zxid"].is_null());
+    json_object(&[&"backup", &data, &backup]);
+    json_object(&[&"restore", &backup, &at("second"), &"--to-zxid", &second]);
+    assert!(json_object(&[&"restore", &backup, &"--list"])["missing_through_zxid"].is_null());
 }
 
 #[test]
@@ -147,11 +152,11 @@ fn what_is_not_known_to_be_committed_is_left_out() {
     client.send(op::CREATE, &create_body("/pending", b"", &open_acl(), 0).0);
     let data = ensemble[leader].data_dir();
     wait_until("it is in the leader's log", || ringkeeper(&[&"log", &"dump", &data]).out.contains("/pending"));
-    fact(&[&"backup", &data, &at("backup")]);
+    json_object(&[&"backup", &data, &at("backup")]);
     ensemble.kill_all();
-    fact(&[&"restore", &at("backup"), &at("restored")]);
-    let said = ringkeeper(&[&"export", &data, &at("exported")]);
-    assert!(said.status == Some(0) && said.err.contains("were not exported"), "{said:?}");
+    json_object(&[&"restore", &at("backup"), &at("restored")]);
+    let output = ringkeeper(&[&"export", &data, &at("exported")]);
+    assert!(output.status == Some(0) && output.err.contains("were not exported"), "{output:?}");
     for state in ["restored", "exported"] {
         let nodes = dumped(&at(state));
         assert!(nodes.contains("/committed") && !nodes.contains("/pending"), "{state}: {nodes}");
@@ -173,12 +178,12 @@ fn all_that_a_killed_server_has_acknowledged_is_taken_if_it_stood_alone() {
         (0..10).for_each(|n| drop(client.create(&format!("{below}/n{n}"), b"", 0).unwrap()));
         server.kill();
         // The second time there is nothing new.
-        let [taken, nothing] = [(); 2].map(|()| fact(&[&"backup", &data, &at("backup")]));
+        let [taken, nothing] = [(); 2].map(|()| json_object(&[&"backup", &data, &at("backup")]));
         assert_eq!((&nothing["new_transactions"], &nothing["reaches_zxid"]), (&0.into(), &taken["reaches_zxid"]));
-        let log = fact(&[&"log", &"check", &data]);
+        let log = json_object(&[&"log", &"check", &data]);
         assert!(log["committed_through"] == taken["reaches_zxid"] && log["last"] == taken["reaches_zxid"], "{log}");
         let restored = at(&format!("restored-{round}"));
-        fact(&[&"restore", &at("backup"), &restored]);
+        json_object(&[&"restore", &at("backup"), &restored]);
         assert!(dumped(&restored).contains(last), "{last} was acknowledged");
         server.restart();
     }
@@ -206,15 +211,15 @@ fn commands_find_the_log_where_it_is_said_to_be() {
 
     // Without `--log-dir`, the commands report a missing log.
     let missed = "neither a snapshot nor a transaction log";
-    refused(&[&"backup", &data, &at("backup")], missed);
-    refused(&[&"export", &data, &at("exported")], missed);
-    assert!(refused(&[&"snapshot", &"summary", &data], missed).contains("pass --log-dir"));
+    assert_fails(&[&"backup", &data, &at("backup")], missed);
+    assert_fails(&[&"export", &data, &at("exported")], missed);
+    assert!(assert_fails(&[&"snapshot", &"summary", &data], missed).contains("pass --log-dir"));
     assert!(!at("backup").exists() && !at("exported").exists());
 
-    let taken = fact(&[&"backup", &data, &at("backup"), &"--log-dir", &log]);
+    let taken = json_object(&[&"backup", &data, &at("backup"), &"--log-dir", &log]);
     assert!(taken["new_transactions"].as_u64() >= Some(10), "{taken}");
-    let exported = fact(&[&"export", &data, &at("exported"), &"--log-dir", &log]);
-    assert_eq!(state(&exported), state(&fact(&[&"snapshot", &"check", &data, &"--log-dir", &log])));
+    let exported = json_object(&[&"export", &data, &at("exported"), &"--log-dir", &log]);
+    assert_eq!(state(&exported), state(&json_object(&[&"snapshot", &"check", &data, &"--log-dir", &log])));
     assert_eq!(exported["zxid"], taken["reaches_zxid"]);
 
     // Restored and imported data have a separate log, too, and a server starts from them.
@@ -222,15 +227,15 @@ fn commands_find_the_log_where_it_is_said_to_be() {
         let log = at(&format!("{from}-log"));
         let mut again = with_log(&log);
         let data = again.data_dir();
-        let told = fact(&[&command, &at(from), &data, &"--log-dir", &log]);
-        assert_eq!(state(&told), state(&exported), "{command}");
+        let reported = json_object(&[&command, &at(from), &data, &"--log-dir", &log]);
+        assert_eq!(state(&reported), state(&exported), "{command}");
         assert!(has_segments(&log) && !has_segments(&data), "{command}");
         again.restart();
         assert!(Client::connect(again.addr()).exists("/n9", false).is_ok(), "{command}");
     }
 
     // A restore is refused if only one of the two directories is empty.
-    refused(&[&"restore", &at("backup"), &at("new"), &"--log-dir", &tmp.path()], "is not empty");
+    assert_fails(&[&"restore", &at("backup"), &at("new"), &"--log-dir", &tmp.path()], "is not empty");
     assert!(!at("new").exists());
 }
 
@@ -246,7 +251,7 @@ fn zookeepers_log_is_found_where_it_is_said_to_be() {
     nodes(&server, 10);
     server.kill();
     let data = server.data_dir();
-    fact(&[&"import", &data, &at("imported"), &"--zookeeper-log-dir", &at("log")]);
+    json_object(&[&"import", &data, &at("imported"), &"--zookeeper-log-dir", &at("log")]);
     assert!(dumped(&at("imported")).contains("/n9"));
-    refused(&[&"import", &data, &at("forgotten")], "");
+    assert_fails(&[&"import", &data, &at("forgotten")], "");
 }

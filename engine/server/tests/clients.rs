@@ -2,7 +2,7 @@
 //! `tests/java/client` and `tests/java/curator`, compiled here, print one line per test.
 
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::program::{Said, printed, run};
+use crate::support::program::{ProgramOutput, run, stdout_of};
 use crate::support::server::{Server, Settings, Target, ZOOKEEPER_CLASS_PATH, java, kill_with_parent};
 use crate::support::{TIMEOUT, skipped, wait_until};
 use ringkeeper_client::four_letter::Fields;
@@ -34,7 +34,7 @@ pub fn compiled(folder: &str, class_path: &str) -> tempfile::TempDir {
         std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/java").join(folder)).unwrap();
     let mut compiler = Command::new("javac");
     compiler.args(["-nowarn", "-cp", class_path, "-d"]).arg(classes.path());
-    printed(compiler.args(sources.map(|source| source.unwrap().path())));
+    stdout_of(compiler.args(sources.map(|source| source.unwrap().path())));
     classes
 }
 
@@ -45,7 +45,7 @@ fn program(classes: &tempfile::TempDir, class: &str, class_path: &str, hosts: &s
     command
 }
 
-fn assert_passed(Said { out, err, status }: &Said, tests: usize) {
+fn assert_passed(ProgramOutput { out, err, status }: &ProgramOutput, tests: usize) {
     let passed = out.lines().filter(|line| line.starts_with("ok ")).count();
     assert!(*status == Some(0) && passed == tests, "{passed} of {tests} passed:\n{out}{err}");
 }
@@ -102,7 +102,7 @@ fn curators_recipes_keep_their_promises_while_leaders_die() {
         let _ = program.stdin.take().unwrap().write_all(b"finish\n");
     }
     output.read_to_string(&mut out).unwrap();
-    assert_passed(&Said { out, err: String::new(), status: program.wait().unwrap().code() }, RECIPES);
+    assert_passed(&ProgramOutput { out, err: String::new(), status: program.wait().unwrap().code() }, RECIPES);
 }
 
 /// Waits until a server has applied `count` more transactions.
@@ -122,7 +122,7 @@ struct Cli {
     child: Child,
     input: ChildStdin,
     lines: Receiver<String>,
-    said: Vec<String>,
+    output: Vec<String>,
 }
 
 impl Cli {
@@ -137,25 +137,25 @@ impl Cli {
         std::thread::spawn(move || {
             BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
-        Cli { child, input, lines, said: Vec::new() }
+        Cli { child, input, lines, output: Vec::new() }
     }
 
     /// Returns the next line that contains `wanted`.
     fn wait_for(&mut self, wanted: &str) -> String {
         loop {
             let line = self.lines.recv_timeout(TIMEOUT);
-            let line = line.unwrap_or_else(|_| panic!("waited in vain for {wanted:?}:\n{}", self.said.join("\n")));
-            self.said.push(line.clone());
+            let line = line.unwrap_or_else(|_| panic!("waited in vain for {wanted:?}:\n{}", self.output.join("\n")));
+            self.output.push(line.clone());
             if line.contains(wanted) {
                 return line;
             }
         }
     }
 
-    /// Sends a command, and waits for these answers in turn.
-    fn does(&mut self, command: &str, answers: &[&str]) {
+    /// Sends a command, and waits for these responses in turn.
+    fn does(&mut self, command: &str, responses: &[&str]) {
         writeln!(self.input, "{command}").unwrap();
-        answers.iter().for_each(|answer| drop(self.wait_for(answer)));
+        responses.iter().for_each(|response| drop(self.wait_for(response)));
     }
 }
 
@@ -194,7 +194,7 @@ fn the_c_client_works_and_goes_on_at_another_server() {
     assert!(
         ensemble.iter().any(|server| server.is_running() && has_it(server)),
         "it went on:\n{}",
-        cli.said.join("\n")
+        cli.output.join("\n")
     );
 
     writeln!(cli.input, "quit").unwrap();

@@ -13,7 +13,7 @@ use std::process::{Child, ChildStdout, Stdio};
 /// A running `ringkeeper dev`; killed when dropped, and then its servers are told to stop by the kernel.
 pub struct Dev {
     child: Child,
-    said: BufReader<ChildStdout>,
+    output: BufReader<ChildStdout>,
 }
 
 impl Dev {
@@ -23,13 +23,13 @@ impl Dev {
         // SAFETY: asks that the kernel ends the program with the test; nothing else happens between fork and exec.
         unsafe { command.pre_exec(|| checked(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM))) };
         let mut child = command.spawn().unwrap();
-        let said = BufReader::new(child.stdout.take().unwrap());
-        Dev { child, said }
+        let output = BufReader::new(child.stdout.take().unwrap());
+        Dev { child, output }
     }
 
     /// Returns the next line that contains `text`.
     pub fn wait_for(&mut self, text: &str) -> String {
-        let mut lines = self.said.by_ref().lines().map(Result::unwrap);
+        let mut lines = self.output.by_ref().lines().map(Result::unwrap);
         lines.find(|line| line.contains(text)).unwrap_or_else(|| panic!("ended without saying {text:?}"))
     }
 
@@ -117,9 +117,9 @@ fn a_server_that_cannot_start_is_said_with_its_reason() {
 /// Examines a server in `dir` with a free port; `more` may override these arguments.
 fn examine(dir: &Path, more: &[&str]) -> (Option<i32>, Value) {
     let mut command = command(&[&"doctor", &"--json", &"--data-dir", &dir]);
-    let said = run(command.args(["--client-port-address", "127.0.0.1", "--set", "clientPort=0"]).args(more));
-    let report = serde_json::from_str(&said.out).unwrap_or_else(|error| panic!("{error}: {said:?}"));
-    (said.status, report)
+    let output = run(command.args(["--client-port-address", "127.0.0.1", "--set", "clientPort=0"]).args(more));
+    let report = serde_json::from_str(&output.out).unwrap_or_else(|error| panic!("{error}: {output:?}"));
+    (output.status, report)
 }
 
 /// Returns severity and text of the first finding of a check.
@@ -150,15 +150,15 @@ fn a_host_is_examined_and_left_as_it_was() {
 #[test]
 fn the_report_for_people_has_all_parts() {
     let dir = scratch();
-    let said =
+    let output =
         run(&mut command(&[&"doctor", &"--data-dir", &dir.path(), &"--set", &"clientPort=0", &"--writes", &"6"]));
     for part in
         ["\nkernel\n", "\nstorage\n", "latency of one small durable write", "uring-dsync", "log.driver=", " ok\n"]
     {
-        assert!(said.out.contains(part), "{part}: {}", said.out);
+        assert!(output.out.contains(part), "{part}: {}", output.out);
     }
-    assert!(said.out.lines().all(|line| line.chars().count() <= 130), "{}", said.out);
-    assert_eq!(said.err, "", "no progress where nobody watches");
+    assert!(output.out.lines().all(|line| line.chars().count() <= 130), "{}", output.out);
+    assert_eq!(output.err, "", "no progress where nobody watches");
 }
 
 #[test]

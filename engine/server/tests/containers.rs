@@ -1,7 +1,7 @@
 //! What an operator sees from inside a container, where a server has several names and a script chooses its directories.
 
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::program::{command, printed};
+use crate::support::program::{command, stdout_of};
 use crate::support::server::scratch;
 use std::process::Command;
 
@@ -12,7 +12,7 @@ fn status_counts_a_server_with_two_addresses_once() {
     // The resolver expands 127.1 to the address that the configuration lists.
     let alias = format!("127.1:{}", ensemble[0].addr().port());
     for named in [alias.clone(), format!("{alias},{}", ensemble[0].addr()), format!("{alias},{}", ensemble[1].addr())] {
-        let status = printed(&mut command(&[&"status", &named]));
+        let status = stdout_of(&mut command(&[&"status", &named]));
         assert!(status.contains("3 of 3"), "{named}: {status}");
     }
 }
@@ -30,6 +30,6 @@ fn the_entry_point_overrides_only_directories_that_differ_from_the_file() {
     {
         let mut bash = Command::new("bash");
         bash.args(["-c", script, "bash", places]).arg(&file).env("VOLUMES", volumes);
-        assert_eq!(printed(&mut bash).trim(), sources, "{volumes}");
+        assert_eq!(stdout_of(&mut bash).trim(), sources, "{volumes}");
     }
 }

@@ -2,7 +2,7 @@
 //! progress to its service manager.
 
 use crate::support::ports::free_port;
-use crate::support::program::{printed, run};
+use crate::support::program::{run, stdout_of};
 use crate::support::server::{Server, Target, scratch};
 use crate::support::{skipped, wait_until};
 use ringkeeper::exit::Status;
@@ -40,12 +40,12 @@ fn whoever_started_the_server_is_told_when_it_serves_and_when_it_stops() {
             let length = socket.recv(&mut buffer).unwrap();
             String::from_utf8_lossy(&buffer[..length]).into_owned()
         };
-        let told = |what: &str| while !next().lines().any(|line| line == what) {};
+        let wait_for_notification = |what: &str| while !next().lines().any(|line| line == what) {};
         server.environment = vec![("NOTIFY_SOCKET", path)];
         server.launch();
-        told("READY=1");
+        wait_for_notification("READY=1");
         server.stop();
-        told("STOPPING=1");
+        wait_for_notification("STOPPING=1");
     }
     // A missing notification socket does not stop the server.
     let mut server = Server::prepare(Target::Ringkeeper, &[]);
@@ -125,10 +125,10 @@ fn the_image_is_made_of_what_is_there() {
             _ => {}
         }
     }
-    assert!(printed(&mut check).contains("the configuration is valid"));
+    assert!(stdout_of(&mut check).contains("the configuration is valid"));
     let stages = recipe.lines().filter(|line| line.starts_with("COPY --from=build ")).count();
     assert!(stages == 1 && recipe.contains(" AS build\n") && recipe.contains("/out/ringkeeper\n"), "{recipe}");
-    // Runs as a user that the host does not have, and is healthy when it answers.
+    // Runs as a user that the host does not have, and is healthy when it responds.
     assert!(recipe.contains("\nUSER 10001:10001\n") && recipe.contains("CMD [\"healthy\"]\n"));
 }
 
@@ -146,17 +146,17 @@ fn the_unit_gives_what_doctor_asks_for() {
     let hopeless = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus=")).unwrap();
     assert!(hopeless.split(' ').any(|one| one == status.to_string()), "{status}");
     // The unit lists exactly the exit statuses after which a restart does not help.
-    let said = Status::ALL.into_iter().filter(|status| *status != Status::Stopped && !status.again_helps());
-    let said: Vec<String> = said.map(|status| status.number().to_string()).collect();
-    assert_eq!(hopeless, said.join(" "));
+    let output = Status::ALL.into_iter().filter(|status| *status != Status::Stopped && !status.again_helps());
+    let output: Vec<String> = output.map(|status| status.number().to_string()).collect();
+    assert_eq!(hopeless, output.join(" "));
     if !is_available("systemd-analyze") {
         return skipped("systemd-analyze verify", "it is not installed");
     }
     // systemd-analyze looks for the program, so a copy of the unit names the one under test.
     let copy = dir.path().join("ringkeeper.service");
     std::fs::write(&copy, unit.replace("/usr/bin/ringkeeper", RINGKEEPER)).unwrap();
-    let said = run(Command::new("systemd-analyze").arg("verify").arg(&copy).env("SYSTEMD_LOG_LEVEL", "warning"));
-    assert!(said.status == Some(0) && !said.err.contains("ringkeeper.service:"), "{said:?}");
+    let output = run(Command::new("systemd-analyze").arg("verify").arg(&copy).env("SYSTEMD_LOG_LEVEL", "warning"));
+    assert!(output.status == Some(0) && !output.err.contains("ringkeeper.service:"), "{output:?}");
 }
 
 /// Replaces the servers of an example, which do not exist, by addresses of this machine.
@@ -178,7 +178,7 @@ fn configurations_that_are_shipped_are_valid() {
         let file = dir.path().join("zoo.cfg");
         let text = with_known_hosts(text).replace("/var/lib/ringkeeper", dir.path().join("data").to_str().unwrap());
         std::fs::write(&file, text).unwrap();
-        printed(Command::new(RINGKEEPER).env_clear().args(["config", "--check"]).arg(file).args(more))
+        stdout_of(Command::new(RINGKEEPER).env_clear().args(["config", "--check"]).arg(file).args(more))
     };
     let packaged = text("debian/zoo.cfg");
     assert_eq!(check(&packaged, &[]), "the configuration is valid\n");
@@ -208,15 +208,15 @@ fn the_health_check_of_containers() {
     assert!(!healthy());
 }
 
-struct AtEnd<F: Fn()>(F);
+struct OnDrop<F: Fn()>(F);
 
-impl<F: Fn()> Drop for AtEnd<F> {
+impl<F: Fn()> Drop for OnDrop<F> {
     fn drop(&mut self) {
         self.0();
     }
 }
 
-/// Monitoring and other scripts read these answers; recorded from Debian's ZooKeeper 3.8.
+/// Monitoring and other scripts read these responses; recorded from Debian's ZooKeeper 3.8.
 #[test]
 fn zk_server_sh_answers_as_its_namesake() {
     let dir = scratch();
@@ -227,13 +227,13 @@ fn zk_server_sh_answers_as_its_namesake() {
     let script = |word: &str| {
         let mut command = Command::new(deploy("bin/zkServer.sh"));
         command.args(["--config".as_ref(), conf.as_os_str(), word.as_ref()]);
-        let said = run(command.env("RINGKEEPER", RINGKEEPER).env("ZOO_LOG_DIR", dir.path().join("logs")));
-        (said.out, said.status)
+        let output = run(command.env("RINGKEEPER", RINGKEEPER).env("ZOO_LOG_DIR", dir.path().join("logs")));
+        (output.out, output.status)
     };
     let found = format!("Client port found: {port}. Client address: localhost. Client SSL: false.\n");
     assert_eq!(script("status"), (format!("{found}Error contacting service. It is probably not running.\n"), Some(1)));
     // Stops the server even if the test fails.
-    let stop = AtEnd(|| _ = script("stop"));
+    let stop = OnDrop(|| _ = script("stop"));
     assert_eq!(script("start"), ("Starting zookeeper ... STARTED\n".into(), Some(0)));
     let pid = std::fs::read_to_string(data.join("zookeeper_server.pid")).unwrap();
     assert_eq!(script("start"), (format!("Starting zookeeper ... already running as process {pid}.\n"), Some(1)));
@@ -277,11 +277,11 @@ fn the_debian_package_installs_serves_and_goes() {
     let mut build = Command::new(deploy("debian/build"));
     // The build under test is large, and would take long to compress well.
     build.env("DPKG_DEB_COMPRESSOR_TYPE", "gzip").env("DPKG_DEB_COMPRESSOR_LEVEL", "1");
-    let said = printed(build.args(["--binary", RINGKEEPER, "--output"]).arg(dir.path()));
-    let package = said.lines().last().unwrap();
-    let control = printed(Command::new("dpkg-deb").args(["--field", package]));
+    let output = stdout_of(build.args(["--binary", RINGKEEPER, "--output"]).arg(dir.path()));
+    let package = output.lines().last().unwrap();
+    let control = stdout_of(Command::new("dpkg-deb").args(["--field", package]));
     assert!(control.contains("Package: ringkeeper\n") && control.contains("libc6 (>= 2."), "{control}");
-    let files = printed(Command::new("dpkg-deb").args(["--contents", package]));
+    let files = stdout_of(Command::new("dpkg-deb").args(["--contents", package]));
     for file in [
         "man/man1/ringkeeper-serve.1.gz",
         "bash-completion/completions/ringkeeper",

@@ -1,4 +1,4 @@
-//! Checks pages against the program: the runbook quotes its real messages, and tests show each promise of
+//! Checks pages against the program: the runbook quotes its real messages, and tests show each guarantee of
 //! `docs/compatibility.md`.
 
 use std::fs;
@@ -55,8 +55,8 @@ fn what_the_runbook_quotes_is_what_the_program_says() {
     assert!(unknown.is_empty(), "no message of the program has these words: {unknown:#?}");
 }
 
-/// Promises of `docs/compatibility.md`: the first cell of a table row, and the tests that show it.
-const PROMISES: &[(&str, &str)] = &[
+/// Guarantees of `docs/compatibility.md`: the first cell of a table row, and the tests that show it.
+const GUARANTEES: &[(&str, &str)] = &[
     (
         "Java, C, Rust `zookeeper-client`",
         "the_java_client_works the_java_client_works_with_three_servers
@@ -230,9 +230,9 @@ const PROMISES: &[(&str, &str)] = &[
 fn each_row_of_the_compatibility_table_is_tested() {
     let tests = text_of(&["engine", "txnlog", "net", "loadgen", "tests"], &["rs", "py"]);
     let exists = |name: &str| ["fn ", "def "].iter().any(|word| tests.contains(&format!("{word}{name}(")));
-    for (promise, named) in PROMISES {
+    for (guarantee, named) in GUARANTEES {
         let missing: Vec<&str> = named.split_whitespace().filter(|name| !exists(name)).collect();
-        assert!(missing.is_empty() && !named.is_empty(), "{promise}: these tests do not exist: {missing:?}");
+        assert!(missing.is_empty() && !named.is_empty(), "{guarantee}: these tests do not exist: {missing:?}");
     }
     let page = fs::read_to_string(root().join("docs/compatibility.md")).unwrap();
     let rows: Vec<(&str, &str)> = page
@@ -240,12 +240,12 @@ fn each_row_of_the_compatibility_table_is_tested() {
         .filter(|line| line.starts_with("| ") && !line.ends_with("| Works |"))
         .map(|row| row.trim_matches(['|', ' ']).split_once(" | ").unwrap_or_else(|| panic!("two columns: {row}")))
         .collect();
-    for (promise, state) in &rows {
-        let is_tested = PROMISES.iter().any(|(tested, _)| tested == promise);
-        assert!(is_tested || state.starts_with("no"), "{promise}: PROMISES has no tests for this row");
+    for (guarantee, state) in &rows {
+        let is_tested = GUARANTEES.iter().any(|(tested, _)| tested == guarantee);
+        assert!(is_tested || state.starts_with("no"), "{guarantee}: PROMISES has no tests for this row");
     }
-    for (promise, _) in PROMISES {
-        assert!(rows.iter().any(|(row, _)| row == promise), "{promise}: docs/compatibility.md has no such row");
+    for (guarantee, _) in GUARANTEES {
+        assert!(rows.iter().any(|(row, _)| row == guarantee), "{guarantee}: docs/compatibility.md has no such row");
     }
 }
 

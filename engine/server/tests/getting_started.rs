@@ -4,7 +4,7 @@
 
 use crate::commands::Dev;
 use crate::support::network::Network;
-use crate::support::program::printed;
+use crate::support::program::stdout_of;
 use crate::support::server::{ringkeeper_binary, scratch};
 use crate::support::skipped;
 use std::process::Command;
@@ -45,7 +45,7 @@ fn follow(page: &str) {
     let kill = started.last().unwrap().trim_start_matches("Kill leader:");
     for (command, shown) in commands {
         let command = if command.starts_with("kill ") { kill } else { command };
-        let output = printed(Command::new("sh").args(["-c", command]).env("PATH", &path).current_dir(dir.path()));
+        let output = stdout_of(Command::new("sh").args(["-c", command]).env("PATH", &path).current_dir(dir.path()));
         // The README leaves out loadgen's report.
         if !command.starts_with("loadgen ") {
             let [found, shown] = [output.lines().collect(), shown].map(|lines: Vec<&str>| general(&lines.join("\n")));

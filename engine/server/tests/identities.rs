@@ -47,11 +47,11 @@ fn there_may_be_no_passwords() {
 fn a_client_may_say_which_ensemble_it_wants() {
     let provider = ("authProvider.ensemble", "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider");
     on_both("a_client_may_say", &[provider, ("ensembleAuthName", "orders, orders-eu")], |server| {
-        let said = |name: &[u8]| {
+        let output = |name: &[u8]| {
             let mut client = Client::connect(server.addr());
             format!("{:?}, then {:?}", client.auth("ensemble", name), client.exists("/", false).map(drop))
         };
-        [&b"orders"[..], b"orders-eu", b"", b"billing"].into_iter().map(said).collect()
+        [&b"orders"[..], b"orders-eu", b"", b"billing"].into_iter().map(output).collect()
     });
     let server = Server::start(Target::Ringkeeper, &[("ensembleAuthName", "orders")]);
     assert!(Client::connect(server.addr()).auth("ensemble", b"billing").is_err());

@@ -1,7 +1,7 @@
 //! Kills commands before each of their file changes. Checks the files that are left, and a second run of the command.
 
 use crate::support::client::Client;
-use crate::support::program::{command, fact, facts, run};
+use crate::support::program::{command, json_object, json_objects, run};
 use crate::support::server::{Server, Target};
 use crate::support::{preload, wait_until};
 use std::fs;
@@ -37,8 +37,8 @@ fn restore_at_every_change(log_apart: bool) {
     let mut client = Client::connect(server.addr());
     (0..NODES).for_each(|n| drop(client.create(&format!("/n{n}"), b"data", 0).unwrap()));
     server.stop();
-    fact(&[&"backup", &server.data_dir(), &at("backup")]);
-    let whole = fact(&[&"restore", &at("backup"), &at("whole")]);
+    json_object(&[&"backup", &server.data_dir(), &at("backup")]);
+    let whole = json_object(&[&"restore", &at("backup"), &at("whole")]);
 
     let log = at("log");
     let settings: &[_] = if log_apart { &[("dataLogDir", log.to_str().unwrap())] } else { &[] };
@@ -71,7 +71,7 @@ fn restore_at_every_change(log_apart: bool) {
         let again = run(&mut restore());
         assert_eq!(again.status, Some(0), "again after an end before change {change}: {}", again.err);
         let log = if log_apart { &log } else { &data };
-        let states = facts(&[&"snapshot", &"check", &data, &"--log-dir", log]);
+        let states = json_objects(&[&"snapshot", &"check", &data, &"--log-dir", log]);
         assert!(states.len() == 2 && states.iter().all(|state| state["digest"] == whole["digest"]), "{states:?}");
     }
     assert!(untouched <= 2 && refused > 20, "ended {untouched} times before the first change, {refused} times within");

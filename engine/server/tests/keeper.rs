@@ -22,9 +22,9 @@ const PATHS: [&str; 12] = [
     "/k/a", "/k/b", "/k/c", "/k/a/a", "/k/a/b", "/k/b/a", "/k/b/b", "/k/a/a/a", "/k/a/a/b", "/k/b/a/a", "/k/c/a", "/k",
 ];
 
-/// A request, and what a server answers: an error code, or the parts of the answer that do not depend on the server.
+/// A request, and what a server answers: an error code, or the parts of the response that do not depend on the server.
 #[derive(Clone, Debug)]
-enum Ask {
+enum Request {
     Create { path: &'static str, data: Vec<u8>, perms: i32, flags: i32 },
     Set { path: &'static str, data: Vec<u8> },
     CreateIfNotExists { path: &'static str, data: Vec<u8>, perms: i32 },
@@ -36,22 +36,22 @@ enum Ask {
     ListRecursive { path: &'static str },
 }
 
-type Answer = Result<String, i32>;
+type Response = Result<String, i32>;
 
-fn some_ask(rng: &mut Rng) -> Ask {
+fn random_request(rng: &mut Rng) -> Request {
     let path = *rng.pick(&PATHS);
     let data = rng.bytes(5);
     let (perms, version) = (*rng.pick(&[31, 31, 31, 31, 31, 31, 30, 27, 23]), *rng.pick(&[ANY, ANY, 0, 1]));
     match rng.below(16) {
-        0..5 => Ask::Create { path, data, perms, flags: i32::from(rng.percent(20)) },
-        5 | 6 => Ask::Set { path, data },
-        7 | 8 => Ask::CreateIfNotExists { path, data, perms },
-        9 => Ask::TryRemove { path, version },
-        10 => Ask::CheckNotExists { path, version },
-        11 => Ask::CheckStat { path, version, children: *rng.pick(&[ANY, 0, 1, 2]) },
-        12 => Ask::RemoveRecursive { path, limit: *rng.pick(&[0, 1, 2, 3, 100]) },
-        13 | 14 => Ask::List { path, filter: rng.below(3) as u8, stats: rng.percent(50), data: rng.percent(50) },
-        _ => Ask::ListRecursive { path },
+        0..5 => Request::Create { path, data, perms, flags: i32::from(rng.percent(20)) },
+        5 | 6 => Request::Set { path, data },
+        7 | 8 => Request::CreateIfNotExists { path, data, perms },
+        9 => Request::TryRemove { path, version },
+        10 => Request::CheckNotExists { path, version },
+        11 => Request::CheckStat { path, version, children: *rng.pick(&[ANY, 0, 1, 2]) },
+        12 => Request::RemoveRecursive { path, limit: *rng.pick(&[0, 1, 2, 3, 100]) },
+        13 | 14 => Request::List { path, filter: rng.below(3) as u8, stats: rng.percent(50), data: rng.percent(50) },
+        _ => Request::ListRecursive { path },
     }
 }
 
@@ -72,44 +72,44 @@ fn shown(stat: &Stat) -> String {
     format!("{version} {cversion} {aversion} {data_length} {num_children} {}", ephemeral_owner != 0)
 }
 
-/// Asks Ringkeeper, which has a request for each.
-fn at_once(client: &mut Client, ask: &Ask) -> Answer {
+/// Does it on Ringkeeper, in one request.
+fn at_once(client: &mut Client, request: &Request) -> Response {
     let path_and = |path: &str, number: i32| Enc::new().str(path).i32(number);
-    let (op, body) = match ask {
-        Ask::Create { path, data, perms, flags } => {
+    let (op, body) = match request {
+        Request::Create { path, data, perms, flags } => {
             return client.create_acl(path, data, &acl(*perms), *flags).map_err(code);
         }
-        Ask::Set { path, data } => return client.set(path, data, ANY).map(|stat| shown(&stat)).map_err(code),
-        Ask::CreateIfNotExists { path, data, perms } => {
+        Request::Set { path, data } => return client.set(path, data, ANY).map(|stat| shown(&stat)).map_err(code),
+        Request::CreateIfNotExists { path, data, perms } => {
             (502, Enc::new().str(path).buf(Some(data)).acl(Some(&acl(*perms))).i32(0))
         }
-        Ask::TryRemove { path, version } => (505, path_and(path, *version)),
-        Ask::CheckNotExists { path, version } => (501, path_and(path, *version)),
-        Ask::CheckStat { path, version, children } => {
+        Request::TryRemove { path, version } => (505, path_and(path, *version)),
+        Request::CheckNotExists { path, version } => (501, path_and(path, *version)),
+        Request::CheckStat { path, version, children } => {
             let any = |body: Enc| body.i64(-1).i64(-1).i64(-1).i64(-1).i32(-1).i32(-1).i32(-1).i64(-1).i32(-1);
             (504, any(path_and(path, *version)).i32(*children).i64(-1))
         }
-        Ask::RemoveRecursive { path, limit } => (503, path_and(path, *limit)),
-        Ask::List { path, filter, stats, data } => {
+        Request::RemoveRecursive { path, limit } => (503, path_and(path, *limit)),
+        Request::List { path, filter, stats, data } => {
             (506, Enc::new().str(path).bool(false).raw(&[*filter]).bool(*stats).bool(*data))
         }
-        Ask::ListRecursive { path } => (507, path_and(path, 1000)),
+        Request::ListRecursive { path } => (507, path_and(path, 1000)),
     };
     let body = client.call(op, body).map_err(code)?;
     let mut dec = Dec(&body);
-    let answer = match ask {
-        Ask::CreateIfNotExists { .. } => dec.str().unwrap(),
-        Ask::List { .. } => {
+    let response = match request {
+        Request::CreateIfNotExists { .. } => dec.str().unwrap(),
+        Request::List { .. } => {
             let (names, parent) = (dec.strs().unwrap().unwrap(), dec.stat().unwrap());
             let stats: Vec<Stat> = (0..dec.i32().unwrap()).map(|_| dec.stat().unwrap()).collect();
             let data: Vec<Vec<u8>> = (0..dec.i32().unwrap()).map(|_| dec.buf().unwrap().unwrap().to_vec()).collect();
             listing(&parent, names.into_iter().enumerate().map(|(at, name)| (name, stats.get(at), data.get(at))))
         }
-        Ask::ListRecursive { .. } => sorted(dec.strs().unwrap().unwrap()),
+        Request::ListRecursive { .. } => sorted(dec.strs().unwrap().unwrap()),
         _ => String::new(),
     };
     dec.end().expect("nothing is behind the answer");
-    Ok(answer)
+    Ok(response)
 }
 
 fn listing<'a>(
@@ -129,30 +129,30 @@ fn child(path: &str, name: &str) -> String {
     format!("{}/{name}", path.trim_end_matches('/'))
 }
 
-/// Asks ZooKeeper for the same in several steps. `admin` may do everything.
-fn step_by_step(client: &mut Client, admin: &mut Client, ask: &Ask) -> Answer {
-    match ask {
-        Ask::Create { .. } | Ask::Set { .. } => at_once(client, ask),
-        Ask::CreateIfNotExists { path, data, perms } => match client.create_acl(path, data, &acl(*perms), 0) {
+/// Does the same on ZooKeeper in several steps. `admin` may do everything.
+fn step_by_step(client: &mut Client, admin: &mut Client, request: &Request) -> Response {
+    match request {
+        Request::Create { .. } | Request::Set { .. } => at_once(client, request),
+        Request::CreateIfNotExists { path, data, perms } => match client.create_acl(path, data, &acl(*perms), 0) {
             Err(Fault::Code(NODE_EXISTS)) => Ok((*path).to_owned()),
             created => created.map_err(code),
         },
-        Ask::TryRemove { path, version } => match client.delete(path, *version) {
+        Request::TryRemove { path, version } => match client.delete(path, *version) {
             Err(Fault::Code(NO_NODE | BAD_VERSION | NOT_EMPTY)) => Ok(String::new()),
             deleted => deleted.map(|()| String::new()).map_err(code),
         },
-        Ask::CheckNotExists { path, version } => match client.get(path, false) {
+        Request::CheckNotExists { path, version } => match client.get(path, false) {
             Err(Fault::Code(NO_NODE)) => Ok(String::new()),
             Ok((_, stat)) if *version != ANY && *version != stat.version => Ok(String::new()),
             other => Err(other.map_or_else(code, |_| NODE_EXISTS)),
         },
-        Ask::CheckStat { path, version, children } => {
+        Request::CheckStat { path, version, children } => {
             let (_, stat) = client.get(path, false).map_err(code)?;
             let holds = [(*version, stat.version), (*children, stat.num_children)];
             let holds = holds.into_iter().all(|(wanted, is)| wanted == ANY || wanted == is);
             if holds { Ok(String::new()) } else { Err(BAD_VERSION) }
         }
-        Ask::RemoveRecursive { path, limit } => {
+        Request::RemoveRecursive { path, limit } => {
             let mut found = Vec::new();
             let mut open = VecDeque::from([(*path).to_owned()]);
             while let Some(path) = open.pop_front() {
@@ -176,7 +176,7 @@ fn step_by_step(client: &mut Client, admin: &mut Client, ask: &Ask) -> Answer {
             let failed = Dec(&body).i32().unwrap() == -1;
             if failed { Err(NO_AUTH) } else { Ok(String::new()) }
         }
-        Ask::List { path, filter, stats, data } => {
+        Request::List { path, filter, stats, data } => {
             let (_, parent) = client.get(path, false).map_err(code)?;
             let inspects = *filter != 0 || *stats || *data;
             let mut children = Vec::new();
@@ -193,7 +193,7 @@ fn step_by_step(client: &mut Client, admin: &mut Client, ask: &Ask) -> Answer {
                 children.iter().map(|(name, stat, text)| (name.clone(), stats.then_some(stat), data.then_some(text)));
             Ok(listing(&parent, all))
         }
-        Ask::ListRecursive { path } => {
+        Request::ListRecursive { path } => {
             client.get(path, false).map_err(code)?;
             let (mut found, mut open) = (Vec::new(), VecDeque::from([(*path).to_owned()]));
             while let Some(path) = open.pop_front() {
@@ -232,7 +232,7 @@ fn each_request_does_what_several_do_in_zookeeper() {
     for number in 0..env_number("RINGKEEPER_DIFFERENTIAL_OPS", 6_000) {
         if number % 60 == 0 {
             // Nodes that nobody else may delete any more would fill the tree.
-            let clean = Ask::RemoveRecursive { path: "/k", limit: 1000 };
+            let clean = Request::RemoveRecursive { path: "/k", limit: 1000 };
             let [ringkeeper, zookeeper] = &mut admins;
             assert_eq!(at_once(ringkeeper, &clean), Ok(String::new()));
             let mut walker = Client::connect(servers[1].addr());
@@ -242,15 +242,15 @@ fn each_request_does_what_several_do_in_zookeeper() {
                 client.create_acl("/k", b"", &open_acl(), 0).unwrap();
             }
         }
-        let ask = some_ask(&mut rng);
+        let request = random_request(&mut rng);
         let [ringkeeper, zookeeper] = &mut clients;
-        let answers = [at_once(ringkeeper, &ask), step_by_step(zookeeper, &mut admins[1], &ask)];
-        assert_eq!(answers[0], answers[1], "request {number}: {ask:?}");
-        let kind = format!("{ask:?}").split(' ').next().unwrap_or_default().to_owned();
-        *codes.entry((kind, answers[0].as_ref().err().copied().unwrap_or_default())).or_default() += 1;
+        let responses = [at_once(ringkeeper, &request), step_by_step(zookeeper, &mut admins[1], &request)];
+        assert_eq!(responses[0], responses[1], "request {number}: {request:?}");
+        let kind = format!("{request:?}").split(' ').next().unwrap_or_default().to_owned();
+        *codes.entry((kind, responses[0].as_ref().err().copied().unwrap_or_default())).or_default() += 1;
         if number % 20 == 19 {
             let [ringkeeper, zookeeper] = &mut admins;
-            assert_eq!(nodes(ringkeeper), nodes(zookeeper), "after request {number}: {ask:?}");
+            assert_eq!(nodes(ringkeeper), nodes(zookeeper), "after request {number}: {request:?}");
         }
     }
     for (kind, expected) in [

@@ -155,7 +155,7 @@ fn requests_of_the_announced_size_are_accepted_through_a_follower() {
     let settings = [("jute.maxbuffer", "100000000"), ("maxSessionTimeout", "600000"), ("minSessionTimeout", "600000")];
     let ensemble = Ensemble::of(&Plan { voters: 2, settings: &settings, ..Plan::default() });
     let mut client = clickhouse(&ensemble[1 - ensemble.leader()]);
-    client.conn.give_up_after(std::time::Duration::from_secs(600));
+    client.conn.set_timeout(std::time::Duration::from_secs(600));
     let size = announced_size(&mut client);
     // No step has a shorter request than a check, for the length of its transaction.
     let (checks, last) = multi_of_length(size, op::CHECK, |path| check(path, -1).1);

@@ -2,9 +2,9 @@
 
 use crate::support::client::Client;
 use crate::support::four_letter::mode;
-use crate::support::pki::Material;
+use crate::support::pki::TlsFiles;
 use crate::support::ports::free_port;
-use crate::support::program::{command, printed, ringkeeper};
+use crate::support::program::{command, ringkeeper, stdout_of};
 use crate::support::server::{KillOnDrop, kill_with_parent};
 use crate::support::wire::Acl;
 use crate::support::{http, wait_until};
@@ -18,27 +18,27 @@ fn local(port: u16) -> SocketAddr {
 }
 
 /// Writes a new certificate and its key into separate files, and returns the certificate.
-fn issue(material: &Material, name: &str) -> Vec<u8> {
-    let identity = material.authority.issue(name);
+fn issue(tls_files: &TlsFiles, name: &str) -> Vec<u8> {
+    let identity = tls_files.ca.issue(name);
     let (certificate, key) = identity.pem.split_at(identity.pem.find("-----BEGIN PRIVATE").unwrap());
-    material.write("tls.key", key);
-    material.write("tls.crt", certificate);
+    tls_files.write("tls.key", key);
+    tls_files.write("tls.crt", certificate);
     identity.certificate.to_vec()
 }
 
 #[test]
 fn an_ensemble_with_tls_starts_from_converted_files() {
-    let material = Material::new();
-    issue(&material, "first");
-    let dir = material.dir.path().display();
+    let tls_files = TlsFiles::new();
+    issue(&tls_files, "first");
+    let dir = tls_files.dir.path().display();
     let [plain, secure, peer, admin, metrics] = [(); 5].map(|()| [(); 3].map(|()| free_port()));
     let members = (0..3)
         .map(|id| format!("<server><id>{id}</id><hostname>127.0.0.1</hostname><port>{}</port></server>", peer[id]));
-    material.write(
+    tls_files.write(
         "members.xml",
         &format!("<clickhouse><raft><secure>true</secure>{}</raft></clickhouse>", members.collect::<String>()),
     );
-    material.write(
+    tls_files.write(
         "keeper_config.xml",
         &format!(
             "<clickhouse><include_from>{dir}/members.xml</include_from><path from_env='DATA'/>\
@@ -50,8 +50,8 @@ fn an_ensemble_with_tls_starts_from_converted_files() {
             "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
         ),
     );
-    fs::create_dir(material.path("keeper_config.d")).unwrap();
-    material.write(
+    fs::create_dir(tls_files.path("keeper_config.d")).unwrap();
+    tls_files.write(
         "keeper_config.d/tls.yaml",
         &format!(
             "openSSL:\n  server:\n    certificateFile: {dir}/tls.crt\n    privateKeyFile: {dir}/tls.key\n    \
@@ -59,14 +59,14 @@ fn an_ensemble_with_tls_starts_from_converted_files() {
         ),
     );
     let mut servers = [0, 1, 2].map(|id| {
-        let mut convert = command(&[&"config", &"--from-keeper", &material.path("keeper_config.xml")]);
+        let mut convert = command(&[&"config", &"--from-keeper", &tls_files.path("keeper_config.xml")]);
         convert.env("ID", id.to_string()).env("DATA", format!("{dir}/data \\{id}"));
         let ports = [("PLAIN", plain), ("SECURE", secure), ("ADMIN", admin), ("METRICS", metrics)];
         convert.envs(ports.map(|(name, ports)| (name, ports[id].to_string())));
-        let (file, text) = (format!("{id}.cfg"), printed(&mut convert));
+        let (file, text) = (format!("{id}.cfg"), stdout_of(&mut convert));
         assert!(text.contains("\nsslQuorum=true\n"), "{text}");
-        material.write(&file, &text);
-        let mut serve = command(&[&"serve", &material.path(&file), &"--set", &"logging.level=warn"]);
+        tls_files.write(&file, &text);
+        let mut serve = command(&[&"serve", &tls_files.path(&file), &"--set", &"logging.level=warn"]);
         kill_with_parent(&mut serve);
         KillOnDrop(serve.spawn().unwrap())
     });
@@ -74,7 +74,7 @@ fn an_ensemble_with_tls_starts_from_converted_files() {
         assert!(servers.iter_mut().all(|server| server.0.try_wait().unwrap().is_none()), "a server has exited");
         plain.iter().all(|port| mode(local(*port)).is_some_and(|mode| mode == "leader" || mode == "follower"))
     });
-    assert!(material.dir.path().join("data \\0/logs/ringkeeper").is_dir());
+    assert!(tls_files.dir.path().join("data \\0/logs/ringkeeper").is_dir());
 
     // A request above ZooKeeper's default limit, and a znode that only the super user can read.
     let mut client = Client::connect(local(plain[0]));
@@ -86,14 +86,14 @@ fn an_ensemble_with_tls_starts_from_converted_files() {
     assert!(http::get(local(metrics[1]), "/metrics").text().contains("znode_count"));
     assert!(http::get(local(admin[1]), "/ready").text().contains("ok"));
 
-    let answers = |identity| {
-        let Ok(mut stream) = material.authority.connect(local(secure[2]), identity) else { return false };
+    let responses = |identity| {
+        let Ok(mut stream) = tls_files.ca.connect(local(secure[2]), identity) else { return false };
         stream.write_all(b"ruok").is_ok() && stream.read_exact(&mut [0; 4]).is_ok()
     };
-    let identity = material.authority.issue("client");
-    assert!(answers(Some(&identity)) && !answers(None));
-    let renewed = issue(&material, "second");
-    wait_until("the renewed certificate is in use", || *material.authority.shown_by(local(secure[2])) == *renewed);
+    let identity = tls_files.ca.issue("client");
+    assert!(responses(Some(&identity)) && !responses(None));
+    let renewed = issue(&tls_files, "second");
+    wait_until("the renewed certificate is in use", || *tls_files.ca.certificate_of(local(secure[2])) == *renewed);
 }
 
 #[test]
@@ -116,33 +116,36 @@ fn a_lost_protection_prints_no_configuration_until_it_is_accepted() {
 
 #[test]
 fn the_check_of_file_permissions_applies_to_the_key_and_not_to_the_certificate() {
-    let material = Material::new();
-    issue(&material, "server");
-    let [certificate, key] = ["tls.crt", "tls.key"].map(|name| material.path(name));
+    let tls_files = TlsFiles::new();
+    issue(&tls_files, "server");
+    let [certificate, key] = ["tls.crt", "tls.key"].map(|name| tls_files.path(name));
     for file in [&certificate, &key] {
         fs::set_permissions(file, fs::Permissions::from_mode(0o644)).unwrap();
     }
     let stores = format!("ssl.keyStore.location={certificate}\nssl.keyStore.keyPath={key}\n");
-    material.write(
+    tls_files.write(
         "zoo.cfg",
-        &format!("dataDir={}\nsecureClientPort=0\nssl.clientAuth=none\n{stores}", material.path("data")),
+        &format!("dataDir={}\nsecureClientPort=0\nssl.clientAuth=none\n{stores}", tls_files.path("data")),
     );
-    let said = ringkeeper(&[&"config", &"--check", &material.path("zoo.cfg")]).err;
-    assert!(said.contains(&format!("chmod o= {key}")) && !said.contains(&format!("chmod o= {certificate}")), "{said}");
+    let output = ringkeeper(&[&"config", &"--check", &tls_files.path("zoo.cfg")]).err;
+    assert!(
+        output.contains(&format!("chmod o= {key}")) && !output.contains(&format!("chmod o= {certificate}")),
+        "{output}"
+    );
 }
 
 #[test]
 fn a_missing_key_file_is_named_at_startup() {
-    let material = Material::new();
-    issue(&material, "server");
+    let tls_files = TlsFiles::new();
+    issue(&tls_files, "server");
     for (key, why) in [("absent.key", "cannot be read"), ("tls.crt", "contains no private key")] {
-        let (dir, key) = (material.dir.path().display(), material.path(key));
+        let (dir, key) = (tls_files.dir.path().display(), tls_files.path(key));
         let text = format!(
             "dataDir={dir}/data\nsecureClientPort=0\nsecureClientPortAddress=127.0.0.1\nssl.clientAuth=none\n\
              ssl.keyStore.location={dir}/tls.crt\nssl.keyStore.keyPath={key}\n"
         );
-        material.write("zoo.cfg", &text);
-        let said = ringkeeper(&[&"serve", &material.path("zoo.cfg")]);
-        assert!(said.status != Some(0) && said.err.contains(&format!("{key}, which {why}")), "{}", said.err);
+        tls_files.write("zoo.cfg", &text);
+        let output = ringkeeper(&[&"serve", &tls_files.path("zoo.cfg")]);
+        assert!(output.status != Some(0) && output.err.contains(&format!("{key}, which {why}")), "{}", output.err);
     }
 }

@@ -224,7 +224,7 @@ fn acknowledged_writes_survive_kill_9() {
             wait_until("acknowledgements", || {
                 acks.load(Ordering::Relaxed) >= wanted || threads.iter().any(ScopedJoinHandle::is_finished)
             });
-            // A server that is asked to stop must keep its promises, too.
+            // A server that is asked to stop must keep its guarantees, too.
             if round % 4 == 3 {
                 server.stop()
             } else {

@@ -87,8 +87,8 @@ fn sessions_are_counted_and_may_not_come_too_fast() {
     let _clients = [(); 2].map(|()| Client::connect(server.addr()));
     assert!(!gets_session(&server));
     assert_eq!(server.metric("connections_rejected_by_rate"), 1);
-    let said = "connection_throttle_tokens changed from 2 to 0";
-    change(&mut server, &[("connection_throttle_tokens", "0")], said);
+    let output = "connection_throttle_tokens changed from 2 to 0";
+    change(&mut server, &[("connection_throttle_tokens", "0")], output);
     wait_until("no limit", || gets_session(&server));
 }
 
@@ -147,8 +147,8 @@ fn connections_have_limits_that_change_on_sighup() {
     assert!(!gets_session(&server));
 
     let settings = [("maxClientCnxns", "5"), ("tickTime", "1000"), ("logging.level", "debug"), ("watches.max", "4")];
-    let said = change(&mut server, &settings, "tickTime=1000 needs a restart");
-    assert!(said.contains("until then it is 2000"), "{said}");
+    let output = change(&mut server, &settings, "tickTime=1000 needs a restart");
+    assert!(output.contains("until then it is 2000"), "{output}");
     for more in ["minSessionTimeout=2000 needs a restart", "logging.level changed from info to debug"] {
         wait_until(more, || server.has_logged(&[more]));
     }
@@ -169,12 +169,12 @@ fn connections_have_limits_that_change_on_sighup() {
 fn a_word_is_answered_though_its_sender_has_nothing_more_to_say() {
     let server = Server::start(Target::from_env(), &[]);
     for _ in 0..20 {
-        let mut asking = TcpStream::connect(server.addr()).unwrap();
-        asking.write_all(b"srvr").unwrap();
-        asking.shutdown(Shutdown::Write).unwrap();
-        let mut told = String::new();
-        asking.read_to_string(&mut told).unwrap();
-        assert!(told.contains("Mode: standalone\n"), "{told:?}");
+        let mut stream = TcpStream::connect(server.addr()).unwrap();
+        stream.write_all(b"srvr").unwrap();
+        stream.shutdown(Shutdown::Write).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        assert!(response.contains("Mode: standalone\n"), "{response:?}");
     }
 }
 
@@ -184,8 +184,8 @@ fn words_are_answered_as_the_whitelist_says() {
     let clients = [(); 8].map(|()| Client::connect(server.addr()));
     let cons = server.query("cons");
     assert_eq!(cons.matches("sid=0x").count(), clients.len(), "those of all executors: {cons}");
-    let said = "4lw.commands.whitelist changed from * to srvr,ruok";
-    change(&mut server, &[("4lw.commands.whitelist", "srvr,ruok")], said);
+    let output = "4lw.commands.whitelist changed from * to srvr,ruok";
+    change(&mut server, &[("4lw.commands.whitelist", "srvr,ruok")], output);
     wait_until("cons refused", || server.query("cons") == "cons is not executed because it is not in the whitelist.\n");
     assert!(server.query("ruok") == "imok" && server.query("srvr").contains("Mode: standalone"));
 }

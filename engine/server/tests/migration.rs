@@ -4,10 +4,10 @@
 //! `RINGKEEPER_MIGRATION_NODES=100000` makes the tree as large as that.
 
 use crate::support::client::{Client, Fault};
-use crate::support::program::{command, fact, printed, refused, ringkeeper};
+use crate::support::program::{assert_fails, command, json_object, ringkeeper, stdout_of};
 use crate::support::server::{Server, Settings, Target};
 use crate::support::wire::{Acl, ConnectRequest};
-use crate::support::workload::{self, Seen, contents};
+use crate::support::workload::{self, NodeView, contents};
 use crate::support::{env_number, seed, wait_until};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 /// # Panics
 /// With the first difference, if there is one.
-fn assert_equal(expected: &BTreeMap<String, Seen>, found: &BTreeMap<String, Seen>) {
+fn assert_equal(expected: &BTreeMap<String, NodeView>, found: &BTreeMap<String, NodeView>) {
     for (path, seen) in expected {
         assert_eq!(Some(seen), found.get(path), "{path}");
     }
@@ -25,7 +25,7 @@ fn assert_equal(expected: &BTreeMap<String, Seen>, found: &BTreeMap<String, Seen
 }
 
 /// Continues a session at another server, as the user who may read everything.
-fn goes_on(client: &Client, server: &Server) -> Client {
+fn resume_session(client: &Client, server: &Server) -> Client {
     let mut client = client.reattach(server.addr()).expect("the session is alive");
     client.auth("digest", workload::USER).unwrap();
     client
@@ -33,7 +33,7 @@ fn goes_on(client: &Client, server: &Server) -> Client {
 
 /// Checks that `snapshot diff` finds no difference.
 fn assert_same(one: &Path, other: &Path) {
-    assert_eq!(printed(&mut command(&[&"snapshot", &"diff", &one, &other])), "");
+    assert_eq!(stdout_of(&mut command(&[&"snapshot", &"diff", &one, &other])), "");
 }
 
 // Directories as in real installations: without a snapshot, copied under another name, with permissions for users of SASL.
@@ -64,43 +64,46 @@ fn a_copy_without_a_snapshot_is_imported_and_says_whom_it_locks_out() {
     let log = at("copy").join("log.1");
     fs::copy(zookeeper.data_dir().join("version-2/log.1"), &log).unwrap();
     fs::write(at("copy/acceptedEpoch"), "").unwrap();
-    let said = ringkeeper(&[&"import", &at("copy"), &at("to"), &"--json"]);
+    let output = ringkeeper(&[&"import", &at("copy"), &at("to"), &"--json"]);
     for warning in ["without a snapshot", "acceptedEpoch was ignored", "2 znodes grant permissions to SASL users"] {
-        assert!(said.err.contains(warning), "{warning}: {said:?}");
+        assert!(output.err.contains(warning), "{warning}: {output:?}");
     }
-    let facts: Value = serde_json::from_str(&said.out).unwrap();
-    assert_eq!((&facts["snapshot"], &facts["agrees_with_zookeepers_digest"]), (&Value::Null, &true.into()));
-    assert_eq!((&facts["nodes_only_for_sasl"], &facts["nodes_partly_for_sasl"]), (&1.into(), &1.into()));
-    assert_eq!(facts["sasl_nodes"][0], "/closed sasl:kafka:cdrwa");
+    let json_objects: Value = serde_json::from_str(&output.out).unwrap();
+    assert_eq!(
+        (&json_objects["snapshot"], &json_objects["agrees_with_zookeepers_digest"]),
+        (&Value::Null, &true.into())
+    );
+    assert_eq!((&json_objects["nodes_only_for_sasl"], &json_objects["nodes_partly_for_sasl"]), (&1.into(), &1.into()));
+    assert_eq!(json_objects["sasl_nodes"][0], "/closed sasl:kafka:cdrwa");
 
     // The imported tree is the one that ZooKeeper has.
     assert_same(&zookeeper.data_dir(), &at("to"));
-    assert!(printed(&mut command(&[&"snapshot", &"dump", &at("to")])).contains("digest:\u{1F511}:aGFz"));
+    assert!(stdout_of(&mut command(&[&"snapshot", &"dump", &at("to")])).contains("digest:\u{1F511}:aGFz"));
 
-    damage_is_named_with_file_and_offset(&log, &at);
+    corruption_is_reported_with_file_and_offset(&log, &at);
 }
 
-/// Damages a log that has a session, three nodes and then twenty others.
-fn damage_is_named_with_file_and_offset(log: &Path, at: &dyn Fn(&str) -> PathBuf) {
+/// Corrupts a log that has a session, three nodes and then twenty others.
+fn corruption_is_reported_with_file_and_offset(log: &Path, at: &dyn Fn(&str) -> PathBuf) {
     let good = fs::read(log).unwrap();
-    let place = good.windows(4).position(|bytes| bytes == b"/n10").expect("a path of the log");
+    let offset = good.windows(4).position(|bytes| bytes == b"/n10").expect("a path of the log");
     let mut bad = good.clone();
-    bad[place] ^= 1;
+    bad[offset] ^= 1;
     fs::write(log, &bad).unwrap();
-    let said = refused(&[&"import", &at("copy"), &at("new")], "log.1 at offset");
-    assert!(said.contains("checksum") && said.contains("hint: import from another server"), "{said}");
+    let output = assert_fails(&[&"import", &at("copy"), &at("new")], "log.1 at offset");
+    assert!(output.contains("checksum") && output.contains("hint: import from another server"), "{output}");
     // The message names the last intact transaction, and an import up to there succeeds.
-    let intact = said.split("through 0x").nth(1).and_then(|rest| rest.split_whitespace().next()).unwrap();
+    let intact = output.split("through 0x").nth(1).and_then(|rest| rest.split_whitespace().next()).unwrap();
     let intact = format!("0x{intact}");
-    let facts = fact(&[&"import", &at("copy"), &at("before"), &"--through", &intact]);
-    assert_eq!((&facts["zxid"], &facts["transactions_after_the_snapshot"]), (&intact.into(), &14.into()));
-    // Zeros from there to the end of the transaction are damage, too: intact transactions follow.
-    bad[place..place + 60].fill(0);
+    let json_objects = json_object(&[&"import", &at("copy"), &at("before"), &"--through", &intact]);
+    assert_eq!((&json_objects["zxid"], &json_objects["transactions_after_the_snapshot"]), (&intact.into(), &14.into()));
+    // Zeros from there to the end of the transaction are corruption, too: intact transactions follow.
+    bad[offset..offset + 60].fill(0);
     fs::write(log, &bad).unwrap();
-    refused(&[&"import", &at("copy"), &at("new")], "log.1 at offset");
-    fs::write(log, &good[..place]).unwrap();
-    let facts = fact(&[&"import", &at("copy"), &at("new")]);
-    assert_eq!(facts["transactions_after_the_snapshot"], 14, "a session and thirteen nodes: the next is torn");
+    assert_fails(&[&"import", &at("copy"), &at("new")], "log.1 at offset");
+    fs::write(log, &good[..offset]).unwrap();
+    let json_objects = json_object(&[&"import", &at("copy"), &at("new")]);
+    assert_eq!(json_objects["transactions_after_the_snapshot"], 14, "a session and thirteen nodes: the next is torn");
 }
 
 // Formats of ZooKeeper's files, which depend on its settings.
@@ -113,27 +116,28 @@ fn check(settings: Settings<'_>, logs: Option<&Path>, digest: Value, snapshot: &
     workload::fill(&mut client, 150, 3);
     zookeeper.stop();
     zookeeper.restart();
-    let mut client = goes_on(&client, &zookeeper);
+    let mut client = resume_session(&client, &zookeeper);
     client.create("/after", b"the snapshot", 0).unwrap();
     let before = contents(&mut client, "");
     zookeeper.kill();
 
     let mut ringkeeper = Server::prepare(Target::Ringkeeper, &[]);
     let data = zookeeper.data_dir();
-    let facts = fact(&[&"import", &data, &ringkeeper.data_dir(), &"--zookeeper-log-dir", &logs.unwrap_or(&data)]);
-    assert_eq!(facts["agrees_with_zookeepers_digest"], digest, "{facts}");
-    assert!(facts["snapshot"].as_str().unwrap().ends_with(snapshot), "{facts}");
+    let json_objects =
+        json_object(&[&"import", &data, &ringkeeper.data_dir(), &"--zookeeper-log-dir", &logs.unwrap_or(&data)]);
+    assert_eq!(json_objects["agrees_with_zookeepers_digest"], digest, "{json_objects}");
+    assert!(json_objects["snapshot"].as_str().unwrap().ends_with(snapshot), "{json_objects}");
     ringkeeper.restart();
-    let mut client = goes_on(&client, &ringkeeper);
+    let mut client = resume_session(&client, &ringkeeper);
     assert_equal(&before, &contents(&mut client, ""));
     ringkeeper.stop();
 
     // `there_and_back` tests the way back with digests.
     if digest.is_null() {
         let mut back = Server::prepare(Target::ZooKeeper, settings);
-        fact(&[&"export", &ringkeeper.data_dir(), &back.data_dir(), &"--no-digest"]);
+        json_object(&[&"export", &ringkeeper.data_dir(), &back.data_dir(), &"--no-digest"]);
         back.restart();
-        assert_equal(&before, &contents(&mut goes_on(&client, &back), ""));
+        assert_equal(&before, &contents(&mut resume_session(&client, &back), ""));
     }
 }
 
@@ -176,10 +180,10 @@ fn directories_that_are_no_source_or_no_place_are_refused() {
         ("export", "empty", "contains no Ringkeeper data"),
         ("export", "zk", "`ringkeeper import` reads it"),
     ] {
-        refused(&[&command, &at(from), &at("to")], why);
+        assert_fails(&[&command, &at(from), &at("to")], why);
     }
-    let said = refused(&[&"import", &at("zk"), &at("nonsense")], "existing files are never overwritten");
-    assert!(said.contains("version-2"), "{said}");
+    let output = assert_fails(&[&"import", &at("zk"), &at("nonsense")], "existing files are never overwritten");
+    assert!(output.contains("version-2"), "{output}");
     // Files in the wrong place are named.
     for (data, log, why) in [
         ("log", "data", "swap the two directories"),
@@ -187,8 +191,8 @@ fn directories_that_are_no_source_or_no_place_are_refused() {
         ("data", "both", "there are snapshots (snapshot.*) in"),
         ("both", "log/../both", "there are no transactions to import"),
     ] {
-        let said = refused(&[&"import", &at(data), &at("to"), &"--zookeeper-log-dir", &at(log)], why);
-        assert_eq!(said.contains("move away"), why.contains(".*) in"), "{said}");
+        let output = assert_fails(&[&"import", &at(data), &at("to"), &"--zookeeper-log-dir", &at(log)], why);
+        assert_eq!(output.contains("move away"), why.contains(".*) in"), "{output}");
     }
     assert!(!at("to").exists(), "nothing was made");
 }
@@ -213,7 +217,7 @@ fn there_and_back() {
     let mut client = Client::connect_with(zookeeper.addr(), &session(600_000)).unwrap();
     workload::fill(&mut client, nodes, seed);
     for n in 0..5 {
-        workload::session_that_goes(Client::connect(zookeeper.addr()), &format!("closed-{n}"));
+        workload::create_ephemerals_and_close(Client::connect(zookeeper.addr()), &format!("closed-{n}"));
     }
     client.create(PASSING, b"", 0).unwrap();
     let before = contents(&mut client, PASSING);
@@ -224,14 +228,17 @@ fn there_and_back() {
     zookeeper.kill();
 
     let mut ringkeeper = Server::prepare(Target::Ringkeeper, &settings);
-    let facts = fact(&[&"import", &zookeeper.data_dir(), &ringkeeper.data_dir()]);
-    eprintln!("{facts:#}");
-    assert_eq!((&facts["agrees_with_zookeepers_digest"], &facts["sessions"]), (&true.into(), &2.into()));
-    assert!(facts["transactions_after_the_snapshot"].as_u64() > Some(0) && facts["nodes"].as_u64() >= Some(nodes));
-    look_into_both(&zookeeper.data_dir(), &ringkeeper.data_dir(), &facts);
+    let json_objects = json_object(&[&"import", &zookeeper.data_dir(), &ringkeeper.data_dir()]);
+    eprintln!("{json_objects:#}");
+    assert_eq!((&json_objects["agrees_with_zookeepers_digest"], &json_objects["sessions"]), (&true.into(), &2.into()));
+    assert!(
+        json_objects["transactions_after_the_snapshot"].as_u64() > Some(0)
+            && json_objects["nodes"].as_u64() >= Some(nodes)
+    );
+    look_into_both(&zookeeper.data_dir(), &ringkeeper.data_dir(), &json_objects);
 
     ringkeeper.restart();
-    let mut client = goes_on(&client, &ringkeeper);
+    let mut client = resume_session(&client, &ringkeeper);
     assert_equal(&before, &contents(&mut client, PASSING));
     wait_until("the other session expires", || client.exists(&format!("{PASSING}/e"), false) == Err(Fault::Code(-101)));
     let made = client.create("/seq/s-", b"later", 2).unwrap();
@@ -241,10 +248,10 @@ fn there_and_back() {
     ringkeeper.stop();
 
     let mut zookeeper = Server::prepare(Target::ZooKeeper, &settings);
-    let exported = fact(&[&"export", &ringkeeper.data_dir(), &zookeeper.data_dir()]);
+    let exported = json_object(&[&"export", &ringkeeper.data_dir(), &zookeeper.data_dir()]);
     eprintln!("{exported:#}");
     zookeeper.restart();
-    let mut client = goes_on(&client, &zookeeper);
+    let mut client = resume_session(&client, &zookeeper);
     assert_equal(&changed, &contents(&mut client, ""));
     assert_eq!(zookeeper.metric("digest_mismatches_count"), 0);
     client.set("/app/made-here", b"there", -1).unwrap();
@@ -252,18 +259,21 @@ fn there_and_back() {
 
     // A second import shows that ZooKeeper has kept the state.
     let again = tempfile::tempdir().unwrap();
-    let facts = fact(&[&"import", &zookeeper.data_dir(), &again.path()]);
-    assert_eq!((&facts["agrees_with_zookeepers_digest"], &facts["nodes"]), (&true.into(), &exported["nodes"]));
+    let json_objects = json_object(&[&"import", &zookeeper.data_dir(), &again.path()]);
+    assert_eq!(
+        (&json_objects["agrees_with_zookeepers_digest"], &json_objects["nodes"]),
+        (&true.into(), &exported["nodes"])
+    );
     assert_same(&zookeeper.data_dir(), again.path());
 }
 
 /// Checks that the tools report the same on ZooKeeper's files as on ours.
-fn look_into_both(zookeepers: &Path, ours: &Path, facts: &Value) {
+fn look_into_both(zookeepers: &Path, ours: &Path, json_objects: &Value) {
     assert_same(zookeepers, ours);
-    assert_eq!(fact(&[&"snapshot", &"summary", &zookeepers]), fact(&[&"snapshot", &"summary", &ours]));
-    let log = fact(&[&"log", &"check", &zookeepers]);
-    assert_eq!(log["last"], facts["zxid"]);
-    let lines = printed(&mut command(&[&"log", &"dump", &zookeepers, &"--json"]));
+    assert_eq!(json_object(&[&"snapshot", &"summary", &zookeepers]), json_object(&[&"snapshot", &"summary", &ours]));
+    let log = json_object(&[&"log", &"check", &zookeepers]);
+    assert_eq!(log["last"], json_objects["zxid"]);
+    let lines = stdout_of(&mut command(&[&"log", &"dump", &zookeepers, &"--json"]));
     assert_eq!(Some(lines.lines().count() as u64), log["transactions"].as_u64());
     for kind in ["create", "multi", "setData", "setACL", "delete", "createSession", "closeSession", "error"] {
         assert!(lines.contains(&format!("\"type\":\"{kind}\"")), "a log without {kind}");

@@ -1,6 +1,6 @@
 //! Tests scripts on the wire: Ringkeeper's side of the deliberate differences that the differential test avoids (named
 //! as in `docs/compatibility.md`), and cases that its clients, which take turns, cannot show: frames that are
-//! cut anywhere, and requests that are sent before an answer has come.
+//! cut anywhere, and requests that are sent before a response has come.
 
 use crate::support::client::{Client, Conn, Fault, create_body, get_body, set_body};
 use crate::support::server::{SUPER, Server, Target};
@@ -68,7 +68,7 @@ fn two(addr: SocketAddr) -> [Client; 2] {
 }
 
 /// Returns the kinds and the paths of all events so far.
-fn told(client: &mut Client) -> Vec<(i32, String)> {
+fn events_so_far(client: &mut Client) -> Vec<(i32, String)> {
     client.events_until_now().into_iter().map(|e| (e.kind, e.path)).collect()
 }
 
@@ -92,15 +92,15 @@ fn watch_kinds_per_path(addr: SocketAddr) {
     watch(&mut client, "/a");
     // A change causes one event, even if several watches match.
     other.set("/a", b"x", -1).unwrap();
-    assert_eq!(told(&mut client), [at(CHANGED, "/a")]);
+    assert_eq!(events_so_far(&mut client), [at(CHANGED, "/a")]);
     other.create("/a/b", b"", 0).unwrap();
-    assert_eq!(told(&mut client), [at(CREATED, "/a/b"), at(CHILDREN, "/a")]);
-    // The one-shot watches are used up, the others go on.
+    assert_eq!(events_so_far(&mut client), [at(CREATED, "/a/b"), at(CHILDREN, "/a")]);
+    // The one-shot watches are used up, the others continue.
     other.set("/a", b"y", -1).unwrap();
     other.delete("/a/b", -1).unwrap();
-    assert_eq!(told(&mut client), [at(CHANGED, "/a"), at(DELETED, "/a/b"), at(CHILDREN, "/a")]);
+    assert_eq!(events_so_far(&mut client), [at(CHANGED, "/a"), at(DELETED, "/a/b"), at(CHILDREN, "/a")]);
     other.delete("/a", -1).unwrap();
-    assert_eq!(told(&mut client), [at(DELETED, "/a")]);
+    assert_eq!(events_so_far(&mut client), [at(DELETED, "/a")]);
 }
 
 fn check_watches_own(addr: SocketAddr) {
@@ -120,7 +120,7 @@ fn check_watches_own(addr: SocketAddr) {
     watch(&mut client, "/a");
     assert_eq!(client.remove_watches("/a", ANY), Ok(()));
     other.set("/a", b"", -1).unwrap();
-    assert_eq!(told(&mut client), []);
+    assert_eq!(events_so_far(&mut client), []);
 }
 
 fn set_watches_null_list(addr: SocketAddr) {
@@ -129,7 +129,7 @@ fn set_watches_null_list(addr: SocketAddr) {
     let lists = Enc::new().i64(0).strs(Some(&["/a".into(), "/gone".into()])).strs(Some(&[])).strs(None);
     assert_eq!(client.call(op::SET_WATCHES, lists), Err(MARSHALLING));
     other.set("/a", b"", -1).unwrap();
-    assert_eq!(told(&mut client), [], "nothing of it was done");
+    assert_eq!(events_so_far(&mut client), [], "nothing of it was done");
 }
 
 fn exists_needs_read(addr: SocketAddr) {
@@ -138,7 +138,7 @@ fn exists_needs_read(addr: SocketAddr) {
     assert_eq!(client.exists("/hidden", true), Err(NO_AUTH));
     other.set_acl("/hidden", &open_acl(), -1).unwrap();
     other.set("/hidden", b"x", -1).unwrap();
-    assert_eq!(told(&mut client), [], "a refused exists leaves no watch");
+    assert_eq!(events_so_far(&mut client), [], "a refused exists leaves no watch");
 }
 
 fn ttl_record_without_ttl_flag(addr: SocketAddr) {
@@ -230,11 +230,11 @@ fn events_need_read_permission_when_they_are_sent(addr: SocketAddr) {
     client.add_watch("/a", 1).unwrap();
     other.set_acl("/a", &[Acl::new(30, "world", "anyone")], -1).unwrap();
     other.set("/a", b"secret", -1).unwrap();
-    assert_eq!(told(&mut client), [], "what may not be read is not told");
+    assert_eq!(events_so_far(&mut client), [], "what may not be read is not told");
     other.set_acl("/a", &open_acl(), -1).unwrap();
     client.remove_watches("/a", ANY).unwrap();
     other.set("/a", b"open", -1).unwrap();
-    assert_eq!(told(&mut client), [], "the one-shot watch is used up all the same");
+    assert_eq!(events_so_far(&mut client), [], "the one-shot watch is used up all the same");
 }
 
 /// Also checks that a client sees its own writes at once, and those of others after a sync.
@@ -271,12 +271,12 @@ fn frames_may_be_cut_anywhere(addr: SocketAddr) {
     }
     let mut conn = Conn::open(addr);
     let mut writer = conn.writer();
-    let pieces = std::thread::spawn(move || {
+    let chunks = std::thread::spawn(move || {
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             let most = [1, 3, 7, 50, 5_000, 100_000][rng.below(6) as usize];
-            let (piece, after) = rest.split_at((1 + rng.below(most) as usize).min(rest.len()));
-            writer.write_all(piece).unwrap();
+            let (chunk, after) = rest.split_at((1 + rng.below(most) as usize).min(rest.len()));
+            writer.write_all(chunk).unwrap();
             rest = after;
         }
     });
@@ -288,7 +288,7 @@ fn frames_may_be_cut_anywhere(addr: SocketAddr) {
         assert_eq!((header.xid, header.err), (1_000 + n as i32, 0));
         assert_eq!(Dec(body).buf().unwrap().unwrap_or_default(), data, "data of {n}");
     }
-    pieces.join().unwrap();
+    chunks.join().unwrap();
 }
 
 fn hostile_bytes_harm_nobody_else(addr: SocketAddr) {

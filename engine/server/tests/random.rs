@@ -16,11 +16,11 @@ use std::time::{Duration, Instant};
 
 const THREADS: u64 = 16;
 const CONNECTIONS: usize = 16;
-/// Pause between two turns of a thread: the servers need time for regular clients, too.
+/// Pause between two steps of a thread: the servers need time for regular clients, too.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// A connection that may be at any point of the protocol.
-struct Stranger {
+struct RandomClient {
     stream: TcpStream,
     /// True if the client reads no replies.
     is_deaf: bool,
@@ -30,14 +30,14 @@ struct Stranger {
 struct Crowd {
     rng: Rng,
     servers: Vec<SocketAddr>,
-    strangers: Vec<Option<Stranger>>,
+    clients: Vec<Option<RandomClient>>,
     sessions: Vec<(i64, [u8; 16])>,
 }
 
 impl Crowd {
     fn new(seed: u64, servers: Vec<SocketAddr>) -> Crowd {
-        let strangers = (0..CONNECTIONS).map(|_| None).collect();
-        Crowd { rng: Rng::new(seed), servers, strangers, sessions: Vec::new() }
+        let clients = (0..CONNECTIONS).map(|_| None).collect();
+        Crowd { rng: Rng::new(seed), servers, clients, sessions: Vec::new() }
     }
 
     fn chance(&mut self, percent: u64) -> bool {
@@ -49,22 +49,22 @@ impl Crowd {
     }
 
     /// Opens, uses or drops one of the connections.
-    fn turn(&mut self) {
+    fn step(&mut self) {
         let at = self.rng.below(CONNECTIONS as u64) as usize;
-        let stranger = match self.strangers[at].take() {
-            Some(stranger) => stranger,
-            None => match self.arrive() {
-                Some(stranger) => stranger,
+        let client = match self.clients[at].take() {
+            Some(client) => client,
+            None => match self.open_connection() {
+                Some(client) => client,
                 None => return,
             },
         };
         if !self.chance(4) {
-            self.strangers[at] = self.talk(stranger);
+            self.clients[at] = self.exchange(client);
         }
     }
 
     /// Opens a connection. Most ask for a session, a new one or an earlier one of this thread; some send random bytes.
-    fn arrive(&mut self) -> Option<Stranger> {
+    fn open_connection(&mut self) -> Option<RandomClient> {
         let server = self.servers[self.rng.below(self.servers.len() as u64) as usize];
         let mut stream = TcpStream::connect(server).expect("the server listens");
         stream.set_nodelay(true).unwrap();
@@ -84,16 +84,16 @@ impl Crowd {
         };
         append_connect_request(&mut bytes, &request);
         if self.chance(5) {
-            self.spoil(&mut bytes);
+            self.corrupt(&mut bytes);
         }
         stream.write_all(&bytes).ok()?;
         let is_deaf = self.chance(5);
         if !is_deaf && self.chance(80) {
             stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
-            let mut answer = [0; 64];
-            let got = stream.read(&mut answer).unwrap_or(0);
+            let mut buffer = [0; 64];
+            let got = stream.read(&mut buffer).unwrap_or(0);
             let response =
-                first_payload(&answer[..got], 64).ok().flatten().and_then(|p| ConnectResponse::decode(p).ok());
+                first_payload(&buffer[..got], 64).ok().flatten().and_then(|p| ConnectResponse::decode(p).ok());
             if let Some(ConnectResponse { session_id, passwd, .. }) =
                 response.filter(|response| response.timeout_ms > 0)
             {
@@ -102,11 +102,11 @@ impl Crowd {
             }
         }
         stream.set_nonblocking(false).unwrap();
-        Some(Stranger { stream, is_deaf })
+        Some(RandomClient { stream, is_deaf })
     }
 
     /// Sends a few requests at once, and reads the replies that have arrived.
-    fn talk(&mut self, mut stranger: Stranger) -> Option<Stranger> {
+    fn exchange(&mut self, mut client: RandomClient) -> Option<RandomClient> {
         let mut bytes = Vec::new();
         for _ in 0..=self.rng.below(20) {
             let seed = self.bytes(200);
@@ -121,25 +121,25 @@ impl Crowd {
             parts.with_request(op, |request| append_request(&mut bytes, xid, request));
             if self.chance(2) {
                 let mut spoilt = bytes.split_off(begin);
-                self.spoil(&mut spoilt);
+                self.corrupt(&mut spoilt);
                 bytes.append(&mut spoilt);
             }
         }
-        stranger.stream.write_all(&bytes).ok()?;
-        if stranger.is_deaf {
-            return Some(stranger);
+        client.stream.write_all(&bytes).ok()?;
+        if client.is_deaf {
+            return Some(client);
         }
-        stranger.stream.set_nonblocking(true).ok()?;
-        let mut answers = [0; 64 << 10];
-        let is_open = match stranger.stream.read(&mut answers) {
+        client.stream.set_nonblocking(true).ok()?;
+        let mut responses = [0; 64 << 10];
+        let is_open = match client.stream.read(&mut responses) {
             Ok(got) => got > 0,
             Err(error) => error.kind() == ErrorKind::WouldBlock,
         };
-        stranger.stream.set_nonblocking(false).ok()?;
-        is_open.then_some(stranger)
+        client.stream.set_nonblocking(false).ok()?;
+        is_open.then_some(client)
     }
 
-    fn spoil(&mut self, bytes: &mut Vec<u8>) {
+    fn corrupt(&mut self, bytes: &mut Vec<u8>) {
         match self.rng.below(4) {
             0 => *bytes = self.bytes(100),
             1 => bytes.truncate(self.rng.below(bytes.len() as u64 + 1) as usize),
@@ -168,7 +168,7 @@ fn clients_that_ask_for_anything_end_no_server() {
                 let mut crowd = Crowd::new(seed * THREADS + thread, ensemble.addrs());
                 scope.spawn(move || {
                     while Instant::now() < end {
-                        crowd.turn();
+                        crowd.step();
                         std::thread::sleep(PAUSE);
                     }
                 });

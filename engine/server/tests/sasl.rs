@@ -32,7 +32,7 @@ fn clients_log_in_by_kerberos() {
         ("kerberos.removeRealmFromPrincipal", "true"),
     ];
     let mut server = Server::start(Target::Ringkeeper, &settings);
-    let said = |server: &Server| {
+    let run_client = |server: &Server| {
         let jaas = realm.section("Client", "app/here");
         let mut shell = java(ZOOKEEPER_CLASS_PATH);
         shell.arg(format!("-Djava.security.auth.login.config={}", jaas.display()));
@@ -41,9 +41,9 @@ fn clients_log_in_by_kerberos() {
         shell.args(["org.apache.zookeeper.ZooKeeperMain", "-server", &server.addr().to_string()]);
         run_with(&mut shell, "create /java hello sasl:app:cdrwa\ngetAcl /java\nwhoami\n")
     };
-    let heard = said(&server);
+    let printed = run_client(&server);
     for expected in ["'sasl,'app\n: cdrwa", "sasl: app\n"] {
-        assert!(heard.out.contains(expected), "{expected:?} is missing in\n{heard:?}");
+        assert!(printed.out.contains(expected), "{expected:?} is missing in\n{printed:?}");
     }
     // Random bytes instead of a ticket.
     assert_eq!(token(&mut Client::connect(server.addr()), b"ticket"), Err(Fault::Code(-115)));
@@ -53,7 +53,7 @@ fn clients_log_in_by_kerberos() {
     let other = realm.section("Server", "zookeeper/other");
     server.configure(&[("java.security.auth.login.config", other.to_str().unwrap())]);
     server.restart();
-    assert!(!said(&server).out.contains("sasl: app"));
+    assert!(!run_client(&server).out.contains("sasl: app"));
     server.wait_for("client authentication failed (SASL)");
 
     // Without its key the server starts, and logs that clients cannot authenticate. If clients must authenticate, it
@@ -72,12 +72,12 @@ fn clients_log_in_by_kerberos() {
 /// The first token of a client is valid for one login, and no longer than its ticket.
 #[test]
 fn tickets_are_good_for_one_login_and_until_they_end() {
-    const ENDS: Duration = Duration::from_secs(15);
+    const TICKET_LIFETIME: Duration = Duration::from_secs(15);
     if !Target::ZooKeeper.is_available("tickets_are_good_for_one_login") {
         return;
     }
     let Some(realm) = Realm::start(&["zookeeper/localhost", "app/here"]) else { return };
-    realm.administer(&["modprinc", "-maxlife", &format!("{} seconds", ENDS.as_secs()), "app/here"]);
+    realm.administer(&["modprinc", "-maxlife", &format!("{} seconds", TICKET_LIFETIME.as_secs()), "app/here"]);
     let jaas = realm.section("Server", "zookeeper/localhost");
     let mut server =
         Server::prepare(Target::Ringkeeper, &[("java.security.auth.login.config", jaas.to_str().unwrap())]);
@@ -91,10 +91,10 @@ fn tickets_are_good_for_one_login_and_until_they_end() {
     let mut program = java(&classes.path().display().to_string());
     program.arg(format!("-Djava.security.auth.login.config={}", realm.section("Client", "app/here").display()));
     program.arg(format!("-Djava.security.krb5.conf={}", realm.path().join("krb5.conf").display()));
-    let said = run_with(program.args(["Tickets", "zookeeper@localhost", "2"]), "");
+    let run_client = run_with(program.args(["Tickets", "zookeeper@localhost", "2"]), "");
     let got = Instant::now();
-    let tickets: Vec<Vec<u8>> = said.out.lines().map(|line| BASE64.decode(line).unwrap()).collect();
-    assert_eq!(tickets.len(), 2, "{said:?}");
+    let tickets: Vec<Vec<u8>> = run_client.out.lines().map(|line| BASE64.decode(line).unwrap()).collect();
+    assert_eq!(tickets.len(), 2, "{run_client:?}");
 
     let log_in = |ticket: &[u8]| {
         let mut client = Client::connect(server.addr());
@@ -103,19 +103,19 @@ fn tickets_are_good_for_one_login_and_until_they_end() {
     assert_eq!(log_in(&tickets[0]), Ok(()));
     assert_eq!(log_in(&tickets[0]), Err(Fault::Code(-115)));
     server.wait_for("replay");
-    std::thread::sleep((ENDS + Duration::from_secs(3)).saturating_sub(got.elapsed()));
+    std::thread::sleep((TICKET_LIFETIME + Duration::from_secs(3)).saturating_sub(got.elapsed()));
     assert_eq!(log_in(&tickets[1]), Err(Fault::Code(-115)));
     server.wait_for("expired");
 }
 
 /// A server with the users of [`USERS`].
-struct Guarded {
+struct SaslServer {
     server: Server,
     files: TempDir,
 }
 
-impl Guarded {
-    fn start(target: Target, settings: &[(&str, &str)]) -> Guarded {
+impl SaslServer {
+    fn start(target: Target, settings: &[(&str, &str)]) -> SaslServer {
         let files = tempfile::tempdir().unwrap();
         let jaas = files.path().join("jaas.conf");
         fs::write(&jaas, USERS).unwrap();
@@ -123,7 +123,7 @@ impl Guarded {
             ("java.security.auth.login.config", jaas.to_str().unwrap()),
             ("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"),
         ];
-        Guarded { server: Server::start(target, &[&own, settings].concat()), files }
+        SaslServer { server: Server::start(target, &[&own, settings].concat()), files }
     }
 
     fn client(&self) -> Client {
@@ -137,7 +137,7 @@ impl Guarded {
     }
 }
 
-/// Sends a token. Returns the server's answer.
+/// Sends a token. Returns the server's response.
 fn token(client: &mut Client, token: &[u8]) -> Result<Option<String>, Fault> {
     let body = client.call(op::SASL, Enc::new().buf(Some(token)))?;
     Ok(Dec(&body).buf().unwrap().map(|token| String::from_utf8(token.to_vec()).unwrap()))
@@ -163,17 +163,17 @@ fn response(challenge: &str, user: &str, password: &str) -> String {
 
 pub fn log_in(client: &mut Client, user: &str, password: &str) -> Result<(), Fault> {
     let challenge = token(client, b"")?.expect("a challenge");
-    let answer = token(client, response(&challenge, user, password).as_bytes())?;
-    // The server proves that it knows the password, too. Without a token in the answer, the client has no new identity.
-    assert!(answer.is_none_or(|answer| answer.starts_with("rspauth=")));
+    let reply = token(client, response(&challenge, user, password).as_bytes())?;
+    // The server proves that it knows the password, too. Without a token in the response, the client has no new identity.
+    assert!(reply.is_none_or(|reply| reply.starts_with("rspauth=")));
     Ok(())
 }
 
 /// Runs `what` on each kind of server that is installed; the results must be the same.
-fn on_both(settings: &[(&str, &str)], what: impl Fn(&Guarded) -> Vec<String>) {
-    let own = what(&Guarded::start(Target::Ringkeeper, settings));
+fn on_both(settings: &[(&str, &str)], what: impl Fn(&SaslServer) -> Vec<String>) {
+    let own = what(&SaslServer::start(Target::Ringkeeper, settings));
     if Target::ZooKeeper.is_available("sasl") {
-        assert_eq!(own, what(&Guarded::start(Target::ZooKeeper, settings)));
+        assert_eq!(own, what(&SaslServer::start(Target::ZooKeeper, settings)));
     }
 }
 
@@ -192,20 +192,20 @@ fn whoami(client: &mut Client) -> String {
 fn users_log_in_and_have_what_is_theirs() {
     on_both(&[("superUser", "boss")], |guarded| {
         let mut app = guarded.logged_in("app", "secret");
-        let mut said = vec![whoami(&mut app)];
+        let mut run_client = vec![whoami(&mut app)];
         let mine = [Acl::new(31, "sasl", "app")];
         app.create_acl("/mine", b"x", &mine, 0).unwrap();
         app.create_acl("/too", b"x", &[Acl::new(31, "auth", "")], 0).unwrap();
         let mut others = [guarded.client(), guarded.logged_in("boss", "rules"), guarded.logged_in("super", "above")];
         for path in ["/mine", "/too"] {
-            said.extend(
+            run_client.extend(
                 others.iter_mut().map(|other| format!("{path}: {:?}", other.get(path, false).map(|(data, _)| data))),
             );
         }
-        said.extend(others.iter_mut().map(whoami));
+        run_client.extend(others.iter_mut().map(whoami));
         let bad = [Acl::new(31, "sasl", "a@b@c")];
-        said.push(format!("{:?}", app.create_acl("/bad", b"", &bad, 0)));
-        said
+        run_client.push(format!("{:?}", app.create_acl("/bad", b"", &bad, 0)));
+        run_client
     });
 }
 
@@ -223,33 +223,33 @@ fn one_name_may_stand_for_every_user() {
 #[test]
 fn nobody_else_gets_in() {
     on_both(&[], |guarded| {
-        let mut said = Vec::new();
+        let mut run_client = Vec::new();
         let first = token(&mut guarded.client(), b"").unwrap().unwrap();
         for (name, attempt) in [("a wrong password", ("app", "guess")), ("an unknown user", ("nobody", ""))] {
             let mut client = guarded.client();
-            said.push(format!("{name}: {:?}", log_in(&mut client, attempt.0, attempt.1)));
-            said.push(format!("then {:?}", client.exists("/", false).map(|_| ())));
+            run_client.push(format!("{name}: {:?}", log_in(&mut client, attempt.0, attempt.1)));
+            run_client.push(format!("then {:?}", client.exists("/", false).map(|_| ())));
         }
         // Responses to the challenge of another connection, without a challenge, and for the second time.
         let mut replaying = guarded.client();
         token(&mut replaying, b"").unwrap();
-        said.push(format!("{:?}", token(&mut replaying, response(&first, "app", "secret").as_bytes())));
+        run_client.push(format!("{:?}", token(&mut replaying, response(&first, "app", "secret").as_bytes())));
         let mut early = guarded.client();
         let begun = token(&mut early, response(&first, "app", "secret").as_bytes()).unwrap();
-        said.push(format!("a challenge: {}, and {}", begun.unwrap().starts_with("realm="), whoami(&mut early)));
+        run_client.push(format!("a challenge: {}, and {}", begun.unwrap().starts_with("realm="), whoami(&mut early)));
         let mut twice = guarded.client();
         let challenge = token(&mut twice, b"").unwrap().unwrap();
         let right = response(&challenge, "app", "secret");
         token(&mut twice, right.as_bytes()).unwrap();
-        said.push(format!("{:?}", token(&mut twice, right.as_bytes())));
-        said
+        run_client.push(format!("{:?}", token(&mut twice, right.as_bytes())));
+        run_client
     });
 }
 
 /// ZooKeeper 3.8 admits an unknown user with the password of the user who tried before.
 #[test]
 fn a_password_is_good_for_one_name() {
-    let guarded = Guarded::start(Target::Ringkeeper, &[]);
+    let guarded = SaslServer::start(Target::Ringkeeper, &[]);
     guarded.logged_in("app", "secret");
     for stranger in ["APP", "nobody", ""] {
         assert_eq!(log_in(&mut guarded.client(), stranger, "secret"), Err(Fault::Code(-115)), "{stranger:?}");
@@ -268,10 +268,10 @@ fn a_client_that_fails_may_stay_as_nobody() {
 #[test]
 fn everybody_may_have_to_log_in() {
     on_both(&[("sessionRequireClientSASLAuth", "true"), ("allowSaslFailedClients", "true")], |guarded| {
-        let mut said = vec![format!("{:?}", guarded.client().exists("/", false).map(|_| ()))];
-        said.push(format!("{:?}", log_in(&mut guarded.client(), "app", "guess")));
-        said.push(format!("{:?}", guarded.logged_in("app", "secret").exists("/", false).map(|_| ())));
-        said
+        let mut run_client = vec![format!("{:?}", guarded.client().exists("/", false).map(|_| ()))];
+        run_client.push(format!("{:?}", log_in(&mut guarded.client(), "app", "guess")));
+        run_client.push(format!("{:?}", guarded.logged_in("app", "secret").exists("/", false).map(|_| ())));
+        run_client
     });
 }
 
@@ -279,7 +279,7 @@ fn everybody_may_have_to_log_in() {
 #[test]
 fn who_would_be_refused_is_told_of_before() {
     let settings = [("sessionRequireClientSASLAuth", "true"), ("enforce.auth.dryRun", "true")];
-    let guarded = Guarded::start(Target::Ringkeeper, &settings);
+    let guarded = SaslServer::start(Target::Ringkeeper, &settings);
     guarded.logged_in("app", "secret").create("/a", b"", 0).unwrap();
     let mut nobody = guarded.client();
     nobody.get("/a", false).unwrap();
@@ -291,7 +291,7 @@ fn who_would_be_refused_is_told_of_before() {
 
 #[test]
 fn passwords_change_while_the_server_runs() {
-    let guarded = Guarded::start(Target::Ringkeeper, &[]);
+    let guarded = SaslServer::start(Target::Ringkeeper, &[]);
     let mut before = guarded.logged_in("app", "secret");
     let jaas = guarded.files.path().join("jaas.conf");
     fs::write(&jaas, USERS.replace("secret", "other")).unwrap();
@@ -344,10 +344,10 @@ fn zkcli_of_debian_logs_in() {
     if !Target::ZooKeeper.is_available("zkcli_of_debian_logs_in") {
         return;
     }
-    let guarded = Guarded::start(Target::Ringkeeper, &[]);
+    let guarded = SaslServer::start(Target::Ringkeeper, &[]);
     let files = tempfile::tempdir().unwrap();
     let jaas = files.path().join("client.conf");
-    let said = |password: &str| {
+    let run_client = |password: &str| {
         let section = format!(
             "Client {{ org.apache.zookeeper.server.auth.DigestLoginModule required username=\"app\" password=\"{password}\"; }};"
         );
@@ -357,10 +357,10 @@ fn zkcli_of_debian_logs_in() {
         shell.args(["org.apache.zookeeper.ZooKeeperMain", "-server", &guarded.server.addr().to_string()]);
         run_with(&mut shell, "create /java hello sasl:app:cdrwa\ngetAcl /java\nwhoami\n")
     };
-    let heard = said("secret");
+    let printed = run_client("secret");
     for expected in ["'sasl,'app\n: cdrwa", "sasl: app"] {
-        assert!(heard.out.contains(expected), "{expected:?} is missing in\n{heard:?}");
+        assert!(printed.out.contains(expected), "{expected:?} is missing in\n{printed:?}");
     }
-    assert!(!said("guess").out.contains("sasl: app"));
+    assert!(!run_client("guess").out.contains("sasl: app"));
     guarded.server.wait_for("wrong password, or no such user: \"app\"");
 }

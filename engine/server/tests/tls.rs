@@ -1,10 +1,10 @@
 //! Tests TLS for clients: accepted certificates and their identities, messages about refused clients, and certificates
 //! that change while the server runs.
 
-use crate::support::client::{Client, Conn, Fault, Refusal, get_body};
-use crate::support::pki::{Authority, Identity, Material};
+use crate::support::client::{Client, Conn, ConnectError, Fault, get_body};
+use crate::support::pki::{CertificateAuthority, Identity, TlsFiles};
 use crate::support::ports::free_port;
-use crate::support::program::{Said, command, run, run_with};
+use crate::support::program::{ProgramOutput, command, run, run_with};
 use crate::support::server::{
     Server, Settings, Target, ZOOKEEPER_CLASS_PATH, java, kill_with_parent, ringkeeper_binary,
 };
@@ -18,16 +18,16 @@ const NO_AUTH: Fault = Fault::Code(-102);
 const INVALID_ACL: Fault = Fault::Code(-114);
 
 /// A server with TLS, its keys and certificates, and its port for clients with TLS.
-struct Secure {
+struct TlsServer {
     server: Server,
-    material: Material,
+    tls_files: TlsFiles,
     addr: SocketAddr,
 }
 
-impl Secure {
-    fn start(settings: Settings<'_>) -> Secure {
-        let (material, port) = (Material::new(), free_port());
-        let [key, trust] = ["server.pem", "ca.pem"].map(|name| material.path(name));
+impl TlsServer {
+    fn start(settings: Settings<'_>) -> TlsServer {
+        let (tls_files, port) = (TlsFiles::new(), free_port());
+        let [key, trust] = ["server.pem", "ca.pem"].map(|name| tls_files.path(name));
         let own = [
             ("secureClientPort", &*port.to_string()),
             ("secureClientPortAddress", "127.0.0.1"),
@@ -36,19 +36,19 @@ impl Secure {
             ("ssl.trustStore.location", &trust),
         ];
         let server = Server::start(Target::Ringkeeper, &[&own, settings].concat());
-        Secure { server, material, addr: (Ipv4Addr::LOCALHOST, port).into() }
+        TlsServer { server, tls_files, addr: (Ipv4Addr::LOCALHOST, port).into() }
     }
 
-    /// Opens a session as a client that trusts this authority.
-    fn admits(&self, trusted: &Authority, identity: Option<&Identity>) -> Result<Client, Refusal> {
-        let stream = trusted.connect(self.addr, identity).map_err(|_| Refusal::NoAnswer)?;
+    /// Opens a session as a client that trusts this CA.
+    fn try_connect(&self, trusted: &CertificateAuthority, identity: Option<&Identity>) -> Result<Client, ConnectError> {
+        let stream = trusted.connect(self.addr, identity).map_err(|_| ConnectError::NoResponse)?;
         let socket = stream.sock.try_clone().unwrap();
         Client::over(Conn::over(Box::new(stream), socket), &ConnectRequest::default())
     }
 
     fn client(&self, name: &str) -> Client {
-        let authority = &self.material.authority;
-        self.admits(authority, Some(&authority.issue(name))).unwrap()
+        let ca = &self.tls_files.ca;
+        self.try_connect(ca, Some(&ca.issue(name))).unwrap()
     }
 }
 
@@ -60,12 +60,12 @@ fn create_for(client: &mut Client, path: &str, scheme: &str, id: &str) -> Result
 #[test]
 fn clients_with_certificates_work_as_any_others() {
     for cores in ["0", "2"] {
-        let secure = Secure::start(&[("client.cores", cores)]);
+        let secure = TlsServer::start(&[("client.cores", cores)]);
         let mut client = secure.client("app");
         let large = vec![7; 1_000_000];
         client.create("/large", &large, 0).unwrap();
         assert!(client.get("/large", false).unwrap().0.as_ref() == Some(&large));
-        // Many requests in flight, whose answers wait for each other.
+        // Many requests in flight, whose responses wait for each other.
         (0..40).for_each(|_| _ = client.send(op::GET_DATA, &get_body("/large").0));
         (0..40).for_each(|_| assert!(client.reply().unwrap().1.len() > large.len()));
         let mut plain = Client::connect(secure.server.addr());
@@ -75,15 +75,15 @@ fn clients_with_certificates_work_as_any_others() {
         assert!(secure.server.metric("non_mtls_local_conn_count") > 0, "the words themselves come without TLS");
         // Connections that end leave nothing behind.
         drop((client, plain));
-        let identity = secure.material.authority.issue("app");
-        (0..20).for_each(|_| drop(secure.material.authority.connect(secure.addr, Some(&identity)).unwrap()));
+        let identity = secure.tls_files.ca.issue("app");
+        (0..20).for_each(|_| drop(secure.tls_files.ca.connect(secure.addr, Some(&identity)).unwrap()));
         wait_until("nobody is left but who asks", || secure.server.metric("num_alive_connections") == 1);
     }
 }
 
 #[test]
 fn subjects_of_certificates_are_identities() {
-    let secure = Secure::start(&[]);
+    let secure = TlsServer::start(&[]);
     let [mut app, mut other, mut admin] = ["app", "other", "admin"].map(|name| secure.client(name));
     create_for(&mut app, "/app", "x509", "CN=app,O=Example").unwrap();
     create_for(&mut app, "/auth", "auth", "").unwrap();
@@ -98,15 +98,15 @@ fn subjects_of_certificates_are_identities() {
 
 #[test]
 fn alternative_names_of_certificates_are_identities_if_asked_for() {
-    let secure = Secure::start(&[
+    let secure = TlsServer::start(&[
         ("ssl.x509.clientCertIdType", "SAN"),
         ("ssl.x509.clientCertIdSanMatchType", "2"),
         ("ssl.x509.clientCertIdSanMatchRegex", r"\.apps\.example\.com$"),
         ("ssl.x509.clientCertIdSanExtractRegex", "^[^.]+"),
     ]);
-    let authority = &secure.material.authority;
-    // All have the same subject, which many authorities do not check.
-    let client = |host| secure.admits(authority, Some(&authority.issue_for("app", &[host]))).unwrap();
+    let ca = &secure.tls_files.ca;
+    // All have the same subject, which many CAs do not check.
+    let client = |host| secure.try_connect(ca, Some(&ca.issue_for("app", &[host]))).unwrap();
     let [mut cart, mut other, mut none] = ["cart.apps.example.com", "mail.apps.example.com", "example.com"].map(client);
     create_for(&mut cart, "/cart", "x509", "cart").unwrap();
     create_for(&mut cart, "/subject", "x509", "CN=app,O=Example").unwrap();
@@ -120,17 +120,17 @@ fn alternative_names_of_certificates_are_identities_if_asked_for() {
 
 #[test]
 fn whoever_is_not_let_in_is_told_of_in_the_log() {
-    let secure = Secure::start(&[("ssl.handshake.timeout.ms", "1000")]);
-    let (ours, stranger) = (&secure.material.authority, Authority::new("stranger"));
+    let secure = TlsServer::start(&[("ssl.handshake.timeout.ms", "1000")]);
+    let (ours, untrusted) = (&secure.tls_files.ca, CertificateAuthority::new("stranger"));
     // Without TLS.
     let mut plain = TcpStream::connect(secure.addr).unwrap();
     plain.write_all(&[&b"ruok"[..], &[0; 40]].concat()).unwrap();
     let line = secure.server.wait_for("TLS connection rejected");
     assert!(line.contains("plaintext clients must connect to clientPort"), "{line}");
-    // Without a certificate, with one of another authority, and without trust in the server.
-    assert!(secure.admits(ours, None).is_err());
-    assert!(secure.admits(ours, Some(&stranger.issue("app"))).is_err());
-    assert!(secure.admits(&stranger, Some(&ours.issue("app"))).is_err());
+    // Without a certificate, with one of another CA, and without trust in the server.
+    assert!(secure.try_connect(ours, None).is_err());
+    assert!(secure.try_connect(ours, Some(&untrusted.issue("app"))).is_err());
+    assert!(secure.try_connect(&untrusted, Some(&ours.issue("app"))).is_err());
     // A silent client gets only the alert that ends TLS.
     let mut silent = TcpStream::connect(secure.addr).unwrap();
     silent.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -138,27 +138,27 @@ fn whoever_is_not_let_in_is_told_of_in_the_log() {
     assert_eq!(secure.server.metric("unsuccessful_handshake"), 5);
     // A second may be too short for an accepted client, too.
     let app = ours.issue("app");
-    wait_for("a session", || secure.admits(ours, Some(&app)).ok()).create("/works", b"", 0).unwrap();
+    wait_for("a session", || secure.try_connect(ours, Some(&app)).ok()).create("/works", b"", 0).unwrap();
 }
 
 #[test]
 fn clients_may_do_without_certificates_where_they_may() {
     for mode in ["want", "none"] {
-        let secure = Secure::start(&[("ssl.clientAuth", mode)]);
-        let ours = &secure.material.authority;
-        let mut nobody = secure.admits(ours, None).unwrap();
+        let secure = TlsServer::start(&[("ssl.clientAuth", mode)]);
+        let ours = &secure.tls_files.ca;
+        let mut nobody = secure.try_connect(ours, None).unwrap();
         assert_eq!(create_for(&mut nobody, "/a", "auth", ""), Err(INVALID_ACL), "nobody is nobody");
         let known = create_for(&mut secure.client("app"), "/a", "auth", "").is_ok();
         assert_eq!(known, mode == "want", "who is not asked for a certificate shows none");
-        let stranger = secure.admits(ours, Some(&Authority::new("stranger").issue("app")));
-        assert_eq!(stranger.is_err(), mode == "want");
+        let untrusted = secure.try_connect(ours, Some(&CertificateAuthority::new("stranger").issue("app")));
+        assert_eq!(untrusted.is_err(), mode == "want");
     }
 }
 
 #[test]
 fn one_port_serves_both() {
     // The port for TLS alone is any free one; `conf` shows it.
-    let mut secure = Secure::start(&[("client.portUnification", "true"), ("secureClientPort", "0")]);
+    let mut secure = TlsServer::start(&[("client.portUnification", "true"), ("secureClientPort", "0")]);
     let conf = secure.server.query("conf");
     let port = conf.lines().find_map(|line| line.strip_prefix("secureClientPort=")).unwrap();
     secure.addr.set_port(port.parse().unwrap());
@@ -170,48 +170,48 @@ fn one_port_serves_both() {
 
 #[test]
 fn certificates_are_renewed_and_connections_live_on() {
-    let mut secure = Secure::start(&[]);
+    let mut secure = TlsServer::start(&[]);
     let mut old = secure.client("app");
-    let served = |secure: &Secure| secure.material.authority.shown_by(secure.addr);
+    let served = |secure: &TlsServer| secure.tls_files.ca.certificate_of(secure.addr);
     let before = served(&secure);
-    secure.material.write("server.pem", "nonsense");
+    secure.tls_files.write("server.pem", "nonsense");
     secure.server.signal(libc::SIGHUP);
     secure.server.wait_for("is neither PEM nor PKCS12");
     secure.server.wait_for("reload failed; keeping the current configuration");
     assert_eq!(served(&secure), before, "what cannot be used is not put into force");
 
-    let renewed = secure.material.authority.issue("server");
-    secure.material.write("server.pem", &renewed.pem);
+    let renewed = secure.tls_files.ca.issue("server");
+    secure.tls_files.write("server.pem", &renewed.pem);
     assert_eq!(served(&secure), before, "nobody has asked for it yet");
     secure.server.signal(libc::SIGHUP);
     secure.server.wait_for("new connections get the certificate of CN=server,O=Example");
     assert_eq!(served(&secure), renewed.certificate);
     old.create("/old", b"", 0).unwrap();
 
-    // With another authority, only clients with its certificates are accepted.
-    let next = Authority::new("next");
-    secure.material.write("ca.pem", &next.pem());
+    // With another CA, only clients with its certificates are accepted.
+    let next = CertificateAuthority::new("next");
+    secure.tls_files.write("ca.pem", &next.pem());
     secure.server.signal(libc::SIGHUP);
     secure.server.wait_for("trusted CAs for clients: CN=next");
-    let ours = &secure.material.authority;
-    assert!(secure.admits(ours, Some(&ours.issue("app"))).is_err());
-    secure.admits(ours, Some(&next.issue("app"))).unwrap();
+    let ours = &secure.tls_files.ca;
+    assert!(secure.try_connect(ours, Some(&ours.issue("app"))).is_err());
+    secure.try_connect(ours, Some(&next.issue("app"))).unwrap();
     old.create("/old/one", b"", 0).unwrap();
 
     // The server notices changed files if `client.certReload` is set.
-    secure.material.write("ca.pem", &ours.pem());
+    secure.tls_files.write("ca.pem", &ours.pem());
     secure.server.configure(&[("client.certReload", "true")]);
     secure.server.stop();
     secure.server.restart();
-    let renewed = secure.material.authority.issue("server");
-    secure.material.write("server.pem", &renewed.pem);
+    let renewed = secure.tls_files.ca.issue("server");
+    secure.tls_files.write("server.pem", &renewed.pem);
     wait_until("the file is noticed", || served(&secure) == renewed.certificate);
 }
 
 /// Answers every HTTP request with these bytes. Returns the address.
 fn serve(bytes: Vec<u8>) -> String {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let place = format!("http://{}/authority.crl", listener.local_addr().unwrap());
+    let url = format!("http://{}/authority.crl", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
@@ -220,33 +220,33 @@ fn serve(bytes: Vec<u8>) -> String {
             let _ = stream.write_all(&[head.as_bytes(), &bytes].concat());
         }
     });
-    place
+    url
 }
 
 #[test]
 fn certificates_that_were_taken_back_let_nobody_in() {
-    let mut secure = Secure::start(&[]);
-    let authority = Authority::new("lists");
-    let place = serve(authority.revoked(&[3]).0);
-    let [good, bad] = [2, 3].map(|number| authority.issue_numbered("app", number, &place));
-    secure.material.write("ca.pem", &[authority.pem(), secure.material.authority.pem()].concat());
+    let mut secure = TlsServer::start(&[]);
+    let ca = CertificateAuthority::new("lists");
+    let url = serve(ca.revoked(&[3]).0);
+    let [good, bad] = [2, 3].map(|number| ca.issue_numbered("app", number, &url));
+    secure.tls_files.write("ca.pem", &[ca.pem(), secure.tls_files.ca.pem()].concat());
     // The server fetches the list when a client first needs it; that client has to connect again.
-    let admits = |secure: &Secure, who: &Identity| secure.admits(&secure.material.authority, Some(who)).is_ok();
+    let try_connect = |secure: &TlsServer, who: &Identity| secure.try_connect(&secure.tls_files.ca, Some(who)).is_ok();
     secure.server.reconfigure(&[("ssl.crl", "true")]);
     secure.server.wait_for("ssl.crl changed from false to true");
-    wait_until("the list is there", || admits(&secure, &good));
-    assert!(!admits(&secure, &bad));
-    // There is no list of the other authority, and no address to get one from.
-    assert!(!admits(&secure, &secure.material.authority.issue("app")));
+    wait_until("the list is there", || try_connect(&secure, &good));
+    assert!(!try_connect(&secure, &bad));
+    // There is no list of the other CA, and no address to get one from.
+    assert!(!try_connect(&secure, &secure.tls_files.ca.issue("app")));
     secure.server.assert_logged(&["the revocation status of its certificate is not known yet"]);
 
     // A newer list, in a file.
-    let lists = [authority.revoked(&[2, 3]).1, secure.material.authority.revoked(&[]).1].concat();
-    secure.material.write("lists.pem", &lists);
-    secure.server.reconfigure(&[("ssl.crl.location", &secure.material.path("lists.pem"))]);
+    let lists = [ca.revoked(&[2, 3]).1, secure.tls_files.ca.revoked(&[]).1].concat();
+    secure.tls_files.write("lists.pem", &lists);
+    secure.server.reconfigure(&[("ssl.crl.location", &secure.tls_files.path("lists.pem"))]);
     secure.server.wait_for("ssl.crl.location changed from");
-    assert!(admits(&secure, &secure.material.authority.issue("app")));
-    assert!(!admits(&secure, &good));
+    assert!(try_connect(&secure, &secure.tls_files.ca.issue("app")));
+    assert!(!try_connect(&secure, &good));
 }
 
 /// Asks openssl's responder, with certificates that openssl has made.
@@ -277,8 +277,8 @@ fn responders_are_asked_whether_a_certificate_still_counts() {
     let mut responder = responder.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
 
     let trust = dir.path().join("ca.pem");
-    let secure = Secure::start(&[("ssl.ocsp", "true"), ("ssl.trustStore.location", trust.to_str().unwrap())]);
-    let (server, ca) = (format!("localhost:{}", secure.addr.port()), secure.material.path("ca.pem"));
+    let secure = TlsServer::start(&[("ssl.ocsp", "true"), ("ssl.trustStore.location", trust.to_str().unwrap())]);
+    let (server, ca) = (format!("localhost:{}", secure.addr.port()), secure.tls_files.path("ca.pem"));
     let is_let_in = |name: &str| {
         let own = dir.path().join(name);
         run(&mut command(&[&"cli", &"-s", &server, &"--tls-ca", &ca, &"--tls-cert", &own, &"ls", &"/"])).status
@@ -296,15 +296,15 @@ fn responders_are_asked_whether_a_certificate_still_counts() {
 }
 
 /// Runs a shell script in the directory of the server's TLS files, and returns what it prints.
-fn script(secure: &Secure, text: &str) -> String {
-    let output = Command::new("sh").args(["-ec", text]).current_dir(secure.material.dir.path()).output().unwrap();
+fn script(secure: &TlsServer, text: &str) -> String {
+    let output = Command::new("sh").args(["-ec", text]).current_dir(secure.tls_files.dir.path()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[test]
 fn a_cross_certificate_in_the_key_store_is_sent_in_any_order() {
-    let secure = Secure::start(&[("ssl.clientAuth", "none")]);
+    let secure = TlsServer::start(&[("ssl.clientAuth", "none")]);
     let certificates = r#"
         key="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
         for root in old new; do openssl req -x509 $key -subj /CN=$root -keyout $root.key -out $root.crt; done
@@ -327,7 +327,7 @@ fn a_cross_certificate_in_the_key_store_is_sent_in_any_order() {
 
 #[test]
 fn a_client_may_have_a_key_of_type_rsassa_pss() {
-    let secure = Secure::start(&[("4lw.commands.whitelist", "ruok")]);
+    let secure = TlsServer::start(&[("4lw.commands.whitelist", "ruok")]);
     script(&secure, "openssl req -x509 -newkey rsa-pss -nodes -subj /CN=pss -keyout pss.key -out ca.pem");
     secure.server.signal(libc::SIGHUP);
     secure.server.wait_for("trusted CAs for clients: CN=pss");
@@ -341,31 +341,31 @@ fn a_client_may_have_a_key_of_type_rsassa_pss() {
 
 #[test]
 fn the_shell_speaks_tls() {
-    let secure = Secure::start(&[]);
-    let (material, server) = (&secure.material, format!("localhost:{}", secure.addr.port()));
-    material.write("me.pem", &material.authority.issue("me").pem);
-    material.write("stranger.pem", &Authority::new("stranger").pem());
+    let secure = TlsServer::start(&[]);
+    let (tls_files, server) = (&secure.tls_files, format!("localhost:{}", secure.addr.port()));
+    tls_files.write("me.pem", &tls_files.ca.issue("me").pem);
+    tls_files.write("stranger.pem", &CertificateAuthority::new("stranger").pem());
     let properties = "zookeeper.client.secure=true\nzookeeper.ssl.trustStore.location=ca.pem\n\
                       zookeeper.ssl.keyStore.location=me.pem\n";
-    material.write("client.cfg", properties);
+    tls_files.write("client.cfg", properties);
     let cli = |words: &[&str], input: &str| {
         let mut command = command(&[&"cli", &"-s", &server]);
-        run_with(command.args(words).current_dir(material.dir.path()), input)
+        run_with(command.args(words).current_dir(tls_files.dir.path()), input)
     };
     let large = "x".repeat(900_000);
     let script = format!("create /large {large}\nget /large\nwhoami\n");
-    let said = cli(&["--tls-ca", "ca.pem", "--tls-cert", "me.pem", "--stop"], &script);
-    assert!(said.status == Some(0) && said.out.contains(&large), "{}", said.err);
-    assert!(said.out.contains("x509: CN=me,O=Example"));
-    let said = cli(&["-client-configuration", "client.cfg"], "create /mine x auth::r\ngetAcl /mine\n");
-    assert_eq!(said.out, "Created /mine\n'x509,'CN=me%2CO=Example\n: r\n", "{}", said.err);
+    let output = cli(&["--tls-ca", "ca.pem", "--tls-cert", "me.pem", "--stop"], &script);
+    assert!(output.status == Some(0) && output.out.contains(&large), "{}", output.err);
+    assert!(output.out.contains("x509: CN=me,O=Example"));
+    let output = cli(&["-client-configuration", "client.cfg"], "create /mine x auth::r\ngetAcl /mine\n");
+    assert_eq!(output.out, "Created /mine\n'x509,'CN=me%2CO=Example\n: r\n", "{}", output.err);
 
     // The settings of zkCli.sh work, too.
     let flags: Vec<String> = properties.lines().map(|line| format!("-D{line}")).collect();
     let mut zkcli = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/bin/zkCli.sh"));
     zkcli.env("RINGKEEPER", ringkeeper_binary()).env("CLIENT_JVMFLAGS", flags.join(" "));
-    let said = run_with(zkcli.args(["-server", &server, "whoami"]).current_dir(material.dir.path()), "");
-    assert!(said.out.ends_with("\nAuth scheme: User\nip: 127.0.0.1\nx509: CN=me,O=Example\n"), "{said:?}");
+    let output = run_with(zkcli.args(["-server", &server, "whoami"]).current_dir(tls_files.dir.path()), "");
+    assert!(output.out.ends_with("\nAuth scheme: User\nip: 127.0.0.1\nx509: CN=me,O=Example\n"), "{output:?}");
 
     // The shell reports a server that it does not trust, and a required certificate that it lacks.
     for (trusted, why) in [
@@ -373,15 +373,15 @@ fn the_shell_speaks_tls() {
         ("ca.pem", "certificate"),
         ("nowhere.pem", "--tls-ca nowhere.pem cannot be read"),
     ] {
-        let Said { status, err, .. } = cli(&["--tls-ca", trusted, "ls", "/"], "");
+        let ProgramOutput { status, err, .. } = cli(&["--tls-ca", trusted, "ls", "/"], "");
         assert!(status != Some(0) && err.to_lowercase().contains(why), "{why}: {err}");
     }
 }
 
 #[test]
 fn the_live_view_speaks_tls() {
-    let secure = Secure::start(&[("ssl.clientAuth", "none"), ("4lw.commands.whitelist", "srvr,mntr")]);
-    let (server, ca) = (format!("localhost:{}", secure.addr.port()), secure.material.path("ca.pem"));
+    let secure = TlsServer::start(&[("ssl.clientAuth", "none"), ("4lw.commands.whitelist", "srvr,mntr")]);
+    let (server, ca) = (format!("localhost:{}", secure.addr.port()), secure.tls_files.path("ca.pem"));
     let view = run(&mut command(&[&"top", &"--once", &"--tls-ca", &ca, &server]));
     assert!(view.status == Some(0) && view.out.contains("standalone"), "{view:?}");
     let without = run(&mut command(&[&"top", &"--once", &"--only", &server]));
@@ -394,17 +394,17 @@ fn zkcli_of_debian_is_served() {
     if !Target::ZooKeeper.is_available("zkcli_of_debian_is_served") {
         return;
     }
-    let secure = Secure::start(&[]);
-    secure.material.write("client.pem", &secure.material.authority.issue("java").pem);
-    let store = |what: &str, name| format!("-Dzookeeper.ssl.{what}.location={}", secure.material.path(name));
+    let secure = TlsServer::start(&[]);
+    secure.tls_files.write("client.pem", &secure.tls_files.ca.issue("java").pem);
+    let store = |what: &str, name| format!("-Dzookeeper.ssl.{what}.location={}", secure.tls_files.path(name));
     let mut shell = java(ZOOKEEPER_CLASS_PATH);
     shell
         .arg("-Dzookeeper.client.secure=true")
         .arg("-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty")
         .args([store("keyStore", "client.pem"), store("trustStore", "ca.pem")])
         .args(["org.apache.zookeeper.ZooKeeperMain", "-server", &format!("localhost:{}", secure.addr.port())]);
-    let heard = run_with(&mut shell, "create /java hello auth::cdrwa\ngetAcl /java\nget /java\nwhoami\n");
+    let output = run_with(&mut shell, "create /java hello auth::cdrwa\ngetAcl /java\nget /java\nwhoami\n");
     for expected in ["'x509,'CN=java%2CO=Example\n: cdrwa", "\nhello\n", "x509: CN=java,O=Example"] {
-        assert!(heard.out.contains(expected), "{expected:?} is missing in\n{heard:?}");
+        assert!(output.out.contains(expected), "{expected:?} is missing in\n{output:?}");
     }
 }

@@ -1,11 +1,11 @@
 //! Tests servers where io_uring is refused, as in an ordinary container: a thread writes the log, alone and in an
 //! ensemble, and clients notice nothing.
 
-use crate::sandbox::{URING, answer, lock_little_memory, refuse};
+use crate::sandbox::{URING, lock_little_memory, refuse, set_action};
 use crate::support::client::Client;
 use crate::support::ensemble::Ensemble;
 use crate::support::load::{Load, check};
-use crate::support::program::{Words, ringkeeper};
+use crate::support::program::{Args, ringkeeper};
 use crate::support::server::{Server, Target, scratch};
 
 fn has_log_thread(server: &Server) -> bool {
@@ -14,7 +14,7 @@ fn has_log_thread(server: &Server) -> bool {
 
 #[test]
 fn the_death_of_a_leader_costs_no_acknowledged_write() {
-    answer(URING, refuse(libc::EPERM)).expect("the kernel has seccomp");
+    set_action(URING, refuse(libc::EPERM)).expect("the kernel has seccomp");
     let mut ensemble = Ensemble::start();
     let leader = ensemble.leader();
     let output = ensemble[leader].output();
@@ -34,11 +34,11 @@ type Obstacle = fn() -> std::io::Result<()>;
 #[test]
 fn whatever_is_in_the_way_of_io_uring_there_is_a_server() {
     let obstacles: [(&str, Obstacle); 4] = [
-        ("a kernel that has none", || answer(URING, refuse(libc::ENOSYS))),
+        ("a kernel that has none", || set_action(URING, refuse(libc::ENOSYS))),
         // These kernels have no call that lists the supported operations.
-        ("kernels 5.1 to 5.5", || answer([libc::SYS_io_uring_register], refuse(libc::EINVAL))),
-        ("a sandbox that forgot a call", || answer([libc::SYS_io_uring_enter], refuse(libc::EPERM))),
-        ("a sandbox that kills", || answer(URING, libc::SECCOMP_RET_KILL_PROCESS)),
+        ("kernels 5.1 to 5.5", || set_action([libc::SYS_io_uring_register], refuse(libc::EINVAL))),
+        ("a sandbox that forgot a call", || set_action([libc::SYS_io_uring_enter], refuse(libc::EPERM))),
+        ("a sandbox that kills", || set_action(URING, libc::SECCOMP_RET_KILL_PROCESS)),
     ];
     for (name, obstacle) in obstacles {
         // Each case has a thread of its own, since a filter stays.
@@ -61,11 +61,11 @@ fn little_memory_that_may_be_locked_is_enough() {
 
 #[test]
 fn the_host_is_examined_all_the_same() {
-    answer(URING, refuse(libc::EPERM)).expect("the kernel has seccomp");
+    set_action(URING, refuse(libc::EPERM)).expect("the kernel has seccomp");
     let dir = scratch();
-    let words: Words<'_> =
+    let args: Args<'_> =
         &[&"doctor", &"--json", &"--writes", &"6", &"--set", &"clientPort=0", &"--data-dir", &dir.path()];
-    let report: serde_json::Value = serde_json::from_str(&ringkeeper(words).out).unwrap();
+    let report: serde_json::Value = serde_json::from_str(&ringkeeper(args).out).unwrap();
     let finding = report["findings"].as_array().unwrap().iter().find(|finding| finding["check"] == "io_uring").unwrap();
     assert_eq!(finding["severity"], "note", "{finding:#}");
     assert!(finding["why"].as_str().unwrap().contains("a thread writes the log"), "{finding:#}");

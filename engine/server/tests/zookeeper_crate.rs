@@ -1,5 +1,5 @@
 //! Tests the `zookeeper-client` crate: all its operations and kinds of watches, with three servers, of which its
-//! clients choose one at random. The differential test compares the meaning of the answers; here the crate must accept
+//! clients choose one at random. The differential test compares the meaning of the responses; here the crate must accept
 //! them.
 //!
 //! Clients of different servers see each other's writes in order, but not at once: to read a write of another client, a

@@ -6,11 +6,11 @@ use std::fs;
 use std::path::PathBuf;
 
 /// Directory of a comparison: its definition, its results, and its servers' data.
-pub struct Place(tempfile::TempDir);
+pub struct Comparison(tempfile::TempDir);
 
-impl Place {
-    pub fn new() -> Place {
-        Place(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap())
+impl Comparison {
+    pub fn new() -> Comparison {
+        Comparison(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap())
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

@@ -94,8 +94,8 @@ impl<S: Suite> Ensemble<S> {
 
     fn prepare_at(plan: &Plan<'_>, dir: &Arc<TempDir>, at: usize) -> Server<S> {
         let steady = if plan.steady && plan.target == Target::Ringkeeper { STEADY } else { &[] };
-        let place = plan.network.map(|network| (network, at));
-        let mut server = Server::new(plan.target, dir, &at.to_string(), place, &[steady, plan.settings].concat());
+        let host = plan.network.map(|network| (network, at));
+        let mut server = Server::new(plan.target, dir, &at.to_string(), host, &[steady, plan.settings].concat());
         let id = (at + 1).to_string();
         match plan.target {
             Target::Ringkeeper => server.configure(&[("server.id", &id)]),
@@ -104,8 +104,8 @@ impl<S: Suite> Ensemble<S> {
         server
     }
 
-    /// Starts another server, which has its own line beside those of the running ones and is no member yet. It takes the
-    /// first place without a running server, so perhaps the id of a former one, with other addresses and no data.
+    /// Starts another server, which has its own line in addition to those of the running ones and is no member yet. It takes the
+    /// first index without a running server, so perhaps the id of a former one, with other addresses and no data.
     pub fn launch_another(&mut self, plan: &Plan<'_>) -> usize {
         let lines: String =
             (0..self.len()).filter(|at| self[*at].is_running()).map(|at| self.line(at) + "\n").collect();

@@ -2,7 +2,7 @@
 
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::program::{fact, refused, ringkeeper};
+use crate::support::program::{assert_fails, json_object, ringkeeper};
 use crate::support::server::{SUPER, Server};
 use crate::support::{SetOnDrop, wait_for, wait_until};
 use serde_json::{Value, json};
@@ -12,19 +12,19 @@ use std::thread;
 use std::time::Duration;
 
 /// Servers that are members from the start; the others join.
-const FOUNDERS: usize = 3;
+const INITIAL_MEMBERS: usize = 3;
 
-/// Prepares five servers. The founders know only each other, and each of the others knows those with lower ids and itself.
-fn founders_and_others() -> Ensemble {
+/// Prepares five servers. The initial members know only each other, and each of the others knows those with lower ids and itself.
+fn prepare_servers() -> Ensemble {
     let settings = [("reconfigEnabled", "true"), ("audit.enable", "true"), SUPER];
     let mut ensemble =
         Ensemble::prepare(&Plan { voters: 5, client_ports: true, settings: &settings, ..Plan::default() });
     let lines: Vec<String> = ensemble[0].members.lines().map(|line| format!("{line}\n")).collect();
     for (at, server) in ensemble.iter_mut().enumerate() {
-        server.members = lines[..FOUNDERS.max(at + 1)].concat();
+        server.members = lines[..INITIAL_MEMBERS.max(at + 1)].concat();
     }
-    ensemble[..FOUNDERS].iter_mut().for_each(Server::launch);
-    ensemble[..FOUNDERS].iter().for_each(Server::wait_until_serving);
+    ensemble[..INITIAL_MEMBERS].iter_mut().for_each(Server::launch);
+    ensemble[..INITIAL_MEMBERS].iter().for_each(Server::wait_until_serving);
     ensemble
 }
 
@@ -36,17 +36,17 @@ fn ids(list: &Value) -> Vec<u64> {
 
 #[test]
 fn members_are_listed_added_replaced_and_removed() {
-    let mut ensemble = founders_and_others();
+    let mut ensemble = prepare_servers();
     let lines: Vec<String> = (3..5).map(|at| ensemble[at].members.lines().last().unwrap().to_owned()).collect();
     let one = ensemble[1].addr().to_string();
-    let list = || fact(&[&"members", &"-s", &one]);
+    let list = || json_object(&[&"members", &"-s", &one]);
     wait_until("the servers have agreed on their members", || list()["version"] != json!("0"));
     let first = list();
     assert_eq!(ids(&first), [1, 2, 3], "{first}");
     let serving = first["servers"].as_array().unwrap().iter().filter(|server| server["state"] == json!("serves"));
     assert_eq!(serving.count(), 3, "{first}");
 
-    refused(&[&"members", &"-s", &one, &"add", &lines[0]], "server 4 cannot join yet: ");
+    assert_fails(&[&"members", &"-s", &one, &"add", &lines[0]], "server 4 cannot join yet: ");
     assert_eq!(list()["version"], first["version"]);
     ensemble[3].restart();
     let anonymous = ringkeeper(&[&"members", &"-s", &one, &"add", &lines[0]]);
@@ -54,15 +54,15 @@ fn members_are_listed_added_replaced_and_removed() {
         anonymous.status == Some(1) && anonymous.err.contains("WRITE permission on /zookeeper/config"),
         "{anonymous:?}"
     );
-    let grown = fact(&[&"members", &"-s", &one, &"add", &lines[0]]);
+    let grown = json_object(&[&"members", &"-s", &one, &"add", &lines[0]]);
     assert_eq!((ids(&grown), &grown["undo"]), (vec![1, 2, 3, 4], &json!([["remove", "4"]])));
 
     ensemble[4].restart();
-    let replaced = fact(&[&"members", &"-s", &one, &"replace", &"1", &lines[1]]);
+    let replaced = json_object(&[&"members", &"-s", &one, &"replace", &"1", &lines[1]]);
     assert_eq!(ids(&replaced), [2, 3, 4, 5], "{replaced}");
     assert_eq!((&replaced["undo"][0][0], &replaced["undo"][0][1]), (&json!("replace"), &json!("5")));
     ensemble[0].stop();
-    let shrunk = fact(&[&"members", &"-s", &one, &"remove", &"4"]);
+    let shrunk = json_object(&[&"members", &"-s", &one, &"remove", &"4"]);
     assert_eq!(ids(&shrunk), [2, 3, 5], "{shrunk}");
 
     // Monitoring follows, and the audit log has who did it.
@@ -83,11 +83,11 @@ fn an_observer_is_promoted_in_two_steps_where_its_vote_is_needed() {
     let one = ensemble[0].addr().to_string();
     let role = |list: &Value| list["servers"][1]["role"].clone();
     wait_until("the servers have agreed on their members", || {
-        fact(&[&"members", &"-s", &one])["version"] != json!("0")
+        json_object(&[&"members", &"-s", &one])["version"] != json!("0")
     });
-    assert_eq!(role(&fact(&[&"members", &"-s", &one, &"promote", &"2"])), json!("participant"));
-    assert_eq!(role(&fact(&[&"members", &"-s", &one, &"demote", &"2"])), json!("observer"));
-    refused(&[&"members", &"-s", &one, &"remove", &"1"], "the change would leave no voters");
+    assert_eq!(role(&json_object(&[&"members", &"-s", &one, &"promote", &"2"])), json!("participant"));
+    assert_eq!(role(&json_object(&[&"members", &"-s", &one, &"demote", &"2"])), json!("observer"));
+    assert_fails(&[&"members", &"-s", &one, &"remove", &"1"], "the change would leave no voters");
 }
 
 #[test]
@@ -99,20 +99,20 @@ fn a_server_that_cannot_lead_is_refused_with_the_reason() {
     let (next, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let servers = ensemble[next].addr().to_string();
     let id = |at: usize| (at + 1).to_string();
-    refused(&[&"members", &"-s", &servers, &"lead", &"4"], "server 4 is an observer");
-    refused(&[&"members", &"-s", &servers, &"lead", &"9"], "server 9 is not a member; the members are 1 2 3 4");
+    assert_fails(&[&"members", &"-s", &servers, &"lead", &"4"], "server 4 is an observer");
+    assert_fails(&[&"members", &"-s", &servers, &"lead", &"9"], "server 9 is not a member; the members are 1 2 3 4");
     let anonymous = ringkeeper(&[&"members", &"-s", &servers, &"lead", &id(next)]);
     assert!(
         anonymous.status == Some(1) && anonymous.err.contains("WRITE permission on /zookeeper/config"),
         "{anonymous:?}"
     );
     ensemble[other].stop();
-    refused(&[&"members", &"-s", &servers, &"lead", &id(other)], "does not follow the leader");
+    assert_fails(&[&"members", &"-s", &servers, &"lead", &id(other)], "does not follow the leader");
     assert_eq!(ensemble.leader(), leader);
 
     // With one server away the two others still can, and a server that leads already is no error.
     for undo in [json!([["lead", id(leader)]]), json!(null)] {
-        let done = fact(&[&"members", &"-s", &servers, &"lead", &id(next)]);
+        let done = json_object(&[&"members", &"-s", &servers, &"lead", &id(next)]);
         assert_eq!(done["undo"], undo, "{done}");
         assert_eq!(ensemble.leader(), next);
     }
@@ -135,7 +135,7 @@ fn leaders_that_serve_no_clients_hand_over_as_well() {
     let to = (from + 1) % 3;
     // The command may be connected to the next leader, which closes that connection.
     let servers = [to, from, 3 - from - to].map(|at| ensemble[at].addr().to_string()).join(",");
-    let done = fact(&[&"members", &"-s", &servers, &"lead", &(to + 1).to_string()]);
+    let done = json_object(&[&"members", &"-s", &servers, &"lead", &(to + 1).to_string()]);
     assert_eq!(done["undo"], json!([["lead", (from + 1).to_string()]]), "{done}");
     assert_eq!(leader(), to);
 }
@@ -153,7 +153,7 @@ fn keep_sessions(servers: &[SocketAddr], stop: &AtomicBool) -> Vec<usize> {
                     let next = if number == 0 { 0 } else { (number + moves[number]) % servers.len() };
                     *client = client.reattach(servers[next]).expect("the session is kept");
                 }
-                answer => answer.expect("the server answers"),
+                response => response.expect("the server answers"),
             }
         }
         thread::sleep(Duration::from_millis(300));
@@ -171,14 +171,14 @@ fn clients_are_spread_without_a_lost_session() {
         let clients = scope.spawn(|| keep_sessions(&addrs, &stop));
         let servers = addrs[1].to_string();
         wait_until("all clients are at the first server", || {
-            connections(&fact(&[&"members", &"-s", &servers]), 0) >= 30 || clients.is_finished()
+            connections(&json_object(&[&"members", &"-s", &servers]), 0) >= 30 || clients.is_finished()
         });
         let anonymous = ringkeeper(&[&"members", &"-s", &servers, &"balance"]);
         assert!(
             anonymous.status == Some(1) && anonymous.err.contains("WRITE permission on /zookeeper/config"),
             "{anonymous:?}"
         );
-        let done = fact(&[&"members", &"-s", &servers, &"balance"]);
+        let done = json_object(&[&"members", &"-s", &servers, &"balance"]);
         assert!((0..3).all(|at| (5..=16).contains(&connections(&done, at))), "{done}");
         drop(stop_clients);
         clients.join().expect("all sessions are kept")

@@ -1,4 +1,4 @@
-//! Tests `ringkeeper cli` and `ringkeeper top` as processes: from scripts, at a terminal, and beside zkCli.sh.
+//! Tests `ringkeeper cli` and `ringkeeper top` as processes: from scripts, at a terminal, and compared with zkCli.sh.
 
 mod members;
 mod pages;
@@ -8,7 +8,7 @@ mod zkcli_comparison;
 
 use crate::support::client::{Client, Fault, create_body};
 use crate::support::ports::free_port;
-use crate::support::program::{Said, command, run_with};
+use crate::support::program::{ProgramOutput, command, run_with};
 use crate::support::server::{Server, Target};
 use crate::support::wire::{op, open_acl};
 use serde_json::{Value, json};
@@ -17,19 +17,19 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Stdio;
 
 /// Runs the shell at these servers; `input` is its standard input.
-fn shell(servers: &str, words: &[&str], input: &str) -> Said {
-    run_with(command(&[&"cli", &"-s", &servers]).args(words), input)
+fn shell(servers: &str, args: &[&str], input: &str) -> ProgramOutput {
+    run_with(command(&[&"cli", &"-s", &servers]).args(args), input)
 }
 
 /// Runs one command of the shell.
-fn cli(server: SocketAddr, words: &[&str]) -> Said {
-    shell(&server.to_string(), words, "")
+fn cli(server: SocketAddr, args: &[&str]) -> ProgramOutput {
+    shell(&server.to_string(), args, "")
 }
 
 /// Runs one command that succeeds and prints this.
-fn prints(server: SocketAddr, words: &[&str], out: &str) {
-    let said = cli(server, words);
-    assert_eq!((said.status, said.out.as_str()), (Some(0), out), "{words:?}: {}", said.err);
+fn prints(server: SocketAddr, args: &[&str], out: &str) {
+    let output = cli(server, args);
+    assert_eq!((output.status, output.out.as_str()), (Some(0), out), "{args:?}: {}", output.err);
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn either_server_is_served_by_the_same_shell() {
             terminal::a_person_at_a_terminal(server.addr());
             terminal::a_server_is_seen(server.addr());
             one_command_at_a_time(server.addr());
-            nodes_that_keep_their_access_list_are_counted(server.addr());
+            nodes_that_keep_their_acl_are_counted(server.addr());
             many_commands_from_a_pipe_or_a_file(server.addr());
             a_subtree_of_long_names_is_deleted(server.addr());
             json_for_programs(server.addr());
@@ -62,9 +62,9 @@ fn what_zookeeper_has_no_request_for(target: Target, server: SocketAddr) {
     assert_eq!(columns, [header, (&["0", "1", "0"], "-", "one"), (&["0", "2", "1"], "-", "two")], "{}", listed.err);
     let json: Value = serde_json::from_str(&shell(&server.to_string(), &["--json"], "ls -l /x\n").out).unwrap();
     assert_eq!((&json["children"][1]["name"], &json["children"][1]["data"]), (&json!("two"), &json!("22")));
-    let fails = |words: &[&str], status: i32, why: &str| {
-        let said = cli(server, &[&["deleteall", "/x"], words].concat());
-        assert!(said.status == Some(status) && said.err.contains(why), "{words:?}: {}", said.err);
+    let fails = |args: &[&str], status: i32, why: &str| {
+        let output = cli(server, &[&["deleteall", "/x"], args].concat());
+        assert!(output.status == Some(status) && output.err.contains(why), "{args:?}: {}", output.err);
     };
     fails(&["-n", "few"], 2, "-n takes a number of znodes");
     fails(&["-n", "4", "-b", "2"], 2, "-b cannot be combined with -n");
@@ -77,12 +77,12 @@ fn what_zookeeper_has_no_request_for(target: Target, server: SocketAddr) {
 }
 
 fn one_command_at_a_time(server: SocketAddr) {
-    let ok = |words: &[&str], out: &str| prints(server, words, out);
-    let fails = |words: &[&str], status: i32, err: &str, hint: &str| {
-        let said = cli(server, words);
-        assert_eq!((said.status, said.out.as_str()), (Some(status), ""), "{words:?}: {}", said.err);
-        assert!(said.err.starts_with(err) && said.err.contains("hint: "), "{words:?}: {}", said.err);
-        assert!(said.err.contains(hint), "{words:?}: {}", said.err);
+    let ok = |args: &[&str], out: &str| prints(server, args, out);
+    let fails = |args: &[&str], status: i32, err: &str, hint: &str| {
+        let output = cli(server, args);
+        assert_eq!((output.status, output.out.as_str()), (Some(status), ""), "{args:?}: {}", output.err);
+        assert!(output.err.starts_with(err) && output.err.contains("hint: "), "{args:?}: {}", output.err);
+        assert!(output.err.contains(hint), "{args:?}: {}", output.err);
     };
     ok(&["create", "/app", "a b"], "Created /app\n");
     ok(&["get", "/app"], "a b\n");
@@ -106,36 +106,36 @@ fn one_command_at_a_time(server: SocketAddr) {
     fails(&["stat", "/app"], 4, "Node does not exist: /app\n", "");
 }
 
-fn nodes_that_keep_their_access_list_are_counted(server: SocketAddr) {
+fn nodes_that_keep_their_acl_are_counted(server: SocketAddr) {
     for (path, acl) in [("/t", "cdrwa"), ("/t/a", "cdrw"), ("/t/b", "cdrwa"), ("/t/c", "cdrw")] {
         assert_eq!(cli(server, &["create", path, "", &format!("world:anyone:{acl}")]).status, Some(0));
     }
-    let said = cli(server, &["setAcl", "-R", "/t", "world:anyone:cdrwa"]);
-    assert_eq!(said.status, Some(8), "{}", said.err);
-    assert!(said.err.contains("Insufficient permission : /t/a (ACL unchanged on 2 znodes)"), "{}", said.err);
+    let output = cli(server, &["setAcl", "-R", "/t", "world:anyone:cdrwa"]);
+    assert_eq!(output.status, Some(8), "{}", output.err);
+    assert!(output.err.contains("Insufficient permission : /t/a (ACL unchanged on 2 znodes)"), "{}", output.err);
     assert_eq!(cli(server, &["setAcl", "-R", "/t/b", "world:anyone:r"]).status, Some(0));
     prints(server, &["getAcl", "/t/b"], "'world,'anyone\n: r\n");
 }
 
 fn many_commands_from_a_pipe_or_a_file(server: SocketAddr) {
     let script = "# comment\n\n  # another\ncreate /a\nget /nope\n  create /a/b 'x y'\nget -w /a/b\nset /a/b z\ndelete /a\nls /a\n";
-    let said = shell(&server.to_string(), &["-timeout", "5000", "-waitforconnection"], script);
+    let output = shell(&server.to_string(), &["-timeout", "5000", "-waitforconnection"], script);
     let event = "\nWATCHER::\n\nWatchedEvent state:SyncConnected type:NodeDataChanged path:/a/b\n";
-    assert_eq!(said.out, format!("Created /a\nCreated /a/b\nx y\n{event}[b]\n"), "{}", said.err);
+    assert_eq!(output.out, format!("Created /a\nCreated /a/b\nx y\n{event}[b]\n"), "{}", output.err);
     // The first failure counts; later ones do not hide it.
-    assert_eq!(said.status, Some(4));
+    assert_eq!(output.status, Some(4));
 
     let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path().to_str().unwrap();
     // With a byte order mark and CRLF, as editors on Windows save it.
     std::fs::write(path, format!("\u{feff}{}", script.replace("/a", "/f").replace('\n', "\r\n"))).unwrap();
-    let said = cli(server, &["--stop", "-f", path]);
-    assert_eq!((said.out.as_str(), said.status), ("Created /f\n", Some(4)), "{}", said.err);
+    let output = cli(server, &["--stop", "-f", path]);
+    assert_eq!((output.out.as_str(), output.status), ("Created /f\n", Some(4)), "{}", output.err);
 
     for (text, status) in [(&b"create /u\n\xff\xfe\nls /\n"[..], 1), (&b"get /nope\n\xff\n"[..], 4)] {
         std::fs::write(path, text).unwrap();
-        let said = cli(server, &["-f", path]);
-        assert!(said.status == Some(status) && said.err.contains("cannot read the commands"), "{}", said.err);
+        let output = cli(server, &["-f", path]);
+        assert!(output.status == Some(status) && output.err.contains("cannot read the commands"), "{}", output.err);
     }
 }
 
@@ -153,8 +153,8 @@ fn a_subtree_of_long_names_is_deleted(server: SocketAddr) {
 
 fn json_for_programs(server: SocketAddr) {
     let script = "create /j text\nget -s /j\nls /j\nget /nope\nget -w /j\nset /j AP8= -b\nget /j\ngetAcl /j\nwhoami\n";
-    let said = shell(&server.to_string(), &["--json"], script);
-    let lines: Vec<Value> = said.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let output = shell(&server.to_string(), &["--json"], script);
+    let lines: Vec<Value> = output.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     for (line, pointer, expected) in [
         (0, "/created", json!("/j")),
         (1, "/data", json!("text")),
@@ -170,12 +170,12 @@ fn json_for_programs(server: SocketAddr) {
     ] {
         assert_eq!(lines[line].pointer(pointer), Some(&expected), "{}", lines[line]);
     }
-    assert_eq!((lines.len(), said.err.as_str()), (9, ""));
+    assert_eq!((lines.len(), output.err.as_str()), (9, ""));
 }
 
 fn a_root_is_put_before_every_path(server: SocketAddr) {
     prints(server, &["create", "/root"], "Created /root\n");
-    let inside = |words: &[&str]| shell(&format!("{server}/root"), words, "");
+    let inside = |args: &[&str]| shell(&format!("{server}/root"), args, "");
     assert_eq!(inside(&["create", "-s", "/n"]).out, "Created /n0000000000\n");
     assert_eq!(inside(&["ls", "-R", "/"]).out, "/\n/n0000000000\n");
     assert_eq!(inside(&["get", "/nope"]).err.lines().next(), Some("Node does not exist: /nope"));
@@ -185,12 +185,12 @@ fn a_root_is_put_before_every_path(server: SocketAddr) {
 #[test]
 fn a_server_that_is_not_there_is_named_and_the_next_one_taken() {
     let nobody = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
-    let Said { out, err, status } = cli(nobody, &["ls", "/"]);
+    let ProgramOutput { out, err, status } = cli(nobody, &["ls", "/"]);
     assert_eq!((out.as_str(), status), ("", Some(3)));
     assert!(err.contains("ConnectionLoss for /") && err.contains(&format!("{nobody}: Connection refused")), "{err}");
     let server = Server::start(Target::Ringkeeper, &[]);
-    let said = shell(&format!("{nobody},{}", server.addr()), &["ls", "/"], "");
-    assert_eq!((said.out.as_str(), said.status), ("[zookeeper]\n", Some(0)), "{}", said.err);
+    let output = shell(&format!("{nobody},{}", server.addr()), &["ls", "/"], "");
+    assert_eq!((output.out.as_str(), output.status), ("[zookeeper]\n", Some(0)), "{}", output.err);
 }
 
 #[test]

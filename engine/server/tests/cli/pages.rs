@@ -1,6 +1,6 @@
 //! Tests the manual pages and completions that the program generates from its command line.
 
-use crate::support::program::{command, printed, run};
+use crate::support::program::{command, run, stdout_of};
 use crate::support::server::scratch;
 use crate::support::skipped;
 use std::process::Command;
@@ -9,7 +9,7 @@ use std::process::Command;
 fn every_command_has_a_page_that_man_accepts() {
     let dir = scratch();
     let pages = dir.path().join("man1");
-    printed(&mut command(&[&"man", &pages]));
+    stdout_of(&mut command(&[&"man", &pages]));
     for name in ["ringkeeper", "ringkeeper-serve", "ringkeeper-cli", "ringkeeper-snapshot-check"] {
         assert!(pages.join(format!("{name}.1")).is_file(), "{name}");
     }
@@ -22,10 +22,11 @@ fn every_command_has_a_page_that_man_accepts() {
     }
     for page in std::fs::read_dir(&pages).unwrap() {
         let page = page.unwrap().path();
-        let said = run(Command::new("lexgrog").arg(&page));
-        assert!(said.status == Some(0) && said.out.contains(": \"ringkeeper"), "{said:?}");
-        let said = run(Command::new("man").args(["--warnings=all", "--local-file"]).arg(&page).env("MANWIDTH", "100"));
-        assert!(said.status == Some(0) && said.err.is_empty() && said.out.contains("SYNOPSIS"), "{}", said.err);
+        let output = run(Command::new("lexgrog").arg(&page));
+        assert!(output.status == Some(0) && output.out.contains(": \"ringkeeper"), "{output:?}");
+        let output =
+            run(Command::new("man").args(["--warnings=all", "--local-file"]).arg(&page).env("MANWIDTH", "100"));
+        assert!(output.status == Some(0) && output.err.is_empty() && output.out.contains("SYNOPSIS"), "{}", output.err);
     }
 }
 
@@ -33,16 +34,16 @@ fn every_command_has_a_page_that_man_accepts() {
 fn a_shell_completes_commands_and_flags() {
     let dir = scratch();
     let script = dir.path().join("ringkeeper.bash");
-    std::fs::write(&script, printed(&mut command(&[&"completions", &"bash"]))).unwrap();
+    std::fs::write(&script, stdout_of(&mut command(&[&"completions", &"bash"]))).unwrap();
     let complete = |words: &str| {
-        let ask = "source \"$0\"; read -ra COMP_WORDS <<<\"$1\"; COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); \
+        let driver = "source \"$0\"; read -ra COMP_WORDS <<<\"$1\"; COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); \
                    _ringkeeper ringkeeper \"${COMP_WORDS[-1]}\" \"${COMP_WORDS[-2]}\"; echo \"${COMPREPLY[@]}\"";
-        printed(Command::new("bash").args(["-c", ask]).arg(&script).arg(words))
+        stdout_of(Command::new("bash").args(["-c", driver]).arg(&script).arg(words))
     };
     assert_eq!(complete("ringkeeper do"), "doctor\n");
     assert_eq!(complete("ringkeeper cli --wait"), "--waitforconnection\n");
     assert_eq!(complete("ringkeeper snapshot ch"), "check\n");
     for (shell, mark) in [("zsh", "#compdef ringkeeper"), ("fish", "complete -c ringkeeper")] {
-        assert!(printed(&mut command(&[&"completions", &shell])).contains(mark), "{shell}");
+        assert!(stdout_of(&mut command(&[&"completions", &shell])).contains(mark), "{shell}");
     }
 }

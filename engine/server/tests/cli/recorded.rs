@@ -1,7 +1,7 @@
 //! Replays scripts recorded with zkCli.sh of ZooKeeper 3.9.4: ours must print the same lines on the same channels, with
 //! the same exit statuses.
 //!
-//! `RINGKEEPER_ZKCLI=/path/to/zkCli.sh` records the answers again, for the commands that are in the recording.
+//! `RINGKEEPER_ZKCLI=/path/to/zkCli.sh` records the responses again, for the commands that are in the recording.
 
 use crate::support::program::run_with;
 use crate::support::server::{Server, Target, ringkeeper_binary};
@@ -48,21 +48,21 @@ fn play(shell: &Path, server: &Server, run: &Run) -> String {
     let mut command = Command::new(shell);
     command.env("RINGKEEPER", ringkeeper_binary()).env("TZ", "UTC").args(["-server", &address]);
     let input: String = run.input.iter().map(|line| format!("{line}\n")).collect();
-    let said = run_with(command.args(shlex::split(&run.arguments).unwrap()), &input);
+    let output = run_with(command.args(shlex::split(&run.arguments).unwrap()), &input);
     let mut text = format!("{}\n", format!("$ {}", run.arguments).trim_end());
     let mut write = |mark: char, line: &str| {
-        writeln!(text, "{}", format!("{mark} {}", normal(line, &address)).trim_end()).unwrap();
+        writeln!(text, "{}", format!("{mark} {}", normalize(line, &address)).trim_end()).unwrap();
     };
     run.input.iter().for_each(|line| write('<', line));
     let (out, events) = match run.input.is_empty() {
-        true => (said.out.strip_suffix(CONNECTED).unwrap_or(&said.out).to_owned(), Vec::new()),
-        false => without_events(&said.out),
+        true => (output.out.strip_suffix(CONNECTED).unwrap_or(&output.out).to_owned(), Vec::new()),
+        false => without_events(&output.out),
     };
     out.lines().for_each(|line| write('|', line));
     // SLF4J complains there that it has no logger.
-    said.err.lines().filter(|line| !line.starts_with("SLF4J")).for_each(|line| write('!', line));
+    output.err.lines().filter(|line| !line.starts_with("SLF4J")).for_each(|line| write('!', line));
     events.iter().for_each(|event| write('*', event));
-    write('=', &said.status.unwrap().to_string());
+    write('=', &output.status.unwrap().to_string());
     text
 }
 
@@ -79,7 +79,7 @@ fn without_events(out: &str) -> (String, Vec<&str>) {
     (rest, events)
 }
 
-fn normal(line: &str, address: &str) -> String {
+fn normalize(line: &str, address: &str) -> String {
     let line = line.replace(address, "SERVER");
     match line.split_once(" = ") {
         Some((name @ ("cZxid" | "mZxid" | "pZxid" | "ctime" | "mtime"), _)) => format!("{name} = ..."),

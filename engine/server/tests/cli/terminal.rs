@@ -4,7 +4,7 @@ use super::{cli, prints};
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::ports::free_port;
-use crate::support::program::{Said, command, run};
+use crate::support::program::{ProgramOutput, command, run};
 use crate::support::{TIMEOUT, wait_for};
 use serde_json::Value;
 use std::fs::File;
@@ -81,10 +81,10 @@ impl Terminal {
         self.screen.process(&bytes);
     }
 
-    /// Waits until the screen is as expected, and returns it. `is_there` must not accept a screen that is only partly
+    /// Waits until the screen is as expected, and returns it. `is_expected` must not accept a screen that is only partly
     /// drawn: the output arrives in pieces.
-    fn see(&mut self, expected: &str, is_there: impl Fn(&str) -> bool) -> String {
-        while !is_there(&self.screen.screen().contents()) {
+    fn wait_for_screen(&mut self, expected: &str, is_expected: impl Fn(&str) -> bool) -> String {
+        while !is_expected(&self.screen.screen().contents()) {
             self.read(expected);
         }
         self.screen.screen().contents()
@@ -145,7 +145,7 @@ pub fn a_person_at_a_terminal(server: SocketAddr) {
     shell.wait_for("5 - create /application x");
     shell.wait_for("6 - history");
     shell.wait_for("(CONNECTED) 7] ");
-    // Ctrl-C drops the line that is being written, and the shell goes on.
+    // Ctrl-C drops the line that is being written, and the shell continues.
     shell.press("nonsense\u{3}");
     shell.wait_for("(CONNECTED) 7] ");
     shell.press("close\r");
@@ -178,14 +178,14 @@ fn check_history(server: SocketAddr, state: &Path) {
 
 // `ringkeeper top`: an ensemble as text, as JSON, and on a terminal.
 
-/// Repeats `ringkeeper top --once` until its output is as expected: a view lacks a server that takes a second to answer.
-fn top<T>(words: &[&str], mut as_expected: impl FnMut(&Said) -> Option<T>) -> T {
-    wait_for("the view", || as_expected(&run(command(&[&"top", &"--once"]).args(words))))
+/// Repeats `ringkeeper top --once` until its output is as expected: a view lacks a server that takes a second to respond.
+fn top<T>(args: &[&str], mut as_expected: impl FnMut(&ProgramOutput) -> Option<T>) -> T {
+    wait_for("the view", || as_expected(&run(command(&[&"top", &"--once"]).args(args))))
 }
 
 /// Returns the view in JSON, once it is as expected. Servers may need a moment to agree.
 fn view(servers: &str, mut as_expected: impl FnMut(&Value) -> bool) -> Value {
-    top(&["--json", servers], |said| serde_json::from_str(&said.out).ok().filter(|view| as_expected(view)))
+    top(&["--json", servers], |output| serde_json::from_str(&output.out).ok().filter(|view| as_expected(view)))
 }
 
 pub fn a_server_is_seen(server: SocketAddr) {
@@ -201,23 +201,23 @@ fn an_ensemble_is_seen() {
     let (all, one) = (ensemble.hosts(), ensemble[0].addr().to_string());
     let mut client = Client::connect(ensemble[1].addr());
     client.create("/hot", b"", 0).unwrap();
-    // Rates need two answers from each server.
-    let told = |server: &Value| {
+    // Rates need two responses from each server.
+    let reported = |server: &Value| {
         let bytes = |name: &str| server[name].as_u64().unwrap_or(0);
         let memory = bytes("memoryBytes") > 1 << 20 && bytes("memoryUsedBytes") < bytes("memoryLimitBytes");
         memory && server["behind"] == 0 && server["nodes"].is_u64() && server["requestsPerSecond"].is_f64()
     };
     // Only one address is given: `top` finds the others, in the configuration node if it may not ask `conf`. It shows
     // the hottest paths only if `4lw.commands.whitelist` allows it.
-    for words in ["*", "srvr,mntr"] {
-        ensemble.iter_mut().for_each(|server| server.reconfigure(&[("4lw.commands.whitelist", words)]));
+    for args in ["*", "srvr,mntr"] {
+        ensemble.iter_mut().for_each(|server| server.reconfigure(&[("4lw.commands.whitelist", args)]));
         let (hot, hint) = ("HOTTEST PATH", "hottest paths: unavailable; add hotp to 4lw.commands.whitelist");
         let view = view(&one, |view| {
             (0..100).for_each(|_| drop(client.get("/hot", false).unwrap()));
             let all = view["servers"].as_array().unwrap();
-            let paths = (view["hottestPaths"][0]["path"] == "/hot") == (words == "*");
-            let clients = view["busiestClients"][0]["address"].is_string() == (words == "*");
-            paths && clients && all.len() == 3 && all.iter().all(told) && view["leader"].is_string()
+            let paths = (view["hottestPaths"][0]["path"] == "/hot") == (args == "*");
+            let clients = view["busiestClients"][0]["address"].is_string() == (args == "*");
+            paths && clients && all.len() == 3 && all.iter().all(reported) && view["leader"].is_string()
         });
         let servers = view["servers"].as_array().unwrap();
         let mut found: Vec<&str> = servers.iter().map(|server| server["server"].as_str().unwrap()).collect();
@@ -226,20 +226,20 @@ fn an_ensemble_is_seen() {
         expected.sort_unstable();
         assert_eq!(found, expected);
         assert_eq!(servers.iter().filter(|server| server["state"] == "follower").count(), 2, "{view:#}");
-        top(&["-s", &one], |said| said.out.contains(if words == "*" { hot } else { hint }).then_some(()));
+        top(&["-s", &one], |output| output.out.contains(if args == "*" { hot } else { hint }).then_some(()));
     }
 
     ensemble[0].kill();
     // The other two may have to elect a leader first.
     let serve = "2 of 3 servers serving, leader ";
-    let out = top(&[&all], |said| said.out.starts_with(serve).then(|| said.out.clone()));
+    let out = top(&[&all], |output| output.out.starts_with(serve).then(|| output.out.clone()));
     let line = out.lines().find(|line| line.starts_with(&one)).unwrap();
     assert!(line.ends_with("down: Connection refused"), "{out}");
 
     let state = tempfile::tempdir().unwrap();
     for size in [(80, 24), (200, 50)] {
         let mut top = Terminal::start(&["top", &all], state.path(), size);
-        let screen = top.see("a view of two servers", |screen| {
+        let screen = top.wait_for_screen("a view of two servers", |screen| {
             let whole = screen.starts_with("ringkeeper top") && screen.ends_with("space pause");
             whole && [serve, "down: Connection refused"].iter().all(|part| screen.contains(part))
         });
@@ -252,8 +252,8 @@ fn an_ensemble_is_seen() {
 #[test]
 fn nobody_serves() {
     let nobody = format!("127.0.0.1:{}", free_port());
-    top(&["--only", &nobody], |said| {
-        let whole = said.out.starts_with("0 of 1 servers serving, no leader\n- txn/s");
-        (said.status == Some(3) && whole && said.out.ends_with("down: Connection refused\n")).then_some(())
+    top(&["--only", &nobody], |output| {
+        let whole = output.out.starts_with("0 of 1 servers serving, no leader\n- txn/s");
+        (output.status == Some(3) && whole && output.out.ends_with("down: Connection refused\n")).then_some(())
     });
 }

@@ -136,50 +136,50 @@ const DIFFERENCES: &[(&str, &str, &str, &str)] = &[
 ];
 
 /// Returns the shell's output on both channels, in the order of printing; `script` is its input.
-fn both_channels(shell: &Command, script: &str) -> String {
+fn combined_output(shell: &Command, script: &str) -> String {
     let mut command = Command::new("sh");
     command.args(["-c", "exec \"$0\" \"$@\" 2>&1"]).arg(shell.get_program()).args(shell.get_args()).env("TZ", "UTC");
     run_with(&mut command, script).out
 }
 
 /// Output of each command by its number, and the events of nodes in their order.
-struct Heard {
-    answers: BTreeMap<usize, String>,
+struct Transcript {
+    responses: BTreeMap<usize, String>,
     events: Vec<String>,
 }
 
-impl Heard {
+impl Transcript {
     /// Returns the output of the command at this index of the script.
-    fn answer(&self, at: usize) -> String {
-        self.answers.get(&(at + 1)).cloned().unwrap_or_else(|| "(nothing)".to_owned())
+    fn response(&self, at: usize) -> String {
+        self.responses.get(&(at + 1)).cloned().unwrap_or_else(|| "(nothing)".to_owned())
     }
 }
 
 /// Splits a shell's output at the markers. Events may arrive at any time, so they are kept apart. Drops hints, which
 /// zkCli.sh does not have, and all lines before the first marker.
-fn heard(text: &str) -> Heard {
-    let mut heard = Heard { answers: BTreeMap::new(), events: Vec::new() };
-    let (mut answer, mut begun) = (Vec::new(), false);
+fn split_output(text: &str) -> Transcript {
+    let mut transcript = Transcript { responses: BTreeMap::new(), events: Vec::new() };
+    let (mut response, mut begun) = (Vec::new(), false);
     for line in text.lines() {
         if let Some(event) = line.strip_prefix("WatchedEvent ") {
             if !event.contains("type:None") {
-                heard.events.push(event.to_owned());
+                transcript.events.push(event.to_owned());
             }
         } else if let Some(number) = line.strip_prefix("Node does not exist: /marker-") {
             if begun {
-                heard.answers.insert(number.parse().unwrap(), answer.join("\n"));
+                transcript.responses.insert(number.parse().unwrap(), response.join("\n"));
             }
-            (begun, answer) = (true, Vec::new());
+            (begun, response) = (true, Vec::new());
         } else if !line.is_empty() && line != "WATCHER::" && !line.starts_with("  hint: ") {
-            answer.push(normal(line));
+            response.push(normalize(line));
         }
     }
-    heard
+    transcript
 }
 
 /// Returns a line without values that differ from run to run: zxids, times, and the order of names that zkCli.sh takes
 /// from a hash table (ephemeral nodes, and addresses in the configuration of version 0).
-fn normal(line: &str) -> String {
+fn normalize(line: &str) -> String {
     let sorted = |text: &str, between: &str| {
         let mut names: Vec<&str> = text.split(between).collect();
         names.sort_unstable();
@@ -198,7 +198,7 @@ fn normal(line: &str) -> String {
 }
 
 /// Compares both shells at one ensemble. Returns the output of zkCli.sh.
-fn compare_shells(ensemble: &Ensemble) -> Heard {
+fn compare_shells(ensemble: &Ensemble) -> Transcript {
     // Each command is followed by a marker: a command that fails, with the number of the one before. Marker 0 comes first.
     let script: String = std::iter::once("get /marker-0\n".to_owned())
         .chain(SCRIPT.iter().enumerate().map(|(at, line)| format!("{line}\nget /marker-{}\n", at + 1)))
@@ -212,11 +212,11 @@ fn compare_shells(ensemble: &Ensemble) -> Heard {
     let mut zkcli = java(ZOOKEEPER_CLASS_PATH);
     zkcli.args(["-Duser.timezone=UTC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off"]);
     zkcli.args(["org.apache.zookeeper.ZooKeeperMain", "-server", &format!("{servers}/theirs")]);
-    let theirs = heard(&both_channels(&zkcli, &script));
-    let ours = heard(&both_channels(&command(&[&"cli", &"-server", &format!("{servers}/ours")]), &script));
+    let theirs = split_output(&combined_output(&zkcli, &script));
+    let ours = split_output(&combined_output(&command(&[&"cli", &"-server", &format!("{servers}/ours")]), &script));
     let mut wrong = String::new();
     for (at, line) in SCRIPT.iter().enumerate() {
-        let (theirs, ours) = (theirs.answer(at), ours.answer(at));
+        let (theirs, ours) = (theirs.response(at), ours.response(at));
         let matches = |pattern: &str, text: &str| pattern == "*" || pattern == text;
         let explained = DIFFERENCES.iter().any(|(command, of_theirs, of_ours, _)| {
             command == line && matches(of_theirs, &theirs) && matches(of_ours, &ours)
@@ -240,7 +240,7 @@ fn both_shells_say_the_same() {
         .map(|target| compare_shells(&Ensemble::of(&Plan { target, settings, client_ports: true, ..Plan::default() })));
     let mut wrong = String::new();
     for (at, line) in SCRIPT.iter().enumerate() {
-        let [ours, theirs] = [&ours, &theirs].map(|heard| of_any_server(&heard.answer(at)));
+        let [ours, theirs] = [&ours, &theirs].map(|transcript| of_any_server(&transcript.response(at)));
         if ours != theirs {
             wrong += &format!("{line}\n  ZooKeeper:\n{theirs}\n  Ringkeeper:\n{ours}\n\n");
         }
@@ -249,16 +249,16 @@ fn both_shells_say_the_same() {
     assert_eq!(theirs.events, ours.events);
 }
 
-/// Returns an answer without values of one server or one run: ports, session ids, and the order of identities, which
+/// Returns a response without values of one server or one run: ports, session ids, and the order of identities, which
 /// ZooKeeper takes from a hash table.
-fn of_any_server(answer: &str) -> String {
+fn of_any_server(response: &str) -> String {
     let line = |line: &str| match line.split_once(" = ") {
         Some(("ephemeralOwner", owner)) if owner != "0x0" => "ephemeralOwner = a session".to_owned(),
         _ if line.starts_with("server.") || line.starts_with("0 ") => line.replace(|c: char| c.is_ascii_digit(), ""),
         _ => line.to_owned(),
     };
-    let mut lines: Vec<String> = answer.lines().map(line).collect();
-    if answer.starts_with("Auth scheme: ") {
+    let mut lines: Vec<String> = response.lines().map(line).collect();
+    if response.starts_with("Auth scheme: ") {
         lines.sort_unstable();
     }
     lines.join("\n")

@@ -5,10 +5,10 @@
 //!   overtake others, and whether later requests were still executed is a race.
 //! - `auth` comes first in its burst: it takes effect when it is read, and earlier requests that are still on their way
 //!   may or may not see it.
-//! - `setACL` ends its burst: ZooKeeper judges a request behind it by the old or the new ACL, as it happens.
+//! - `setACL` ends its burst: ZooKeeper checks a request behind it by the old or the new ACL, as it happens.
 //! - ZooKeeper checks quotas against the committed state, so cases with quotas send one request at a time.
 
-use super::plan::{BadFrame, Blob, Hello, Op, PasswdRef, SessionRef, Step, WatchClass, ZxidRef, watch_class};
+use super::plan::{BadFrame, Blob, Handshake, Op, PasswdRef, SessionRef, Step, WatchClass, ZxidRef, watch_class};
 use super::run::SLOTS;
 use crate::support::Rng;
 use crate::support::wire::{Acl, op, open_acl};
@@ -119,7 +119,7 @@ impl Generator {
         let slot = self.slot();
         match self.rng.below(100) {
             0..=2 if !self.solo => steps.push(Step::Drop(slot)),
-            3..=7 => self.hello(slot, steps),
+            3..=7 => self.handshake(slot, steps),
             8 => {
                 let kind = match self.rng.below(5) {
                     0 => BadFrame::Length(-1),
@@ -131,8 +131,8 @@ impl Generator {
                 steps.push(Step::BadFrame(slot, kind));
             }
             9..=10 => {
-                let refused = if self.rng.percent(10) { Op::Sasl { token: None } } else { self.refused() };
-                steps.push(Step::Burst(slot, vec![refused]));
+                let rejected_op = if self.rng.percent(10) { Op::Sasl { token: None } } else { self.rejected_op() };
+                steps.push(Step::Burst(slot, vec![rejected_op]));
             }
             11 => {
                 let auth = self.bad_auth();
@@ -162,8 +162,8 @@ impl Generator {
         steps.push(Step::Burst(slot, ops));
     }
 
-    fn hello(&mut self, slot: usize, steps: &mut Vec<Step>) {
-        let mut hello = Hello {
+    fn handshake(&mut self, slot: usize, steps: &mut Vec<Step>) {
+        let mut handshake = Handshake {
             session: SessionRef::Slot(slot),
             passwd: PasswdRef::Right,
             last_seen: *self.rng.pick(&[ZxidRef::Zero, ZxidRef::Back(0), ZxidRef::Back(3)]),
@@ -173,17 +173,20 @@ impl Generator {
         };
         match self.rng.below(10) {
             0..=4 => {}
-            5 => hello.passwd = *self.rng.pick(&[PasswdRef::Wrong, PasswdRef::Zero, PasswdRef::Short, PasswdRef::Null]),
-            6 => hello.session = SessionRef::Unknown(self.rng.next() as i64 | 1),
-            7 => {
-                hello.session = SessionRef::New;
-                hello.passwd = *self.rng.pick(&[PasswdRef::Zero, PasswdRef::Null, PasswdRef::Short]);
-                hello.timeout_ms = *self.rng.pick(&[i32::MIN, -1, 0, 1, 20_000, 123_456, i32::MAX]);
+            5 => {
+                handshake.passwd =
+                    *self.rng.pick(&[PasswdRef::Wrong, PasswdRef::Zero, PasswdRef::Short, PasswdRef::Null])
             }
-            8 => hello.last_seen = ZxidRef::Ahead,
-            _ => hello.keep = Some(self.rng.below(44) as usize),
+            6 => handshake.session = SessionRef::Unknown(self.rng.next() as i64 | 1),
+            7 => {
+                handshake.session = SessionRef::New;
+                handshake.passwd = *self.rng.pick(&[PasswdRef::Zero, PasswdRef::Null, PasswdRef::Short]);
+                handshake.timeout_ms = *self.rng.pick(&[i32::MIN, -1, 0, 1, 20_000, 123_456, i32::MAX]);
+            }
+            8 => handshake.last_seen = ZxidRef::Ahead,
+            _ => handshake.keep = Some(self.rng.below(44) as usize),
         }
-        steps.push(Step::Hello(hello));
+        steps.push(Step::Handshake(handshake));
     }
 
     // ----- pieces
@@ -198,7 +201,7 @@ impl Generator {
         let mut path = root.to_owned();
         for _ in 0..depth {
             path.push('/');
-            path.push_str(self.rng.word(&NAMES));
+            path.push_str(self.rng.pick_str(&NAMES));
         }
         if self.rng.percent(6) {
             path += &format!("{:010}", self.rng.below(6));
@@ -209,8 +212,8 @@ impl Generator {
     fn path(&mut self) -> Option<String> {
         match self.rng.below(100) {
             0..=1 => None,
-            2..=6 => Some(self.rng.word(&ODD_PATHS).to_owned()),
-            7..=9 => Some(self.rng.word(&RESERVED).to_owned()),
+            2..=6 => Some(self.rng.pick_str(&ODD_PATHS).to_owned()),
+            7..=9 => Some(self.rng.pick_str(&RESERVED).to_owned()),
             10..=12 => Some("/@".into()),
             13..=22 if self.quotas => Some(self.quota_node()),
             _ => Some(self.node()),
@@ -228,7 +231,7 @@ impl Generator {
         loop {
             let path = match self.rng.below(20) {
                 0 => "/@".to_owned(),
-                1 => self.rng.word(&RESERVED).to_owned(),
+                1 => self.rng.pick_str(&RESERVED).to_owned(),
                 _ => self.node_under("/@"),
             };
             if watch_class(&path) == class {
@@ -300,24 +303,24 @@ impl Generator {
         let perms = self.rng.below(32) as i32;
         let mut acl = match self.rng.below(if secret { 22 } else { 40 }) {
             0 => return if self.rng.percent(50) { None } else { Some(Vec::new()) },
-            1 => vec![Acl::new(31, "world", self.rng.word(&["other", "", "Anyone"]))],
-            2 => vec![Acl::new(31, self.rng.word(&["nothing", "", "sasl", "super", "x509"]), "x")],
-            3 => vec![Acl::new(31, "digest", self.rng.word(&["u1", "a:b:c", "", ":", "a:", ":b"]))],
+            1 => vec![Acl::new(31, "world", self.rng.pick_str(&["other", "", "Anyone"]))],
+            2 => vec![Acl::new(31, self.rng.pick_str(&["nothing", "", "sasl", "super", "x509"]), "x")],
+            3 => vec![Acl::new(31, "digest", self.rng.pick_str(&["u1", "a:b:c", "", ":", "a:", ":b"]))],
             4 => {
                 let ids = ["1.2.3", "1.2.3.4.5", "1.2.3.256", "10.0.0.0/33", "10.0.0.0/-1", "x", "", "/8"];
-                vec![Acl::new(31, "ip", self.rng.word(&ids))]
+                vec![Acl::new(31, "ip", self.rng.pick_str(&ids))]
             }
             5 => vec![Acl { perms: 31, scheme: None, id: Some("anyone".into()) }],
             6 => {
-                let scheme = self.rng.word(&["world", "digest", "ip", "auth", "auth", "sasl", "nothing"]);
+                let scheme = self.rng.pick_str(&["world", "digest", "ip", "auth", "auth", "sasl", "nothing"]);
                 vec![Acl { perms: 31, scheme: Some(scheme.into()), id: None }]
             }
             7..=9 => vec![digest("u1")],
             10 => vec![digest("u1"), digest("u2"), digest("u1")],
-            11..=12 => vec![Acl::new(31, "auth", self.rng.word(&["", "ignored"]))],
+            11..=12 => vec![Acl::new(31, "auth", self.rng.pick_str(&["", "ignored"]))],
             13 => {
                 let ids = ["127.0.0.1", "127.0.0.0/8", "10.0.0.0/8", "127.0.0.1/32", "0.0.0.0/0", "126.0.0.0/7"];
-                vec![Acl::new(perms, "ip", self.rng.word(&ids))]
+                vec![Acl::new(perms, "ip", self.rng.pick_str(&ids))]
             }
             14..=15 => vec![Acl::new(perms, "world", "anyone")],
             16 => vec![Acl::new(perms, "world", "anyone"), digest("u2")],
@@ -417,7 +420,7 @@ impl Generator {
 
     /// A write that succeeds unless a quota forbids it.
     fn consume_quota(&mut self) -> Op {
-        let dir = self.rng.word(&["/@", "/@/a", "/@/a/b"]);
+        let dir = self.rng.pick_str(&["/@", "/@/a", "/@/a/b"]);
         if self.rng.percent(60) {
             let (path, flags) = (Some(format!("{dir}/s")), *self.rng.pick(&[2, 2, 3]));
             Op::Create { op: op::CREATE2, path, data: self.data(), acl: Some(open_acl()), flags, ttl: 0 }
@@ -537,7 +540,7 @@ impl Generator {
     }
 
     fn good_auth(&mut self) -> Op {
-        let who = self.rng.word(&["u1:p1", "u2:p2", "u1:p1", "no colon", "super:admin", "a:b:c"]);
+        let who = self.rng.pick_str(&["u1:p1", "u2:p2", "u1:p1", "no colon", "super:admin", "a:b:c"]);
         // Rarely the super user: it reads everything, even nodes that the comparison of dialects assumes to be unreadable.
         let who = if who == "super:admin" && self.rng.percent(70) { "u1:p1" } else { who };
         Op::Auth { xid: -4, scheme: Some("digest".into()), auth: Some(who.into()), accepted: true }
@@ -555,7 +558,7 @@ impl Generator {
         Op::Auth { xid: -4, scheme: scheme.map(Into::into), auth: auth.map(<[u8]>::to_vec), accepted: false }
     }
 
-    fn refused(&mut self) -> Op {
+    fn rejected_op(&mut self) -> Op {
         let path = self.node();
         let code = *self.rng.pick(&[
             0,

@@ -43,11 +43,11 @@ fn the_document_lists_the_same_differences() {
     let document = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compatibility.md");
     let text = std::fs::read_to_string(document).expect("the document is there");
     let entries = text.lines().filter_map(|line| line.strip_prefix("- `")?.split_once("`: "));
-    let mut told: Vec<&str> = entries.map(|(name, _)| name).collect();
+    let mut documented: Vec<&str> = entries.map(|(name, _)| name).collect();
     let mut known: Vec<&str> = [MAPPED, TRANSLATED, APART].into_iter().flat_map(str::split_whitespace).collect();
-    told.sort_unstable();
+    documented.sort_unstable();
     known.sort_unstable();
-    assert_eq!(told, known, "docs/compatibility.md and this file's lists");
+    assert_eq!(documented, known, "docs/compatibility.md and this file's lists");
 }
 
 /// `cores` is the number of Ringkeeper's client executors.
@@ -92,8 +92,8 @@ fn report(a: &mut Side, b: &mut Side, case: u64, steps: Vec<Step>, first: String
         return format!("seed {case}, and not in a sequence of another name:\n{}{first}", text(&steps));
     }
     let (small, last) = minimal(a, b, case, steps, first);
-    let alone = format!("RINGKEEPER_SEED={case} RINGKEEPER_DIFFERENTIAL_OPS=1 plays it alone");
-    format!("seed {case} ({alone})\nshortest sequence:\n{}{last}", text(&small))
+    let replay_hint = format!("RINGKEEPER_SEED={case} RINGKEEPER_DIFFERENTIAL_OPS=1 plays it alone");
+    format!("seed {case} ({replay_hint})\nshortest sequence:\n{}{last}", text(&small))
 }
 
 /// Returns the smallest sequence that still fails, and its mismatch.

@@ -174,7 +174,7 @@ impl Op {
     }
 
     /// Returns true if the server must close the connection after this request.
-    pub fn ends_connection(&self) -> bool {
+    pub fn closes_connection(&self) -> bool {
         match self.base() {
             Op::CloseSession | Op::Refused { .. } | Op::Sasl { token: None } => true,
             Op::Auth { accepted, .. } => !accepted || matches!(self, Op::Truncated { .. }),
@@ -332,7 +332,7 @@ pub enum PasswdRef {
 
 /// A connect exchange.
 #[derive(Clone, Debug)]
-pub struct Hello {
+pub struct Handshake {
     pub session: SessionRef,
     pub passwd: PasswdRef,
     pub last_seen: ZxidRef,
@@ -357,7 +357,7 @@ pub enum Step {
     /// Sends the requests in one write. A slot without session opens one first, one without connection attaches again.
     Burst(usize, Vec<Op>),
     /// A connect exchange on a new connection. With a slot's session and password it takes that slot over.
-    Hello(Hello),
+    Handshake(Handshake),
     /// The client's end of the connection is closed; its session lives on.
     Drop(usize),
     BadFrame(usize, BadFrame),

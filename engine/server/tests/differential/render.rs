@@ -156,7 +156,7 @@ impl Meaning {
         )
     }
 
-    /// Names without their order: no server promises one.
+    /// Names without their order: no server guarantees one.
     pub fn names(&self, names: Option<Vec<String>>) -> String {
         let Some(names) = names else { return "null".into() };
         let mut names: Vec<String> = names.iter().map(|n| self.path(n)).collect();

@@ -1,6 +1,6 @@
 //! Plays a case on two servers side by side. Compares their replies and events step by step, then the final trees.
 
-use super::plan::{BadFrame, Dialect, Hello, Names, Op, PasswdRef, SessionRef, Step, ZxidRef};
+use super::plan::{BadFrame, Dialect, Handshake, Names, Op, PasswdRef, SessionRef, Step, ZxidRef};
 use super::render::{Meaning, acl, data};
 use crate::support::TIMEOUT;
 use crate::support::client::{Client, Conn, Item, get_body};
@@ -88,9 +88,9 @@ impl Side {
     }
 
     /// Sends a connect request on a new connection. Returns `None` if the server closes it without a response.
-    fn greet(&self, request: &[u8]) -> Option<(Conn, ConnectResponse)> {
+    fn handshake(&self, request: &[u8]) -> Option<(Conn, ConnectResponse)> {
         let mut conn = Conn::open(self.addr);
-        conn.give_up_after(TIMEOUT);
+        conn.set_timeout(TIMEOUT);
         conn.send(request);
         let response = ConnectResponse::decode(&conn.frame()?).expect("a connect response");
         Some((conn, response))
@@ -105,7 +105,7 @@ impl Side {
         if let Some((id, passwd)) = &self.slots[slot].session {
             (request.session, request.passwd) = (*id, Some(passwd.clone()));
         }
-        let Some((conn, response)) = self.greet(&request.framed()) else { return vec!["no answer".into()] };
+        let Some((conn, response)) = self.handshake(&request.framed()) else { return vec!["no answer".into()] };
         let line = format!("attached for {} ms, {:?}", response.timeout_ms, response.read_only);
         if response.timeout_ms > 0 {
             self.adopt(slot, conn, &response, request.session == 0);
@@ -164,7 +164,7 @@ impl Side {
         let before = self.meaning.successes.len();
         let mut answered: Vec<Option<(ReplyHeader, Vec<u8>)>> = vec![None; ops.len()];
         let mut order: Vec<Result<usize, Event>> = Vec::new();
-        let mut trouble = Vec::new();
+        let mut problems = Vec::new();
         let mut closed = self.slots[slot].conn.is_none();
         while !closed && answered.iter().any(Option::is_none) {
             match self.slots[slot].conn.as_mut().expect("connected").item() {
@@ -176,22 +176,22 @@ impl Side {
                             answered[i] = Some((header, body));
                             order.push(Ok(i));
                         }
-                        None => trouble.push(format!("reply to no request: {header:?}")),
+                        None => problems.push(format!("reply to no request: {header:?}")),
                     }
                 }
             }
         }
-        let last_says_close = ops.last().is_some_and(Op::ends_connection);
+        let last_says_close = ops.last().is_some_and(Op::closes_connection);
         if !closed && last_says_close {
             closed = self.is_closed(slot);
         }
         self.note_writes(ops, &answered);
         let events = self.barrier(slot, closed);
-        let lines = self.tell(ops, &answered, &order, &events, before);
-        if self.slots[slot].conn.as_ref().is_some_and(Conn::was_silent) {
+        let lines = self.render_step(ops, &answered, &order, &events, before);
+        if self.slots[slot].conn.as_ref().is_some_and(Conn::has_timed_out) {
             let open: Lines =
                 (0..ops.len()).filter(|&i| answered[i].is_none()).map(|i| format!("{:?}", ops[i])).collect();
-            trouble.push(format!("silent: no reply to {}", open.join(" and ")));
+            problems.push(format!("silent: no reply to {}", open.join(" and ")));
         }
         if closed {
             self.slots[slot].conn = None;
@@ -200,7 +200,7 @@ impl Side {
                 self.slots[slot].session = None;
             }
         }
-        trouble.into_iter().chain(lines).chain(closed.then(|| "closed".to_owned())).collect()
+        problems.into_iter().chain(lines).chain(closed.then(|| "closed".to_owned())).collect()
     }
 
     /// Returns true if the server closes the slot's connection. An open connection keeps answering pings; ZooKeeper may
@@ -221,8 +221,8 @@ impl Side {
     }
 
     fn note_writes(&mut self, ops: &[Op], answered: &[Option<(ReplyHeader, Vec<u8>)>]) {
-        for (op, answer) in ops.iter().zip(answered) {
-            let Some((header, body)) = answer else { continue };
+        for (op, response) in ops.iter().zip(answered) {
+            let Some((header, body)) = response else { continue };
             let failed_multi = matches!(op.base(), Op::Multi { .. }) && body.starts_with(&[0xff; 4]) && body.len() > 9;
             if op.writes() && header.err == 0 && !failed_multi {
                 self.meaning.succeeded(header.zxid);
@@ -264,7 +264,7 @@ impl Side {
     }
 
     /// Renders the step as text.
-    fn tell(
+    fn render_step(
         &mut self,
         ops: &[Op],
         answered: &[Option<(ReplyHeader, Vec<u8>)>],
@@ -300,18 +300,18 @@ impl Side {
 
     // ----- connect exchanges and bad frames
 
-    fn hello(&mut self, hello: &Hello) -> Lines {
-        let slot = match hello.session {
+    fn run_handshake(&mut self, run_handshake: &Handshake) -> Lines {
+        let slot = match run_handshake.session {
             SessionRef::Slot(i) if self.slots[i].session.is_some() => Some(i),
             SessionRef::Slot(_) => return Vec::new(),
             _ => None,
         };
-        let (session, right) = match (hello.session, slot) {
+        let (session, right) = match (run_handshake.session, slot) {
             (SessionRef::Unknown(id), _) => (id, vec![7; 16]),
             (_, Some(i)) => self.slots[i].session.clone().expect("has one"),
             _ => (0, vec![0; 16]),
         };
-        let passwd = match hello.passwd {
+        let passwd = match run_handshake.passwd {
             PasswdRef::Right => Some(right),
             PasswdRef::Wrong => Some(right.iter().map(|b| b ^ 0x55).collect()),
             PasswdRef::Zero => Some(vec![0; 16]),
@@ -319,23 +319,23 @@ impl Side {
             PasswdRef::Null => None,
         };
         let request = ConnectRequest {
-            last_zxid_seen: self.zxid(hello.last_seen),
-            timeout_ms: hello.timeout_ms,
+            last_zxid_seen: self.zxid(run_handshake.last_seen),
+            timeout_ms: run_handshake.timeout_ms,
             session,
             passwd,
-            read_only: hello.read_only,
+            read_only: run_handshake.read_only,
         };
         let mut bytes = request.framed();
-        if let Some(keep) = hello.keep {
+        if let Some(keep) = run_handshake.keep {
             let keep = keep.min(bytes.len() - 4);
             bytes = Enc::new().raw(&bytes[4..4 + keep]).framed();
         }
-        let greeted = self.greet(&bytes);
-        let mut lines = vec![self.tell_greeting(&greeted, session)];
-        let accepted = greeted.filter(|(_, r)| r.timeout_ms > 0);
+        let connected = self.handshake(&bytes);
+        let mut lines = vec![self.render_handshake(&connected, session)];
+        let accepted = connected.filter(|(_, r)| r.timeout_ms > 0);
         match (slot, accepted) {
             (Some(i), Some((conn, response))) => lines.extend(self.take_over(i, conn, &response)),
-            (Some(i), None) => lines.extend(self.after_refusal(i, hello)),
+            (Some(i), None) => lines.extend(self.after_rejection(i, run_handshake)),
             (None, Some((mut conn, response))) => {
                 self.note_session(response.session, &mut conn);
                 lines.extend(self.close_at_once(conn));
@@ -345,15 +345,15 @@ impl Side {
         lines
     }
 
-    fn tell_greeting(&self, greeted: &Option<(Conn, ConnectResponse)>, asked: i64) -> String {
-        match greeted {
+    fn render_handshake(&self, connected: &Option<(Conn, ConnectResponse)>, requested: i64) -> String {
+        match connected {
             None => "closed without answer".into(),
             Some((_, r)) => format!(
                 "timeout {} session {} passwd {} read only {:?}",
                 r.timeout_ms,
                 if r.session == 0 {
                     "0"
-                } else if r.session == asked {
+                } else if r.session == requested {
                     "same"
                 } else {
                     "new"
@@ -374,10 +374,10 @@ impl Side {
     }
 
     /// A refused attempt: the old server has closed the session's connection, a current one keeps it (`password-first`).
-    /// Either way the slot goes on without a connection.
-    fn after_refusal(&mut self, slot: usize, hello: &Hello) -> Lines {
+    /// Either way the slot continues without a connection.
+    fn after_rejection(&mut self, slot: usize, run_handshake: &Handshake) -> Lines {
         let Some(mut old) = self.slots[slot].conn.take() else { return Vec::new() };
-        let ahead = matches!(hello.last_seen, ZxidRef::Ahead) || hello.keep.is_some();
+        let ahead = matches!(run_handshake.last_seen, ZxidRef::Ahead) || run_handshake.keep.is_some();
         if self.meaning.dialect == Dialect::Old && !ahead {
             return vec![format!("old connection got {} frames", old.drain().len())];
         }
@@ -479,7 +479,7 @@ fn play(a: &mut Side, b: &mut Side, index: usize, step: &Step) -> Result<(), Str
             lines_b.extend(b.collect(*slot, ops, &xids_b));
             (lines_a, lines_b)
         }
-        Step::Hello(hello) => (a.hello(hello), b.hello(hello)),
+        Step::Handshake(run_handshake) => (a.run_handshake(run_handshake), b.run_handshake(run_handshake)),
         Step::BadFrame(slot, kind) => (a.bad_frame(*slot, *kind), b.bad_frame(*slot, *kind)),
         Step::Drop(slot) => {
             a.slots[*slot].conn = None;

@@ -1,4 +1,4 @@
-//! Servers that are killed, stopped, paused or cut off, and disks that are gone.
+//! Servers that are killed, stopped, paused or partitioned, and disks that are gone.
 //!
 //! `RINGKEEPER_LEADER_KILLS` sets how often the leader is killed.
 
@@ -10,13 +10,13 @@ use crate::support::wire::{ConnectRequest, Dec, Enc, op};
 use crate::support::{env_number, skipped, wait_until};
 use std::time::Duration;
 
-/// Takes the leader away (`goes`) until the other servers have a new one, then brings it back (`comes_back`). Clients
+/// Takes the leader away (`remove`) until the other servers have a new one, then brings it back (`comes_back`). Clients
 /// of the other servers must notice nothing, moving clients keep their sessions, and writes that the old leader
 /// acknowledged are kept.
 fn without_its_leader<T>(
     ensemble: &mut Ensemble,
     name: &str,
-    goes: impl FnOnce(&mut Ensemble, usize) -> T,
+    remove: impl FnOnce(&mut Ensemble, usize) -> T,
     comes_back: impl FnOnce(&mut Ensemble, usize, T),
 ) {
     let leader = ensemble.leader();
@@ -27,7 +27,7 @@ fn without_its_leader<T>(
     addrs.rotate_left(leader);
     let moving = Load::moving(&addrs, 3, name, 0);
     [&writers, &its_own, &moving].into_iter().for_each(|load| load.progress(100));
-    let gone = goes(ensemble, leader);
+    let gone = remove(ensemble, leader);
     ensemble.leader_without(leader);
     [&writers, &moving].into_iter().for_each(|load| load.progress(200));
     comes_back(ensemble, leader, gone);
@@ -56,7 +56,7 @@ fn what_was_acknowledged_survives_the_end_of_all_processes() {
         let writers = Load::start(&ensemble.addrs(), 6, &round.to_string());
         writers.progress(500);
         ensemble.kill_all();
-        writers.wait_for_the_end();
+        writers.wait_until_disconnected();
         written.extend(writers.stop());
         ensemble.launch_all();
         check_written(&ensemble, &written);
@@ -91,7 +91,7 @@ fn rolling_restarts_under_load_lose_no_write_and_no_session() {
             ensemble[at].stop();
             progress();
             ensemble[at].restart();
-            assert!(others.stop().iter().all(Written::is_whole), "a connection to another server was lost");
+            assert!(others.stop().iter().all(Written::is_uninterrupted), "a connection to another server was lost");
         }
     }
     assert!(check(&ensemble, loads) > 6, "a server that stops ends its connections");
@@ -113,7 +113,7 @@ fn a_leader_that_was_paused_acknowledges_nothing_and_comes_back_as_a_follower() 
             let mut witnesses = [(); 2].map(|()| Client::connect(ensemble[leader].addr()));
             witnesses[0].create(&node, b"", 0).unwrap();
             ensemble[leader].pause();
-            // The leader reads these requests when it resumes: it must not answer them from its old state.
+            // The leader reads these requests when it resumes: it must not respond to them from its old state.
             witnesses[0].send(op::SET_DATA, &Enc::new().str(&node).buf(Some(b"leader")).i32(0).0);
             for witness in &mut witnesses {
                 witness.send(op::SYNC, &Enc::new().str(&node).0);
@@ -174,7 +174,7 @@ fn a_leader_that_is_cut_off_acknowledges_nothing_while_the_others_go_on() {
     }
 }
 
-/// Otherwise two clients could hold a lock: one at the follower that is cut off, and one to which the majority has given it.
+/// Otherwise two clients could hold a lock: one at the follower that is partitioned, and one to which the majority has given it.
 #[test]
 fn the_client_of_a_follower_that_is_cut_off_is_let_go_before_its_session_ends() {
     let network = match Network::new(3) {

@@ -18,9 +18,9 @@ const SMALL_FILES: Settings<'static> = &[("log.segment.bytes", "1048576")];
 const WHY: &str = "this server's transaction log disk is full";
 
 /// SystemError
-const REFUSED: i32 = -1;
+const SYSTEM_ERROR: i32 = -1;
 
-/// Limits that leave no room for another segment, or not even for writes into the present one, as in file systems that
+/// Limits that leave no space for another segment, or not even for writes into the present one, as in file systems that
 /// never write in place.
 const LIMITS: [Option<u64>; 2] = [Some((1 << 20) - 4096), Some(128 << 10)];
 
@@ -62,7 +62,7 @@ fn a_server_whose_disk_is_full_sends_its_clients_away_and_comes_back_with_the_sp
     }
 }
 
-/// Returns a server whose disk is full, one of its clients, and the version of `/a`. The disk has room for the server's
+/// Returns a server whose disk is full, one of its clients, and the version of `/a`. The disk has space for the server's
 /// only segment, but not for the next one, which would be larger.
 fn full() -> (Server, Client, i32) {
     let mut server = Server::start(Target::Ringkeeper, SMALL_FILES);
@@ -79,7 +79,7 @@ fn full() -> (Server, Client, i32) {
 #[test]
 fn a_server_that_stands_alone_reads_on_with_a_full_disk() {
     let (server, mut client, written) = full();
-    assert_eq!(client.set("/a", b"", -1).err(), Some(Fault::Code(REFUSED)));
+    assert_eq!(client.set("/a", b"", -1).err(), Some(Fault::Code(SYSTEM_ERROR)));
     assert_eq!(client.exists("/a", false).unwrap().version, written);
     server.limit_files(None);
     // A new session would be a write, too.
@@ -92,7 +92,7 @@ fn a_server_with_a_full_disk_can_be_stopped() {
     server.stop();
 }
 
-/// Writes until the server refuses, and returns the last version. The server looks for room for the next segment in the
+/// Writes until the server refuses, and returns the last version. The server looks for space for the next segment in the
 /// background. The pauses let it find out before the present segment is full: then a write would wait for space.
 fn fill(client: &mut Client) -> i32 {
     let mut written = 0;

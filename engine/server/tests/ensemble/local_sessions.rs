@@ -1,6 +1,6 @@
 //! Sessions that only one server knows, as in ZooKeeper.
 
-use crate::support::client::{Client, Fault, Refusal, create_body};
+use crate::support::client::{Client, ConnectError, Fault, create_body};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::http::get;
 use crate::support::server::{ADMIN, Server, Settings, Target};
@@ -14,7 +14,7 @@ const LOCAL: (&str, &str) = ("localSessionsEnabled", "true");
 const UPGRADING: (&str, &str) = ("localSessionsUpgradingEnabled", "true");
 
 /// Expected outcomes on either kind of server; numbers are zxids more than before.
-const STORY: &[&str] = &[
+const EXPECTED: &[&str] = &[
     "connect: +0",
     "sessions: 2 local, 0 global",
     "dump: Local Session Sets, Global Session",
@@ -57,8 +57,8 @@ fn connect(addr: SocketAddr, request: &ConnectRequest) -> (String, Option<Client
     match Client::try_connect(addr, request, Duration::from_secs(60)) {
         Ok(client) if client.session == request.session => ("granted, the same".to_owned(), Some(client)),
         Ok(client) => ("granted".to_owned(), Some(client)),
-        Err(Refusal::NoSession) => ("over".to_owned(), None),
-        Err(Refusal::NoAnswer) => ("closed".to_owned(), None),
+        Err(ConnectError::NoSession) => ("over".to_owned(), None),
+        Err(ConnectError::NoResponse) => ("closed".to_owned(), None),
     }
 }
 
@@ -90,74 +90,74 @@ fn first_error(body: &[u8]) -> i32 {
     if kind == -1 { d.i32().unwrap() } else { error.max(0) }
 }
 
-/// Tells what clients of server `at` see.
-fn tell(ensemble: &Ensemble, at: usize) -> Vec<String> {
+/// Returns what clients of server `at` see.
+fn outcomes_at(ensemble: &Ensemble, at: usize) -> Vec<String> {
     let (server, other) = (&ensemble[at], &ensemble[(at + 1) % 3]);
     let node = |name: &str| format!("/{at}-{name}");
-    let (mut watcher, mut told) = (Client::connect(server.addr()), Vec::new());
-    let mut tell = |what: &str, outcome: String| told.push(format!("{what}: {outcome}"));
+    let (mut watcher, mut recorded) = (Client::connect(server.addr()), Vec::new());
+    let mut record = |what: &str, outcome: String| recorded.push(format!("{what}: {outcome}"));
     let before = zxid(&mut watcher);
     let mut client = Client::connect(server.addr());
-    tell("connect", format!("+{}", zxid(&mut watcher) - before));
-    tell("sessions", sessions(server));
+    record("connect", format!("+{}", zxid(&mut watcher) - before));
+    record("sessions", sessions(server));
     let dump = server.query("dump");
     let lists = dump.contains("\nLocal Session Sets (1)/(2):\n") || dump.contains("\nLocal Session Sets (2)/(2):\n");
     let global = dump.contains("\nGlobal Session Sets (0)/(0):\n") || dump.contains("\nGlobal Sessions(0):\n");
     let known = dump.contains(&format!("\t0x{:x}\n", client.session));
-    tell("dump", if lists && global && known { "Local Session Sets, Global Session".to_owned() } else { dump });
+    record("dump", if lists && global && known { "Local Session Sets, Global Session".to_owned() } else { dump });
     assert!(server.query("cons").contains(&format!("sid=0x{:x}", client.session)));
-    tell("create", count(&mut client, |client| client.create(&node("a"), b"", 0)));
+    record("create", count(&mut client, |client| client.create(&node("a"), b"", 0)));
     let container = create_body(&node("c"), b"", &open_acl(), 4);
-    tell("container", count(&mut client, |client| client.call(op::CREATE_CONTAINER, container)));
-    tell("elsewhere", connect(other.addr(), &client.again()).0);
-    let wrong = ConnectRequest { passwd: Some(vec![1; 16]), ..client.again() };
-    tell("again with a wrong password", connect(server.addr(), &wrong).0);
-    let (again, new) = connect(server.addr(), &client.again());
-    tell("again", again);
+    record("container", count(&mut client, |client| client.call(op::CREATE_CONTAINER, container)));
+    record("elsewhere", connect(other.addr(), &client.reattach_request()).0);
+    let wrong = ConnectRequest { passwd: Some(vec![1; 16]), ..client.reattach_request() };
+    record("again with a wrong password", connect(server.addr(), &wrong).0);
+    let (again, new) = connect(server.addr(), &client.reattach_request());
+    record("again", again);
     let mut client = new.unwrap();
     client.auth("digest", b"ops:secret").unwrap();
     assert_eq!(client.exists(&node("watched"), true).map(|_| ()), Err(Fault::Code(-101)));
-    tell("ephemeral", count(&mut client, |client| client.create(&node("e"), b"", 1)));
+    record("ephemeral", count(&mut client, |client| client.create(&node("e"), b"", 1)));
     let owner = client.exists(&node("e"), false).unwrap().ephemeral_owner;
-    tell("its owner", if owner == client.session { "the session".to_owned() } else { format!("{owner:x}") });
-    tell("another ephemeral", count(&mut client, |client| client.create(&node("f"), b"", 1)));
+    record("its owner", if owner == client.session { "the session".to_owned() } else { format!("{owner:x}") });
+    record("another ephemeral", count(&mut client, |client| client.create(&node("f"), b"", 1)));
     let own = [Acl::new(31, "auth", "")];
-    tell("create with an identity", count(&mut client, |client| client.create_acl(&node("mine"), b"", &own, 0)));
+    record("create with an identity", count(&mut client, |client| client.create_acl(&node("mine"), b"", &own, 0)));
     watcher.create(&node("watched"), b"", 0).unwrap();
-    tell("watch", client.event().path.replace(&format!("{at}-"), ""));
-    tell("sessions", sessions(server));
-    let (again, client) = connect(other.addr(), &client.again());
-    tell("elsewhere after the upgrade", again);
+    record("watch", client.event().path.replace(&format!("{at}-"), ""));
+    record("sessions", sessions(server));
+    let (again, client) = connect(other.addr(), &client.reattach_request());
+    record("elsewhere after the upgrade", again);
     client.unwrap().close();
     let mut third = Client::connect(server.addr());
     let before = zxid(&mut third);
     let error = first_error(&third.call(op::MULTI, ephemeral_in_a_multi(&node("m"))).unwrap());
-    tell("multi with an ephemeral", format!("{error}, +{}", zxid(&mut third) - before));
+    record("multi with an ephemeral", format!("{error}, +{}", zxid(&mut third) - before));
     third.close();
     let before = zxid(&mut watcher);
     let mut unused = Client::connect(server.addr());
     let closed = outcome(unused.call(op::CLOSE_SESSION, Enc::new()));
-    tell("close unused", format!("{closed}, +{}", zxid(&mut watcher) - before));
+    record("close unused", format!("{closed}, +{}", zxid(&mut watcher) - before));
     assert!(unused.conn.drain().is_empty());
-    tell("after the end", connect(server.addr(), &unused.again()).0);
+    record("after the end", connect(server.addr(), &unused.reattach_request()).0);
     watcher.close();
     wait_until("no sessions", || sessions(server) == "0 local, 0 global");
-    told
+    recorded
 }
 
-/// Tells what clients may do if sessions are never upgraded.
-fn tell_without_upgrades(server: &Server, at: usize) -> Vec<String> {
-    let (mut client, mut told) = (Client::connect(server.addr()), Vec::new());
-    let mut tell = |what: &str, outcome: String| told.push(format!("{what}: {outcome}"));
-    tell("ephemeral", outcome(client.create("/e", b"", 1)));
-    tell("sequential ephemeral", outcome(client.create("/e", b"", 3)));
+/// Returns what clients may do if sessions are never upgraded.
+fn outcomes_without_upgrades(server: &Server, at: usize) -> Vec<String> {
+    let (mut client, mut recorded) = (Client::connect(server.addr()), Vec::new());
+    let mut record = |what: &str, outcome: String| recorded.push(format!("{what}: {outcome}"));
+    record("ephemeral", outcome(client.create("/e", b"", 1)));
+    record("sequential ephemeral", outcome(client.create("/e", b"", 3)));
     let body = create_body("/e", b"", &open_acl(), 1);
-    tell("create2 of an ephemeral", outcome(client.call(op::CREATE2, body)));
+    record("create2 of an ephemeral", outcome(client.call(op::CREATE2, body)));
     let multi = first_error(&client.call(op::MULTI, ephemeral_in_a_multi("/e")).unwrap());
-    tell("ephemeral in a multi", multi.to_string());
-    tell("persistent", count(&mut client, |client| client.create(&format!("/{at}-p"), b"", 0)));
-    tell("sessions", sessions(server));
-    told
+    record("ephemeral in a multi", multi.to_string());
+    record("persistent", count(&mut client, |client| client.create(&format!("/{at}-p"), b"", 0)));
+    record("sessions", sessions(server));
+    recorded
 }
 
 /// Starts servers whose tree has a transaction of the leader's epoch, and which have no sessions.
@@ -174,7 +174,7 @@ fn sessions_are_local_until_they_own_an_ephemeral_node() {
     for cores in ["0", "2"] {
         let ensemble = start(Target::Ringkeeper, 1, &[LOCAL, UPGRADING, ADMIN, ("client.cores", cores)]);
         for at in 0..4 {
-            assert_eq!(tell(&ensemble, at), STORY, "server {at}, client.cores={cores}");
+            assert_eq!(outcomes_at(&ensemble, at), EXPECTED, "server {at}, client.cores={cores}");
         }
         // Only the leader's list of times has sessions, its own among them.
         for server in ensemble.iter() {
@@ -190,7 +190,7 @@ fn sessions_are_local_until_they_own_an_ephemeral_node() {
 fn zookeepers_leader_has_local_sessions_in_the_same_way() {
     if Target::ZooKeeper.is_available("zookeepers_leader_has_local_sessions_in_the_same_way") {
         let ensemble = start(Target::ZooKeeper, 0, &[LOCAL, UPGRADING]);
-        assert_eq!(tell(&ensemble, ensemble.leader()), STORY);
+        assert_eq!(outcomes_at(&ensemble, ensemble.leader()), EXPECTED);
     }
 }
 
@@ -199,7 +199,7 @@ fn without_upgrades_local_sessions_own_no_ephemeral_nodes() {
     let ensemble = start(Target::Ringkeeper, 0, &[LOCAL]);
     let leader = ensemble.leader();
     for at in [leader, (leader + 1) % 3] {
-        assert_eq!(tell_without_upgrades(&ensemble[at], at), WITHOUT_UPGRADES);
+        assert_eq!(outcomes_without_upgrades(&ensemble[at], at), WITHOUT_UPGRADES);
     }
 }
 
@@ -207,7 +207,7 @@ fn without_upgrades_local_sessions_own_no_ephemeral_nodes() {
 fn zookeeper_refuses_the_same_ephemeral_nodes() {
     if Target::ZooKeeper.is_available("zookeeper_refuses_the_same_ephemeral_nodes") {
         let ensemble = start(Target::ZooKeeper, 0, &[LOCAL]);
-        assert_eq!(tell_without_upgrades(&ensemble[ensemble.leader()], 0), WITHOUT_UPGRADES);
+        assert_eq!(outcomes_without_upgrades(&ensemble[ensemble.leader()], 0), WITHOUT_UPGRADES);
     }
 }
 
@@ -225,10 +225,10 @@ fn a_local_session_ends_when_its_client_is_silent_or_its_server_restarts() {
             ensemble[at].metric("local_sessions") == 1
         });
         assert!(silent.conn.drain().is_empty());
-        assert_eq!(connect(addr, &silent.again()).0, "over");
+        assert_eq!(connect(addr, &silent.reattach_request()).0, "over");
         ensemble[at].kill();
         ensemble[at].restart();
-        assert_eq!(connect(addr, &alive.again()).0, "over");
+        assert_eq!(connect(addr, &alive.reattach_request()).0, "over");
     }
 }
 
@@ -237,7 +237,7 @@ fn sessions_are_upgraded_once_whenever_the_leader_dies() {
     let settings = [HOLD, &[LOCAL, UPGRADING]].concat();
     let mut ensemble = Ensemble::of(&Plan { observers: 1, steady: false, settings: &settings, ..Plan::default() });
     let (observer, ended, upgraded) = (ensemble[3].addr(), AtomicBool::new(false), AtomicUsize::new(0));
-    // Each client writes before and behind the upgrade, without waiting for answers.
+    // Each client writes before and behind the upgrade, without waiting for responses.
     let upgrade_many = |name: usize| {
         for round in 0.. {
             if ended.load(Ordering::Relaxed) {

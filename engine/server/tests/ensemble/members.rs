@@ -7,7 +7,7 @@ use crate::support::client::{Client, Fault, Reconfig};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::four_letter::mode;
 use crate::support::load::{self, Load};
-use crate::support::program::fact;
+use crate::support::program::json_object;
 use crate::support::server::{SUPER, Settings};
 use crate::support::wire::ConnectRequest;
 use crate::support::writers::Writers;
@@ -35,7 +35,7 @@ struct Trial {
     kills: Option<Rng>,
     /// Time that the last change took.
     change_time: Duration,
-    /// Longest time that a client waited for an answer, for each change.
+    /// Longest time that a client waited for a response, for each change.
     pauses: Vec<Duration>,
 }
 
@@ -51,7 +51,7 @@ impl Trial {
         (0..self.ensemble.len()).filter(|at| self.ensemble[*at].is_running()).collect()
     }
 
-    /// Starts servers in free places, makes them members in place of the `leaving` ones, and ends those.
+    /// Starts servers in free places, makes them members instead of the `leaving` ones, and ends those.
     fn change(&mut self, joining: usize, leaving: &[usize]) {
         self.writers.progress();
         self.writers.take_longest_pause();
@@ -65,7 +65,7 @@ impl Trial {
         let new: Vec<SocketAddr> = joining.iter().map(|at| self.ensemble[*at].addr()).collect();
         let operator = thread::spawn(move || {
             // A majority of the new members would be enough for the change. But if some of it dies then, servers without data are
-            // in the majority, and nothing goes on until it is back.
+            // in the majority, and nothing continues until it is back.
             new.iter().for_each(|addr| wait_until("a new server follows", || mode(*addr).is_some()));
             change_members(&addrs, &lines.join(","), &ids.join(","));
         });
@@ -162,7 +162,7 @@ fn the_leadership_goes_round_without_an_error_at_any_client() {
             writers.take_longest_pause();
             // Each server takes the request, whether it leads, is to lead, or neither.
             let through = ensemble[n % ensemble.len()].addr().to_string();
-            let done = fact(&[&"members", &"-s", &through, &"lead", &(to + 1).to_string()]);
+            let done = json_object(&[&"members", &"-s", &through, &"lead", &(to + 1).to_string()]);
             assert_eq!(done["undo"], json!([["lead", (from + 1).to_string()]]), "{done}");
             assert_eq!(ensemble.leader(), to);
             load.progress(100);

@@ -1,4 +1,4 @@
-//! Tests real processes as one ensemble. If a server is killed, stopped, paused, wiped, restarted or cut off, every
+//! Tests real processes as one ensemble. If a server is killed, stopped, paused, wiped, restarted or partitioned, every
 //! acknowledged write is there, executed once and in order, clients of the others notice nothing, sessions are kept,
 //! and all servers end up with the same state.
 
@@ -28,7 +28,7 @@ use crate::support::{wait_for, wait_until};
 
 // Servers whose clients have executors of their own (`client.cores`), and with them a second copy of the tree.
 
-/// A leader sends at most 2 MiB ahead of a learner, so these nodes take many turns.
+/// A leader sends at most 2 MiB ahead of a learner, so these nodes take many iterations.
 const NODES: usize = 30;
 const NODE_BYTES: usize = 500_000;
 
@@ -131,9 +131,9 @@ fn two_programs_share_a_session_as_long_as_one_of_them_only_reads() {
 #[test]
 fn what_is_on_its_way_when_a_session_moves_is_executed_before_or_never() {
     let ensemble = Ensemble::start();
-    let restless = Load::moving(&ensemble.addrs(), 6, "restless", 20);
-    restless.progress(4_000);
-    assert!(check(&ensemble, [restless]) >= 150, "each moves every twenty answers");
+    let moving = Load::moving(&ensemble.addrs(), 6, "restless", 20);
+    moving.progress(4_000);
+    assert!(check(&ensemble, [moving]) >= 150, "each moves every twenty answers");
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn an_observer_does_not_elect_a_leader() {
         writers.progress(100);
         let voter = (ensemble.leader() + usize::from(!leads)) % 3;
         (1..3).for_each(|other| ensemble[(voter + other) % 3].kill());
-        writers.wait_for_the_end();
+        writers.wait_until_disconnected();
         for at in [voter, OBSERVER] {
             ensemble[at].wait_until_without_leader();
         }

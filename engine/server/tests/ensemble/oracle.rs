@@ -1,4 +1,4 @@
-//! Two servers, and a file for each that permits it to go on without the other.
+//! Two servers, and a file for each that permits it to continue without the other.
 
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
@@ -40,7 +40,7 @@ fn one_of_two_servers_goes_on_when_its_file_says_so() {
     }
 }
 
-/// The survivor has acknowledged writes and dies. The other server was down meanwhile: real ZooKeeper would go on without them.
+/// The survivor has acknowledged writes and dies. The other server was down meanwhile: real ZooKeeper would continue without them.
 #[test]
 fn a_server_that_was_down_waits_for_the_other_one() {
     let (mut ensemble, files) = pair();

@@ -4,7 +4,7 @@
 use crate::support::client::{Client, Reconfig};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::kerberos::{REALM, Realm};
-use crate::support::pki::{Identity, Material};
+use crate::support::pki::{Identity, TlsFiles};
 use crate::support::server::{SUPER, Server, Settings};
 use crate::support::wait_until;
 use std::fs;
@@ -37,8 +37,8 @@ fn start(settings: Settings<'_>, realm: Option<&Realm>) -> Ensemble {
     ensemble
 }
 
-fn start_with_tls(material: &Material, settings: Settings<'_>) -> Ensemble {
-    let (key, trust) = (material.path("server.pem"), material.path("ca.pem"));
+fn start_with_tls(tls_files: &TlsFiles, settings: Settings<'_>) -> Ensemble {
+    let (key, trust) = (tls_files.path("server.pem"), tls_files.path("ca.pem"));
     let tls = [("sslQuorum", "true"), (KEY_STORE, &key), ("ssl.quorum.trustStore.location", &trust)];
     start(&[&tls, settings].concat(), None)
 }
@@ -58,9 +58,9 @@ fn joins(server: &mut Server, settings: Settings<'_>) -> bool {
     server.mode().is_some()
 }
 
-fn joins_with(server: &mut Server, material: &Material, identity: &Identity) -> bool {
-    material.write("other.pem", &identity.pem);
-    joins(server, &[(KEY_STORE, &material.path("other.pem"))])
+fn joins_with(server: &mut Server, tls_files: &TlsFiles, identity: &Identity) -> bool {
+    tls_files.write("other.pem", &identity.pem);
+    joins(server, &[(KEY_STORE, &tls_files.path("other.pem"))])
 }
 
 fn set_pattern(ensemble: &mut Ensemble, pattern: &str) {
@@ -84,18 +84,18 @@ fn add(ensemble: &Ensemble, line: &str) {
 
 #[test]
 fn an_unlisted_server_needs_a_server_certificate_for_its_address() {
-    let material = Material::new();
-    let (ca, mut ensemble) = (&material.authority, start_with_tls(&material, &[]));
+    let tls_files = TlsFiles::new();
+    let (ca, mut ensemble) = (&tls_files.ca, start_with_tls(&tls_files, &[]));
     for (what, identity) in [
         ("no serverAuth", ca.issue_client_only("app", &["localhost", "127.0.0.1"])),
         ("no host", ca.issue_for("an application", &[])),
         ("another address", ca.issue_for("app", &["127.0.0.2"])),
         ("a wildcard that covers no member", ca.issue_for("app", &["*.apps.test"])),
     ] {
-        assert!(!joins_with(&mut ensemble[UNLISTED], &material, &identity), "{what}");
+        assert!(!joins_with(&mut ensemble[UNLISTED], &tls_files, &identity), "{what}");
     }
     for host in ["localhost", "127.0.0.1"] {
-        assert!(joins_with(&mut ensemble[UNLISTED], &material, &ca.issue_for("zk4", &[host])), "{host}");
+        assert!(joins_with(&mut ensemble[UNLISTED], &tls_files, &ca.issue_for("zk4", &[host])), "{host}");
     }
     let leader = &ensemble[ensemble.leader()];
     leader.assert_logged(&["WARN", "a server that is not a member has connected", "CN=zk4"]);
@@ -103,37 +103,37 @@ fn an_unlisted_server_needs_a_server_certificate_for_its_address() {
 
 #[test]
 fn without_host_name_verification_a_client_certificate_is_still_no_server() {
-    let material = Material::new();
-    let mut ensemble = start_with_tls(&material, &[("ssl.quorum.hostnameVerification", "false")]);
+    let tls_files = TlsFiles::new();
+    let mut ensemble = start_with_tls(&tls_files, &[("ssl.quorum.hostnameVerification", "false")]);
     for at in [UNLISTED, 2] {
-        let ca = &material.authority;
-        assert!(!joins_with(&mut ensemble[at], &material, &ca.issue_client_only("an application", &[])), "{at}");
-        assert!(joins_with(&mut ensemble[at], &material, &ca.issue_for("a server", &[])), "{at}");
+        let ca = &tls_files.ca;
+        assert!(!joins_with(&mut ensemble[at], &tls_files, &ca.issue_client_only("an application", &[])), "{at}");
+        assert!(joins_with(&mut ensemble[at], &tls_files, &ca.issue_for("a server", &[])), "{at}");
     }
 }
 
 #[test]
 fn the_pattern_decides_for_members_and_unlisted_servers() {
-    let material = Material::new();
-    material.write("server.pem", &material.authority.issue_for("zk", &["127.0.0.1", "zk1.test"]).pem);
-    let (ca, mut ensemble) = (&material.authority, start_with_tls(&material, &[]));
+    let tls_files = TlsFiles::new();
+    tls_files.write("server.pem", &tls_files.ca.issue_for("zk", &["127.0.0.1", "zk1.test"]).pem);
+    let (ca, mut ensemble) = (&tls_files.ca, start_with_tls(&tls_files, &[]));
     let client_only = ca.issue_client_only("zk3", &["127.0.0.1", "zk3.test"]);
-    assert!(joins_with(&mut ensemble[2], &material, &client_only), "a member that earlier releases admit");
+    assert!(joins_with(&mut ensemble[2], &tls_files, &client_only), "a member that earlier releases admit");
     ensemble[0].wait_for("lacks the extended key usage serverAuth: replace it");
 
     set_pattern(&mut ensemble, r"zk[0-9][.]test");
-    assert!(!joins_with(&mut ensemble[2], &material, &client_only));
+    assert!(!joins_with(&mut ensemble[2], &tls_files, &client_only));
     for at in [2, UNLISTED] {
         let application = ca.issue_for("zk3.test", &["127.0.0.1", "zk3.test.apps.test"]);
-        assert!(!joins_with(&mut ensemble[at], &material, &application), "{at}");
+        assert!(!joins_with(&mut ensemble[at], &tls_files, &application), "{at}");
     }
-    assert!(joins_with(&mut ensemble[UNLISTED], &material, &ca.issue_for("zk4", &["ZK4.test"])), "any address");
+    assert!(joins_with(&mut ensemble[UNLISTED], &tls_files, &ca.issue_for("zk4", &["ZK4.test"])), "any address");
 }
 
 #[test]
 fn a_link_ends_when_its_id_is_given_to_another_host() {
-    let material = Material::new();
-    let mut ensemble = start_with_tls(&material, &[]);
+    let tls_files = TlsFiles::new();
+    let mut ensemble = start_with_tls(&tls_files, &[]);
     assert!(joins(&mut ensemble[UNLISTED], &[]));
     add(&ensemble, &ensemble.line(UNLISTED).replace("127.0.0.1", "127.0.0.2"));
     ensemble[UNLISTED].wait_until_without_leader();
@@ -142,8 +142,8 @@ fn a_link_ends_when_its_id_is_given_to_another_host() {
 
 #[test]
 fn only_members_may_use_plaintext_during_a_migration() {
-    let material = Material::new();
-    let mut ensemble = start_with_tls(&material, &[("portUnification", "true")]);
+    let tls_files = TlsFiles::new();
+    let mut ensemble = start_with_tls(&tls_files, &[("portUnification", "true")]);
     assert!(!joins(&mut ensemble[UNLISTED], &[("sslQuorum", "false")]));
     assert!(joins(&mut ensemble[2], &[("sslQuorum", "false")]));
 }

@@ -41,7 +41,7 @@ fn an_ensemble_goes_over_to_logins_while_it_is_written_to() {
         }
     }
 
-    // A new password, without a restart: first it is taken beside the old one, then it is used, then it is the only one.
+    // A new password, without a restart: first it is taken in addition to the old one, then it is used, then it is the only one.
     for (own, others) in [
         ("zk:first", &[("zk", "first"), ("zk2", "second")][..]),
         ("zk2:second", &[("zk", "first"), ("zk2", "second")]),

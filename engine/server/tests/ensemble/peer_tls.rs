@@ -2,13 +2,13 @@
 
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::load::{Load, check};
-use crate::support::pki::{Authority, Material};
+use crate::support::pki::{CertificateAuthority, TlsFiles};
 use crate::support::wait_until;
 
 #[test]
 fn an_ensemble_goes_over_to_tls_while_it_is_written_to() {
-    let material = Material::new();
-    let (key, trust) = (material.path("server.pem"), material.path("ca.pem"));
+    let tls_files = TlsFiles::new();
+    let (key, trust) = (tls_files.path("server.pem"), tls_files.path("ca.pem"));
     let mut ensemble = Ensemble::start();
     let settled = Load::moving(&ensemble.addrs(), 3, "", 0);
     let files = [("ssl.quorum.keyStore.location", &*key), ("ssl.quorum.trustStore.location", &*trust)];
@@ -33,13 +33,13 @@ fn an_ensemble_goes_over_to_tls_while_it_is_written_to() {
     }
 }
 
-/// Restarts server `odd` with these settings. It must log `it_says`, and server `other` must log `says`.
-fn is_turned_away(
+/// Restarts server `odd` with these settings. It must log `own_message`, and server `other` must log `message`.
+fn assert_rejected(
     ensemble: &mut Ensemble,
     odd: usize,
     settings: &[(&str, &str)],
-    it_says: &str,
-    (other, says): (usize, &str),
+    own_message: &str,
+    (other, message): (usize, &str),
 ) {
     ensemble[odd].stop();
     ensemble[odd].configure(settings);
@@ -48,7 +48,7 @@ fn is_turned_away(
     ensemble[other].restart();
     let before = [odd, other].map(|at| ensemble[at].output().len());
     ensemble[odd].launch();
-    for (at, what, before) in [(odd, it_says, before[0]), (other, says, before[1])] {
+    for (at, what, before) in [(odd, own_message, before[0]), (other, message, before[1])] {
         wait_until(what, || ensemble[at].output()[before..].contains(what));
     }
     assert_eq!(ensemble[odd].mode(), None, "it has no leader");
@@ -56,9 +56,9 @@ fn is_turned_away(
 
 #[test]
 fn servers_that_are_not_taken_are_told_of_by_both_sides_until_they_have_what_they_need() {
-    let material = Material::new();
+    let tls_files = TlsFiles::new();
     let [good, trust, foreign, elsewhere] =
-        ["server.pem", "ca.pem", "foreign.pem", "elsewhere.pem"].map(|name| material.path(name));
+        ["server.pem", "ca.pem", "foreign.pem", "elsewhere.pem"].map(|name| tls_files.path(name));
     let settings = [
         ("sslQuorum", "true"),
         ("ssl.quorum.keyStore.location", &*good),
@@ -67,42 +67,42 @@ fn servers_that_are_not_taken_are_told_of_by_both_sides_until_they_have_what_the
     ];
     let mut ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
 
-    material.write("foreign.pem", &Authority::new("foreign").issue("server").pem);
-    let it_says = "rejected this server's certificate";
-    let says = (0, "UnknownIssuer: the peer's certificate was issued by an untrusted CA");
-    is_turned_away(&mut ensemble, 2, &[("ssl.quorum.keyStore.location", &foreign)], it_says, says);
+    tls_files.write("foreign.pem", &CertificateAuthority::new("foreign").issue("server").pem);
+    let own_message = "rejected this server's certificate";
+    let message = (0, "UnknownIssuer: the peer's certificate was issued by an untrusted CA");
+    assert_rejected(&mut ensemble, 2, &[("ssl.quorum.keyStore.location", &foreign)], own_message, message);
     // Another file, by SIGHUP.
     ensemble[2].reconfigure(&[("ssl.quorum.keyStore.location", &good)]);
     ensemble[2].wait_until_serving();
 
-    material.write("elsewhere.pem", &material.authority.issue_for("server", &["zk9.example.com"]).pem);
-    let it_says = "does not match the host";
-    let says = (0, "for DnsName(\"zk9.example.com\"), but server 3 is at 127.0.0.1:");
-    is_turned_away(&mut ensemble, 2, &[("ssl.quorum.keyStore.location", &elsewhere)], it_says, says);
+    tls_files.write("elsewhere.pem", &tls_files.ca.issue_for("server", &["zk9.example.com"]).pem);
+    let own_message = "does not match the host";
+    let message = (0, "for DnsName(\"zk9.example.com\"), but server 3 is at 127.0.0.1:");
+    assert_rejected(&mut ensemble, 2, &[("ssl.quorum.keyStore.location", &elsewhere)], own_message, message);
     // The same file with new contents: the server notices the change.
-    material.write("elsewhere.pem", &material.authority.issue("server").pem);
+    tls_files.write("elsewhere.pem", &tls_files.ca.issue("server").pem);
     ensemble[2].wait_until_serving();
 
     let both = [("sslQuorum", "false"), ("portUnification", "true")];
-    let says = (0, "the peer does not use TLS, which this server requires");
-    is_turned_away(&mut ensemble, 2, &both, "it requires TLS", says);
+    let message = (0, "the peer does not use TLS, which this server requires");
+    assert_rejected(&mut ensemble, 2, &both, "it requires TLS", message);
     ensemble[2].stop();
     ensemble[2].configure(&[("sslQuorum", "true"), ("portUnification", "false")]);
     ensemble[2].restart();
 
-    let says = (1, "closed the connection during the TLS handshake");
-    let it_says = "the peer uses TLS, but this server does not";
-    is_turned_away(&mut ensemble, 0, &[("sslQuorum", "false")], it_says, says);
+    let message = (1, "closed the connection during the TLS handshake");
+    let own_message = "the peer uses TLS, but this server does not";
+    assert_rejected(&mut ensemble, 0, &[("sslQuorum", "false")], own_message, message);
     ensemble[0].stop();
     ensemble[0].configure(&[("sslQuorum", "true")]);
     ensemble[0].restart();
     ensemble.wait_until_equal();
 
     ensemble[1].reconfigure(&[("sslQuorum", "false"), ("ssl.quorum.keyStore.location", "/nowhere")]);
-    for said in [
+    for output in [
         "TLS between servers cannot be enabled or disabled without a restart",
         "ssl.quorum.keyStore.location=/nowhere needs a restart",
     ] {
-        wait_until(said, || ensemble[1].has_logged(&[said]));
+        wait_until(output, || ensemble[1].has_logged(&[output]));
     }
 }

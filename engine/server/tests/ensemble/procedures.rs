@@ -7,7 +7,7 @@ use super::reconfig::operator;
 use crate::support::client::{Client, Reconfig};
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::ledger::Ledger;
-use crate::support::program::{command, fact, printed, run};
+use crate::support::program::{command, json_object, run, stdout_of};
 use crate::support::server::{SUPER, Server, scratch};
 use crate::support::{Rng, env_number, seed, wait_for, wait_until};
 use std::mem::swap;
@@ -105,7 +105,7 @@ fn machines(reconfig: bool) -> Ensemble {
 }
 
 fn copy_data(from: &Server, to: &Server) {
-    printed(Command::new("cp").arg("-a").arg(from.data_dir().join(".")).arg(to.data_dir()));
+    stdout_of(Command::new("cp").arg("-a").arg(from.data_dir().join(".")).arg(to.data_dir()));
 }
 
 /// Gives every server the entries of all.
@@ -121,11 +121,11 @@ fn word_after(message: &str, before: &str) -> Option<String> {
 
 /// Waits until the servers are serving. If they name a command instead, runs it as they say.
 fn follow_advice(servers: &mut Ensemble) {
-    let names_command = |said: &String| said.contains("--leave ") || said.contains("--bootstrap true");
+    let names_command = |output: &String| output.contains("--leave ") || output.contains("--bootstrap true");
     let advice: Vec<String> = wait_for("a leader, or a command", || {
-        let said: Vec<String> = servers.iter().map(|server| server.try_query("srvr")).collect();
-        let is_decided = said.iter().all(|said| said.contains("Mode: ")) || said.iter().any(names_command);
-        (is_decided && said.iter().all(|said| !said.is_empty())).then_some(said)
+        let output: Vec<String> = servers.iter().map(|server| server.try_query("srvr")).collect();
+        let is_decided = output.iter().all(|output| output.contains("Mode: ")) || output.iter().any(names_command);
+        (is_decided && output.iter().all(|output| !output.is_empty())).then_some(output)
     });
     let zxid = |at: &usize| u64::from_str_radix(&word_after(&advice[*at], "this one has 0x")?, 16).ok();
     let Some(seed) = (0..servers.len()).filter(|at| names_command(&advice[*at])).max_by_key(zxid) else { return };
@@ -180,8 +180,8 @@ impl Production {
         self.rng.below(3) as usize
     }
 
-    /// Runs another ensemble beside this one, which must keep all its links and get none of the other's writes.
-    fn notices_nothing(&self, other: impl FnOnce() -> Ensemble) {
+    /// Runs another ensemble alongside this one, which must keep all its links and get none of the other's writes.
+    fn assert_unaffected(&self, other: impl FnOnce() -> Ensemble) {
         let links = || self.servers.iter().map(|server| server.output().matches("link is up").count()).sum::<usize>();
         let before = links();
         let other = other();
@@ -200,7 +200,7 @@ impl Production {
         self.servers.iter().for_each(Server::pause);
         self.servers.iter().zip(copies.iter()).for_each(|(from, to)| copy_data(from, to));
         self.servers.iter().for_each(Server::resume);
-        self.notices_nothing(|| {
+        self.assert_unaffected(|| {
             copies.iter_mut().for_each(Server::launch);
             follow_advice(&mut copies);
             copies
@@ -210,9 +210,9 @@ impl Production {
     fn restore_drill(&mut self) {
         let (dir, mut spares, at) = (scratch(), machines(self.reconfig), self.any());
         let backup = dir.path().join("backup");
-        fact(&[&"backup", &self.servers[at].data_dir(), &backup]);
-        fact(&[&"restore", &backup, &spares[at].data_dir()]);
-        self.notices_nothing(|| {
+        json_object(&[&"backup", &self.servers[at].data_dir(), &backup]);
+        json_object(&[&"restore", &backup, &spares[at].data_dir()]);
+        self.assert_unaffected(|| {
             spares.iter_mut().for_each(Server::launch);
             follow_advice(&mut spares);
             spares

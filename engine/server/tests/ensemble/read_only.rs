@@ -9,7 +9,7 @@ use crate::support::wait_until;
 use crate::support::wire::{self, ConnectRequest, ConnectResponse, Enc, op, open_acl};
 
 /// Expected outcomes on either kind of server.
-const STORY: &[&str] = &[
+const EXPECTED: &[&str] = &[
     "srvr: READ-ONLY mode; serving only read-only clients",
     "isro: ro",
     "new without the flag: closed",
@@ -53,12 +53,12 @@ fn settings(target: Target) -> Settings<'static> {
     }
 }
 
-fn asks(read_only: Option<bool>) -> ConnectRequest {
+fn new_session(read_only: Option<bool>) -> ConnectRequest {
     ConnectRequest { read_only, ..ConnectRequest::default() }
 }
 
-fn asks_for(client: &Client) -> ConnectRequest {
-    ConnectRequest { read_only: Some(true), ..client.again() }
+fn resume_session(client: &Client) -> ConnectRequest {
+    ConnectRequest { read_only: Some(true), ..client.reattach_request() }
 }
 
 fn outcome<T>(result: Result<T, Fault>) -> String {
@@ -81,38 +81,38 @@ fn apply(server: &Server, request: &ConnectRequest) -> String {
 }
 
 /// Tries reads and writes in a read-only session, and notes the outcomes.
-fn read_and_write(reader: &mut Client, told: &mut Vec<String>) {
-    let mut tell = |what: &str, outcome: String| told.push(format!("{what}: {outcome}"));
+fn read_and_write(reader: &mut Client, recorded: &mut Vec<String>) {
+    let mut record = |what: &str, outcome: String| recorded.push(format!("{what}: {outcome}"));
     assert_eq!(reader.get("/a", false).unwrap().0.as_deref(), Some(&b"1"[..]));
-    tell("get", outcome(reader.get("/a", true)));
-    tell("get of nothing", outcome(reader.get("/nothing", false)));
-    tell("exists with a watch", outcome(reader.exists("/nothing", true)));
-    tell("children", outcome(reader.children("/", true)));
-    tell("create", outcome(reader.create("/b", b"", 0)));
-    tell("create of an ephemeral", outcome(reader.create("/b", b"", 1)));
-    tell("set", outcome(reader.set("/a", b"2", -1)));
-    tell("delete", outcome(reader.delete("/a", -1)));
-    tell("setACL", outcome(reader.set_acl("/a", &open_acl(), -1)));
+    record("get", outcome(reader.get("/a", true)));
+    record("get of nothing", outcome(reader.get("/nothing", false)));
+    record("exists with a watch", outcome(reader.exists("/nothing", true)));
+    record("children", outcome(reader.children("/", true)));
+    record("create", outcome(reader.create("/b", b"", 0)));
+    record("create of an ephemeral", outcome(reader.create("/b", b"", 1)));
+    record("set", outcome(reader.set("/a", b"2", -1)));
+    record("delete", outcome(reader.delete("/a", -1)));
+    record("setACL", outcome(reader.set_acl("/a", &open_acl(), -1)));
     let create = wire::multi(&[(op::CREATE, create_body("/m", b"", &open_acl(), 0))]);
-    tell("multi", outcome(reader.call(op::MULTI, create)));
-    tell("sync", outcome(reader.sync("/")));
-    tell("reconfig", outcome(reader.call(op::RECONFIG, Enc::new().i32(-1).i32(-1).i32(-1).i64(-1))));
-    tell("ping", outcome(reader.ping()));
+    record("multi", outcome(reader.call(op::MULTI, create)));
+    record("sync", outcome(reader.sync("/")));
+    record("reconfig", outcome(reader.call(op::RECONFIG, Enc::new().i32(-1).i32(-1).i32(-1).i64(-1))));
+    record("ping", outcome(reader.ping()));
 }
 
 /// Checks that the admin server and the shell report the read-only mode, and that a read-only server is not ready.
 fn check_admin(server: &Server, read_only: bool) {
-    let told = |command: &str| get(server.admin(), &format!("/commands/{command}")).json();
-    assert_eq!([&told("is_read_only")["read_only"], &told("stats")["read_only"]], [read_only, read_only]);
-    assert_eq!(told("server_stats")["server_stats"]["server_state"] == "read-only", read_only);
+    let recorded = |command: &str| get(server.admin(), &format!("/commands/{command}")).json();
+    assert_eq!([&recorded("is_read_only")["read_only"], &recorded("stats")["read_only"]], [read_only, read_only]);
+    assert_eq!(recorded("server_stats")["server_stats"]["server_state"] == "read-only", read_only);
     assert_eq!(get(server.admin(), "/health/ready").status, if read_only { 503 } else { 200 });
     if read_only {
-        let said = ringkeeper(&[&"cli", &"--server", &server.addr().to_string(), &"ls", &"/"]);
-        assert!(said.err.contains("only read-only clients (-r)"), "{said:?}");
+        let output = ringkeeper(&[&"cli", &"--server", &server.addr().to_string(), &"ls", &"/"]);
+        assert!(output.err.contains("only read-only clients (-r)"), "{output:?}");
     }
 }
 
-fn tell(target: Target) -> Vec<String> {
+fn run_scenario(target: Target) -> Vec<String> {
     let mut ensemble = Ensemble::of(&Plan { target, settings: settings(target), ..Plan::default() });
     let _commits = commit_periodically(&ensemble);
     let (server, others) = ensemble.split_first_mut().unwrap();
@@ -129,45 +129,45 @@ fn tell(target: Target) -> Vec<String> {
     others.iter_mut().for_each(Server::kill);
     wait_until("a read-only server", || server.mode().as_deref() == Some("read-only"));
     check_admin(true);
-    let mut told = vec![
+    let mut recorded = vec![
         format!("srvr: {}", server.query("srvr").lines().nth(1).unwrap_or_default()),
         format!("isro: {}", server.query("isro")),
     ];
-    let mut new = |who: &str, request: &ConnectRequest| told.push(format!("{who}: {}", apply(server, request)));
-    new("new without the flag", &asks(Some(false)));
-    new("new of an old client", &asks(None));
-    new("new that has seen more", &ConnectRequest { last_zxid_seen: i64::MAX, ..asks(Some(true)) });
-    new("session of the ensemble", &asks_for(&owner));
-    new("session that nobody knows", &ConnectRequest { session: 0x155, ..asks(Some(true)) });
-    new("new", &asks(Some(true)));
-    let mut reader = Client::connect_with(server.addr(), &asks(Some(true))).unwrap();
-    read_and_write(&mut reader, &mut told);
-    told.push(format!("again: {}", apply(server, &asks_for(&reader))));
-    told.push(format!("the former connection: {}", outcome(reader.get("/a", false))));
-    let mut again = Client::connect_with(server.addr(), &asks_for(&reader)).unwrap();
-    told.push(format!("close: {}", outcome(again.call(op::CLOSE_SESSION, Enc::new()))));
+    let mut new = |who: &str, request: &ConnectRequest| recorded.push(format!("{who}: {}", apply(server, request)));
+    new("new without the flag", &new_session(Some(false)));
+    new("new of an old client", &new_session(None));
+    new("new that has seen more", &ConnectRequest { last_zxid_seen: i64::MAX, ..new_session(Some(true)) });
+    new("session of the ensemble", &resume_session(&owner));
+    new("session that nobody knows", &ConnectRequest { session: 0x155, ..new_session(Some(true)) });
+    new("new", &new_session(Some(true)));
+    let mut reader = Client::connect_with(server.addr(), &new_session(Some(true))).unwrap();
+    read_and_write(&mut reader, &mut recorded);
+    recorded.push(format!("again: {}", apply(server, &resume_session(&reader))));
+    recorded.push(format!("the former connection: {}", outcome(reader.get("/a", false))));
+    let mut again = Client::connect_with(server.addr(), &resume_session(&reader)).unwrap();
+    recorded.push(format!("close: {}", outcome(again.call(op::CLOSE_SESSION, Enc::new()))));
     assert!(again.conn.drain().is_empty());
-    told.push(format!("after the end: {}", apply(server, &asks_for(&reader))));
-    let mut last = Client::connect_with(server.addr(), &asks(Some(true))).unwrap();
+    recorded.push(format!("after the end: {}", apply(server, &resume_session(&reader))));
+    let mut last = Client::connect_with(server.addr(), &new_session(Some(true))).unwrap();
     others[0].launch();
-    told.push(format!("a quorum again: {}", outcome(last.reply())));
+    recorded.push(format!("a quorum again: {}", outcome(last.reply())));
     wait_until("a leader", || server.mode().is_some_and(|mode| mode == "leader" || mode == "follower"));
-    told.push(format!("isro: {}", server.query("isro")));
-    told.push(format!("read-only session: {}", apply(server, &asks_for(&last))));
-    told.push(format!("session of the ensemble: {}", apply(server, &asks_for(&owner))));
-    let mut owner = Client::connect_with(server.addr(), &asks_for(&owner)).unwrap();
-    told.push(format!("set: {}", outcome(owner.set("/a", b"2", -1))));
-    told
+    recorded.push(format!("isro: {}", server.query("isro")));
+    recorded.push(format!("read-only session: {}", apply(server, &resume_session(&last))));
+    recorded.push(format!("session of the ensemble: {}", apply(server, &resume_session(&owner))));
+    let mut owner = Client::connect_with(server.addr(), &resume_session(&owner)).unwrap();
+    recorded.push(format!("set: {}", outcome(owner.set("/a", b"2", -1))));
+    recorded
 }
 
 #[test]
 fn the_last_server_is_read_only_until_there_is_a_quorum_again() {
-    assert_eq!(tell(Target::Ringkeeper), STORY);
+    assert_eq!(run_scenario(Target::Ringkeeper), EXPECTED);
 }
 
 #[test]
 fn zookeepers_last_server_is_read_only_in_the_same_way() {
     if Target::ZooKeeper.is_available("zookeepers_last_server_is_read_only_in_the_same_way") {
-        assert_eq!(tell(Target::ZooKeeper), STORY);
+        assert_eq!(run_scenario(Target::ZooKeeper), EXPECTED);
     }
 }

@@ -1,4 +1,4 @@
-//! Answers to `reconfig` requests, and what clients see of a change: as recorded from ZooKeeper 3.9.3.
+//! Responses to `reconfig` requests, and what clients see of a change: as recorded from ZooKeeper 3.9.3.
 
 use crate::support::client::{Client, Fault, Item, Reconfig};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
@@ -35,9 +35,9 @@ pub(super) fn operator(server: &Server) -> Client {
     client
 }
 
-/// Returns the error code of an answer; 0 for success.
-fn code<T>(answer: Result<T, Fault>) -> i32 {
-    match answer {
+/// Returns the error code of a response; 0 for success.
+fn code<T>(response: Result<T, Fault>) -> i32 {
+    match response {
         Ok(_) => 0,
         Err(Fault::Code(code)) => code,
         Err(Fault::Closed) => panic!("the connection is gone"),
@@ -136,8 +136,8 @@ fn every_server_shows_a_change_before_it_is_answered() {
         let Item::Event(event) = operator.item() else { panic!("the event comes first") };
         let Item::Reply(header, body) = operator.item() else { panic!("one event") };
         assert_eq!(header.err, 0, "{change:?}");
-        let mut answer = Dec(&body);
-        let (text, stat) = (answer.str().unwrap(), answer.stat().unwrap());
+        let mut response = Dec(&body);
+        let (text, stat) = (response.str().unwrap(), response.stat().unwrap());
         assert_eq!(text, format!("{lines}version={:x}", header.zxid), "{change:?}");
         assert!(stat.mzxid > before.mzxid);
         assert_eq!((stat.mzxid, stat.czxid, stat.pzxid, stat.ctime), (header.zxid, 0, 0, 0));
@@ -160,9 +160,9 @@ fn two_changes_at_once_are_made_one_after_the_other() {
     let ensemble = ensemble(3, &[]);
     let mut operator = operator(&ensemble[0]);
     let [first, second] = [(); 2].map(|()| operator.send(op::RECONFIG, &Reconfig::default().body().0));
-    let answers = [(); 2].map(|()| operator.reply().unwrap().0);
-    assert_eq!(answers.map(|header| (header.xid, header.err)), [(first, 0), (second, 0)]);
-    assert!(answers[0].zxid < answers[1].zxid);
+    let responses = [(); 2].map(|()| operator.reply().unwrap().0);
+    assert_eq!(responses.map(|header| (header.xid, header.err)), [(first, 0), (second, 0)]);
+    assert!(responses[0].zxid < responses[1].zxid);
 }
 
 #[test]

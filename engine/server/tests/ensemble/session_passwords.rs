@@ -3,7 +3,7 @@
 use super::upgrade::old_program;
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
-use crate::support::http::ask;
+use crate::support::http::send_request;
 use crate::support::program::ringkeeper;
 use crate::support::server::{ADMIN, SUPER, Server, Target, ringkeeper_binary};
 use crate::support::wire::ConnectRequest;
@@ -33,7 +33,7 @@ fn the_id_resumes_no_session_at_any_server_and_the_password_survives_a_restart()
         let mut owners: Vec<Client> = ensemble.iter().map(owner).collect();
         for owner in &mut owners {
             let passwd = Some(password(SessionId(owner.session)).to_vec());
-            let guess = ConnectRequest { passwd, ..owner.again() };
+            let guess = ConnectRequest { passwd, ..owner.reattach_request() };
             assert!(ensemble.iter().all(|server| Client::connect_with(server.addr(), &guess).is_none()), "{local}");
             owner.create("/still-", b"", SEQUENTIAL).unwrap();
         }
@@ -104,15 +104,15 @@ fn the_console_closes_local_and_global_sessions_without_showing_their_passwords(
         let body = body.to_string();
         let head =
             format!("Host: {admin}\r\nCookie: {cookie}\r\nX-Console-Token: {token}\r\nContent-Type: application/json");
-        let answer = ask(
+        let response = send_request(
             admin,
             format!("POST /console/api/{route} HTTP/1.0\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
         );
-        if let Some(new) = answer.header("Set-Cookie") {
+        if let Some(new) = response.header("Set-Cookie") {
             cookie = new.split(';').next().unwrap().to_owned();
-            token = answer.json()["token"].as_str().unwrap().to_owned();
+            token = response.json()["token"].as_str().unwrap().to_owned();
         }
-        answer.json()
+        response.json()
     };
     post("visit", json!({}));
     post("login", json!({"scheme": "digest", "user": "super", "password": "admin"}));
@@ -126,8 +126,8 @@ fn the_console_closes_local_and_global_sessions_without_showing_their_passwords(
 #[test]
 fn finalize_succeeds_on_a_standalone_server_with_nothing_to_finalize() {
     let server = Server::start(Target::Ringkeeper, &[]);
-    let said = ringkeeper(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
-    assert!(said.status == Some(0) && said.out.contains("standalone server"), "{said:?}");
+    let output = ringkeeper(&[&"members", &"-s", &server.addr().to_string(), &"finalize"]);
+    assert!(output.status == Some(0) && output.out.contains("standalone server"), "{output:?}");
 }
 
 #[test]

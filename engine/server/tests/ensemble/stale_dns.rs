@@ -4,7 +4,7 @@
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::network::Network;
-use crate::support::pki::Material;
+use crate::support::pki::TlsFiles;
 use crate::support::server::{Settings, checked};
 use crate::support::{skipped, wait_until};
 use std::ffi::CString;
@@ -74,10 +74,10 @@ fn restarted_servers_find_each_other_before_dns_does() {
 
 #[test]
 fn a_wildcard_certificate_and_sasl_need_no_current_dns() {
-    let material = Material::new();
-    material.write("server.pem", &material.authority.issue_for("zk", &["*.zk.test"]).pem);
-    material.write("jaas.conf", JAAS);
-    let [key, trust, jaas] = ["server.pem", "ca.pem", "jaas.conf"].map(|name| material.path(name));
+    let tls_files = TlsFiles::new();
+    tls_files.write("server.pem", &tls_files.ca.issue_for("zk", &["*.zk.test"]).pem);
+    tls_files.write("jaas.conf", JAAS);
+    let [key, trust, jaas] = ["server.pem", "ca.pem", "jaas.conf"].map(|name| tls_files.path(name));
     let settings = [
         ("reconfigEnabled", "true"),
         ("quorumListenOnAllIPs", "true"),

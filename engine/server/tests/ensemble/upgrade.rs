@@ -7,10 +7,10 @@ use crate::support::client::{Client, Fault, Reconfig};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check};
 use crate::support::network::Network;
-use crate::support::program::{fact, printed, refused};
+use crate::support::program::{assert_fails, json_object, stdout_of};
 use crate::support::server::{SUPER, Server, Settings, Target, ringkeeper_binary};
 use crate::support::wire::ConnectRequest;
-use crate::support::workload::{self, Seen, contents};
+use crate::support::workload::{self, NodeView, contents};
 use crate::support::{TIMEOUT, skipped, wait_until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -48,7 +48,7 @@ impl Fleet {
         fleet
     }
 
-    /// Waits for answers from the servers in their present state.
+    /// Waits for responses from the servers in their present state.
     fn works(&self) {
         self.clients.progress(300);
     }
@@ -71,7 +71,7 @@ impl Fleet {
 
     /// Switches one server after the other to the program `to`. While both programs run, a server of each leads, and
     /// brings a server of the other one up to date, once after a restart and once from an empty disk.
-    fn change_over(&mut self, to: &Path) {
+    fn switch_binaries(&mut self, to: &Path) {
         for at in 0..3 {
             self.ensemble[at].stop();
             self.works();
@@ -95,8 +95,8 @@ impl Fleet {
 fn servers_are_upgraded_and_downgraded_one_after_the_other_under_load() {
     let Some(old) = old_program() else { return };
     let mut fleet = Fleet::start(&old, &[]);
-    fleet.change_over(&ringkeeper_binary());
-    fleet.change_over(&old);
+    fleet.switch_binaries(&ringkeeper_binary());
+    fleet.switch_binaries(&old);
     assert!(check(&fleet.ensemble, [fleet.clients]) > 0);
 }
 
@@ -105,20 +105,20 @@ fn an_upgrade_with_replicated_members_is_rolled_back_until_it_is_finalized() {
     let Some(old) = old_program().filter(|old| changes_members(old)) else { return };
     let mut fleet = Fleet::start(&old, &[("reconfigEnabled", "true"), ("snapCount", "200")]);
     let (hosts, new) = (fleet.ensemble.hosts(), ringkeeper_binary());
-    let is_pending = || fact(&[&"status", &hosts])["upgradePending"] == true;
-    fleet.change_over(&new);
+    let is_pending = || json_object(&[&"status", &hosts])["upgradePending"] == true;
+    fleet.switch_binaries(&new);
     assert!(is_pending());
-    fleet.change_over(&old);
+    fleet.switch_binaries(&old);
     for at in 0..3 {
         fleet.ensemble[at].stop();
         fleet.ensemble[at].program.clone_from(&new);
         fleet.ensemble[at].restart();
         if at < 2 {
             fleet.make_lead(0);
-            refused(&[&"members", &"-s", &hosts, &"finalize"], "every member must run this release");
+            assert_fails(&[&"members", &"-s", &hosts, &"finalize"], "every member must run this release");
         }
     }
-    fact(&[&"members", &"-s", &hosts, &"finalize"]);
+    json_object(&[&"members", &"-s", &hosts, &"finalize"]);
     wait_until("all servers know it", || !is_pending());
     assert!(check(&fleet.ensemble, [fleet.clients]) > 0);
 }
@@ -126,7 +126,7 @@ fn an_upgrade_with_replicated_members_is_rolled_back_until_it_is_finalized() {
 #[test]
 fn a_new_ensemble_is_finalized_and_one_with_older_data_only_on_request() {
     let plan = Plan { settings: &[SUPER], client_ports: true, ..Plan::default() };
-    let is_pending = |ensemble: &Ensemble| fact(&[&"status", &ensemble.hosts()])["upgradePending"] == true;
+    let is_pending = |ensemble: &Ensemble| json_object(&[&"status", &ensemble.hosts()])["upgradePending"] == true;
     let new = Ensemble::of(&plan);
     wait_until("a new ensemble is finalized", || !is_pending(&new));
 
@@ -136,9 +136,9 @@ fn a_new_ensemble_is_finalized_and_one_with_older_data_only_on_request() {
     assert!(is_pending(&upgraded));
     let (away, hosts) = ((upgraded.leader() + 1) % 3, upgraded.hosts());
     upgraded[away].stop();
-    refused(&[&"members", &"-s", &hosts, &"finalize"], "every member must run this release");
+    assert_fails(&[&"members", &"-s", &hosts, &"finalize"], "every member must run this release");
     upgraded[away].restart();
-    fact(&[&"members", &"-s", &hosts, &"finalize"]);
+    json_object(&[&"members", &"-s", &hosts, &"finalize"]);
     upgraded.iter_mut().for_each(Server::stop);
     upgraded.launch_all();
     assert!(!is_pending(&upgraded));
@@ -161,8 +161,8 @@ fn members_can_be_changed_as_soon_as_the_last_server_is_upgraded() {
             for (asked, server) in fleet.ensemble.iter().enumerate() {
                 // The old release has no such changes: neither as a leader nor for its clients.
                 let expected = if leader <= at && asked <= at { NO_QUORUM } else { DISABLED };
-                let answer = operator(server).reconfig(&Reconfig::default()).map(drop);
-                assert_eq!(answer, Err(Fault::Code(expected)), "{asked} is asked, {leader} leads, {at} is upgraded");
+                let response = operator(server).reconfig(&Reconfig::default()).map(drop);
+                assert_eq!(response, Err(Fault::Code(expected)), "{asked} is asked, {leader} leads, {at} is upgraded");
             }
             fleet.works();
         }
@@ -190,16 +190,16 @@ fn the_leadership_moves_while_an_ensemble_is_upgraded() {
     let new = 1 - ensemble.leader();
     for (through, to) in [(OLD, new), (new, OLD)] {
         let through = ensemble[through].addr().to_string();
-        fact(&[&"members", &"-s", &through, &"lead", &(to + 1).to_string()]);
+        json_object(&[&"members", &"-s", &through, &"lead", &(to + 1).to_string()]);
         assert_eq!(ensemble.leader(), to);
         clients.progress(300);
     }
     let through = ensemble[new].addr().to_string();
     let back = (new + 1).to_string();
     if knows_how {
-        fact(&[&"members", &"-s", &through, &"lead", &back]);
+        json_object(&[&"members", &"-s", &through, &"lead", &back]);
     } else {
-        refused(&[&"members", &"-s", &through, &"lead", &back], "upgrade it first");
+        assert_fails(&[&"members", &"-s", &through, &"lead", &back], "upgrade it first");
     }
     clients.progress(300);
     check(&ensemble, [clients]);
@@ -218,7 +218,7 @@ const SMALL: Settings<'static> =
 const BLOCKS: usize = 600;
 const DAY_MS: i32 = 86_400_000;
 
-fn place(commit: &str, what: &str) -> PathBuf {
+fn fixture_path(commit: &str, what: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/ensemble/stored/{commit}-{what}"))
 }
 
@@ -226,7 +226,7 @@ fn place(commit: &str, what: &str) -> PathBuf {
 struct Stored {
     session: i64,
     passwd: Vec<u8>,
-    /// The answer to `hash`.
+    /// The response to `hash`.
     hash: String,
     nodes: Vec<String>,
     archive: PathBuf,
@@ -234,7 +234,7 @@ struct Stored {
 
 impl Stored {
     fn of(commit: &str, what: &str) -> Stored {
-        let text = std::fs::read_to_string(place(commit, &format!("{what}.txt"))).unwrap();
+        let text = std::fs::read_to_string(fixture_path(commit, &format!("{what}.txt"))).unwrap();
         let mut lines = text.lines();
         let (session, passwd) = lines.next().unwrap().strip_prefix("session ").unwrap().split_once(' ').unwrap();
         let bytes = (0..passwd.len()).step_by(2).map(|at| u8::from_str_radix(&passwd[at..at + 2], 16).unwrap());
@@ -243,13 +243,15 @@ impl Stored {
             passwd: bytes.collect(),
             hash: lines.next().unwrap().strip_prefix("hash ").unwrap().to_owned(),
             nodes: lines.map(str::to_owned).collect(),
-            archive: place(commit, &format!("{what}.tar.gz")),
+            archive: fixture_path(commit, &format!("{what}.tar.gz")),
         }
     }
 
     /// Unpacks the archive next to this server's data directory, which it replaces.
     fn unpack(&self, server: &Server) {
-        printed(Command::new("tar").arg("-xzf").arg(&self.archive).arg("-C").arg(server.data_dir().parent().unwrap()));
+        stdout_of(
+            Command::new("tar").arg("-xzf").arg(&self.archive).arg("-C").arg(server.data_dir().parent().unwrap()),
+        );
     }
 
     /// Checks that the session is alive, and that all nodes are as listed.
@@ -269,7 +271,7 @@ impl Stored {
 /// Returns a line for each node with all that a client sees of it, ordered by path.
 fn nodes(client: &mut Client) -> Vec<String> {
     // `/zookeeper/config` is left out: it is not stored, but shows the servers' own configuration.
-    let line = |(path, Seen { data, stat, acl }): (String, Seen)| {
+    let line = |(path, NodeView { data, stat, acl }): (String, NodeView)| {
         let data = data.map_or("null".to_owned(), |data| format!("{:?}", String::from_utf8_lossy(&data)));
         let acl = acl.into_iter().map(|one| format!("{}:{}:{};", one.perms, one.scheme.unwrap(), one.id.unwrap()));
         format!(
@@ -378,10 +380,11 @@ fn fill(addr: std::net::SocketAddr, seed: u64, restart: impl FnOnce()) -> Client
     workload::fill(&mut client, 150, seed);
     blocks(&mut client);
     restart();
-    let mut client = Client::connect_with(addr, &ConnectRequest { timeout_ms: DAY_MS, ..client.again() }).unwrap();
+    let mut client =
+        Client::connect_with(addr, &ConnectRequest { timeout_ms: DAY_MS, ..client.reattach_request() }).unwrap();
     client.auth("digest", workload::USER).unwrap();
     blocks(&mut client);
-    workload::session_that_goes(Client::connect(addr), "gone");
+    workload::create_ephemerals_and_close(Client::connect(addr), "gone");
     client.create("/last", b"written", 0).unwrap();
     client
 }
@@ -400,9 +403,9 @@ fn list(client: &mut Client, hash: &str) -> String {
 
 fn pack(what: &str, server: &Server, names: &[&str], list: String) {
     let commit = std::env::var("RINGKEEPER_STORE_AS").expect("the commit of the program that RINGKEEPER_BIN names");
-    let (archive, dir) = (place(&commit, &format!("{what}.tar.gz")), server.data_dir());
-    printed(Command::new("tar").arg("-czf").arg(archive).arg("-C").arg(dir.parent().unwrap()).args(names));
-    std::fs::write(place(&commit, &format!("{what}.txt")), list).unwrap();
+    let (archive, dir) = (fixture_path(&commit, &format!("{what}.tar.gz")), server.data_dir());
+    stdout_of(Command::new("tar").arg("-czf").arg(archive).arg("-C").arg(dir.parent().unwrap()).args(names));
+    std::fs::write(fixture_path(&commit, &format!("{what}.txt")), list).unwrap();
 }
 
 #[test]

@@ -13,7 +13,7 @@ pub fn compile(dir: &Path) -> PathBuf {
     preload::compile("disk_and_clock_faults", dir)
 }
 
-/// Numbers in the file that a server shares with the test, in the order of `struct mishaps`.
+/// Numbers in the file that a server shares with the test, in the order of `struct faults`.
 #[derive(Clone, Copy)]
 enum Field {
     ClockShift,
@@ -23,16 +23,16 @@ enum Field {
 }
 
 /// Delays of one server's disk, and the shift of its clock.
-pub struct Mishaps(File);
+pub struct DiskAndClock(File);
 
-impl Mishaps {
+impl DiskAndClock {
     /// Prepares a server that is not started yet.
-    pub fn prepare(server: &mut Server, library: &Path) -> Mishaps {
-        let path = server.data_dir().with_extension("mishaps");
+    pub fn prepare(server: &mut Server, library: &Path) -> DiskAndClock {
+        let path = server.data_dir().with_extension("faults");
         fs::write(&path, [0; 32]).unwrap();
         let file = File::options().read(true).write(true).open(&path).unwrap();
-        server.environment.extend([("LD_PRELOAD", library.to_owned()), ("MISHAPS", path)]);
-        Mishaps(file)
+        server.environment.extend([("LD_PRELOAD", library.to_owned()), ("FAULTS_FILE", path)]);
+        DiskAndClock(file)
     }
 
     /// Delays each sync by this time from now on.
@@ -46,7 +46,7 @@ impl Mishaps {
     }
 
     /// Returns the number of delayed syncs, and of readings of a shifted clock.
-    pub fn met(&self) -> [i64; 2] {
+    pub fn counts(&self) -> [i64; 2] {
         [Field::DelayedSyncs, Field::ShiftedClocks].map(|field| {
             let mut bytes = [0; 8];
             self.0.read_exact_at(&mut bytes, field as u64 * 8).unwrap();
@@ -65,7 +65,7 @@ fn a_server_waits_for_the_slow_disk_and_believes_the_clock() {
     let (built, mut server) =
         (tempfile::tempdir().unwrap(), Server::prepare(Target::Ringkeeper, &[("log.driver", "thread")]));
     let library = compile(built.path());
-    let mishaps = Mishaps::prepare(&mut server, &library);
+    let devices = DiskAndClock::prepare(&mut server, &library);
     server.restart();
     let mut client = Client::connect(server.addr());
     let mut created = |path: &str| {
@@ -73,10 +73,10 @@ fn a_server_waits_for_the_slow_disk_and_believes_the_clock() {
         client.exists(path, false).unwrap().ctime
     };
     let before = created("/before");
-    assert_eq!(mishaps.met(), [0, 0]);
-    mishaps.delay_syncs(Duration::from_millis(50));
-    mishaps.shift_clock(10 * HOUR);
+    assert_eq!(devices.counts(), [0, 0]);
+    devices.delay_syncs(Duration::from_millis(50));
+    devices.shift_clock(10 * HOUR);
     let after = created("/after");
     assert!(after - before >= 10 * HOUR * 1_000, "{before} {after}");
-    assert!(mishaps.met().iter().all(|count| *count > 0), "{:?}", mishaps.met());
+    assert!(devices.counts().iter().all(|count| *count > 0), "{:?}", devices.counts());
 }

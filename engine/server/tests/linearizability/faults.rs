@@ -1,6 +1,6 @@
 //! Faults of the servers under load, drawn from a seed: several faults may overlap.
 
-use super::disk_and_clock::Mishaps;
+use super::disk_and_clock::DiskAndClock;
 use crate::support::Rng;
 use crate::support::ensemble::Ensemble;
 use crate::support::network::Network;
@@ -19,9 +19,9 @@ pub enum Kind {
     /// SIGSTOP, and SIGCONT later.
     Pause,
     /// Packets from one server to another one are lost; those in the other direction arrive.
-    CutOneWay,
+    OneWayPartition,
     /// One server neither reaches the others nor hears them.
-    CutOff,
+    Isolate,
     /// Each sync of one server takes much longer.
     SlowDisk,
     /// Each sync of all servers but one takes much longer: those are a quorum.
@@ -35,8 +35,8 @@ impl Kind {
         Kind::Kill,
         Kind::KillAll,
         Kind::Pause,
-        Kind::CutOneWay,
-        Kind::CutOff,
+        Kind::OneWayPartition,
+        Kind::Isolate,
         Kind::SlowDisk,
         Kind::SlowDisks,
         Kind::Clock,
@@ -45,7 +45,7 @@ impl Kind {
 
 /// A planned fault. Its server is chosen when it begins.
 #[derive(Clone, Copy, Debug)]
-struct Strike {
+struct Fault {
     at: Duration,
     lasts: Duration,
     kind: Kind,
@@ -57,7 +57,7 @@ struct Strike {
 /// The faults of a history, in the order in which they begin.
 #[derive(Debug)]
 pub struct Plan {
-    strikes: Vec<Strike>,
+    faults: Vec<Fault>,
     /// All faults have ended by then.
     length: Duration,
 }
@@ -71,26 +71,25 @@ impl Plan {
         }
         let ms = |ms: u64| Duration::from_millis(ms);
         let gap = rng.range(500..2_500);
-        let (mut at, mut strikes) = (ms(rng.range(200..1_500)), Vec::new());
+        let (mut at, mut faults) = (ms(rng.range(200..1_500)), Vec::new());
         while at < length {
             let leader = !given.is_empty() || rng.percent(50);
             let lasts = ms(rng.range(100..5_000));
-            strikes.push(Strike { at, lasts, kind: *rng.pick(&kinds), leader, random: rng.next() });
+            faults.push(Fault { at, lasts, kind: *rng.pick(&kinds), leader, random: rng.next() });
             at += ms(gap / 2 + rng.below(gap));
         }
-        Plan { strikes, length }
+        Plan { faults, length }
     }
 
     /// Returns a plan of known faults for the leader: start and duration in milliseconds, and kind.
     pub fn of(rng: &mut Rng, known: &[(u64, u64, Kind)], length: Duration) -> Plan {
         let ms = Duration::from_millis;
-        let strike =
-            |&(at, lasts, kind)| Strike { at: ms(at), lasts: ms(lasts), kind, leader: true, random: rng.next() };
-        Plan { strikes: known.iter().map(strike).collect(), length }
+        let fault = |&(at, lasts, kind)| Fault { at: ms(at), lasts: ms(lasts), kind, leader: true, random: rng.next() };
+        Plan { faults: known.iter().map(fault).collect(), length }
     }
 
     pub fn slows_disks(&self) -> bool {
-        self.strikes.iter().any(|strike| matches!(strike.kind, Kind::SlowDisk | Kind::SlowDisks))
+        self.faults.iter().any(|fault| matches!(fault.kind, Kind::SlowDisk | Kind::SlowDisks))
     }
 }
 
@@ -103,41 +102,41 @@ struct Active {
 }
 
 /// An ensemble under test, with its faults.
-pub struct Sufferer<'a> {
+pub struct FaultInjector<'a> {
     ensemble: &'a mut Ensemble,
     network: &'a Network,
-    mishaps: &'a [Mishaps],
+    devices: &'a [DiskAndClock],
     began: Instant,
     active: Vec<Active>,
     lost: BTreeSet<(usize, usize)>,
     /// Log of the faults with their times.
-    pub diary: String,
+    pub log: String,
     pub counts: BTreeMap<Kind, u64>,
     /// Number of times that a server has ended by itself; it was started again.
     pub crashes: u64,
 }
 
-impl<'a> Sufferer<'a> {
-    pub fn new(ensemble: &'a mut Ensemble, network: &'a Network, mishaps: &'a [Mishaps]) -> Sufferer<'a> {
-        let (active, lost, diary, counts) = (Vec::new(), BTreeSet::new(), String::new(), BTreeMap::new());
-        Sufferer { ensemble, network, mishaps, began: Instant::now(), active, lost, diary, counts, crashes: 0 }
+impl<'a> FaultInjector<'a> {
+    pub fn new(ensemble: &'a mut Ensemble, network: &'a Network, devices: &'a [DiskAndClock]) -> FaultInjector<'a> {
+        let (active, lost, log, counts) = (Vec::new(), BTreeSet::new(), String::new(), BTreeMap::new());
+        FaultInjector { ensemble, network, devices, began: Instant::now(), active, lost, log, counts, crashes: 0 }
     }
 
     /// Runs all faults of a plan, and undoes them.
-    pub fn suffer(&mut self, plan: &Plan) {
-        let mut strikes = plan.strikes.iter().peekable();
+    pub fn inject(&mut self, plan: &Plan) {
+        let mut faults = plan.faults.iter().peekable();
         let end = self.began + plan.length;
         loop {
-            let begins = strikes.peek().map(|strike| self.began + strike.at);
+            let begins = faults.peek().map(|fault| self.began + fault.at);
             let ends = self.active.iter().map(|active| active.until).min();
             let Some(next) = begins.into_iter().chain(ends).min() else { return };
             thread::sleep(next.saturating_duration_since(Instant::now()));
-            self.look_after();
+            self.restart_crashed();
             if Some(next) == begins {
-                let strike = strikes.next().expect("it was looked at");
+                let fault = faults.next().expect("it was looked at");
                 // On busy cores a fault may come too late.
                 if Instant::now() < end {
-                    self.begin(*strike, end);
+                    self.begin(*fault, end);
                 }
             } else {
                 let at = self.active.iter().position(|active| active.until == next).expect("it is the first to end");
@@ -147,7 +146,7 @@ impl<'a> Sufferer<'a> {
         }
     }
 
-    fn look_after(&mut self) {
+    fn restart_crashed(&mut self) {
         for at in 0..self.ensemble.len() {
             if self.ensemble[at].has_exited() {
                 self.crashes += 1;
@@ -159,22 +158,22 @@ impl<'a> Sufferer<'a> {
     }
 
     fn note(&mut self, what: &str) {
-        let _ = writeln!(self.diary, "{:7.3} s: {what}", self.began.elapsed().as_secs_f64());
+        let _ = writeln!(self.log, "{:7.3} s: {what}", self.began.elapsed().as_secs_f64());
     }
 
     fn leader(&self) -> Option<usize> {
         let paused = |at: usize| self.active.iter().any(|active| active.kind == Kind::Pause && active.server == at);
-        // A server that does not answer soon is skipped: other faults are due.
+        // A server that does not respond soon is skipped: other faults are due.
         let role = |at: usize| send_command(self.ensemble[at].addr(), "srvr", Duration::from_millis(200));
         let leads = |at: &usize| {
             self.ensemble[*at].is_running()
                 && !paused(*at)
-                && role(*at).is_ok_and(|answer| Fields::from_srvr(&answer).mode() == Some("leader"))
+                && role(*at).is_ok_and(|response| Fields::from_srvr(&response).mode() == Some("leader"))
         };
         (0..self.ensemble.len()).find(leads)
     }
 
-    fn begin(&mut self, Strike { lasts, kind, leader, random, .. }: Strike, end: Instant) {
+    fn begin(&mut self, Fault { lasts, kind, leader, random, .. }: Fault, end: Instant) {
         let (mut rng, servers) = (Rng::new(random), self.ensemble.len());
         let drawn = rng.below(servers as u64) as usize;
         let server = if leader { self.leader().unwrap_or(drawn) } else { drawn };
@@ -198,13 +197,13 @@ impl<'a> Sufferer<'a> {
                 self.ensemble[server].signal(libc::SIGSTOP);
                 "stands still".to_owned()
             }
-            Kind::CutOneWay | Kind::CutOff => {
+            Kind::OneWayPartition | Kind::Isolate => {
                 for (from, to) in links(kind, server, peer, servers) {
                     if self.lost.insert((from, to)) {
                         self.network.lose_packets(from, to);
                     }
                 }
-                if kind == Kind::CutOff {
+                if kind == Kind::Isolate {
                     "is cut off".to_owned()
                 } else {
                     format!("does not reach server {}", peer + 1)
@@ -223,7 +222,7 @@ impl<'a> Sufferer<'a> {
             }
             Kind::Clock => {
                 let hours = rng.range(1..49) as i64 * if rng.percent(50) { 1 } else { -1 };
-                self.mishaps[server].shift_clock(hours * 3600);
+                self.devices[server].shift_clock(hours * 3600);
                 format!("has its clock {hours} h ahead")
             }
         };
@@ -233,8 +232,8 @@ impl<'a> Sufferer<'a> {
     }
 
     fn delay_syncs(&self, kind: Kind, server: usize, by: Duration) {
-        let disks = self.mishaps.iter().enumerate().filter(|(at, _)| (kind == Kind::SlowDisk) == (*at == server));
-        disks.for_each(|(_, mishaps)| mishaps.delay_syncs(by));
+        let disks = self.devices.iter().enumerate().filter(|(at, _)| (kind == Kind::SlowDisk) == (*at == server));
+        disks.for_each(|(_, devices)| devices.delay_syncs(by));
     }
 
     fn end(&mut self, &Active { kind, server, peer, .. }: &Active) {
@@ -243,7 +242,7 @@ impl<'a> Sufferer<'a> {
             Kind::Kill | Kind::KillAll => self.ensemble[server].launch(),
             Kind::Pause if self.ensemble[server].is_running() => self.ensemble[server].signal(libc::SIGCONT),
             Kind::Pause => {}
-            Kind::CutOneWay | Kind::CutOff => {
+            Kind::OneWayPartition | Kind::Isolate => {
                 for (from, to) in links(kind, server, peer, self.ensemble.len()) {
                     if self.lost.remove(&(from, to)) {
                         self.network.deliver_packets(from, to);
@@ -251,7 +250,7 @@ impl<'a> Sufferer<'a> {
                 }
             }
             Kind::SlowDisk | Kind::SlowDisks => self.delay_syncs(kind, server, Duration::ZERO),
-            Kind::Clock => self.mishaps[server].shift_clock(0),
+            Kind::Clock => self.devices[server].shift_clock(0),
         }
         self.note(&format!("server {}: end of {kind:?}", server + 1));
     }
@@ -259,7 +258,7 @@ impl<'a> Sufferer<'a> {
 
 /// Returns the directions in which packets are lost.
 fn links(kind: Kind, server: usize, peer: usize, servers: usize) -> Vec<(usize, usize)> {
-    if kind == Kind::CutOneWay {
+    if kind == Kind::OneWayPartition {
         return vec![(server, peer)];
     }
     (0..servers).filter(|other| *other != server).flat_map(|other| [(server, other), (other, server)]).collect()

@@ -1,8 +1,8 @@
-//! Records histories of clients at real ensembles with faults. Porcupine, an independent checker of linearizability, judges them.
+//! Records histories of clients at real ensembles with faults. Porcupine, an independent checker of linearizability, verifies them.
 //!
 //! `loadgen verify --load registers` has clients write, compare and set, and read after a `sync`; faults are drawn from a seed;
-//! the program in `judge` looks for an order of the operations on each node. A history that is refused is kept, with the
-//! servers' data and messages, the faults and a picture, in `target/tmp/histories`.
+//! `tests/linearizability-checker` looks for an order of the operations on each node. A history that fails is kept, with the
+//! servers' data and messages, the faults and a visualization, in `target/tmp/histories`.
 //!
 //! `RINGKEEPER_HISTORIES` sets the number of histories without an injected defect, `RINGKEEPER_SEED` the seed of the first.
 
@@ -11,11 +11,11 @@ mod faults;
 
 use crate::support::ensemble::{Ensemble, Plan as Servers};
 use crate::support::network::Network;
-use crate::support::program::{printed, run};
+use crate::support::program::{run, stdout_of};
 use crate::support::server::{Settings, kill_with_parent, ringkeeper_binary};
 use crate::support::{Rng, env_number, seed, skipped, wait_until};
-use disk_and_clock::Mishaps;
-use faults::{Kind, Plan, Sufferer};
+use disk_and_clock::DiskAndClock;
+use faults::{FaultInjector, Kind, Plan};
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::fs::{self, File};
@@ -26,9 +26,9 @@ use std::thread;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Time in which faults begin; the load is longer by [`CALM`].
+/// Time in which faults begin; the load is longer by [`FAULT_FREE`].
 const LENGTH: Duration = Duration::from_secs(10);
-const CALM: Duration = Duration::from_secs(2);
+const FAULT_FREE: Duration = Duration::from_secs(2);
 
 const SETTINGS: Settings<'static> = &[
     ("tickTime", "1000"),
@@ -42,49 +42,49 @@ const SETTINGS: Settings<'static> = &[
 fn histories_with_faults_are_linearizable() {
     let Some(tools) = Tools::find("histories_with_faults_are_linearizable") else { return };
     let (first, histories) = (seed(1), env_number("RINGKEEPER_HISTORIES", 2));
-    let (mut counts, mut refused) = (BTreeMap::<Kind, u64>::new(), Vec::new());
+    let (mut counts, mut failures) = (BTreeMap::<Kind, u64>::new(), Vec::new());
     for seed in first..first + histories {
         let servers = if seed % 2 == 0 { 5 } else { 3 };
-        let seen = Trial { seed, servers, defect: None, plan: &|rng| Plan::draw(rng, &[], LENGTH) }.run(&tools);
-        println!("{}", seen.summary);
-        seen.counts.iter().for_each(|(kind, count)| *counts.entry(*kind).or_default() += count);
-        if seen.verdict != Verdict::Linearizable {
-            refused.push(format!("{}\n{:?}", seen.summary, seen.verdict));
+        let outcome = Trial { seed, servers, defect: None, plan: &|rng| Plan::draw(rng, &[], LENGTH) }.run(&tools);
+        println!("{}", outcome.summary);
+        outcome.counts.iter().for_each(|(kind, count)| *counts.entry(*kind).or_default() += count);
+        if outcome.result != CheckResult::Linearizable {
+            failures.push(format!("{}\n{:?}", outcome.summary, outcome.result));
         }
     }
-    println!("{} of {histories} histories are linearizable; faults: {counts:?}", histories - refused.len() as u64);
-    assert!(refused.is_empty(), "{}", refused.join("\n"));
+    println!("{} of {histories} histories are linearizable; faults: {counts:?}", histories - failures.len() as u64);
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// A leader that commits alone acknowledges writes while it is cut off, and loses them afterwards.
+/// A leader that commits alone acknowledges writes while it is partitioned, and loses them afterwards.
 #[test]
 fn the_history_of_a_leader_that_commits_without_a_quorum_is_refused() {
-    notices("CommitWithoutQuorum", |rng| Plan::draw(rng, &[Kind::CutOff], LENGTH));
+    assert_detected("CommitWithoutQuorum", |rng| Plan::draw(rng, &[Kind::Isolate], LENGTH));
 }
 
 /// Followers that acknowledge writes before their slow disks have them lose these writes when all servers are killed,
-/// and go on without the leader.
+/// and continue without the leader.
 #[test]
 fn the_history_of_servers_that_acknowledge_what_is_not_durable_is_refused() {
     let faults = [(1_000, 3_000, Kind::SlowDisks), (3_900, 6_000, Kind::KillAll)];
-    notices("AckBeforeDurable", |rng| Plan::of(rng, &faults, LENGTH));
+    assert_detected("AckBeforeDurable", |rng| Plan::of(rng, &faults, LENGTH));
 }
 
 /// Largest number of seeds until an injected defect must be noticed.
 const ATTEMPTS: u64 = 5;
 
-fn notices(defect: &'static str, plan: impl Fn(&mut Rng) -> Plan + Sync) {
+fn assert_detected(defect: &'static str, plan: impl Fn(&mut Rng) -> Plan + Sync) {
     let Some(tools) = Tools::find(defect) else { return };
     let first = seed(1);
-    let noticed = (first..first + ATTEMPTS).any(|seed| {
-        let seen = Trial { seed, servers: 3, defect: Some(defect), plan: &plan }.run(&tools);
-        println!("{}", seen.summary);
-        seen.verdict == Verdict::Refused
+    let detected = (first..first + ATTEMPTS).any(|seed| {
+        let outcome = Trial { seed, servers: 3, defect: Some(defect), plan: &plan }.run(&tools);
+        println!("{}", outcome.summary);
+        outcome.result == CheckResult::NotLinearizable
     });
-    assert!(noticed, "{defect} was not noticed with {ATTEMPTS} seeds from {first} on");
+    assert!(detected, "{defect} was not noticed with {ATTEMPTS} seeds from {first} on");
 }
 
-/// Programs that a history needs beside the servers.
+/// Programs that a history needs in addition to the servers.
 struct Tools {
     loadgen: PathBuf,
     checker: PathBuf,
@@ -108,15 +108,15 @@ impl Tools {
         } else {
             let built = tempfile::tempdir().unwrap();
             let checker = built.path().join("checker");
-            let go = |words: &[&str]| {
+            let go = |args: &[&str]| {
                 let mut command = Command::new("go");
                 command
-                    .args(words)
+                    .args(args)
                     .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/linearizability-checker"));
                 command
             };
-            printed(&mut go(&["test"]));
-            printed(go(&["build", "-o"]).arg(&checker));
+            stdout_of(&mut go(&["test"]));
+            stdout_of(go(&["build", "-o"]).arg(&checker));
             let library = disk_and_clock::compile(built.path());
             return Some(Tools { loadgen, checker, library, _built: built });
         };
@@ -137,36 +137,36 @@ struct Trial<'a> {
 }
 
 /// Result of a history.
-struct Seen {
+struct Outcome {
     summary: String,
     counts: BTreeMap<Kind, u64>,
-    verdict: Verdict,
+    result: CheckResult,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Verdict {
+enum CheckResult {
     Linearizable,
-    Refused,
+    NotLinearizable,
     /// Another failure, with its reason.
     Failed(String),
 }
 
 impl Trial<'_> {
     /// Runs the history in a thread of its own, which enters the network of the servers.
-    fn run(self, tools: &Tools) -> Seen {
+    fn run(self, tools: &Tools) -> Outcome {
         thread::scope(|scope| {
-            scope.spawn(|| self.record_and_judge(tools)).join().unwrap_or_else(|panic| resume_unwind(panic))
+            scope.spawn(|| self.record_and_check(tools)).join().unwrap_or_else(|panic| resume_unwind(panic))
         })
     }
 
-    fn record_and_judge(self, tools: &Tools) -> Seen {
+    fn record_and_check(self, tools: &Tools) -> Outcome {
         let mut rng = Rng::new(self.seed);
         let plan = (self.plan)(&mut rng);
         let network = Network::new(self.servers).unwrap();
         // Syncs can be delayed only in the C library, which the driver `thread` calls for them.
         let driver = if plan.slows_disks() { "thread" } else { "auto" };
         // The numbers of transactions between snapshots and in memory vary, so that servers catch up in each possible way.
-        let (snapshots, memory) = (rng.word(&["100000", "300"]), rng.word(&["67108864", "65536"]));
+        let (snapshots, memory) = (rng.pick_str(&["100000", "300"]), rng.pick_str(&["67108864", "65536"]));
         let more = [("log.driver", driver), ("snapCount", snapshots), ("ensemble.history.bytes", memory)];
         let settings = [SETTINGS, &more].concat();
         let servers = Servers {
@@ -178,7 +178,8 @@ impl Trial<'_> {
         };
         let mut ensemble = Ensemble::prepare(&servers);
         let library = &tools.library;
-        let mishaps: Vec<Mishaps> = ensemble.iter_mut().map(|server| Mishaps::prepare(server, library)).collect();
+        let devices: Vec<DiskAndClock> =
+            ensemble.iter_mut().map(|server| DiskAndClock::prepare(server, library)).collect();
         if let Some(defect) = self.defect {
             ensemble.iter_mut().for_each(|server| server.environment.push(("PLANTED_DEFECT", defect.into())));
         }
@@ -188,33 +189,35 @@ impl Trial<'_> {
         let history = dir.join("history.jsonl");
         let mut load = self.load(tools, &ensemble, &history);
         wait_until("the load begins", || fs::metadata(&history).is_ok_and(|file| file.len() > 0));
-        let mut sufferer = Sufferer::new(&mut ensemble, &network, &mishaps);
-        sufferer.suffer(&plan);
-        let Sufferer { diary, counts, crashes, .. } = sufferer;
-        fs::write(dir.join("faults.txt"), format!("{self}\n{diary}")).unwrap();
+        let mut injector = FaultInjector::new(&mut ensemble, &network, &devices);
+        injector.inject(&plan);
+        let FaultInjector { log, counts, crashes, .. } = injector;
+        fs::write(dir.join("faults.txt"), format!("{self}\n{log}")).unwrap();
         load.wait().unwrap();
 
-        let judged = run(Command::new(&tools.checker).arg(&history));
-        let told = fs::read_to_string(dir.join("load.txt")).unwrap();
+        let checked = run(Command::new(&tools.checker).arg(&history));
+        let load_output = fs::read_to_string(dir.join("load.txt")).unwrap();
         // loadgen's own checker also refuses creates that were never answered and soon overwritten, so porcupine decides.
-        let complete = !told.contains("cannot read back");
-        let verdict = match judged.status {
-            Some(0) if complete && crashes == 0 => Verdict::Linearizable,
-            Some(1) => Verdict::Refused,
-            _ => Verdict::Failed(format!("{crashes} servers have ended by themselves\n{}{told}", judged.err)),
+        let complete = !load_output.contains("cannot read back");
+        let result = match checked.status {
+            Some(0) if complete && crashes == 0 => CheckResult::Linearizable,
+            Some(1) => CheckResult::NotLinearizable,
+            _ => {
+                CheckResult::Failed(format!("{crashes} servers have ended by themselves\n{}{load_output}", checked.err))
+            }
         };
-        let mut summary = format!("{self}; {counts:?}; {}", judged.out.trim_end());
-        if verdict != Verdict::Linearizable {
+        let mut summary = format!("{self}; {counts:?}; {}", checked.out.trim_end());
+        if result != CheckResult::Linearizable {
             let _ = write!(summary, "\nkept in {}", self.keep(&dir).display());
         }
         ensemble.kill_all();
-        Seen { summary, counts, verdict }
+        Outcome { summary, counts, result }
     }
 
-    /// Starts clients at all servers. They run for [`CALM`] longer than faults begin.
+    /// Starts clients at all servers. They run for [`FAULT_FREE`] longer than faults begin.
     fn load(self, tools: &Tools, ensemble: &Ensemble, history: &Path) -> Child {
         let output = File::create(history.with_file_name("load.txt")).unwrap();
-        let duration = format!("{}s", (LENGTH + CALM).as_secs());
+        let duration = format!("{}s", (LENGTH + FAULT_FREE).as_secs());
         let mut command = Command::new(&tools.loadgen);
         command.args([
             "verify",
@@ -242,7 +245,7 @@ impl Trial<'_> {
         let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join("histories").join(name);
         let _ = fs::remove_dir_all(&kept);
         fs::create_dir_all(kept.parent().unwrap()).unwrap();
-        printed(Command::new("cp").arg("-r").args([dir, &kept]));
+        stdout_of(Command::new("cp").arg("-r").args([dir, &kept]));
         kept
     }
 }

@@ -5,7 +5,7 @@ use super::provider::is_left_out;
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan, commit_periodically};
 use crate::support::http::get;
-use crate::support::program::{command, printed};
+use crate::support::program::{command, stdout_of};
 use crate::support::server::{ADMIN, Server, Target, ringkeeper_binary};
 use crate::support::surface::{command_line, fields, must_contain};
 use crate::support::wait_until;
@@ -28,13 +28,13 @@ fn words_and_commands_have_zookeepers_fields() {
     if !Target::ZooKeeper.is_available("words_and_commands_have_zookeepers_fields") {
         return;
     }
-    let (theirs, ours) = (Story::tell(Target::ZooKeeper), Story::tell(Target::Ringkeeper));
+    let (theirs, ours) = (Scenario::start(Target::ZooKeeper), Scenario::start(Target::Ringkeeper));
     let mut wrong = Vec::new();
     for leads in [true, false] {
         for word in WORDS.split_whitespace() {
             let (theirs, ours) = (theirs.word(leads, word), ours.word(leads, word));
-            let (expected, told) = (shape_of_word(word, &theirs), shape_of_word(word, &ours));
-            if !fits(word, &expected, &told) {
+            let (expected, reported) = (shape_of_word(word, &theirs), shape_of_word(word, &ours));
+            if !fits(word, &expected, &reported) {
                 wrong.push(format!("{word}, leads: {leads}\n--- ZooKeeper\n{theirs}\n--- Ringkeeper\n{ours}"));
             }
         }
@@ -49,7 +49,7 @@ fn words_and_commands_have_zookeepers_fields() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }
 
-/// Returns the form of a word's answer, without the numbers, dates, addresses and texts that depend on the run.
+/// Returns the form of a word's response, without the numbers, dates, addresses and texts that depend on the run.
 fn shape_of_word(word: &str, text: &str) -> Vec<String> {
     let lines = text.lines().map(|line| match word {
         "conf" | "envi" => line.split('=').next().unwrap_or_default().to_owned(),
@@ -107,15 +107,15 @@ fn numbers(word: &str) -> String {
     }
 }
 
-fn fits(word: &str, expected: &[String], told: &[String]) -> bool {
+fn fits(word: &str, expected: &[String], reported: &[String]) -> bool {
     match word {
         // Our own settings follow ZooKeeper's.
-        "conf" => told.starts_with(expected),
-        "mntr" => mntr_fits(expected, told),
+        "conf" => reported.starts_with(expected),
+        "mntr" => mntr_fits(expected, reported),
         "dump" | "wchc" | "wchp" | "cons" | "stat" => {
-            expected.iter().collect::<BTreeSet<_>>() == told.iter().collect::<BTreeSet<_>>()
+            expected.iter().collect::<BTreeSet<_>>() == reported.iter().collect::<BTreeSet<_>>()
         }
-        _ => expected == told,
+        _ => expected == reported,
     }
 }
 
@@ -137,15 +137,15 @@ fn is_our_own(name: &str) -> bool {
 }
 
 /// Returns true if each of our fields is ZooKeeper's or on our own list, and each missing one is explained.
-fn mntr_fits(expected: &[String], told: &[String]) -> bool {
-    let (theirs, ours): (BTreeSet<_>, BTreeSet<_>) = (expected.iter().collect(), told.iter().collect());
+fn mntr_fits(expected: &[String], reported: &[String]) -> bool {
+    let (theirs, ours): (BTreeSet<_>, BTreeSet<_>) = (expected.iter().collect(), reported.iter().collect());
     let unknown: Vec<_> = ours.difference(&theirs).filter(|name| !is_our_own(name)).collect();
     let missing: Vec<_> = theirs.difference(&ours).filter(|name| !is_left_out(name)).collect();
     if !unknown.is_empty() || !missing.is_empty() {
         eprintln!("mntr: ZooKeeper does not have {unknown:?}; without explanation we do not have {missing:?}");
     }
     // ZooKeeper puts the gauges of a leader anywhere among them, in the order of a hash table.
-    let (first, _) = told.split_at(GAUGES.min(told.len()));
+    let (first, _) = reported.split_at(GAUGES.min(reported.len()));
     let in_order = expected.iter().filter(|name| first.contains(name)).eq(first);
     unknown.is_empty() && missing.is_empty() && in_order
 }
@@ -153,7 +153,7 @@ fn mntr_fits(expected: &[String], told: &[String]) -> bool {
 /// Number of first lines that have the same order: version, state, and the gauges of every server.
 const GAUGES: usize = 27;
 
-/// Returns the fields of two answers that differ in name or form.
+/// Returns the fields of two responses that differ in name or form.
 fn differences(command: &str, theirs: &Value, ours: &Value) -> Vec<String> {
     let (theirs, ours) = (forms(theirs), forms(ours));
     let mut all = Vec::new();
@@ -221,14 +221,14 @@ fn walk(path: &str, value: &Value, all: &mut BTreeMap<String, String>) {
 // Three servers of either kind after the same few requests of clients.
 
 /// A running ensemble with a client at each server, which has made nodes and set watches.
-struct Story {
+struct Scenario {
     ensemble: Ensemble,
     /// Clients that keep their sessions open while the servers are asked.
     _clients: Vec<Client>,
 }
 
-impl Story {
-    fn tell(target: Target) -> Story {
+impl Scenario {
+    fn start(target: Target) -> Scenario {
         // The sessions last until all is asked, although the clients send no pings.
         let settings = &[ADMIN, ("maxSessionTimeout", "600000")];
         let ensemble = Ensemble::of(&Plan { target, settings, ..Plan::default() });
@@ -251,7 +251,7 @@ impl Story {
             let first = last(&ensemble[0]);
             first.is_some() && ensemble.iter().all(|server| last(server) == first)
         });
-        Story { ensemble, _clients: clients }
+        Scenario { ensemble, _clients: clients }
     }
 
     /// Returns the leader, or one of the followers.
@@ -273,32 +273,32 @@ impl Story {
 #[test]
 fn nothing_released_disappears() {
     let mut all = command_line(&ringkeeper_binary());
-    let table = printed(&mut command(&[&"config", &"--docs"]));
+    let table = stdout_of(&mut command(&[&"config", &"--docs"]));
     // The first column; settings that share a reason share a row.
     let cells = table.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
     let keys = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
     all.extend(keys.map(|key| format!("key {key}")));
     all.extend(Word::ALL.map(|word| format!("word {}", word.name())));
 
-    let story = Story::tell(Target::Ringkeeper);
+    let scenario = Scenario::start(Target::Ringkeeper);
     for leads in [true, false] {
-        let admin = story.server(leads).admin();
+        let admin = scenario.server(leads).admin();
         for path in get(admin, "/").text().lines() {
             assert_eq!(get(admin, path).status, 200, "{path}");
             all.insert(format!("route {path}"));
         }
         let types = get(admin, "/metrics");
         all.extend(types.text().lines().filter_map(|line| Some(format!("metric {}", line.strip_prefix("# TYPE ")?))));
-        let monitor = story.word(leads, "mntr");
+        let monitor = scenario.word(leads, "mntr");
         all.extend(monitor.lines().filter_map(|line| Some(format!("mntr {}", line.split_once('\t')?.0))));
         let commands = get(admin, "/commands");
         let commands =
             commands.text().split("/commands/").skip(1).filter_map(|rest| rest.split(['"', '\'', '<']).next());
         for command in commands {
             all.insert(format!("route /commands/{command}"));
-            let answer = get(admin, &format!("/commands/{command}"));
-            if let Ok(answer) = serde_json::from_slice(&answer.body) {
-                fields(&format!("field {command}"), &answer, &mut all);
+            let response = get(admin, &format!("/commands/{command}"));
+            if let Ok(response) = serde_json::from_slice(&response.body) {
+                fields(&format!("field {command}"), &response, &mut all);
             }
         }
     }

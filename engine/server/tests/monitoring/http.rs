@@ -1,7 +1,7 @@
 //! Tests the HTTP layer: framing, limits, probes under a flood, and the checks of `Host` and `Origin`.
 
 use crate::support::client::Client;
-use crate::support::http::{AUTHORIZATION, Answer, ask, get, read_answer};
+use crate::support::http::{AUTHORIZATION, Response, get, read_response, send_request};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
 use crate::support::{TIMEOUT, wait_until};
 use std::io::{Read, Write};
@@ -15,8 +15,8 @@ fn start(more: Settings<'_>) -> Server {
     Server::start(Target::Ringkeeper, &[&[ADMIN, SUPER], more].concat())
 }
 
-fn open_console(server: &Server) -> Answer {
-    ask(server.admin(), "POST /console/api/visit HTTP/1.1\r\nX-Console-Token: none\r\n\r\n")
+fn open_console(server: &Server) -> Response {
+    send_request(server.admin(), "POST /console/api/visit HTTP/1.1\r\nX-Console-Token: none\r\n\r\n")
 }
 
 /// Returns the headers of an anonymous console user.
@@ -48,7 +48,7 @@ fn requests_are_framed_by_the_standard() {
         ("Transfer-Encoding: chunked\r\nContent-Length: 13\r\n\r\n{\"path\":\"/b\"}", 400),
         ("Host: a\r\nHost: b\r\nContent-Length: 13\r\n\r\n{\"path\":\"/b\"}", 400),
     ] {
-        assert_eq!(ask(server.admin(), format!("{create}{rest}")).status, status, "{rest}");
+        assert_eq!(send_request(server.admin(), format!("{create}{rest}")).status, status, "{rest}");
     }
     let mut client = Client::connect(server.addr());
     assert!(client.exists("/a", false).is_ok() && client.exists("/b", false).is_err());
@@ -59,9 +59,9 @@ fn requests_are_framed_by_the_standard() {
         ("GET /commands/restore", "POST"),
         ("OPTIONS /console/api/set", "GET, HEAD, POST"),
     ] {
-        let answer = ask(server.admin(), format!("{line} HTTP/1.1\r\n\r\n"));
-        assert_eq!((answer.status, answer.header("allow")), (405, Some(allowed)), "{line}");
-        assert!(answer.header("date").is_some());
+        let response = send_request(server.admin(), format!("{line} HTTP/1.1\r\n\r\n"));
+        assert_eq!((response.status, response.header("allow")), (405, Some(allowed)), "{line}");
+        assert!(response.header("date").is_some());
     }
 }
 
@@ -71,11 +71,11 @@ fn shell_scripts_keep_working() {
     // As `printf … | nc` sends it.
     let stream = send(&server, "GET /health/ready HTTP/1.1\n\n");
     stream.shutdown(Shutdown::Write).unwrap();
-    assert_eq!(read_answer(stream).unwrap().text(), "ready: standalone\n");
+    assert_eq!(read_response(stream).unwrap().text(), "ready: standalone\n");
     assert!(get(server.admin(), "/health/live").head.starts_with("HTTP/1.1 200 OK\r\n"), "for HTTP/1.0, too");
-    let head = ask(server.admin(), "HEAD /health/live HTTP/1.1\r\n\r\n");
+    let head = send_request(server.admin(), "HEAD /health/live HTTP/1.1\r\n\r\n");
     assert_eq!((head.header("content-length"), head.text()), (Some("5"), ""));
-    let snapshot = ask(server.admin(), format!("GET /commands/snapshot HTTP/1.1\r\n{AUTHORIZATION}\r\n")).head;
+    let snapshot = send_request(server.admin(), format!("GET /commands/snapshot HTTP/1.1\r\n{AUTHORIZATION}\r\n")).head;
     for name in ["Content-Length", "Content-Type", "last_zxid", "snapshot_size"] {
         assert!(snapshot.contains(&format!("\r\n{name}: ")), "{name}: {snapshot}");
     }
@@ -103,7 +103,7 @@ fn a_request_is_rejected_before_its_body_is_read() {
         assert_eq!(String::from_utf8_lossy(&status_line), format!("HTTP/1.1 {status}"), "{path} {length}");
     }
     let login = format!("POST /console/api/login HTTP/1.1\r\n{reader}{}", chunked(&" ".repeat(5_000)));
-    assert_eq!(ask(read_only.admin(), login).status, 413, "without a length, too");
+    assert_eq!(send_request(read_only.admin(), login).status, 413, "without a length, too");
 }
 
 #[test]
@@ -112,8 +112,8 @@ fn a_body_that_trickles_in_times_out() {
     let head = format!("POST /console/api/login HTTP/1.1\r\n{}Content-Length: 4000\r\n\r\n", anonymous(&server));
     let (mut stream, mut status_line) = (send(&server, head), [0; 12]);
     stream.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-    let is_answered = (0..200).any(|_| stream.write_all(b" ").is_err() || stream.peek(&mut [0]).is_ok());
-    assert!(is_answered);
+    let gets_response = (0..200).any(|_| stream.write_all(b" ").is_err() || stream.peek(&mut [0]).is_ok());
+    assert!(gets_response);
     stream.read_exact(&mut status_line).unwrap();
     assert_eq!(&status_line, b"HTTP/1.1 408");
     server.wait_for("admin request timed out");
@@ -156,14 +156,14 @@ fn a_backup_is_not_evicted_while_its_snapshot_is_written() {
     wait_until("the snapshot is begun", || snapshots() > before);
     let _idle: Vec<TcpStream> = (0..150).map(|_| send(&server, "")).collect();
     server.wait_for("HTTP port overloaded");
-    assert_eq!(read_answer(backup).unwrap().status, 200);
+    assert_eq!(read_response(backup).unwrap().status, 200);
 }
 
 #[test]
 fn other_sites_cannot_use_a_browser_to_reach_the_server() {
     let server = start(&[WRITES, LOOPBACK]);
     let status = |server: &Server, path: &str, headers: &str| {
-        ask(server.admin(), format!("GET {path} HTTP/1.1\r\n{headers}\r\n\r\n")).status
+        send_request(server.admin(), format!("GET {path} HTTP/1.1\r\n{headers}\r\n\r\n")).status
     };
     for path in ["/", "/console/", "/console/api/node?path=/", "/commands/cons", "/commands/srst"] {
         assert_eq!(status(&server, path, "Host: localhost:1"), 200, "{path}");
@@ -186,7 +186,7 @@ fn other_sites_cannot_use_a_browser_to_reach_the_server() {
 fn links_and_cookies_stay_under_the_prefix_of_a_proxy() {
     let server = start(&[]);
     for (path, link) in [("/", "./console/"), ("/commands", "commands/ruok"), ("/commands/", "./ruok")] {
-        let page = ask(server.admin(), format!("GET {path} HTTP/1.1\r\nAccept: text/html,*/*\r\n\r\n"));
+        let page = send_request(server.admin(), format!("GET {path} HTTP/1.1\r\nAccept: text/html,*/*\r\n\r\n"));
         assert!(page.text().contains(&format!("href=\"{link}\"")) && !page.text().contains("href=\"/"), "{path}");
     }
     assert!(!open_console(&server).header("set-cookie").unwrap().contains("Path"));
@@ -197,7 +197,7 @@ fn a_failed_login_logs_a_short_line() {
     let server = start(&[]);
     let body = format!(r#"{{"scheme":"sasl","user":"{}","password":"x"}}"#, "u".repeat(4000));
     let head = format!("POST /console/api/login HTTP/1.1\r\n{}Content-Length: {}", anonymous(&server), body.len());
-    assert_eq!(ask(server.admin(), format!("{head}\r\n\r\n{body}")).status, 401);
+    assert_eq!(send_request(server.admin(), format!("{head}\r\n\r\n{body}")).status, 401);
     server.wait_for("console login failed");
     assert!(!server.output().contains(&"u".repeat(200)));
 }

@@ -1,8 +1,8 @@
 //! Tests the admin server with TLS: for programs, for our own commands, and while certificates are renewed.
 
 use crate::support::client::Client;
-use crate::support::http::{Answer, get, read_answer};
-use crate::support::pki::{Authority, Identity, Material};
+use crate::support::http::{Response, get, read_response};
+use crate::support::pki::{CertificateAuthority, Identity, TlsFiles};
 use crate::support::ports::free_port;
 use crate::support::program::{command, run};
 use crate::support::server::{ADMIN, Server, Settings, Target};
@@ -11,15 +11,15 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
 /// A server whose admin server has TLS, with its keys and certificates.
-struct Secure {
+struct TlsServer {
     server: Server,
-    material: Material,
+    tls_files: TlsFiles,
 }
 
-impl Secure {
-    fn start(more: Settings<'_>) -> Secure {
-        let material = Material::new();
-        let [key, trust] = ["server.pem", "ca.pem"].map(|name| material.path(name));
+impl TlsServer {
+    fn start(more: Settings<'_>) -> TlsServer {
+        let tls_files = TlsFiles::new();
+        let [key, trust] = ["server.pem", "ca.pem"].map(|name| tls_files.path(name));
         let own = [
             ADMIN,
             ("ssl.quorum.keyStore.location", &*key),
@@ -29,28 +29,28 @@ impl Secure {
             // A handshake on a busy machine may be slow.
             ("ssl.quorum.handshakeDetectionTimeoutMillis", "60000"),
         ];
-        Secure { server: Server::start(Target::Ringkeeper, &[&own, more].concat()), material }
+        TlsServer { server: Server::start(Target::Ringkeeper, &[&own, more].concat()), tls_files }
     }
 
-    /// Sends a request with this client certificate. Returns the answer.
-    fn ask(&self, identity: Option<&Identity>, path: &str, authorization: &str) -> io::Result<Answer> {
-        let mut stream = self.material.authority.connect(self.server.admin(), identity)?;
+    /// Sends a request with this client certificate. Returns the response.
+    fn request(&self, identity: Option<&Identity>, path: &str, authorization: &str) -> io::Result<Response> {
+        let mut stream = self.tls_files.ca.connect(self.server.admin(), identity)?;
         write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\n{authorization}\r\n")?;
         stream.flush()?;
-        read_answer(stream)
+        read_response(stream)
     }
 }
 
 #[test]
 fn it_speaks_tls_alone_or_both_as_it_is_asked_to() {
-    let secure = Secure::start(&[
+    let secure = TlsServer::start(&[
         ("admin.forceHttps", "true"),
         ("admin.portUnification", "true"),
         ("ssl.quorum.handshakeDetectionTimeoutMillis", "2000"),
     ]);
     let addr = secure.server.admin();
     wait_until("the metrics", || {
-        secure.ask(None, "/metrics", "").is_ok_and(|answer| answer.text().contains("\nznode_count "))
+        secure.request(None, "/metrics", "").is_ok_and(|response| response.text().contains("\nznode_count "))
     });
     let plain = get(addr, "/health/live");
     assert_eq!((plain.status, plain.text()), (400, "this port requires TLS: use https://\n"));
@@ -63,8 +63,8 @@ fn it_speaks_tls_alone_or_both_as_it_is_asked_to() {
     secure.server.assert_logged(&["the TLS handshake timed out"]);
 
     for (settings, speaks_tls) in [(&[("admin.portUnification", "true")][..], true), (&[], false)] {
-        let secure = Secure::start(settings);
-        assert_eq!(secure.ask(None, "/health/live", "").is_ok_and(|answer| answer.status == 200), speaks_tls);
+        let secure = TlsServer::start(settings);
+        assert_eq!(secure.request(None, "/health/live", "").is_ok_and(|response| response.status == 200), speaks_tls);
         assert_eq!(get(secure.server.admin(), "/health/live").status, 200);
         let metrics = get(secure.server.admin(), "/metrics");
         // Plain requests count as insecure only if the port speaks TLS, too.
@@ -74,31 +74,32 @@ fn it_speaks_tls_alone_or_both_as_it_is_asked_to() {
 
 #[test]
 fn a_certificate_says_who_asks() {
-    let secure = Secure::start(&[("admin.forceHttps", "true"), ("admin.needClientAuth", "true")]);
+    let secure = TlsServer::start(&[("admin.forceHttps", "true"), ("admin.needClientAuth", "true")]);
     let mut client = Client::connect(secure.server.addr());
     // Random data, which a snapshot cannot compress.
     let data = Rng::new(1).bytes(900_000);
     for path in ["/a", "/b", "/c"] {
         client.create(path, &data, 0).unwrap();
     }
-    let [admin, me] = ["admin", "me"].map(|name| secure.material.authority.issue(name));
-    let stranger = Authority::new("stranger").issue("admin");
-    let ask = |identity, header| secure.ask(identity, "/commands/snapshot", header).map(|answer| answer.status);
+    let [admin, me] = ["admin", "me"].map(|name| secure.tls_files.ca.issue(name));
+    let untrusted = CertificateAuthority::new("stranger").issue("admin");
+    let request =
+        |identity, header| secure.request(identity, "/commands/snapshot", header).map(|response| response.status);
     let header = "Authorization: x509\r\n";
-    assert!(ask(None, header).is_err() && ask(Some(&stranger), header).is_err(), "who they are is not known");
-    assert_eq!(ask(Some(&me), header).unwrap(), 403);
-    assert_eq!(ask(Some(&admin), "").unwrap(), 401);
-    let answer = secure.ask(Some(&admin), "/commands/snapshot", header).unwrap();
-    assert_eq!(answer.header("content-length").unwrap(), answer.body.len().to_string());
-    assert!(answer.status == 200 && answer.body.len() > 2_700_000, "{}", answer.head);
+    assert!(request(None, header).is_err() && request(Some(&untrusted), header).is_err(), "who they are is not known");
+    assert_eq!(request(Some(&me), header).unwrap(), 403);
+    assert_eq!(request(Some(&admin), "").unwrap(), 401);
+    let response = secure.request(Some(&admin), "/commands/snapshot", header).unwrap();
+    assert_eq!(response.header("content-length").unwrap(), response.body.len().to_string());
+    assert!(response.status == 200 && response.body.len() > 2_700_000, "{}", response.head);
 }
 
 #[test]
 fn our_own_commands_speak_it() {
-    let secure = Secure::start(&[("admin.forceHttps", "true"), ("admin.needClientAuth", "true")]);
-    let material = &secure.material;
-    material.write("admin.pem", &material.authority.issue("admin").pem);
-    material.write("foreign.pem", &Authority::new("foreign").pem());
+    let secure = TlsServer::start(&[("admin.forceHttps", "true"), ("admin.needClientAuth", "true")]);
+    let tls_files = &secure.tls_files;
+    tls_files.write("admin.pem", &tls_files.ca.issue("admin").pem);
+    tls_files.write("foreign.pem", &CertificateAuthority::new("foreign").pem());
     let mut client = Client::connect(secure.server.addr());
     client.create("/a", &vec![b'x'; 900_000], 0).unwrap();
     client.create("/b", b"", 0).unwrap();
@@ -106,13 +107,13 @@ fn our_own_commands_speak_it() {
     let runs = |name: &str, trusted: &str, more: &[&str]| {
         let mut command = command(&[&name, &"--server", &url]);
         command.args(["--tls-ca", trusted, "--tls-cert", "admin.pem", "--auth", "x509"]);
-        let said = run(command.args(more).current_dir(material.dir.path()));
-        if said.status == Some(0) { Ok(()) } else { Err(said.err) }
+        let output = run(command.args(more).current_dir(tls_files.dir.path()));
+        if output.status == Some(0) { Ok(()) } else { Err(output.err) }
     };
     assert_eq!(runs("backup", "ca.pem", &["--into", "backup"]), Ok(()));
     assert_eq!(runs("backup", "ca.pem", &["--to", "now.snap"]), Ok(()));
     let refused = runs("backup", "foreign.pem", &["--to", "never"]).unwrap_err();
-    assert!(refused.contains("UnknownIssuer") && !material.dir.path().join("never").exists(), "{refused}");
+    assert!(refused.contains("UnknownIssuer") && !tls_files.dir.path().join("never").exists(), "{refused}");
 
     client.delete("/b", -1).unwrap();
     client.create("/c", b"", 0).unwrap();
@@ -122,17 +123,17 @@ fn our_own_commands_speak_it() {
 
 #[test]
 fn certificates_are_renewed() {
-    let secure = Secure::start(&[("admin.portUnification", "true"), ("sslQuorumReloadCertFiles", "true")]);
-    let next = secure.material.authority.issue("server");
-    secure.material.write("server.pem", &next.pem);
-    let served = || secure.material.authority.shown_by(secure.server.admin());
+    let secure = TlsServer::start(&[("admin.portUnification", "true"), ("sslQuorumReloadCertFiles", "true")]);
+    let next = secure.tls_files.ca.issue("server");
+    secure.tls_files.write("server.pem", &next.pem);
+    let served = || secure.tls_files.ca.certificate_of(secure.server.admin());
     wait_until("the new certificate is served", || served() == next.certificate);
 }
 
 #[test]
 fn metrics_have_a_port_with_tls() {
-    let (material, port) = (Material::new(), free_port());
-    let [key, trust] = ["server.pem", "ca.pem"].map(|name| material.path(name));
+    let (tls_files, port) = (TlsFiles::new(), free_port());
+    let [key, trust] = ["server.pem", "ca.pem"].map(|name| tls_files.path(name));
     let settings = [
         ("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"),
         ("metricsProvider.httpsPort", &*port.to_string()),
@@ -141,19 +142,19 @@ fn metrics_have_a_port_with_tls() {
         ("metricsProvider.ssl.trustStore.location", &trust),
     ];
     let mut server = Server::start(Target::Ringkeeper, &settings);
-    let asked = |identity: Option<&Identity>| {
-        let mut stream = material.authority.connect((Ipv4Addr::LOCALHOST, port).into(), identity)?;
+    let response_to = |identity: Option<&Identity>| {
+        let mut stream = tls_files.ca.connect((Ipv4Addr::LOCALHOST, port).into(), identity)?;
         write!(stream, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
         stream.flush()?;
-        read_answer(stream)
+        read_response(stream)
     };
-    let prometheus = material.authority.issue("prometheus");
-    assert!(asked(Some(&prometheus)).unwrap().text().contains("\nznode_count "));
-    assert!(asked(None).is_err(), "who asks must show a certificate");
+    let prometheus = tls_files.ca.issue("prometheus");
+    assert!(response_to(Some(&prometheus)).unwrap().text().contains("\nznode_count "));
+    assert!(response_to(None).is_err(), "who asks must show a certificate");
     assert!(!server.has_logged(&["metrics listening", "speaks=\"HTTP\""]), "there is no port without TLS");
     server.stop();
     let nobody = ["need", "want"].map(|how| format!("metricsProvider.ssl.{how}.client.auth"));
     server.configure(&[(&nobody[0], "false"), (&nobody[1], "false")]);
     server.restart();
-    assert_eq!(asked(None).unwrap().status, 200);
+    assert_eq!(response_to(None).unwrap().status, 200);
 }

@@ -14,9 +14,9 @@ const MANY: usize = 12_000;
 const EPHEMERAL: i32 = 1;
 
 fn console(server: &Server, request: &str) -> Value {
-    let answer = get(server.admin(), &format!("/console/api/{request}"));
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.json()
+    let response = get(server.admin(), &format!("/console/api/{request}"));
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.json()
 }
 
 fn watch_missing(client: &mut Client, paths: &[String]) {

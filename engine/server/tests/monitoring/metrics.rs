@@ -2,7 +2,7 @@
 
 use crate::support::client::{Client, set_body};
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::http::{AUTHORIZATION, ask, get};
+use crate::support::http::{AUTHORIZATION, get, send_request};
 use crate::support::ports::free_port;
 use crate::support::server::{ADMIN, SUPER, Server, Target};
 use crate::support::wire::{Acl, op};
@@ -17,9 +17,12 @@ fn value(text: &str, series: &str) -> f64 {
 }
 
 fn scrape(addr: SocketAddr) -> String {
-    let answer = get(addr, "/metrics");
-    assert_eq!((answer.status, answer.header("content-type")), (200, Some("text/plain; version=0.0.4; charset=utf-8")));
-    answer.text().to_owned()
+    let response = get(addr, "/metrics");
+    assert_eq!(
+        (response.status, response.header("content-type")),
+        (200, Some("text/plain; version=0.0.4; charset=utf-8"))
+    );
+    response.text().to_owned()
 }
 
 const WRITES: usize = 50;
@@ -45,11 +48,11 @@ fn every_stage_of_writes_is_measured_on_every_server() {
         let mut ensemble = Ensemble::of(&Plan { observers: 1, settings: &settings, ..Plan::default() });
         let leader = ensemble.leader();
         writes_are_measured(&ensemble, leader);
-        who_lags_is_told(&ensemble, leader);
+        lagging_servers_are_reported(&ensemble, leader);
         sessions_that_come_back_are_counted(&ensemble, leader);
-        hot_paths_are_told(&ensemble[leader]);
-        a_slow_write_is_told_with_its_stages(&ensemble, leader);
-        a_reset_counts_anew(&ensemble[leader]);
+        hot_paths_are_reported(&ensemble[leader]);
+        a_slow_write_is_reported_with_its_stages(&ensemble, leader);
+        a_reset_restarts_the_counts(&ensemble[leader]);
         a_server_without_a_quorum_is_live_and_not_ready(&mut ensemble, leader);
     }
 }
@@ -94,12 +97,12 @@ fn writes_are_measured(ensemble: &Ensemble, leader: usize) {
         assert_eq!(value(&text, "ringkeeper_role{role=\"leader\"}") == 1.0, at == leader);
         assert_eq!(stage(&text, "prepare")[0] > 0.0, at == leader);
         assert!(at == leader || value(&text, "follower_sync_time_count") >= 1.0);
-        the_manual_tells_where_the_time_goes(&text);
+        the_manual_shows_where_the_time_goes(&text);
     }
 }
 
-/// Runs the commands of the manual, with a file in place of the network.
-fn the_manual_tells_where_the_time_goes(metrics: &str) {
+/// Runs the commands of the manual, with a file instead of the network.
+fn the_manual_shows_where_the_time_goes(metrics: &str) {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("metrics");
     std::fs::write(&file, metrics).unwrap();
@@ -109,15 +112,15 @@ fn the_manual_tells_where_the_time_goes(metrics: &str) {
         .replace("zk1:8080 zk2:8080 zk3:8080", file.to_str().unwrap())
         .replace("curl -s http://$server/metrics", "cat $server");
     let output = Command::new("sh").args(["-c", &recipe]).output().unwrap();
-    let told = String::from_utf8(output.stdout).unwrap();
+    let reported = String::from_utf8(output.stdout).unwrap();
     for name in STAGES {
         let [count, sum] = stage(metrics, name);
         let mean = (count > 0.0).then(|| format!("  {name} {:.0} us", sum / count * 1e6));
-        assert!(mean.is_none_or(|mean| told.contains(&mean)), "{name}: {told}");
+        assert!(mean.is_none_or(|mean| reported.contains(&mean)), "{name}: {reported}");
     }
 }
 
-fn who_lags_is_told(ensemble: &Ensemble, leader: usize) {
+fn lagging_servers_are_reported(ensemble: &Ensemble, leader: usize) {
     let addr = ensemble[leader].admin();
     let others = |name: &str| {
         let text = scrape(addr);
@@ -128,9 +131,10 @@ fn who_lags_is_told(ensemble: &Ensemble, leader: usize) {
     let all = || [others("lag_transactions"), others("lag_seconds"), others("up_to_date")];
     wait_until("followers that lack nothing", || all() == [[0.0; 2], [0.0; 2], [1.0; 2]]);
     assert_eq!(["synced_followers", "quorum_size"].map(|series| value(&scrape(addr), series)), [2.0, 3.0]);
-    let told = || Some(get(addr, "/commands/observers").json()).filter(|told| told["synced_observers"] == 1);
-    let told = wait_for("an observer that has caught up", told);
-    let observer = told["observers"][0].as_object().unwrap_or_else(|| panic!("{told:#}"));
+    let reported =
+        || Some(get(addr, "/commands/observers").json()).filter(|reported| reported["synced_observers"] == 1);
+    let reported = wait_for("an observer that has caught up", reported);
+    let observer = reported["observers"][0].as_object().unwrap_or_else(|| panic!("{reported:#}"));
     let mut names: Vec<&str> = observer.keys().map(String::as_str).collect();
     names.sort_unstable();
     assert_eq!(names, ["last_zxid", "remote_socket_address", "sid", "synced"]);
@@ -151,14 +155,14 @@ fn sessions_that_come_back_are_counted(ensemble: &Ensemble, leader: usize) {
     assert_eq!(counts(), [all + 2.0, elsewhere + 1.0]);
 }
 
-fn hot_paths_are_told(server: &Server) {
+fn hot_paths_are_reported(server: &Server) {
     let mut client = Client::connect(server.addr());
     client.create("/hot", b"", 0).unwrap();
     // A server that is older than one period reports the last complete one.
     wait_until("the hot path is told", || {
         (0..400).for_each(|_| drop(client.get("/hot", false).unwrap()));
-        let told = get(server.admin(), "/commands/hot_paths").json();
-        told["paths"][0]["path"] == "/hot" && told["paths"][0]["samples"].as_u64() >= Some(10)
+        let reported = get(server.admin(), "/commands/hot_paths").json();
+        reported["paths"][0]["path"] == "/hot" && reported["paths"][0]["samples"].as_u64() >= Some(10)
     });
 }
 
@@ -169,18 +173,18 @@ fn closed_nodes_are_named_to_the_super_user_alone() {
     client.auth("digest", b"owner:password").unwrap();
     client.create_acl("/closed", b"", &[Acl::new(31, "auth", "")], 0).unwrap();
     client.create("/closed/customer", b"", 0).unwrap();
-    let asked_by = |authorization: &str| {
+    let request_as = |authorization: &str| {
         let request = format!("GET /commands/hot_paths HTTP/1.1\r\nHost: x\r\n{authorization}\r\n");
-        ask(server.admin(), request).json()["paths"][0]["path"].clone()
+        send_request(server.admin(), request).json()["paths"][0]["path"].clone()
     };
     wait_until("the path is told", || {
         (0..400).for_each(|_| drop(client.get("/closed/customer", false).unwrap()));
-        asked_by(AUTHORIZATION) == "/closed/customer"
+        request_as(AUTHORIZATION) == "/closed/customer"
     });
-    assert_eq!(asked_by(""), "/closed/");
+    assert_eq!(request_as(""), "/closed/");
 }
 
-fn a_slow_write_is_told_with_its_stages(ensemble: &Ensemble, leader: usize) {
+fn a_slow_write_is_reported_with_its_stages(ensemble: &Ensemble, leader: usize) {
     let followers = [1, 2].map(|other| &ensemble[(leader + other) % 3]);
     let leader = &ensemble[leader];
     let mut client = Client::connect(leader.addr());
@@ -196,19 +200,19 @@ fn a_slow_write_is_told_with_its_stages(ensemble: &Ensemble, leader: usize) {
     wait_until("it has waited", || uptime() > seen + 200);
     followers.into_iter().for_each(Server::resume);
     client.reply().unwrap();
-    let told = get(leader.admin(), "/commands/slow_requests").json();
-    let slow = told["requests"]
+    let reported = get(leader.admin(), "/commands/slow_requests").json();
+    let slow = reported["requests"]
         .as_array()
         .unwrap()
         .iter()
         .find(|slow| slow["path"] == "/slow" && slow["operation"] == "setData");
-    let slow = slow.unwrap_or_else(|| panic!("{told:#}"));
+    let slow = slow.unwrap_or_else(|| panic!("{reported:#}"));
     let stages = ["quorum", "log"].map(|name| slow["stages_ms"][name].as_f64().unwrap());
-    assert!(slow["duration_ms"].as_f64() >= Some(200.0) && stages[0] >= 200.0 && stages[1] < stages[0], "{told:#}");
+    assert!(slow["duration_ms"].as_f64() >= Some(200.0) && stages[0] >= 200.0 && stages[1] < stages[0], "{reported:#}");
     leader.assert_logged(&["slow request"]);
 }
 
-fn a_reset_counts_anew(server: &Server) {
+fn a_reset_restarts_the_counts(server: &Server) {
     let counts = || {
         let text = wait_for_its_log(server);
         let create = value(&text, "ringkeeper_requests_total{op=\"create\"}");
@@ -223,17 +227,17 @@ fn a_reset_counts_anew(server: &Server) {
 
 fn a_server_without_a_quorum_is_live_and_not_ready(ensemble: &mut Ensemble, leader: usize) {
     for (at, server) in ensemble[..OBSERVER].iter().enumerate() {
-        let answer = get(server.admin(), "/health/ready");
+        let response = get(server.admin(), "/health/ready");
         let part = if at == leader { "ready: leader\n" } else { "ready: follower\n" };
-        assert_eq!((answer.status, answer.text()), (200, part));
+        assert_eq!((response.status, response.text()), (200, part));
     }
     [1, 2].into_iter().for_each(|other| ensemble[(leader + other) % 3].kill());
     let survivor = ensemble[leader].admin();
-    let noticed = || Some(get(survivor, "/health/ready")).filter(|answer| answer.status == 503);
-    let answer = wait_for("a leader that has noticed", noticed);
-    assert!(answer.text().starts_with("not ready: no leader; reachable voters: "), "{}", answer.text());
-    let answer = get(survivor, "/health/live");
-    assert_eq!((answer.status, answer.text()), (200, "live\n"));
+    let noticed = || Some(get(survivor, "/health/ready")).filter(|response| response.status == 503);
+    let response = wait_for("a leader that has noticed", noticed);
+    assert!(response.text().starts_with("not ready: no leader; reachable voters: "), "{}", response.text());
+    let response = get(survivor, "/health/live");
+    assert_eq!((response.status, response.text()), (200, "live\n"));
     let error = get(survivor, "/commands/server_stats").error();
     assert_eq!(error, "This ZooKeeper instance is not currently serving requests");
     assert!(scrape(survivor).contains("\nringkeeper_serving 0\n"), "metrics are told without a leader, too");
@@ -291,6 +295,6 @@ fn invalid_requests_get_an_error_status() {
         (&format!("GET /{} HTTP/1.1\r\n\r\n", "a".repeat(20_000)), 431),
         ("POST /commands/restore HTTP/1.1\r\nContent-Length: 3\r\n\r\nabc", 401),
     ] {
-        assert_eq!(ask(addr, request).status, status, "{}", &request[..20.min(request.len())]);
+        assert_eq!(send_request(addr, request).status, status, "{}", &request[..20.min(request.len())]);
     }
 }

@@ -28,8 +28,8 @@ fn listed(served: bool) -> Metrics<'static> {
     all
 }
 
-/// Returns the metrics in a server's answer.
-fn told(text: &str) -> Metrics<'_> {
+/// Returns the metrics in a server's response.
+fn parse(text: &str) -> Metrics<'_> {
     let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     let mut all: Metrics<'_> = types.map(|(name, kind)| (name, (kind, BTreeSet::new()))).collect();
     for line in text.lines().filter(|line| !line.starts_with('#')) {
@@ -57,9 +57,9 @@ fn what_zookeepers_provider_tells_is_told_or_has_a_reason() {
         client.create(path, data.as_bytes(), 0).unwrap();
     }
     ensemble.wait_until_equal();
-    let answers: Vec<_> = ensemble.iter().map(|server| get(server.admin(), "/metrics")).collect();
+    let responses: Vec<_> = ensemble.iter().map(|server| get(server.admin(), "/metrics")).collect();
     let mut ours = Metrics::new();
-    for (name, (kind, labels)) in answers.iter().flat_map(|answer| told(answer.text())) {
+    for (name, (kind, labels)) in responses.iter().flat_map(|response| parse(response.text())) {
         ours.entry(name).or_insert((kind, BTreeSet::new())).1.extend(labels);
     }
     let (served, absent) = (listed(true), listed(false));

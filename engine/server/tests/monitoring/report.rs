@@ -2,7 +2,7 @@
 
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::http::get;
-use crate::support::program::{Said, command, run};
+use crate::support::program::{ProgramOutput, command, run};
 use crate::support::server::{ADMIN, SUPER, Server, Target};
 use flate2::read::GzDecoder;
 use std::collections::BTreeMap;
@@ -35,17 +35,17 @@ fn a_report_has_all_that_the_servers_tell_and_names_the_rest() {
     let dir = tempfile::tempdir().unwrap();
     // The dead server cannot report its admin port. Its file names it, so the default port is never tried.
     let config = ensemble[dead].data_dir().with_extension("cfg");
-    let report = |name: &str, auth: &[&str]| -> (Said, BTreeMap<String, String>) {
+    let report = |name: &str, auth: &[&str]| -> (ProgramOutput, BTreeMap<String, String>) {
         let to = dir.path().join(name);
-        let said = run(command(&[&"report", &config, &"--to", &to]).args(auth));
-        assert_eq!(said.status, Some(0), "{}", said.err);
-        (said, unpack(&to))
+        let output = run(command(&[&"report", &config, &"--to", &to]).args(auth));
+        assert_eq!(output.status, Some(0), "{}", output.err);
+        (output, unpack(&to))
     };
     let folder = |at: usize| ensemble[at].addr().to_string().replace(':', "_");
-    let (said, files) = report("all.tar.gz", &AUTH);
-    assert!(said.out.starts_with("impaired: 2 of 3 servers serving"), "{}", said.out);
+    let (output, files) = report("all.tar.gz", &AUTH);
+    assert!(output.out.starts_with("impaired: 2 of 3 servers serving"), "{}", output.out);
     let missing = format!("missing: all four-letter words of {}: Connection refused", ensemble[dead].addr());
-    assert!(said.out.contains(&missing) && files["summary.txt"].contains(&missing), "{}", said.out);
+    assert!(output.out.contains(&missing) && files["summary.txt"].contains(&missing), "{}", output.out);
     for at in (0..3).filter(|at| *at != dead) {
         let file = |name: &str| &files[&format!("{}/{name}", folder(at))];
         assert!(file("log.txt").lines().any(|line| line.contains("listening")), "{}", file("log.txt"));
@@ -59,8 +59,8 @@ fn a_report_has_all_that_the_servers_tell_and_names_the_rest() {
     assert!(files.values().all(|text| !text.contains("hunter2")), "the value of an ignored setting");
     assert!(files["this-machine/settings.txt"].contains(IGNORED.0));
 
-    let (said, files) = report("public.tar.gz", &[]);
-    assert!(said.out.contains("missing: log of ") && said.out.contains("pass --auth"), "{}", said.out);
+    let (output, files) = report("public.tar.gz", &[]);
+    assert!(output.out.contains("missing: log of ") && output.out.contains("pass --auth"), "{}", output.out);
     assert!(files.keys().all(|name| !name.ends_with("log.txt")), "{:?}", files.keys());
     let alive = (dead + 1) % 3;
     assert_eq!(get(ensemble[alive].admin(), "/commands/log").status, 401);
@@ -122,8 +122,8 @@ fn the_admin_port_comes_from_the_file_and_must_belong_to_the_server() {
         let (config, to) = (dir.path().join("zoo.cfg"), dir.path().join(admin.to_string()));
         let text = format!("clientPort={port}\nzookeeper.admin.serverPort={admin}\nadmin.commandURL=/zk\n");
         std::fs::write(&config, text).unwrap();
-        let said = run(command(&[&"report", &config, &"--only", &"--to", &to]).args(AUTH));
-        (said.out, unpack(&to).keys().any(|name| name.ends_with("/log.txt")))
+        let output = run(command(&[&"report", &config, &"--only", &"--to", &to]).args(AUTH));
+        (output.out, unpack(&to).keys().any(|name| name.ends_with("/log.txt")))
     };
     let (out, has_log) = report(&server);
     assert!(has_log, "{out}");

@@ -1,10 +1,10 @@
 //! Replaces the state of an ensemble by that of a snapshot: on all servers, for all clients, and permanently.
 
-use super::snapshot::{ask_for, start, state_of, url};
+use super::snapshot::{request_snapshot, start, state_of, url};
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::http::{AUTHORIZATION, Answer, ask, get, read_answer};
-use crate::support::program::{command, fact, facts, printed, refused, run};
+use crate::support::http::{AUTHORIZATION, Response, get, read_response, send_request};
+use crate::support::program::{assert_fails, command, json_object, json_objects, run, stdout_of};
 use crate::support::server::{ADMIN, SUPER, Server, Settings};
 use crate::support::wire::{ConnectRequest, Enc};
 use crate::support::{SetOnDrop, TIMEOUT, wait_until};
@@ -33,13 +33,13 @@ fn ensemble(more: Settings<'_>) -> Ensemble {
 }
 
 fn snapshot(addr: SocketAddr) -> Vec<u8> {
-    let answer = ask_for(addr, AUTHORIZATION, "");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.body
+    let response = request_snapshot(addr, AUTHORIZATION, "");
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.body
 }
 
-fn restore(addr: SocketAddr, snapshot: &[u8]) -> Answer {
-    ask(addr, [head(snapshot.len(), "").as_bytes(), snapshot].concat())
+fn restore(addr: SocketAddr, snapshot: &[u8]) -> Response {
+    send_request(addr, [head(snapshot.len(), "").as_bytes(), snapshot].concat())
 }
 
 fn head(length: usize, more: &str) -> String {
@@ -47,8 +47,8 @@ fn head(length: usize, more: &str) -> String {
 }
 
 /// Checks that a restore was refused with this status and these words.
-fn refuses(answer: &Answer, status: u16, why: &str) {
-    assert!(answer.status == status && answer.error().contains(why), "{status} {why}: {answer:?}");
+fn assert_rejected(response: &Response, status: u16, why: &str) {
+    assert!(response.status == status && response.error().contains(why), "{status} {why}: {response:?}");
 }
 
 /// Returns the zxid and the digest of the server's state.
@@ -63,7 +63,7 @@ fn the_whole_ensemble_is_as_the_snapshot_and_clients_know() {
     let other = (leader + 1) % 3;
     let mut both = Client::connect(ensemble[leader].addr());
     let mut gone = Client::connect(ensemble[other].addr());
-    let session = gone.again();
+    let session = gone.reattach_request();
     for path in ["/kept", "/deleted", "/parent", "/parent/child"] {
         both.create(path, b"old", 0).unwrap();
     }
@@ -88,19 +88,22 @@ fn the_whole_ensemble_is_as_the_snapshot_and_clients_know() {
     }
 
     // The snapshot is sent to a follower.
-    let answer = restore(ensemble[other].admin(), &bytes);
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    let told = answer.json();
-    assert_eq!((&told["command"], told["error"].is_null()), (&"restore".into(), true));
+    let response = restore(ensemble[other].admin(), &bytes);
+    assert_eq!(response.status, 200, "{}", response.text());
+    let reported = response.json();
+    assert_eq!((&reported["command"], reported["error"].is_null()), (&"restore".into(), true));
     // Two sessions end: that of the youngest client, and that of the restore.
-    let counts = ["sessions", "sessions_back", "sessions_ended", "ephemeral_nodes"].map(|name| told[name].as_u64());
-    assert_eq!(counts, [2, 1, 2, 2].map(Some), "{told}");
-    let sent = state_of(&bytes, &format!("{:x}", told["snapshot_zxid"].as_u64().unwrap()));
-    assert_eq!(told["nodes_digest"], format!("{:016x}", sent.nodes_digest()));
+    let counts = ["sessions", "sessions_back", "sessions_ended", "ephemeral_nodes"].map(|name| reported[name].as_u64());
+    assert_eq!(counts, [2, 1, 2, 2].map(Some), "{reported}");
+    let sent = state_of(&bytes, &format!("{:x}", reported["snapshot_zxid"].as_u64().unwrap()));
+    assert_eq!(reported["nodes_digest"], format!("{:016x}", sent.nodes_digest()));
     ensemble.wait_until_equal();
     let last = hash(&ensemble[leader]);
     let digest = last["digest"].as_u64().map(|digest| format!("{digest:016x}"));
-    assert_eq!((last["zxid"].as_i64(), digest.as_deref()), (told["last_zxid"].as_i64(), told["digest"].as_str()));
+    assert_eq!(
+        (last["zxid"].as_i64(), digest.as_deref()),
+        (reported["last_zxid"].as_i64(), reported["digest"].as_str())
+    );
     assert_eq!(last["digest_version"], 2);
 
     let mut events: Vec<(i32, String)> =
@@ -133,10 +136,10 @@ fn the_whole_ensemble_is_as_the_snapshot_and_clients_know() {
     let (last, others) = ensemble.split_first_mut().unwrap();
     others.iter_mut().for_each(Server::kill);
     last.wait_until_without_leader();
-    refuses(&restore(last.admin(), &bytes), 503, "no leader");
-    assert_eq!(ask_for(last.admin(), AUTHORIZATION, "").status, 503);
+    assert_rejected(&restore(last.admin(), &bytes), 503, "no leader");
+    assert_eq!(request_snapshot(last.admin(), AUTHORIZATION, "").status, 503);
     let transactions = format!("GET /commands/transactions?after=0 HTTP/1.1\r\n{AUTHORIZATION}\r\n");
-    refuses(&ask(last.admin(), transactions), 503, "no leader");
+    assert_rejected(&send_request(last.admin(), transactions), 503, "no leader");
 }
 
 #[test]
@@ -163,8 +166,8 @@ fn with_client_executors_a_large_tree_takes_the_place_of_another_while_others_wr
             }
         });
         wait_until("a first write", || acknowledged.load(Ordering::Relaxed) > 0);
-        let answer = restore(ensemble[(leader + 2) % 3].admin(), &bytes);
-        assert_eq!(answer.status, 200, "{}", answer.text());
+        let response = restore(ensemble[(leader + 2) % 3].admin(), &bytes);
+        assert_eq!(response.status, 200, "{}", response.text());
     });
     ensemble.wait_until_equal();
     client.sync("/").unwrap();
@@ -181,11 +184,11 @@ fn who_wants_to_be_told_before_the_snapshot_is_sent_is_told() {
     let mut stream = TcpStream::connect(server.admin()).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(head(bytes.len(), "Expect: 100-continue\r\n").as_bytes()).unwrap();
-    let mut told = [0; 25];
-    stream.read_exact(&mut told).unwrap();
-    assert_eq!(&told, b"HTTP/1.1 100 Continue\r\n\r\n");
+    let mut reported = [0; 25];
+    stream.read_exact(&mut reported).unwrap();
+    assert_eq!(&reported, b"HTTP/1.1 100 Continue\r\n\r\n");
     stream.write_all(&bytes).unwrap();
-    assert_eq!(read_answer(stream).unwrap().status, 200);
+    assert_eq!(read_response(stream).unwrap().status, 200);
 }
 
 #[test]
@@ -195,13 +198,13 @@ fn from_the_command_line() {
     client.create("/a", b"1", 0).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let (url, data_dir, backup) = (url(&server), server.data_dir(), dir.path().join("backup"));
-    let taken = fact(&[&"backup", &"--server", &url, &"--to", &dir.path()]);
+    let taken = json_object(&[&"backup", &"--server", &url, &"--to", &dir.path()]);
     let file = taken["backup"].as_str().unwrap();
     assert!(file.contains("/snap."), "{taken}");
     assert_eq!(std::fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600, "it holds all data");
 
     client.set("/a", b"2", -1).unwrap();
-    let restored = fact(&[&"restore", &"--server", &url, &"--from", &file]);
+    let restored = json_object(&[&"restore", &"--server", &url, &"--from", &file]);
     assert_eq!((&restored["snapshot_zxid"], restored["nodes"].as_u64()), (&taken["zxid"], Some(5)), "{restored}");
     client.sync("/").unwrap();
     assert_eq!(client.get("/a", false).unwrap().0.as_deref(), Some(&b"1"[..]));
@@ -209,37 +212,40 @@ fn from_the_command_line() {
     // The second restore gets its state from the transactions of a backup.
     client.set("/a", b"3", -1).unwrap();
     let marked = format!("{:#x}", client.set("/a", b"4", -1).unwrap().mzxid);
-    let log = facts(&[&"log", &"dump", &data_dir]);
+    let log = json_objects(&[&"log", &"dump", &data_dir]);
     let at = log.iter().find(|txn| txn["zxid"] == *marked).unwrap()["time"].as_str().unwrap();
     // The log may record the commit of its last transaction only later, so others follow the one that is wanted.
     for data in [b"5", b"6"] {
         client.set("/a", data, -1).unwrap();
     }
     client.sync("/").unwrap();
-    fact(&[&"backup", &data_dir, &backup]);
-    fact(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-zxid", &marked]);
+    json_object(&[&"backup", &data_dir, &backup]);
+    json_object(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-zxid", &marked]);
     client.sync("/").unwrap();
     assert_eq!(client.get("/a", false).unwrap().0.as_deref(), Some(&b"4"[..]));
 
     // The third restore names a time: its last transaction counts.
-    let log = facts(&[&"log", &"dump", &data_dir]);
+    let log = json_objects(&[&"log", &"dump", &data_dir]);
     let expected = log.iter().take_while(|txn| txn["time"].as_str().unwrap() <= at).last().unwrap();
-    let restored = fact(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
+    let restored = json_object(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
     assert_eq!(restored["snapshot_zxid"], expected["zxid"], "{restored}");
 
-    refused(&[&"backup", &"--server", &url, &"--to", &backup], "use --into");
-    refused(&[&"backup", &"--server", &"https://x", &"--to", &"f"], "--tls-ca FILE");
-    refused(&[&"restore", &"--server", &url, &"--from", &file, &"--to-zxid", &"1"], "is a single snapshot");
-    refused(&[&"restore", &"--server", &url, &"--from", &"/nowhere"], "/nowhere");
-    refused(&[&"restore", &"--server", &url], "pass --from");
+    assert_fails(&[&"backup", &"--server", &url, &"--to", &backup], "use --into");
+    assert_fails(&[&"backup", &"--server", &"https://x", &"--to", &"f"], "--tls-ca FILE");
+    assert_fails(&[&"restore", &"--server", &url, &"--from", &file, &"--to-zxid", &"1"], "is a single snapshot");
+    assert_fails(&[&"restore", &"--server", &url, &"--from", &"/nowhere"], "/nowhere");
+    assert_fails(&[&"restore", &"--server", &url], "pass --from");
     // Credentials are missing or not sufficient.
     for (words, auth, why) in [
         (["backup", "--to"], None, "pass --auth digest:user:password"),
         (["restore", "--from"], None, "pass --auth digest:user:password"),
         (["restore", "--from"], Some("--auth=digest:a:b"), "permission denied (403): check --auth"),
     ] {
-        let said = run(command(&[&words[0], &"--server", &url, &words[1], &file]).args(auth));
-        assert!(said.status == Some(1) && said.err.contains(why) && !said.err.contains("Authorization"), "{said:?}");
+        let output = run(command(&[&words[0], &"--server", &url, &words[1], &file]).args(auth));
+        assert!(
+            output.status == Some(1) && output.err.contains(why) && !output.err.contains("Authorization"),
+            "{output:?}"
+        );
     }
 }
 
@@ -259,31 +265,31 @@ fn a_time_after_the_backup_is_fetched_and_the_present_state_is_kept() {
     let (url, backup, file) = (url(&server), dir.path().join("backup"), dir.path().join("file"));
     // The log records that a transaction is committed when it writes the next one.
     client.create("/earlier", b"", 0).unwrap();
-    fact(&[&"backup", &"--server", &url, &"--to", &file]);
-    fact(&[&"backup", &"--server", &url, &"--into", &backup]);
+    json_object(&[&"backup", &"--server", &url, &"--to", &file]);
+    json_object(&[&"backup", &"--server", &url, &"--into", &backup]);
     let mut create_later = |path: &str| {
         std::thread::sleep(std::time::Duration::from_millis(5));
         client.create(path, b"", 0).unwrap();
     };
     create_later("/good");
     create_later("/mistake");
-    let log = facts(&[&"log", &"dump", &server.data_dir()]);
+    let log = json_objects(&[&"log", &"dump", &server.data_dir()]);
     let at = log.iter().find(|txn| txn["path"] == "/good").unwrap()["time"].as_str().unwrap();
 
-    refused(&[&"restore", &backup, &dir.path().join("new"), &"--to-time", &at], "run `ringkeeper backup` again");
-    refused(&[&"restore", &"--server", &url, &"--from", &file], "--no-safety-copy");
-    refused(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &"2200-01-01T00:00:00Z"], "future");
-    fact(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
+    assert_fails(&[&"restore", &backup, &dir.path().join("new"), &"--to-time", &at], "run `ringkeeper backup` again");
+    assert_fails(&[&"restore", &"--server", &url, &"--from", &file], "--no-safety-copy");
+    assert_fails(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &"2200-01-01T00:00:00Z"], "future");
+    json_object(&[&"restore", &"--server", &url, &"--from", &backup, &"--to-time", &at]);
     client.sync("/").unwrap();
     assert!(client.exists("/good", false).is_ok() && client.exists("/mistake", false).is_err());
     let mut files = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
     let kept = files.find(|path| path.to_string_lossy().contains("before-restore")).expect("the safety copy");
-    assert!(printed(&mut command(&[&"snapshot", &"dump", &kept])).contains("/mistake"));
+    assert!(stdout_of(&mut command(&[&"snapshot", &"dump", &kept])).contains("/mistake"));
 }
 
 fn count(server: &Server, name: &str) -> u64 {
-    let told = get(server.admin(), "/commands/monitor").json();
-    told[name].as_u64().unwrap_or_else(|| panic!("no {name} in {told:#}"))
+    let reported = get(server.admin(), "/commands/monitor").json();
+    reported[name].as_u64().unwrap_or_else(|| panic!("no {name} in {reported:#}"))
 }
 
 /// Returns the snapshot with another byte at this offset of its header, and with a matching checksum.
@@ -317,13 +323,13 @@ fn what_is_no_older_snapshot_changes_nothing() {
         (bytes[..bytes.len() - HEADER].to_vec(), "corrupt"),
         (with_a_node_of_the_future(), "corrupt"),
     ];
-    unreadable.iter().for_each(|(snapshot, why)| refuses(&restore(addr, snapshot), 400, why));
+    unreadable.iter().for_each(|(snapshot, why)| assert_rejected(&restore(addr, snapshot), 400, why));
     let lines = |method: &str, more: &str| format!("{method} /commands/restore HTTP/1.1\r\n{more}\r\n");
-    let nobody = ask(addr, lines("POST", "Content-Length: 0\r\n"));
+    let nobody = send_request(addr, lines("POST", "Content-Length: 0\r\n"));
     assert_eq!((nobody.status, nobody.header("www-authenticate")), (401, Some("digest")));
-    assert_eq!(ask(addr, lines("POST", "Authorization: digest a:b\r\nContent-Length: 0\r\n")).status, 403);
-    assert_eq!(ask(addr, lines("POST", AUTHORIZATION)).status, 411);
-    assert_eq!(ask(addr, lines("GET", AUTHORIZATION)).status, 405);
+    assert_eq!(send_request(addr, lines("POST", "Authorization: digest a:b\r\nContent-Length: 0\r\n")).status, 403);
+    assert_eq!(send_request(addr, lines("POST", AUTHORIZATION)).status, 411);
+    assert_eq!(send_request(addr, lines("GET", AUTHORIZATION)).status, 405);
     // Clients cannot restore: to them the opcode is unknown.
     assert_eq!(client.call(-13, Enc::new().str("/a")), Err(Fault::Code(-6)));
 
@@ -336,12 +342,12 @@ fn what_is_no_older_snapshot_changes_nothing() {
     assert_eq!(counts(), [0, 0]);
 
     let young = start(&[]);
-    refuses(&restore(young.admin(), &bytes), 409, "bootstrap a new ensemble");
+    assert_rejected(&restore(young.admin(), &bytes), 409, "bootstrap a new ensemble");
     // A second attempt is allowed at once, to correct a mistake.
-    refuses(&restore(young.admin(), &bytes), 409, "bootstrap a new ensemble");
-    refuses(&restore(young.admin(), &bytes), 429, "two restores every 300 s");
-    assert_eq!(ask_for(young.admin(), AUTHORIZATION, "").status, 200, "the two are counted apart");
-    refuses(&ask_for(young.admin(), AUTHORIZATION, ""), 429, "one snapshot every 300 s");
+    assert_rejected(&restore(young.admin(), &bytes), 409, "bootstrap a new ensemble");
+    assert_rejected(&restore(young.admin(), &bytes), 429, "two restores every 300 s");
+    assert_eq!(request_snapshot(young.admin(), AUTHORIZATION, "").status, 200, "the two are counted apart");
+    assert_rejected(&request_snapshot(young.admin(), AUTHORIZATION, ""), 429, "one snapshot every 300 s");
     let counts = ["snapshot_rate_limited_count", "restore_rate_limited_count"].map(|name| count(&young, name));
     assert_eq!(counts, [1, 1]);
     assert_eq!(restore(start(&[("admin.restore.enabled", "false")]).admin(), &bytes).status, 503);
@@ -357,9 +363,9 @@ fn a_stream_that_ends_early_and_one_that_comes_meanwhile() {
     first.write_all(&[head(bytes.len(), "").as_bytes(), &bytes[..HEADER]].concat()).unwrap();
     let folder = server.data_dir().join("restore.tmp");
     wait_until("the server receives", || folder.exists());
-    refuses(&restore(addr, &bytes), 409, "in progress");
+    assert_rejected(&restore(addr, &bytes), 409, "in progress");
     first.shutdown(Shutdown::Write).unwrap();
-    refuses(&read_answer(first).unwrap(), 400, "before the request body was complete");
+    assert_rejected(&read_response(first).unwrap(), 400, "before the request body was complete");
     assert!(!folder.exists(), "what came is removed");
     assert_eq!((hash(&server), count(&server, "restore_error_count")), (before, 1));
     assert_eq!(restore(addr, &bytes).status, 200, "the next one has its place");
@@ -406,9 +412,9 @@ fn what_is_too_large_for_the_memory() {
         let limit = ((trees * 42) << 20).to_string();
         let server = start(&[("memory.limit.bytes", &limit), ("client.cores", cores), OFTEN]);
         Client::connect(server.addr()).create("/a", b"", 0).unwrap();
-        let refused = restore(server.admin(), &snapshot);
-        refuses(&refused, 413, "memory.limit.bytes");
-        let needed = refused.error().split(' ').find_map(|word| word.parse::<u64>().ok());
-        assert!(needed >= Some((trees * 40) << 20), "{}", refused.error());
+        let assert_fails = restore(server.admin(), &snapshot);
+        assert_rejected(&assert_fails, 413, "memory.limit.bytes");
+        let needed = assert_fails.error().split(' ').find_map(|word| word.parse::<u64>().ok());
+        assert!(needed >= Some((trees * 40) << 20), "{}", assert_fails.error());
     }
 }

@@ -2,8 +2,8 @@
 //! have the same pieces and the same states as backups taken from the directory.
 
 use crate::support::client::Client;
-use crate::support::http::{AUTHORIZATION, Answer, ask};
-use crate::support::program::{Said, command, fact, facts, refused, run};
+use crate::support::http::{AUTHORIZATION, Response, send_request};
+use crate::support::program::{ProgramOutput, assert_fails, command, json_object, json_objects, run};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
 use crate::support::wait_until;
 use ringkeeper_core::tree::{Loader, Tree};
@@ -14,8 +14,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
-pub fn ask_for(addr: SocketAddr, authorization: &str, query: &str) -> Answer {
-    ask(addr, format!("GET /commands/snapshot{query} HTTP/1.1\r\nHost: x\r\n{authorization}\r\n"))
+pub fn request_snapshot(addr: SocketAddr, authorization: &str, query: &str) -> Response {
+    send_request(addr, format!("GET /commands/snapshot{query} HTTP/1.1\r\nHost: x\r\n{authorization}\r\n"))
 }
 
 /// Starts a server with an admin server and a super user.
@@ -51,51 +51,51 @@ fn only_who_may_gets_one() {
             ("Authorization: digest super:wrong\r\n", 403),
             ("Authorization: ip\r\n", 403),
         ] {
-            let answer = ask_for(server.admin(), who, "");
-            assert_eq!((answer.status, answer.error().is_empty()), (status, false), "{who}");
-            assert_eq!(answer.header("www-authenticate").is_some(), status == 401);
+            let response = request_snapshot(server.admin(), who, "");
+            assert_eq!((response.status, response.error().is_empty()), (status, false), "{who}");
+            assert_eq!(response.header("www-authenticate").is_some(), status == 401);
         }
-        let answer = ask_for(server.admin(), AUTHORIZATION, "");
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        let zxid = answer.header("last_zxid").unwrap().trim_start_matches("0x").to_owned();
-        assert_eq!(answer.header("snapshot_size").unwrap(), answer.body.len().to_string());
-        assert_eq!(ask_for(server.admin(), AUTHORIZATION, "").status, 429, "one in five minutes");
+        let response = request_snapshot(server.admin(), AUTHORIZATION, "");
+        assert_eq!(response.status, 200, "{}", response.text());
+        let zxid = response.header("last_zxid").unwrap().trim_start_matches("0x").to_owned();
+        assert_eq!(response.header("snapshot_size").unwrap(), response.body.len().to_string());
+        assert_eq!(request_snapshot(server.admin(), AUTHORIZATION, "").status, 429, "one in five minutes");
 
         // The snapshot has no later writes.
         client.create("/later", b"", 0).unwrap();
-        let tree = state_of(&answer.body, &zxid);
+        let tree = state_of(&response.body, &zxid);
         assert_eq!(tree.get("/n99").unwrap().data(), Some(&b"99"[..]));
         assert!(tree.get("/later").is_none());
     }
     let server = start(&[("admin.snapshot.enabled", "false")]);
-    assert_eq!(ask_for(server.admin(), AUTHORIZATION, "").status, 503);
-    refused(&[&"backup", &"--server", &url(&server), &"--into", &"/nowhere"], "are disabled");
+    assert_eq!(request_snapshot(server.admin(), AUTHORIZATION, "").status, 503);
+    assert_fails(&[&"backup", &"--server", &url(&server), &"--into", &"/nowhere"], "are disabled");
     let rehearsal = format!("GET /commands/takeover?state&rehearsal HTTP/1.1\r\nHost: x\r\n{AUTHORIZATION}\r\n");
-    assert_eq!(ask(server.admin(), rehearsal).status, 503);
+    assert_eq!(send_request(server.admin(), rehearsal).status, 503);
 }
 
 #[test]
 fn without_streaming_it_is_only_taken() {
-    let answer = ask_for(start(&[]).admin(), AUTHORIZATION, "?streaming=false");
-    assert_eq!((answer.status, answer.json()["error"].is_null()), (200, true));
+    let response = request_snapshot(start(&[]).admin(), AUTHORIZATION, "?streaming=false");
+    assert_eq!((response.status, response.json()["error"].is_null()), (200, true));
 }
 
 pub fn url(server: &Server) -> String {
     format!("http://{}", server.admin())
 }
 
-fn zxid(told: &Value) -> i64 {
-    i64::from_str_radix(&told.as_str().unwrap()[2..], 16).unwrap()
+fn zxid(reported: &Value) -> i64 {
+    i64::from_str_radix(&reported.as_str().unwrap()[2..], 16).unwrap()
 }
 
 /// Repeats the backup until it has this transaction: a write is known to be committed only a moment later.
 fn grow_to(server: &Server, into: &Path, last: i64) -> Vec<Value> {
-    let mut told: Vec<Value> = Vec::new();
+    let mut reported: Vec<Value> = Vec::new();
     wait_until("the last write is known to be committed", || {
-        told.push(fact(&[&"backup", &"--server", &url(server), &"--into", &into]));
-        zxid(&told[told.len() - 1]["reaches_zxid"]) >= last
+        reported.push(json_object(&[&"backup", &"--server", &url(server), &"--into", &into]));
+        zxid(&reported[reported.len() - 1]["reaches_zxid"]) >= last
     });
-    told
+    reported
 }
 
 /// Creates some nodes. Returns the zxids of their transactions.
@@ -116,22 +116,22 @@ fn each_time_what_is_new_and_every_state_in_between() {
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
     let mut wanted = write(&server, "a", 10);
-    let mut told = grow_to(&server, &at("remote"), wanted[9]);
+    let mut reported = grow_to(&server, &at("remote"), wanted[9]);
     wanted.extend(write(&server, "b", 10));
-    told.extend(grow_to(&server, &at("remote"), wanted[19]));
-    assert!(told.iter().all(|told| told["snapshot_received"].is_null()), "{told:?}");
+    reported.extend(grow_to(&server, &at("remote"), wanted[19]));
+    assert!(reported.iter().all(|reported| reported["snapshot_received"].is_null()), "{reported:?}");
     // Each transaction once: the first epoch begins with number 1.
-    let reached = zxid(&told.last().unwrap()["reaches_zxid"]) as u32;
-    let new = told.iter().map(|told| told["new_transactions"].as_u64().unwrap());
-    assert_eq!(new.sum::<u64>(), u64::from(reached), "{told:?}");
+    let reached = zxid(&reported.last().unwrap()["reaches_zxid"]) as u32;
+    let new = reported.iter().map(|reported| reported["new_transactions"].as_u64().unwrap());
+    assert_eq!(new.sum::<u64>(), u64::from(reached), "{reported:?}");
     assert!(!server.data_dir().join("transactions.tmp").exists());
 
     server.stop();
-    fact(&[&"backup", &server.data_dir(), &at("local")]);
+    json_object(&[&"backup", &server.data_dir(), &at("local")]);
     for zxid in [wanted[3], wanted[9], wanted[15]].map(|zxid| format!("{zxid:#x}")) {
         let [one, other] = ["remote", "local"].map(|from| {
-            let told = fact(&[&"restore", &at(from), &at(&format!("{from}-{zxid}")), &"--to-zxid", &zxid]);
-            (told["zxid"].clone(), told["digest"].clone())
+            let reported = json_object(&[&"restore", &at(from), &at(&format!("{from}-{zxid}")), &"--to-zxid", &zxid]);
+            (reported["zxid"].clone(), reported["digest"].clone())
         });
         assert_eq!((&one, &one.0), (&other, &Value::from(zxid)));
     }
@@ -144,29 +144,32 @@ fn where_the_log_does_not_reach_back_a_snapshot_comes_first() {
     server.stop();
     let tmp = tempfile::tempdir().unwrap();
     let at = |name: &str| tmp.path().join(name);
-    fact(&[&"backup", &server.data_dir(), &at("old")]);
+    json_object(&[&"backup", &server.data_dir(), &at("old")]);
 
     // A restored directory has a snapshot, and a log only from there on.
     let mut restored = Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER]);
-    fact(&[&"restore", &at("old"), &restored.data_dir()]);
+    json_object(&[&"restore", &at("old"), &restored.data_dir()]);
     restored.restart();
     let last = write(&restored, "b", 5)[4];
-    let asked = |after: &str, authorization: &str| {
+    let request_after = |after: &str, authorization: &str| {
         let path = format!("/commands/transactions?after={after}");
-        ask(restored.admin(), format!("GET {path} HTTP/1.1\r\n{authorization}\r\n"))
+        send_request(restored.admin(), format!("GET {path} HTTP/1.1\r\n{authorization}\r\n"))
     };
-    let gone = asked("0", AUTHORIZATION);
+    let gone = request_after("0", AUTHORIZATION);
     assert_eq!((gone.status, gone.header("ensemble").map(str::len)), (410, Some(16)), "{}", gone.text());
-    let told = grow_to(&restored, &at("new"), last);
-    assert!(told[0]["snapshot_received"].is_string(), "{told:?}");
+    let reported = grow_to(&restored, &at("new"), last);
+    assert!(reported[0]["snapshot_received"].is_string(), "{reported:?}");
     let last = write(&restored, "c", 5)[4];
     let more = grow_to(&restored, &at("new"), last);
-    assert!(told[1..].iter().chain(&more).all(|told| told["snapshot_received"].is_null()), "{told:?} {more:?}");
+    assert!(
+        reported[1..].iter().chain(&more).all(|reported| reported["snapshot_received"].is_null()),
+        "{reported:?} {more:?}"
+    );
 
-    refused(&[&"backup", &"--server", &url(&restored), &"--into", &at("old")], "backup of another ensemble");
+    assert_fails(&[&"backup", &"--server", &url(&restored), &"--into", &at("old")], "backup of another ensemble");
     // The last zxid is none of the server's transactions.
-    assert_eq!(["", "x", "0x7000000000"].map(|after| asked(after, AUTHORIZATION).status), [400, 400, 500]);
-    assert_eq!(["", "Authorization: digest a:b\r\n"].map(|who| asked("0", who).status), [401, 403]);
+    assert_eq!(["", "x", "0x7000000000"].map(|after| request_after(after, AUTHORIZATION).status), [400, 400, 500]);
+    assert_eq!(["", "Authorization: digest a:b\r\n"].map(|who| request_after("0", who).status), [401, 403]);
 }
 
 #[test]
@@ -181,7 +184,7 @@ fn a_gap_is_told_and_both_its_sides_can_be_restored() {
     let (remote, local, data) = (tmp.path().join("remote"), tmp.path().join("local"), server.data_dir());
     let last = write(&server, "a", 5)[4];
     grow_to(&server, &remote, last);
-    fact(&[&"backup", &data, &local]);
+    json_object(&[&"backup", &data, &local]);
 
     // Writes until the log no longer reaches back to the backups.
     let segments = || {
@@ -194,11 +197,11 @@ fn a_gap_is_told_and_both_its_sides_can_be_restored() {
         !segments().any(|segment| segment == first)
     });
     client.close();
-    let check = |backup: &Path, said: Said, snapshot: &str| {
-        assert!(said.err.contains("the transaction log no longer goes back to 0x"), "{said:?}");
-        let told: Value = serde_json::from_str(&said.out).unwrap();
-        assert!(told[snapshot].is_string(), "{told}");
-        let ranges = facts(&[&"restore", &backup, &"--list"]);
+    let check = |backup: &Path, output: ProgramOutput, snapshot: &str| {
+        assert!(output.err.contains("the transaction log no longer goes back to 0x"), "{output:?}");
+        let reported: Value = serde_json::from_str(&output.out).unwrap();
+        assert!(reported[snapshot].is_string(), "{reported}");
+        let ranges = json_objects(&[&"restore", &backup, &"--list"]);
         assert!(ranges.len() == 2 && zxid(&ranges[0]["through_zxid"]) < zxid(&ranges[1]["from_zxid"]), "{ranges:?}");
     };
     let mut grow = command(&[&"backup", &"--json", &"--auth", &"digest:super:admin", &"--server", &url(&server)]);
@@ -214,16 +217,16 @@ fn what_was_not_received_as_a_whole_does_not_have_its_name() {
     let url = format!("http://{}", listener.local_addr().unwrap());
     let server = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
-        let (mut asked, mut byte) = (Vec::new(), [0]);
-        while !asked.ends_with(b"\r\n\r\n") {
+        let (mut request_after, mut byte) = (Vec::new(), [0]);
+        while !request_after.ends_with(b"\r\n\r\n") {
             stream.read_exact(&mut byte).unwrap();
-            asked.extend(byte);
+            request_after.extend(byte);
         }
         stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\nlast_zxid: 0x1\r\n\r\nbegin").unwrap();
     });
     let tmp = tempfile::tempdir().unwrap();
     let to = tmp.path().join("today.snap");
-    refused(&[&"backup", &"--server", &url, &"--to", &to], "after 5 of 100 bytes");
+    assert_fails(&[&"backup", &"--server", &url, &"--to", &to], "after 5 of 100 bytes");
     assert!(!to.exists());
     server.join().unwrap();
 }

@@ -2,8 +2,8 @@
 //! can read. Paths, data, ACLs, quotas and settings contain canaries.
 
 use crate::support::client::{Client, Conn, get_body, set_body};
-use crate::support::http::{Answer, get, read_answer};
-use crate::support::pki::{Identity, Material};
+use crate::support::http::{Response, get, read_response};
+use crate::support::pki::{Identity, TlsFiles};
 use crate::support::ports::free_port;
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
 use crate::support::wire::{Acl, ConnectRequest, Enc, op};
@@ -74,7 +74,7 @@ fn canaries(text: &str) -> BTreeSet<String> {
 
 struct Fixture {
     server: Server,
-    material: Material,
+    tls_files: TlsFiles,
     secure: SocketAddr,
     metrics: SocketAddr,
     has_plain_port: bool,
@@ -82,8 +82,8 @@ struct Fixture {
 
 impl Fixture {
     fn start(more: Settings<'_>, has_plain_port: bool) -> Fixture {
-        let material = Material::new();
-        let [key, trust] = ["server.pem", "ca.pem"].map(|name| material.path(name));
+        let tls_files = TlsFiles::new();
+        let [key, trust] = ["server.pem", "ca.pem"].map(|name| tls_files.path(name));
         let [secure, metrics] = [(); 2].map(|()| SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())));
         let [secure_port, metrics_port] = [secure, metrics].map(|addr| addr.port().to_string());
         let jaas = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_app=\"sasl-hunter2\"; };";
@@ -121,12 +121,12 @@ impl Fixture {
             assert!(!server.has_exited());
             TcpStream::connect(server.admin()).is_ok() && get(server.admin(), "/health/ready").status == 200
         });
-        Fixture { server, material, secure, metrics, has_plain_port }
+        Fixture { server, tls_files, secure, metrics, has_plain_port }
     }
 
     fn tls_client(&self, name: &str) -> Client {
-        let authority = &self.material.authority;
-        let stream = authority.connect(self.secure, Some(&authority.issue(name))).unwrap();
+        let ca = &self.tls_files.ca;
+        let stream = ca.connect(self.secure, Some(&ca.issue(name))).unwrap();
         let socket = stream.sock.try_clone().unwrap();
         Client::over(Conn::over(Box::new(stream), socket), &ConnectRequest::default()).unwrap()
     }
@@ -180,32 +180,39 @@ impl Fixture {
         canaries(&text)
     }
 
-    fn send(&self, addr: SocketAddr, certificate: Option<&Identity>, start: &str, headers: &str, body: &str) -> Answer {
+    fn send(
+        &self,
+        addr: SocketAddr,
+        certificate: Option<&Identity>,
+        start: &str,
+        headers: &str,
+        body: &str,
+    ) -> Response {
         let length = body.len();
         let request = format!(
             "{start} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\
              Content-Length: {length}\r\n\r\n{body}"
         );
         if certificate.is_some() {
-            let mut stream = self.material.authority.connect(addr, certificate).unwrap();
+            let mut stream = self.tls_files.ca.connect(addr, certificate).unwrap();
             stream.write_all(request.as_bytes()).unwrap();
-            return read_answer(stream).unwrap();
+            return read_response(stream).unwrap();
         }
         let mut stream = TcpStream::connect(addr).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
-        read_answer(stream).unwrap()
+        read_response(stream).unwrap()
     }
 
     /// Returns the headers with which a caller authenticates to the admin commands and to the console.
     fn headers(&self, caller: Caller, certificate: Option<&Identity>) -> String {
         let post = |name: &str, headers: &str, body: &str| {
             let headers = format!("{headers}Content-Type: application/json\r\n");
-            let answer =
+            let response =
                 self.send(self.server.admin(), certificate, &format!("POST /console/api/{name}"), &headers, body);
-            assert_eq!(answer.status, 200, "{}", answer.text());
-            let cookie = answer.header("set-cookie").unwrap().split(';').next().unwrap();
-            format!("Cookie: {cookie}\r\nX-Console-Token: {}\r\n", answer.json()["token"].as_str().unwrap())
+            assert_eq!(response.status, 200, "{}", response.text());
+            let cookie = response.header("set-cookie").unwrap().split(';').next().unwrap();
+            format!("Cookie: {cookie}\r\nX-Console-Token: {}\r\n", response.json()["token"].as_str().unwrap())
         };
         let visit = post("visit", "X-Console-Token: none\r\n", "{}");
         let Some([scheme, user, password]) = caller.password() else { return visit };
@@ -231,10 +238,10 @@ impl Fixture {
 
     /// Returns the responses of all routes to a caller, each with its route.
     fn responses(&self, caller: Caller, session: i64) -> Vec<(String, String)> {
-        let certificate = (caller == Caller::X509).then(|| self.material.authority.issue("user"));
+        let certificate = (caller == Caller::X509).then(|| self.tls_files.ca.issue("user"));
         let (certificate, admin) = (certificate.as_ref(), self.server.admin());
         let headers = self.headers(caller, certificate);
-        let text = |answer: Answer| String::from_utf8_lossy(&answer.body).into_owned();
+        let text = |response: Response| String::from_utf8_lossy(&response.body).into_owned();
         let owned = OWNERS.into_iter().flat_map(|owner| [format!("/{owner}"), format!("/limited-{owner}")]);
         let paths: Vec<String> = owned.chain(["/".to_owned(), "/shared".to_owned()]).collect();
         let mut responses = Vec::new();
@@ -242,9 +249,9 @@ impl Fixture {
             let mut all = String::new();
             for path in &paths[..if route.starts_with("/console/api/") { paths.len() } else { 1 }] {
                 let start = format!("GET {route}?path={path}&id={session:#x}&text=canary");
-                let answer = self.send(admin, certificate, &start, &headers, "");
-                let is_post = [404, 405].contains(&answer.status) && route.starts_with("/console/api/");
-                all += &text(answer);
+                let response = self.send(admin, certificate, &start, &headers, "");
+                let is_post = [404, 405].contains(&response.status) && route.starts_with("/console/api/");
+                all += &text(response);
                 if is_post && !route.ends_with("/login") {
                     let body = json!({"path": path}).to_string();
                     all += &text(self.send(admin, certificate, &format!("POST {route}"), &headers, &body));
@@ -270,8 +277,8 @@ impl Fixture {
             admin.take_events();
             ["hot_paths", "slow_requests"].into_iter().all(|command| {
                 let (start, header) = (format!("GET /commands/{command}"), crate::support::http::AUTHORIZATION);
-                let answer = self.send(self.server.admin(), None, &start, header, "");
-                paths.iter().all(|path| answer.text().contains(path))
+                let response = self.send(self.server.admin(), None, &start, header, "");
+                paths.iter().all(|path| response.text().contains(path))
             })
         });
     }

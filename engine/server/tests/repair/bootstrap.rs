@@ -7,7 +7,7 @@ use super::started;
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
 use crate::support::load::{Load, check};
-use crate::support::program::fact;
+use crate::support::program::json_object;
 use crate::support::server::{Server, Target};
 use crate::support::wait_until;
 use std::fs::{self, File};
@@ -17,7 +17,7 @@ const BOOTSTRAP: (&str, &str) = ("ensemble.bootstrap", "true");
 const SEGMENT_BYTES: u64 = 1 << 20;
 
 /// Runs a standalone server for a while.
-fn stand_alone(server: &mut Server) {
+fn run_standalone(server: &mut Server) {
     let members = std::mem::take(&mut server.members);
     server.restart();
     Client::connect(server.addr()).create("/from-before", b"kept", 0).unwrap();
@@ -36,7 +36,7 @@ fn check_kept(ensemble: &Ensemble) {
 #[test]
 fn the_data_of_a_server_that_stood_alone_becomes_that_of_its_ensemble() {
     let mut ensemble = Ensemble::prepare(&Plan::default());
-    stand_alone(&mut ensemble[0]);
+    run_standalone(&mut ensemble[0]);
     ensemble.iter_mut().for_each(Server::launch);
     assert!(ensemble[0].wait_for("standalone until now").contains("--bootstrap true"));
     assert!(ensemble.iter().all(|server| server.mode().is_none()), "nobody has said whose data counts");
@@ -60,7 +60,7 @@ fn the_data_of_a_server_that_stood_alone_becomes_that_of_its_ensemble() {
 #[test]
 fn data_of_another_ensemble_is_not_overwritten() {
     let mut ensemble = Ensemble::prepare(&Plan::default());
-    ensemble[..2].iter_mut().for_each(stand_alone);
+    ensemble[..2].iter_mut().for_each(run_standalone);
     ensemble[0].configure(&[BOOTSTRAP]);
     ensemble[..2].iter_mut().for_each(Server::launch);
     wait_until("it is refused", || {
@@ -76,10 +76,10 @@ fn data_of_another_ensemble_is_not_overwritten() {
 fn a_directory_that_was_imported_founds_an_ensemble() {
     let mut ensemble = Ensemble::prepare(&Plan::default());
     let mut one = Server::prepare(Target::Ringkeeper, &[]);
-    stand_alone(&mut one);
+    run_standalone(&mut one);
     let zookeepers = one.data_dir().with_extension("zookeepers");
-    fact(&[&"export", &one.data_dir(), &zookeepers]);
-    fact(&[&"import", &zookeepers, &ensemble[0].data_dir()]);
+    json_object(&[&"export", &one.data_dir(), &zookeepers]);
+    json_object(&[&"import", &zookeepers, &ensemble[0].data_dir()]);
     ensemble[0].configure(&[BOOTSTRAP]);
     // Two empty servers would found an ensemble without the imported data.
     ensemble[..2].iter_mut().for_each(Server::launch);
@@ -98,9 +98,9 @@ fn what_was_restored_is_a_stranger_to_the_ensemble_that_it_came_from() {
     ensemble[2].stop();
     let data = ensemble[2].data_dir();
     let backup = data.with_extension("backup");
-    fact(&[&"backup", &data, &backup]);
+    json_object(&[&"backup", &data, &backup]);
     fs::remove_dir_all(&data).unwrap();
-    fact(&[&"restore", &backup, &data]);
+    json_object(&[&"restore", &backup, &data]);
     ensemble[2].launch();
     wait_until("it is refused", || {
         ensemble[2].has_logged(&["different ensemble"]) || ensemble[2].has_logged(&["still no leader"])

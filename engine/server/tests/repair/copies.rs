@@ -4,7 +4,7 @@
 use super::started;
 use crate::support::client::Client;
 use crate::support::load::{Load, check};
-use crate::support::program::fact;
+use crate::support::program::json_object;
 use crate::support::server::{Server, Settings, Target};
 use crate::support::wait_until;
 use ringkeeper::exit::Status;
@@ -138,8 +138,8 @@ fn what_is_left_of_a_log_can_be_saved() {
     server.assert_logged(&["log file", "missing, segment.", "ringkeeper restore DATA_DIR NEW_DIR"]);
 
     let saved = tmp.path().join("saved");
-    let told = fact(&[&"restore", &server.data_dir(), &saved]);
-    assert!(told["lost"].as_str().unwrap().contains("missing"), "{told}");
+    let reported = json_object(&[&"restore", &server.data_dir(), &saved]);
+    assert!(reported["lost"].as_str().unwrap().contains("missing"), "{reported}");
     put_back(&server, &saved);
     server.restart();
     must_have_nodes(&server, "/before");

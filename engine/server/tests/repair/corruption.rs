@@ -1,8 +1,8 @@
-//! Tests damaged disks. A server gets lost data from the others, and does not vote until it has it.
+//! Tests corrupt disks. A server gets lost data from the others, and does not vote until it has it.
 
 use super::started;
 use crate::support::load::{Load, check};
-use crate::support::program::fact;
+use crate::support::program::json_object;
 use crate::support::server::{Server, Settings};
 use crate::support::wait_until;
 use ringkeeper::exit::Status;
@@ -17,10 +17,10 @@ const SMALL_FILES: Settings<'static> = &[("log.segment.bytes", "1048576"), ("sna
 const MANY: u64 = 3_000;
 
 /// Returns the server's files with this prefix, ordered by name: the intact ones, or those that were put aside.
-fn files(server: &Server, prefix: &str, damaged: bool) -> Vec<PathBuf> {
+fn files(server: &Server, prefix: &str, corrupted: bool) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = fs::read_dir(server.data_dir()).unwrap().map(|entry| entry.unwrap().path()).collect();
     found.retain(|path| path.file_name().unwrap().to_str().unwrap().starts_with(prefix));
-    found.retain(|path| path.extension().is_some_and(|extension| extension == "damaged") == damaged);
+    found.retain(|path| path.extension().is_some_and(|extension| extension == "damaged") == corrupted);
     found.retain(|path| path.extension().is_none_or(|extension| extension != "tmp"));
     found.sort();
     found
@@ -51,19 +51,19 @@ fn a_log_that_is_damaged_in_the_middle_is_completed_by_the_others() {
     ensemble[follower].restart();
     writers.progress(300);
     check(&ensemble, [writers]);
-    for said in [
+    for message in [
         &["ERROR", "stored data is corrupt: discarding it"][..],
         &["ERROR", "cannot vote until it has caught up with a leader"],
         &["discarding everything after the last valid transaction"],
     ] {
-        ensemble[follower].assert_logged(said);
+        ensemble[follower].assert_logged(message);
     }
 }
 
-/// Name of a damage, the function that does it to a stopped follower, and the follower's message at its next start.
-type Damage = (&'static str, fn(&Server), &'static str);
+/// Name of a corruption, the function that applies it to a stopped follower, and the follower's message at its next start.
+type Corruption = (&'static str, fn(&Server), &'static str);
 
-const DAMAGES: [Damage; 3] = [
+const CORRUPTIONS: [Corruption; 3] = [
     (
         "all segments",
         // Header and first batch, which repeats the fields of the header.
@@ -81,14 +81,14 @@ const DAMAGES: [Damage; 3] = [
         },
         "starts again without data",
     ),
-    // This damage loses nothing.
+    // This corruption loses nothing.
     ("one of several snapshots", |server| flip(files(server, "snap", false).last().unwrap(), 0.0), ""),
 ];
 
 #[test]
 fn a_server_whose_files_are_damaged_starts_over_if_it_must() {
     let mut ensemble = started(SMALL_FILES);
-    for (what, damage, said) in DAMAGES {
+    for (what, corrupt, message) in CORRUPTIONS {
         let follower = (ensemble.leader() + 1) % 3;
         let writers = Load::start(&ensemble.addrs_without(follower), 4, what);
         let everywhere = Load::start(&ensemble.addrs(), 3, &format!("before-{what}"));
@@ -96,21 +96,21 @@ fn a_server_whose_files_are_damaged_starts_over_if_it_must() {
         everywhere.stop();
         ensemble[follower].kill();
         writers.progress(300);
-        damage(&ensemble[follower]);
+        corrupt(&ensemble[follower]);
         let before = ensemble[follower].output().len();
         ensemble[follower].restart();
         writers.progress(300);
         check(&ensemble, [writers]);
         let output = &ensemble[follower].output()[before..];
-        assert!(output.contains(said), "{what}: {output}");
-        assert_eq!(output.contains("stored data is corrupt: discarding it"), !said.is_empty(), "{what}: {output}");
+        assert!(output.contains(message), "{what}: {output}");
+        assert_eq!(output.contains("stored data is corrupt: discarding it"), !message.is_empty(), "{what}: {output}");
         let aside = files(&ensemble[follower], "", true);
         assert!(!aside.is_empty(), "{what}");
         aside.iter().for_each(|path| fs::remove_file(path).unwrap());
     }
 }
 
-/// The data is intact, and stays; only the server's promises are unknown.
+/// The data is intact, and stays; only the server's accepted epochs are unknown.
 #[test]
 fn a_server_whose_epoch_record_is_damaged_keeps_its_data() {
     let mut ensemble = started(&[]);
@@ -122,8 +122,8 @@ fn a_server_whose_epoch_record_is_damaged_keeps_its_data() {
     ensemble[follower].restart();
     writers.progress(300);
     check(&ensemble, [writers]);
-    let said = ["the epoch record fails its checksum", "cannot vote until it has caught up with a leader"];
-    ensemble[follower].assert_logged(&said);
+    let message = ["the epoch record fails its checksum", "cannot vote until it has caught up with a leader"];
+    ensemble[follower].assert_logged(&message);
     assert!(files(&ensemble[follower], "", true).is_empty());
 }
 
@@ -139,23 +139,23 @@ fn a_server_that_is_to_be_repaired_by_hand_does_not_start() {
     assert!(files(&ensemble[follower], "", true).is_empty());
 }
 
-/// Writes that a majority acknowledged may be on the third server, or only on the two damaged ones: no server can know.
+/// Writes that a majority acknowledged may be on the third server, or only on the two corrupt ones: no server can know.
 #[test]
 fn a_majority_that_has_lost_data_elects_nobody() {
-    // With one segment and no snapshot, the next start reads the damaged part.
+    // With one segment and no snapshot, the next start reads the corrupt part.
     let mut ensemble = started(&[]);
     let leader = ensemble.leader();
     let writers = Load::start(&ensemble.addrs_without(leader), 4, "");
     writers.progress(1_000);
     ensemble.kill_all();
     writers.stop();
-    let damaged: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
-    damaged.iter().for_each(|at| flip(&files(&ensemble[*at], "segment.", false)[0], 0.5));
+    let corrupted: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
+    corrupted.iter().for_each(|at| flip(&files(&ensemble[*at], "segment.", false)[0], 0.5));
     ensemble.iter_mut().for_each(Server::launch);
     let who = format!(
         "corrupt data was discarded on servers {}, {}: such a server cannot vote",
-        damaged[0] + 1,
-        damaged[1] + 1
+        corrupted[0] + 1,
+        corrupted[1] + 1
     );
     for server in ensemble.iter() {
         wait_until("the operator is told", || server.has_logged(&["still no leader", &who, "unreachable: none"]));
@@ -173,13 +173,13 @@ fn data_that_an_ensemble_has_given_up_can_be_saved() {
     ensemble.kill_all();
     drop(writers.stop());
     let newest: Vec<PathBuf> = (0..3).map(|at| files(&ensemble[at], "snap", false).pop().unwrap()).collect();
-    (0..3).for_each(|at| DAMAGES[0].1(&ensemble[at]));
+    (0..3).for_each(|at| CORRUPTIONS[0].1(&ensemble[at]));
     ensemble.iter_mut().for_each(Server::launch);
     ensemble.iter().for_each(|server| drop(server.wait_for("ringkeeper restore DATA_DIR NEW_DIR")));
     ensemble.kill_all();
     assert!(!newest[0].exists(), "it was put aside");
-    let told = fact(&[&"restore", &ensemble[0].data_dir(), &tmp.path().join("saved")]);
+    let reported = json_object(&[&"restore", &ensemble[0].data_dir(), &tmp.path().join("saved")]);
     let name = newest[0].file_name().unwrap().to_str().unwrap();
     let zxid = u64::from_str_radix(name.strip_prefix("snap.").unwrap(), 16).unwrap();
-    assert_eq!(told["zxid"], format!("{zxid:#x}"), "{told}");
+    assert_eq!(reported["zxid"], format!("{zxid:#x}"), "{reported}");
 }

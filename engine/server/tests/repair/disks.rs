@@ -1,7 +1,7 @@
 //! Tests log and data on separate disks, which are mounted late, in each other's place, or never again. Renaming a
 //! directory simulates a mount.
 //!
-//! `RINGKEEPER_DISK_MISHAPS` sets the number of rounds.
+//! `RINGKEEPER_DISK_ROUNDS` sets the number of rounds.
 
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
@@ -18,19 +18,20 @@ fn log(server: &Server) -> PathBuf {
 }
 
 /// Returns the place of a disk while it is not mounted.
-fn aside(place: &Path) -> PathBuf {
-    place.with_extension("unmounted")
+fn aside(mount_point: &Path) -> PathBuf {
+    mount_point.with_extension("unmounted")
 }
 
-fn unmount(place: &Path) {
-    fs::rename(place, aside(place)).unwrap();
-    fs::create_dir(place).unwrap();
+fn unmount(mount_point: &Path) {
+    fs::rename(mount_point, aside(mount_point)).unwrap();
+    fs::create_dir(mount_point).unwrap();
 }
 
 /// Mounts a disk. Fails if anything was written to the mount point meanwhile.
-fn mount(place: &Path) {
-    fs::remove_dir(place).unwrap_or_else(|error| panic!("{}: {error}: {:?}", place.display(), names(place)));
-    fs::rename(aside(place), place).unwrap();
+fn mount(mount_point: &Path) {
+    fs::remove_dir(mount_point)
+        .unwrap_or_else(|error| panic!("{}: {error}: {:?}", mount_point.display(), names(mount_point)));
+    fs::rename(aside(mount_point), mount_point).unwrap();
 }
 
 fn names(dir: &Path) -> Vec<String> {
@@ -54,10 +55,10 @@ fn started() -> Ensemble {
 
 /// Starts a server, and waits until it has reported the missing disk.
 fn launch_without_disk(server: &mut Server) {
-    let asked = |server: &Server| server.output().matches("is the disk mounted?").count();
-    let before = asked(server);
+    let warnings = |server: &Server| server.output().matches("is the disk mounted?").count();
+    let before = warnings(server);
     server.launch();
-    wait_until("it asks for its disk", || asked(server) > before);
+    wait_until("it asks for its disk", || warnings(server) > before);
 }
 
 fn written(ensemble: &Ensemble, name: &str) -> Vec<Written> {
@@ -69,7 +70,7 @@ fn written(ensemble: &Ensemble, name: &str) -> Vec<Written> {
 #[test]
 fn disks_that_come_late_or_in_each_others_place_cost_nothing() {
     let mut ensemble = started();
-    for round in 0..env_number("RINGKEEPER_DISK_MISHAPS", 1) {
+    for round in 0..env_number("RINGKEEPER_DISK_ROUNDS", 1) {
         late_at_all(&mut ensemble, &format!("log-{round}"), log);
         late_at_all(&mut ensemble, &format!("data-{round}"), Server::data_dir);
         late_at_one(&mut ensemble, &format!("one-{round}"));
@@ -82,7 +83,7 @@ fn late_at_all(ensemble: &mut Ensemble, name: &str, disk: fn(&Server) -> PathBuf
     let writers = Load::start(&ensemble.addrs(), 6, name);
     writers.progress(500);
     ensemble.kill_all();
-    writers.wait_for_the_end();
+    writers.wait_until_disconnected();
     let written = writers.stop();
     for server in ensemble.iter_mut() {
         unmount(&disk(server));
@@ -101,11 +102,11 @@ fn late_at_one(ensemble: &mut Ensemble, name: &str) {
     let writers = Load::start(&ensemble.addrs_without(late), 4, name);
     writers.progress(300);
     ensemble[late].kill();
-    let place = log(&ensemble[late]);
-    unmount(&place);
+    let mount_point = log(&ensemble[late]);
+    unmount(&mount_point);
     launch_without_disk(&mut ensemble[late]);
     writers.progress(300);
-    mount(&place);
+    mount(&mount_point);
     ensemble[late].wait_until_serving();
     writers.progress(300);
     ensemble[other].kill();
@@ -166,25 +167,25 @@ fn a_disk_that_is_lost_for_good_is_given_up_when_the_operator_says_so() {
 #[test]
 fn an_older_copy_of_a_log_is_noticed() {
     let mut server = Server::prepare(Target::Ringkeeper, &[]);
-    let (place, old) = (log(&server), server.data_dir().with_extension("old"));
-    server.configure(&[("dataLogDir", place.to_str().unwrap())]);
+    let (mount_point, old) = (log(&server), server.data_dir().with_extension("old"));
+    server.configure(&[("dataLogDir", mount_point.to_str().unwrap())]);
     for node in ["/a", "/b"] {
         server.restart();
         Client::connect(server.addr()).create(node, b"", 0).unwrap();
         server.stop();
         if !old.exists() {
             fs::create_dir(&old).unwrap();
-            for name in names(&place) {
-                fs::copy(place.join(&name), old.join(&name)).unwrap();
+            for name in names(&mount_point) {
+                fs::copy(mount_point.join(&name), old.join(&name)).unwrap();
             }
         }
     }
-    fs::rename(&place, aside(&place)).unwrap();
-    fs::rename(&old, &place).unwrap();
+    fs::rename(&mount_point, aside(&mount_point)).unwrap();
+    fs::rename(&old, &mount_point).unwrap();
     server.launch();
     assert!(server.wait_for("has an outdated copy of the transaction log").contains("is the right disk mounted?"));
-    fs::rename(&place, &old).unwrap();
-    fs::rename(aside(&place), &place).unwrap();
+    fs::rename(&mount_point, &old).unwrap();
+    fs::rename(aside(&mount_point), &mount_point).unwrap();
     server.wait_until_serving();
     let mut client = Client::connect(server.addr());
     assert!(client.exists("/a", false).is_ok() && client.exists("/b", false).is_ok());

@@ -1,5 +1,5 @@
-//! Tests servers that have fallen far behind, or have a damaged disk: they get the missing data from the others, which
-//! go on meanwhile.
+//! Tests servers that have fallen far behind, or have a corrupt disk: they get the missing data from the others, which
+//! continue meanwhile.
 
 mod bootstrap;
 mod copies;
@@ -10,7 +10,7 @@ use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check, check_written};
 use crate::support::server::Settings;
 
-/// Starts three servers with these settings beside the common ones, and waits until they serve.
+/// Starts three servers with these settings in addition to the common ones, and waits until they serve.
 fn started(settings: Settings<'_>) -> Ensemble {
     Ensemble::of(&Plan { settings: &[HOLD, settings].concat(), ..Plan::default() })
 }

@@ -4,9 +4,9 @@
 mod cases;
 
 use crate::sandbox;
-use crate::support::program::{Said, run};
+use crate::support::program::{ProgramOutput, run};
 use crate::support::server::checked;
-use cases::{Case, Place};
+use cases::{Case, Fixture};
 use std::collections::BTreeSet;
 use std::fs::Permissions;
 use std::io;
@@ -26,14 +26,14 @@ fn without_settings(command: &mut Command) {
 }
 
 fn error(line: &str) -> Option<&str> {
-    let logged = || line.split_once(" ERROR ").and_then(|(_, rest)| rest.split_once(": ")).map(|(_, said)| said);
+    let logged = || line.split_once(" ERROR ").and_then(|(_, rest)| rest.split_once(": ")).map(|(_, output)| output);
     line.strip_prefix("error: ").or_else(logged)
 }
 
 /// Returns true if the message is as expected. `*` stands for anything (a text of the system, a number).
-fn is_like(said: &str, expected: &str) -> bool {
+fn is_like(output: &str, expected: &str) -> bool {
     let mut parts = expected.split('*');
-    let Some(mut rest) = parts.next().and_then(|first| said.strip_prefix(first)) else { return false };
+    let Some(mut rest) = parts.next().and_then(|first| output.strip_prefix(first)) else { return false };
     for part in parts {
         let Some(at) = rest.find(part) else { return false };
         rest = &rest[at + part.len()..];
@@ -41,14 +41,15 @@ fn is_like(said: &str, expected: &str) -> bool {
     rest.is_empty() || expected.ends_with('*')
 }
 
-fn judge(case: &Case, failures: &mut Vec<String>) {
-    let place = Place::new();
-    let mut command = (case.start)(&place);
-    if let Err(error) = (case.obstacle)(&mut command, &place) {
+fn check_case(case: &Case, failures: &mut Vec<String>) {
+    let fixture = Fixture::new();
+    let mut command = (case.start)(&fixture);
+    if let Err(error) = (case.obstacle)(&mut command, &fixture) {
         return println!("SKIPPED {}: {error}", case.name);
     }
-    let Said { err, status, .. } = run(&mut command);
-    let expected = case.says.replace("DIR", place.dir().to_str().unwrap()).replace("PORT", &place.port().to_string());
+    let ProgramOutput { err, status, .. } = run(&mut command);
+    let expected =
+        case.message.replace("DIR", fixture.dir().to_str().unwrap()).replace("PORT", &fixture.port().to_string());
     // Without time, level and module.
     let errors: Vec<&str> = err.lines().filter_map(error).collect();
     let wanted = case.status.number();
@@ -64,7 +65,7 @@ fn each_kind_has_one_message_and_its_status() {
     let names: BTreeSet<&str> = all.iter().map(|case| case.name).collect();
     assert!(names.len() == all.len() && all.len() >= 30, "{} cases", all.len());
     let mut failures = Vec::new();
-    all.iter().for_each(|case| judge(case, &mut failures));
+    all.iter().for_each(|case| check_case(case, &mut failures));
     assert!(failures.is_empty(), "{} of {} cases:\n{}", failures.len(), all.len(), failures.join("\n"));
 }
 
@@ -72,20 +73,20 @@ fn each_kind_has_one_message_and_its_status() {
 fn a_check_says_the_same_without_starting_and_changes_nothing() {
     let mut checked = 0;
     for case in cases::all().into_iter().filter(|case| case.checkable) {
-        let place = Place::new();
-        let mut command = (case.start)(&place);
-        if let Err(error) = (case.obstacle)(&mut command, &place) {
+        let fixture = Fixture::new();
+        let mut command = (case.start)(&fixture);
+        if let Err(error) = (case.obstacle)(&mut command, &fixture) {
             println!("SKIPPED {}: {error}", case.name);
             continue;
         }
         let mut check = Command::new(env!("CARGO_BIN_EXE_ringkeeper"));
-        check.args(["config", "--check"]).args(command.get_args().skip(1)).current_dir(place.dir());
+        check.args(["config", "--check"]).args(command.get_args().skip(1)).current_dir(fixture.dir());
         without_settings(&mut check);
         check.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        let before = place.files();
-        let said = run(&mut check);
-        assert_eq!(said.status, Some(i32::from(case.status.number())), "{}: {}", case.name, said.err);
-        assert_eq!(before, place.files(), "{}", case.name);
+        let before = fixture.files();
+        let output = run(&mut check);
+        assert_eq!(output.status, Some(i32::from(case.status.number())), "{}: {}", case.name, output.err);
+        assert_eq!(before, fixture.files(), "{}", case.name);
         checked += 1;
     }
     assert!(checked > 20, "{checked}");
@@ -106,17 +107,17 @@ fn what_is_only_warned_about_fails_a_strict_check() {
         (b"jvm.pause.monitor=true\n", "DIR/zoo.cfg:2: jvm.pause.monitor has no effect: there is no JVM to monitor"),
     ];
     for (text, warning) in cases {
-        let place = Place::new();
-        place.configure_bytes(&[format!("dataDir={}\n", place.dir().display()).as_bytes(), text].concat());
+        let fixture = Fixture::new();
+        fixture.configure_bytes(&[format!("dataDir={}\n", fixture.dir().display()).as_bytes(), text].concat());
         let check = |more: &[&str]| {
             let mut command = Command::new(env!("CARGO_BIN_EXE_ringkeeper"));
-            command.args(["config", "--check"]).args(more).arg(place.config());
+            command.args(["config", "--check"]).args(more).arg(fixture.config());
             without_settings(&mut command);
             run(&mut command)
         };
-        let warning = format!("warning: {}", warning.replace("DIR", place.dir().to_str().unwrap()));
-        let said = check(&[]);
-        assert_eq!((said.status, said.err.lines().collect::<Vec<_>>()), (Some(0), vec![warning.as_str()]));
+        let warning = format!("warning: {}", warning.replace("DIR", fixture.dir().to_str().unwrap()));
+        let output = check(&[]);
+        assert_eq!((output.status, output.err.lines().collect::<Vec<_>>()), (Some(0), vec![warning.as_str()]));
         assert_eq!(check(&["--strict"]).status, Some(78));
     }
 }
@@ -124,17 +125,17 @@ fn what_is_only_warned_about_fails_a_strict_check() {
 // Obstacles outside the configuration.
 
 /// Prepares a command that is about to be run.
-pub type Obstacle = fn(&mut Command, &Place) -> io::Result<()>;
+pub type Obstacle = fn(&mut Command, &Fixture) -> io::Result<()>;
 
-pub fn none(_: &mut Command, _: &Place) -> io::Result<()> {
+pub fn none(_: &mut Command, _: &Fixture) -> io::Result<()> {
     Ok(())
 }
 
 /// Makes the data directory readable but not writable, for the superuser, too.
-pub fn no_permission(command: &mut Command, place: &Place) -> io::Result<()> {
+pub fn no_permission(command: &mut Command, fixture: &Fixture) -> io::Result<()> {
     const DAC_OVERRIDE: libc::c_ulong = 1;
-    std::fs::create_dir(place.data())?;
-    std::fs::set_permissions(place.data(), Permissions::from_mode(0o500))?;
+    std::fs::create_dir(fixture.data())?;
+    std::fs::set_permissions(fixture.data(), Permissions::from_mode(0o500))?;
     // SAFETY: only asks who runs this, and a system call between fork and exec.
     unsafe {
         if libc::geteuid() == 0 {
@@ -145,9 +146,9 @@ pub fn no_permission(command: &mut Command, place: &Place) -> io::Result<()> {
 }
 
 /// Mounts the data directory read-only, in a mount namespace of the new process.
-pub fn read_only(command: &mut Command, place: &Place) -> io::Result<()> {
-    std::fs::create_dir(place.data())?;
-    let dir = std::ffi::CString::new(place.data().as_os_str().as_bytes())?;
+pub fn read_only(command: &mut Command, fixture: &Fixture) -> io::Result<()> {
+    std::fs::create_dir(fixture.data())?;
+    let dir = std::ffi::CString::new(fixture.data().as_os_str().as_bytes())?;
     let mount = move |source: *const libc::c_char, target: *const libc::c_char, flags| {
         // SAFETY: strings that end in zero and live through the call.
         checked(unsafe { libc::mount(source, target, std::ptr::null(), flags, std::ptr::null()) })
@@ -165,15 +166,15 @@ pub fn read_only(command: &mut Command, place: &Place) -> io::Result<()> {
 }
 
 /// Allows hardly any locked memory.
-pub fn little_locked_memory(command: &mut Command, _: &Place) -> io::Result<()> {
+pub fn little_locked_memory(command: &mut Command, _: &Fixture) -> io::Result<()> {
     // SAFETY: a system call between fork and exec.
     unsafe { command.pre_exec(sandbox::lock_little_memory) };
     Ok(())
 }
 
 /// Refuses io_uring, as the seccomp profiles of containers do.
-pub fn no_io_uring(command: &mut Command, _: &Place) -> io::Result<()> {
+pub fn no_io_uring(command: &mut Command, _: &Fixture) -> io::Result<()> {
     // SAFETY: system calls only between fork and exec.
-    unsafe { command.pre_exec(|| sandbox::answer(sandbox::URING, sandbox::refuse(libc::EPERM))) };
+    unsafe { command.pre_exec(|| sandbox::set_action(sandbox::URING, sandbox::refuse(libc::EPERM))) };
     Ok(())
 }

@@ -18,8 +18,8 @@ pub struct Conn {
     buf: Vec<u8>,
     start: usize,
     /// True if a silent server fails the test; otherwise it counts as a closed connection.
-    patient: bool,
-    silent: bool,
+    panics_on_timeout: bool,
+    timed_out: bool,
 }
 
 impl Conn {
@@ -38,27 +38,27 @@ impl Conn {
 
     /// Returns a connection over a stream that uses this socket.
     pub fn over(stream: Box<dyn Stream>, socket: TcpStream) -> Conn {
-        let mut conn = Conn { stream, socket, buf: Vec::new(), start: 0, patient: true, silent: false };
-        conn.wait_patiently();
+        let mut conn = Conn { stream, socket, buf: Vec::new(), start: 0, panics_on_timeout: true, timed_out: false };
+        conn.reset_timeout();
         conn
     }
 
-    /// From now on a server that is silent for `patience` counts as gone; [`Conn::was_silent`] tells it from one that
+    /// From now on a server that is silent for `timeout` counts as gone; [`Conn::has_timed_out`] distinguishes it from one that
     /// has closed.
-    pub fn give_up_after(&mut self, patience: Duration) {
-        self.patient = false;
-        self.socket.set_read_timeout(Some(patience)).unwrap();
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        self.panics_on_timeout = false;
+        self.socket.set_read_timeout(Some(timeout)).unwrap();
     }
 
-    /// The opposite of [`Conn::give_up_after`].
-    pub fn wait_patiently(&mut self) {
-        self.patient = true;
+    /// The opposite of [`Conn::set_timeout`].
+    pub fn reset_timeout(&mut self) {
+        self.panics_on_timeout = true;
         self.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     }
 
-    /// Returns true if the connection was given up because the server was silent.
-    pub fn was_silent(&self) -> bool {
-        self.silent
+    /// Returns true if a read has timed out.
+    pub fn has_timed_out(&self) -> bool {
+        self.timed_out
     }
 
     /// Sends bytes as they are. If the server has closed the connection, only the next read shows it.
@@ -87,8 +87,8 @@ impl Conn {
             match self.stream.read(&mut chunk) {
                 Ok(n @ 1..) => self.buf.extend_from_slice(&chunk[..n]),
                 Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
-                    assert!(!self.patient, "the server is silent");
-                    self.silent = true;
+                    assert!(!self.panics_on_timeout, "the server is silent");
+                    self.timed_out = true;
                     return None;
                 }
                 Ok(0) | Err(_) => return None,
@@ -150,9 +150,9 @@ pub enum Fault {
 
 /// Reason for a connection without a session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refusal {
-    /// The server is not there, or does not answer, or ends the connection.
-    NoAnswer,
+pub enum ConnectError {
+    /// The server is not there, or does not respond, or closes the connection.
+    NoResponse,
     /// The server says that there is no such session.
     NoSession,
 }
@@ -165,18 +165,18 @@ impl Client {
         Client::connect_with(addr, &ConnectRequest::default()).expect("the server accepts a new session")
     }
 
-    /// Sends `request`; `None` if the server closed the connection or answered that the session is gone.
+    /// Sends `request`; `None` if the server closed the connection or responded that the session is gone.
     pub fn connect_with(addr: SocketAddr, request: &ConnectRequest) -> Option<Client> {
         Client::over(Conn::open(addr), request).ok()
     }
 
-    /// Does the same at a server that may be gone. A server that is silent for `patience` counts as gone, now and later.
+    /// Does the same at a server that may be gone. A server that is silent for `timeout` counts as gone, now and later.
     ///
     /// # Errors
     /// Returns the reason if the server grants no session.
-    pub fn try_connect(addr: SocketAddr, request: &ConnectRequest, patience: Duration) -> Result<Client, Refusal> {
-        let mut conn = Conn::try_open(addr).map_err(|_| Refusal::NoAnswer)?;
-        conn.give_up_after(patience);
+    pub fn try_connect(addr: SocketAddr, request: &ConnectRequest, timeout: Duration) -> Result<Client, ConnectError> {
+        let mut conn = Conn::try_open(addr).map_err(|_| ConnectError::NoResponse)?;
+        conn.set_timeout(timeout);
         Client::over(conn, request)
     }
 
@@ -184,18 +184,19 @@ impl Client {
     ///
     /// # Errors
     /// Returns the reason if the server grants no session.
-    pub fn over(mut conn: Conn, request: &ConnectRequest) -> Result<Client, Refusal> {
+    pub fn over(mut conn: Conn, request: &ConnectRequest) -> Result<Client, ConnectError> {
         conn.send(&request.framed());
-        let response = ConnectResponse::decode(&conn.frame().ok_or(Refusal::NoAnswer)?).expect("a connect response");
+        let response =
+            ConnectResponse::decode(&conn.frame().ok_or(ConnectError::NoResponse)?).expect("a connect response");
         if response.timeout_ms <= 0 {
-            return Err(Refusal::NoSession);
+            return Err(ConnectError::NoSession);
         }
         let ConnectResponse { session, passwd, .. } = response;
         Ok(Client { conn, session, passwd, xid: 0, events: Vec::new() })
     }
 
     /// Returns the request that attaches this client's session.
-    pub fn again(&self) -> ConnectRequest {
+    pub fn reattach_request(&self) -> ConnectRequest {
         ConnectRequest { session: self.session, passwd: Some(self.passwd.clone()), ..ConnectRequest::default() }
     }
 
@@ -206,7 +207,7 @@ impl Client {
 
     /// Attaches the session to a new connection, perhaps at another server; `None` if the server refuses.
     pub fn reattach(&self, addr: SocketAddr) -> Option<Client> {
-        Client::connect_with(addr, &self.again())
+        Client::connect_with(addr, &self.reattach_request())
     }
 
     pub fn next_xid(&mut self) -> i32 {
@@ -314,9 +315,9 @@ impl Client {
     pub fn reconfig(&mut self, change: &Reconfig<'_>) -> Res<(String, Stat)> {
         let body = self.call(op::RECONFIG, change.body())?;
         let mut d = Dec(&body);
-        let answer = (d.str().expect("a text"), d.stat().expect("a stat"));
+        let response = (d.str().expect("a text"), d.stat().expect("a stat"));
         d.end().expect("nothing else");
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns the names in order.

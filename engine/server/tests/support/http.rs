@@ -8,13 +8,13 @@ use std::net::{SocketAddr, TcpStream};
 pub const AUTHORIZATION: &str = "Authorization: digest super:admin\r\n";
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     pub head: String,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     pub fn text(&self) -> &str {
         std::str::from_utf8(&self.body).unwrap()
     }
@@ -34,26 +34,26 @@ impl Answer {
     }
 }
 
-/// Requests a path by HTTP/1.0, in which answers have no chunks.
-pub fn get(addr: SocketAddr, path: &str) -> Answer {
-    ask(addr, format!("GET {path} HTTP/1.0\r\n\r\n"))
+/// Requests a path by HTTP/1.0, in which responses have no chunks.
+pub fn get(addr: SocketAddr, path: &str) -> Response {
+    send_request(addr, format!("GET {path} HTTP/1.0\r\n\r\n"))
 }
 
-/// Sends a request as it is. Returns the answer.
-pub fn ask(addr: SocketAddr, request: impl AsRef<[u8]>) -> Answer {
+/// Sends a request as it is. Returns the response.
+pub fn send_request(addr: SocketAddr, request: impl AsRef<[u8]>) -> Response {
     let mut stream = TcpStream::connect(addr).unwrap();
     stream.write_all(request.as_ref()).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    read_answer(stream).unwrap()
+    read_response(stream).unwrap()
 }
 
-/// Reads an answer until the server closes the connection.
-pub fn read_answer(mut stream: impl Read) -> io::Result<Answer> {
+/// Reads a response until the server closes the connection.
+pub fn read_response(mut stream: impl Read) -> io::Result<Response> {
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes)?;
     let at = bytes.windows(4).position(|four| four == b"\r\n\r\n").expect("an answer has a head");
     let body = bytes.split_off(at + 4);
     let head = String::from_utf8(bytes).unwrap();
     let status = head.split(' ').nth(1).and_then(|text| text.parse().ok()).expect("a status");
-    Ok(Answer { status, head, body })
+    Ok(Response { status, head, body })
 }

@@ -97,7 +97,7 @@ fn write_to(addr: SocketAddr, state: &Mutex<State>) {
         }
         let client = session.take().or_else(|| Client::try_connect(addr, &ConnectRequest::default(), TIMEOUT).ok());
         let Some(mut client) = client else { continue };
-        client.conn.give_up_after(TIMEOUT);
+        client.conn.set_timeout(TIMEOUT);
         // The port tells apart the writes of servers that wrongly count from the same number.
         let request =
             create_body(&format!("{PARENT}/{}-", addr.port()), b"", &[Acl::new(31, "world", "anyone")], SEQUENTIAL);

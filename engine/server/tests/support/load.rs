@@ -5,7 +5,7 @@
 //! then on every write must have the next one. If any server executes a request of a former connection later than that,
 //! the sequence breaks. To cause such requests, each writer sends some more over its former connection after the move.
 
-use super::client::{Client, Fault, Item, Refusal, set_body};
+use super::client::{Client, ConnectError, Fault, Item, set_body};
 use super::ensemble::Ensemble;
 use super::wire::{self, Dec, op};
 use super::{TIMEOUT, wait_until};
@@ -20,23 +20,23 @@ use std::time::Duration;
 const WINDOW: usize = 16;
 
 /// Time after which a silent server is left for another one. No assertion depends on it.
-const SILENCE: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The code of a request whose session has moved to another connection.
 const SESSION_MOVED: i32 = -118;
 
 /// Signals between the threads and the test.
 #[derive(Default)]
-struct Signs {
+struct Signals {
     stop: AtomicBool,
     failed: AtomicBool,
     begun: AtomicUsize,
-    answers: AtomicU64,
+    responses: AtomicU64,
 }
 
 /// Running writers.
 pub struct Load {
-    signs: Arc<Signs>,
+    signals: Arc<Signals>,
     threads: Vec<JoinHandle<Written>>,
 }
 
@@ -53,7 +53,7 @@ pub struct Written {
 
 impl Written {
     /// Returns true if the last connection lasted to the end.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_uninterrupted(&self) -> bool {
         self.unanswered == 0
     }
 }
@@ -64,51 +64,51 @@ impl Load {
         Load::begin(servers, count, name, None)
     }
 
-    /// Starts writers that move if their server fails, and after every `restless` answers, too, if that is not 0.
-    pub fn moving(servers: &[SocketAddr], count: usize, name: &str, restless: u64) -> Load {
-        Load::begin(servers, count, &format!("moving-{name}"), Some(restless))
+    /// Starts writers that move if their server fails, and after every `move_every` responses, too, if that is not 0.
+    pub fn moving(servers: &[SocketAddr], count: usize, name: &str, move_every: u64) -> Load {
+        Load::begin(servers, count, &format!("moving-{name}"), Some(move_every))
     }
 
     fn begin(servers: &[SocketAddr], count: usize, name: &str, moves: Option<u64>) -> Load {
-        let signs = Arc::new(Signs::default());
+        let signals = Arc::new(Signals::default());
         let threads = (0..count).map(|n| {
-            let (signs, servers, path) = (Arc::clone(&signs), servers.to_vec(), format!("/{name}-{n}"));
+            let (signals, servers, path) = (Arc::clone(&signals), servers.to_vec(), format!("/{name}-{n}"));
             thread::spawn(move || {
-                let _failing = Failing(&signs);
-                Writer::new(servers, n, path).work(moves, &signs)
+                let _failing = FlagOnPanic(&signals);
+                Writer::new(servers, n, path).work(moves, &signals)
             })
         });
         let threads = threads.collect();
-        Load { signs, threads }
+        Load { signals, threads }
     }
 
-    /// Waits until all writers have begun, and have got this number of further answers in all.
-    pub fn progress(&self, answers: u64) {
-        let all = || self.signs.answers.load(Ordering::Relaxed);
-        let target = all() + answers;
+    /// Waits until all writers have begun, and have got this number of further responses in all.
+    pub fn progress(&self, responses: u64) {
+        let all = || self.signals.responses.load(Ordering::Relaxed);
+        let target = all() + responses;
         wait_until("answers", || {
-            assert!(!self.signs.failed.load(Ordering::Relaxed), "a client has failed");
-            all() >= target && self.signs.begun.load(Ordering::Relaxed) == self.threads.len()
+            assert!(!self.signals.failed.load(Ordering::Relaxed), "a client has failed");
+            all() >= target && self.signals.begun.load(Ordering::Relaxed) == self.threads.len()
         });
     }
 
     /// Waits until all writers have lost their connections. A writer that is stopped before may report
     /// its session as closed, although it is not.
-    pub fn wait_for_the_end(&self) {
+    pub fn wait_until_disconnected(&self) {
         wait_until("a client still works", || self.threads.iter().all(JoinHandle::is_finished));
     }
 
-    /// Stops the writers after their last answers. Returns their final states.
+    /// Stops the writers after their last responses. Returns their final states.
     pub fn stop(self) -> Vec<Written> {
-        self.signs.stop.store(true, Ordering::Relaxed);
+        self.signals.stop.store(true, Ordering::Relaxed);
         self.threads.into_iter().map(|thread| thread.join().expect("a client has failed")).collect()
     }
 }
 
 /// Sets `failed` if its thread panics.
-struct Failing<'a>(&'a Signs);
+struct FlagOnPanic<'a>(&'a Signals);
 
-impl Drop for Failing<'_> {
+impl Drop for FlagOnPanic<'_> {
     fn drop(&mut self) {
         self.0.failed.fetch_or(thread::panicking(), Ordering::Relaxed);
     }
@@ -118,7 +118,7 @@ impl Drop for Failing<'_> {
 /// exactly the acknowledged writes, and all must have the same state. Returns the number of moves.
 pub fn check<const N: usize>(ensemble: &Ensemble, loads: [Load; N]) -> u64 {
     let written: Vec<Written> = loads.into_iter().flat_map(Load::stop).collect();
-    assert!(written.iter().all(Written::is_whole), "a connection was lost");
+    assert!(written.iter().all(Written::is_uninterrupted), "a connection was lost");
     check_written(ensemble, &written);
     written.iter().map(|one| one.moves).sum()
 }
@@ -163,16 +163,16 @@ impl Writer {
         Writer { servers, at, client, path, version: 0, waiting: VecDeque::new(), moves: 0 }
     }
 
-    fn work(mut self, moves: Option<u64>, signs: &Signs) -> Written {
-        signs.begun.fetch_add(1, Ordering::Relaxed);
+    fn work(mut self, moves: Option<u64>, signals: &Signals) -> Written {
+        signals.begun.fetch_add(1, Ordering::Relaxed);
         if moves.is_some() {
-            self.client.conn.give_up_after(SILENCE);
+            self.client.conn.set_timeout(READ_TIMEOUT);
         }
-        let mut answers = 0;
+        let mut responses = 0;
         loop {
-            self.fill_window(signs);
+            self.fill_window(signals);
             if self.waiting.is_empty() {
-                self.client.conn.wait_patiently();
+                self.client.conn.reset_timeout();
                 self.client.close();
                 return Written { path: self.path, version: self.version, unanswered: 0, moves: self.moves };
             }
@@ -182,23 +182,23 @@ impl Writer {
                     let unanswered = self.waiting.len() as i32;
                     return Written { path: self.path, version: self.version, unanswered, moves: 0 };
                 }
-                (Item::Closed, Some(_)) => self.move_on(false),
+                (Item::Closed, Some(_)) => self.switch_server(false),
                 _ => {
                     assert_eq!(self.acknowledged(&item), self.waiting.pop_front(), "answers come in order");
-                    signs.answers.fetch_add(1, Ordering::Relaxed);
-                    answers += 1;
-                    if Some(answers) == moves {
-                        answers = 0;
-                        self.move_on(true);
+                    signals.responses.fetch_add(1, Ordering::Relaxed);
+                    responses += 1;
+                    if Some(responses) == moves {
+                        responses = 0;
+                        self.switch_server(true);
                     }
                 }
             }
         }
     }
 
-    fn fill_window(&mut self, signs: &Signs) {
+    fn fill_window(&mut self, signals: &Signals) {
         let mut bytes = Vec::new();
-        while self.waiting.len() < WINDOW && !signs.stop.load(Ordering::Relaxed) {
+        while self.waiting.len() < WINDOW && !signals.stop.load(Ordering::Relaxed) {
             let xid = self.client.next_xid();
             bytes.extend(wire::request(xid, op::SET_DATA, &set_body(&self.path, b"some bytes").0));
             self.waiting.push_back(xid);
@@ -206,7 +206,7 @@ impl Writer {
         self.client.conn.send(&bytes);
     }
 
-    /// Checks the answer to a write, which must have the next version. Returns the number of the request.
+    /// Checks the response to a write, which must have the next version. Returns the number of the request.
     fn acknowledged(&mut self, item: &Item) -> Option<i32> {
         let Item::Reply(header, body) = item else { panic!("nobody watches: {item:?}") };
         assert_eq!(header.err, 0, "{}", self.path);
@@ -216,14 +216,14 @@ impl Writer {
     }
 
     /// Moves to another server, and determines the outcome of the requests in flight. If the former server is `alive`,
-    /// it must close the connection, and its answers until then must be true.
-    fn move_on(&mut self, alive: bool) {
-        let (mut former, found) = self.arrive();
+    /// it must close the connection, and its responses until then must be true.
+    fn switch_server(&mut self, alive: bool) {
+        let (mut former, found) = self.reconnect();
         let possible = self.version..=self.version + self.waiting.len() as i32;
         assert!(possible.contains(&found), "{}: version {found}, possible are {possible:?}", self.path);
         if alive {
-            former.conn.wait_patiently();
-            self.hear_out(&mut former, found);
+            former.conn.reset_timeout();
+            self.drain_old_connection(&mut former, found);
         }
         self.waiting.clear();
         self.version = found;
@@ -231,32 +231,32 @@ impl Writer {
     }
 
     /// Moves the session to the next server that accepts it. Returns the former connection, and the version of the node.
-    fn arrive(&mut self) -> (Client, i32) {
-        let session = self.client.again();
+    fn reconnect(&mut self) -> (Client, i32) {
+        let session = self.client.reattach_request();
         let mut first_left = None;
         for _ in 0..TIMEOUT.as_millis() / 10 {
             self.at = (self.at + 1) % self.servers.len();
-            match Client::try_connect(self.servers[self.at], &session, SILENCE) {
+            match Client::try_connect(self.servers[self.at], &session, READ_TIMEOUT) {
                 Ok(client) => {
                     let mut left = std::mem::replace(&mut self.client, client);
                     // The former server may not know yet that the session has moved, but these requests must never be executed.
                     (0..4).for_each(|_| _ = left.send(op::SET_DATA, &set_body(&self.path, b"too late").0));
                     let former = first_left.take().unwrap_or(left);
-                    match self.look() {
+                    match self.read_version() {
                         Ok(found) => return (former, found),
                         Err(Fault::Closed) => first_left = Some(former),
                         Err(Fault::Code(code)) => panic!("{}: {code} after a move", self.path),
                     }
                 }
-                Err(Refusal::NoSession) => panic!("{}: the session is lost", self.path),
-                Err(Refusal::NoAnswer) => thread::sleep(Duration::from_millis(10)),
+                Err(ConnectError::NoSession) => panic!("{}: the session is lost", self.path),
+                Err(ConnectError::NoResponse) => thread::sleep(Duration::from_millis(10)),
             }
         }
         panic!("{}: no server takes up the session", self.path)
     }
 
     /// Returns the version of the node. The session's ephemeral node must be there.
-    fn look(&mut self) -> Result<i32, Fault> {
+    fn read_version(&mut self) -> Result<i32, Fault> {
         self.client.sync("/")?;
         let owner = self.client.exists(&alive(&self.path), false)?.ephemeral_owner;
         assert_eq!(owner, self.client.session, "{}: the session's node", self.path);
@@ -264,7 +264,7 @@ impl Writer {
     }
 
     /// Reads the rest of the former connection. Writes that were acknowledged on it must be part of version `found`.
-    fn hear_out(&mut self, former: &mut Client, found: i32) {
+    fn drain_old_connection(&mut self, former: &mut Client, found: i32) {
         let mut refused = false;
         loop {
             match former.item() {

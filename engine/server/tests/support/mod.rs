@@ -77,7 +77,7 @@ impl Rng {
         &from[self.below(from.len() as u64) as usize]
     }
 
-    pub fn word(&mut self, from: &[&'static str]) -> &'static str {
+    pub fn pick_str(&mut self, from: &[&'static str]) -> &'static str {
         from[self.below(from.len() as u64) as usize]
     }
 

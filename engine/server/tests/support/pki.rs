@@ -1,4 +1,4 @@
-//! Authorities, certificates, the files that servers and clients get of them, and connections with TLS.
+//! CAs, certificates, the files that servers and clients get of them, and connections with TLS.
 
 use super::TIMEOUT;
 use rcgen::{
@@ -13,9 +13,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use tempfile::TempDir;
 
-pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct CertificateAuthority(CertifiedIssuer<'static, KeyPair>);
 
-/// A certificate of an authority, and its key.
+/// A certificate of a CA, and its key.
 pub struct Identity {
     pub certificate: CertificateDer<'static>,
     key: PrivateKeyDer<'static>,
@@ -25,12 +25,12 @@ pub struct Identity {
 
 pub type Stream = StreamOwned<ClientConnection, TcpStream>;
 
-impl Authority {
-    pub fn new(name: &str) -> Authority {
+impl CertificateAuthority {
+    pub fn new(name: &str) -> CertificateAuthority {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name = named(name);
-        Authority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+        CertificateAuthority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
     /// Issues a certificate for a server or a client on this machine.
@@ -94,7 +94,7 @@ impl Authority {
         self.0.pem()
     }
 
-    /// Opens a connection as a client that trusts this authority and has this certificate, or none.
+    /// Opens a connection as a client that trusts this CA and has this certificate, or none.
     pub fn connect(&self, addr: SocketAddr, identity: Option<&Identity>) -> io::Result<Stream> {
         let mut roots = RootCertStore::empty();
         roots.add(self.0.der().clone()).unwrap();
@@ -118,7 +118,7 @@ impl Authority {
     }
 
     /// Returns the certificate that a server shows.
-    pub fn shown_by(&self, addr: SocketAddr) -> CertificateDer<'static> {
+    pub fn certificate_of(&self, addr: SocketAddr) -> CertificateDer<'static> {
         let stream = self.connect(addr, Some(&self.issue("looker"))).unwrap();
         stream.conn.peer_certificates().unwrap()[0].clone()
     }
@@ -132,18 +132,18 @@ fn named(name: &str) -> DistinguishedName {
 }
 
 /// Directory with the TLS files of a server.
-pub struct Material {
-    pub authority: Authority,
+pub struct TlsFiles {
+    pub ca: CertificateAuthority,
     pub dir: TempDir,
 }
 
-impl Material {
-    /// Creates `server.pem`, a certificate with its key, and `ca.pem`, the trusted authority.
-    pub fn new() -> Material {
-        let material = Material { authority: Authority::new("authority"), dir: tempfile::tempdir().unwrap() };
-        material.write("server.pem", &material.authority.issue("server").pem);
-        material.write("ca.pem", &material.authority.pem());
-        material
+impl TlsFiles {
+    /// Creates `server.pem`, a certificate with its key, and `ca.pem`, the trusted CA.
+    pub fn new() -> TlsFiles {
+        let tls_files = TlsFiles { ca: CertificateAuthority::new("authority"), dir: tempfile::tempdir().unwrap() };
+        tls_files.write("server.pem", &tls_files.ca.issue("server").pem);
+        tls_files.write("ca.pem", &tls_files.ca.pem());
+        tls_files
     }
 
     /// Replaces a file in one step, as a renewal of certificates should: readers always find a whole file.

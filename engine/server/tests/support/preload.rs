@@ -1,6 +1,6 @@
 //! Builds the `LD_PRELOAD` libraries of `tests/interposers`.
 
-use super::program::printed;
+use super::program::stdout_of;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -8,6 +8,6 @@ use std::process::Command;
 pub fn compile(name: &str, dir: &Path) -> PathBuf {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/interposers/{name}.c"));
     let library = dir.join(format!("{name}.so"));
-    printed(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(source));
+    stdout_of(Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(source));
     library
 }

@@ -203,7 +203,7 @@ impl<'a> Dec<'a> {
     }
 }
 
-/// Metadata of a node: all that a client sees beside data, children and ACL.
+/// Metadata of a node: all that a client sees in addition to data, children and ACL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stat {
     pub czxid: i64,
@@ -276,7 +276,7 @@ impl ConnectRequest {
     }
 }
 
-/// The server's answer to a [`ConnectRequest`].
+/// The server's response to a [`ConnectRequest`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectResponse {
     pub timeout_ms: i32,

@@ -19,12 +19,12 @@ const WINDOW: usize = 200;
 pub const USER: &[u8] = b"user:secret";
 
 /// Requests in flight; refusals are a part of the load.
-struct Pipe<'a> {
+struct Pipeline<'a> {
     client: &'a mut Client,
     waiting: usize,
 }
 
-impl Pipe<'_> {
+impl Pipeline<'_> {
     fn send(&mut self, op: i32, body: Enc) {
         if self.waiting == WINDOW {
             self.take();
@@ -54,23 +54,23 @@ pub fn fill(client: &mut Client, nodes: u64, seed: u64) {
     client.create("/zookeeper/quota/app/zookeeper_limits", b"count=1000000,bytes=100000000", 0).unwrap();
     client.create("/zookeeper/quota/app/zookeeper_stats", b"count=0,bytes=0", 0).unwrap();
     let mut rng = Rng::new(seed);
-    let mut made = Made { parents: vec!["/app".to_owned(), String::new()], leaves: Vec::new() };
-    let mut pipe = Pipe { client, waiting: 0 };
+    let mut created = Created { parents: vec!["/app".to_owned(), String::new()], leaves: Vec::new() };
+    let mut pipe = Pipeline { client, waiting: 0 };
     // Some of the steps create nothing, or delete a node.
     for n in 0..nodes * 3 / 2 {
-        step(&mut pipe, &mut rng, &mut made, n);
+        step(&mut pipe, &mut rng, &mut created, n);
     }
     pipe.flush();
 }
 
 /// Nodes that were created: those that may have children, and those that have none.
-struct Made {
+struct Created {
     parents: Vec<String>,
     leaves: Vec<String>,
 }
 
-fn step(pipe: &mut Pipe<'_>, rng: &mut Rng, made: &mut Made, n: u64) {
-    let Made { parents, leaves } = made;
+fn step(pipe: &mut Pipeline<'_>, rng: &mut Rng, created: &mut Created, n: u64) {
+    let Created { parents, leaves } = created;
     // Any earlier node may be the parent, not only the last ones: so the depth grows with the logarithm of their
     // number, and so do the paths.
     let parent = parents[rng.below(parents.len() as u64) as usize].clone();
@@ -120,31 +120,31 @@ fn multi(path: &str, known: &str, version: i32) -> Enc {
 }
 
 /// Creates ephemeral nodes, and closes their session.
-pub fn session_that_goes(mut client: Client, name: &str) {
+pub fn create_ephemerals_and_close(mut client: Client, name: &str) {
     for n in 0..3 {
-        let made = client.create(&format!("/app/{name}-{n}"), b"", EPHEMERAL);
-        assert!(matches!(made, Ok(_) | Err(Fault::Code(_))), "{made:?}");
+        let created = client.create(&format!("/app/{name}-{n}"), b"", EPHEMERAL);
+        assert!(matches!(created, Ok(_) | Err(Fault::Code(_))), "{created:?}");
     }
     client.close();
 }
 
 /// A node as a client sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Seen {
+pub struct NodeView {
     pub data: Option<Vec<u8>>,
     pub stat: Stat,
     pub acl: Vec<Acl>,
 }
 
-/// Number of nodes that are requested before the first answer is read.
-const TOGETHER: usize = 100;
+/// Number of nodes that are requested before the first response is read.
+const PIPELINE_DEPTH: usize = 100;
 
 /// Returns all nodes by path, except `without` and those below it.
-pub fn contents(client: &mut Client, without: &str) -> BTreeMap<String, Seen> {
+pub fn contents(client: &mut Client, without: &str) -> BTreeMap<String, NodeView> {
     let mut seen = BTreeMap::new();
     let mut open = vec!["/".to_owned()];
     while !open.is_empty() {
-        let paths = open.split_off(open.len().saturating_sub(TOGETHER));
+        let paths = open.split_off(open.len().saturating_sub(PIPELINE_DEPTH));
         for path in &paths {
             client.send(op::GET_DATA, &get_body(path).0);
             client.send(op::GET_ACL, &Enc::new().str(path).0);
@@ -161,7 +161,7 @@ pub fn contents(client: &mut Client, without: &str) -> BTreeMap<String, Seen> {
             assert_eq!(children.len(), stat.num_children as usize, "{path}");
             let base = if path == "/" { "" } else { &path };
             open.extend(children.into_iter().map(|name| format!("{base}/{name}")).filter(|path| path != without));
-            seen.insert(path, Seen { data, stat, acl: Dec(&acl).acl().unwrap().unwrap() });
+            seen.insert(path, NodeView { data, stat, acl: Dec(&acl).acl().unwrap().unwrap() });
         }
     }
     seen

@@ -3,7 +3,7 @@
 //! Each creates nodes and changes its own one in turn, and knows how many of these writes the ensemble has acknowledged. After a
 //! reconnection it reads whether its last request was executed.
 
-use crate::support::client::{Client, Fault, Refusal};
+use crate::support::client::{Client, ConnectError, Fault};
 use crate::support::wire::ConnectRequest;
 use crate::support::{wait_for, wait_until};
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// Time after which a client leaves a silent server. No assertion depends on it.
-const SILENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Shorter than the test, and longer than any pause of a busy machine.
 const SESSION_TIMEOUT_MS: i32 = 15_000;
@@ -23,7 +23,7 @@ const EPHEMERAL: i32 = 1;
 struct Shared {
     servers: Mutex<Vec<SocketAddr>>,
     stop: AtomicBool,
-    /// Longest wait for an answer, reconnections included.
+    /// Longest wait for a response, reconnections included.
     pause_ms: AtomicU64,
     /// Acknowledged writes of each client.
     writes: Vec<AtomicU64>,
@@ -55,10 +55,10 @@ impl Writers {
         *self.shared.servers.lock().unwrap() = servers;
     }
 
-    /// Waits until every client has sent a request and got its answer.
+    /// Waits until every client has sent a request and got its response.
     pub fn progress(&self) {
         let writes = || self.shared.writes.iter().map(|writes| writes.load(Ordering::Relaxed));
-        // The next answer may belong to an earlier request.
+        // The next response may belong to an earlier request.
         let wanted: Vec<u64> = writes().map(|writes| writes + 2).collect();
         wait_until("every client writes", || {
             assert!(!self.threads.iter().any(JoinHandle::is_finished), "a client has failed");
@@ -66,12 +66,12 @@ impl Writers {
         });
     }
 
-    /// Returns the longest time that a client waited for an answer since the last call.
+    /// Returns the longest time that a client waited for a response since the last call.
     pub fn take_longest_pause(&self) -> Duration {
         Duration::from_millis(self.shared.pause_ms.swap(0, Ordering::Relaxed))
     }
 
-    /// Stops the clients after their last answers. Their sessions stay open.
+    /// Stops the clients after their last responses. Their sessions stay open.
     pub fn stop(self) -> Written {
         self.shared.stop.store(true, Ordering::Relaxed);
         Written(self.threads.into_iter().map(|thread| thread.join().expect("a client has failed")).collect())
@@ -121,7 +121,7 @@ impl Writer {
         };
         let request = ConnectRequest { timeout_ms: SESSION_TIMEOUT_MS, ..ConnectRequest::default() };
         let mut client = Client::connect_with(server, &request).expect("the server accepts a new session");
-        client.conn.give_up_after(SILENCE);
+        client.conn.set_timeout(READ_TIMEOUT);
         let path = format!("/writer-{number}");
         let alive = format!("{path}/alive");
         client.create(&path, b"", 0).unwrap();
@@ -132,7 +132,7 @@ impl Writer {
     fn work(mut self) -> Writer {
         while !self.shared.stop.load(Ordering::Relaxed) {
             let (path, node, version) = (self.path.clone(), format!("{}/{}", self.path, self.created), self.changes);
-            self.write(|client| client.create(&node, b"", 0).map(drop), |client| is_there(client, &node));
+            self.write(|client| client.create(&node, b"", 0).map(drop), |client| exists(client, &node));
             self.created += 1;
             self.write(
                 |client| client.set(&path, b"some bytes", version).map(drop),
@@ -143,47 +143,47 @@ impl Writer {
         self
     }
 
-    /// Writes once. `is_done` tells whether a request without an answer was executed.
+    /// Writes once. `is_done` tells whether a request without a response was executed.
     fn write(
         &mut self,
         write: impl Fn(&mut Client) -> Result<(), Fault>,
         is_done: impl Fn(&mut Client) -> Result<bool, Fault>,
     ) {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let mut outcome = write(&mut self.client);
         while outcome == Err(Fault::Closed) {
             self.reconnect();
             let (client, alive) = (&mut self.client, &self.alive);
             outcome = client.sync("/").and_then(|()| {
-                assert!(is_there(client, alive)?, "{alive} is gone, although its session is not");
+                assert!(exists(client, alive)?, "{alive} is gone, although its session is not");
                 if is_done(client)? { Ok(()) } else { write(client) }
             });
         }
         outcome.unwrap_or_else(|fault| panic!("{}: {fault:?}", self.path));
-        self.shared.pause_ms.fetch_max(asked.elapsed().as_millis() as u64, Ordering::Relaxed);
+        self.shared.pause_ms.fetch_max(sent_at.elapsed().as_millis() as u64, Ordering::Relaxed);
         self.shared.writes[self.number].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Takes the session to the next server that accepts it.
     fn reconnect(&mut self) {
-        let request = ConnectRequest { timeout_ms: SESSION_TIMEOUT_MS, ..self.client.again() };
-        let mut turn = self.number;
+        let request = ConnectRequest { timeout_ms: SESSION_TIMEOUT_MS, ..self.client.reattach_request() };
+        let mut next_server = self.number;
         self.client = wait_for("a server for a session", || {
-            turn += 1;
+            next_server += 1;
             let server = {
                 let servers = self.shared.servers.lock().unwrap();
-                servers[turn % servers.len()]
+                servers[next_server % servers.len()]
             };
-            match Client::try_connect(server, &request, SILENCE) {
+            match Client::try_connect(server, &request, READ_TIMEOUT) {
                 Ok(client) => Some(client),
-                Err(Refusal::NoAnswer) => None,
-                Err(Refusal::NoSession) => panic!("{}: the session is lost", self.path),
+                Err(ConnectError::NoResponse) => None,
+                Err(ConnectError::NoSession) => panic!("{}: the session is lost", self.path),
             }
         });
     }
 }
 
-fn is_there(client: &mut Client, path: &str) -> Result<bool, Fault> {
+fn exists(client: &mut Client, path: &str) -> Result<bool, Fault> {
     const NO_NODE: i32 = -101;
     match client.exists(path, false) {
         Ok(_) => Ok(true),

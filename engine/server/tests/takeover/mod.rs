@@ -8,8 +8,8 @@ mod passwords;
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, Plan, commit_periodically};
 use crate::support::http::get;
-use crate::support::pki::Material;
-use crate::support::program::{Said, command, printed, refused, run};
+use crate::support::pki::TlsFiles;
+use crate::support::program::{ProgramOutput, assert_fails, command, run, stdout_of};
 use crate::support::server::{ADMIN, SUPER, Server, Settings, Target};
 use crate::support::wire::{Acl, ConnectRequest};
 use crate::support::workload::{self, contents};
@@ -32,7 +32,7 @@ fn config(server: &Server) -> PathBuf {
     server.data_dir().with_extension("cfg")
 }
 
-fn fence(config: &Path, to: &str) -> Said {
+fn fence(config: &Path, to: &str) -> ProgramOutput {
     run(command(&[&"takeover", &"fence", &config, &"--to", &to]).env("RINGKEEPER_AUTH", "digest:super:admin"))
 }
 
@@ -67,7 +67,7 @@ impl Takeover {
             self.new.iter().all(|server| server.query("srvr").lines().any(|line| Some(line) == wanted.as_deref()))
         });
         for server in self.new.iter() {
-            assert_eq!(facts(server)["digests_differ_since"], Value::Null, "{}", facts(server));
+            assert_eq!(json_objects(server)["digests_differ_since"], Value::Null, "{}", json_objects(server));
         }
     }
 
@@ -75,11 +75,11 @@ impl Takeover {
         self.new.iter().map(|server| server.admin().to_string()).collect::<Vec<_>>().join(",")
     }
 
-    fn fence(&self, at: usize) -> Said {
+    fn fence(&self, at: usize) -> ProgramOutput {
         fence(&config(&self.old[at]), &self.to())
     }
 
-    fn undo(&self, at: usize) -> Said {
+    fn undo(&self, at: usize) -> ProgramOutput {
         let config = config(&self.old[at]);
         run(command(&[&"takeover", &"fence", &config, &"--undo"]).env("RINGKEEPER_AUTH", "digest:super:admin"))
     }
@@ -88,16 +88,16 @@ impl Takeover {
     fn fence_all(&self) {
         wait_until("Ringkeeper serves", || {
             let (configs, to) = (self.old.iter().map(config).collect::<Vec<_>>(), &self.to());
-            let said: Vec<Said> = thread::scope(|scope| {
+            let output: Vec<ProgramOutput> = thread::scope(|scope| {
                 let all: Vec<_> = configs.iter().map(|config| scope.spawn(move || fence(config, to))).collect();
                 all.into_iter().map(|one| one.join().unwrap()).collect()
             });
-            said.iter().any(|said| said.out.contains("serving"))
+            output.iter().any(|output| output.out.contains("serving"))
         });
     }
 }
 
-fn facts(server: &Server) -> Value {
+fn json_objects(server: &Server) -> Value {
     get(server.admin(), "/commands/takeover").json()
 }
 
@@ -114,7 +114,7 @@ fn sessions_data_and_numbers_go_on() {
     let _commits = commit_periodically(&ensembles.old);
     let mut owner = Client::connect(ensembles.old[0].addr());
     workload::fill(&mut owner, 300, seed(36));
-    workload::session_that_goes(Client::connect(ensembles.old[1].addr()), "gone");
+    workload::create_ephemerals_and_close(Client::connect(ensembles.old[1].addr()), "gone");
     owner.create("/queue", b"", 0).unwrap();
     for n in 0..3 {
         assert_eq!(owner.create("/queue/n-", b"", SEQUENTIAL).unwrap(), format!("/queue/n-{n:010}"));
@@ -190,8 +190,8 @@ fn sessions_data_and_numbers_go_on() {
 
 /// Compares nodes without those that each server has of its own.
 fn assert_same(
-    one: &std::collections::BTreeMap<String, workload::Seen>,
-    other: &std::collections::BTreeMap<String, workload::Seen>,
+    one: &std::collections::BTreeMap<String, workload::NodeView>,
+    other: &std::collections::BTreeMap<String, workload::NodeView>,
 ) {
     let is_own = |path: &str| ["/zookeeper", "/zookeeper/config"].contains(&path) || path.ends_with("zookeeper_stats");
     for (path, seen) in one.iter().filter(|(path, _)| !is_own(path)) {
@@ -221,7 +221,7 @@ fn a_copy_survives_what_happens_to_either_side() {
     write(&ensembles.old, "missed", 1_500);
     ensembles.new[2].launch();
     ensembles.wait_for_copies();
-    // The next leader goes on.
+    // The next leader continues.
     let leader = ensembles.old.leader();
     ensembles.old[leader].kill();
     ensembles.old.leader_without(leader);
@@ -232,14 +232,14 @@ fn a_copy_survives_what_happens_to_either_side() {
     // Two servers are fenced, and the third one does without them: that can be undone.
     for at in [0, 1] {
         ensembles.old[at].kill();
-        let said = ensembles.fence(at);
-        assert!(said.out.contains("fenced     server") && said.out.contains("missing    server"), "{said:?}");
+        let output = ensembles.fence(at);
+        assert!(output.out.contains("fenced     server") && output.out.contains("missing    server"), "{output:?}");
     }
     let again = ensembles.fence(0);
     assert!(again.out.contains("missing    server 3"), "{again:?}");
     for at in [0, 1] {
-        let said = ensembles.undo(at);
-        assert!(said.out.contains("undone"), "{said:?}");
+        let output = ensembles.undo(at);
+        assert!(output.out.contains("undone"), "{output:?}");
         ensembles.old[at].launch();
     }
     ensembles.old.wait_until_serving();
@@ -248,11 +248,11 @@ fn a_copy_survives_what_happens_to_either_side() {
     owner.create("/closed", b"", 0).unwrap();
     owner.set_acl("/closed", &[Acl::new(31, "ip", "127.0.0.1")], -1).unwrap();
     ensembles.wait_for_copies();
-    let status = printed(&mut command(&[&"takeover", &"status", &"--to", &ensembles.to()]));
+    let status = stdout_of(&mut command(&[&"takeover", &"status", &"--to", &ensembles.to()]));
     assert!(status.contains("0 transactions behind") && status.contains("next"), "{status}");
     assert!(!status.contains("; 0 digests match"), "{status}");
     let from: Vec<String> = (0..3).map(|at| ensembles.old.line(at)).collect();
-    let check = printed(&mut command(&[&"takeover", &"check", &"--from", &from.join(",")]));
+    let check = stdout_of(&mut command(&[&"takeover", &"check", &"--from", &from.join(",")]));
     assert!(check.contains("3.5 or later") && check.contains("nothing was changed"), "{check}");
     assert!(check.contains("access     ip 1\n"), "{check}");
 }
@@ -263,8 +263,8 @@ fn servers_that_want_tls_and_a_login_are_copied() {
     if !is_available("servers_that_want_tls_and_a_login_are_copied") {
         return;
     }
-    let material = Material::new();
-    let jaas = material.path("jaas.conf");
+    let tls_files = TlsFiles::new();
+    let jaas = tls_files.path("jaas.conf");
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     let sections = format!(
         "QuorumServer {{ {module} user_zk=\"secret\"; }};\nQuorumLearner {{ {module} username=\"zk\" password=\"secret\"; }};\n"
@@ -272,8 +272,8 @@ fn servers_that_want_tls_and_a_login_are_copied() {
     std::fs::write(&jaas, sections).unwrap();
     let settings = [
         ("sslQuorum", "true"),
-        ("ssl.quorum.keyStore.location", &*material.path("server.pem")),
-        ("ssl.quorum.trustStore.location", &*material.path("ca.pem")),
+        ("ssl.quorum.keyStore.location", &*tls_files.path("server.pem")),
+        ("ssl.quorum.trustStore.location", &*tls_files.path("ca.pem")),
         ("java.security.auth.login.config", &*jaas),
         ("quorum.auth.enableSasl", "true"),
         ("quorum.auth.learnerRequireSasl", "true"),
@@ -282,7 +282,7 @@ fn servers_that_want_tls_and_a_login_are_copied() {
     let mut ensembles = Takeover::begin_with(&settings, false);
     Client::connect(ensembles.old[0].addr()).create("/secret", b"", 0).unwrap();
     ensembles.wait_for_copies();
-    let check = printed(&mut command(&[&"takeover", &"check", &config(&ensembles.new[0])]));
+    let check = stdout_of(&mut command(&[&"takeover", &"check", &config(&ensembles.new[0])]));
     assert!(check.contains("nothing was changed"), "{check}");
     ensembles.old.kill_all();
     ensembles.fence_all();
@@ -291,12 +291,12 @@ fn servers_that_want_tls_and_a_login_are_copied() {
 
 #[test]
 fn what_cannot_be_fenced_says_why() {
-    let mut alone = Server::prepare(Target::Ringkeeper, &[]);
-    alone.restart();
+    let mut standalone = Server::prepare(Target::Ringkeeper, &[]);
+    standalone.restart();
     let to = "127.0.0.1:1";
-    refused(&[&"takeover", &"fence", &config(&alone), &"--to", &to], "standalone server");
-    refused(&[&"takeover", &"fence", &"/nowhere/zoo.cfg", &"--to", &to], "/nowhere/zoo.cfg");
-    refused(
+    assert_fails(&[&"takeover", &"fence", &config(&standalone), &"--to", &to], "standalone server");
+    assert_fails(&[&"takeover", &"fence", &"/nowhere/zoo.cfg", &"--to", &to], "/nowhere/zoo.cfg");
+    assert_fails(
         &[&"takeover", &"check", &"--from", &"127.0.0.1:1:1"],
         "no leader is recognized by a majority of the ZooKeeper servers",
     );
@@ -307,7 +307,7 @@ fn what_cannot_be_fenced_says_why() {
         format!("dataDir={}\nserver.id=1\n{}", ensemble[0].data_dir().display(), ensemble[0].members),
     )
     .unwrap();
-    refused(&[&"takeover", &"fence", &file, &"--to", &to], "not a ZooKeeper data directory");
+    assert_fails(&[&"takeover", &"fence", &file, &"--to", &to], "not a ZooKeeper data directory");
 }
 
 /// Clients write all the time. A random server of either side is killed at a random step, and started again.

@@ -1,11 +1,11 @@
 //! Takeovers under load in which the operator makes a mistake.
 //!
-//! `RINGKEEPER_TAKEOVERS=20` runs that many, and `RINGKEEPER_SEED` varies them. All kinds of slips come before one is repeated.
+//! `RINGKEEPER_TAKEOVERS=20` runs that many, and `RINGKEEPER_SEED` varies them. All kinds of mistakes come before one is repeated.
 
-use super::{Takeover, config, facts, is_available};
+use super::{Takeover, config, is_available, json_objects};
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::program::{Said, command, run};
+use crate::support::program::{ProgramOutput, command, run};
 use crate::support::server::{ADMIN, SUPER, Target, kill_with_parent};
 use crate::support::writers::Writers;
 use crate::support::{Rng, env_number, seed, wait_until};
@@ -14,7 +14,7 @@ use std::thread;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
-enum Slip {
+enum Mistake {
     UndoRacesWithTheLastFence,
     CopyEmptied,
     UndoWhileANewServerIsDown,
@@ -25,19 +25,19 @@ enum Slip {
     BackTooEarly,
 }
 
-const SLIPS: [Slip; 8] = [
-    Slip::UndoRacesWithTheLastFence,
-    Slip::CopyEmptied,
-    Slip::UndoWhileANewServerIsDown,
-    Slip::FenceKilled,
-    Slip::WrongPassword,
-    Slip::MajorityDown,
-    Slip::FenceWhileRunning,
-    Slip::BackTooEarly,
+const MISTAKES: [Mistake; 8] = [
+    Mistake::UndoRacesWithTheLastFence,
+    Mistake::CopyEmptied,
+    Mistake::UndoWhileANewServerIsDown,
+    Mistake::FenceKilled,
+    Mistake::WrongPassword,
+    Mistake::MajorityDown,
+    Mistake::FenceWhileRunning,
+    Mistake::BackTooEarly,
 ];
 
 impl Takeover {
-    /// Returns `ringkeeper takeover` with these words, for the machine of a ZooKeeper server.
+    /// Returns `ringkeeper takeover` with these arguments, for the machine of a ZooKeeper server.
     pub(super) fn command(&self, at: usize, name: &str, more: &[&str]) -> Command {
         let mut command = command(&[&"takeover", &name, &config(&self.old[at]), &"--to", &self.to()]);
         command.args(more).env("RINGKEEPER_AUTH", "digest:super:admin");
@@ -45,9 +45,9 @@ impl Takeover {
     }
 
     /// Runs a fence that must fail for this reason before it writes anything.
-    fn assert_refused(&self, at: usize, command: &mut Command, why: &str) {
-        let said = run(command);
-        assert!(said.status == Some(1) && said.err.contains(why), "{said:?}");
+    fn assert_rejected(&self, at: usize, command: &mut Command, why: &str) {
+        let output = run(command);
+        assert!(output.status == Some(1) && output.err.contains(why), "{output:?}");
         assert!(!self.old[at].data_dir().join("version-2/currentEpoch.before-takeover").exists());
     }
 
@@ -65,34 +65,34 @@ impl Takeover {
         run(&mut command(&[&"takeover", &"status", &"--to", &self.to()])).out
     }
 
-    /// Makes the slip, and leaves ZooKeeper stopped.
-    fn slip(&mut self, slip: Slip, rng: &mut Rng) {
+    /// Makes the mistake, and leaves ZooKeeper stopped.
+    fn make_mistake(&mut self, mistake: Mistake, rng: &mut Rng) {
         let (old, new) = (rng.below(3) as usize, rng.below(3) as usize);
-        match slip {
-            Slip::FenceWhileRunning => {
-                self.assert_refused(old, &mut self.command(old, "fence", &[]), "still accepts connections");
+        match mistake {
+            Mistake::FenceWhileRunning => {
+                self.assert_rejected(old, &mut self.command(old, "fence", &[]), "still accepts connections");
             }
-            Slip::WrongPassword => {
+            Mistake::WrongPassword => {
                 self.old[old].kill();
                 let mut fence = self.command(old, "fence", &[]);
-                self.assert_refused(old, fence.env("RINGKEEPER_AUTH", "digest:super:wrong"), "permission denied");
+                self.assert_rejected(old, fence.env("RINGKEEPER_AUTH", "digest:super:wrong"), "permission denied");
             }
-            Slip::MajorityDown => {
+            Mistake::MajorityDown => {
                 let down = [new, (new + 1) % 3];
                 down.iter().for_each(|at| self.new[*at].kill());
                 assert!(self.status().contains("start a majority"));
                 self.old.kill_all();
-                self.assert_refused(old, &mut self.command(old, "fence", &[]), "a majority is needed");
+                self.assert_rejected(old, &mut self.command(old, "fence", &[]), "a majority is needed");
                 down.iter().for_each(|at| self.launch_copy(*at));
             }
-            Slip::CopyEmptied => {
+            Mistake::CopyEmptied => {
                 self.old.kill_all();
                 (0..rng.below(3) as usize).for_each(|at| drop(self.fence(at)));
                 self.new[new].kill();
                 self.new[new].wipe();
                 self.launch_copy(new);
             }
-            Slip::UndoWhileANewServerIsDown => {
+            Mistake::UndoWhileANewServerIsDown => {
                 self.old[old].kill();
                 self.fence(old);
                 self.new[new].kill();
@@ -100,7 +100,7 @@ impl Takeover {
                 self.launch_copy(new);
                 self.old[old].restart();
             }
-            Slip::UndoRacesWithTheLastFence => {
+            Mistake::UndoRacesWithTheLastFence => {
                 self.old.kill_all();
                 (0..3).filter(|at| *at != old).for_each(|at| succeeded(&self.fence(at)));
                 let (mut fence, mut undo) =
@@ -115,7 +115,7 @@ impl Takeover {
                 println!("the undo after {delay:?} ends with {:?}", undone.status);
                 assert!(undone.status != Some(0) || !fenced.out.contains("serving"), "{fenced:?} {undone:?}");
             }
-            Slip::FenceKilled => {
+            Mistake::FenceKilled => {
                 self.old.kill_all();
                 let start = |at| {
                     let mut fence = self.command(at, "fence", &[]);
@@ -127,13 +127,13 @@ impl Takeover {
                     drop((fence.kill(), fence.wait()));
                 }
             }
-            Slip::BackTooEarly => {
+            Mistake::BackTooEarly => {
                 self.old[old].kill();
                 self.fence(old);
-                let said = run(&mut self.command(old, "back", &[]));
+                let output = run(&mut self.command(old, "back", &[]));
                 assert!(
-                    said.status == Some(1) && said.err.contains("none of these servers has taken over"),
-                    "{said:?}"
+                    output.status == Some(1) && output.err.contains("none of these servers has taken over"),
+                    "{output:?}"
                 );
             }
         }
@@ -141,8 +141,8 @@ impl Takeover {
     }
 }
 
-fn succeeded(said: &Said) {
-    assert_eq!(said.status, Some(0), "{said:?}");
+fn succeeded(output: &ProgramOutput) {
+    assert_eq!(output.status, Some(0), "{output:?}");
 }
 
 #[test]
@@ -151,15 +151,15 @@ fn no_write_and_no_session_is_lost_when_the_operator_slips() {
         return;
     }
     let mut rng = Rng::new(seed(54));
-    let slips = SLIPS.iter().cycle().skip(env_number("RINGKEEPER_SEED", 0) as usize % SLIPS.len());
-    for (round, slip) in (0..env_number("RINGKEEPER_TAKEOVERS", 4)).zip(slips) {
-        println!("round {round}: {slip:?}");
+    let mistakes = MISTAKES.iter().cycle().skip(env_number("RINGKEEPER_SEED", 0) as usize % MISTAKES.len());
+    for (round, mistake) in (0..env_number("RINGKEEPER_TAKEOVERS", 4)).zip(mistakes) {
+        println!("round {round}: {mistake:?}");
         let mut ensembles = Takeover::begin_with(&[], rng.below(2) == 0);
         let writers = Writers::start(&ensembles.old.addrs(), 4);
         writers.progress();
         writers.use_servers([ensembles.old.addrs(), ensembles.new.addrs()].concat());
         succeeded(&run(&mut ensembles.command(0, "fence", &["--dry-run"])));
-        ensembles.slip(*slip, &mut rng);
+        ensembles.make_mistake(*mistake, &mut rng);
         ensembles.fence_all();
         writers.progress();
         succeeded(&run(&mut ensembles.command(0, "back", &["--dry-run"])));
@@ -184,14 +184,14 @@ fn servers_with_their_own_data_and_servers_of_another_ensemble_are_refused() {
     Client::connect(other[0].addr()).create("/theirs", b"", 0).unwrap();
     let copied = std::mem::replace(&mut ensembles.old, other);
     ensembles.old.kill_all();
-    ensembles.assert_refused(0, &mut ensembles.command(0, "fence", &[]), "belongs to another ensemble");
+    ensembles.assert_rejected(0, &mut ensembles.command(0, "fence", &[]), "belongs to another ensemble");
 
     ensembles.old = copied;
     ensembles.new = Ensemble::of(&Plan { settings: &[ADMIN, SUPER], ..Plan::default() });
     ensembles.new.kill_all();
     ensembles.new.iter_mut().for_each(|server| server.configure(&[("takeover.from", &from.join(","))]));
     ensembles.new.launch_all();
-    assert_eq!(facts(&ensembles.new[0])["state"], "own_data");
+    assert_eq!(json_objects(&ensembles.new[0])["state"], "own_data");
     assert!(ensembles.status().contains("these servers copy nothing"));
-    ensembles.assert_refused(0, &mut ensembles.command(0, "fence", &["--dry-run"]), "has data of its own");
+    ensembles.assert_rejected(0, &mut ensembles.command(0, "fence", &["--dry-run"]), "has data of its own");
 }

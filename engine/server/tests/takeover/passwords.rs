@@ -1,9 +1,9 @@
 //! Session passwords are ZooKeeper's until the operator finalizes the takeover.
 
-use super::{EPHEMERAL, Takeover, config, facts, fence, is_available};
+use super::{EPHEMERAL, Takeover, config, fence, is_available, json_objects};
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, Plan};
-use crate::support::program::{command, fact, printed, run};
+use crate::support::program::{command, json_object, run, stdout_of};
 use crate::support::server::{ADMIN, SUPER, Server, Target};
 use crate::support::wait_until;
 use crate::support::wire::ConnectRequest;
@@ -16,7 +16,7 @@ fn owner(server: &Server, lock: &str) -> Client {
 }
 
 fn finalize(hosts: &str) -> String {
-    printed(command(&[&"members", &"-s", &hosts, &"finalize"]).env("RINGKEEPER_AUTH", "digest:super:admin"))
+    stdout_of(command(&[&"members", &"-s", &hosts, &"finalize"]).env("RINGKEEPER_AUTH", "digest:super:admin"))
 }
 
 impl Takeover {
@@ -33,7 +33,7 @@ impl Takeover {
     fn roll_back(&mut self, flags: &[&str]) -> String {
         let mut out = String::new();
         for at in 0..3 {
-            out = printed(&mut self.command(at, "back", flags));
+            out = stdout_of(&mut self.command(at, "back", flags));
             self.old[at].launch();
         }
         self.old.wait_until_serving();
@@ -56,10 +56,10 @@ fn a_rollback_keeps_the_sessions_of_a_server_that_has_no_record_of_the_takeover(
     ensembles.new[0].configure(&local);
     ensembles.new[0].restart();
     ensembles.new.wait_until_serving();
-    assert_eq!(facts(&ensembles.new[0])["state"], "none");
+    assert_eq!(json_objects(&ensembles.new[0])["state"], "none");
     owners.extend((0..3).map(|at| owner(&ensembles.new[at], &format!("/since-{at}"))));
     assert!(ensembles.status().contains("`ringkeeper members finalize` makes them random"));
-    assert_eq!(fact(&[&"status", &ensembles.new.hosts()])["takeoverPending"], true);
+    assert_eq!(json_object(&[&"status", &ensembles.new.hosts()])["takeoverPending"], true);
     assert!(!ensembles.roll_back(&[]).contains("will expire"));
     assert!(owners.iter().all(|owner| owner.reattach(ensembles.old[1].addr()).is_some()));
 }
@@ -72,11 +72,11 @@ fn after_finalize_passwords_are_random_and_a_rollback_needs_consent() {
     let mut ensembles = Takeover::begin();
     let (before, hosts) = (ensembles.cut_over(), ensembles.new.hosts());
     finalize(&hosts);
-    wait_until("all servers know it", || fact(&[&"status", &hosts])["takeoverPending"] == false);
+    wait_until("all servers know it", || json_object(&[&"status", &hosts])["takeoverPending"] == false);
     assert!(ensembles.status().contains("Session passwords are random"));
     let assert_refused = || {
-        let said = run(&mut ensembles.command(0, "back", &["--force"]));
-        assert!(said.status == Some(1) && said.err.contains("add --expire-sessions"), "{said:?}");
+        let output = run(&mut ensembles.command(0, "back", &["--force"]));
+        assert!(output.status == Some(1) && output.err.contains("add --expire-sessions"), "{output:?}");
     };
     // A session with a random password could be opened right after the check.
     assert_refused();
@@ -101,7 +101,9 @@ fn a_standalone_server_finalizes_its_takeover() {
     let from: Vec<String> = (0..old.len()).map(|at| old.line(at)).collect();
     let mut new = Server::prepare(Target::Ringkeeper, &[ADMIN, SUPER, ("takeover.from", &from.join(","))]);
     new.launch();
-    wait_until("a copy", || new.has_logged(&["installed the leader's snapshot"]) && facts(&new)["sessions"] == 1);
+    wait_until("a copy", || {
+        new.has_logged(&["installed the leader's snapshot"]) && json_objects(&new)["sessions"] == 1
+    });
     old.kill_all();
     let to = new.admin().to_string();
     wait_until("Ringkeeper serves", || old.iter().any(|server| fence(&config(server), &to).out.contains("serving")));
