@@ -112,7 +112,7 @@ class Cluster(Servers):
         deadline = time.monotonic() + START_TIMEOUT_S
         while time.monotonic() < deadline:
             self.check_alive()
-            modes = [re.search(r"Mode: (leader|follower|standalone)", self.word("srvr", n)) for n in range(self.count)]
+            modes = [re.search(r"Mode: (leader|follower|standalone)", self.query("srvr", n)) for n in range(self.count)]
             leaders = [n for n, mode in enumerate(modes) if mode and mode[1] != "follower"]
             if all(modes) and len(leaders) == 1:
                 return leaders[0]
@@ -126,7 +126,7 @@ class Cluster(Servers):
                 return leader
             self.end(self.processes[leader].pid)
             deadline = time.monotonic() + START_TIMEOUT_S
-            while time.monotonic() < deadline and not any("Mode: leader" in self.word("srvr", n) for n in range(self.count) if n != leader):
+            while time.monotonic() < deadline and not any("Mode: leader" in self.query("srvr", n) for n in range(self.count) if n != leader):
                 time.sleep(0.05)
             self.processes[leader] = self.launch(leader)
         sys.exit("costs: the measured server did not get its role in 10 elections")
@@ -142,7 +142,7 @@ class Cluster(Servers):
         return int(self.field("mntr", n, r"zk_cnt_fsynctime\s+(\d+)"))
 
     def field(self, command: str, n: int, pattern: str) -> str:
-        found = re.search(pattern, self.word(command, n))
+        found = re.search(pattern, self.query(command, n))
         if not found:
             sys.exit(f"costs: the response of server {n + 1} to {command} does not match `{pattern}`")
         return found[1]
@@ -151,7 +151,7 @@ class Cluster(Servers):
         """Returns when every server has applied all committed writes."""
         for n in self.members:
             session = Session(self.ports[n])
-            session.ask(SYNC, buffer(b"/"))
+            session.request(SYNC, buffer(b"/"))
             session.close()
 
     def wait_for_log_segments(self) -> None:
@@ -195,7 +195,7 @@ def started(setup: Setup, kinds: list[type[Probe]], settings: dict[str, str]) ->
 def send_pairs(port: int, workload: Workload, pipelines: int) -> None:
     session, path, value = Session(port), buffer(b"/pairs"), buffer(bytes(workload.value_bytes))
     acl = struct.pack(">ii", 1, 31) + buffer(b"world") + buffer(b"anyone")
-    session.ask(CREATE, path + value + acl + struct.pack(">i", 1))  # ephemeral
+    session.request(CREATE, path + value + acl + struct.pack(">i", 1))  # ephemeral
     pair = [(SET_DATA, path + value + struct.pack(">i", -1)), (GET_DATA, path + b"\0")]
     requests = b"".join(buffer(struct.pack(">ii", xid, opcode) + body) for xid, (opcode, body) in enumerate(pair * PAIRS, 1))
     for _ in range(pipelines):

@@ -64,7 +64,7 @@ class Servers:
         began = time.monotonic()
         self.processes = [self.launch(n) for n in range(self.count)]
         for n in range(self.count):
-            while "Mode:" not in self.word("srvr", n):
+            while "Mode:" not in self.query("srvr", n):
                 if self.processes[n].poll() is not None:
                     sys.exit(f"{self.kind} did not start: see {self.out / self.kind}.log")
                 time.sleep(0.002)
@@ -74,10 +74,10 @@ class Servers:
         with open(self.out / f"{self.kind}.log", "a") as log:
             return subprocess.Popen(self.command(n), stdout=log, stderr=log)
 
-    def word(self, word, n=0):
+    def query(self, command, n=0):
         try:
             with socket.create_connection(("127.0.0.1", self.ports[n]), timeout=5) as s:
-                s.sendall(word.encode())
+                s.sendall(command.encode())
                 return b"".join(iter(lambda: s.recv(65536), b"")).decode()
         except OSError:
             return ""
@@ -150,11 +150,11 @@ class Session:
     def reply(self):
         return self.replies.read(struct.unpack(">i", self.replies.read(4))[0])
 
-    def ask(self, opcode, body):
+    def request(self, opcode, body):
         """The reply without its header."""
-        return self.ask_all(opcode, [body])[0]
+        return self.request_all(opcode, [body])[0]
 
-    def ask_all(self, opcode, bodies):
+    def request_all(self, opcode, bodies):
         """Sends the requests at once, which must be few enough for the socket to take them."""
         self.socket.sendall(b"".join(buffer(struct.pack(">ii", 1, opcode) + body) for body in bodies))
         replies = [self.reply() for _ in bodies]

@@ -18,8 +18,8 @@ BINARY = os.environ.get("RINGKEEPER_BIN", REPOSITORY / "target/debug/ringkeeper"
 SUPER = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
 # Serves the page's files from this directory, so that a change needs no build.
 PAGE_DIR = os.environ.get("RINGKEEPER_PAGE_DIR")
-PATIENCE_MS = 60_000
-expect.set_options(timeout=PATIENCE_MS)
+TIMEOUT_MS = 60_000
+expect.set_options(timeout=TIMEOUT_MS)
 
 
 def die_with_parent():
@@ -123,7 +123,7 @@ def visit(browser):
         if PAGE_DIR:
             contexts[-1].route(re.compile(r"/console/[\w.]*$"), serve_from_disk)
         page = contexts[-1].new_page()
-        page.set_default_timeout(PATIENCE_MS)
+        page.set_default_timeout(TIMEOUT_MS)
         page.on("pageerror", lambda error: faults.append(str(error)))
         page.goto(address)
         if address != "about:blank":

@@ -1,7 +1,7 @@
 """Fixtures: servers for kazoo to talk to, and clients.
 
 Every test runs against one server, against three with its clients at different ones, and against three with clients that
-wander from server to server (reconnecting.py); those marked `stays` do without the last. Every test gets a directory of its own
+keep switching servers (reconnecting.py); tests marked `no_reconnects` skip the last. Every test gets a directory of its own
 in the tree; tests that stop servers start their own.
 
 Clients of different servers see each other's writes in order, but not at once: a test that reads what another client has
@@ -12,21 +12,21 @@ import itertools
 
 import pytest
 from kazoo.client import KazooClient
-from reconnecting import Wanderer
-from servers import PATIENCE, Servers
+from reconnecting import ReconnectingClient
+from servers import TIMEOUT, Servers
 
 # How many servers there are, and what clients are like.
-KINDS = {"one": (1, KazooClient), "three": (3, KazooClient), "wandering": (3, Wanderer)}
+KINDS = {"one": (1, KazooClient), "three": (3, KazooClient), "reconnecting": (3, ReconnectingClient)}
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "stays: not with clients that wander; the test says why")
+    config.addinivalue_line("markers", "no_reconnects: not run with ReconnectingClient; the test says why")
 
 
 def pytest_generate_tests(metafunc):
     if "kind" in metafunc.fixturenames:
-        stays = metafunc.definition.get_closest_marker("stays")
-        metafunc.parametrize("kind", [k for k in KINDS if not (stays and k == "wandering")], scope="session")
+        excluded = metafunc.definition.get_closest_marker("no_reconnects")
+        metafunc.parametrize("kind", [k for k in KINDS if not (excluded and k == "reconnecting")], scope="session")
 
 
 def fresh(client):
@@ -59,7 +59,7 @@ def connect(kind):
         arguments = {"timeout": 30, "randomize_hosts": False, **arguments}
         client = KINDS[kind][1](hosts=hosts + chroot, **arguments)
         clients.append(client)
-        client.start(timeout=PATIENCE)
+        client.start(timeout=TIMEOUT)
         return client
 
     yield make

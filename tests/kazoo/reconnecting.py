@@ -1,10 +1,10 @@
-"""A client that goes to the next server of its list before every other thing, about, that a test asks of it.
+"""A kazoo client that reconnects to the next server before about half of a test's requests.
 
-Which ones is the fall of a seeded coin: a recipe that waits, and begins again whenever its connection was lost meanwhile,
-would never wait undisturbed if the same step of it always cost the connection. It goes only while none of its requests is on its way, for nobody could tell what became of one; so each test must get the
-same answers as if it had stayed. The session goes along, and so do its ephemeral nodes and its identities; one-shot watches
-do not: kazoo gives them up with the connection, as its recipes know. What kazoo does on threads of its own (arming watches
-again when it is back, for example) makes it go nowhere, or it would never rest.
+A seeded random generator chooses the requests. With a fixed pattern, a recipe that starts over after a lost connection could be
+interrupted at the same step forever. The client reconnects only while no request is in flight, so every test must get the same
+responses as without reconnects. The session moves along, with its ephemeral znodes and identities. One-shot watches do not: kazoo
+drops them with the connection, which its recipes handle. Requests from kazoo's own threads (to set watches again, for example)
+cause no reconnect, or the client would never settle.
 """
 
 import itertools
@@ -16,13 +16,13 @@ import time
 from kazoo.client import KazooClient
 from kazoo.protocol.serialization import Auth
 from kazoo.protocol.states import KazooState
-from servers import PATIENCE
+from servers import TIMEOUT
 
 # Threads whose name begins so belong to tests.
 TEST_THREAD = "test-"
 
 
-def is_a_tests_thread():
+def is_test_thread():
     thread = threading.current_thread()
     return thread is threading.main_thread() or thread.name.startswith(TEST_THREAD)
 
@@ -30,32 +30,32 @@ def is_a_tests_thread():
 seeds = itertools.count(1)
 
 
-class Wanderer(KazooClient):
+class ReconnectingClient(KazooClient):
     def __init__(self, **arguments):
         super().__init__(**arguments)
-        self.coin = random.Random(next(seeds))
-        self.asking = threading.Lock()
-        self.asked = []
-        self.arrivals = 0
-        self.add_listener(self.count_arrival)
+        self.rng = random.Random(next(seeds))
+        self.request_lock = threading.Lock()
+        self.in_flight = []
+        self.connections = 0
+        self.add_listener(self.count_connection)
 
-    def count_arrival(self, state):
+    def count_connection(self, state):
         if state == KazooState.CONNECTED:
-            self.arrivals += 1
+            self.connections += 1
 
     def _call(self, request, async_object):
-        with self.asking:
-            self.asked = [each for each in self.asked if not each.ready()]
-            idle = self.connected and not self.asked
-            if idle and is_a_tests_thread() and not isinstance(request, Auth) and self.coin.random() < 0.5:
-                self.move_on()
-            self.asked.append(async_object)
+        with self.request_lock:
+            self.in_flight = [each for each in self.in_flight if not each.ready()]
+            idle = self.connected and not self.in_flight
+            if idle and is_test_thread() and not isinstance(request, Auth) and self.rng.random() < 0.5:
+                self.switch_server()
+            self.in_flight.append(async_object)
             return super()._call(request, async_object)
 
-    def move_on(self):
-        before = self.arrivals
+    def switch_server(self):
+        before = self.connections
         self._connection._socket.shutdown(socket.SHUT_RDWR)
-        deadline = time.monotonic() + PATIENCE
-        while self.arrivals == before:
+        deadline = time.monotonic() + TIMEOUT
+        while self.connections == before:
             assert time.monotonic() < deadline, "no server took the session"
             time.sleep(0.001)

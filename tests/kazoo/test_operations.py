@@ -6,7 +6,7 @@ import pytest
 from conftest import fresh
 from kazoo import exceptions as errors
 from kazoo.security import make_acl, make_digest_acl, make_digest_acl_credential
-from servers import PATIENCE
+from servers import TIMEOUT
 
 
 def test_create_and_read(zk):
@@ -104,9 +104,9 @@ def test_names_may_be_any_text(zk):
 
 def test_many_requests_at_once(zk):
     results = [zk.create_async(f"/n{i:04}", str(i).encode()) for i in range(1000)]
-    assert [r.get(PATIENCE) for r in results] == [f"/n{i:04}" for i in range(1000)]
+    assert [r.get(TIMEOUT) for r in results] == [f"/n{i:04}" for i in range(1000)]
     reads = [zk.get_async(f"/n{i:04}") for i in range(1000)]
-    assert [r.get(PATIENCE)[0] for r in reads] == [str(i).encode() for i in range(1000)]
+    assert [r.get(TIMEOUT)[0] for r in reads] == [str(i).encode() for i in range(1000)]
     assert len(zk.get_children("/")) == 1000
 
 

@@ -6,13 +6,13 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import NotReadOnlyCallError
 from kazoo.protocol.states import KeeperState
-from servers import PATIENCE, TARGET, Servers
+from servers import TARGET, TIMEOUT, Servers
 
 pytestmark = pytest.mark.skipif(TARGET != "ringkeeper", reason="ZooKeeper needs flags for Java and local sessions")
 
 
 def wait_for(client, state):
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while client.client_state != state:
         assert time.monotonic() < deadline, f"{client.client_state} and not {state}"
         time.sleep(0.01)
@@ -28,13 +28,13 @@ def servers(tmp_path):
 def test_reads_go_on_without_a_quorum(servers):
     last, *others = servers.servers
     writer = KazooClient(hosts=f"127.0.0.1:{last.port}")
-    writer.start(PATIENCE)
+    writer.start(TIMEOUT)
     writer.create("/a", b"1")
     writer.stop()
     for server in others:
         server.kill()
     reader = KazooClient(hosts=servers.hosts(), read_only=True)
-    reader.start(PATIENCE)
+    reader.start(TIMEOUT)
     assert reader.client_state == KeeperState.CONNECTED_RO
     assert reader.get("/a")[0] == b"1"
     with pytest.raises(NotReadOnlyCallError):

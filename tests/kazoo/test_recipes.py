@@ -10,7 +10,7 @@ from conftest import fresh
 from kazoo.exceptions import CancelledError, LockTimeout
 from kazoo.recipe.cache import TreeCache, TreeEvent
 from reconnecting import TEST_THREAD
-from servers import PATIENCE
+from servers import TIMEOUT
 
 numbers = itertools.count()
 
@@ -34,7 +34,7 @@ def run(*functions):
 
     for function in functions:
         in_a_thread(lambda f=function: call(f))
-    out = [results.get(timeout=PATIENCE) for _ in functions]
+    out = [results.get(timeout=TIMEOUT) for _ in functions]
     for result in out:
         if isinstance(result, BaseException):
             raise result
@@ -71,7 +71,7 @@ def test_lock_without_waiting_and_contenders(zk, another):
     fresh(zk)
     assert first.contenders() == ["first"]
     first.release()
-    assert second.acquire(timeout=PATIENCE)
+    assert second.acquire(timeout=TIMEOUT)
     second.release()
 
 
@@ -81,7 +81,7 @@ def test_lock_goes_with_its_holder(zk, another):
     waiter = zk.Lock("/lock")
     taken = in_a_thread(waiter.acquire)
     holder.stop()
-    taken.join(PATIENCE)
+    taken.join(TIMEOUT)
     assert waiter.is_acquired
     waiter.release()
 
@@ -102,7 +102,7 @@ def test_waiting_for_a_lock_can_be_cancelled(zk, another):
     while "waiter" not in holder.contenders():
         pass
     waiter.cancel()
-    assert isinstance(failed.get(timeout=PATIENCE), CancelledError)
+    assert isinstance(failed.get(timeout=TIMEOUT), CancelledError)
     holder.release()
 
 
@@ -112,10 +112,10 @@ def test_read_and_write_locks(zk, another):
     assert not three.acquire(blocking=False)
     one.release()
     two.release()
-    assert three.acquire(timeout=PATIENCE)
+    assert three.acquire(timeout=TIMEOUT)
     assert not one.acquire(blocking=False)
     three.release()
-    assert one.acquire(timeout=PATIENCE)
+    assert one.acquire(timeout=TIMEOUT)
     one.release()
 
 
@@ -128,7 +128,7 @@ def test_semaphore(zk, another):
     fresh(zk)
     assert first.lease_holders() and len(first.lease_holders()) == 2
     second.release()
-    assert third.acquire(timeout=PATIENCE)
+    assert third.acquire(timeout=TIMEOUT)
     first.release()
     third.release()
 
@@ -141,7 +141,7 @@ def test_election(zk, another):
         return lambda: clients[index].Election("/election", f"c{index}").run(lambda: led.put(index))
 
     run(*[candidate(i) for i in range(3)])
-    assert sorted(led.get(timeout=PATIENCE) for _ in range(3)) == [0, 1, 2]
+    assert sorted(led.get(timeout=TIMEOUT) for _ in range(3)) == [0, 1, 2]
     assert fresh(zk).Election("/election").contenders() == []
 
 
@@ -163,31 +163,31 @@ def test_locking_queue(zk, another):
     q.put_all([b"one", b"two"])
     q.put(b"urgent", priority=1)
     other = another().LockingQueue("/queue")
-    assert other.get(timeout=PATIENCE) == b"urgent"
-    assert q.get(timeout=PATIENCE) == b"one"
+    assert other.get(timeout=TIMEOUT) == b"urgent"
+    assert q.get(timeout=TIMEOUT) == b"one"
     assert other.holds_lock() and other.consume()
     assert q.release() and not q.holds_lock()
-    assert other.get(timeout=PATIENCE) == b"one"
+    assert other.get(timeout=TIMEOUT) == b"one"
     assert other.consume()
     fresh(zk)
     assert len(q) == 1
 
 
-@pytest.mark.stays  # kazoo's locking queue does not watch for entries again after a lost connection
+@pytest.mark.no_reconnects  # kazoo's locking queue does not watch for entries again after a lost connection
 def test_locking_queue_waits_for_an_entry(zk, another):
     q, other = zk.LockingQueue("/queue"), another().LockingQueue("/queue")
-    got = run(lambda: q.get(timeout=PATIENCE), lambda: other.put(b"late"))
+    got = run(lambda: q.get(timeout=TIMEOUT), lambda: other.put(b"late"))
     assert b"late" in got
     q.consume()
 
 
-@pytest.mark.stays  # for the same reason
+@pytest.mark.no_reconnects  # for the same reason
 def test_locking_queue_gives_an_entry_back_when_its_holder_goes(zk, another):
     zk.LockingQueue("/queue").put(b"x")
     holder = another()
-    assert holder.LockingQueue("/queue").get(timeout=PATIENCE) == b"x"
+    assert holder.LockingQueue("/queue").get(timeout=TIMEOUT) == b"x"
     holder.stop()
-    assert zk.LockingQueue("/queue").get(timeout=PATIENCE) == b"x"
+    assert zk.LockingQueue("/queue").get(timeout=TIMEOUT) == b"x"
 
 
 def test_barrier(zk, another):
@@ -195,13 +195,13 @@ def test_barrier(zk, another):
     barrier.create()
     assert not another().Barrier("/barrier").wait(timeout=0.05)
     waiter = another().Barrier("/barrier")
-    results = run(lambda: waiter.wait(timeout=PATIENCE), barrier.remove)
+    results = run(lambda: waiter.wait(timeout=TIMEOUT), barrier.remove)
     assert results == [True, True]
     assert waiter.wait(timeout=0)
     assert not barrier.remove()
 
 
-@pytest.mark.stays  # kazoo's double barrier waits for watches that it does not set again, either
+@pytest.mark.no_reconnects  # kazoo's double barrier waits for watches that it does not set again, either
 def test_double_barrier(zk, another):
     events = queue.Queue()
 
@@ -214,7 +214,7 @@ def test_double_barrier(zk, another):
         events.put("out")
 
     run(member, member, member)
-    seen = [events.get(timeout=PATIENCE) for _ in range(6)]
+    seen = [events.get(timeout=TIMEOUT) for _ in range(6)]
     assert sorted(seen) == ["in"] * 3 + ["out"] * 3
     assert seen[0] == "in"
 
@@ -272,13 +272,13 @@ def test_leases(zk, another):
 
 def test_tree_cache(zk, another):
     cache = TreeCache(zk, "/tree")
-    heard = queue.Queue()
-    cache.listen(lambda event: heard.put(event))
+    received = queue.Queue()
+    cache.listen(lambda event: received.put(event))
     cache.start()
 
     def until(kind, path=None):
         while True:
-            event = heard.get(timeout=PATIENCE)
+            event = received.get(timeout=TIMEOUT)
             if event.event_type == kind and (path is None or event.event_data.path == path):
                 return event
 

@@ -7,10 +7,10 @@ import pytest
 from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import AuthFailedError, NoAuthError
 from kazoo.security import make_acl
-from servers import PATIENCE, USERS
+from servers import TIMEOUT, USERS
 
 # To kazoo a connection that is lost while it logs in is a refusal.
-pytestmark = pytest.mark.stays
+pytestmark = pytest.mark.no_reconnects
 
 
 def user(name: str, password: str | None = None) -> dict[str, str]:
@@ -24,9 +24,9 @@ def test_users_have_what_is_theirs(zk, another):
     for path in ["/named", "/creators"]:
         assert [(each.perms, each.id.scheme, each.id.id) for each in app.get_acls(path)[0]] == [(31, "sasl", "app")]
         assert app.get(path)[0] == b"x"
-        for stranger in [zk, other]:
+        for outsider in [zk, other]:
             with pytest.raises(NoAuthError):
-                stranger.get(path)
+                outsider.get(path)
     app._connection._socket.shutdown(socket.SHUT_RDWR)
     assert app.retry(app.get, "/named")[0] == b"x", "it has not logged in again"
     app.set_acls("/named", [make_acl("sasl", "other", read=True)])
@@ -43,6 +43,6 @@ def test_nobody_else_gets_in(server, who):
     client.add_listener(lambda state: state == KazooState.CONNECTED and asked.put(client.get_async("/")))
     client.start_async()
     with pytest.raises(AuthFailedError):
-        asked.get(timeout=PATIENCE).get(timeout=PATIENCE)
+        asked.get(timeout=TIMEOUT).get(timeout=TIMEOUT)
     client.stop()
     client.close()

@@ -7,10 +7,10 @@ import struct
 import pytest
 from conftest import fresh
 from kazoo.client import KazooClient, KazooState
-from servers import PATIENCE
+from servers import TIMEOUT
 
 # These tests say themselves when a client loses its connection.
-pytestmark = pytest.mark.stays
+pytestmark = pytest.mark.no_reconnects
 
 
 def states_of(client):
@@ -22,7 +22,7 @@ def states_of(client):
 
 def until(states, wanted):
     while True:
-        state = states.get(timeout=PATIENCE)
+        state = states.get(timeout=TIMEOUT)
         if state == wanted:
             return
 
@@ -62,7 +62,7 @@ def test_session_closed_by_a_twin_is_lost(zk, root, server, connect):
     states, hosts = states_of(client), client.hosts
     client.hosts = NOWHERE
     twin = KazooClient(hosts=server.hosts(), client_id=client.client_id, timeout=10)
-    twin.start(PATIENCE)
+    twin.start(TIMEOUT)
     ask_too_late(client)
     until(states, KazooState.SUSPENDED)
     twin.stop()
@@ -98,10 +98,10 @@ def test_silent_session_expires(own_server, connect):
         assert struct.unpack(">iqi", exchange(connection, create)[:16])[2] == 0
         assert timeout == 10000
         assert fresh(witness).exists("/e", watch=gone.put).ephemeralOwner == session
-    assert gone.get(timeout=PATIENCE).type == "DELETED"
+    assert gone.get(timeout=TIMEOUT).type == "DELETED"
     # Its id is good for nothing now.
     late = KazooClient(hosts=own_server.hosts(), client_id=identity, timeout=4)
-    late.start(PATIENCE)
+    late.start(TIMEOUT)
     assert late.client_id[0] != session
     late.stop()
 
@@ -130,7 +130,7 @@ def test_session_moves_to_another_client_object(zk, server, connect, root):
     first.hosts = NOWHERE
     identity, states = first.client_id, states_of(first)
     second = KazooClient(hosts=server.hosts() + root, client_id=identity, timeout=10)
-    second.start(PATIENCE)
+    second.start(TIMEOUT)
     assert second.client_id == identity
     ask_too_late(first)
     until(states, KazooState.SUSPENDED)

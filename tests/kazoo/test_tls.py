@@ -7,7 +7,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl
-from servers import PATIENCE, TARGET, Server, free_port
+from servers import TARGET, TIMEOUT, Server, free_port
 
 pytestmark = [
     pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl"),
@@ -50,7 +50,7 @@ def test_clients_with_certificates(pki):
             certfile=str(pki / f"{name}.crt"),
             keyfile=str(pki / f"{name}.key"),
         )
-        client.start(timeout=PATIENCE)
+        client.start(timeout=TIMEOUT)
         return client
 
     try:

@@ -5,10 +5,10 @@ import queue
 import pytest
 from conftest import fresh
 from kazoo.protocol.states import EventType
-from servers import PATIENCE
+from servers import TIMEOUT
 
 
-class Heard:
+class EventQueue:
     """What a watch has reported."""
 
     def __init__(self):
@@ -18,7 +18,7 @@ class Heard:
         self.queue.put(arguments[0] if len(arguments) == 1 else arguments)
 
     def next(self):
-        return self.queue.get(timeout=PATIENCE)
+        return self.queue.get(timeout=TIMEOUT)
 
     def nothing_after(self, client):
         """True if nothing has come by the time that the server has done all it was asked."""
@@ -28,98 +28,98 @@ class Heard:
 
 def test_data_watch_fires_once(zk, another):
     zk.create("/a", b"1")
-    heard = Heard()
-    assert zk.get("/a", watch=heard)[0] == b"1"
+    watcher = EventQueue()
+    assert zk.get("/a", watch=watcher)[0] == b"1"
     other = another()
     other.set("/a", b"2")
-    event = heard.next()
+    event = watcher.next()
     assert (event.type, event.path) == (EventType.CHANGED, "/a")
     other.set("/a", b"3")
-    assert heard.nothing_after(zk)
+    assert watcher.nothing_after(zk)
 
 
 def test_exists_watch(zk, another):
-    heard, other = Heard(), another()
+    watcher, other = EventQueue(), another()
     for act, kind in [
         (lambda: other.create("/b"), EventType.CREATED),
         (lambda: other.set("/b", b"x"), EventType.CHANGED),
         (lambda: other.delete("/b"), EventType.DELETED),
     ]:
-        zk.exists("/b", watch=heard)
+        zk.exists("/b", watch=watcher)
         act()
-        event = heard.next()
+        event = watcher.next()
         assert (event.type, event.path) == (kind, "/b")
 
 
 def test_children_watch(zk, another):
     zk.create("/c")
-    heard, other = Heard(), another()
-    zk.get_children("/c", watch=heard)
+    watcher, other = EventQueue(), another()
+    zk.get_children("/c", watch=watcher)
     other.set("/c", b"not a child")
     other.create("/c/x")
-    event = heard.next()
+    event = watcher.next()
     assert (event.type, event.path) == (EventType.CHILD, "/c")
-    zk.get_children("/c", watch=heard)
+    zk.get_children("/c", watch=watcher)
     other.delete("/c/x")
-    assert heard.next().type == EventType.CHILD
-    zk.get_children("/c", watch=heard)
+    assert watcher.next().type == EventType.CHILD
+    zk.get_children("/c", watch=watcher)
     other.delete("/c")
-    assert heard.next().type == EventType.DELETED
+    assert watcher.next().type == EventType.DELETED
 
 
 def test_watch_of_an_own_write(zk):
     zk.create("/own")
-    heard = Heard()
-    zk.get("/own", watch=heard)
+    watcher = EventQueue()
+    zk.get("/own", watch=watcher)
     zk.set("/own", b"x")
-    assert heard.next().type == EventType.CHANGED
+    assert watcher.next().type == EventType.CHANGED
 
 
 def test_watch_on_an_ephemeral(zk, another):
     other = another()
     other.create("/e", ephemeral=True)
-    heard = Heard()
-    assert fresh(zk).exists("/e", watch=heard)
+    watcher = EventQueue()
+    assert fresh(zk).exists("/e", watch=watcher)
     other.stop()
-    assert heard.next().type == EventType.DELETED
+    assert watcher.next().type == EventType.DELETED
 
 
-@pytest.mark.stays  # several one-shot watches: a move between two of them loses the first
+@pytest.mark.no_reconnects  # several one-shot watches: a move between two of them loses the first
 def test_events_of_a_transaction_come_in_order(zk, another):
-    heard = Heard()
+    watcher = EventQueue()
     zk.create("/m", b"")
-    zk.get("/m", watch=heard)
-    zk.exists("/m/a", watch=heard)
-    zk.get_children("/m", watch=heard)
+    zk.get("/m", watch=watcher)
+    zk.exists("/m/a", watch=watcher)
+    zk.get_children("/m", watch=watcher)
     transaction = another().transaction()
     transaction.create("/m/a")
     transaction.set_data("/m", b"x")
     transaction.commit()
-    assert [heard.next().type for _ in range(3)] == [EventType.CREATED, EventType.CHILD, EventType.CHANGED]
+    assert [watcher.next().type for _ in range(3)] == [EventType.CREATED, EventType.CHILD, EventType.CHANGED]
 
 
 def test_data_watcher_follows(zk, another):
-    heard = Heard()
-    zk.DataWatch("/d", lambda data, stat: heard((data, stat and stat.version)))
-    assert heard.next() == (None, None)
+    watcher = EventQueue()
+    zk.DataWatch("/d", lambda data, stat: watcher((data, stat and stat.version)))
+    assert watcher.next() == (None, None)
     other = another()
     other.create("/d", b"0")
-    assert heard.next() == (b"0", 0)
+    assert watcher.next() == (b"0", 0)
     other.set("/d", b"1")
-    assert heard.next() == (b"1", 1)
+    assert watcher.next() == (b"1", 1)
     other.delete("/d")
-    assert heard.next() == (None, None)
+    assert watcher.next() == (None, None)
 
 
 def test_children_watcher_follows(zk, another):
     zk.create("/d")
-    heard = Heard()
-    zk.ChildrenWatch("/d", lambda names: heard(sorted(names)))
-    assert heard.next() == []
+    watcher = EventQueue()
+    zk.ChildrenWatch("/d", lambda names: watcher(sorted(names)))
+    assert watcher.next() == []
     other = another()
     other.create("/d/a")
-    assert heard.next() == ["a"]
+    assert watcher.next() == ["a"]
     other.create("/d/b")
-    assert heard.next() == ["a", "b"]
+    assert watcher.next() == ["a", "b"]
     other.delete("/d/a")
-    assert heard.next() == ["b"]
+    assert watcher.next() == ["b"]

@@ -109,13 +109,13 @@ func (e entry) operation(current map[int64]int64) (string, *porcupine.Operation,
 	if err != nil {
 		return "", nil, err
 	}
-	var asked request
+	var req request
 	if raw != nil && name != "multi" {
-		if err := json.Unmarshal(raw, &asked); err != nil {
+		if err := json.Unmarshal(raw, &req); err != nil {
 			return "", nil, err
 		}
 	}
-	in := input{data: asked.Data, version: asked.Version}
+	in := input{data: req.Data, version: req.Version}
 	switch name {
 	case "create":
 		in.kind, in.version = create, -1
@@ -124,7 +124,7 @@ func (e entry) operation(current map[int64]int64) (string, *porcupine.Operation,
 	case "delete":
 		in.kind = remove
 	case "get", "exists":
-		in.kind, in.version = look, -1
+		in.kind, in.version = get, -1
 	case "multi":
 		return "", nil, errors.New("a multi concerns several nodes: record the history with --load registers")
 	case "sync":
@@ -135,7 +135,7 @@ func (e entry) operation(current map[int64]int64) (string, *porcupine.Operation,
 	default:
 		return "", nil, nil
 	}
-	if asked.Ephemeral || asked.Sequential {
+	if req.Ephemeral || req.Sequential {
 		return "", nil, errors.New("an ephemeral or sequential node: record the history with --load registers")
 	}
 	out, err := e.output()
@@ -146,7 +146,7 @@ func (e entry) operation(current map[int64]int64) (string, *porcupine.Operation,
 	if out.known {
 		returned = *e.Returned
 	}
-	if in.kind == look {
+	if in.kind == get {
 		// A server may answer a read from an older state than the newest, but not from one before the session's last sync or write.
 		since, synced := current[e.Session]
 		if !synced || !out.known {
@@ -156,13 +156,13 @@ func (e entry) operation(current map[int64]int64) (string, *porcupine.Operation,
 	} else if out.known && out.err == 0 {
 		current[e.Session] = e.Called
 	}
-	return asked.Path, &porcupine.Operation{Input: in, Call: called, Output: out, Return: returned}, nil
+	return req.Path, &porcupine.Operation{Input: in, Call: called, Output: out, Return: returned}, nil
 }
 
 func (e entry) output() (output, error) {
 	// Other errors tell nothing about the node, so the operation counts as one without an answer.
-	telling := map[int32]bool{0: true, noNode: true, badVersion: true, nodeExists: true}
-	if e.Returned == nil || !telling[e.Err] {
+	conclusive := map[int32]bool{0: true, noNode: true, badVersion: true, nodeExists: true}
+	if e.Returned == nil || !conclusive[e.Err] {
 		return output{}, nil
 	}
 	out := output{known: true, err: e.Err}
@@ -185,7 +185,7 @@ func (e entry) output() (output, error) {
 	return out, err
 }
 
-// Gives each operation a row of the picture that is free at its time: a client may have several in flight.
+// Gives each operation a row of the visualization that is free at its time: a client may have several in flight.
 func (n *node) arrange() {
 	sort.SliceStable(n.operations, func(a, b int) bool { return n.operations[a].Call < n.operations[b].Call })
 	var free []int64

@@ -1,4 +1,4 @@
-// Judges whether a history of `loadgen verify --load registers` is linearizable.
+// Checks whether a history of `loadgen verify --load registers` is linearizable.
 //
 //	go run . [-pictures DIRECTORY] HISTORY
 //
@@ -18,31 +18,31 @@ import (
 )
 
 const (
-	refused   = 1
-	undecided = 2
+	notLinearizable = 1
+	undecided       = 2
 )
 
 func main() {
-	pictures := flag.String("pictures", "", "`directory` for pictures of what is refused; default: that of the history")
-	patience := flag.Duration("patience", time.Minute, "longest search for the order of one node's operations")
+	outputDir := flag.String("pictures", "", "`directory` for visualizations of violations; default: that of the history")
+	timeout := flag.Duration("patience", time.Minute, "longest search for the order of one node's operations")
 	flag.Parse()
 	if flag.NArg() != 1 {
 		flag.Usage()
 		os.Exit(undecided)
 	}
 	path := flag.Arg(0)
-	if *pictures == "" {
-		*pictures = filepath.Dir(path)
+	if *outputDir == "" {
+		*outputDir = filepath.Dir(path)
 	}
-	status, err := judge(path, *pictures, *patience)
+	status, err := check(path, *outputDir, *timeout)
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "judge:", err)
+		fmt.Fprintln(os.Stderr, "linearizability-checker:", err)
 		os.Exit(undecided)
 	}
 	os.Exit(status)
 }
 
-func judge(path, pictures string, patience time.Duration) (int, error) {
+func check(path, outputDir string, timeout time.Duration) (int, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return 0, err
@@ -56,24 +56,24 @@ func judge(path, pictures string, patience time.Duration) (int, error) {
 	for _, node := range history {
 		operations += len(node.operations)
 		open += node.open
-		result, info := porcupine.CheckOperationsVerbose(register, node.operations, patience)
+		result, info := porcupine.CheckOperationsVerbose(register, node.operations, timeout)
 		switch result {
 		case porcupine.Illegal:
-			picture := filepath.Join(pictures, strings.ReplaceAll(strings.Trim(node.path, "/"), "/", "-")+".html")
-			if err := porcupine.VisualizePath(register, info, picture); err != nil {
+			page := filepath.Join(outputDir, strings.ReplaceAll(strings.Trim(node.path, "/"), "/", "-")+".html")
+			if err := porcupine.VisualizePath(register, info, page); err != nil {
 				return 0, err
 			}
-			fmt.Printf("REFUSED %s: its %d operations have no order; see %s\n", node.path, len(node.operations), picture)
-			status = refused
+			fmt.Printf("REFUSED %s: its %d operations have no order; see %s\n", node.path, len(node.operations), page)
+			status = notLinearizable
 		case porcupine.Unknown:
 			fmt.Printf("UNDECIDED %s: no answer in %v for %d operations, %d of them open\n",
-				node.path, patience, len(node.operations), node.open)
+				node.path, timeout, len(node.operations), node.open)
 			if status == 0 {
 				status = undecided
 			}
 		}
 	}
-	fmt.Printf("%d operations on %d nodes, %d of them of unknown outcome, judged in %v\n",
+	fmt.Printf("%d operations on %d nodes, %d of them of unknown outcome, checked in %v\n",
 		operations, len(history), open, time.Since(began).Round(time.Millisecond))
 	return status, nil
 }

@@ -45,17 +45,17 @@ func TestHistories(t *testing.T) {
 		history []string
 	}{
 		{"in order", 0, []string{createNode(1, 1, "2", "a"), setNode(2, 3, "4", "b", 0, 1), syncNode(1, 5, "6"), getNode(1, 5, "7", "b", 1)}},
-		{"a lost write", refused, []string{createNode(1, 1, "2", "a"), setNode(2, 3, "4", "b", 0, 1), syncNode(1, 5, "6"), getNode(1, 5, "7", "a", 0)}},
+		{"a lost write", notLinearizable, []string{createNode(1, 1, "2", "a"), setNode(2, 3, "4", "b", 0, 1), syncNode(1, 5, "6"), getNode(1, 5, "7", "a", 0)}},
 		{"a read beside the write", 0, []string{createNode(1, 1, "2", "a"), syncNode(1, 3, "4"), getNode(1, 3, "7", "a", 0), setNode(2, 3, "6", "b", 0, 1)}},
 		{"a read without a sync may be old", 0, []string{createNode(1, 1, "2", "a"), setNode(2, 3, "4", "b", 0, 1), getNode(1, 5, "7", "a", 0)}},
-		{"but not older than what the session's own write came after", refused, []string{createNode(1, 1, "2", "a"), setNode(2, 3, "4", "b", 0, 1),
+		{"but not older than what the session's own write came after", notLinearizable, []string{createNode(1, 1, "2", "a"), setNode(2, 3, "4", "b", 0, 1),
 			setNode(1, 5, "6", "c", 1, 2), getNode(1, 7, "8", "a", 0)}},
-		{"two clients win the same comparison", refused, []string{createNode(1, 1, "2", "a"), setNode(1, 3, "6", "b", 0, 1), setNode(2, 4, "7", "c", 0, 1)}},
+		{"two clients win the same comparison", notLinearizable, []string{createNode(1, 1, "2", "a"), setNode(1, 3, "6", "b", 0, 1), setNode(2, 4, "7", "c", 0, 1)}},
 		{"a write without an answer comes late", 0, []string{createNode(1, 1, "2", "a"), setNode(2, 3, never, "b", -1, 0), syncNode(1, 5, "6"), getNode(1, 5, "7", "a", 0),
 			syncNode(1, 8, "9"), getNode(1, 8, "10", "b", 1)}},
-		{"but not twice", refused, []string{createNode(1, 1, "2", "a"), setNode(2, 3, never, "b", -1, 0), syncNode(1, 5, "6"), getNode(1, 5, "7", "b", 1),
+		{"but not twice", notLinearizable, []string{createNode(1, 1, "2", "a"), setNode(2, 3, never, "b", -1, 0), syncNode(1, 5, "6"), getNode(1, 5, "7", "b", 1),
 			syncNode(1, 8, "9"), getNode(1, 8, "10", "b", 2)}},
-		{"a refusal without a reason", refused, []string{createNode(1, 1, "2", "a"), op(2, 3, "4", "delete", `,"version":0`, badVersion, nothing)}},
+		{"a refusal without a reason", notLinearizable, []string{createNode(1, 1, "2", "a"), op(2, 3, "4", "delete", `,"version":0`, badVersion, nothing)}},
 		{"a node that is gone", 0, []string{createNode(1, 1, "2", "a"), op(2, 3, "4", "delete", `,"version":0`, 0, nothing), syncNode(1, 5, "6"),
 			op(1, 5, "7", "get", `,"watch":false`, noNode, nothing)}},
 	}
@@ -66,12 +66,12 @@ func TestHistories(t *testing.T) {
 			if err := os.WriteFile(path, []byte(strings.Join(test.history, "\n")), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			status, err := judge(path, dir, time.Minute)
+			status, err := check(path, dir, time.Minute)
 			if err != nil || status != test.status {
 				t.Fatalf("status %d, %v; not %d", status, err, test.status)
 			}
-			if _, err := os.Stat(filepath.Join(dir, "n.html")); (err == nil) != (status == refused) {
-				t.Fatalf("status %d, and its picture: %v", status, err)
+			if _, err := os.Stat(filepath.Join(dir, "n.html")); (err == nil) != (status == notLinearizable) {
+				t.Fatalf("status %d, and its visualization: %v", status, err)
 			}
 		})
 	}

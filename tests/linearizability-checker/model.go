@@ -20,7 +20,7 @@ const (
 	create kind = iota
 	set
 	remove
-	look
+	get
 )
 
 type input struct {
@@ -56,7 +56,7 @@ func (s state) after(in input) (state, int32) {
 		return state{exists: true, data: in.data}, 0
 	case !s.exists:
 		return s, noNode
-	case in.kind == look:
+	case in.kind == get:
 		return s, 0
 	case in.version != -1 && in.version != s.version:
 		return s, badVersion

@@ -94,7 +94,7 @@ def run(directory: pathlib.Path, _version: str) -> str:
     writer.progress()
     ensemble.kill_leader()
     writer.progress()
-    ensemble.restart_in_turn()
+    ensemble.rolling_restart()
     writer.progress()
     replicas[0].server.kill()
     writer.progress()

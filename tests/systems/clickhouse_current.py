@@ -35,15 +35,15 @@ def run(directory: pathlib.Path, version: str) -> str:
     transactions = Program(directory / "transactions.txt", *command)
 
     def progress() -> None:
-        transactions.wait_for("(?m)^committed", len(transactions.said("(?m)^committed")) + 20)
+        transactions.wait_for("(?m)^committed", len(transactions.matches("(?m)^committed")) + 20)
 
     progress()
     ensemble.kill_leader()
     progress()
-    ensemble.restart_in_turn()
+    ensemble.rolling_restart()
     progress()
     ensemble.outage(3)
     progress()
     transactions.finish()
-    [(committed, rolled_back)] = transactions.said(r"(\d+) committed, (\d+) rolled back: all verified")
+    [(committed, rolled_back)] = transactions.matches(r"(\d+) committed, (\d+) rolled back: all verified")
     return f"{committed} transactions committed, {rolled_back} rolled back, all verified"

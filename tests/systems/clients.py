@@ -25,7 +25,7 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     ensemble = Ensemble(directory / "ensemble")
     operations = Program(directory / "operations.txt", *command, "operations", ensemble.hosts())
     operations.finish()
-    done = set(operations.said(r"(?m)^ok (\w+)$"))
+    done = set(operations.matches(r"(?m)^ok (\w+)$"))
     assert done == OPERATIONS - set(cannot), f"only these operations passed: {done}"
 
     log = directory / "log.txt"
@@ -36,24 +36,24 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     def progress() -> None:
         """Every one of them has counted again, as often as two turns of all."""
         for each in workers.values():
-            each.wait_for(r"(?m)^counted \d+$", len(each.said(r"(?m)^counted \d+$")) + 2)
+            each.wait_for(r"(?m)^counted \d+$", len(each.matches(r"(?m)^counted \d+$")) + 2)
 
     workers = {name: worker(name, LONG) for name in WORKERS}
     progress()
     ensemble.kill_leader()
     progress()
-    ensemble.restart_in_turn()
+    ensemble.rolling_restart()
     progress()
     for name, each in workers.items():
-        sessions = each.said(r"(?m)^session (\w+)$")
+        sessions = each.matches(r"(?m)^session (\w+)$")
         assert len(sessions) > 1, f"{name} never reconnected"
         assert len(set(sessions)) == 1, f"{name} has lost its session: {sessions}"
 
     # Whoever is silent for longer than its session lasts hears of it, and does not keep the others from the lock.
     silent = worker("dora", SHORT)
     silent.wait_for(r"(?m)^counted \d+$")
-    [session] = silent.said(r"(?m)^session (\w+)$")
-    assert session in ensemble.leader().word("dump"), "the session is missing from the output of dump"
+    [session] = silent.matches(r"(?m)^session (\w+)$")
+    assert session in ensemble.leader().query("dump"), "the session is missing from the output of dump"
     silent.process.send_signal(signal.SIGSTOP)
     os.waitpid(silent.process.pid, os.WUNTRACED)
     before = log.read_text().splitlines()
@@ -61,26 +61,26 @@ def drive(directory: pathlib.Path, *command: object, cannot: tuple[str, ...] = (
     if before[-1] == "enter dora":
         before.append("leave dora")
     progress()
-    wait_until("the paused client's session to expire", lambda: session not in ensemble.leader().word("dump"))
+    wait_until("the paused client's session to expire", lambda: session not in ensemble.leader().query("dump"))
     silent.process.send_signal(signal.SIGCONT)
     silent.wait_for("(?m)^expired$")
     silent.finish()
 
     for each in workers.values():
         each.finish()
-        assert not each.said("(?m)^expired$"), f"{each.output.name}: expired"
+        assert not each.matches("(?m)^expired$"), f"{each.output.name}: expired"
     lines = log.read_text().splitlines()
-    take_turns(before + [line for line in lines[silence:] if line != "enter dora" and line != "leave dora"])
-    counted = [int(n) for each in [*workers.values(), silent] for n in each.said(r"(?m)^counted (\d+)$")]
-    stored = max(int(n) for each in workers.values() for n in each.said(r"(?m)^stored (\d+)$"))
+    assert_mutual_exclusion(before + [line for line in lines[silence:] if line != "enter dora" and line != "leave dora"])
+    counted = [int(n) for each in [*workers.values(), silent] for n in each.matches(r"(?m)^counted (\d+)$")]
+    stored = max(int(n) for each in workers.values() for n in each.matches(r"(?m)^stored (\d+)$"))
     assert len(set(counted)) == len(counted), "a number was counted twice"
     # The silent one may have added one without hearing of it.
     assert stored - len(counted) in (0, 1), f"{len(counted)} counted, {stored} stored"
     return f"{len(lines) // 2:,} lock acquisitions, never two holders at once"
 
 
-def take_turns(lines: list[str]) -> None:
-    """Whether nobody has entered before the last one had left."""
+def assert_mutual_exclusion(lines: list[str]) -> None:
+    """Checks that no client entered before the previous one had left."""
     inside = None
     for line in lines:
         word, name = line.split()

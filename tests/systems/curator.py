@@ -15,6 +15,6 @@ def run(directory, version):
     recipes = Java(directory / "recipes.txt", f"{classes}:{jars}", "CuratorTest", ensemble.hosts())
     recipes.wait_for("running")
     ensemble.kill_leader()
-    ensemble.restart_in_turn()
+    ensemble.rolling_restart()
     recipes.finish()
-    return f"{len(recipes.said('(?m)^ok '))} recipes passed"
+    return f"{len(recipes.matches('(?m)^ok '))} recipes passed"

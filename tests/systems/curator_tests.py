@@ -1,6 +1,6 @@
 """Curator's own tests of its client, of `reconfig`, and of the `EnsembleTracker` that follows the members."""
 
-from junit import Tests, passed_but_for
+from junit import Tests, count_passed
 from system import Ensemble
 
 NAME = "Curator's tests"
@@ -29,4 +29,4 @@ def run(directory, version):
     ])
     classes = [RECONFIGURATION] + CLASSES * (not Ensemble.quick)
     outcomes = tests.outcomes(classes, lambda _: [f"-Djava.io.tmpdir={directory}"])
-    return f"{passed_but_for(set(), outcomes)} tests in {len(classes)} classes pass"
+    return f"{count_passed(set(), outcomes)} tests in {len(classes)} classes pass"

@@ -33,12 +33,12 @@ def run(directory, version):
 
     def greeted_by(*names):
         """Whether the last fifty calls were answered by these, and by each of them."""
-        last = consumer.said("greeted by (.*)")[-50:]
+        last = consumer.matches("greeted by (.*)")[-50:]
         return len(last) == 50 and set(last) == set(names)
 
     wait_until("both providers", lambda: greeted_by(*providers))
     ensemble.kill_leader()
-    ensemble.restart_in_turn()
+    ensemble.rolling_restart()
     wait_until("both providers after restarts", lambda: greeted_by(*providers))
     providers["anna"].kill()
     wait_until("calls to reach only the surviving provider", lambda: greeted_by("bert"))

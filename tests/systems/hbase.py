@@ -44,24 +44,24 @@ def run(directory: pathlib.Path, version: str) -> str:
 
     masters = [program(f"master-{n}", "org.apache.hadoop.hbase.master.HMaster", "start") for n in "ab"]
     regions = [program(f"regions-{n}", "org.apache.hadoop.hbase.regionserver.HRegionServer", "start") for n in "ab"]
-    active = wait_until("an active master", lambda: next((each for each in masters if each.said(ACTIVE)), None))
+    active = wait_until("an active master", lambda: next((each for each in masters if each.matches(ACTIVE)), None))
     rows = program("rows", "Rows")
 
     def progress() -> None:
-        rows.wait_for("(?m)^wrote", len(rows.said("(?m)^wrote")) + 200)
+        rows.wait_for("(?m)^wrote", len(rows.matches("(?m)^wrote")) + 200)
 
     progress()
     ensemble.kill_leader()
     progress()
-    ensemble.restart_in_turn()
+    ensemble.rolling_restart()
     progress()
     for each in [*masters, *regions]:
-        assert not each.said("(?i)session expired"), f"{each.output.name}: a session is lost"
+        assert not each.matches("(?i)session expired"), f"{each.output.name}: a session is lost"
     [other] = [each for each in masters if each is not active]
     active.kill()
     other.wait_for(ACTIVE)
     regions[0].kill()
     progress()
     rows.finish()
-    [count] = rows.said(r"all (\d+) are there")
+    [count] = rows.matches(r"all (\d+) are there")
     return f"{int(count):,} rows written, none lost; both failed over"

@@ -68,21 +68,21 @@ def drive(directory, jars, ensemble, flags=(), more=None):
     became_active = "Successfully transitioned NameNode at .* to active state"
 
     def active():
-        return [node for node, each in controllers.items() if each.said(became_active)]
+        return [node for node, each in controllers.items() if each.matches(became_active)]
 
     wait_until("an active name node", active)
     writer = program("files", "client", "Files")
     writer.wait_for("wrote 50\n")
     ensemble.kill_leader()
-    ensemble.restart_in_turn()
+    ensemble.rolling_restart()
     [first] = active()
     for each in controllers.values():
-        assert not each.said("(?i)session expired"), "a controller has lost its session"
+        assert not each.matches("(?i)session expired"), "a controller has lost its session"
     names[first].kill()
     [other] = names.keys() - {first}
     controllers[other].wait_for(became_active)
-    written = len(writer.said("wrote"))
+    written = len(writer.matches("wrote"))
     writer.wait_for("wrote", written + 50)
     writer.finish()
-    [count] = writer.said(r"all (\d+) are there")
+    [count] = writer.matches(r"all (\d+) are there")
     return f"{int(count):,} files written, none lost"

@@ -4,7 +4,7 @@ import pathlib
 
 import hdfs
 from realm import Realm
-from system import TARGET, Ensemble, seen_by_a_stranger
+from system import TARGET, Ensemble, run_unauthenticated
 
 NAME = "HDFS with Kerberos"
 VERSIONS = hdfs.VERSIONS
@@ -26,6 +26,6 @@ def run(directory: pathlib.Path, version: str) -> str:
     flags = [f"-Djava.security.auth.login.config={login}", f"-Djava.security.krb5.conf={realm.config}"]
     flags += ["-Dzookeeper.server.principal=zookeeper/localhost"]
     result = hdfs.drive(directory, jars, ensemble, flags, {"ha.zookeeper.acl": "sasl:hdfs:cdrwa"})
-    stranger = seen_by_a_stranger(directory, jars, ensemble.hosts(), f"get {LOCK}", f"delete {LOCK}")
-    assert len(stranger.said(f"Insufficient permission : {LOCK}")) == 2, "an unauthenticated client can access the lock"
+    anonymous = run_unauthenticated(directory, jars, ensemble.hosts(), f"get {LOCK}", f"delete {LOCK}")
+    assert len(anonymous.matches(f"Insufficient permission : {LOCK}")) == 2, "an unauthenticated client can access the lock"
     return result

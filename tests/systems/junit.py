@@ -64,7 +64,7 @@ def read(output: pathlib.Path) -> list[tuple[str, str]]:
     return passed + [(test, why or "no reason given") for test, _, why in failed]
 
 
-def passed_but_for(left_out: set[str], outcomes: list[tuple[str, str]]) -> int:
+def count_passed(left_out: set[str], outcomes: list[tuple[str, str]]) -> int:
     """Number of tests, without those left out, of which all must have passed."""
     counted = [(name, why) for name, why in outcomes if name not in left_out]
     failed = [f"{name}: {why}" for name, why in counted if why]

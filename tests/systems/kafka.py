@@ -63,14 +63,14 @@ def drive(directory, jars, ensemble, flags=(), more=""):
     acknowledged = r'"name":"producer_send_success"'
     producer.wait_for(acknowledged)
     ensemble.kill_leader()
-    ensemble.restart_in_turn()
+    ensemble.rolling_restart()
     elected = "successfully elected as the controller"
-    [controller] = [broker for broker in brokers if broker.said(elected)]
+    [controller] = [broker for broker in brokers if broker.matches(elected)]
     [survivor] = [broker for broker in brokers if broker is not controller]
     controller.kill()
     survivor.wait_for(elected)
     controller.start()
-    producer.wait_for(acknowledged, len(producer.said(acknowledged)) + 1_000)
+    producer.wait_for(acknowledged, len(producer.matches(acknowledged)) + 1_000)
     producer.stop()
     sent = {line["value"] for line in lines(producer) if line["name"] == "producer_send_success"}
     consumer = Java(directory / "consumer.txt", jars, "org.apache.kafka.tools.VerifiableConsumer", "--bootstrap-server", at, "--topic", "t",
@@ -82,7 +82,7 @@ def drive(directory, jars, ensemble, flags=(), more=""):
     wait_until("all messages", lambda: not missing())
     assert "alice" in tool("users", *user, "--describe"), "the SCRAM user is lost"
     assert re.search(r"User:alice.*READ", tool("acls", *acl, "--list")), "the ACL is lost"
-    assert not any(broker.said("(?i)session expired") for broker in brokers), "a broker has lost its session"
+    assert not any(broker.matches("(?i)session expired") for broker in brokers), "a broker has lost its session"
     return f"{len(sent):,} messages acknowledged, none lost"
 
 

@@ -3,7 +3,7 @@
 import pathlib
 
 import kafka
-from system import DIGEST_LOGIN, USERS, Ensemble, seen_by_a_stranger
+from system import DIGEST_LOGIN, USERS, Ensemble, run_unauthenticated
 
 NAME = "Kafka with SASL"
 VERSIONS = kafka.VERSIONS
@@ -18,8 +18,8 @@ def run(directory: pathlib.Path, version: str) -> str:
     ensemble, jars, login = Ensemble(directory / "ensemble"), kafka.jars_of(version), directory / "client.conf"
     login.write_text(f'Client {{ {DIGEST_LOGIN} required username="app" password="{USERS["app"]}"; }};\n')
     result = kafka.drive(directory, jars, ensemble, [f"-Djava.security.auth.login.config={login}"], "zookeeper.set.acl=true\n")
-    stranger = seen_by_a_stranger(directory, jars, ensemble.hosts(), f"getAcl {TOPIC}", f"set {TOPIC} x", f"get {USER}")
-    assert stranger.said("'sasl,'app\n: cdrwa"), "the topic's ACL does not give the brokers full access"
-    refused = set(stranger.said("Insufficient permission : (.*)"))
+    anonymous = run_unauthenticated(directory, jars, ensemble.hosts(), f"getAcl {TOPIC}", f"set {TOPIC} x", f"get {USER}")
+    assert anonymous.matches("'sasl,'app\n: cdrwa"), "the topic's ACL does not give the brokers full access"
+    refused = set(anonymous.matches("Insufficient permission : (.*)"))
     assert refused == {TOPIC, USER}, f"an unauthenticated client was denied access only to {refused}"
     return result

@@ -3,7 +3,7 @@
 import pathlib
 import subprocess
 
-from junit import PROPERTIES, Tests, passed_but_for
+from junit import PROPERTIES, Tests, count_passed
 
 NAME = "ZooKeeper's tests"
 VERSIONS = ["3.9.4"]
@@ -63,5 +63,5 @@ def run(directory: pathlib.Path, version: str) -> str:
     key_stores(directory / "ssl")
     outcomes = tests.outcomes(CLASSES, lambda _: [*PROPERTIES, f"-Dtest.data.dir={directory}"])
     inside = {name for name, why in outcomes if LOOKS_INSIDE in why} | INSIDE
-    passed = passed_but_for(inside, outcomes)
+    passed = count_passed(inside, outcomes)
     return f"{passed} tests in {len(CLASSES)} classes pass; {len(inside)} need server internals"

@@ -2,7 +2,7 @@
 
 import pathlib
 
-from junit import PROPERTIES, Tests, passed_but_for
+from junit import PROPERTIES, Tests, count_passed
 
 NAME = "ZooKeeper's reconfig tests"
 VERSIONS = ["3.9.4"]
@@ -50,6 +50,6 @@ def run(directory: pathlib.Path, version: str) -> str:
     artifacts = [f"org.apache.zookeeper:zookeeper:{version}", f"org.apache.zookeeper:zookeeper:{version}:tests"]
     tests = Tests(directory, "org.apache.zookeeper", "OwnTests", ["own_tests"], artifacts)
     outcomes = tests.outcomes(CLASSES, lambda name: PROPERTIES[: 1 if name == BOTH_STACKS else 2])
-    passed = passed_but_for(INSIDE | OTHERWISE, outcomes)
+    passed = count_passed(INSIDE | OTHERWISE, outcomes)
     left_out = f"{len(INSIDE)} need server internals, {len(OTHERWISE)} differ by design"
     return f"{passed} tests in {len(CLASSES)} classes pass; {left_out}"

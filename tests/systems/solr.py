@@ -71,23 +71,23 @@ def run(directory: pathlib.Path, version: str) -> str:
     documents = Java(directory / "documents.txt", jars, "Documents", ensemble.hosts())
 
     def progress() -> None:
-        documents.wait_for("(?m)^added", len(documents.said("(?m)^added")) + 200)
+        documents.wait_for("(?m)^added", len(documents.matches("(?m)^added")) + 200)
 
     progress()
     ensemble.kill_leader()
     progress()
-    ensemble.restart_in_turn()
+    ensemble.rolling_restart()
     progress()
     for each in nodes:
-        assert not each.said("(?i)session (was )?expired"), f"{each.output.name}: a node has lost its session"
+        assert not each.matches("(?i)session (was )?expired"), f"{each.output.name}: a node has lost its session"
     elected = "I am the new leader: .*/ (shard\\d)"
-    leads = [set(each.said(elected)) for each in nodes]
+    leads = [set(each.matches(elected)) for each in nodes]
     [killed, survivor] = nodes if leads[0] else reversed(nodes)
-    before = len(survivor.said(elected))
+    before = len(survivor.matches(elected))
     killed.kill()
-    survivor.wait_for(elected, before + len(set(killed.said(elected))))
+    survivor.wait_for(elected, before + len(set(killed.matches(elected))))
     progress()
     killed.start()
     documents.finish()
-    [count] = documents.said(r"all (\d+) are there")
+    [count] = documents.matches(r"all (\d+) are there")
     return f"{int(count):,} documents acknowledged, none lost; shard leaders failed over"

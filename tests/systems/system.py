@@ -11,7 +11,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "harness/python"))
-from servers import BINARY, DIGEST_LOGIN, PATIENCE, REPOSITORY, TARGET, USERS, Servers, die_with_parent, free_port  # noqa: F401
+from servers import BINARY, DIGEST_LOGIN, REPOSITORY, TARGET, TIMEOUT, USERS, Servers, die_with_parent, free_port  # noqa: F401
 
 LOGGING = pathlib.Path(__file__).resolve().parent / "log4j.properties"
 FIELDS = ["groupId", "artifactId", "version", "classifier"]
@@ -64,16 +64,16 @@ def hadoop_configuration(folder, settings, *names):
 
 def wait_until(what, condition):
     """The first result that is true."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not (result := condition()):
         if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {PATIENCE} s for {what}")
+            raise TimeoutError(f"waited {TIMEOUT} s for {what}")
         time.sleep(0.1)
     return result
 
 
 class Program:
-    """Goes on until it is ended. What it says is in a file."""
+    """A process that runs until it is stopped. Its output goes to a file."""
 
     def __init__(self, output, *command):
         self.output = pathlib.Path(output)
@@ -88,13 +88,13 @@ class Program:
                 preexec_fn=die_with_parent,  # noqa: PLW1509
             )
 
-    def said(self, pattern):
-        """Everything that it has said like this until now."""
+    def matches(self, pattern):
+        """Returns all matches of the pattern in the output so far."""
         return re.findall(pattern, self.output.read_text(errors="replace"))
 
     def wait_for(self, pattern, times=1):
         def found():
-            if len(self.said(pattern)) >= times:
+            if len(self.matches(pattern)) >= times:
                 return True
             if self.process.poll() is not None:
                 raise RuntimeError(f"{self.output.name} exited unexpectedly:\n{self.output.read_text(errors='replace')[-4000:]}")
@@ -105,12 +105,12 @@ class Program:
     def finish(self):
         """Waits until it ends by itself, or because its input does."""
         self.process.stdin.close()
-        if self.process.wait(5 * PATIENCE) != 0:
+        if self.process.wait(5 * TIMEOUT) != 0:
             raise RuntimeError(f"{self.output.name} failed:\n{self.output.read_text(errors='replace')[-4000:]}")
 
     def stop(self):
         self.process.terminate()
-        self.process.wait(PATIENCE)
+        self.process.wait(TIMEOUT)
 
     def kill(self):
         self.process.kill()
@@ -127,18 +127,18 @@ class Java(Program):
         super().__init__(output, *command, f"-Dlog4j.configuration=file:{LOGGING}", *arguments)
 
 
-def seen_by_a_stranger(directory: pathlib.Path, jars: str, hosts: str, *commands: str) -> Java:
-    """ZooKeeper's shell, which has not logged in, after these commands."""
-    shell = Java(directory / "stranger.txt", jars, "org.apache.zookeeper.ZooKeeperMain", "-server", hosts)
+def run_unauthenticated(directory: pathlib.Path, jars: str, hosts: str, *commands: str) -> Java:
+    """Runs these commands in ZooKeeper's shell, without authentication. Returns the finished program."""
+    shell = Java(directory / "unauthenticated.txt", jars, "org.apache.zookeeper.ZooKeeperMain", "-server", hosts)
     shell.process.stdin.write("\n".join([*commands, "whoami", ""]).encode())
     shell.finish()
     return shell
 
 
 class Ensemble(Servers):
-    """Three servers, and what befalls them in every scenario."""
+    """Three servers, with the faults that every scenario injects."""
 
-    # Whether the restarts in turn, in which everyone loses his server once, stand for all of it.
+    # If true, the only fault is the rolling restart, in which every client loses its server once.
     quick = False
 
     def __init__(self, directory, lines=()):
@@ -147,7 +147,7 @@ class Ensemble(Servers):
         super().__init__(directory, 3, [[*lines]] * 3)
 
     def leader(self):
-        return wait_until("a leader", lambda: next((s for s in self.servers if "Mode: leader" in s.word("srvr")), None))
+        return wait_until("a leader", lambda: next((s for s in self.servers if "Mode: leader" in s.query("srvr")), None))
 
     def kill_leader(self):
         """It is started again when another one leads."""
@@ -159,7 +159,7 @@ class Ensemble(Servers):
         killed.launch()
         killed.wait()
 
-    def restart_in_turn(self):
+    def rolling_restart(self):
         for server in self.servers:
             server.stop()
             server.launch()

@@ -2,7 +2,7 @@
 
 64 clients write, compare and set, and read; Curator's recipes hold locks and elect leaders; a Kafka broker has its controller there.
 All know only the addresses of the old servers, whose ports the new ones take. In each round a server of either side is killed at a
-random step. No session may expire, and an independent checker judges what the 64 clients have seen (`porcupine`, see
+random step. No session may expire, and an independent checker checks what the 64 clients have seen (`porcupine`, see
 tests/linearizability-checker).
 
 TAKEOVERS sets the number of rounds, SEED the faults. VERSION is that of the old servers.
@@ -19,7 +19,7 @@ import sys
 from statistics import median
 
 from kafka import BROKER, jars_of
-from system import BINARY, PATIENCE, Java, Program, class_path, compiled, free_port, wait_until
+from system import BINARY, TIMEOUT, Java, Program, class_path, compiled, free_port, wait_until
 
 NAME = "Takeover of ZooKeeper"
 VERSIONS = ["3.8.4", "3.9.4"]
@@ -102,9 +102,9 @@ class New:
 
     def wait_for_copies(self):
         def copied():
-            told = ringkeeper("takeover", "status", "--json", "--to", self.to()).stdout.splitlines()
-            facts = [json.loads(line)["takeover"] for line in told]
-            return len(facts) == 3 and all(int(f.get("last_zxid", "0x0"), 16) and f.get("leader") for f in facts)
+            output = ringkeeper("takeover", "status", "--json", "--to", self.to()).stdout.splitlines()
+            statuses = [json.loads(line)["takeover"] for line in output]
+            return len(statuses) == 3 and all(int(f.get("last_zxid", "0x0"), 16) and f.get("leader") for f in statuses)
 
         wait_until("copies", copied)
 
@@ -128,13 +128,13 @@ def on_all(old, command, *more):
     words = [str(BINARY), "takeover", command]
     running = [subprocess.Popen([*words, server.config, *more], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                                 env={**os.environ, **SUPER}) for server in old.servers]
-    return [process.communicate(timeout=PATIENCE)[0] for process in running]
+    return [process.communicate(timeout=TIMEOUT)[0] for process in running]
 
 
-def take_over(directory, old, rng, diary):
+def take_over(directory, old, rng, faults):
     new = New(directory, old)
     fault = rng.choice(["nothing", "old leader while it is copied", "copy", "copy while servers are fenced", "new leader"])
-    diary.append(f"killed during takeover: {fault}")
+    faults.append(f"killed during takeover: {fault}")
     victim = rng.choice(new.servers)
     if fault == "old leader while it is copied":
         leader = wait_until("the old leader", old.leader)
@@ -153,8 +153,8 @@ def take_over(directory, old, rng, diary):
         victim.launch()
 
     def fenced():
-        told = "".join(on_all(old, "fence", "--to", new.to()))
-        return told if "serving" in told else None
+        output = "".join(on_all(old, "fence", "--to", new.to()))
+        return output if "serving" in output else None
 
     # A server that was away has no receipt: the command is repeated.
     new.follows_epoch = max(map(int, re.findall(r"\(epoch (\d+)", wait_until("Ringkeeper to serve clients", fenced))))
@@ -166,20 +166,20 @@ def take_over(directory, old, rng, diary):
     return new
 
 
-def give_back(old, new, rng, diary):
+def roll_back(old, new, rng, faults):
     """Returns the epochs in which Ringkeeper has served."""
     if rng.random() < 0.5:
-        diary.append("killed before rollback: new leader")
+        faults.append("killed before rollback: new leader")
         leader = wait_until("the new leader", new.leader)
         leader.kill()
         leader.launch()
-    told = on_all(old, "back")
-    assert all("start ZooKeeper" in text for text in told), told
+    output = on_all(old, "back")
+    assert all("start ZooKeeper" in text for text in output), output
     for server in new.servers:
         server.kill()
         shutil.rmtree(server.directory)
     old.launch()
-    last = re.search(r"nodes at 0x([0-9a-f]+)", told[0])
+    last = re.search(r"nodes at 0x([0-9a-f]+)", output[0])
     return range(new.follows_epoch + 1, (int(last[1], 16) >> 32) + 1)
 
 
@@ -194,16 +194,16 @@ class Load:
             "--session-timeout", "15s", "--duration", f"{seconds}s", "--servers", hosts, "--history", self.history,
         )
 
-    def judge(self, judge, own_epochs):
+    def check(self, checker, own_epochs):
         """Returns the number of acknowledged writes, and the seconds without one at the takeover and on the way back."""
-        self.program.process.wait(PATIENCE)
+        self.program.process.wait(TIMEOUT)
         entries = [json.loads(line) for line in self.history.read_text().splitlines()]
         # ZooKeeper answers a sync now and then before it knows of all writes, with no takeover either: only Ringkeeper's count.
         is_weak = lambda entry: entry["type"] == "op" and "sync" in entry["ask"] and entry["zxid"] >> 32 not in own_epochs
-        judged_history = self.history.with_name("judged.jsonl")
-        judged_history.write_text("".join(f"{json.dumps(entry)}\n" for entry in entries if not is_weak(entry)))
-        judged = subprocess.run([judge, judged_history], check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-        assert judged.returncode == 0, f"{judged.stdout}\n{self.program.output.read_text()}"
+        checked_history = self.history.with_name("checked.jsonl")
+        checked_history.write_text("".join(f"{json.dumps(entry)}\n" for entry in entries if not is_weak(entry)))
+        checked = subprocess.run([checker, checked_history], check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        assert checked.returncode == 0, f"{checked.stdout}\n{self.program.output.read_text()}"
         assert not [entry for entry in entries if entry["type"] == "expired"], "a session has expired"
         done = [entry for entry in entries if entry["type"] == "op" and entry["returned"] and not entry["err"]]
         writes = sorted((op["returned"], op["zxid"] >> 32) for op in done if "create" in op["ask"] or "set" in op["ask"])
@@ -214,9 +214,9 @@ class Load:
 
 
 def run(directory, version):
-    rng, diary, pauses, written = random.Random(int(os.environ.get("SEED", "36"))), [], [], 0
-    judge = directory / "judge"
-    subprocess.run(["go", "build", "-o", judge], cwd=pathlib.Path(__file__).resolve().parent.parent / "linearizability-checker", check=True)
+    rng, faults, pauses, written = random.Random(int(os.environ.get("SEED", "36"))), [], [], 0
+    checker = directory / "checker"
+    subprocess.run(["go", "build", "-o", checker], cwd=pathlib.Path(__file__).resolve().parent.parent / "linearizability-checker", check=True)
     old = Old(directory, version)
     old.launch()
     hosts = ",".join(f"127.0.0.1:{port}" for port in old.ports)
@@ -230,16 +230,16 @@ def run(directory, version):
     recipes.wait_for("running")
     for round in range(ROUNDS):
         load = Load(directory, hosts, SECONDS)
-        new = take_over(directory, old, rng, diary)
-        count, over, back = load.judge(judge, give_back(old, new, rng, diary))
+        new = take_over(directory, old, rng, faults)
+        count, over, back = load.check(checker, roll_back(old, new, rng, faults))
         written += count
         pauses.append((over, back))
-        print(f"round {round}: {count} writes; write downtime {over:.2f} s at takeover, {back:.2f} s at rollback; {'; '.join(diary)}",
+        print(f"round {round}: {count} writes; write downtime {over:.2f} s at takeover, {back:.2f} s at rollback; {'; '.join(faults)}",
               file=sys.stderr, flush=True)
-        diary.clear()
+        faults.clear()
     recipes.finish()
-    assert not broker.said("(?i)session expired"), "the broker has lost its session"
-    kept = len(recipes.said("(?m)^ok "))
+    assert not broker.matches("(?i)session expired"), "the broker has lost its session"
+    kept = len(recipes.matches("(?m)^ok "))
     over, back = (median(pauses) for pauses in zip(*pauses, strict=True))
     print(f"{kept} recipes passed", file=sys.stderr)
     print(f"median write downtime: {over:.1f} s at takeover, {back:.1f} s at rollback", file=sys.stderr)

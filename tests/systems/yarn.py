@@ -56,7 +56,7 @@ def run(directory: pathlib.Path, version: str) -> str:
 
     manager = f"{CLASSES}.server.resourcemanager.ResourceManager"
     managers = [program(f"manager-{each}", manager, **{"yarn.resourcemanager.ha.id": each}) for each in "ab"]
-    active = wait_until("an active resource manager", lambda: next((each for each in managers if each.said(ACTIVE)), None))
+    active = wait_until("an active resource manager", lambda: next((each for each in managers if each.matches(ACTIVE)), None))
     program("node", f"{CLASSES}.server.nodemanager.NodeManager").wait_for("Registered with ResourceManager")
     [shell] = pathlib.Path(jars).parent.glob("hadoop-yarn-applications-distributedshell-*.jar")
     hadoop_configuration(directory / "client", settings, "core-site", "yarn-site")
@@ -73,8 +73,8 @@ def run(directory: pathlib.Path, version: str) -> str:
     wait_until("an application", started.exists)
     ensemble.kill_leader()
     application("meanwhile", "true").finish()
-    ensemble.restart_in_turn()
-    assert sum(len(each.said(ACTIVE)) for each in managers) == 1, "another resource manager has become active"
+    ensemble.rolling_restart()
+    assert sum(len(each.matches(ACTIVE)) for each in managers) == 1, "another resource manager has become active"
     [other] = [each for each in managers if each is not active]
     active.kill()
     other.wait_for(ACTIVE)
@@ -83,6 +83,6 @@ def run(directory: pathlib.Path, version: str) -> str:
     application("after", "true").finish()
     listing = program("list", f"{CLASSES}.client.cli.ApplicationCLI", "application", "-list", "-appStates", "FINISHED")
     listing.finish()
-    succeeded = set(listing.said(r"application_\d+_\d+\s+(\w+)\s.*\sSUCCEEDED\s"))
+    succeeded = set(listing.matches(r"application_\d+_\d+\s+(\w+)\s.*\sSUCCEEDED\s"))
     assert succeeded == {"before", "throughout", "meanwhile", "after"}, f"the resource manager lists only these as succeeded: {succeeded}"
     return f"{len(succeeded)} applications succeeded, one submitted between ensemble faults"

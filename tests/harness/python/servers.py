@@ -29,7 +29,7 @@ DIGEST_LOGIN = "org.apache.zookeeper.server.auth.DigestLoginModule"
 STEADY = ["ensemble.silence.min.ms=60000\n", "ensemble.silence.max.ms=60000\n"] if TARGET == "ringkeeper" else []
 
 # No server takes this long to start unless something is broken; events that do not come within it never come.
-PATIENCE = 120
+TIMEOUT = 120
 
 
 LIBC = ctypes.CDLL(None)
@@ -102,18 +102,18 @@ class Server:
             )
 
     def wait(self):
-        deadline = time.monotonic() + PATIENCE
-        while "Mode: " not in self.word("srvr"):
+        deadline = time.monotonic() + TIMEOUT
+        while "Mode: " not in self.query("srvr"):
             if self.process.poll() is not None or time.monotonic() > deadline:
                 text = (self.directory / "output").read_text(errors="replace")
                 raise RuntimeError(f"{TARGET} did not start:\n{text[-4000:]}")
             time.sleep(0.01)
 
-    def word(self, word):
+    def query(self, command):
         """The answer to a four-letter word; empty while nothing listens. ZooKeeper never answers one that comes too early."""
         try:
             with socket.create_connection(("127.0.0.1", self.port), timeout=1) as connection:
-                connection.sendall(word.encode())
+                connection.sendall(command.encode())
                 chunks = iter(lambda: connection.recv(65536), b"")
                 return b"".join(chunks).decode()
         except OSError:
@@ -122,7 +122,7 @@ class Server:
     def stop(self):
         """Ends it as an operator would."""
         self.process.terminate()
-        self.process.wait(PATIENCE)
+        self.process.wait(TIMEOUT)
 
     def kill(self):
         if self.process and self.process.poll() is None:

@@ -39,7 +39,7 @@ public final class ClientTest {
     private final String hosts;
     private final List<InetSocketAddress> servers = new ArrayList<>();
     private final Map<ZooKeeper, EventQueue> connections = new HashMap<>();
-    private final Map<ZooKeeper, RoundRobinHosts> ways = new HashMap<>();
+    private final Map<ZooKeeper, RoundRobinHosts> providers = new HashMap<>();
 
     private ClientTest(String hosts) {
         this.hosts = hosts;
@@ -89,17 +89,17 @@ public final class ClientTest {
         return connect(new EventQueue());
     }
 
-    private ZooKeeper connect(EventQueue heard) throws Exception {
-        RoundRobinHosts way = elsewhere();
-        ZooKeeper zk = new ZooKeeper(hosts, 30_000, heard, false, way);
-        heard.state(KeeperState.SyncConnected);
-        connections.put(zk, heard);
-        ways.put(zk, way);
+    private ZooKeeper connect(EventQueue watcher) throws Exception {
+        RoundRobinHosts provider = elsewhere();
+        ZooKeeper zk = new ZooKeeper(hosts, 30_000, watcher, false, provider);
+        watcher.state(KeeperState.SyncConnected);
+        connections.put(zk, watcher);
+        providers.put(zk, provider);
         return zk;
     }
 
-    private ZooKeeper takeOver(EventQueue heard, ZooKeeper from, byte[] password) throws Exception {
-        return new ZooKeeper(hosts, 30_000, heard, from.getSessionId(), password, false, elsewhere());
+    private ZooKeeper takeOver(EventQueue watcher, ZooKeeper from, byte[] password) throws Exception {
+        return new ZooKeeper(hosts, 30_000, watcher, from.getSessionId(), password, false, elsewhere());
     }
 
     private int clients;
@@ -124,7 +124,7 @@ public final class ClientTest {
     private static void sync(ZooKeeper zk) throws Exception {
         CountDownLatch done = new CountDownLatch(1);
         zk.sync("/", (rc, path, ctx) -> done.countDown(), null);
-        check(done.await(EventQueue.PATIENCE_MS, TimeUnit.MILLISECONDS), "sync is answered");
+        check(done.await(EventQueue.TIMEOUT_MS, TimeUnit.MILLISECONDS), "sync is answered");
     }
 
     private static final List<ACL> OPEN = ZooDefs.Ids.OPEN_ACL_UNSAFE;
@@ -219,22 +219,22 @@ public final class ClientTest {
         fails(Code.BADVERSION, () -> zk.setACL(node, acl, 0));
         zk.create(root + "/mine", null, ZooDefs.Ids.CREATOR_ALL_ACL, CreateMode.PERSISTENT);
         same(acl, zk.getACL(root + "/mine", null));
-        ZooKeeper stranger = connect();
-        sync(stranger);
-        same("x", text(stranger.getData(node, false, null)));
-        same("me:x", stranger.getACL(node, null).get(0).getId().getId());
-        fails(Code.NOAUTH, () -> stranger.setData(node, null, -1));
-        stranger.close();
+        ZooKeeper outsider = connect();
+        sync(outsider);
+        same("x", text(outsider.getData(node, false, null)));
+        same("me:x", outsider.getACL(node, null).get(0).getId().getId());
+        fails(Code.NOAUTH, () -> outsider.setData(node, null, -1));
+        outsider.close();
         List<String> users = new ArrayList<>();
         for (ClientInfo info : zk.whoAmI()) {
             users.add(info.getAuthScheme() + ":" + info.getUser());
         }
         Collections.sort(users);
         same(List.of("digest:me", "ip:127.0.0.1"), users);
-        EventQueue heard = new EventQueue();
-        ZooKeeper refused = connect(heard);
+        EventQueue watcher = new EventQueue();
+        ZooKeeper refused = connect(watcher);
         refused.addAuthInfo("nothing", bytes("x"));
-        heard.state(KeeperState.AuthFailed);
+        watcher.state(KeeperState.AuthFailed);
         refused.close();
     }
 
@@ -277,30 +277,30 @@ public final class ClientTest {
     }
 
     private void watches(ZooKeeper zk, String root) throws Exception {
-        EventQueue heard = new EventQueue();
+        EventQueue watcher = new EventQueue();
         ZooKeeper other = connect();
         String node = root + "/w";
-        same(null, zk.exists(node, heard));
+        same(null, zk.exists(node, watcher));
         move(zk);
         move(other);
         other.create(node, null, OPEN, CreateMode.PERSISTENT);
-        heard.expect(EventType.NodeCreated, node);
-        zk.getData(node, heard, null);
+        watcher.expect(EventType.NodeCreated, node);
+        zk.getData(node, watcher, null);
         move(zk);
         other.setData(node, bytes("x"), -1);
-        heard.expect(EventType.NodeDataChanged, node);
-        zk.getChildren(node, heard);
+        watcher.expect(EventType.NodeDataChanged, node);
+        zk.getChildren(node, watcher);
         other.create(node + "/c", null, OPEN, CreateMode.PERSISTENT);
-        heard.expect(EventType.NodeChildrenChanged, node);
+        watcher.expect(EventType.NodeChildrenChanged, node);
         other.delete(node + "/c", -1);
         sync(zk);
-        zk.getData(node, heard, null);
-        zk.getChildren(node, heard);
+        zk.getData(node, watcher, null);
+        zk.getChildren(node, watcher);
         move(other);
         other.delete(node, -1);
-        heard.expect(EventType.NodeDeleted, node);
+        watcher.expect(EventType.NodeDeleted, node);
         sync(zk);
-        check(heard.nothing(), "one shot, one event");
+        check(watcher.nothing(), "one shot, one event");
         other.close();
     }
 
@@ -384,7 +384,7 @@ public final class ClientTest {
         }
         AsyncCallback.VoidCallback synced = (rc, path, ctx) -> done.countDown();
         zk.sync(root, synced, null);
-        check(done.await(EventQueue.PATIENCE_MS, TimeUnit.MILLISECONDS), "all are answered");
+        check(done.await(EventQueue.TIMEOUT_MS, TimeUnit.MILLISECONDS), "all are answered");
         same(2 * n, order.size());
         for (int i = 0; i < 2 * n; i++) {
             same(i / 2, order.get(i));
@@ -414,7 +414,7 @@ public final class ClientTest {
         ZooKeeper one = connect(first);
         one.create(root + "/e", null, OPEN, CreateMode.EPHEMERAL);
         // It would take its session back.
-        ways.get(one).hold(true);
+        providers.get(one).hold(true);
         EventQueue second = new EventQueue();
         ZooKeeper two = takeOver(second, one, one.getSessionPasswd());
         second.state(KeeperState.SyncConnected);
@@ -423,7 +423,7 @@ public final class ClientTest {
         writeTooLate(one, root);
         first.state(KeeperState.Disconnected);
         two.close();
-        ways.get(one).hold(false);
+        providers.get(one).hold(false);
         first.state(KeeperState.Expired);
         sync(zk);
         same(null, zk.exists(root + "/e", false));
@@ -439,15 +439,15 @@ public final class ClientTest {
     private void watchesAreSetAgain(ZooKeeper zk, String root) throws Exception {
         EventQueue connection = new EventQueue();
         ZooKeeper client = connect(connection);
-        EventQueue heard = new EventQueue();
+        EventQueue watcher = new EventQueue();
         for (String name : List.of("/changed", "/deleted", "/parent", "/quiet")) {
             zk.create(root + name, null, OPEN, CreateMode.PERSISTENT);
         }
         sync(client);
-        client.getData(root + "/changed", heard, null);
-        client.getData(root + "/deleted", heard, null);
-        client.getChildren(root + "/parent", heard);
-        client.exists(root + "/created", heard);
+        client.getData(root + "/changed", watcher, null);
+        client.getData(root + "/deleted", watcher, null);
+        client.getChildren(root + "/parent", watcher);
+        client.exists(root + "/created", watcher);
         EventQueue quiet = new EventQueue();
         client.getData(root + "/quiet", quiet, null);
         EventQueue persistent = new EventQueue();
@@ -465,7 +465,7 @@ public final class ClientTest {
         connection.state(KeeperState.SyncConnected);
         TreeSet<String> got = new TreeSet<>();
         while (got.size() < 4) {
-            WatchedEvent event = heard.ofNode();
+            WatchedEvent event = watcher.ofNode();
             got.add(event.getType() + " " + event.getPath().substring(root.length()));
         }
         same(new TreeSet<>(List.of("NodeDataChanged /changed", "NodeDeleted /deleted", "NodeChildrenChanged /parent",
@@ -482,21 +482,21 @@ public final class ClientTest {
         ZooKeeper inside = new ZooKeeper(hosts + root, 30_000, connection);
         connection.state(KeeperState.SyncConnected);
         same("/a", inside.create("/a", null, OPEN, CreateMode.PERSISTENT));
-        EventQueue heard = new EventQueue();
-        same(List.of("a"), inside.getChildren("/", heard));
+        EventQueue watcher = new EventQueue();
+        same(List.of("a"), inside.getChildren("/", watcher));
         zk.create(root + "/b", null, OPEN, CreateMode.PERSISTENT);
-        heard.expect(EventType.NodeChildrenChanged, "/");
+        watcher.expect(EventType.NodeChildrenChanged, "/");
         inside.close();
     }
 
     private void closing(ZooKeeper zk, String root) throws Exception {
         ZooKeeper other = connect();
         other.create(root + "/e", null, OPEN, CreateMode.EPHEMERAL);
-        EventQueue heard = new EventQueue();
+        EventQueue watcher = new EventQueue();
         sync(zk);
-        zk.exists(root + "/e", heard);
+        zk.exists(root + "/e", watcher);
         other.close();
-        heard.expect(EventType.NodeDeleted, root + "/e");
+        watcher.expect(EventType.NodeDeleted, root + "/e");
         fails(Code.SESSIONEXPIRED, () -> other.exists("/", false));
     }
 

@@ -7,7 +7,7 @@ import org.apache.zookeeper.Watcher;
 /** A queue of events that is a watcher. */
 final class EventQueue implements Watcher {
     /** Events that do not come within this never come. */
-    static final long PATIENCE_MS = 60_000;
+    static final long TIMEOUT_MS = 60_000;
 
     private final BlockingQueue<WatchedEvent> events = new LinkedBlockingQueue<>();
 
@@ -17,7 +17,7 @@ final class EventQueue implements Watcher {
     }
 
     private WatchedEvent next() throws InterruptedException {
-        WatchedEvent event = events.poll(PATIENCE_MS, TimeUnit.MILLISECONDS);
+        WatchedEvent event = events.poll(TIMEOUT_MS, TimeUnit.MILLISECONDS);
         if (event == null) {
             throw new AssertionError("no event");
         }

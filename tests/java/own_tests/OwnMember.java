@@ -127,7 +127,7 @@ public final class OwnMember {
             mode = mode(peer.getClientPort());
             if (!mode.isEmpty() && !mode.equals("standalone")) {
                 // The server writes its files a moment after the answer to a change.
-                show(peer, members(told(peer.getClientPort())));
+                show(peer, members(queryConfiguration(peer.getClientPort())));
             }
         }
         peer.leader = mode.equals("leader") ? Mockito.mock(Leader.class) : null;
@@ -141,7 +141,7 @@ public final class OwnMember {
     }
 
     /** The settings that the server at this port shows, with the members. */
-    private static Properties told(int port) throws Exception {
+    private static Properties queryConfiguration(int port) throws Exception {
         Properties settings = new Properties();
         settings.load(new StringReader(FourLetterWordMain.send4LetterWord("127.0.0.1", port, "conf")));
         return settings;

@@ -16,16 +16,16 @@ connection = chdb.connect(f"{sys.argv[1]}?config-file={sys.argv[2]}")
 cursor = connection.cursor()
 
 
-def ask(query: str) -> list[tuple[int, ...]]:
+def execute(query: str) -> list[tuple[int, ...]]:
     cursor.execute(query)
     return list(cursor.fetchall() or [])
 
 
-def insist(query: str) -> None:
+def execute_with_retries(query: str) -> None:
     """Until it succeeds: it may be repeated, and the servers may be away for a while."""
     while True:
         try:
-            ask(query)
+            execute(query)
             return
         except RuntimeError as error:
             print("again:", str(error)[:300], flush=True)
@@ -35,14 +35,14 @@ def insist(query: str) -> None:
 def transaction(number: int, end: str) -> bool | None:
     """Whether it has succeeded; None if that is not known."""
     try:
-        ask("BEGIN TRANSACTION")
-        ask(f"INSERT INTO events VALUES ({number})")
+        execute("BEGIN TRANSACTION")
+        execute(f"INSERT INTO events VALUES ({number})")
     except RuntimeError as error:
         print("given up:", str(error)[:300], flush=True)
         roll_back()
         return False
     try:
-        ask(end)
+        execute(end)
         return True
     except RuntimeError as error:
         print("unknown:", str(error)[:300], flush=True)
@@ -52,14 +52,14 @@ def transaction(number: int, end: str) -> bool | None:
 
 def roll_back() -> None:
     try:
-        ask("ROLLBACK")
+        execute("ROLLBACK")
     except RuntimeError as error:
         print("no rollback:", str(error)[:300], flush=True)
 
 
-ask("SET enable_unique_key = 1")
+execute("SET enable_unique_key = 1")
 for table in TABLES:
-    insist(table)
+    execute_with_retries(table)
 committed: set[int] = set()
 rolled_back: set[int] = set()
 number = 0
@@ -69,17 +69,17 @@ while not select.select([sys.stdin], [], [], 0)[0]:
     done = transaction(number, end)
     if done is not None:
         (committed if done and end == "COMMIT" else rolled_back).add(number)
-    insist(f"INSERT INTO latest VALUES ({number % 7}, {number})")
-    insist(f"INSERT INTO map VALUES ({number}, 'there')")
+    execute_with_retries(f"INSERT INTO latest VALUES ({number % 7}, {number})")
+    execute_with_retries(f"INSERT INTO map VALUES ({number}, 'there')")
     if done and end == "COMMIT":
         print("committed", number, flush=True)
 
-there = [row[0] for row in ask("SELECT number FROM events")]
+there = [row[0] for row in execute("SELECT number FROM events")]
 assert len(there) == len(set(there)), "a row is duplicated"
 assert committed <= set(there), f"lost: {committed - set(there)}"
 assert not rolled_back & set(there), f"not rolled back: {rolled_back & set(there)}"
-latest = dict(ask("SELECT key, number FROM latest"))
+latest = dict(execute("SELECT key, number FROM latest"))
 assert latest == {n % 7: n for n in range(max(number - 6, 1), number + 1)}, latest
-assert ask("SELECT count() FROM map WHERE state = 'there'")[0][0] == number
+assert execute("SELECT count() FROM map WHERE state = 'there'")[0][0] == number
 print(f"{len(committed)} committed, {len(rolled_back)} rolled back: all verified", flush=True)
 connection.close()

@@ -9,7 +9,7 @@ const zookeeper = require('node-zookeeper-client');
 const { ACL, CreateMode, Event, Exception, Id, Permission } = zookeeper;
 
 /** The results of one of the library's functions; one that has several gives an array. */
-function ask(client, name, ...args) {
+function request(client, name, ...args) {
   return new Promise((resolve, reject) => {
     client[name](...args, (error, ...results) => {
       if (error) {
@@ -27,7 +27,7 @@ async function watch(client, name, path) {
   const fired = new Promise((resolve) => {
     event = resolve;
   });
-  const found = await ask(client, name, path, event);
+  const found = await request(client, name, path, event);
   return { found, fired };
 }
 
@@ -47,7 +47,7 @@ async function connect(hosts, sessionTimeout) {
 
 /** The library has no `sync`: what another client has written is waited for, by its name, which can be read without permission. */
 async function there(client, name) {
-  while (!(await ask(client, 'getChildren', '/node'))[0].includes(name)) {
+  while (!(await request(client, 'getChildren', '/node'))[0].includes(name)) {
     await sleep(10);
   }
 }
@@ -56,21 +56,21 @@ async function operations(hosts) {
   const one = await connect(hosts, 30_000);
   const other = await connect(hosts, 30_000);
 
-  await ask(one, 'create', '/node');
-  await refused(Exception.NODE_EXISTS, ask(one, 'create', '/node'));
-  await ask(one, 'create', '/node/ephemeral', CreateMode.EPHEMERAL);
-  await refused(Exception.NO_CHILDREN_FOR_EPHEMERALS, ask(one, 'create', '/node/ephemeral/child'));
-  const first = await ask(one, 'create', '/node/n-', CreateMode.PERSISTENT_SEQUENTIAL);
-  const second = await ask(one, 'create', '/node/n-', CreateMode.EPHEMERAL_SEQUENTIAL);
+  await request(one, 'create', '/node');
+  await refused(Exception.NODE_EXISTS, request(one, 'create', '/node'));
+  await request(one, 'create', '/node/ephemeral', CreateMode.EPHEMERAL);
+  await refused(Exception.NO_CHILDREN_FOR_EPHEMERALS, request(one, 'create', '/node/ephemeral/child'));
+  const first = await request(one, 'create', '/node/n-', CreateMode.PERSISTENT_SEQUENTIAL);
+  const second = await request(one, 'create', '/node/n-', CreateMode.EPHEMERAL_SEQUENTIAL);
   assert.deepEqual([first, second], ['/node/n-0000000001', '/node/n-0000000002']);
-  await refused(Exception.NOT_EMPTY, ask(one, 'remove', '/node', -1));
-  await refused(Exception.NO_NODE, ask(one, 'remove', '/node/none', -1));
+  await refused(Exception.NOT_EMPTY, request(one, 'remove', '/node', -1));
+  await refused(Exception.NO_NODE, request(one, 'remove', '/node/none', -1));
   console.log('ok nodes');
 
-  assert.equal((await ask(one, 'setData', '/node', Buffer.from('a'), 0)).version, 1);
-  await refused(Exception.BAD_VERSION, ask(one, 'setData', '/node', Buffer.from('b'), 0));
-  await refused(Exception.BAD_VERSION, ask(one, 'remove', first, 7));
-  assert.equal(String((await ask(one, 'getData', '/node'))[0]), 'a');
+  assert.equal((await request(one, 'setData', '/node', Buffer.from('a'), 0)).version, 1);
+  await refused(Exception.BAD_VERSION, request(one, 'setData', '/node', Buffer.from('b'), 0));
+  await refused(Exception.BAD_VERSION, request(one, 'remove', first, 7));
+  assert.equal(String((await request(one, 'getData', '/node'))[0]), 'a');
   console.log('ok versions');
 
   await there(other, 'n-0000000002');
@@ -78,32 +78,32 @@ async function operations(hosts) {
   const children = await watch(other, 'getChildren', '/node');
   const created = await watch(other, 'exists', '/node/new');
   assert.ok(!created.found);
-  await ask(one, 'setData', '/node', Buffer.from('c'));
-  await ask(one, 'create', '/node/new');
+  await request(one, 'setData', '/node', Buffer.from('c'));
+  await request(one, 'create', '/node/new');
   assert.equal((await changed.fired).getType(), Event.NODE_DATA_CHANGED);
   assert.equal((await children.fired).getType(), Event.NODE_CHILDREN_CHANGED);
   assert.equal((await created.fired).getType(), Event.NODE_CREATED);
   console.log('ok watches');
 
   const half = one.transaction().create('/node/multi').setData('/node', Buffer.from('d'), 7);
-  await refused(Exception.BAD_VERSION, ask(half, 'commit'));
-  assert.ok(!(await ask(one, 'exists', '/node/multi')));
+  await refused(Exception.BAD_VERSION, request(half, 'commit'));
+  assert.ok(!(await request(one, 'exists', '/node/multi')));
   const whole = one.transaction().check('/node', 2).create('/node/multi').setData('/node', Buffer.from('d'), 2).remove('/node/new');
-  const results = await ask(whole, 'commit');
+  const results = await request(whole, 'commit');
   assert.deepEqual([results.length, results[1].path, results[2].stat.version], [4, '/node/multi', 3]);
   console.log('ok multi');
 
   const secret = Buffer.from('me:secret');
   one.addAuthInfo('digest', secret);
-  await ask(one, 'create', '/node/mine', ACL.CREATOR_ALL_ACL);
+  await request(one, 'create', '/node/mine', ACL.CREATOR_ALL_ACL);
   await there(other, 'mine');
-  await refused(Exception.NO_AUTH, ask(other, 'getData', '/node/mine'));
+  await refused(Exception.NO_AUTH, request(other, 'getData', '/node/mine'));
   other.addAuthInfo('digest', secret);
-  await ask(other, 'getData', '/node/mine');
-  await ask(other, 'setACL', '/node/mine', [new ACL(Permission.READ, Id.ANYONE_ID_UNSAFE)], 0);
-  const [acl] = await ask(other, 'getACL', '/node/mine');
+  await request(other, 'getData', '/node/mine');
+  await request(other, 'setACL', '/node/mine', [new ACL(Permission.READ, Id.ANYONE_ID_UNSAFE)], 0);
+  const [acl] = await request(other, 'getACL', '/node/mine');
   assert.deepEqual([acl.length, acl[0].permission], [1, Permission.READ]);
-  await refused(Exception.NO_AUTH, ask(one, 'setData', '/node/mine', Buffer.from('x')));
+  await refused(Exception.NO_AUTH, request(one, 'setData', '/node/mine', Buffer.from('x')));
   console.log('ok acl');
 
   const gone = await watch(other, 'exists', '/node/ephemeral');
@@ -118,7 +118,7 @@ async function operations(hosts) {
 async function again(client, name, ...args) {
   for (;;) {
     try {
-      return await ask(client, name, ...args);
+      return await request(client, name, ...args);
     } catch (error) {
       if (error.getCode?.() !== Exception.CONNECTION_LOSS) {
         throw error;
@@ -154,7 +154,7 @@ async function lock(client, name) {
     const [all, mine] = await entries(client, name);
     if (mine.length === 0) {
       // If the connection is lost, the next look tells whether it is there.
-      await unless(Exception.CONNECTION_LOSS, ask(client, 'create', `/work/lock/${name}-`, CreateMode.EPHEMERAL_SEQUENTIAL));
+      await unless(Exception.CONNECTION_LOSS, request(client, 'create', `/work/lock/${name}-`, CreateMode.EPHEMERAL_SEQUENTIAL));
       continue;
     }
     const at = all.indexOf(mine[0]);
@@ -204,7 +204,7 @@ async function work(hosts, name, timeout, log) {
   });
   process.stdin.resume();
   for (const path of ['/work', '/work/lock', '/work/count']) {
-    await unless(Exception.NODE_EXISTS, ask(client, 'create', path, Buffer.from('0')));
+    await unless(Exception.NODE_EXISTS, request(client, 'create', path, Buffer.from('0')));
   }
   while (!finish) {
     await lock(client, name);
