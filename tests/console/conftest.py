@@ -1,6 +1,5 @@
 """Fixtures: an ensemble with a console, a client that looks behind it, and pages of a real browser."""
 
-import ctypes
 import os
 import pathlib
 import re
@@ -10,20 +9,13 @@ import subprocess
 import pytest
 from kazoo.client import KazooClient
 from playwright.sync_api import expect, sync_playwright
+from servers import BINARY, SUPER_SETTING, die_with_parent
 from steps import wait_for
 
-REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
-BINARY = os.environ.get("RINGKEEPER_BIN", REPOSITORY / "target/debug/ringkeeper")
-# The digest of super:admin.
-SUPER = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
 # Serves the page's files from this directory, so that a change needs no build.
 PAGE_DIR = os.environ.get("RINGKEEPER_PAGE_DIR")
 TIMEOUT_MS = 60_000
 expect.set_options(timeout=TIMEOUT_MS)
-
-
-def die_with_parent():
-    ctypes.CDLL(None).prctl(1, signal.SIGTERM)
 
 
 def serve_from_disk(route):
@@ -39,7 +31,8 @@ class Ensemble:
             [BINARY, "dev", *options, "--", *lines],
             stdout=subprocess.PIPE,
             text=True,
-            preexec_fn=die_with_parent,  # noqa: PLW1509
+            # SIGTERM lets it stop its servers and remove their data.
+            preexec_fn=lambda: die_with_parent(signal.SIGTERM),  # noqa: PLW1509
         )
         self.text = ""
         for line in self.process.stdout:
@@ -65,7 +58,7 @@ class Ensemble:
 
 @pytest.fixture(scope="session")
 def ensemble():
-    servers = Ensemble(SUPER, "admin.console.write=true", "audit.enable=true")
+    servers = Ensemble(SUPER_SETTING, "admin.console.write=true", "audit.enable=true")
     yield servers
     servers.stop()
 

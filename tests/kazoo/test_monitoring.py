@@ -78,7 +78,7 @@ def test_the_parser_takes_it(leader):
 def test_dashboard_and_rules_ask_for_what_is_there(leader):
     # From the text: the parser gives counters the ending `_total`, which ZooKeeper's do not have.
     there = set(re.findall(r"^([a-z][a-z0-9_]*)", leader, re.MULTILINE))
-    # Only where there is TLS, see engine/server/tests/tls.
+    # Only where there is TLS, see engine/server/tests/tls.rs.
     there.add("ringkeeper_tls_certificate_expiry_seconds")
     for expression in expressions():
         # kube-state-metrics exports those of the backup's CronJob.

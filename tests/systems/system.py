@@ -11,7 +11,21 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "harness/python"))
-from servers import BINARY, DIGEST_LOGIN, REPOSITORY, TARGET, TIMEOUT, USERS, Servers, die_with_parent, free_port  # noqa: F401
+from servers import (  # noqa: F401
+    BINARY,
+    DIGEST_LOGIN,
+    REPOSITORY,
+    SUPER_SETTING,
+    TARGET,
+    TIMEOUT,
+    USERS,
+    Servers,
+    die_with_parent,
+    free_port,
+    is_leader,
+    server_lines,
+    write_config,
+)
 
 LOGGING = pathlib.Path(__file__).resolve().parent / "log4j.properties"
 FIELDS = ["groupId", "artifactId", "version", "classifier"]
@@ -147,7 +161,7 @@ class Ensemble(Servers):
         super().__init__(directory, 3, [[*lines]] * 3)
 
     def leader(self):
-        return wait_until("a leader", lambda: next((s for s in self.servers if "Mode: leader" in s.query("srvr")), None))
+        return wait_until("a leader", lambda: next((s for s in self.servers if is_leader(s.port)), None))
 
     def kill_leader(self):
         """It is started again when another one leads."""

@@ -19,7 +19,20 @@ import sys
 from statistics import median
 
 from kafka import BROKER, jars_of
-from system import BINARY, TIMEOUT, Java, Program, class_path, compiled, free_port, wait_until
+from system import (
+    BINARY,
+    SUPER_SETTING,
+    TIMEOUT,
+    Java,
+    Program,
+    class_path,
+    compiled,
+    free_port,
+    is_leader,
+    server_lines,
+    wait_until,
+    write_config,
+)
 
 NAME = "Takeover of ZooKeeper"
 VERSIONS = ["3.8.4", "3.9.4"]
@@ -31,24 +44,19 @@ ROUNDS = int(os.environ.get("TAKEOVERS", "4"))
 SECONDS = int(os.environ.get("SECONDS", "60"))
 LOADGEN = pathlib.Path(os.environ.get("LOADGEN", pathlib.Path(BINARY).with_name("loadgen")))
 SUPER = {"RINGKEEPER_AUTH": "digest:super:admin"}
-COMMON = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\n4lw.commands.whitelist=*\n"
-# The digest of super:admin.
-OWN = """ensemble.hold.clients.ms=20000
+OWN = f"""ensemble.hold.clients.ms=20000
 ensemble.silence.min.ms=1000
 ensemble.silence.max.ms=3000
-DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs=
+{SUPER_SETTING}
 """
 
 
 class Server:
-    """One server of either kind, on ports that stay."""
+    """A server of either kind. Unlike the harness's server, it has a given program and port, which its successor takes over."""
 
-    def __init__(self, directory, number, lines, command):
-        self.directory, self.number, self.command, self.program = directory, number, command, None
-        (directory / "data").mkdir(parents=True)
-        (directory / "data/myid").write_text(f"{number}\n")
-        self.config = directory / "zoo.cfg"
-        self.config.write_text(f"dataDir={directory / 'data'}\n{COMMON}{lines}")
+    def __init__(self, directory, number, port, lines, command):
+        self.directory, self.port, self.command, self.program = directory, port, command, None
+        self.config = write_config(directory, number, {"clientPort": port}, [lines])
 
     def launch(self):
         self.program = self.command(self.directory / "output", self.config)
@@ -57,7 +65,14 @@ class Server:
         self.program.kill()
 
 
-class Old:
+class Ensemble:
+    servers: list[Server]
+
+    def leader(self) -> Server | None:
+        return next((server for server in self.servers if is_leader(server.port)), None)
+
+
+class Old(Ensemble):
     """An ensemble of ZooKeeper."""
 
     def __init__(self, directory, version):
@@ -72,28 +87,25 @@ class Old:
             return Java(output, jars, "-Dzookeeper.extendedTypesEnabled=true", "-Dzookeeper.admin.enableServer=false",
                         "org.apache.zookeeper.server.quorum.QuorumPeerMain", config)
 
-        self.servers = [Server(directory / f"old-{n}", n, f"clientPort={port}\n{members}", command) for n, port in enumerate(self.ports, 1)]
+        self.servers = [Server(directory / f"old-{n}", n, port, members, command) for n, port in enumerate(self.ports, 1)]
 
     def launch(self):
         for server in self.servers:
             server.launch()
         wait_until("a leader of ZooKeeper", self.leader)
 
-    def leader(self):
-        return next((s for s, port in zip(self.servers, self.ports, strict=True) if "Mode: leader" in word(port)), None)
 
-
-class New:
+class New(Ensemble):
     """An ensemble of Ringkeeper that copies the old one."""
 
     def __init__(self, directory, old):
         self.ports, self.admin = old.ports, [free_port() for _ in range(3)]
-        members = "".join(f"server.{n}=127.0.0.1:{free_port()}:{free_port()}\n" for n in (1, 2, 3))
+        members = "".join(server_lines(3))
         self.servers = []
         for n, (port, admin) in enumerate(zip(self.ports, self.admin, strict=True), 1):
-            lines = f"clientPort={port}\nadmin.serverPort={admin}\nadmin.serverAddress=127.0.0.1\ntakeover.from={old.origins}\n{OWN}{members}"
+            lines = f"admin.serverPort={admin}\nadmin.serverAddress=127.0.0.1\ntakeover.from={old.origins}\n{OWN}{members}"
             command = lambda output, config: Program(output, BINARY, "serve", config)
-            self.servers.append(Server(directory / f"new-{n}", n, lines, command))
+            self.servers.append(Server(directory / f"new-{n}", n, port, lines, command))
             self.servers[-1].launch()
         self.wait_for_copies()
 
@@ -107,15 +119,6 @@ class New:
             return len(statuses) == 3 and all(int(f.get("last_zxid", "0x0"), 16) and f.get("leader") for f in statuses)
 
         wait_until("copies", copied)
-
-    def leader(self):
-        return next((s for s, port in zip(self.servers, self.ports, strict=True) if "Mode: leader" in word(port)), None)
-
-
-def word(port, text="srvr"):
-    done = subprocess.run(["bash", "-c", f"exec 3<>/dev/tcp/127.0.0.1/{port} && printf {text} >&3 && timeout 1 cat <&3"], check=False,
-                          stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-    return done.stdout
 
 
 def ringkeeper(*arguments):

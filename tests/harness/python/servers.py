@@ -1,6 +1,7 @@
-"""What kazoo talks to: one server, or an ensemble of three, of either kind.
+"""Starts standalone servers and ensembles for the Python tests.
 
-Ringkeeper, or Debian's ZooKeeper with RINGKEEPER_TARGET=zookeeper. Each server has its own directory and free loopback ports.
+The servers are Ringkeeper, or Debian's ZooKeeper with RINGKEEPER_TARGET=zookeeper.
+Each server has its own directory and free loopback ports.
 """
 
 import ctypes
@@ -11,47 +12,82 @@ import signal
 import socket
 import subprocess
 import time
+from collections.abc import Iterable
 
 TARGET = os.environ.get("RINGKEEPER_TARGET", "ringkeeper")
 REPOSITORY = pathlib.Path(__file__).resolve().parents[3]
 BINARY = os.environ.get("RINGKEEPER_BIN", REPOSITORY / "target/debug/ringkeeper")
 CLASS_PATH = "/usr/share/java/slf4j-simple.jar:/usr/share/java/zookeeper.jar:/usr/share/java/*"
 
-# The identity that may do everything, and its digest in the server's configuration.
+# The identity that may do everything, and the line of configuration that enables it.
 SUPER = "super:admin"
-SUPER_DIGEST = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
+SUPER_SETTING = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
 
-# Who can log in by SASL, and the module of Java that knows passwords.
+COMMON_SETTINGS = {"tickTime": 2000, "initLimit": 10, "syncLimit": 5, "maxClientCnxns": 0, "4lw.commands.whitelist": "*"}
+
+# Users for SASL authentication, and the JAAS login module for passwords.
 USERS = {"app": "secret", "other": "word"}
 DIGEST_LOGIN = "org.apache.zookeeper.server.auth.DigestLoginModule"
 
-# A server is given up for being gone, not for being silent: a busy machine looks like a pause.
+# A busy machine looks like a pause, so the failure-detection timeout is long. Crashes are detected at once.
 STEADY = ["ensemble.silence.min.ms=60000\n", "ensemble.silence.max.ms=60000\n"] if TARGET == "ringkeeper" else []
 
-# No server takes this long to start unless something is broken; events that do not come within it never come.
+# Seconds after which a wait has failed.
 TIMEOUT = 120
 
 
 LIBC = ctypes.CDLL(None)
+PR_SET_PDEATHSIG = 1
 
 
-def die_with_parent():
-    LIBC.prctl(1, signal.SIGKILL)
+def die_with_parent(signal_number: int = signal.SIGKILL) -> None:
+    """A `preexec_fn` by which the child gets a signal when its parent exits."""
+    LIBC.prctl(PR_SET_PDEATHSIG, signal_number)
 
 
-places = itertools.count(os.getpid() * 7919)
+port_candidates = itertools.count(os.getpid() * 7919)
 
 
-def free_port():
-    """A port that nothing listens on, below those that the system gives to outgoing connections."""
+def free_port() -> int:
+    """Returns a port that nothing listens on, below those that the system gives to outgoing connections."""
     while True:
-        port = 10_000 + next(places) % 22_000
+        port = 10_000 + next(port_candidates) % 22_000
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))
                 return port
             except OSError:
                 continue
+
+
+def query(port: int, command: str) -> str:
+    """Returns the response to a four-letter command; empty if there is none. ZooKeeper ignores commands that come too early."""
+    try:
+        with socket.create_connection(("127.0.0.1", port), timeout=1) as connection:
+            connection.sendall(command.encode())
+            return b"".join(iter(lambda: connection.recv(65536), b"")).decode()
+    except OSError:
+        return ""
+
+
+def is_leader(port: int) -> bool:
+    return "Mode: leader" in query(port, "srvr")
+
+
+def server_lines(count: int) -> list[str]:
+    """Returns the `server.N` lines of an ensemble on free ports."""
+    return [f"server.{n}=127.0.0.1:{free_port()}:{free_port()}\n" for n in range(1, count + 1)]
+
+
+def write_config(directory: pathlib.Path, number: int | None, settings: dict[str, object], lines: Iterable[str]) -> pathlib.Path:
+    """Writes a server's `zoo.cfg` and, for a member of an ensemble, its `myid`. Returns the path of `zoo.cfg`."""
+    data, config = directory / "data", directory / "zoo.cfg"
+    if number:
+        data.mkdir(parents=True)
+        (data / "myid").write_text(f"{number}\n")
+    settings = {"dataDir": data, **COMMON_SETTINGS, **settings}
+    config.write_text("".join(f"{key}={value}\n" for key, value in settings.items()) + "".join(lines))
+    return config
 
 
 class Server:
@@ -63,26 +99,15 @@ class Server:
         users = " ".join(f'user_{name}="{password}"' for name, password in USERS.items())
         jaas = self.directory / "jaas.conf"
         jaas.write_text(f"Server {{ {DIGEST_LOGIN} required {users}; }};\n")
-        config = {
-            "dataDir": self.directory / "data",
+        settings = {
             "clientPort": self.port,
             "clientPortAddress": "127.0.0.1",
-            "tickTime": 2000,
-            "initLimit": 10,
-            "syncLimit": 5,
-            "maxClientCnxns": 0,
-            "4lw.commands.whitelist": "*",
             "extendedTypesEnabled": "true",
             "admin.enableServer": "false",
-            "DigestAuthenticationProvider.superDigest": SUPER_DIGEST,
             "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
             "java.security.auth.login.config": jaas,
         }
-        self.config = self.directory / "zoo.cfg"
-        self.config.write_text("".join(f"{k}={v}\n" for k, v in config.items()) + "".join(lines))
-        if number:
-            (self.directory / "data").mkdir()
-            (self.directory / "data/myid").write_text(f"{number}\n")
+        self.config = write_config(self.directory, number, settings, [f"{SUPER_SETTING}\n", *lines])
         self.process = None
         self.launch()
 
@@ -96,7 +121,7 @@ class Server:
         else:
             command = [str(BINARY), "serve", str(self.config)]
         with open(self.directory / "output", "ab") as output:
-            # It makes one system call, which threads cannot come in the way of.
+            # The preexec_fn makes one system call, so it is safe with threads.
             self.process = subprocess.Popen(
                 command, cwd=self.directory, stdout=output, stderr=output, preexec_fn=die_with_parent  # noqa: PLW1509
             )
@@ -109,18 +134,11 @@ class Server:
                 raise RuntimeError(f"{TARGET} did not start:\n{text[-4000:]}")
             time.sleep(0.01)
 
-    def query(self, command):
-        """The answer to a four-letter word; empty while nothing listens. ZooKeeper never answers one that comes too early."""
-        try:
-            with socket.create_connection(("127.0.0.1", self.port), timeout=1) as connection:
-                connection.sendall(command.encode())
-                chunks = iter(lambda: connection.recv(65536), b"")
-                return b"".join(chunks).decode()
-        except OSError:
-            return ""
+    def query(self, command: str) -> str:
+        return query(self.port, command)
 
     def stop(self):
-        """Ends it as an operator would."""
+        """Shuts the server down gracefully."""
         self.process.terminate()
         self.process.wait(TIMEOUT)
 
@@ -138,13 +156,13 @@ class Servers:
         directories = [pathlib.Path(directory) / str(number) for number in range(1, count + 1)]
         for each in directories:
             each.mkdir()
-        lines = [f"server.{n}=127.0.0.1:{free_port()}:{free_port()}\n" for n in range(1, count + 1)]
+        lines = server_lines(count)
         if count == 1:
             self.servers = [Server(directories[0])]
         else:
             more = more or [[]] * count
             self.servers = [Server(each, n, lines + STEADY + more[n - 1]) for n, each in enumerate(directories, 1)]
-        self.turn = itertools.count()
+        self.next_first = itertools.count()
         for server in self.servers:
             server.wait()
 
@@ -153,11 +171,11 @@ class Servers:
 
     def hosts(self):
         """Addresses of all, those of another server first each time."""
-        first = next(self.turn) % len(self.servers)
+        first = next(self.next_first) % len(self.servers)
         return ",".join(f"127.0.0.1:{server.port}" for server in self.servers[first:] + self.servers[:first])
 
     def stop_server_of(self, client):
-        """Ends the server at which the client is."""
+        """Stops the server that the client is connected to, and returns it."""
         port = client._connection._socket.getpeername()[1]
         stopped = next(server for server in self.servers if server.port == port)
         stopped.stop()
