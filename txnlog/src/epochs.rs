@@ -8,7 +8,7 @@ use crate::format::{BLOCK, BlockBuf, check_head, head_block, u32_at, u64_at, zer
 use crate::segment::{sync_before_rename, sync_dir};
 use ringkeeper_protocol::ids::Epoch;
 pub use ringkeeper_protocol::ids::{Epochs, Standing};
-use ringkeeper_protocol::voters::VoterLists;
+use ringkeeper_protocol::voters::VoterSets;
 use std::io;
 
 pub const EPOCHS: &str = "epochs";
@@ -28,9 +28,9 @@ const VERSION: u32 = 1;
 /// Version of a record whose voters have groups or weights: a release that does not know them must not count majorities.
 const WITH_GROUPS: u32 = 2;
 /// Bytes of the voter sets.
-const LISTS: core::ops::Range<usize> = 64..64 + VoterLists::BYTES;
+const VOTER_SETS: core::ops::Range<usize> = 64..64 + VoterSets::BYTES;
 /// Bytes of their groups and weights.
-const RULES: core::ops::Range<usize> = LISTS.end..LISTS.end + VoterLists::RULE_BYTES;
+const RULES: core::ops::Range<usize> = VOTER_SETS.end..VOTER_SETS.end + VoterSets::RULE_BYTES;
 
 /// Returns the flaw of a record by itself, if it has one.
 fn flaw(epochs: &Epochs) -> Option<&'static str> {
@@ -60,15 +60,15 @@ pub(crate) fn assert_follows(epochs: &Epochs, before: &Epochs) {
 }
 
 pub(crate) fn encode(epochs: Epochs) -> BlockBuf {
-    let version = if epochs.lists.are_weighed() { WITH_GROUPS } else { VERSION };
+    let version = if epochs.voter_sets.are_weighted() { WITH_GROUPS } else { VERSION };
     head_block(MAGIC, version, BLOCK, |block| {
         block[16..20].copy_from_slice(&epochs.accepted.0.to_le_bytes());
         block[20..24].copy_from_slice(&epochs.current.0.to_le_bytes());
         block[24..32].copy_from_slice(&epochs.ensemble.to_le_bytes());
         let flags = [epochs.is_member(), epochs.has_lost_data(), epochs.shared, epochs.standing == Standing::LostTail];
         block[32..36].copy_from_slice(&flags.map(u8::from));
-        block[LISTS].copy_from_slice(&epochs.lists.to_bytes());
-        block[RULES].copy_from_slice(&epochs.lists.rules_to_bytes());
+        block[VOTER_SETS].copy_from_slice(&epochs.voter_sets.to_bytes());
+        block[RULES].copy_from_slice(&epochs.voter_sets.rules_to_bytes());
     })
 }
 
@@ -93,14 +93,15 @@ fn decode(block: &[u8]) -> Result<Epochs, OpenError> {
     }
     let known = if u32_at(block, 8) == VERSION { VERSION } else { WITH_GROUPS };
     check_head(block, MAGIC, known, EPOCHS, "the epoch record fails its checksum")?;
-    let lists = block[LISTS].first_chunk().zip(block[RULES].first_chunk()).expect("ranges of these lengths");
+    let voter_sets = block[VOTER_SETS].first_chunk().zip(block[RULES].first_chunk()).expect("ranges of these lengths");
     let epochs = Epochs {
         accepted: Epoch(u32_at(block, 16)),
         current: Epoch(u32_at(block, 20)),
         ensemble: u64_at(block, 24),
         standing: standing(block[32] != 0, block[33] != 0, block[35] != 0).map_err(bad)?,
         shared: block[34] != 0,
-        lists: VoterLists::from_bytes(lists.0, lists.1).ok_or_else(|| bad("the groups do not match the voter set"))?,
+        voter_sets: VoterSets::from_bytes(voter_sets.0, voter_sets.1)
+            .ok_or_else(|| bad("the groups do not match the voter set"))?,
     };
     flaw(&epochs).map_or(Ok(epochs), |flaw| Err(bad(flaw)))
 }
@@ -191,12 +192,12 @@ mod tests {
     use super::*;
     use crate::disk::sim::{CrashStyle, SimDisk};
     use ringkeeper_protocol::ids::ServerId;
-    use ringkeeper_protocol::voters::VoterList;
+    use ringkeeper_protocol::voters::VoterSet;
 
     fn epochs(n: u32) -> Epochs {
         let (accepted, current) = (Epoch(n + 1), Epoch(n));
-        let lists = VoterLists::only([1, 2, 3].map(ServerId).into_iter().collect::<VoterList>());
-        Epochs { accepted, current, ensemble: 0x1234_5678_9abc, standing: Standing::Member, shared: true, lists }
+        let voter_sets = VoterSets::only([1, 2, 3].map(ServerId).into_iter().collect::<VoterSet>());
+        Epochs { accepted, current, ensemble: 0x1234_5678_9abc, standing: Standing::Member, shared: true, voter_sets }
     }
 
     #[test]

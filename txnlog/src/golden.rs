@@ -6,7 +6,7 @@ use crate::format::{BATCH_HEADER, BatchHeader, BatchKind, SegmentHeader};
 use crate::snapshot::{BlockHeader, Codec, FileHead, Origin, SnapshotHead, Totals};
 use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, ServerId, WallMs, Zxid};
-use ringkeeper_protocol::voters::{ServerSet, VoterList, VoterLists};
+use ringkeeper_protocol::voters::{ServerSet, VoterSet, VoterSets};
 
 /// In hexadecimal, without the zeros at the end.
 fn hex(name: &str, bytes: &[u8]) -> String {
@@ -51,12 +51,15 @@ fn headers_are_frozen() {
         let record = Epochs { ensemble: 0xabcd, standing, shared, accepted, current, ..Epochs::default() };
         now += &hex("epochs", &epochs::encode(record));
     }
-    let list = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
-    let lists = VoterLists::only(list(&[1, 2, 3])).and(list(&[1, 2, 3, 4, 255])).expect("there is room for two");
-    now += &hex("epochs, two voter sets", &epochs::encode(Epochs { accepted, current, lists, ..Epochs::default() }));
-    let grouped = VoterList::weighed(list(&[1, 2, 3]), |id| (i64::from(id.0) / 2, id.0.into())).expect("few voters");
-    let lists = lists.and(grouped).expect("there is room for three");
-    now += &hex("epochs, with groups", &epochs::encode(Epochs { accepted, current, lists, ..Epochs::default() }));
+    let voter_set = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
+    let voter_sets =
+        VoterSets::only(voter_set(&[1, 2, 3])).and(voter_set(&[1, 2, 3, 4, 255])).expect("there is room for two");
+    now +=
+        &hex("epochs, two voter sets", &epochs::encode(Epochs { accepted, current, voter_sets, ..Epochs::default() }));
+    let grouped =
+        VoterSet::weighted(voter_set(&[1, 2, 3]), |id| (i64::from(id.0) / 2, id.0.into())).expect("few voters");
+    let voter_sets = voter_sets.and(grouped).expect("there is room for three");
+    now += &hex("epochs, with groups", &epochs::encode(Epochs { accepted, current, voter_sets, ..Epochs::default() }));
     let lapsed = Epochs { accepted, current, standing: Standing::LostTail, ..Epochs::default() };
     now += &hex("epochs, without the end of the history", &epochs::encode(lapsed));
     assert_eq!(now, include_str!("golden.txt"), "the bytes of a header have changed:\n{now}");

@@ -7,7 +7,7 @@ pub(crate) use keeper::has_keeper_form;
 
 use crate::error_code::ErrorCode;
 use crate::ids::{ServerId, Zxid};
-use crate::voters::{ServerSet, VoterList};
+use crate::voters::{ServerSet, VoterSet};
 use core::fmt;
 use core::net::{IpAddr, Ipv6Addr};
 use std::collections::BTreeMap;
@@ -157,14 +157,14 @@ impl Membership {
         self.members.iter().map(|(id, member)| (*id, member))
     }
 
-    /// Returns the voters with their groups and weights; `None` if there are more than [`VoterList::WEIGHED`] of them, or
+    /// Returns the voters with their groups and weights; `None` if there are more than [`VoterSet::MAX_WEIGHTED`] of them, or
     /// if their weights cannot be kept. Observers in a group do not count.
-    pub fn voter_list(&self) -> Option<VoterList> {
+    pub fn voter_list(&self) -> Option<VoterSet> {
         if self.groups.is_empty() {
             return Some(self.voters().into());
         }
         let group = |id| self.groups.iter().find(|(_, group)| group.contains(id)).map_or(0, |(number, _)| *number);
-        VoterList::weighed(self.voters(), |id| (group(id), self.weights.get(&id).copied().unwrap_or(1)))
+        VoterSet::weighted(self.voters(), |id| (group(id), self.weights.get(&id).copied().unwrap_or(1)))
     }
 
     pub fn voters(&self) -> ServerSet {

@@ -7,7 +7,7 @@
 use crate::frame::{FrameBatch, FrameBuf};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::shared_bytes::{Payload, SharedBytes};
-use crate::voters::{ServerSet, VoterList, VoterLists};
+use crate::voters::{ServerSet, VoterSet, VoterSets};
 use crate::zab::{Candidacy, Features, Message, RoleStatus, StateHead, Status, SyncStart, Voters, VotingRights};
 use rkyv::rancor::Error as RkyvError;
 use rkyv::util::AlignedVec;
@@ -34,7 +34,7 @@ pub enum BadMessage {
     Frames,
 }
 
-/// No variant may be larger than `Sync`, for that would move the others' bytes. `StatusWithVoters` has the lists of
+/// No variant may be larger than `Sync`, for that would move the others' bytes. `StatusWithVoters` has the voter sets of
 /// voters, the configured one first, and is only for servers that have shown that they can read it. `StatusWithGroups` stands in for
 /// it if voters have groups or weights: that needs servers that can read it.
 #[derive(Archive, Serialize, Deserialize)]
@@ -64,7 +64,7 @@ enum Head {
 }
 
 /// A voter set, then its groups and weights.
-type VoterBytes = ([u8; ServerSet::BYTES], [u8; VoterList::RULE_BYTES]);
+type VoterBytes = ([u8; ServerSet::BYTES], [u8; VoterSet::RULE_BYTES]);
 
 #[derive(Archive, Serialize, Deserialize)]
 struct StatusFields {
@@ -152,12 +152,12 @@ fn status_head(status: &Status) -> Head {
         }
         Voters::Known { configured, active } => {
             let status = StatusFields { role, of, current, last, ensemble, membership, reaches };
-            let lists = core::iter::once(configured).chain(active.iter());
-            if configured.is_weighed() || active.are_weighed() {
-                let voters = lists.map(|list| (list.to_bytes(), list.rule_to_bytes())).collect();
+            let voter_sets = core::iter::once(configured).chain(active.iter());
+            if configured.is_weighted() || active.are_weighted() {
+                let voters = voter_sets.map(|voter_set| (voter_set.to_bytes(), voter_set.rule_to_bytes())).collect();
                 return Head::StatusWithGroups { status, voters };
             }
-            Head::StatusWithVoters { status, voters: lists.map(|list| list.to_bytes()).collect() }
+            Head::StatusWithVoters { status, voters: voter_sets.map(|voter_set| voter_set.to_bytes()).collect() }
         }
     }
 }
@@ -190,13 +190,13 @@ fn status(fields: StatusFields, voters: Option<Voters>) -> Result<Message, BadMe
     })))
 }
 
-/// Decodes the configured list, then the active ones; `None` if the lists are impossible.
-fn told_voters(lists: impl Iterator<Item = VoterBytes>) -> Option<Voters> {
-    let mut lists = lists.map(|(set, rule)| VoterList::with_rule(ServerSet::from_bytes(set), rule));
-    let configured = lists.next()?.filter(|list| !list.is_empty())?;
-    let active = lists.try_fold(VoterLists::default(), |lists, list| {
-        let list = list.filter(|list| !list.is_empty())?;
-        lists.and(list)
+/// Decodes the configured voter set, then the active ones; `None` if the voter sets are impossible.
+fn decode_voters(voter_sets: impl Iterator<Item = VoterBytes>) -> Option<Voters> {
+    let mut voter_sets = voter_sets.map(|(set, rule)| VoterSet::with_rule(ServerSet::from_bytes(set), rule));
+    let configured = voter_sets.next()?.filter(|voter_set| !voter_set.is_empty())?;
+    let active = voter_sets.try_fold(VoterSets::default(), |voter_sets, voter_set| {
+        let voter_set = voter_set.filter(|voter_set| !voter_set.is_empty())?;
+        voter_sets.and(voter_set)
     })?;
     Some(Voters::Known { configured, active })
 }
@@ -254,11 +254,11 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
             status(StatusFields { role, of, current, last, ensemble, membership, reaches }, None)?
         }
         Head::StatusWithVoters { status: fields, voters } => {
-            let voters = voters.into_iter().map(|set| (set, [0; VoterList::RULE_BYTES]));
-            status(fields, Some(told_voters(voters).ok_or(BadMessage::Head)?))?
+            let voters = voters.into_iter().map(|set| (set, [0; VoterSet::RULE_BYTES]));
+            status(fields, Some(decode_voters(voters).ok_or(BadMessage::Head)?))?
         }
         Head::StatusWithGroups { status: fields, voters } => {
-            status(fields, Some(told_voters(voters.into_iter()).ok_or(BadMessage::Head)?))?
+            status(fields, Some(decode_voters(voters.into_iter()).ok_or(BadMessage::Head)?))?
         }
         Head::FollowerInfo { accepted } => Message::FollowerInfo { accepted },
         Head::LeaderInfo { epoch } => Message::LeaderInfo { epoch },
@@ -326,8 +326,8 @@ mod tests {
         let told = |role, voters| with(role, voters, none);
         let status = |role| told(role, Voters::Unsupported);
         let newest = with(leading, Voters::Pending, Features { membership_changes: true, ..none });
-        let list = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<VoterList>();
-        let grouped = VoterList::weighed(*list(&[1, 2, 3, 4]), |id| (i64::from(id.0) / 3, id.0.into())).unwrap();
+        let voter_set = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<VoterSet>();
+        let grouped = VoterSet::weighted(*voter_set(&[1, 2, 3, 4]), |id| (i64::from(id.0) / 3, id.0.into())).unwrap();
         let counts_groups = with(leading, Voters::Pending, Features { groups: true, ..none });
         let takes_local_sessions = with(leading, Voters::Unsupported, Features { local_sessions: true, ..none });
         let knows_keeper =
@@ -360,13 +360,19 @@ mod tests {
             told(RoleStatus::Leading, Voters::Pending),
             told(
                 RoleStatus::Leading,
-                Voters::Known { configured: list(&[1, 2, 3, 4, 5]), active: VoterLists::only(list(&[1, 2, 3])) },
+                Voters::Known {
+                    configured: voter_set(&[1, 2, 3, 4, 5]),
+                    active: VoterSets::only(voter_set(&[1, 2, 3])),
+                },
             ),
             newest,
             counts_groups,
             told(
                 RoleStatus::Leading,
-                Voters::Known { configured: grouped, active: VoterLists::only(list(&[1, 2])).and(grouped).unwrap() },
+                Voters::Known {
+                    configured: grouped,
+                    active: VoterSets::only(voter_set(&[1, 2])).and(grouped).unwrap(),
+                },
             ),
             Message::FedBy { epoch, source: ServerId(2), attempt: 6 },
             Message::UpToDateFor { to: ServerId(4), attempt: 6, epoch, committed, proposed: through },

@@ -1,6 +1,6 @@
 //! Numbers that several modules share, each of its own type so that they cannot be mixed up.
 
-use crate::voters::VoterLists;
+use crate::voters::VoterSets;
 use core::fmt;
 use core::time::Duration;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -57,7 +57,7 @@ impl fmt::Debug for Zxid {
     }
 }
 
-/// The reign of one leader. Rises with every established leader and is never reused.
+/// The term of one leader. Rises with every established leader and is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug, Archive, Serialize, Deserialize)]
 pub struct Epoch(pub u32);
 
@@ -78,7 +78,7 @@ pub struct Epochs {
     pub shared: bool,
     /// Voter sets that were active when the server took over the history of `current`. The next leader needs a
     /// majority of each, whatever its own configuration says.
-    pub lists: VoterLists,
+    pub voter_sets: VoterSets,
 }
 
 /// Whether a server's disk can be trusted to have what the server has accepted and acknowledged.
@@ -108,7 +108,7 @@ impl core::fmt::Debug for Epochs {
             .field("lapsed", &self.has_lost_data())
             .field("lost_tail", &(self.standing == Standing::LostTail))
             .field("shared", &self.shared)
-            .field("lists", &self.lists)
+            .field("lists", &self.voter_sets)
             .finish()
     }
 }
@@ -136,7 +136,7 @@ impl Epochs {
     /// Replicated members in it are those of another ensemble.
     #[inline]
     pub fn has_no_voters(&self) -> bool {
-        self.is_member() && !self.shared && self.lists.is_empty()
+        self.is_member() && !self.shared && self.voter_sets.is_empty()
     }
 }
 

@@ -108,55 +108,55 @@ impl fmt::Debug for ServerSet {
 
 /// A voter set, with the weight that each has. Mostly all have the same.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct VoterList {
+pub struct VoterSet {
     voters: ServerSet,
     /// Group of each voter by rising server number; groups are numbered from 0 by their first voter.
-    groups: [u8; VoterList::WEIGHED],
+    groups: [u8; VoterSet::MAX_WEIGHTED],
     /// Weight of each voter within its group. All are 0 if a majority of the voters decides.
-    weights: [u8; VoterList::WEIGHED],
+    weights: [u8; VoterSet::MAX_WEIGHTED],
 }
 
-impl VoterList {
-    /// Maximum number of voters in a list with groups.
-    pub const WEIGHED: usize = 16;
+impl VoterSet {
+    /// Maximum number of voters in a voter set with groups.
+    pub const MAX_WEIGHTED: usize = 16;
     /// Length of groups and weights in messages and records.
-    pub const RULE_BYTES: usize = 2 * VoterList::WEIGHED;
+    pub const RULE_BYTES: usize = 2 * VoterSet::MAX_WEIGHTED;
 
-    /// Creates a list with groups: a quorum has more than half of the weight in more than half of the groups that have any.
+    /// Creates a voter set with groups: a quorum has more than half of the weight in more than half of the groups that have any.
     /// `of` returns the group and the weight of a voter. `None` if there are too many voters, weights that have no common
     /// measure up to 255, or no weight at all.
-    pub fn weighed(voters: ServerSet, of: impl Fn(ServerId) -> (i64, u32)) -> Option<VoterList> {
+    pub fn weighted(voters: ServerSet, of: impl Fn(ServerId) -> (i64, u32)) -> Option<VoterSet> {
         let each: Vec<(i64, u32)> = voters.iter().map(of).collect();
         let measure = each.iter().fold(0, |measure, (_, weight)| greatest_common_divisor(measure, *weight));
-        if each.len() > VoterList::WEIGHED || measure == 0 {
+        if each.len() > VoterSet::MAX_WEIGHTED || measure == 0 {
             return None;
         }
-        let mut list = VoterList { voters, ..VoterList::default() };
+        let mut voter_set = VoterSet { voters, ..VoterSet::default() };
         let mut numbers: Vec<i64> = Vec::new();
         for (at, (group, weight)) in each.into_iter().enumerate() {
             let number = numbers.iter().position(|known| *known == group).unwrap_or(numbers.len());
             if number == numbers.len() {
                 numbers.push(group);
             }
-            (list.groups[at], list.weights[at]) = (number as u8, u8::try_from(weight / measure).ok()?);
+            (voter_set.groups[at], voter_set.weights[at]) = (number as u8, u8::try_from(weight / measure).ok()?);
         }
-        let is_majority = numbers.len() == 1 && list.weights[..voters.len()].iter().all(|weight| *weight == 1);
-        Some(if is_majority { VoterList::from(voters) } else { list })
+        let is_majority = numbers.len() == 1 && voter_set.weights[..voters.len()].iter().all(|weight| *weight == 1);
+        Some(if is_majority { VoterSet::from(voters) } else { voter_set })
     }
 
     /// Returns true if voters have groups or different weights.
     #[inline]
-    pub fn is_weighed(&self) -> bool {
-        self.weights != [0; VoterList::WEIGHED]
+    pub fn is_weighted(&self) -> bool {
+        self.weights != [0; VoterSet::MAX_WEIGHTED]
     }
 
     /// Returns the voters with their groups and weights; one group of equal voters if there are no groups.
     pub fn shares(&self) -> impl Iterator<Item = (ServerId, usize, u32)> {
-        let (groups, weights, is_weighed) = (self.groups, self.weights, self.is_weighed());
+        let (groups, weights, is_weighted) = (self.groups, self.weights, self.is_weighted());
         self.voters
             .iter()
             .enumerate()
-            .map(move |(at, id)| if is_weighed { (id, groups[at].into(), weights[at].into()) } else { (id, 0, 1) })
+            .map(move |(at, id)| if is_weighted { (id, groups[at].into(), weights[at].into()) } else { (id, 0, 1) })
     }
 
     /// Returns true for a voter that counts. One without weight is never elected.
@@ -167,24 +167,24 @@ impl VoterList {
 
     /// Returns groups and weights as bytes; all 0 if there are none.
     #[inline]
-    pub fn rule_to_bytes(self) -> [u8; VoterList::RULE_BYTES] {
-        let mut bytes = [0; VoterList::RULE_BYTES];
-        bytes[..VoterList::WEIGHED].copy_from_slice(&self.groups);
-        bytes[VoterList::WEIGHED..].copy_from_slice(&self.weights);
+    pub fn rule_to_bytes(self) -> [u8; VoterSet::RULE_BYTES] {
+        let mut bytes = [0; VoterSet::RULE_BYTES];
+        bytes[..VoterSet::MAX_WEIGHTED].copy_from_slice(&self.groups);
+        bytes[VoterSet::MAX_WEIGHTED..].copy_from_slice(&self.weights);
         bytes
     }
 
-    /// Returns the list of these voters with groups and weights from [`VoterList::rule_to_bytes`]; `None` if no list has them.
+    /// Returns these voters with groups and weights from [`VoterSet::rule_to_bytes`]; `None` if no voter set has them.
     #[inline]
-    pub fn with_rule(voters: ServerSet, bytes: [u8; VoterList::RULE_BYTES]) -> Option<VoterList> {
-        if bytes == [0; VoterList::RULE_BYTES] {
-            return Some(VoterList::from(voters));
+    pub fn with_rule(voters: ServerSet, bytes: [u8; VoterSet::RULE_BYTES]) -> Option<VoterSet> {
+        if bytes == [0; VoterSet::RULE_BYTES] {
+            return Some(VoterSet::from(voters));
         }
         let at = |id: ServerId| voters.iter().take_while(|voter| *voter != id).count();
-        let (groups, weights) = bytes.split_at(VoterList::WEIGHED);
+        let (groups, weights) = bytes.split_at(VoterSet::MAX_WEIGHTED);
         let of = |id| Some((i64::from(*groups.get(at(id))?), u32::from(*weights.get(at(id))?)));
-        let list = VoterList::weighed(voters, |id| of(id).unwrap_or_default())?;
-        (list.rule_to_bytes() == bytes).then_some(list)
+        let voter_set = VoterSet::weighted(voters, |id| of(id).unwrap_or_default())?;
+        (voter_set.rule_to_bytes() == bytes).then_some(voter_set)
     }
 }
 
@@ -193,20 +193,20 @@ fn greatest_common_divisor(a: u32, b: u32) -> u32 {
     if b == 0 { a } else { greatest_common_divisor(b, a % b) }
 }
 
-impl From<ServerSet> for VoterList {
+impl From<ServerSet> for VoterSet {
     #[inline]
-    fn from(voters: ServerSet) -> VoterList {
-        VoterList { voters, ..VoterList::default() }
+    fn from(voters: ServerSet) -> VoterSet {
+        VoterSet { voters, ..VoterSet::default() }
     }
 }
 
-impl FromIterator<ServerId> for VoterList {
-    fn from_iter<I: IntoIterator<Item = ServerId>>(ids: I) -> VoterList {
+impl FromIterator<ServerId> for VoterSet {
+    fn from_iter<I: IntoIterator<Item = ServerId>>(ids: I) -> VoterSet {
         ids.into_iter().collect::<ServerSet>().into()
     }
 }
 
-impl core::ops::Deref for VoterList {
+impl core::ops::Deref for VoterSet {
     type Target = ServerSet;
 
     #[inline]
@@ -216,9 +216,9 @@ impl core::ops::Deref for VoterList {
 }
 
 /// Writes the numbers; behind each its group and weight if there are groups.
-impl fmt::Display for VoterList {
+impl fmt::Display for VoterSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.is_weighed() {
+        if !self.is_weighted() {
             return self.voters.fmt(f);
         }
         for (at, (id, group, weight)) in self.shares().enumerate() {
@@ -228,45 +228,45 @@ impl fmt::Display for VoterList {
     }
 }
 
-impl fmt::Debug for VoterList {
+impl fmt::Debug for VoterSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{{{self}}}")
     }
 }
 
-/// Voter sets that are active: a decision takes a quorum of each. Mostly one list; while an ensemble changes from one
-/// list to another, both. Empty in records that were written before lists were kept.
+/// Voter sets that are active: a decision takes a quorum of each. Mostly one; while an ensemble changes from one
+/// to another, both. Empty in records that were written before voter sets were kept.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct VoterLists([VoterList; VoterLists::MOST]);
+pub struct VoterSets([VoterSet; VoterSets::MOST]);
 
-impl VoterLists {
-    /// Maximum number of active lists at the same time.
+impl VoterSets {
+    /// Maximum number of active voter sets at the same time.
     pub const MOST: usize = 3;
-    /// Length of the lists in the epoch record, without groups and weights.
-    pub const BYTES: usize = VoterLists::MOST * ServerSet::BYTES;
+    /// Length of the voter sets in the epoch record, without groups and weights.
+    pub const BYTES: usize = VoterSets::MOST * ServerSet::BYTES;
     /// Length of their groups and weights there.
-    pub const RULE_BYTES: usize = VoterLists::MOST * VoterList::RULE_BYTES;
+    pub const RULE_BYTES: usize = VoterSets::MOST * VoterSet::RULE_BYTES;
 
-    pub fn only(list: impl Into<VoterList>) -> VoterLists {
-        VoterLists([list.into(), VoterList::default(), VoterList::default()])
+    pub fn only(voter_set: impl Into<VoterSet>) -> VoterSets {
+        VoterSets([voter_set.into(), VoterSet::default(), VoterSet::default()])
     }
 
-    /// Returns these lists and one more; `None` if that would be too many.
-    pub fn and(mut self, list: impl Into<VoterList>) -> Option<VoterLists> {
-        let list = list.into();
-        let place = self.0.iter_mut().find(|known| known.is_empty() || **known == list)?;
-        *place = list;
+    /// Returns these voter sets and one more; `None` if that would be too many.
+    pub fn and(mut self, voter_set: impl Into<VoterSet>) -> Option<VoterSets> {
+        let voter_set = voter_set.into();
+        let place = self.0.iter_mut().find(|known| known.is_empty() || **known == voter_set)?;
+        *place = voter_set;
         Some(self)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = VoterList> {
-        self.0.iter().filter(|list| !list.is_empty()).copied()
+    pub fn iter(&self) -> impl Iterator<Item = VoterSet> {
+        self.0.iter().filter(|voter_set| !voter_set.is_empty()).copied()
     }
 
-    /// Returns the voters of all lists.
+    /// Returns the voters of all voter sets.
     #[inline]
     pub fn voters(&self) -> ServerSet {
-        self.0.iter().fold(ServerSet::default(), |voters, list| voters.union(**list))
+        self.0.iter().fold(ServerSet::default(), |voters, voter_set| voters.union(**voter_set))
     }
 
     #[inline]
@@ -276,50 +276,52 @@ impl VoterLists {
 
     /// Returns the same voters without groups and weights.
     #[inline]
-    pub fn without_groups(self) -> VoterLists {
-        let plain = self.iter().map(|list| VoterList::from(*list));
-        plain.fold(VoterLists::default(), |lists, list| lists.and(list).expect("these are no more lists"))
+    pub fn without_groups(self) -> VoterSets {
+        let plain = self.iter().map(|voter_set| VoterSet::from(*voter_set));
+        plain.fold(VoterSets::default(), |voter_sets, voter_set| {
+            voter_sets.and(voter_set).expect("these are no more voter sets")
+        })
     }
 
-    /// Returns true if one of the lists has groups or weights.
+    /// Returns true if one of the voter sets has groups or weights.
     #[inline]
-    pub fn are_weighed(&self) -> bool {
-        self.iter().any(|list| list.is_weighed())
+    pub fn are_weighted(&self) -> bool {
+        self.iter().any(|voter_set| voter_set.is_weighted())
     }
 
     #[inline]
-    pub fn to_bytes(self) -> [u8; VoterLists::BYTES] {
-        let mut bytes = [0; VoterLists::BYTES];
-        for (chunk, list) in bytes.chunks_exact_mut(ServerSet::BYTES).zip(self.0) {
-            chunk.copy_from_slice(&list.to_bytes());
+    pub fn to_bytes(self) -> [u8; VoterSets::BYTES] {
+        let mut bytes = [0; VoterSets::BYTES];
+        for (chunk, voter_set) in bytes.chunks_exact_mut(ServerSet::BYTES).zip(self.0) {
+            chunk.copy_from_slice(&voter_set.to_bytes());
         }
         bytes
     }
 
-    /// Returns the groups and weights of the lists; all 0 if there are none.
+    /// Returns the groups and weights of the voter sets; all 0 if there are none.
     #[inline]
-    pub fn rules_to_bytes(self) -> [u8; VoterLists::RULE_BYTES] {
-        let mut bytes = [0; VoterLists::RULE_BYTES];
-        for (chunk, list) in bytes.chunks_exact_mut(VoterList::RULE_BYTES).zip(self.0) {
-            chunk.copy_from_slice(&list.rule_to_bytes());
+    pub fn rules_to_bytes(self) -> [u8; VoterSets::RULE_BYTES] {
+        let mut bytes = [0; VoterSets::RULE_BYTES];
+        for (chunk, voter_set) in bytes.chunks_exact_mut(VoterSet::RULE_BYTES).zip(self.0) {
+            chunk.copy_from_slice(&voter_set.rule_to_bytes());
         }
         bytes
     }
 
-    /// Returns the lists with these groups and weights; `None` if they do not fit the lists.
+    /// Returns the voter sets with these groups and weights; `None` if they do not fit the voter sets.
     #[inline]
-    pub fn from_bytes(lists: &[u8; VoterLists::BYTES], rules: &[u8; VoterLists::RULE_BYTES]) -> Option<VoterLists> {
-        let sets = lists.as_chunks::<{ ServerSet::BYTES }>().0.iter().map(|bytes| ServerSet::from_bytes(*bytes));
-        let rules = rules.as_chunks::<{ VoterList::RULE_BYTES }>().0;
-        let mut read = VoterLists::default();
-        for (list, (set, rule)) in read.0.iter_mut().zip(sets.zip(rules)) {
-            *list = VoterList::with_rule(set, *rule)?;
+    pub fn from_bytes(voter_sets: &[u8; VoterSets::BYTES], rules: &[u8; VoterSets::RULE_BYTES]) -> Option<VoterSets> {
+        let sets = voter_sets.as_chunks::<{ ServerSet::BYTES }>().0.iter().map(|bytes| ServerSet::from_bytes(*bytes));
+        let rules = rules.as_chunks::<{ VoterSet::RULE_BYTES }>().0;
+        let mut read = VoterSets::default();
+        for (voter_set, (set, rule)) in read.0.iter_mut().zip(sets.zip(rules)) {
+            *voter_set = VoterSet::with_rule(set, *rule)?;
         }
         Some(read)
     }
 }
 
-impl fmt::Debug for VoterLists {
+impl fmt::Debug for VoterSets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter()).finish()
     }
@@ -351,12 +353,12 @@ mod tests {
     #[test]
     fn a_list_is_in_force_once_and_there_is_room_for_three() {
         let (three, five, seven) = (set(&[1, 2, 3]), set(&[1, 2, 3, 4, 5]), set(&[1, 2, 3, 4, 5, 6, 7]));
-        let lists = VoterLists::only(three).and(five).unwrap();
-        assert_eq!(lists.and(three), Some(lists));
-        let full = lists.and(seven).unwrap();
-        assert_eq!(full.iter().collect::<Vec<_>>(), [three, five, seven].map(VoterList::from));
+        let voter_sets = VoterSets::only(three).and(five).unwrap();
+        assert_eq!(voter_sets.and(three), Some(voter_sets));
+        let full = voter_sets.and(seven).unwrap();
+        assert_eq!(full.iter().collect::<Vec<_>>(), [three, five, seven].map(VoterSet::from));
         assert_eq!((full.and(five), full.and(set(&[9]))), (Some(full), None));
-        assert_eq!(VoterLists::from_bytes(&full.to_bytes(), &full.rules_to_bytes()), Some(full));
+        assert_eq!(VoterSets::from_bytes(&full.to_bytes(), &full.rules_to_bytes()), Some(full));
     }
 
     #[test]
@@ -364,26 +366,30 @@ mod tests {
         let weighed = |shares: &[(u8, i64, u32)]| {
             let of =
                 |id: ServerId| shares.iter().find(|share| share.0 == id.0).map(|share| (share.1, share.2)).unwrap();
-            VoterList::weighed(shares.iter().map(|share| ServerId(share.0)).collect(), of)
+            VoterSet::weighted(shares.iter().map(|share| ServerId(share.0)).collect(), of)
         };
-        let list = weighed(&[(2, 70, 300), (5, -1, 600), (9, 70, 0)]).unwrap();
+        let voter_set = weighed(&[(2, 70, 300), (5, -1, 600), (9, 70, 0)]).unwrap();
         assert_eq!(
-            list.shares().map(|(id, group, weight)| (id.0, group, weight)).collect::<Vec<_>>(),
+            voter_set.shares().map(|(id, group, weight)| (id.0, group, weight)).collect::<Vec<_>>(),
             [(2, 0, 1), (5, 1, 2), (9, 0, 0)]
         );
-        assert!(list.has_weight(ServerId(5)) && !list.has_weight(ServerId(9)) && !list.has_weight(ServerId(1)));
-        let lists = VoterLists::only(set(&[1, 2])).and(list).unwrap();
-        assert_eq!(VoterLists::from_bytes(&lists.to_bytes(), &lists.rules_to_bytes()), Some(lists));
+        assert!(
+            voter_set.has_weight(ServerId(5))
+                && !voter_set.has_weight(ServerId(9))
+                && !voter_set.has_weight(ServerId(1))
+        );
+        let voter_sets = VoterSets::only(set(&[1, 2])).and(voter_set).unwrap();
+        assert_eq!(VoterSets::from_bytes(&voter_sets.to_bytes(), &voter_sets.rules_to_bytes()), Some(voter_sets));
 
         assert_eq!(weighed(&[(1, 3, 4), (2, 3, 4)]), Some(set(&[1, 2]).into()), "a majority decides");
         assert_eq!(weighed(&[(1, 0, 0), (2, 1, 0)]), None, "nobody could decide");
         assert_eq!(weighed(&[(1, 0, 1), (2, 0, 256)]), None);
         let many: Vec<_> = (0..17).map(|id| (id, i64::from(id), 1)).collect();
         assert!(weighed(&many).is_none() && weighed(&many[1..]).is_some());
-        let mut bytes = list.rule_to_bytes();
+        let mut bytes = voter_set.rule_to_bytes();
         bytes[2] = 1;
-        assert_ne!(VoterList::with_rule(*list, bytes), Some(list));
+        assert_ne!(VoterSet::with_rule(*voter_set, bytes), Some(voter_set));
         bytes[3] = 1;
-        assert_eq!(VoterList::with_rule(*list, bytes), None, "a group of no voter");
+        assert_eq!(VoterSet::with_rule(*voter_set, bytes), None, "a group of no voter");
     }
 }

@@ -27,7 +27,7 @@ use ringkeeper_core::frame::{Frame, FrameBatch, FrameBuf};
 use ringkeeper_core::ids::{Epoch, SessionId, Stat, Tag, Zxid};
 use ringkeeper_core::tree::{Applied, OpResult, Restored, Tree, path};
 use ringkeeper_core::txn::TxnType;
-use ringkeeper_core::voters::VoterList;
+use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::watch::EventType;
 use ringkeeper_core::zab::{Defects, Violation};
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,9 +53,9 @@ pub struct Check {
     /// The newest acknowledged write.
     acknowledged: Zxid,
     /// Voters with which the leader of each epoch began.
-    pub voters: BTreeMap<Epoch, VoterList>,
+    pub voters: BTreeMap<Epoch, VoterSet>,
     /// Voters of each membership, with the transaction that has set it.
-    pub memberships: Vec<(Zxid, VoterList)>,
+    pub memberships: Vec<(Zxid, VoterSet)>,
 }
 
 impl Check {

@@ -37,7 +37,7 @@ use crate::ids::{ConnId, Epoch, Instant, ServerId, SessionId, Tag, WallMs, Zxid}
 use crate::membership::Member;
 use crate::session::SessionIds;
 use crate::tree::{Applied, ENDED_PATH, Tree};
-use crate::voters::VoterList;
+use crate::voters::VoterSet;
 use crate::work::Budget;
 use crate::zab::{
     Completion, CopyStep, Epochs, LeaderChange, LearnerStatus, LinkTraits, LogOutcome, LogRead, Message, Output,
@@ -575,7 +575,7 @@ impl Replica {
     }
 
     /// Returns the voters by whose quorum this server leads or looks for a leader.
-    pub fn voters(&self) -> VoterList {
+    pub fn voters(&self) -> VoterSet {
         self.zab.voters()
     }
 

@@ -15,7 +15,7 @@ use crate::jute::Reconfig;
 use crate::membership::{Member, Membership, has_keeper_form};
 use crate::tree::CONFIG_PATH;
 use crate::txn::{self, TxnType, v1};
-use crate::voters::VoterList;
+use crate::voters::VoterSet;
 use crate::zab::RoleChange;
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ impl CurrentMembership {
     ///
     /// # Panics
     /// If no quorum could be counted: the leader that proposed the members has checked that.
-    pub(super) fn voters(&self) -> VoterList {
+    pub(super) fn voters(&self) -> VoterSet {
         self.members.voter_list().expect("the leader has checked the groups")
     }
 }
@@ -50,7 +50,7 @@ impl CurrentMembership {
 /// server that was stopped while it joined has the transaction, but not the voters: it learns these from the next leader.
 pub(super) fn are_recorded(epochs: &Epochs, tail: &[Arc<FrameBatch>]) -> bool {
     let is_change = |batch: &Arc<FrameBatch>| batch.frames().any(|frame| frame.txn_type() == TxnType::Reconfig as i32);
-    !epochs.lists.is_empty() && tail.iter().any(is_change)
+    !epochs.voter_sets.is_empty() && tail.iter().any(is_change)
 }
 
 impl Replica {
@@ -105,7 +105,7 @@ impl Replica {
         // As in ZooKeeper, observers do not count, not even for their own promotion.
         let followed = self.zab.is_followed_by(voters, members.observers());
         let is_understood =
-            self.zab.without_membership().is_empty() && (!voters.is_weighed() || self.zab.all_count_groups());
+            self.zab.without_membership().is_empty() && (!voters.is_weighted() || self.zab.all_count_groups());
         if !followed || !is_understood {
             return Err(ErrorCode::NewConfigNoQuorum);
         }
@@ -152,9 +152,9 @@ impl Replica {
         }
         let follows = |id: ServerId| id == self.config.id || learners.iter().any(|learner| learner.id == id);
         let all_are_there = members.members().all(|(id, _)| follows(id));
-        let has_groups = members.voter_list().is_none_or(|voters| voters.is_weighed());
+        let has_groups = members.voter_list().is_none_or(|voters| voters.is_weighted());
         let is_understood = self.zab.without_membership().is_empty() && (!has_groups || self.zab.all_count_groups());
-        if all_are_there && is_understood && self.zab.is_list_of_all(members.voters().into()) {
+        if all_are_there && is_understood && self.zab.is_voter_set_of_all(members.voters().into()) {
             self.propose_membership(turn, &members, (Tag::NONE, SessionId::NONE, 0));
         }
     }
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
     use crate::frame::FrameBuf;
     use crate::testing::header;
-    use crate::voters::{ServerSet, VoterLists};
+    use crate::voters::{ServerSet, VoterSets};
 
     fn tail(txn_type: TxnType) -> Vec<Arc<FrameBatch>> {
         let mut bytes = FrameBuf::new();
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn a_server_that_was_stopped_while_it_joined_does_not_know_the_voters() {
         let voters: ServerSet = [1, 2].into_iter().map(ServerId).collect();
-        let joined = Epochs { lists: VoterLists::only(voters), ..Epochs::default() };
+        let joined = Epochs { voter_sets: VoterSets::only(voters), ..Epochs::default() };
         assert!(are_recorded(&joined, &tail(TxnType::Reconfig)));
         assert!(!are_recorded(&joined, &tail(TxnType::Create)), "the configuration has them");
         assert!(!are_recorded(&Epochs::default(), &tail(TxnType::Reconfig)));

@@ -7,7 +7,7 @@ use crate::defect::inject_bug;
 use crate::frame::FrameBatch;
 use crate::ids::{Epochs, Zxid};
 use crate::tree::Tree;
-use crate::voters::{ServerSet, VoterList, VoterLists};
+use crate::voters::{ServerSet, VoterSet, VoterSets};
 use crate::zab::{Quorum, Zab, ZabConfig};
 use std::sync::Arc;
 
@@ -34,11 +34,11 @@ impl Startup {
         let replicated = membership.is_some() || has_own_members && are_recorded(&epochs, tail);
         // The tree may lack the newest membership, which is not known to be committed, or have one that no leader has begun an
         // epoch with. The epoch record has the voters that decide, unless an oracle has let this server continue alone.
-        let alone: VoterList = [config.id].into_iter().collect();
-        let by_oracle = epochs.shared && epochs.lists == VoterLists::only(alone);
+        let alone: VoterSet = [config.id].into_iter().collect();
+        let by_oracle = epochs.shared && epochs.voter_sets == VoterSets::only(alone);
         let voters = match by_oracle {
             true => membership.as_ref().map(CurrentMembership::voters),
-            false => epochs.lists.iter().last().filter(|_| replicated),
+            false => epochs.voter_sets.iter().last().filter(|_| replicated),
         };
         let consensus = ZabConfig {
             id: config.id,

@@ -4,7 +4,7 @@ use super::election::{Electorate, Statuses};
 use super::{Quorum, Role, RoleStatus, VotingRights, Zab};
 use crate::ids::ServerId;
 use crate::relocation::HAS_MOVED;
-use crate::voters::VoterLists;
+use crate::voters::VoterSets;
 use std::collections::BTreeMap;
 
 /// Reason for a server that cannot follow, or does not keep up.
@@ -39,9 +39,18 @@ impl Zab {
         let witness = statuses.witness_of_an_ensemble(quorum).filter(|_| electorate == Electorate::Bootstrap);
         let contradictions: Vec<String> = contradictions.iter().cloned().chain(witness.map(no_bootstrap)).collect();
         let contradictions = &contradictions[..];
-        let (lists, was_standalone) = (self.shared.lists_to_lead(), self.shared.was_standalone());
-        let view =
-            View { quorum, own, was_standalone, seen, electorate, foreign_leader, older_leader, lists, contradictions };
+        let (voter_sets, was_standalone) = (self.shared.voter_sets_to_lead(), self.shared.was_standalone());
+        let view = View {
+            quorum,
+            own,
+            was_standalone,
+            seen,
+            electorate,
+            foreign_leader,
+            older_leader,
+            voter_sets,
+            contradictions,
+        };
         let mut said = view.say();
         if self.shared.storage.is_full() {
             said = format!("{said}; {FULL}");
@@ -107,7 +116,7 @@ impl Zab {
     /// Explains why editing the voters in the configuration has not restored a quorum.
     fn edited_voters(&self) -> Option<String> {
         let shared = &self.shared;
-        let (configured, recorded) = (shared.voters.configured(), shared.storage.epochs().lists);
+        let (configured, recorded) = (shared.voters.configured(), shared.storage.epochs().voter_sets);
         let is_edited = !recorded.is_empty() && !recorded.iter().any(|voters| *voters == *configured);
         let (peers, electorate) = (shared.reachable_peers(), Electorate::Members(shared.storage.epochs().ensemble));
         let has_quorum = shared
@@ -157,7 +166,7 @@ struct View<'a> {
     /// A leader whose epoch is older than one that this server has accepted.
     older_leader: Option<ServerId>,
     /// The voter sets that are active; `None` if there are too many.
-    lists: Option<VoterLists>,
+    voter_sets: Option<VoterSets>,
     contradictions: &'a [String],
 }
 
@@ -222,22 +231,22 @@ impl View<'_> {
         ))
     }
 
-    /// Names the lists that have to agree while the voter set changes.
+    /// Names the voter sets that have to agree while the voter set changes.
     fn changing(&self) -> Option<String> {
-        let Some(lists) = self.lists else {
+        let Some(voter_sets) = self.voter_sets else {
             return Some(
                 "the voter set was changed too many times before a leader could be elected: undo the last change"
                     .into(),
             );
         };
-        if lists.iter().count() < 2 {
+        if voter_sets.iter().count() < 2 {
             return None;
         }
-        let lists: Vec<String> = lists.iter().map(|list| list.to_string()).collect();
+        let voter_sets: Vec<String> = voter_sets.iter().map(|list| list.to_string()).collect();
         Some(format!(
             "the voter set is being changed: electing the first leader of the new set requires a majority of each of \
              the sets {}",
-            lists.join(" and ")
+            voter_sets.join(" and ")
         ))
     }
 

@@ -7,7 +7,7 @@ use crate::defect::inject_bug;
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Epochs, Instant, ServerId, Zxid};
 use crate::tree::Admissions;
-use crate::voters::{ServerSet, VoterLists};
+use crate::voters::{ServerSet, VoterSets};
 use core::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -115,8 +115,8 @@ impl Zab {
     /// Returns true if this server would leave its ensemble without having been told to: its configuration has no other voter.
     pub fn would_leave(&self) -> bool {
         // A standalone server is no member yet if its first start was interrupted.
-        let Epochs { shared, lists, .. } = *self.shared.storage.epochs();
-        let had_peers = shared || !lists.voters().without(self.shared.id()).is_empty();
+        let Epochs { shared, voter_sets, .. } = *self.shared.storage.epochs();
+        let had_peers = shared || !voter_sets.voters().without(self.shared.id()).is_empty();
         had_peers && self.shared.must_leave() && !self.shared.is_told_to_leave()
     }
 
@@ -203,7 +203,7 @@ impl Shared {
             && epochs.is_member()
             && epochs.shared
             && !self.is_only_voter()
-            && self.voters.list().iter().all(|id| id == self.id() || self.reachable(id).is_some_and(has_no_data))
+            && self.voters.current().iter().all(|id| id == self.id() || self.reachable(id).is_some_and(has_no_data))
     }
 
     fn is_told_to_leave(&self) -> bool {
@@ -226,7 +226,7 @@ impl Shared {
         let ensemble = self.settings().ensemble_seed;
         self.save_epochs(|epochs| {
             epochs.ensemble = ensemble;
-            record_membership(epochs, false, VoterLists::default());
+            record_membership(epochs, false, VoterSets::default());
         });
         self.voters.reset();
     }

@@ -3,7 +3,7 @@
 
 use super::RoleChange;
 use crate::ids::{Instant, ServerId, Zxid};
-use crate::voters::VoterList;
+use crate::voters::VoterSet;
 use core::time::Duration;
 use thiserror::Error;
 
@@ -133,7 +133,7 @@ pub enum Notice {
         "voter set mismatch: server {} has the voters {theirs} in its configuration, this server has {ours}: give all \
          servers the same server.N entries, then do a rolling restart", .peer.0
     )]
-    VotersDiffer { peer: ServerId, theirs: VoterList, ours: VoterList },
+    VotersDiffer { peer: ServerId, theirs: VoterSet, ours: VoterSet },
     #[error(
         "this server is leaving its ensemble and bootstrapping a new one from its data (last zxid {last}): servers \
          that still have data of the former ensemble can join only with empty data directories"

@@ -49,7 +49,7 @@ mod stall;
 mod status;
 mod storage;
 mod takeover;
-mod voter_sets;
+mod voter_state;
 
 pub use crate::defect::{Defect, Defects};
 pub use crate::ids::{Epochs, Standing, StateHead};
@@ -70,7 +70,7 @@ pub use takeover::{Completion, CopyStatus, CopyStep};
 use crate::frame::FrameBatch;
 use crate::ids::{Instant, ServerId, Zxid};
 use crate::shared_bytes::Payload;
-use crate::voters::{ServerSet, VoterList};
+use crate::voters::{ServerSet, VoterSet};
 use backoff::Backoff;
 use election::{Abstention, Looking};
 use leader::Leading;
@@ -183,7 +183,7 @@ impl Zab {
             && before != Some(theirs)
             && self.is_misconfigured(from, theirs)
         {
-            let ours = self.shared.voters.list();
+            let ours = self.shared.voters.current();
             self.shared.emit(Effect::Notice(Notice::VotersDiffer { peer: from, theirs, ours }));
         }
         self.shared.check_identity(from, status);
@@ -191,8 +191,8 @@ impl Zab {
     }
 
     /// Returns true if a peer's voter set differs from this server's, and only their configurations can be the cause.
-    fn is_misconfigured(&self, peer: ServerId, theirs: VoterList) -> bool {
-        let (shared, ours) = (&self.shared, self.shared.voters.list());
+    fn is_misconfigured(&self, peer: ServerId, theirs: VoterSet) -> bool {
+        let (shared, ours) = (&self.shared, self.shared.voters.current());
         // A joining server has itself in its set, in addition to the voters.
         let one_is_joining = *theirs == ours.without(shared.id()) || theirs.without(peer) == *ours;
         let may_differ = shared.voters.are_replicated()

@@ -191,7 +191,7 @@ impl Shared {
 
     /// Returns the voters by the set of a leader. This server may have an older one.
     fn voters_of(&self, leader: ServerId) -> impl Iterator<Item = ServerId> + use<> {
-        self.reachable(leader).and_then(Status::configured).unwrap_or(self.voters.list()).iter()
+        self.reachable(leader).and_then(Status::configured).unwrap_or(self.voters.current()).iter()
     }
 
     /// Returns true if a server follows the leader, and has the history of its epoch. One that only tries to follow may

@@ -10,7 +10,7 @@ use super::election::{Electorate, Statuses};
 use super::{RoleChange, RoleStatus, Shared, StepDown, Voters, Zab};
 use crate::defect::inject_bug;
 use crate::ids::{Instant, ServerId};
-use crate::voters::{VoterList, VoterLists};
+use crate::voters::{VoterSet, VoterSets};
 
 #[derive(Clone, Copy, Hash, Debug, Default)]
 pub(super) struct Oracle {
@@ -34,8 +34,8 @@ impl Zab {
         if !shared.has_oracle() {
             return;
         }
-        let both = shared.voters.list();
-        let decide_together = both.len() == 2 && shared.storage.epochs().lists == VoterLists::only(both);
+        let both = shared.voters.current();
+        let decide_together = both.len() == 2 && shared.storage.epochs().voter_sets == VoterSets::only(both);
         if self.role() != RoleChange::Looking && (decide_together || shared.leads_by_oracle()) {
             self.shared.oracle.has_all = true;
         } else if self.following().is_some_and(|following| shared.may_commit_without_this_server(following.leader())) {
@@ -52,8 +52,8 @@ impl Zab {
         if !has_waited || shared.oracle.permits != Some(true) || !shared.may_continue_alone() {
             return false;
         }
-        let (both, alone) = (shared.voters.list(), shared.only_this_server());
-        shared.save_epochs(|epochs| epochs.lists = VoterLists::only(alone));
+        let (both, alone) = (shared.voters.current(), shared.only_this_server());
+        shared.save_epochs(|epochs| epochs.voter_sets = VoterSets::only(alone));
         if !shared.storage.epochs_are_durable() {
             return false;
         }
@@ -70,7 +70,7 @@ impl Shared {
         self.oracle.permits.is_some()
     }
 
-    fn only_this_server(&self) -> VoterList {
+    fn only_this_server(&self) -> VoterSet {
         [self.id()].into_iter().collect()
     }
 
@@ -79,8 +79,8 @@ impl Shared {
         if !self.has_oracle() {
             return false;
         }
-        let both = self.voters.list();
-        let is_pair = both.len() == 2 && !both.is_weighed() && both.contains(self.id());
+        let both = self.voters.current();
+        let is_pair = both.len() == 2 && !both.is_weighted() && both.contains(self.id());
         is_pair && both.iter().all(|id| id == self.id() || !self.can_vote_now(id))
     }
 
@@ -94,7 +94,7 @@ impl Shared {
     /// Returns true unless the leader is known to need this server for every commit.
     fn may_commit_without_this_server(&self, leader: ServerId) -> bool {
         match self.reachable(leader).map(|status| status.voters) {
-            Some(Voters::Known { active, .. }) => active.iter().any(|list| !list.contains(self.id())),
+            Some(Voters::Known { active, .. }) => active.iter().any(|voter_set| !voter_set.contains(self.id())),
             _ => true,
         }
     }
@@ -110,23 +110,23 @@ impl Shared {
     /// Returns true if this server has continued alone, and the other voter may lack what it wrote.
     pub(super) fn has_continued_alone(&self) -> bool {
         let epochs = self.storage.epochs();
-        epochs.shared && epochs.lists == VoterLists::only(self.only_this_server())
+        epochs.shared && epochs.voter_sets == VoterSets::only(self.only_this_server())
     }
 
     /// Returns true for a voter set with which only the oracle lets this server lead.
-    pub(super) fn needs_oracle(&self, voters: VoterList) -> bool {
+    pub(super) fn needs_oracle(&self, voters: VoterSet) -> bool {
         inject_bug!(self.defects(), OracleListLeads => return false);
         voters == self.only_this_server() && (self.has_oracle() || self.has_continued_alone())
     }
 
     /// Returns true if this server could continue alone, but the oracle does not permit it.
     pub(super) fn awaits_oracle(&self) -> bool {
-        self.oracle.permits == Some(false) && self.voters.list().len() == 2 && self.may_continue_alone()
+        self.oracle.permits == Some(false) && self.voters.current().len() == 2 && self.may_continue_alone()
     }
 
     /// Returns true if the oracle permits this server to continue alone, but it may lack committed transactions.
     pub(super) fn is_permitted_in_vain(&self) -> bool {
-        self.oracle.permits == Some(true) && self.voters.list().len() == 2 && !self.may_continue_alone()
+        self.oracle.permits == Some(true) && self.voters.current().len() == 2 && !self.may_continue_alone()
     }
 
     /// Returns true while this server leads without the other voter.

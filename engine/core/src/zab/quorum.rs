@@ -1,17 +1,17 @@
-//! Quorums: the sets of servers that may decide. Two quorums of a list always share a server. While the voter set changes, a
-//! decision takes a quorum of each active list.
+//! Quorums: the sets of servers that may decide. Two quorums of a voter set always share a server. While the voter set changes, a
+//! decision takes a quorum of each active voter set.
 
 use crate::ids::ServerId;
-use crate::voters::{VoterList, VoterLists};
+use crate::voters::{VoterSet, VoterSets};
 use smallvec::SmallVec;
 
 /// The voters, and the rule by which enough of them agree.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Quorum {
-    voters: VoterList,
+    voters: VoterSet,
     /// Other voter sets; a quorum of each must agree, too.
-    others: VoterLists,
-    /// True if every server of each list must agree.
+    others: VoterSets,
+    /// True if every server of each voter set must agree.
     unanimous: bool,
 }
 
@@ -21,18 +21,21 @@ impl Quorum {
         Quorum::of(voters.into_iter().collect())
     }
 
-    /// Creates the rule of a list: a majority decides or, if there are groups, more than half of the weight in more than
+    /// Creates the rule of a voter set: a majority decides or, if there are groups, more than half of the weight in more than
     /// half of the groups that have any.
-    pub fn of(voters: VoterList) -> Quorum {
+    pub fn of(voters: VoterSet) -> Quorum {
         assert!(!voters.is_empty(), "an ensemble has at least one voter");
-        Quorum { voters, others: VoterLists::default(), unanimous: false }
+        Quorum { voters, others: VoterSets::default(), unanimous: false }
     }
 
-    /// Returns the same rule, which needs a quorum of each of these lists as well.
-    pub fn and_of(&self, lists: VoterLists) -> Quorum {
-        let others = lists.iter().filter(|list| *list != self.voters).fold(VoterLists::default(), |others, list| {
-            others.and(list).expect("these are no more lists than there were")
-        });
+    /// Returns the same rule, which needs a quorum of each of these voter sets as well.
+    pub fn and_of(&self, voter_sets: VoterSets) -> Quorum {
+        let others = voter_sets
+            .iter()
+            .filter(|voter_set| *voter_set != self.voters)
+            .fold(VoterSets::default(), |others, voter_set| {
+                others.and(voter_set).expect("these are no more voter sets than there were")
+            });
         Quorum { others, ..self.clone() }
     }
 
@@ -42,7 +45,7 @@ impl Quorum {
     }
 
     /// Voter set in the configuration.
-    pub fn list(&self) -> VoterList {
+    pub fn voter_set(&self) -> VoterSet {
         self.voters
     }
 
@@ -50,48 +53,49 @@ impl Quorum {
         self.voters.iter()
     }
 
-    /// Returns true for a server that is on any of the lists.
+    /// Returns true for a server that is on any of the voter sets.
     pub fn is_voter(&self, id: ServerId) -> bool {
         self.voters.contains(id) || self.others.voters().contains(id)
     }
 
     /// Returns true if the servers for which `agrees` holds may decide.
     pub fn is_reached_by(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
-        self.list_agrees(self.voters, &agrees) && self.others.iter().all(|list| self.list_agrees(list, &agrees))
+        self.has_quorum_in(self.voters, &agrees)
+            && self.others.iter().all(|voter_set| self.has_quorum_in(voter_set, &agrees))
     }
 
-    fn list_agrees(&self, list: VoterList, agrees: &impl Fn(ServerId) -> bool) -> bool {
+    fn has_quorum_in(&self, voter_set: VoterSet, agrees: &impl Fn(ServerId) -> bool) -> bool {
         if self.unanimous {
-            list.iter().all(agrees)
-        } else if list.is_weighed() {
-            reached_by_groups(&list, agrees)
+            voter_set.iter().all(agrees)
+        } else if voter_set.is_weighted() {
+            reached_by_groups(&voter_set, agrees)
         } else {
-            list.iter().filter(|id| agrees(*id)).count() * 2 > list.len()
+            voter_set.iter().filter(|id| agrees(*id)).count() * 2 > voter_set.len()
         }
     }
 
     /// Returns the highest value that a quorum has reached. `value_of` gives the value that a voter has reached.
     pub fn reached<T: Ord + Copy>(&self, value_of: impl Fn(ServerId) -> T) -> T {
-        let others = self.others.iter().map(|list| self.reached_in(list, &value_of));
+        let others = self.others.iter().map(|voter_set| self.reached_in(voter_set, &value_of));
         others.fold(self.reached_in(self.voters, &value_of), T::min)
     }
 
-    fn reached_in<T: Ord + Copy>(&self, list: VoterList, value_of: &impl Fn(ServerId) -> T) -> T {
+    fn reached_in<T: Ord + Copy>(&self, voter_set: VoterSet, value_of: &impl Fn(ServerId) -> T) -> T {
         if self.unanimous {
-            list.iter().map(value_of).min().expect("a list has voters")
-        } else if list.is_weighed() {
-            reached_by_groups(&list, value_of)
+            voter_set.iter().map(value_of).min().expect("a voter set has voters")
+        } else if voter_set.is_weighted() {
+            reached_by_groups(&voter_set, value_of)
         } else {
-            half(list.iter().map(|id| (value_of(id), 1)).collect())
+            half(voter_set.iter().map(|id| (value_of(id), 1)).collect())
         }
     }
 }
 
-/// Returns the highest value that a quorum of a list with groups has reached.
-fn reached_by_groups<T: Ord + Copy>(list: &VoterList, value_of: impl Fn(ServerId) -> T) -> T {
-    let count = list.shares().map(|(_, group, _)| group + 1).max().unwrap_or_default();
+/// Returns the highest value that a quorum of a voter set with groups has reached.
+fn reached_by_groups<T: Ord + Copy>(voter_set: &VoterSet, value_of: impl Fn(ServerId) -> T) -> T {
+    let count = voter_set.shares().map(|(_, group, _)| group + 1).max().unwrap_or_default();
     let groups = (0..count).filter_map(|group| {
-        let own = list.shares().filter(|(_, of, weight)| *of == group && *weight > 0);
+        let own = voter_set.shares().filter(|(_, of, weight)| *of == group && *weight > 0);
         let values: Values<T> = own.map(|(id, _, weight)| (value_of(id), weight)).collect();
         (!values.is_empty()).then(|| (half(values), 1))
     });
@@ -135,15 +139,15 @@ mod tests {
 
     #[test]
     fn groups_decide_as_in_zookeeper() {
-        let list = |groups: &[&[u8]], weight: fn(u8) -> u32| {
+        let voter_set = |groups: &[&[u8]], weight: fn(u8) -> u32| {
             let group = |id: ServerId| groups.iter().position(|group| group.contains(&id.0)).unwrap() as i64;
             let voters = groups.iter().copied().flatten().copied().map(ServerId).collect();
-            Quorum::of(VoterList::weighed(voters, |id| (group(id), weight(id.0))).unwrap())
+            Quorum::of(VoterSet::weighted(voters, |id| (group(id), weight(id.0))).unwrap())
         };
-        let nine = list(&[&[1, 2, 3], &[4, 5, 6], &[7, 8, 9]], |_| 1);
-        let four = list(&[&[1, 2], &[3, 4]], |_| 1);
-        let two_dead = list(&[&[1, 2, 3], &[4, 5]], |id| u32::from(id < 4));
-        let heavy = list(&[&[1, 2, 3]], |id| if id == 1 { 3 } else { 1 });
+        let nine = voter_set(&[&[1, 2, 3], &[4, 5, 6], &[7, 8, 9]], |_| 1);
+        let four = voter_set(&[&[1, 2], &[3, 4]], |_| 1);
+        let two_dead = voter_set(&[&[1, 2, 3], &[4, 5]], |id| u32::from(id < 4));
+        let heavy = voter_set(&[&[1, 2, 3]], |id| if id == 1 { 3 } else { 1 });
         for (quorum, servers, decide) in [
             (&nine, &[1, 2, 4, 5][..], true),
             (&nine, &[1, 4, 7], false),
@@ -165,18 +169,18 @@ mod tests {
 
     #[test]
     fn a_decision_takes_a_majority_of_each_list_in_force() {
-        let lists = VoterLists::only(quorum(&[1, 2, 3]).list());
-        let growing = quorum(&[1, 2, 3, 4, 5]).and_of(lists);
+        let voter_sets = VoterSets::only(quorum(&[1, 2, 3]).voter_set());
+        let growing = quorum(&[1, 2, 3, 4, 5]).and_of(voter_sets);
         let agree = |ids: &[u8]| growing.is_reached_by(|id| ids.contains(&id.0));
         assert!(!agree(&[3, 4, 5]) && !agree(&[1, 2]) && agree(&[2, 3, 4]) && agree(&[1, 2, 3]));
         for ids in [&[3, 4, 5][..], &[1, 2], &[2, 3, 4], &[1, 2, 3]] {
             assert_eq!(growing.reached(|id| ids.contains(&id.0)), agree(ids), "{ids:?}");
         }
-        assert_eq!(quorum(&[1, 2, 3]).and_of(lists), quorum(&[1, 2, 3]), "the same list is no second one");
+        assert_eq!(quorum(&[1, 2, 3]).and_of(voter_sets), quorum(&[1, 2, 3]), "the same voter set is no second one");
         let everybody = quorum(&[1, 2, 3]).unanimous();
         assert!(everybody.is_reached_by(|_| true) && !everybody.is_reached_by(|id| id.0 != 2));
         assert_eq!(everybody.reached(|id| id.0), 1);
-        let moved = quorum(&[1, 2]).and_of(lists);
+        let moved = quorum(&[1, 2]).and_of(voter_sets);
         assert!(moved.is_voter(ServerId(3)) && !moved.is_voter(ServerId(4)));
     }
 }

@@ -7,7 +7,7 @@ use super::identity::Identity;
 use super::oracle::Oracle;
 use super::peers::Peers;
 use super::storage::Storage;
-use super::voter_sets::VoterSets;
+use super::voter_state::VoterState;
 use super::{Defects, Effect, Output, Timing, ZabConfig};
 use crate::frame::FrameBatch;
 use crate::ids::{Epochs, Instant, ServerId, Zxid};
@@ -20,7 +20,7 @@ pub(super) struct Shared {
     /// The configured timeouts, except that `backoff.rs` may raise `silence_min`.
     pub(super) timing: Timing,
     pub(super) now: Instant,
-    pub(super) voters: VoterSets,
+    pub(super) voters: VoterState,
     pub(super) storage: Storage,
     pub(super) peers: Peers,
     pub(super) attempts: Attempts,
@@ -37,7 +37,7 @@ impl Shared {
             timing: config.timing,
             now: Instant::default(),
             storage: Storage::new(&config, epochs, state, tail),
-            voters: VoterSets::new(config.quorum, config.replicated),
+            voters: VoterState::new(config.quorum, config.replicated),
             peers: Peers::default(),
             attempts: Attempts::default(),
             identity: Identity::default(),

@@ -4,7 +4,7 @@
 use super::election::Statuses;
 use super::{Quorum, Role, VotingRights, Zab};
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::voters::{ServerSet, VoterList, VoterLists};
+use crate::voters::{ServerSet, VoterSet, VoterSets};
 
 /// State of a server, sent to every peer when a link comes up and whenever the state changes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -76,7 +76,7 @@ pub struct Features {
 /// Voter sets of the sender. The oldest releases neither send nor read them, so the first status over a link leaves
 /// them out, and only shows the peer that they can be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly every status has lists")]
+#[expect(clippy::large_enum_variant, reason = "nearly every status has voter sets")]
 pub enum Voters {
     /// The server's release has no voter sets in its status.
     Unsupported,
@@ -84,9 +84,9 @@ pub enum Voters {
     Pending,
     Known {
         /// The voters by which the server leads or looks for a leader.
-        configured: VoterList,
+        configured: VoterSet,
         /// The voter sets that were active in the epoch whose history the server has.
-        active: VoterLists,
+        active: VoterSets,
     },
 }
 
@@ -100,7 +100,7 @@ impl Status {
     }
 
     /// The server's own voters, if it sends them.
-    pub fn configured(&self) -> Option<VoterList> {
+    pub fn configured(&self) -> Option<VoterSet> {
         if let Voters::Known { configured, .. } = self.voters { Some(configured) } else { None }
     }
 
@@ -162,7 +162,7 @@ impl Zab {
             candidacy: self.candidacy(),
             full: shared.storage.is_full(),
             features: Features { local_sessions: leads, keeper_dialect: leads, membership_changes: true, groups: true },
-            voters: Voters::Known { configured: shared.voters.list(), active: shared.active_lists() },
+            voters: Voters::Known { configured: shared.voters.current(), active: shared.active_voter_sets() },
         };
         // A server with a full disk is a candidate only as the last resort: reads need a leader, too.
         if status.full && Statuses::new(shared, status).can_elect_a_server_with_free_space(shared.voters.quorum()) {

@@ -8,7 +8,7 @@ use super::{Effect, History, Output, Shared, ZabConfig};
 use crate::defect::inject_bug;
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Epochs, Instant, Standing, StateHead, Zxid};
-use crate::voters::VoterLists;
+use crate::voters::VoterSets;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -215,19 +215,19 @@ impl Shared {
 }
 
 /// Records that the server has the whole history with which `epoch` of `ensemble` began. That makes up for any data that
-/// it had lost. A member of another ensemble is not a member of this one yet. `lists` are the voter sets that stay
+/// it had lost. A member of another ensemble is not a member of this one yet. `voter_sets` are the voter sets that stay
 /// active until the leader is known to be established.
-pub(super) fn record_history(epochs: &mut Epochs, epoch: Epoch, ensemble: u64, lists: Option<VoterLists>) {
+pub(super) fn record_history(epochs: &mut Epochs, epoch: Epoch, ensemble: u64, voter_sets: Option<VoterSets>) {
     if epochs.ensemble != ensemble || epochs.has_lost_data() {
         epochs.standing = Standing::Joining;
     }
     epochs.current = epoch;
     epochs.ensemble = ensemble;
-    epochs.lists = lists.unwrap_or(epochs.lists);
+    epochs.voter_sets = voter_sets.unwrap_or(epochs.voter_sets);
 }
 
 /// Records that the server is a member, and which voter sets are active from now on.
-pub(super) fn record_membership(epochs: &mut Epochs, others_vote: bool, lists: VoterLists) {
+pub(super) fn record_membership(epochs: &mut Epochs, others_vote: bool, voter_sets: VoterSets) {
     assert!(!epochs.has_lost_data(), "a member has lost nothing: {epochs:?}");
-    (epochs.standing, epochs.shared, epochs.lists) = (Standing::Member, others_vote, lists);
+    (epochs.standing, epochs.shared, epochs.voter_sets) = (Standing::Member, others_vote, voter_sets);
 }

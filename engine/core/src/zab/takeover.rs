@@ -136,11 +136,11 @@ impl Takeover {
         }
         assert_eq!(shared.storage.last(), last, "a complete copy takes nothing more");
         let others_vote = !shared.is_only_voter();
-        let lists = shared.lists_as_member(others_vote);
+        let voter_sets = shared.voter_sets_as_member(others_vote);
         shared.save_epochs(|epochs| {
             epochs.accepted = epochs.accepted.max(epoch);
             record_history(epochs, epoch.max(epochs.current), ensemble, None);
-            record_membership(epochs, others_vote, lists);
+            record_membership(epochs, others_vote, voter_sets);
         });
         shared.storage.epochs_are_durable()
     }

@@ -11,7 +11,7 @@ use ringkeeper_core::jute::{
     AuthPacket, Create, List, MultiOp, OPEN_ACL, OpCode, Reconfig, Request, SetData, SetWatches, append_request,
     append_restore_request,
 };
-use ringkeeper_core::voters::VoterList;
+use ringkeeper_core::voters::VoterSet;
 use ringkeeper_txnlog::sim::Rng;
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -57,7 +57,7 @@ pub(super) enum What {
     /// The tree is replaced by the snapshot that was put there.
     Restore(String),
     /// The ensemble gets these members.
-    Reconfigure(VoterList),
+    Reconfigure(VoterSet),
     /// The server with this number, from 0, is to lead.
     Lead(usize),
 }
@@ -89,16 +89,16 @@ const LOGINS: u64 = 60;
 const MOVES: u64 = 10;
 
 /// Returns between one and all servers, sometimes with groups and weights.
-pub fn any_members(rng: &mut Rng, servers: usize) -> VoterList {
+pub fn any_members(rng: &mut Rng, servers: usize) -> VoterSet {
     let mut left: Vec<u8> = (1..=servers as u8).collect();
     let count = 1 + rng.below(servers as u64);
-    let members: VoterList =
+    let members: VoterSet =
         (0..count).map(|_| ServerId(left.swap_remove(rng.below(left.len() as u64) as usize))).collect();
     if rng.percent(60) {
         return members;
     }
     let shares: Vec<(i64, u32)> = (0..=servers).map(|_| (rng.below(3) as i64, rng.below(4) as u32)).collect();
-    VoterList::weighed(*members, |id| shares[usize::from(id.0)]).unwrap_or(members)
+    VoterSet::weighted(*members, |id| shares[usize::from(id.0)]).unwrap_or(members)
 }
 
 impl Client {

@@ -9,7 +9,7 @@ use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{SessionId, Stat, Zxid};
 use ringkeeper_core::jute::{ConnectResponse, MultiResult, OpCode, ReplyHeader, Response, WatcherEvent, first_payload};
 use ringkeeper_core::tree::CONFIG_PATH;
-use ringkeeper_core::voters::VoterList;
+use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::watch::EventType;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -166,7 +166,7 @@ impl Client {
         &mut self,
         world: &mut World,
         asked: &Asked,
-        members: VoterList,
+        members: VoterSet,
         (zxid, err): (Zxid, i32),
         body: &[u8],
         who: Arguments<'_>,
@@ -184,7 +184,7 @@ impl Client {
         let own = own.unwrap_or_else(|| panic!("{who}: nothing has changed the members"));
         assert!(own <= Zxid(stat.mzxid as u64), "{who}: the text is older than the change");
         self.vouched = asked.at;
-        world.seen.note(if members.is_weighed() { "members changed, with groups" } else { "members changed" });
+        world.seen.note(if members.is_weighted() { "members changed, with groups" } else { "members changed" });
         world.members_changed(members);
     }
 

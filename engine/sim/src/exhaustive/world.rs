@@ -6,7 +6,7 @@ use super::store::Store;
 use super::{Bounds, Start};
 use ringkeeper_core::ids::Standing;
 use ringkeeper_core::ids::{Epoch, ServerId, Zxid};
-use ringkeeper_core::voters::{VoterList, VoterLists};
+use ringkeeper_core::voters::{VoterSet, VoterSets};
 use ringkeeper_core::zab::{Epochs, Message, RoleStatus};
 use std::rc::Rc;
 
@@ -110,8 +110,12 @@ impl World {
             ensemble,
             standing: Standing::Member,
             shared,
-            // A formerly standalone server knows of no list.
-            lists: if shared { VoterLists::only(voters(&setup).collect::<VoterList>()) } else { VoterLists::default() },
+            // A formerly standalone server knows of no voter set.
+            voter_sets: if shared {
+                VoterSets::only(voters(&setup).collect::<VoterSet>())
+            } else {
+                VoterSets::default()
+            },
         };
         let founder = start == Start::Founder;
         let record = if founder { Record::founded(7, Epoch(1), 1) } else { Record::default() };

@@ -7,7 +7,7 @@ use crate::client::any_members;
 use crate::plan::Permanent;
 use crate::trace::{MS, SECOND, Time};
 use ringkeeper_core::ids::Zxid;
-use ringkeeper_core::voters::{ServerSet, VoterList};
+use ringkeeper_core::voters::{ServerSet, VoterSet};
 use ringkeeper_core::zab::Quorum;
 use ringkeeper_txnlog::sim::CrashStyle;
 
@@ -20,8 +20,8 @@ impl World {
     pub(super) fn shown_by_members(&self, at: usize, zxid: Zxid, has_it: impl Fn(&Server) -> bool) {
         let having: ServerSet =
             self.servers.iter().filter(|server| has_it(server)).map(|server| id(server.at)).collect();
-        let mut lists = self.check.voters.range(zxid.epoch()..);
-        let decided = lists.any(|(_, voters)| Quorum::of(*voters).is_reached_by(|id| having.contains(id)));
+        let mut voter_sets = self.check.voters.range(zxid.epoch()..);
+        let decided = voter_sets.any(|(_, voters)| Quorum::of(*voters).is_reached_by(|id| having.contains(id)));
         let all = &self.check.voters;
         assert!(
             decided,
@@ -44,7 +44,7 @@ impl World {
 
     /// Notes that a client was told of a change. If it was the last one, the servers that are no members any more are switched
     /// off for good, and as many members as a quorum can do without. Sometimes the others lose power.
-    pub fn members_changed(&mut self, members: VoterList) {
+    pub fn members_changed(&mut self, members: VoterSet) {
         if self.successors != Some(members) || self.check.memberships.last().is_none_or(|(_, last)| *last != members) {
             return;
         }

@@ -19,7 +19,7 @@ use crate::plan::{Mode, Plan, Who};
 use crate::trace::{MS, Seen, Time, Trace};
 use clients::Wires;
 use links::Network;
-use ringkeeper_core::voters::VoterList;
+use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_txnlog::sim::{CrashStyle, Rng};
 use server::Server;
@@ -47,7 +47,7 @@ pub struct World {
     /// A leader has been established since all servers have the list of all voters.
     grown: bool,
     /// Members that clients are to give the ensemble, to be left alone after that.
-    pub successors: Option<VoterList>,
+    pub successors: Option<VoterSet>,
     /// Time of the last change of a server's role.
     role_changed: Time,
     /// Times at which the last two processes ended that were leading.

@@ -12,7 +12,7 @@ use ringkeeper_core::membership::Membership;
 use ringkeeper_core::prepare::PrepareConfig;
 use ringkeeper_core::replica::{ReconfigConfig, Replica, ReplicaConfig};
 use ringkeeper_core::session::PasswordKey;
-use ringkeeper_core::voters::VoterList;
+use ringkeeper_core::voters::VoterSet;
 use ringkeeper_core::zab::{Quorum, RoleChange};
 use ringkeeper_node::{
     ClientLoop, Clock, EventLoop, LinkLoop, LinkQueues, OnCorruption, QueuedLinks, Queues, REPLICA, Recovered,
@@ -261,7 +261,7 @@ impl Server {
         let timeout_ms = (limits.session_timeout / MS) as i32;
         // A joining server has its own line beside those of the members.
         let listed = (0..self.voters).filter(|at| plan.members.is_none_or(|members| *at < members || *at == self.at));
-        let listed: VoterList = listed.map(id).collect();
+        let listed: VoterSet = listed.map(id).collect();
         let reconfig = plan.members.is_some().then(|| ReconfigConfig {
             standalone: false,
             members: Membership::replacement(&lines(listed), false).expect("the lines are well"),
@@ -304,9 +304,9 @@ impl Server {
 }
 
 /// Returns the lines of these members, of their groups and weights.
-pub fn lines(members: VoterList) -> String {
+pub fn lines(members: VoterSet) -> String {
     let mut lines: Vec<String> = members.iter().map(|id| format!("server.{0}=host{0}:2888:3888;2181", id.0)).collect();
-    if members.is_weighed() {
+    if members.is_weighted() {
         let mut groups: BTreeMap<usize, Vec<String>> = BTreeMap::new();
         for (id, group, weight) in members.shares() {
             groups.entry(group).or_default().push(id.0.to_string());

@@ -53,7 +53,7 @@ impl Zab {
     pub(in crate::zab) fn candidacy(&self) -> Candidacy {
         let shared = &self.shared;
         let is_incomplete = self.takeover.is_some() || shared.storage.installing().is_some();
-        let has_too_many_voter_sets = shared.lists_to_lead().is_none();
+        let has_too_many_voter_sets = shared.voter_sets_to_lead().is_none();
         let defers = self.is_looking() && self.abstention.defers_to_successor(shared);
         if is_incomplete || has_too_many_voter_sets || self.abstention.applies(shared) || defers {
             return Candidacy::withdrawn();
@@ -64,7 +64,7 @@ impl Zab {
 
 /// Returns the voters of all active sets that this server can reach, including itself.
 fn reachable_voters(shared: &Shared) -> ServerSet {
-    let voters = shared.voters.list().union(shared.active_lists().voters());
+    let voters = shared.voters.current().union(shared.active_voter_sets().voters());
     let reachable = voters.iter().filter(|id| {
         *id == shared.id() || shared.reachable(*id).is_some_and(|status| !shared.is_superseded_candidate(*id, status))
     });

@@ -105,7 +105,8 @@ impl VoterRights<'_> {
         let all_may_vote =
             self.quorum.voters().all(|id| self.statuses.rights(id).is_some_and(|rights| electorate.admits(rights)));
         let other_voters = self.statuses.peers.iter().filter(|(id, _)| self.quorum.is_voter(**id));
-        let all_agree = other_voters.filter_map(|(_, voter)| voter.configured()).all(|set| set == self.quorum.list());
+        let all_agree =
+            other_voters.filter_map(|(_, voter)| voter.configured()).all(|set| set == self.quorum.voter_set());
         (all_may_vote && all_agree).then_some(electorate)
     }
 

@@ -96,7 +96,7 @@ impl Zab {
         if self.lead_by_oracle() {
             return true;
         }
-        self.shared.drop_former_lists();
+        self.shared.drop_former_voter_sets();
         self.shared.choose_voters();
 
         let statuses = Statuses::new(&self.shared, self.status());

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ids::{Epoch, Zxid};
-use crate::voters::{ServerSet, VoterList, VoterLists};
+use crate::voters::{ServerSet, VoterSet, VoterSets};
 use crate::zab::{Candidacy, Defects, Features, Quorum, RoleStatus, Status, Voters};
 
 const EMPTY: VotingRights = VotingRights::EMPTY;
@@ -104,7 +104,7 @@ fn empty_voters_do_not_bootstrap_if_a_member_lists_them() {
     let empty = Status { rights: EMPTY, ..status(0, 0, &[1, 2, 3]) };
     let mut peers = vec![(2, empty), (3, empty)];
     assert_eq!(with_view(empty, peers.clone(), |view| view.vote()), Some(ServerId(3)));
-    let voters = Voters::Known { configured: majority(3).list(), active: VoterLists::default() };
+    let voters = Voters::Known { configured: majority(3).voter_set(), active: VoterSets::default() };
     peers.push((4, Status { voters, ..status(1, 5, &[1, 2, 3]) }));
     assert_eq!(with_view(empty, peers, |view| (view.electorate(), view.vote())), (Electorate::Nobody, None));
 }
@@ -175,12 +175,12 @@ fn a_server_votes_even_if_it_has_not_heard_that_it_is_a_voter() {
 
 /// Returns the vote of the first server among voters of the history.
 fn vote_of_first(voters: &[u8], peers: &[(u8, VotingRights, &[u8])]) -> Option<ServerId> {
-    let list = |ids: &[u8]| VoterList::from(ids.iter().copied().map(ServerId).collect::<ServerSet>());
+    let voter_set = |ids: &[u8]| VoterSet::from(ids.iter().copied().map(ServerId).collect::<ServerSet>());
     let known = |rights: VotingRights, last: u8, configured: &[u8]| {
-        let voters = Voters::Known { configured: list(configured), active: VoterLists::only(list(voters)) };
+        let voters = Voters::Known { configured: voter_set(configured), active: VoterSets::only(voter_set(voters)) };
         Status { rights, voters, ..status(1, last.into(), &[1, 2, 3, 4]) }
     };
-    let quorum = Quorum::of(list(voters));
+    let quorum = Quorum::of(voter_set(voters));
     let own = known(peers[0].1, 1, voters);
     let peers = peers.iter().map(|(id, rights, configured)| (ServerId(*id), known(*rights, *id, configured))).collect();
     ElectionView::new(&Statuses { id: ServerId(1), own, peers }, &quorum, true, Defects::default()).vote()

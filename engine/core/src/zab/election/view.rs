@@ -90,7 +90,7 @@ impl<'a> ElectionView<'a> {
     /// later lists itself.
     pub(super) fn may_lead(&self, id: ServerId, status: &Status) -> bool {
         let trusts_candidate = self.replicated && self.electorate != Electorate::Bootstrap;
-        let voters = status.configured().filter(|_| trusts_candidate).unwrap_or(self.voters.list());
+        let voters = status.configured().filter(|_| trusts_candidate).unwrap_or(self.voters.current());
         voters.has_weight(id) && self.electorate.admits(status.rights)
     }
 

@@ -5,10 +5,10 @@
 //! server that claims one must have everything that this epoch began with.
 
 use super::Following;
-use super::phase::{IncomingSnapshot, Phase, Reign};
+use super::phase::{IncomingSnapshot, Leadership, Phase};
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, Zxid};
-use crate::voters::{VoterList, VoterLists};
+use crate::voters::{VoterSet, VoterSets};
 use crate::zab::storage::{record_history, record_membership};
 use crate::zab::{Effect, LeaveLeader, Message, Output, RoleChange, Shared, SyncStart, Voters};
 use std::sync::Arc;
@@ -40,20 +40,20 @@ impl Following {
 
     /// `AwaitingSync` to `CatchingUp` or `ReceivingSnapshot`: makes this server's history a prefix of the leader's.
     pub(super) fn on_sync(&mut self, shared: &mut Shared, ensemble: u64, start: SyncStart) -> Result<(), LeaveLeader> {
-        let reign = match self.phase {
-            Phase::AwaitingSync { epoch } => Reign { epoch, ensemble },
+        let leadership = match self.phase {
+            Phase::AwaitingSync { epoch } => Leadership { epoch, ensemble },
             // It belongs to an earlier attempt to follow this leader.
             Phase::Joining | Phase::AcceptingEpoch { .. } => return Ok(()),
             _ => return Err(LeaveLeader::Protocol),
         };
         self.check_leaders_history(shared, ensemble)?;
-        self.phase = Phase::CatchingUp { reign, new_leader: None };
+        self.phase = Phase::CatchingUp { leadership, new_leader: None };
         match start {
             SyncStart::Diff => {}
             SyncStart::Trunc(to) => truncate_uncommitted(shared, to)?,
             SyncStart::Snap(head) => {
                 let snapshot = IncomingSnapshot { zxid: head.zxid, stored: 0, held: Vec::new() };
-                self.phase = Phase::ReceivingSnapshot { reign, snapshot, new_leader: None };
+                self.phase = Phase::ReceivingSnapshot { leadership, snapshot, new_leader: None };
                 shared.begin_install(head);
             }
         }
@@ -82,8 +82,8 @@ impl Following {
 
     /// Returns true if the voter set in this server's epoch record is among the leader's active ones.
     fn leader_has_own_voter_set(&self, shared: &Shared) -> bool {
-        let Some((_, active)) = self.leaders_lists(shared) else { return false };
-        active.iter().any(|list| VoterLists::only(list) == shared.storage.epochs().lists)
+        let Some((_, active)) = self.leaders_voter_sets(shared) else { return false };
+        active.iter().any(|voter_set| VoterSets::only(voter_set) == shared.storage.epochs().voter_sets)
     }
 
     pub(super) fn on_snapshot_chunk(
@@ -99,17 +99,17 @@ impl Following {
 
     /// Reports to the source how much of the snapshot the disk has taken, which lets the source send more.
     pub(in crate::zab) fn snapshot_chunk_stored(&mut self, shared: &mut Shared, bytes: u64) {
-        if let Phase::ReceivingSnapshot { reign, snapshot, .. } = &mut self.phase {
+        if let Phase::ReceivingSnapshot { leadership, snapshot, .. } = &mut self.phase {
             snapshot.stored += bytes;
-            shared.send(self.source, Message::SnapTaken { epoch: reign.epoch, bytes: snapshot.stored });
+            shared.send(self.source, Message::SnapTaken { epoch: leadership.epoch, bytes: snapshot.stored });
         }
     }
 
     /// `ReceivingSnapshot` to `CatchingUp`: the snapshot is durable and in place, so the held proposals can be logged.
     pub(in crate::zab) fn snapshot_installed(&mut self, shared: &mut Shared) {
-        let Phase::ReceivingSnapshot { reign, snapshot, new_leader } = &mut self.phase else { return };
+        let Phase::ReceivingSnapshot { leadership, snapshot, new_leader } = &mut self.phase else { return };
         snapshot.held.drain(..).for_each(|batch| shared.append(batch));
-        self.phase = Phase::CatchingUp { reign: *reign, new_leader: *new_leader };
+        self.phase = Phase::CatchingUp { leadership: *leadership, new_leader: *new_leader };
     }
 
     pub(super) fn on_new_leader(&mut self, through: Zxid) {
@@ -121,7 +121,7 @@ impl Following {
     /// `CatchingUp` to `AwaitingQuorum`: waits for the history to be durable, then records the epoch as the current one,
     /// waits for that to be durable, and then acknowledges both.
     pub(super) fn acknowledge_new_leader(&mut self, shared: &mut Shared) -> Result<(), LeaveLeader> {
-        let Phase::CatchingUp { reign, new_leader: Some(through) } = self.phase else { return Ok(()) };
+        let Phase::CatchingUp { leadership, new_leader: Some(through) } = self.phase else { return Ok(()) };
         if through > shared.storage.last() {
             return Err(LeaveLeader::Protocol);
         }
@@ -130,13 +130,13 @@ impl Following {
         if !history_is_durable {
             return Ok(());
         }
-        self.record_current_epoch(shared, reign);
+        self.record_current_epoch(shared, leadership);
         let saved = shared.storage.epochs();
-        if saved.current != reign.epoch || saved.has_lost_data() {
+        if saved.current != leadership.epoch || saved.has_lost_data() {
             return Ok(());
         }
-        let (epoch, announced) = (reign.epoch, self.uses_observer_master().then_some(shared.now));
-        self.phase = Phase::AwaitingQuorum { reign, announced };
+        let (epoch, announced) = (leadership.epoch, self.uses_observer_master().then_some(shared.now));
+        self.phase = Phase::AwaitingQuorum { leadership, announced };
         shared.send(self.source, Message::AckNewLeader { epoch });
         if self.uses_observer_master() {
             shared.send(self.leader, Message::FedBy { epoch, source: self.source, attempt: self.attempt });
@@ -146,19 +146,19 @@ impl Following {
 
     /// Records that this server has the history of the leader's epoch. It does so again if it has lost data in this very
     /// epoch, or was in an epoch with the same number in another ensemble.
-    fn record_current_epoch(&self, shared: &mut Shared, Reign { epoch, ensemble }: Reign) {
+    fn record_current_epoch(&self, shared: &mut Shared, Leadership { epoch, ensemble }: Leadership) {
         let own = shared.storage.pending_epochs();
         if own.current < epoch || own.has_lost_data() || own.ensemble != ensemble {
-            let lists = self.leaders_lists(shared).and_then(|(configured, active)| active.and(configured));
-            shared.save_epochs(|epochs| record_history(epochs, epoch, ensemble, lists));
+            let voter_sets = self.leaders_voter_sets(shared).and_then(|(configured, active)| active.and(configured));
+            shared.save_epochs(|epochs| record_history(epochs, epoch, ensemble, voter_sets));
         }
     }
 
     /// `AwaitingQuorum` to `AwaitingCommit`: a quorum has the history, so the leader is established.
     pub(super) fn on_up_to_date(&mut self, committed: Zxid, proposed: Zxid) {
         match self.phase {
-            Phase::AwaitingQuorum { reign, .. } | Phase::AwaitingCommit { reign, .. } => {
-                self.phase = Phase::AwaitingCommit { reign, proposed };
+            Phase::AwaitingQuorum { leadership, .. } | Phase::AwaitingCommit { leadership, .. } => {
+                self.phase = Phase::AwaitingCommit { leadership, proposed };
             }
             Phase::Serving { .. } => {}
             _ => return,
@@ -171,24 +171,25 @@ impl Following {
     pub(super) fn become_member(&self, shared: &mut Shared) {
         if self.phase.knows_leader_is_established() {
             let leaders = shared.peers.status(self.leader).and_then(|leader| leader.configured());
-            shared
-                .save_epochs(|epochs| record_membership(epochs, true, leaders.map_or(epochs.lists, VoterLists::only)));
+            shared.save_epochs(|epochs| {
+                record_membership(epochs, true, leaders.map_or(epochs.voter_sets, VoterSets::only))
+            });
         }
     }
 
     /// `AwaitingCommit` to `Serving`.
     pub(super) fn begin_serving(&mut self, shared: &mut Shared) {
-        let Phase::AwaitingCommit { reign, proposed } = self.phase else { return };
+        let Phase::AwaitingCommit { leadership, proposed } = self.phase else { return };
         let mut earlier_requests_are_decided = shared.storage.committed() >= proposed;
         inject_bug!(shared.defects(), ResubmittedTooEarly => earlier_requests_are_decided = true);
         if shared.storage.epochs().is_member() && earlier_requests_are_decided {
-            self.phase = Phase::Serving { reign };
-            shared.out.push(Output::Role(RoleChange::Following { leader: self.leader, epoch: reign.epoch }));
+            self.phase = Phase::Serving { leadership };
+            shared.out.push(Output::Role(RoleChange::Following { leader: self.leader, epoch: leadership.epoch }));
         }
     }
 
     /// Returns the leader's own voter set, and the active ones that it began with; `None` if it does not send them.
-    fn leaders_lists(&self, shared: &Shared) -> Option<(VoterList, VoterLists)> {
+    fn leaders_voter_sets(&self, shared: &Shared) -> Option<(VoterSet, VoterSets)> {
         match shared.peers.status(self.leader)?.voters {
             Voters::Known { configured, active } => Some((configured, active)),
             Voters::Unsupported | Voters::Pending => None,

@@ -82,16 +82,16 @@ impl Following {
 
     /// Returns the leader's epoch once this learner serves clients.
     pub(super) fn serving_epoch(&self) -> Option<Epoch> {
-        if let Phase::Serving { reign } = self.phase { Some(reign.epoch) } else { None }
+        if let Phase::Serving { leadership } = self.phase { Some(leadership.epoch) } else { None }
     }
 
     /// Returns what this server, as an observer master, passes on of the leader; `None` until it is up to date itself.
     pub(super) fn leader_epoch(&self, shared: &Shared) -> Option<LeaderEpoch> {
-        let Phase::Serving { reign } = self.phase else { return None };
+        let Phase::Serving { leadership } = self.phase else { return None };
         // The leader's commit point, not only this server's: if it falls behind, its observers must see that they do.
         let mut committed = self.leader_committed.max(shared.storage.committed());
         inject_bug!(shared.defects(), FollowerHidesLag => committed = shared.storage.committed());
-        Some(LeaderEpoch { epoch: reign.epoch, ensemble: reign.ensemble, committed })
+        Some(LeaderEpoch { epoch: leadership.epoch, ensemble: leadership.ensemble, committed })
     }
 
     /// Handles a message from the leader, from the source, or from one of this server's observers.

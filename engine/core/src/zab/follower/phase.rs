@@ -15,24 +15,24 @@ pub(super) enum Phase {
     /// Waits for `Sync`, which says how its history joins the leader's.
     AwaitingSync { epoch: Epoch },
     /// Receives a snapshot that replaces its state and history. Other learners skip this phase.
-    ReceivingSnapshot { reign: Reign, snapshot: IncomingSnapshot, new_leader: Option<Zxid> },
+    ReceivingSnapshot { leadership: Leadership, snapshot: IncomingSnapshot, new_leader: Option<Zxid> },
     /// Its history is a prefix of the leader's, and it logs the rest. `new_leader` is the transaction that it must have,
     /// once `NewLeader` has named it. When that is durable it records the epoch as its current one, and when that is
     /// durable it sends `AckNewLeader`.
-    CatchingUp { reign: Reign, new_leader: Option<Zxid> },
+    CatchingUp { leadership: Leadership, new_leader: Option<Zxid> },
     /// Waits for `UpToDate`, which says that a quorum has got as far. `announced` is the time at which an observer
     /// told the leader which observer master has synchronised it.
-    AwaitingQuorum { reign: Reign, announced: Option<Instant> },
+    AwaitingQuorum { leadership: Leadership, announced: Option<Instant> },
     /// Waits until its disk records it as a member, and `proposed` is committed. From then on, each request that it
     /// forwarded to an earlier leader is either committed or never will be, so the others can be sent again.
-    AwaitingCommit { reign: Reign, proposed: Zxid },
+    AwaitingCommit { leadership: Leadership, proposed: Zxid },
     /// Up to date: serves clients, and forwards their writes.
-    Serving { reign: Reign },
+    Serving { leadership: Leadership },
 }
 
 /// The epoch and the ensemble of the leader that synchronises this learner.
 #[derive(Clone, Copy, Hash, Debug)]
-pub(super) struct Reign {
+pub(super) struct Leadership {
     pub(super) epoch: Epoch,
     pub(super) ensemble: u64,
 }
@@ -51,19 +51,19 @@ impl Phase {
     pub(super) fn epoch(&self) -> Option<Epoch> {
         match self {
             Phase::AcceptingEpoch { epoch, .. } | Phase::AwaitingSync { epoch } => Some(*epoch),
-            _ => self.reign().map(|reign| reign.epoch),
+            _ => self.leadership().map(|leadership| leadership.epoch),
         }
     }
 
     /// The leader's epoch and ensemble, once synchronisation has begun.
-    pub(super) fn reign(&self) -> Option<Reign> {
+    pub(super) fn leadership(&self) -> Option<Leadership> {
         match self {
             Phase::Joining | Phase::AcceptingEpoch { .. } | Phase::AwaitingSync { .. } => None,
-            Phase::ReceivingSnapshot { reign, .. }
-            | Phase::CatchingUp { reign, .. }
-            | Phase::AwaitingQuorum { reign, .. }
-            | Phase::AwaitingCommit { reign, .. }
-            | Phase::Serving { reign } => Some(*reign),
+            Phase::ReceivingSnapshot { leadership, .. }
+            | Phase::CatchingUp { leadership, .. }
+            | Phase::AwaitingQuorum { leadership, .. }
+            | Phase::AwaitingCommit { leadership, .. }
+            | Phase::Serving { leadership } => Some(*leadership),
         }
     }
 

@@ -16,7 +16,7 @@ impl Following {
         committed: Zxid,
         batch: Arc<FrameBatch>,
     ) -> Result<(), LeaveLeader> {
-        let Some(reign) = self.phase.reign() else { return Ok(()) };
+        let Some(leadership) = self.phase.leadership() else { return Ok(()) };
         self.leader_committed = self.leader_committed.max(committed);
         if let Phase::ReceivingSnapshot { snapshot, .. } = &mut self.phase {
             if batch.prev() != snapshot.held.last().map_or(snapshot.zxid, |held| held.last()) {
@@ -24,7 +24,7 @@ impl Following {
             }
             snapshot.held.push(batch);
         } else {
-            if batch.prev() != shared.storage.last() || batch.last().epoch() > reign.epoch {
+            if batch.prev() != shared.storage.last() || batch.last().epoch() > leadership.epoch {
                 return Err(LeaveLeader::Protocol);
             }
             shared.append(batch);
@@ -39,12 +39,12 @@ impl Following {
 
     /// **Acknowledges writes to the leader**: all that are durable here, and no others.
     pub(super) fn acknowledge_proposals(&mut self, shared: &mut Shared) {
-        let Some(reign) = self.phase.reign().filter(|_| self.phase.has_prefix()) else { return };
+        let Some(leadership) = self.phase.leadership().filter(|_| self.phase.has_prefix()) else { return };
         let mut through = shared.storage.durable();
         inject_bug!(shared.defects(), AckBeforeDurable => through = shared.storage.last());
         if through > self.acked {
             self.acked = through;
-            shared.send(self.source, Message::Ack { epoch: reign.epoch, through });
+            shared.send(self.source, Message::Ack { epoch: leadership.epoch, through });
         }
     }
 

@@ -3,7 +3,7 @@
 use super::{Leading, Phase};
 use crate::defect::inject_bug;
 use crate::ids::{ServerId, Zxid};
-use crate::voters::VoterLists;
+use crate::voters::VoterSets;
 use crate::zab::{Shared, Status, Voters};
 
 impl Leading {
@@ -47,7 +47,7 @@ fn counts_towards_commit(shared: &Shared, id: ServerId, ensemble: u64) -> bool {
 fn has_only_own_voters(shared: &Shared, voter: &Status) -> bool {
     inject_bug!(shared.defects(), FormerVotersNeeded => return true);
     match &voter.voters {
-        Voters::Known { active, .. } => *active == VoterLists::only(shared.voters.list()),
+        Voters::Known { active, .. } => *active == VoterSets::only(shared.voters.current()),
         Voters::Unsupported | Voters::Pending => true,
     }
 }

@@ -144,7 +144,7 @@ impl Leading {
         if !self.health.commits?.is_stall(shared) {
             return None;
         }
-        let voters = shared.voters.list();
+        let voters = shared.voters.current();
         voters.iter().find(|id| voters.has_weight(*id) && self.could_lead_without_hung_disks(shared, *id))
     }
 
@@ -175,7 +175,7 @@ impl Leading {
         let Some(broadcast) = self.broadcast().filter(|_| shared.storage.is_full()) else { return Ok(()) };
         let last = shared.storage.last();
         let has_successor =
-            shared.voters.list().iter().any(|id| self.acked(id) >= Some(last) && self.can_write(shared, id));
+            shared.voters.current().iter().any(|id| self.acked(id) >= Some(last) && self.can_write(shared, id));
         let is_drained = broadcast.committed() >= last && has_successor;
         if is_drained && self.others_can_write(shared) { Err(StepDown::DiskFull) } else { Ok(()) }
     }

@@ -260,7 +260,7 @@ impl Zab {
         let Some(leading) = self.leading() else { return Vec::new() };
         let statuses = leading.learners.iter().map(|(id, learner)| LearnerStatus {
             id: *id,
-            votes: self.shared.voters.list().contains(*id),
+            votes: self.shared.voters.current().contains(*id),
             up_to_date: learner.is_up_to_date(),
             acked: learner.master.and_then(|master| leading.acked(master.follower)).unwrap_or(learner.acked),
         });

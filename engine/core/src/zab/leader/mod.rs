@@ -191,7 +191,7 @@ impl Leading {
         let saved = storage.epochs();
         require(storage.installing().is_none(), "a leader receives no snapshot")?;
         require(storage.committed() <= storage.last(), "a leader has every committed transaction")?;
-        require(self.quorum.list() == shared.voters.list(), "the voter set changes only between epochs")?;
+        require(self.quorum.voter_set() == shared.voters.current(), "the voter set changes only between epochs")?;
         require(
             self.epoch().is_none_or(|epoch| epoch == storage.pending_epochs().accepted && epoch > self.start.epoch()),
             "a leader has accepted its own epoch, which is newer than its history",

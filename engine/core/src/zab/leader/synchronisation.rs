@@ -37,8 +37,8 @@ impl Leading {
         }
         // Membership must be durable before anything is committed in this ensemble: see `VotingRights`.
         let others_vote = !shared.is_only_voter() || shared.leads_by_oracle();
-        let lists = shared.lists_as_member(others_vote);
-        shared.save_epochs(|epochs| record_membership(epochs, others_vote, lists));
+        let voter_sets = shared.voter_sets_as_member(others_vote);
+        shared.save_epochs(|epochs| record_membership(epochs, others_vote, voter_sets));
         if !shared.storage.epochs_are_durable() {
             return;
         }
@@ -55,8 +55,8 @@ impl Leading {
         let storage = &shared.storage;
         let is_ready = storage.has_durable(self.start) && storage.epochs().accepted >= epoch;
         if is_ready && storage.pending_epochs().current < epoch {
-            let lists = shared.lists_to_lead();
-            shared.save_epochs(|epochs| record_history(epochs, epoch, self.ensemble, lists));
+            let voter_sets = shared.voter_sets_to_lead();
+            shared.save_epochs(|epochs| record_history(epochs, epoch, self.ensemble, voter_sets));
         }
     }
 

@@ -98,7 +98,7 @@ impl Zab {
 
 impl Leading {
     fn check_successor(&self, shared: &Shared, id: ServerId) -> Result<(), NoSuccessor> {
-        if !shared.voters.list().has_weight(id) {
+        if !shared.voters.current().has_weight(id) {
             return Err(NoSuccessor::NotVoter);
         }
         let status = shared.reachable(id).filter(|_| self.is_up_to_date(shared, id)).ok_or(NoSuccessor::Away)?;

@@ -8,13 +8,13 @@
 use super::Leading;
 use crate::defect::inject_bug;
 use crate::ids::{Epoch, ServerId};
-use crate::voters::{ServerSet, VoterList, VoterLists};
+use crate::voters::{ServerSet, VoterSet, VoterSets};
 use crate::zab::{Quorum, Shared, StepDown, Voters, Zab};
 
 impl Zab {
     /// Takes the voters of the newest membership that has been applied. A leader uses them only after its epoch: the
     /// commits of an epoch are counted by one voter set, from its beginning to its end.
-    pub fn set_voters(&mut self, voters: VoterList) {
+    pub fn set_voters(&mut self, voters: VoterSet) {
         self.unsettled.0 = true;
         self.shared.voters.set_replicated(true);
         inject_bug!(self.shared.defects(), VotersChangeWithinEpoch => return self.shared.voters.change_now(voters));
@@ -25,19 +25,19 @@ impl Zab {
     }
 
     /// Returns the voters by whose quorum this server leads or looks for a leader.
-    pub fn voters(&self) -> VoterList {
-        self.shared.voters.list()
+    pub fn voters(&self) -> VoterSet {
+        self.shared.voters.current()
     }
 
     /// Returns true if a quorum of `voters` has recorded that they alone decide, so that they can continue without all
     /// others. `committed` is an epoch with a committed transaction: its leader has counted only such voters.
-    pub fn is_decided_by(&self, voters: VoterList, committed: Epoch) -> bool {
-        let (own, only) = (self.shared.storage.epochs(), VoterLists::only(voters));
-        if (own.current, own.lists) == (committed, only) {
+    pub fn is_decided_by(&self, voters: VoterSet, committed: Epoch) -> bool {
+        let (own, only) = (self.shared.storage.epochs(), VoterSets::only(voters));
+        if (own.current, own.voter_sets) == (committed, only) {
             return true;
         }
         Quorum::of(voters).is_reached_by(|id| match self.shared.reachable(id).map(|status| status.voters) {
-            _ if id == self.shared.id() => own.lists == only,
+            _ if id == self.shared.id() => own.voter_sets == only,
             Some(Voters::Known { active, .. }) => active == only,
             _ => false,
         })
@@ -45,13 +45,13 @@ impl Zab {
 
     /// Returns true if a quorum of `voters` follows this leader and keeps up with it. This server counts if it is one of
     /// them; `excluded` servers do not.
-    pub fn is_followed_by(&self, voters: VoterList, excluded: ServerSet) -> bool {
+    pub fn is_followed_by(&self, voters: VoterSet, excluded: ServerSet) -> bool {
         let Some(leading) = self.leading() else { return false };
         Quorum::of(voters).is_reached_by(|id| !excluded.contains(id) && leading.keeps_up(&self.shared, id))
     }
 
     /// Returns true if this is the voter set of every reachable voter.
-    pub fn is_list_of_all(&self, voters: VoterList) -> bool {
+    pub fn is_voter_set_of_all(&self, voters: VoterSet) -> bool {
         let mut peers = voters.iter().filter_map(|id| self.shared.reachable(id));
         self.voters() == voters && peers.all(|status| status.configured() == Some(voters))
     }

@@ -7,7 +7,7 @@ use super::*;
 fn fed(world: &mut World) -> usize {
     let voters: Vec<usize> = (0..3).collect();
     world.observers.extend([3, 4]);
-    world.lists = (0..5).map(|at| (at, voters.clone())).collect();
+    world.voter_sets = (0..5).map(|at| (at, voters.clone())).collect();
     world.start_all()
 }
 
@@ -60,10 +60,10 @@ fn an_observer_with_an_old_list_of_voters_follows_one_that_votes_now() {
     let mut world = quiet(5, 1, Defects::default());
     let voters: Vec<usize> = (0..3).collect();
     world.observers.extend([3, 4]);
-    world.lists = (0..5).map(|at| (at, voters.clone())).collect();
-    world.lists.insert(4, (0..4).collect());
+    world.voter_sets = (0..5).map(|at| (at, voters.clone())).collect();
+    world.voter_sets.insert(4, (0..4).collect());
     let leader = world.start_all();
-    // By the old list its next source would be the other observer.
+    // By the old voter set its next source would be the other observer.
     let source = source_of(&mut world, 4);
     world.unlink(4, source);
     world.steps(300);

@@ -2,7 +2,7 @@
 
 use super::schedules::{quiet, tell_apart};
 use super::*;
-use crate::voters::{VoterList, VoterLists};
+use crate::voters::{VoterSet, VoterSets};
 
 /// Two servers that have worked together; the oracle permits nobody to go on alone.
 fn pair(seed: u64, defects: Defects) -> World {
@@ -55,8 +55,8 @@ fn the_other_one_joins_while_the_oracle_still_permits_the_first() {
     world.steps(2_000);
     world.start(1);
     world.steps(2_000);
-    let both = VoterLists::only([0, 1].map(World::id).into_iter().collect::<VoterList>());
-    assert!(world.nodes.iter().all(|node| node.disk.epochs.lists == both), "both decide again");
+    let both = VoterSets::only([0, 1].map(World::id).into_iter().collect::<VoterSet>());
+    assert!(world.nodes.iter().all(|node| node.disk.epochs.voter_sets == both), "both decide again");
     world.heal();
 }
 

@@ -110,17 +110,17 @@ fn whoever_has_the_founders_data_may_finish_what_it_began() {
     }
 }
 
-/// Two servers have the old list of three voters; one has the new list of five, and leads. Each quorum that commits by the new
-/// list must share a server with each quorum that can elect a leader by the old one.
+/// Two servers have the old voter set of three voters; one has the new voter set of five, and leads. Each quorum that commits by the new
+/// voter set must share a server with each quorum that can elect a leader by the old one.
 #[test]
 fn a_majority_of_each_active_voter_set_decides() {
     tell_apart(Defect::VotersAsConfigured, 5, 0..8, |world| {
-        (0..3).for_each(|at| _ = world.lists.insert(at, vec![0, 1, 2]));
+        (0..3).for_each(|at| _ = world.voter_sets.insert(at, vec![0, 1, 2]));
         (0..3).for_each(|at| world.start(at));
         world.steps(1_000);
-        // The third server gets the new list, and is made to lead.
+        // The third server gets the new voter set, and is made to lead.
         world.crash(2);
-        world.lists.remove(&2);
+        world.voter_sets.remove(&2);
         (2..5).for_each(|at| world.start(at));
         world.steps(1_000);
         for _ in 0..20 {
@@ -153,13 +153,13 @@ fn a_leader_is_found_however_far_the_servers_are() {
     });
 }
 
-/// Three servers become five in the order that operators use: first new ones with the new list, then the old ones, one after the
+/// Three servers become five in the order that operators use: first new ones with the new voter set, then the old ones, one after the
 /// other.
 #[test]
 fn an_ensemble_grows_by_edited_lists_and_rolling_restarts() {
     for seed in 0..10 {
         let mut world = quiet(5, seed, Defects::default());
-        (0..3).for_each(|at| _ = world.lists.insert(at, vec![0, 1, 2]));
+        (0..3).for_each(|at| _ = world.voter_sets.insert(at, vec![0, 1, 2]));
         (0..3).for_each(|at| world.start(at));
         world.steps(1_000);
         (3..5).for_each(|at| world.start(at));
@@ -168,10 +168,13 @@ fn an_ensemble_grows_by_edited_lists_and_rolling_restarts() {
             let before = world.committed.len();
             world.crash(at);
             world.steps(200);
-            world.lists.remove(&at);
+            world.voter_sets.remove(&at);
             world.start(at);
             world.steps(1_500);
-            assert!(world.committed.len() > before + 50, "seed {seed}: no writes after server {at} has the new list");
+            assert!(
+                world.committed.len() > before + 50,
+                "seed {seed}: no writes after server {at} has the new voter set"
+            );
         }
         world.heal();
         assert!(world.nodes.iter().all(|node| node.disk.epochs.is_member()), "seed {seed}: all five vote");
@@ -196,10 +199,13 @@ fn an_ensemble_shrinks_by_edited_lists_and_rolling_restarts() {
             let before = world.committed.len();
             world.crash(at);
             world.steps(200);
-            world.lists.insert(at, vec![0, 1, 2]);
+            world.voter_sets.insert(at, vec![0, 1, 2]);
             world.start(at);
             world.steps(1_500);
-            assert!(world.committed.len() > before + 50, "seed {seed}: no writes after server {at} has the new list");
+            assert!(
+                world.committed.len() > before + 50,
+                "seed {seed}: no writes after server {at} has the new voter set"
+            );
         }
         // Any two of the three are enough now, and the servers that have left do not count.
         let leader = world.leader().expect("all is well");
@@ -225,14 +231,14 @@ fn a_member_that_continues_alone_is_a_new_ensemble() {
         }
         // Transactions committed alone are another ensemble's history.
         let before = std::mem::take(&mut world.committed);
-        world.lists.insert(0, vec![0]);
+        world.voter_sets.insert(0, vec![0]);
         world.start(0);
         world.steps(500);
         assert!(world.leader() == Some(0), "it serves alone");
         world.crash(0);
         world.committed = before;
         world.leaders.clear();
-        world.lists.clear();
+        world.voter_sets.clear();
         world.start(1);
         world.start(2);
         world.steps(1_000);
@@ -453,7 +459,7 @@ fn the_last_member_founds_the_ensemble_anew() {
 #[test]
 fn an_observer_promises_only_to_established_leaders() {
     tell_apart(Defect::LearnersPromiseEarly, 4, 0..4, |world| {
-        (0..4).for_each(|at| _ = world.lists.insert(at, vec![0, 1, 2]));
+        (0..4).for_each(|at| _ = world.voter_sets.insert(at, vec![0, 1, 2]));
         world.observers.insert(3);
         let leader = world.start_all();
         let before = world.nodes[3].disk.epochs.accepted;
@@ -473,7 +479,7 @@ fn an_observer_promises_only_to_established_leaders() {
 #[test]
 fn whoever_leads_anew_says_that_the_old_epoch_is_over() {
     tell_apart(Defect::EndNotTold, 4, 0..3, |world| {
-        (0..4).for_each(|at| _ = world.lists.insert(at, vec![0, 1, 2]));
+        (0..4).for_each(|at| _ = world.voter_sets.insert(at, vec![0, 1, 2]));
         world.observers.insert(3);
         let leader = world.start_all();
         let (gone, voter) = ((leader + 1) % 3, (leader + 2) % 3);

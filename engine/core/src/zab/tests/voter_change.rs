@@ -2,7 +2,7 @@
 
 use super::schedules::{quiet, tell_apart};
 use super::*;
-use crate::voters::VoterLists;
+use crate::voters::VoterSets;
 
 const OWN: ServerId = ServerId(3);
 const OTHER: ServerId = ServerId(4);
@@ -13,9 +13,15 @@ fn set(ids: &[u8]) -> ServerSet {
 
 /// A server that has the history of epoch 5, and has not heard that its leader was established.
 fn looking(defects: Defects) -> Zab {
-    let lists = VoterLists::only(set(&[1, 2, 3])).and(set(&[3, 4, 5])).unwrap();
-    let epochs =
-        Epochs { accepted: Epoch(5), current: Epoch(5), ensemble: 7, standing: Standing::Member, shared: true, lists };
+    let voter_sets = VoterSets::only(set(&[1, 2, 3])).and(set(&[3, 4, 5])).unwrap();
+    let epochs = Epochs {
+        accepted: Epoch(5),
+        current: Epoch(5),
+        ensemble: 7,
+        standing: Standing::Member,
+        shared: true,
+        voter_sets,
+    };
     let config = ZabConfig {
         id: OWN,
         quorum: Quorum::majority(set(&[3, 4, 5]).iter()),
@@ -33,8 +39,8 @@ fn looking(defects: Defects) -> Zab {
     Zab::new(config, epochs, Zxid::ZERO, &[])
 }
 
-/// Returns the lists that the server saves when it sees another one of the same epoch with only the new list.
-fn saved_lists(defects: Defects) -> Option<VoterLists> {
+/// Returns the voter sets that the server saves when it sees another one of the same epoch with only the new voter set.
+fn saved_lists(defects: Defects) -> Option<VoterSets> {
     let mut zab = looking(defects);
     let rights = VotingRights::Member { ensemble: 7 };
     let new = set(&[3, 4, 5]);
@@ -46,7 +52,7 @@ fn saved_lists(defects: Defects) -> Option<VoterLists> {
         candidacy: Candidacy::reaching(set(&[3, 4])),
         full: false,
         features: Features::default(),
-        voters: Voters::Known { configured: new.into(), active: VoterLists::only(new) },
+        voters: Voters::Known { configured: new.into(), active: VoterSets::only(new) },
     };
     zab.link_up(OTHER);
     zab.message(OTHER, Message::Status(status.into()));
@@ -54,14 +60,14 @@ fn saved_lists(defects: Defects) -> Option<VoterLists> {
     let mut output = Vec::new();
     zab.take_output(&mut output);
     output.into_iter().find_map(|output| match output {
-        Output::Effect(Effect::SaveEpochs(epochs)) if epochs.accepted == Epoch(5) => Some(epochs.lists),
+        Output::Effect(Effect::SaveEpochs(epochs)) if epochs.accepted == Epoch(5) => Some(epochs.voter_sets),
         _ => None,
     })
 }
 
 #[test]
 fn former_voters_are_not_needed_once_another_server_goes_without_them() {
-    assert_eq!(saved_lists(Defects::default()), Some(VoterLists::only(set(&[3, 4, 5]))));
+    assert_eq!(saved_lists(Defects::default()), Some(VoterSets::only(set(&[3, 4, 5]))));
     assert_eq!(saved_lists(Defects::injected(Defect::FormerVotersNeeded)), None);
 }
 
@@ -70,7 +76,7 @@ fn a_leader_keeps_its_voters_until_its_epoch_ends() {
     tell_apart(Defect::VotersChangeWithinEpoch, 3, 0..2, |world| {
         let leader = world.start_all();
         let (before, epoch) = (world.zab(leader).voters(), world.zab(leader).epochs().current);
-        let next = VoterList::from(before.without(World::id((leader + 1) % 3)));
+        let next = VoterSet::from(before.without(World::id((leader + 1) % 3)));
         (0..3).for_each(|at| world.zab(at).set_voters(next));
         assert_eq!(world.zab(leader).voters(), before);
         world.until("the next voters", |world| world.zab(leader).voters() == next);
@@ -84,10 +90,10 @@ fn new_voters_decide_only_when_a_quorum_of_them_has_recorded_it() {
     let leader = world.start_all();
     let (before, epoch) = (world.zab(leader).voters(), world.zab(leader).epochs().current);
     let removed = (leader + 1) % 3;
-    let next = VoterList::from(before.without(World::id(removed)));
+    let next = VoterSet::from(before.without(World::id(removed)));
     (0..3).for_each(|at| world.zab(at).set_voters(next));
     world.until("the change is complete", |world| world.zab(leader).is_decided_by(next, epoch));
     for at in (0..3).filter(|at| *at != removed) {
-        assert_eq!(world.nodes[at].disk.epochs.lists, VoterLists::only(next), "server {at}");
+        assert_eq!(world.nodes[at].disk.epochs.voter_sets, VoterSets::only(next), "server {at}");
     }
 }

@@ -71,7 +71,7 @@ pub(super) struct World {
     /// Milliseconds that an operation of a slow disk takes.
     pub(super) slow_ms: u64,
     /// Voters in a server's configuration, unless these are all servers.
-    pub(super) lists: BTreeMap<usize, Vec<usize>>,
+    pub(super) voter_sets: BTreeMap<usize, Vec<usize>>,
     pub(super) observers: BTreeSet<usize>,
     /// `None` without an oracle; otherwise the server that may go on alone, if one may.
     pub(super) oracle: Option<Option<usize>>,
@@ -129,7 +129,7 @@ impl World {
             self.observers.insert(self.nodes.len());
             self.nodes.push(Node::default());
         }
-        self.lists = (0..self.nodes.len()).map(|at| (at, voters.clone())).collect();
+        self.voter_sets = (0..self.nodes.len()).map(|at| (at, voters.clone())).collect();
     }
 
     /// One server has been an ensemble of its own, and has data.
@@ -188,7 +188,7 @@ impl World {
     }
 
     pub(super) fn voters(&self, at: usize) -> Vec<usize> {
-        self.lists.get(&at).cloned().unwrap_or_else(|| (0..self.nodes.len()).collect())
+        self.voter_sets.get(&at).cloned().unwrap_or_else(|| (0..self.nodes.len()).collect())
     }
 
     pub(super) fn start(&mut self, at: usize) {
@@ -302,11 +302,11 @@ impl World {
         for a in 0..self.nodes.len() {
             for b in a + 1..self.nodes.len() {
                 let observes = |at: usize| self.observers.contains(&at);
-                let lists = |one: usize, other: usize| self.voters(one).contains(&other) || observes(other);
+                let knows = |one: usize, other: usize| self.voters(one).contains(&other) || observes(other);
                 let has_voter = |one: usize, other: usize| !observes(other) || self.voters(one).contains(&other);
                 let open = (has_voter(a, b) || has_voter(b, a))
-                    && lists(a, b)
-                    && lists(b, a)
+                    && knows(a, b)
+                    && knows(b, a)
                     && !self.cut.contains(&(a, b))
                     && !self.cut.contains(&(b, a));
                 if self.up.contains(&(a, b)) {

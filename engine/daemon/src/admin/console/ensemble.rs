@@ -7,7 +7,7 @@ use crate::reports::{Load, OLD, Report};
 use ringkeeper_config::Member;
 use ringkeeper_core::ids::ServerId;
 use ringkeeper_core::membership::{Membership, address};
-use ringkeeper_core::voters::VoterList;
+use ringkeeper_core::voters::VoterSet;
 use ringkeeper_status::{Members, Mode, Needs};
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -59,12 +59,12 @@ pub(super) fn now(call: &ConsoleRequest<'_>) -> JsonResult {
         // A server that serves is in touch with a quorum, even before the others' reports have arrived.
         "hasQuorum": headroom.is_some() || mode.is_some(),
         "tolerates": headroom.or((has_oracle && mode.is_some()).then_some(0)),
-        "weighted": voters.is_weighed(),
+        "weighted": voters.is_weighted(),
         "oracle": has_oracle,
     });
     let servers = servers.iter().map(|(server, votes)| {
         let member = members.iter().find(|member| member.id == server.id);
-        let share = voters.shares().find(|(id, ..)| id.0 == server.id && voters.is_weighed());
+        let share = voters.shares().find(|(id, ..)| id.0 == server.id && voters.is_weighted());
         json!({
             "id": server.id,
             "name": server.name,
@@ -87,7 +87,7 @@ pub(super) fn now(call: &ConsoleRequest<'_>) -> JsonResult {
 }
 
 /// Returns the voters with their groups and weights.
-fn voters(members: &Members) -> VoterList {
+fn voters(members: &Members) -> VoterSet {
     let weighted = Membership::read(&members.text()).and_then(|(membership, _)| membership.voter_list());
     weighted.unwrap_or_else(|| members.voters().map(|member| ServerId(member.id)).collect())
 }

@@ -1,14 +1,14 @@
 //! Quorum headroom: how many more voters may fail.
 
 use ringkeeper_core::ids::ServerId;
-use ringkeeper_core::voters::VoterList;
+use ringkeeper_core::voters::VoterSet;
 use std::collections::BTreeMap;
 
 /// Returns the number of further voters that may fail, whichever they are; `None` if those that are up are no quorum.
 ///
 /// A quorum has more than half of the weight in more than half of the groups that have any weight. A plain majority is
 /// the case of one group with equal weights.
-pub(super) fn headroom(voters: &VoterList, is_up: impl Fn(ServerId) -> bool) -> Option<usize> {
+pub(super) fn headroom(voters: &VoterSet, is_up: impl Fn(ServerId) -> bool) -> Option<usize> {
     let mut groups: BTreeMap<usize, (u32, Vec<u32>)> = BTreeMap::new();
     for (id, group, weight) in voters.shares().filter(|(_, _, weight)| *weight > 0) {
         let (total, up) = groups.entry(group).or_default();
@@ -41,7 +41,7 @@ mod tests {
     use ringkeeper_core::zab::Quorum;
 
     /// Tries every set of failures against the rule that the consensus protocol uses.
-    fn by_trial(voters: VoterList, up: u32) -> Option<usize> {
+    fn by_trial(voters: VoterSet, up: u32) -> Option<usize> {
         let quorum = Quorum::of(voters);
         let is_lost = |failed: &u32| !quorum.is_reached_by(|id| (up & !failed) >> id.0 & 1 == 1);
         (0..1u32 << voters.len()).filter(is_lost).map(|failed| failed.count_ones() as usize).min()?.checked_sub(1)
@@ -62,7 +62,7 @@ mod tests {
         ];
         for shape in shapes {
             let ids: ServerSet = (0..shape.len() as u8).map(ServerId).collect();
-            for voters in [ids.into(), VoterList::weighed(ids, |id| shape[usize::from(id.0)]).unwrap()] {
+            for voters in [ids.into(), VoterSet::weighted(ids, |id| shape[usize::from(id.0)]).unwrap()] {
                 for up in 0..1u32 << shape.len() {
                     assert_eq!(headroom(&voters, |id| up >> id.0 & 1 == 1), by_trial(voters, up), "{voters} {up:b}");
                 }

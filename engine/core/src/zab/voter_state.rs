@@ -4,10 +4,10 @@
 use super::{Quorum, Shared, Voters};
 use crate::defect::inject_bug;
 use crate::ids::ServerId;
-use crate::voters::{VoterList, VoterLists};
+use crate::voters::{VoterSet, VoterSets};
 
 #[derive(Clone, Hash, Debug)]
-pub(super) struct VoterSets {
+pub(super) struct VoterState {
     /// The voters by which this server leads or looks for a leader.
     current: Quorum,
     /// The voters in the server's configuration.
@@ -18,9 +18,9 @@ pub(super) struct VoterSets {
     replicated: bool,
 }
 
-impl VoterSets {
-    pub(super) fn new(quorum: Quorum, replicated: bool) -> VoterSets {
-        VoterSets { current: quorum.clone(), configured: quorum, next: None, replicated }
+impl VoterState {
+    pub(super) fn new(quorum: Quorum, replicated: bool) -> VoterState {
+        VoterState { current: quorum.clone(), configured: quorum, next: None, replicated }
     }
 
     /// The voters by which this server leads or looks for a leader.
@@ -28,13 +28,13 @@ impl VoterSets {
         &self.current
     }
 
-    /// The same voters as a list.
-    pub(super) fn list(&self) -> VoterList {
-        self.current.list()
+    /// The same voters, without the rule.
+    pub(super) fn current(&self) -> VoterSet {
+        self.current.voter_set()
     }
 
-    pub(super) fn configured(&self) -> VoterList {
-        self.configured.list()
+    pub(super) fn configured(&self) -> VoterSet {
+        self.configured.voter_set()
     }
 
     pub(super) fn next(&self) -> Option<&Quorum> {
@@ -54,20 +54,20 @@ impl VoterSets {
     }
 
     /// Counts by `voters` from now on.
-    pub(super) fn change_now(&mut self, voters: VoterList) {
-        if voters != self.list() {
+    pub(super) fn change_now(&mut self, voters: VoterSet) {
+        if voters != self.current() {
             self.current = Quorum::of(voters);
         }
     }
 
     /// Counts by `voters` once this server has stopped leading.
-    pub(super) fn change_after_epoch(&mut self, voters: VoterList) {
-        self.next = (voters != self.list()).then(|| Quorum::of(voters));
+    pub(super) fn change_after_epoch(&mut self, voters: VoterSet) {
+        self.next = (voters != self.current()).then(|| Quorum::of(voters));
     }
 
     /// Returns to the configured voters, for a new ensemble.
     pub(super) fn reset(&mut self) {
-        *self = VoterSets::new(self.configured.clone(), false);
+        *self = VoterState::new(self.configured.clone(), false);
     }
 }
 
@@ -78,9 +78,9 @@ impl Shared {
     }
 
     /// The voter sets that were active in the epoch whose history this server has.
-    pub(super) fn active_lists(&self) -> VoterLists {
-        let recorded = self.storage.epochs().lists;
-        inject_bug!(self.defects(), VotersAsConfigured => return VoterLists::default());
+    pub(super) fn active_voter_sets(&self) -> VoterSets {
+        let recorded = self.storage.epochs().voter_sets;
+        inject_bug!(self.defects(), VotersAsConfigured => return VoterSets::default());
         inject_bug!(self.defects(), GroupsForgotten => return recorded.without_groups());
         recorded
     }
@@ -88,20 +88,20 @@ impl Shared {
     /// The quorum that this server needs in order to lead: a majority of its own voters, and of each active voter set.
     /// So each quorum of the previous epoch shares a server with each quorum that decides now.
     pub(super) fn quorum_to_lead(&self) -> Quorum {
-        self.voters.current.and_of(self.active_lists())
+        self.voters.current.and_of(self.active_voter_sets())
     }
 
     /// The voter sets that are active while this server tries to lead; `None` if there are too many to record.
-    pub(super) fn lists_to_lead(&self) -> Option<VoterLists> {
-        self.active_lists().and(self.voters.list())
+    pub(super) fn voter_sets_to_lead(&self) -> Option<VoterSets> {
+        self.active_voter_sets().and(self.voters.current())
     }
 
     /// The voter sets to record when this server becomes a member by its own voters. A standalone server records none,
     /// unless it is an ensemble that can grow: its server ID may change when it bootstraps one.
-    pub(super) fn lists_as_member(&self, others_vote: bool) -> VoterLists {
+    pub(super) fn voter_sets_as_member(&self, others_vote: bool) -> VoterSets {
         match others_vote || self.settings().reconfigurable {
-            true => VoterLists::only(self.voters.list()),
-            false => VoterLists::default(),
+            true => VoterSets::only(self.voters.current()),
+            false => VoterSets::default(),
         }
     }
 
@@ -111,7 +111,7 @@ impl Shared {
         if let Some(next) = self.voters.next.take() {
             self.voters.current = next;
         } else if self.settings().reconfigurable && !self.voters.replicated {
-            let recorded = self.storage.epochs().lists;
+            let recorded = self.storage.epochs().voter_sets;
             let is_joining = !recorded.iter().any(|voters| voters.contains(self.id()));
             self.voters.current = match recorded.iter().last() {
                 Some(others) if is_joining => Quorum::of(others),
@@ -127,9 +127,9 @@ impl Shared {
         if !self.voters.replicated {
             return;
         }
-        let recorded = self.storage.epochs().lists;
+        let recorded = self.storage.epochs().voter_sets;
         let mut own_sets = recorded.iter().filter(|voters| voters.contains(self.id()));
-        if let Some(other) = own_sets.find(|voters| *voters != self.voters.list() && !self.needs_oracle(*voters)) {
+        if let Some(other) = own_sets.find(|voters| *voters != self.voters.current() && !self.needs_oracle(*voters)) {
             self.voters.change_now(other);
         }
     }
@@ -137,19 +137,19 @@ impl Shared {
     /// Drops former voter sets from the epoch record if another server of the same epoch has only one: that epoch's
     /// leader was established, and this server has not heard of it. Otherwise it could not lead without the former
     /// voters, which may be gone.
-    pub(super) fn drop_former_lists(&mut self) {
+    pub(super) fn drop_former_voter_sets(&mut self) {
         inject_bug!(self.defects(), FormerVotersNeeded => return);
-        if !self.storage.epochs_are_durable() || self.storage.epochs().lists.iter().count() < 2 {
+        if !self.storage.epochs_are_durable() || self.storage.epochs().voter_sets.iter().count() < 2 {
             return;
         }
-        let established = self.peers.ids().find_map(|id| self.established_list_of(id));
-        if let Some(lists) = established {
-            self.save_epochs(|epochs| epochs.lists = lists);
+        let established = self.peers.ids().find_map(|id| self.established_voter_set_of(id));
+        if let Some(voter_sets) = established {
+            self.save_epochs(|epochs| epochs.voter_sets = voter_sets);
         }
     }
 
     /// Returns the only active voter set of a reachable server that has the history of the same epoch as this one.
-    fn established_list_of(&self, peer: ServerId) -> Option<VoterLists> {
+    fn established_voter_set_of(&self, peer: ServerId) -> Option<VoterSets> {
         let (status, own) = (self.reachable(peer)?, self.storage.epochs());
         let Voters::Known { active, .. } = status.voters else { return None };
         let is_same_epoch = status.current == own.current && status.rights.ensemble() == own.ensemble;
