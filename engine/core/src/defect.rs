@@ -1,7 +1,7 @@
 //! Bugs that tests inject on purpose, to show that the simulator finds them. Each is a statement `inject_bug!` in the
 //! function whose rule it breaks. Builds without debug assertions, such as releases, contain none.
 
-/// A mistake that the implementation could have.
+/// A bug that the implementation could have.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Defect {
     /// The leader commits its proposals without a quorum.
@@ -10,11 +10,11 @@ pub enum Defect {
     AckBeforeDurable,
     /// A learner counts transactions that its disk has not confirmed when it concludes what is committed.
     CountedBeforeDurable,
-    /// A learner promises an epoch before the promise is durable: a crash makes it forget.
-    PromiseForgotten,
-    /// A learner with a replaced disk is taken up by a leader that may be deposed, perhaps because of the learner's own forgotten
-    /// promise.
-    LostPromiseIgnored,
+    /// A learner acknowledges an epoch before it is durable: a crash makes it forget.
+    AcceptedEpochNotDurable,
+    /// A learner with a replaced disk is admitted by a leader that may be deposed, perhaps by an epoch that the learner
+    /// accepted on its old disk.
+    LostEpochIgnored,
     /// A learner keeps transactions that the leader's history does not have.
     NoTruncation,
     /// The leader takes a learner with a longer history.
@@ -25,62 +25,67 @@ pub enum Defect {
     StaleSupport,
     /// A connection that the session has left for another one still speaks for it.
     MovedWithoutFencing,
-    /// Requests made before a change of leaders are submitted to the new one before it is known which of them had been committed.
+    /// Requests made before a change of leaders are submitted to the new one before it is known which of them had been
+    /// committed.
     ResubmittedTooEarly,
     /// A watch event is sent after the reply to the change that it announces.
     WatchAfterData,
     /// The tree is replaced, and writes of others are prepared, while earlier proposals have not been applied.
     RestoreWithoutBarrier,
-    /// A server appends to a history that was cut back before the cut is durable.
-    CutNotDurable,
-    /// A server that has given up a part of its history votes as if it had not.
-    LapseForgotten,
-    /// Servers without data elect one of themselves while the founder, whose data all are to have, does not reach them yet.
-    FounderPassedOver,
-    /// A leader needs only a majority of the voters in its configuration, whatever list was active before.
+    /// A server appends to a history that was truncated, before the truncation is durable.
+    TruncationNotDurable,
+    /// A server that has discarded a part of its history votes as if it had not.
+    VotesAfterDataLoss,
+    /// Servers without data elect one of themselves while the seed server, whose data all are to have, does not reach
+    /// them yet.
+    SeedServerIgnored,
+    /// A leader needs only a majority of the voters in its configuration, whatever voter set was active before.
     VotersAsConfigured,
-    /// A member that is started alone goes on under the identity of its ensemble.
-    AloneInOldEnsemble,
-    /// A candidate always gives up after the same time, however far away the others are, and however slow the disks that are
-    /// about to store the promise.
-    ImpatientCandidate,
+    /// A member that is started standalone keeps the ID of its ensemble.
+    StandaloneKeepsId,
+    /// A candidate always times out after the same time, however far away the others are, and however slow the disks
+    /// that are about to store the epoch.
+    FixedJoinTimeout,
     /// A server with a longer history ends an attempt to lead that has a majority without it.
     LongerHistoryDeposes,
     /// A learner that becomes up to date is not asked whether the leader still leads.
     LateLearnersNotAsked,
-    /// A server that has given up data is taken up without a confirmation by a quorum, although its promises may be lost, too.
-    LapsedPromiseTrusted,
-    /// A server that has given up data counts again when it has only the transactions that the leader knows to be committed.
-    LapsedGetsCommitted,
-    /// A candidate counts promises that may have been lost with a disk since they were given.
-    StalePromiseCounted,
+    /// A server that has discarded data is admitted without a confirmation by a quorum, although its accepted epoch may
+    /// be lost, too.
+    RecoveringNotConfirmed,
+    /// A server that has discarded data counts again when it has only the transactions that the leader knows to be
+    /// committed.
+    RecoveryEndsEarly,
+    /// A candidate counts acknowledgements of its epoch that may have been lost with a disk since they were sent.
+    StaleEpochAckCounted,
     /// Acknowledgements of servers that are no members yet count towards a commit.
     CountedBeforeMember,
-    /// Observers, and other servers that do not count, promise epochs of leaders that are not established.
-    LearnersPromiseEarly,
-    /// The answer to an earlier question confirms the leader for the newest question, too.
-    OldAnswerCounts,
-    /// A majority decides in place of all voters although too few servers have lost nothing.
-    ReunitedByMajority,
-    /// A leader that leads the next epoch at once does not tell its learners that the old one is over.
-    EndNotTold,
+    /// Observers, and other servers that do not count, accept epochs of leaders that are not established.
+    ObserversAcceptEarly,
+    /// The response to an earlier round confirms the leader for the newest round, too.
+    OldConfirmationCounts,
+    /// A majority decides instead of all voters although too few servers have lost nothing.
+    MajorityAfterDataLoss,
+    /// A leader that leads the next epoch at once does not notify its learners that the old one is over.
+    EpochEndNotSent,
     /// Peers get only the first status, and no later one.
-    ToldOnce,
+    StatusSentOnce,
     /// A leader counts by the voters of a new membership before its epoch has ended.
     VotersChangeWithinEpoch,
-    /// Servers go on looking for a leader with new voters that are gone.
-    NewVotersInsisted,
-    /// A client that has changed the members gets its answer before the new voters decide.
+    /// Servers keep looking for a leader with new voters that are gone.
+    NoFallbackVoters,
+    /// A client that has changed the members gets its response before the new voters decide.
     MembersAnsweredEarly,
-    /// A server goes on needing the voters of a former membership although a leader of the new one was established.
+    /// A server still needs the voters of a former membership although a leader of the new one was established.
     FormerVotersNeeded,
-    /// A server goes on alone by the word of an oracle although the other voter may have done so while this one was down.
+    /// A server continues alone with the permission of an oracle although the other voter may have done so while this
+    /// one was down.
     OracleAfterRestart,
-    /// A follower cuts off transactions of the present epoch that an observer has, and it has not yet.
-    AheadIsCutOff,
-    /// An observer that a follower feeds takes what the leader told it during an earlier attempt to follow.
+    /// A follower truncates transactions of the present epoch that an observer has, and it has not yet.
+    ObserverAheadTruncated,
+    /// An observer that replicates from a follower accepts what the leader sent it during an earlier attempt to follow.
     FormerAttemptCounts,
-    /// A candidate counts majorities of the active lists, whatever groups and weights they have.
+    /// A candidate counts majorities of the active voter sets, whatever groups and weights they have.
     GroupsForgotten,
     /// A server with a complete copy of another ensemble becomes a member before its disk has the end of the copy.
     CopyNotDurable,
@@ -95,7 +100,7 @@ pub enum Defect {
     /// A follower sends its observers its own commit point, so that they do not see how far they lag.
     FollowerHidesLag,
     /// A server that has continued alone elects itself without the oracle.
-    OracleListLeads,
+    LeadsWithoutOracle,
     /// A server with a new disk, which may not vote, keeps the other one from continuing alone.
     NewDiskBlocksOracle,
     /// `ensemble.bootstrap` has no effect on replicated members.
@@ -107,7 +112,7 @@ pub enum Defect {
     /// The first leader replicates the host 0.0.0.0 of its own entry.
     WildcardReplicated,
     /// A member whose configuration has no server entries leaves its ensemble without having been told to.
-    LeavesUnasked,
+    LeavesWithoutRequest,
 }
 
 /// The injected defect, if any.
@@ -125,8 +130,8 @@ impl Defects {
     }
 }
 
-/// Runs the code after the arrow if this [`Defect`] is injected. It is a statement of its own, so the code around it reads
-/// as it runs in a release.
+/// Runs the code after the arrow if this [`Defect`] is injected. It is a statement of its own, so the code around it
+/// reads as it runs in a release.
 macro_rules! inject_bug {
     ($defects:expr, $defect:ident => $wrong:expr) => {
         if $defects.is_injected($crate::defect::Defect::$defect) {

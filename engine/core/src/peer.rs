@@ -34,9 +34,9 @@ pub enum BadMessage {
     Frames,
 }
 
-/// No variant may be larger than `Sync`, for that would move the others' bytes. `StatusWithVoters` has the voter sets of
-/// voters, the configured one first, and is only for servers that have shown that they can read it. `StatusWithGroups` stands in for
-/// it if voters have groups or weights: that needs servers that can read it.
+/// No variant may be larger than `Sync`, for that would move the others' bytes. `StatusWithVoters` has the voter sets
+/// of voters, the configured one first, and is only for servers that have shown that they can read it.
+/// `StatusWithGroups` stands in for it if voters have groups or weights: that needs servers that can read it.
 #[derive(Archive, Serialize, Deserialize)]
 enum Head {
     Status { role: u8, of: u8, current: Epoch, last: Zxid, ensemble: u64, membership: u8, reaches: Vec<u8> },

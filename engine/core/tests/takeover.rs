@@ -13,7 +13,7 @@ const SERVERS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Bug {
-    PromiseForgotten,
+    AcceptedEpochNotDurable,
     EmptiedDiskVotes,
     MinorityDecides,
     AcceptedCompletionIgnored,
@@ -126,7 +126,7 @@ impl World {
         let mut command = self.commands.remove(number);
         let (at, ballot) = (command.next, command.ballot);
         let votes = &mut self.servers[at].votes;
-        if self.bug == Some(Bug::PromiseForgotten) {
+        if self.bug == Some(Bug::AcceptedEpochNotDurable) {
             votes.promised = 0;
         }
         let is_granted = !is_lost
@@ -274,11 +274,11 @@ fn one_side_serves_after_many_commands() {
 #[test]
 fn injected_bugs_are_found() {
     use Bug::{
-        AcceptedCompletionIgnored, EmptiedDiskVotes, HalfUndoneFenceKept, MinorityDecides, PromiseForgotten,
+        AcceptedCompletionIgnored, AcceptedEpochNotDurable, EmptiedDiskVotes, HalfUndoneFenceKept, MinorityDecides,
         UndoIgnored,
     };
     for bug in [
-        PromiseForgotten,
+        AcceptedEpochNotDurable,
         EmptiedDiskVotes,
         MinorityDecides,
         AcceptedCompletionIgnored,

@@ -425,7 +425,7 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
         history_bytes: history_bytes(config, ensemble),
         bootstrap: ensemble.bootstrap,
         leader_serves: ensemble.leader_serves,
-        follows_followers: ensemble.follows_followers,
+        uses_observer_master: ensemble.uses_observer_master,
         local_sessions: ensemble.local_sessions,
         // With reconfigEnabled=true the configuration has been checked for lines that cannot be read here.
         reconfig: Membership::read(&ensemble.zookeeper_text())

@@ -224,7 +224,7 @@ impl ReplicaIo {
                 Effect::Truncate(to) => self.truncate(to)?,
                 Effect::Send(to, message) => self.peers().send(to, &message),
                 Effect::Unlink(peer) => self.peers().unlink(peer),
-                Effect::SendState(to) => self.send_state(to),
+                Effect::SendSnapshot(to) => self.send_state(to),
                 Effect::ReadLog(read) => self.read_log(read, &tree),
                 Effect::BeginInstall(head) => self.begin_install(head, tree.writable().expect(WRITABLE), copy, clock),
                 Effect::InstallChunk { bytes, last } => self.install_chunk(bytes, last),
@@ -297,7 +297,7 @@ impl ReplicaIo {
     /// Returns the reason that there is no leader, for operators.
     pub fn why_no_leader(&self) -> String {
         let contradictions = self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
-        self.replica.why_no_leader_given(&contradictions)
+        self.replica.explain_no_leader(&contradictions)
     }
 
     /// Reports what the watchdog has done since the last iteration. The next one must follow at once.

@@ -101,14 +101,14 @@ impl RoleLog {
             self.role.1 = now;
         } else if role == RoleChange::Looking && now.since(self.role.1) >= NO_LEADER_REPORT {
             self.role.1 = now;
-            tracing::warn!("still no leader; {}", replica.why_no_leader_given(&contradictions()));
+            tracing::warn!("still no leader; {}", replica.explain_no_leader(&contradictions()));
         }
         let read_only = replica.is_read_only();
         if read_only && !self.read_only {
             tracing::warn!(%last, "entering read-only mode: serving read-only clients without a leader");
         }
         self.read_only = read_only;
-        let late = replica.is_late();
+        let late = replica.is_lagging();
         if late != std::mem::replace(&mut self.late, late) {
             match late {
                 true => tracing::warn!(%last, "clients are sent to other servers: {}", replica.why_no_leader()),

@@ -49,7 +49,7 @@ impl ReplicaIo {
         self.begin_sending(tree, copy);
         let Some(sending) = self.transfers.sending.as_mut() else { return false };
         let to = sending.to;
-        match self.replica.state_room(to) {
+        match self.replica.snapshot_window(to) {
             None => {
                 tracing::warn!(learner = to.0, "snapshot transfer aborted: the learner is no longer receiving it");
                 tree.snapshot_abort();
@@ -65,7 +65,7 @@ impl ReplicaIo {
                     tracing::info!(learner = to.0, bytes = sending.bytes, "snapshot sent to the learner");
                     self.transfers.sending = None;
                 }
-                self.replica.state_chunk(to, bytes.into(), last);
+                self.replica.send_snapshot_chunk(to, bytes.into(), last);
                 true
             }
         }
@@ -91,7 +91,7 @@ impl ReplicaIo {
         }
         while let Some(to) = self.transfers.waiting.pop_front() {
             let head = tree.snapshot_begin();
-            if self.replica.state_begins(to, head) {
+            if self.replica.begin_snapshot_transfer(to, head) {
                 tracing::info!(
                     learner = to.0, zxid = %head.zxid, nodes = head.nodes,
                     "sending a snapshot to the learner"
@@ -163,7 +163,7 @@ impl ReplicaIo {
                 return;
             }
             log.snapshot_chunk(bytes.to_vec(), last);
-            self.inputs.push(Input::ChunkTaken { bytes: bytes.len() as u64 });
+            self.inputs.push(Input::SnapshotChunkStored { bytes: bytes.len() as u64 });
         }
     }
 

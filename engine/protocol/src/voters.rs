@@ -122,9 +122,9 @@ impl VoterSet {
     /// Length of groups and weights in messages and records.
     pub const RULE_BYTES: usize = 2 * VoterSet::MAX_WEIGHTED;
 
-    /// Creates a voter set with groups: a quorum has more than half of the weight in more than half of the groups that have any.
-    /// `of` returns the group and the weight of a voter. `None` if there are too many voters, weights that have no common
-    /// measure up to 255, or no weight at all.
+    /// Creates a voter set with groups: a quorum has more than half of the weight in more than half of the groups that
+    /// have any. `of` returns the group and the weight of a voter. `None` if there are too many voters, weights that
+    /// have no common measure up to 255, or no weight at all.
     pub fn weighted(voters: ServerSet, of: impl Fn(ServerId) -> (i64, u32)) -> Option<VoterSet> {
         let each: Vec<(i64, u32)> = voters.iter().map(of).collect();
         let measure = each.iter().fold(0, |measure, (_, weight)| greatest_common_divisor(measure, *weight));

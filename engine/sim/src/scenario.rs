@@ -417,7 +417,7 @@ fn candidates_die(plan: &mut Plan) {
 
 /// Observers change from a near follower to one that is far from the leader.
 fn observers_change_followers(plan: &mut Plan) {
-    (plan.limits.observers, plan.follows_followers) = (3, true);
+    (plan.limits.observers, plan.uses_observer_master) = (3, true);
     plan.limits.far = Some((plan.seed as usize % 3, 25 * MS));
     plan.limits.fit();
     for n in 0..8 {
@@ -469,7 +469,7 @@ pub const BUGS: &[Bug] = &[
     bug("commit without a quorum", Defect::CommitWithoutQuorum, Mode::Safety),
     bug("acknowledge before durable", Defect::AckBeforeDurable, Mode::Safety),
     bug("counted before durable", Defect::CountedBeforeDurable, Mode::Safety),
-    bug("promise of an epoch forgotten", Defect::PromiseForgotten, Mode::Safety),
+    bug("promise of an epoch forgotten", Defect::AcceptedEpochNotDurable, Mode::Safety),
     bug("no truncation", Defect::NoTruncation, Mode::Safety),
     bug("election ignores the zxid", Defect::ElectionIgnoresZxid, Mode::Safety),
     bug("NEWLEADER before the history", Defect::NewLeaderBeforeHistory, Mode::Safety),
@@ -478,18 +478,18 @@ pub const BUGS: &[Bug] = &[
     bug("committed request submitted again", Defect::ResubmittedTooEarly, Mode::Safety),
     bug("watch event after the data", Defect::WatchAfterData, Mode::Safety),
     bug("tree replaced before all is applied", Defect::RestoreWithoutBarrier, Mode::Safety),
-    bug("built on a cut that is not durable", Defect::CutNotDurable, Mode::Safety),
-    forced("promise lost with the disk", Defect::LostPromiseIgnored, new_disk_meets_deposed),
-    forced("promise lost with the epoch record", Defect::LapsedPromiseTrusted, damaged_epochs_meet_deposed),
-    forced("founder passed over", Defect::FounderPassedOver, far_founder),
+    bug("built on a cut that is not durable", Defect::TruncationNotDurable, Mode::Safety),
+    forced("promise lost with the disk", Defect::LostEpochIgnored, new_disk_meets_deposed),
+    forced("promise lost with the epoch record", Defect::RecoveringNotConfirmed, damaged_epochs_meet_deposed),
+    forced("founder passed over", Defect::SeedServerIgnored, far_founder),
     forced("voters as configured", Defect::VotersAsConfigured, five_of_three),
-    forced("candidate times out too early", Defect::ImpatientCandidate, very_slow_syncs),
+    forced("candidate times out too early", Defect::FixedJoinTimeout, very_slow_syncs),
     forced("longer history deposes", Defect::LongerHistoryDeposes, longest_history_reaches_few),
-    forced("alone in the old ensemble", Defect::AloneInOldEnsemble, run_alone),
-    forced("observers promise early", Defect::LearnersPromiseEarly, candidates_die),
-    forced("observers cut back by followers", Defect::AheadIsCutOff, observers_change_followers),
+    forced("alone in the old ensemble", Defect::StandaloneKeepsId, run_alone),
+    forced("observers promise early", Defect::ObserversAcceptEarly, candidates_die),
+    forced("observers cut back by followers", Defect::ObserverAheadTruncated, observers_change_followers),
     bug("voters change within an epoch", Defect::VotersChangeWithinEpoch, Mode::Membership),
-    bug("new voters insisted on", Defect::NewVotersInsisted, Mode::Membership),
+    bug("new voters insisted on", Defect::NoFallbackVoters, Mode::Membership),
     bug("members answered early", Defect::MembersAnsweredEarly, Mode::Membership),
     bug("groups forgotten", Defect::GroupsForgotten, Mode::Membership),
     bug("voters of the configuration alone", Defect::VotersAsConfigured, Mode::Membership),

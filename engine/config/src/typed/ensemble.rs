@@ -55,7 +55,7 @@ pub struct Ensemble {
     /// This server has clients while it leads.
     pub leader_serves: bool,
     /// While this server is an observer, a follower sends it what the leader proposes.
-    pub follows_followers: bool,
+    pub uses_observer_master: bool,
     /// File that permits one of two voters to go on without the other.
     pub oracle: Option<PathBuf>,
     /// New sessions are known to this server alone.
@@ -73,7 +73,7 @@ impl Ensemble {
     /// Returns true if this server needs a link to `other`. Observers that follow followers need none to each other: hundreds of
     /// them would have tens of thousands.
     pub fn is_linked_to(&self, other: &Member) -> bool {
-        other.votes || self.me().votes || !self.follows_followers
+        other.votes || self.me().votes || !self.uses_observer_master
     }
 
     /// Returns this server's own line.
@@ -207,7 +207,7 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
         tls,
         sasl: peer_sasl::build(settings, problems),
         leader_serves: settings.is(&keys::LEADER_SERVES, "yes"),
-        follows_followers: settings.count(&keys::OBSERVER_MASTER_PORT) != 0,
+        uses_observer_master: settings.count(&keys::OBSERVER_MASTER_PORT) != 0,
         oracle: settings.text(&keys::ORACLE).map(PathBuf::from),
         local_sessions: settings.is_on(&keys::LOCAL_SESSIONS),
         upgrade_sessions: settings.is_on(&keys::LOCAL_SESSIONS_UPGRADING),

@@ -39,7 +39,7 @@ settings! {
         /// New sessions are known to this server alone, until they create an ephemeral node (`localSessionsEnabled`).
         pub local_sessions: bool = false,
         /// While this server is an observer, a follower sends it what the leader proposes (`observerMasterPort`).
-        pub follows_followers: bool = false,
+        pub uses_observer_master: bool = false,
         pub defects: Defects = Defects::default(),
         /// Clients may change the members of the ensemble (`reconfigEnabled`).
         pub reconfig_enabled: bool = false,

@@ -85,7 +85,7 @@ impl Replica {
 
     /// Returns the ensemble that this server would leave without having been told to: its configuration has no other voter.
     pub fn would_leave(&self) -> Option<u64> {
-        inject_bug!(self.config.defects, LeavesUnasked => return None);
+        inject_bug!(self.config.defects, LeavesWithoutRequest => return None);
         self.zab.would_leave().then(|| self.zab.epochs().ensemble)
     }
 

@@ -35,7 +35,7 @@ impl Replica {
         if !matches!(self.zab.role(), RoleChange::Leading { epoch } if epoch == seen.epoch()) {
             return Err(ErrorCode::BadVersion.into());
         }
-        self.zab.hand_over(to).map_err(code_of)?;
+        self.zab.transfer_leadership(to).map_err(code_of)?;
         self.leader().leadership = Some(Move { tag, to });
         Ok(())
     }
@@ -49,7 +49,7 @@ impl Replica {
             let why = self.zab.check_successor(to).err().unwrap_or(NoSuccessor::Unfit);
             let decision = self.decision(code_of(why).into());
             self.tell(tag, decision);
-        } else if self.zab.awaits_mark() {
+        } else if self.zab.awaits_transfer_marker() {
             // Every release knows a multi without steps.
             let header = self.header(turn.wall, SessionId::NONE, 0, Tag::NONE);
             let header = FrameHeader { txn_type: TxnType::Multi as i32, ..header };
@@ -64,7 +64,7 @@ impl Replica {
             && leader.leadership.is_some_and(|asked| asked.tag.server() == peer)
         {
             leader.leadership = None;
-            self.zab.keep_leading();
+            self.zab.cancel_transfer();
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The replica owns all ordered state. Each turn is one [`Replica::step`]: requests of clients get a tag and go to the leader;
-//! the leader prepares and proposes; transactions that a quorum has made durable are applied and answered.
+//! The replica owns all ordered state. Each turn is one [`Replica::step`]: requests of clients get a tag and go to the
+//! leader; the leader prepares and proposes; transactions that a quorum has made durable are applied and answered.
 //!
 //! Has no I/O: the driver carries out the effects, and reports their results in a later step.
 
@@ -66,18 +66,18 @@ pub use crate::zab::Effect;
 /// Event that the driver passes to the replica.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// These epochs, which [`Effect::SaveEpochs`] named, are durable, and so are all earlier promises.
+    /// These epochs, which [`Effect::SaveEpochs`] named, are durable, and so are all earlier ones.
     EpochsSaved(Epochs),
-    /// Everything appended through this zxid is durable. `generation` is the log's, and rises with each [`Effect::Truncate`]:
-    /// reports of an earlier one, about a tail that was cut off, are ignored.
+    /// Everything appended through this zxid is durable. `generation` is the log's, and rises with each
+    /// [`Effect::Truncate`]: reports of an earlier one, about a truncated tail, are ignored.
     LogDurable { through: Zxid, generation: u32 },
-    /// True if the log can take more. If it cannot (disk full), writes are refused and reads go on.
+    /// True if the log can take more. If it cannot (disk full), writes are rejected and reads continue.
     LogRoom(bool),
-    /// True under memory pressure. The leader then refuses writes that make the tree larger.
+    /// True under memory pressure. The leader then rejects writes that make the tree larger.
     MemoryShort(bool),
-    /// The oracle permits this server to go on without the other one of two voters, or does not.
+    /// The oracle permits this server to continue without the other one of two voters, or does not.
     Oracle { permits: bool },
-    /// The snapshot asked for by [`Effect::TakeSnapshot`] is durable, or (`done: false`) was given up.
+    /// The snapshot asked for by [`Effect::TakeSnapshot`] is durable, or (`done: false`) was abandoned.
     SnapshotEnded { done: bool },
     /// A link to this server is up.
     LinkUp(ServerId),
@@ -89,16 +89,17 @@ pub enum Input {
     RoundTrip(ServerId, Duration),
     /// A message has come over the link to a server.
     Message(ServerId, Message),
-    /// The disk has taken a piece of the state that the leader sends.
-    ChunkTaken { bytes: u64 },
-    /// The state received from the leader is durable, and is the tree that is lent from this step on. The log has been
-    /// restarted: its generation has risen.
+    /// A chunk of the snapshot that the leader sends has been written.
+    SnapshotChunkStored { bytes: u64 },
+    /// The snapshot received from the leader is durable, and is the tree that is lent from this step on. The log has
+    /// been restarted: its generation has risen.
     Installed,
-    /// The leader's state will not be installed.
+    /// The leader's snapshot will not be installed.
     InstallFailed,
     /// The log's answer to [`Effect::ReadLog`].
     LogRead(LogRead, LogOutcome),
-    /// The next part of the copy of a ZooKeeper ensemble, and digests of the tree that its servers had after transactions.
+    /// The next part of the copy of a ZooKeeper ensemble, and digests of the tree that its servers had after
+    /// transactions.
     Copy(CopyStep, Vec<(Zxid, u64)>),
     /// The copy is complete: this server takes part in consensus from now on.
     CompleteCopy(Completion),
@@ -228,8 +229,9 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates a replica from `tree` (snapshot and log, replayed as far as known to be committed), `tail` (the rest of the log)
-    /// and the promises in `epochs`. `replayed` is the number of transactions read from the log after the snapshot.
+    /// Creates a replica from `tree` (snapshot and log, replayed as far as known to be committed), `tail` (the rest of
+    /// the log) and the promises in `epochs`. `replayed` is the number of transactions read from the log after the
+    /// snapshot.
     pub fn new(
         config: ReplicaConfig,
         epochs: Epochs,
@@ -280,8 +282,8 @@ impl Replica {
         }
     }
 
-    /// Runs one iteration, which takes all of `inputs` and all of `inbox`. Work beyond its budgets is left to the next one:
-    /// see [`Replica::is_due`].
+    /// Runs one iteration, which takes all of `inputs` and all of `inbox`. Work beyond its budgets is left to the next
+    /// one: see [`Replica::is_due`].
     #[allow(clippy::too_many_arguments, reason = "the driver lends what it owns; a struct would only rename that")]
     pub fn step<'t>(
         &mut self,
@@ -362,8 +364,8 @@ impl Replica {
         self.budget.charge(self.stages.spent());
     }
 
-    /// Extends the sessions' deadlines if this server was stopped for a while, as with its machine: its clients may have been
-    /// there all the time.
+    /// Extends the sessions' deadlines if this server was stopped for a while, as with its machine: its clients may
+    /// have been there all the time.
     fn note_absence(&mut self, now: Instant) {
         let away = now.since(std::mem::replace(&mut self.turned, now));
         if away <= self.config.tick {
@@ -380,13 +382,15 @@ impl Replica {
     fn input(&mut self, input: Input) {
         match input {
             Input::EpochsSaved(epochs) => self.zab.epochs_saved(epochs),
-            Input::LogDurable { through, generation } if generation == self.log_generation && !self.zab.cuts_log() => {
+            Input::LogDurable { through, generation }
+                if generation == self.log_generation && !self.zab.has_pending_truncation() =>
+            {
                 self.zab.log_durable(through);
             }
             Input::LogDurable { .. } => {}
             Input::LogRoom(room) => {
                 self.log_room = room;
-                self.zab.log_room(room);
+                self.zab.set_disk_space(room);
             }
             Input::MemoryShort(short) => self.config.prepare.memory_short = short,
             Input::Oracle { permits } => self.zab.set_oracle(permits),
@@ -401,7 +405,7 @@ impl Replica {
                 }
                 self.zab.message(from, message);
             }
-            Input::ChunkTaken { bytes } => self.zab.chunk_taken(bytes),
+            Input::SnapshotChunkStored { bytes } => self.zab.snapshot_chunk_stored(bytes),
             Input::Installed => {
                 self.backlog = Backlog::new(Vec::new());
                 self.log_generation += 1;
@@ -511,28 +515,29 @@ impl Replica {
         }
     }
 
-    /// Begins to send a state, that of the tree as it is now, to `learner`. Returns false if the learner does not wait for one.
-    pub fn state_begins(&mut self, learner: ServerId, head: StateHead) -> bool {
-        self.zab.state_begins(learner, head)
+    /// Begins to send a state, that of the tree as it is now, to `learner`. Returns false if the learner does not wait
+    /// for one.
+    pub fn begin_snapshot_transfer(&mut self, learner: ServerId, head: StateHead) -> bool {
+        self.zab.begin_snapshot_transfer(learner, head)
     }
 
     /// Returns the number of bytes of the state that may be sent to `learner` now; `None` if it takes none any more.
-    pub fn state_room(&self, learner: ServerId) -> Option<u64> {
-        self.zab.state_room(learner)
+    pub fn snapshot_window(&self, learner: ServerId) -> Option<u64> {
+        self.zab.snapshot_window(learner)
     }
 
     /// Sends the next piece of the state with the next step.
-    pub fn state_chunk(&mut self, learner: ServerId, bytes: Arc<[u8]>, last: bool) {
-        self.zab.state_chunk(learner, bytes, last);
+    pub fn send_snapshot_chunk(&mut self, learner: ServerId, bytes: Arc<[u8]>, last: bool) {
+        self.zab.send_snapshot_chunk(learner, bytes, last);
     }
 
     /// Explains to operators why this server does not serve.
     pub fn why_no_leader(&self) -> String {
-        self.why_no_leader_given(&[])
+        self.explain_no_leader(&[])
     }
 
     /// As [`Replica::why_no_leader`]; `contradictions` are known obstacles to links between the servers.
-    pub fn why_no_leader_given(&self, contradictions: &[String]) -> String {
+    pub fn explain_no_leader(&self, contradictions: &[String]) -> String {
         if self.has_ended {
             return "this data was handed back to a ZooKeeper ensemble (takeover back): stop this server".to_owned();
         }
@@ -544,19 +549,19 @@ impl Replica {
                           the takeover";
             return copies.to_owned();
         }
-        self.zab.why_no_leader_given(contradictions)
+        self.zab.explain_no_leader(contradictions)
     }
 
-    /// Returns true if this server follows a leader, but does not keep up with it or is not heard by it: it serves no clients
-    /// until that is over.
-    pub fn is_late(&self) -> bool {
+    /// Returns true if this server follows a leader, but does not keep up with it or is not heard by it: it serves no
+    /// clients until that is over.
+    pub fn is_lagging(&self) -> bool {
         let follows = || matches!(self.role(), RoleChange::Following { .. });
-        self.zab.is_late() || self.backlog.is_stale(self.turned) && follows()
+        self.zab.is_lagging() || self.backlog.is_stale(self.turned) && follows()
     }
 
     /// Returns true if clients must go to other servers although there is a leader.
     pub(super) fn turns_clients_away(&self) -> bool {
-        self.has_ended || self.is_late() || self.leader.is_some() && !self.config.leader_serves
+        self.has_ended || self.is_lagging() || self.leader.is_some() && !self.config.leader_serves
     }
 
     /// Returns true if the leader can order the requests of ClickHouse Keeper's dialect.

@@ -254,7 +254,7 @@ impl Replica {
 
     pub(super) fn can_propose(&self) -> bool {
         let free = |leader: &LeaderState| matches!(leader.replacement, TreeReplacement::None);
-        self.leader.as_ref().is_some_and(free) && self.zab.next_zxid().is_some() && !self.zab.hands_over()
+        self.leader.as_ref().is_some_and(free) && self.zab.next_zxid().is_some() && !self.zab.is_handing_over()
     }
 
     /// Sends the requests of a follower's clients to the leader, in order, and the sessions that were heard from.

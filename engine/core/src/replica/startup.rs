@@ -45,7 +45,7 @@ impl Startup {
             replicated,
             reconfigurable: config.reconfig.is_some() && config.reconfig_enabled,
             quorum: voters.map_or_else(|| config.quorum.clone(), Quorum::of),
-            follows_followers: config.follows_followers,
+            uses_observer_master: config.uses_observer_master,
             timing: config.timing,
             last_counter: config.last_counter,
             history_bytes: config.history_bytes,

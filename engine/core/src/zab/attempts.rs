@@ -46,7 +46,7 @@ impl Shared {
     /// Time that this server waits for others to join it, or for a leader's response. It doubles with each attempt that
     /// times out: the others may be so far away that two round trips take longer.
     pub(super) fn join_timeout(&self) -> Duration {
-        inject_bug!(self.defects(), ImpatientCandidate => return self.timing.join);
+        inject_bug!(self.defects(), FixedJoinTimeout => return self.timing.join);
         self.timing.join * (1 << self.attempts.timed_out.min(MAX_JOIN_DOUBLINGS))
     }
 

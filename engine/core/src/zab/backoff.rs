@@ -1,9 +1,10 @@
 //! Raises the failure-detection timeout while elections repeat that a longer one would have avoided.
 //!
-//! The timeout of a single peer adapts to its gaps (`failure_detection.rs`), but each new leader is another peer. So a server counts
+//! The timeout of a single peer adapts to its gaps (`failure_detection.rs`), but each new leader is another peer. So a
+//! server counts
 //! *false alarms*: it has lost its role by a timeout, and either the silence ended within half of `silence_max`, or it began
-//! within a second of the previous such timeout. From the second false alarm on, each doubles `silence_min`. Crashes and
-//! long pauses that are seconds apart do not count, so their failover stays fast.
+//! within a second of the previous such timeout. From the second false alarm on, each doubles `silence_min`. Crashes
+//! and long pauses that are seconds apart do not count, so their failover stays fast.
 
 use super::{Effect, LeaveLeader, Notice, RoleEnded, StepDown, Zab};
 use crate::ids::{Instant, ServerId};

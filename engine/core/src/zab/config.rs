@@ -15,7 +15,7 @@ pub struct ZabConfig {
     /// True if the voters can change while the ensemble runs.
     pub reconfigurable: bool,
     /// True if this server, as long as it does not vote, gets its transactions from a follower: an observer master.
-    pub follows_followers: bool,
+    pub uses_observer_master: bool,
     pub timing: Timing,
     /// The zxid counter at which an epoch ends; `u32::MAX` except in tests.
     pub last_counter: u32,
@@ -71,9 +71,10 @@ pub(super) struct Settings {
 
 impl From<&ZabConfig> for Settings {
     fn from(config: &ZabConfig) -> Settings {
-        let ZabConfig { id, reconfigurable, last_counter, ensemble_seed, bootstrap, defects, .. } = *config;
+        let ZabConfig {
+            id, reconfigurable, uses_observer_master, last_counter, ensemble_seed, bootstrap, defects, ..
+        } = *config;
         assert!(ensemble_seed != 0, "an ensemble has an ID");
-        let uses_observer_master = config.follows_followers;
         Settings { id, reconfigurable, uses_observer_master, last_counter, ensemble_seed, bootstrap, defects }
     }
 }

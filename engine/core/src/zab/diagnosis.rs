@@ -16,14 +16,15 @@ const ORACLE_FORBIDS: &str = "this server continues alone if its oracle file beg
                               server is stopped or has a new disk";
 
 impl Zab {
-    /// Explains to the operator why this server has looked for a leader for long, or does not keep up with the one it has.
-    /// `contradictions` are known obstacles to links between the servers: starting other servers does not help then.
-    pub fn why_no_leader_given(&self, contradictions: &[String]) -> String {
-        if self.is_late() {
-            return self.lateness();
+    /// Explains to the operator why this server has looked for a leader for long, or does not keep up with the one it
+    /// has. `contradictions` are known obstacles to links between the servers: starting other servers does not help
+    /// then.
+    pub fn explain_no_leader(&self, contradictions: &[String]) -> String {
+        if self.is_lagging() {
+            return self.explain_lag();
         }
         if !self.awaited_peers().is_empty() {
-            return self.relocation();
+            return self.explain_relocation();
         }
         let (quorum, own) = (self.shared.voters.quorum(), self.shared.id());
         let statuses = Statuses::new(&self.shared, self.status());
@@ -55,7 +56,7 @@ impl Zab {
         if self.shared.storage.is_full() {
             said = format!("{said}; {FULL}");
         }
-        if self.shared.is_permitted_in_vain() {
+        if self.shared.is_permitted_but_may_lack_commits() {
             said = format!("{said}; {OTHER_ALONE}");
         }
         if self.shared.awaits_oracle() {
@@ -72,7 +73,7 @@ impl Zab {
     }
 
     /// Returns the way to begin a new ensemble with this server's data.
-    fn way_out(&self) -> String {
+    fn recovery_hint(&self) -> String {
         let (ensemble, last) = (self.shared.storage.epochs().ensemble, self.shared.storage.last());
         if self.shared.storage.epochs().has_lost_data() {
             return "recover what is left of this server's data with `ringkeeper restore DATA_DIR NEW_DIR`, start this \
@@ -97,7 +98,7 @@ impl Zab {
     }
 
     /// Explains why a server at another address has no links.
-    fn relocation(&self) -> String {
+    fn explain_relocation(&self) -> String {
         let how = match self.shared.voters.are_replicated() {
             true => "`ringkeeper members add`",
             false => {
@@ -109,7 +110,7 @@ impl Zab {
             "this server's {HAS_MOVED}, so it may be a copy: it waits for its former peers to connect, and does \
              not dial them. If it is the original, give them its new address ({how}). If it is a copy, or no quorum is left at the \
              former addresses, {}",
-            self.way_out()
+            self.recovery_hint()
         )
     }
 
@@ -128,12 +129,12 @@ impl Zab {
                  missing servers are permanently lost, {}",
                 *configured,
                 recorded.voters(),
-                self.way_out()
+                self.recovery_hint()
             )
         })
     }
 
-    fn lateness(&self) -> String {
+    fn explain_lag(&self) -> String {
         if let Role::Following(following) = &self.role
             && following.is_unheard(&self.shared)
         {
@@ -271,7 +272,8 @@ impl View<'_> {
         })
     }
 
-    /// Names the servers that may not vote because their disk is empty or was replaced, or has data of another ensemble.
+    /// Names the servers that may not vote because their disk is empty or was replaced, or has data of another
+    /// ensemble.
     fn barred(&self) -> Option<String> {
         let Electorate::Members(_) = self.electorate else { return None };
         let barred = self.of(|rights| !rights.has_lost_data() && !self.electorate.admits(rights));

@@ -6,8 +6,9 @@ use super::{Message, Timing, Zab};
 use crate::ids::{Instant, ServerId};
 use core::time::Duration;
 
-/// Number of heartbeats after which a gap begins to be forgotten, a second by default. Over a long link a lost packet is a gap of
-/// some 300 ms, which comes again within seconds: it must not be forgotten by then, or each loss deposes a leader.
+/// Number of heartbeats after which a gap begins to be forgotten, a second by default. Over a long link a lost packet
+/// is a gap of some 300 ms, which comes again within seconds: it must not be forgotten by then, or each loss deposes a
+/// leader.
 const MEMORY: u32 = 25;
 
 /// Gaps between the messages of a peer, or between the iterations of this server.
@@ -36,8 +37,8 @@ impl PeerLiveness {
         self.last = now;
     }
 
-    /// Excludes the time `lost`, for which this server itself was paused, from the peer's silence: it could not have heard
-    /// anything.
+    /// Excludes the time `lost`, for which this server itself was paused, from the peer's silence: it could not have
+    /// heard anything.
     pub(super) fn discount_local_pause(&mut self, now: Instant, lost: Duration) {
         self.last = self.last.plus(lost).min(now);
     }
@@ -74,8 +75,8 @@ impl Zab {
         }
     }
 
-    /// Sends a ping over every link that has been idle for a heartbeat interval, whatever this server's role. Links that
-    /// no server depends on get fewer.
+    /// Sends a ping over every link that has been idle for a heartbeat interval, whatever this server's role. Links
+    /// that no server depends on get fewer.
     pub(super) fn send_heartbeats(&mut self) {
         for id in self.shared.peers.due_for_ping(self.shared.now, self.shared.timing.heartbeat) {
             let is_spare = self.is_spare_link(id);

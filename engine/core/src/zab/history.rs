@@ -1,13 +1,14 @@
-//! Recent transactions in memory. The leader sends them to followers, and compares learners' histories with them. Older ones are
-//! in the log.
+//! Recent transactions in memory. The leader sends them to followers, and compares learners' histories with them. Older
+//! ones are in the log.
 
 use crate::frame::FrameBatch;
 use crate::ids::Zxid;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Recent transactions, in order and without a gap, from after `base` through `last`. Transactions that are not known to be
-/// committed are always among them. So a full snapshot, which has only committed transactions, can always be continued from here.
+/// Recent transactions, in order and without a gap, from after `base` through `last`. Transactions that are not known
+/// to be committed are always among them. So a full snapshot, which has only committed transactions, can always be
+/// continued from here.
 #[derive(Clone, Hash, Debug)]
 pub struct History {
     batches: VecDeque<Arc<FrameBatch>>,
@@ -29,8 +30,8 @@ pub enum Position {
 }
 
 impl History {
-    /// Creates the memory of a committed history that ends with `last`. It keeps at most about `limit` bytes of committed
-    /// transactions.
+    /// Creates the memory of a committed history that ends with `last`. It keeps at most about `limit` bytes of
+    /// committed transactions.
     pub fn new(last: Zxid, limit: u64) -> History {
         History { batches: VecDeque::new(), base: last, last, bytes: 0, limit, committed: last }
     }

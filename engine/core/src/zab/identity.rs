@@ -1,5 +1,5 @@
-//! Identity of disks and ensembles: superseded disks do not vote, and a server leaves its ensemble only on request. The design is in
-//! docs/identity.md.
+//! Identity of disks and ensembles: superseded disks do not vote, and a server leaves its ensemble only on request. The
+//! design is in docs/identity.md.
 
 use super::storage::record_membership;
 use super::{Effect, Notice, Quorum, RoleStatus, Shared, Status, VotingRights, Zab};
@@ -42,8 +42,8 @@ pub(super) struct Identity {
 }
 
 impl Zab {
-    /// Takes the settings that concern identity: the voters of the configuration, the ensemble to leave, and the servers that must
-    /// not be dialled.
+    /// Takes the settings that concern identity: the voters of the configuration, the ensemble to leave, and the
+    /// servers that must not be dialled.
     pub fn identify(&mut self, configured: Quorum, to_leave: Option<u64>, awaited: ServerSet) {
         self.shared.voters.set_configured(configured);
         self.shared.identity.to_leave = to_leave;
@@ -112,7 +112,8 @@ impl Zab {
         }
     }
 
-    /// Returns true if this server would leave its ensemble without having been told to: its configuration has no other voter.
+    /// Returns true if this server would leave its ensemble without having been told to: its configuration has no other
+    /// voter.
     pub fn would_leave(&self) -> bool {
         // A standalone server is no member yet if its first start was interrupted.
         let Epochs { shared, voter_sets, .. } = *self.shared.storage.epochs();
@@ -120,7 +121,8 @@ impl Zab {
         had_peers && self.shared.must_leave() && !self.shared.is_told_to_leave()
     }
 
-    /// Returns the zxid for a transaction that drops the members of another ensemble from the history, if one is needed now.
+    /// Returns the zxid for a transaction that drops the members of another ensemble from the history, if one is needed
+    /// now.
     pub fn zxid_to_drop_members(&self) -> Option<Zxid> {
         let epoch = self.shared.identity.own_epoch?;
         (self.shared.storage.epochs().current == epoch).then(|| Zxid::new(epoch, 1))
@@ -147,7 +149,8 @@ impl Identity {
 }
 
 impl Shared {
-    /// Takes the steps by which this server's data begins a new ensemble. Breaks while it must not take part in an election.
+    /// Takes the steps by which this server's data begins a new ensemble. Breaks while it must not take part in an
+    /// election.
     pub(super) fn prepare_new_ensemble(&mut self) -> ControlFlow<()> {
         let (epochs, is_saved) = (*self.storage.epochs(), self.storage.epochs_are_durable());
         if self.must_leave() || self.is_last_member() || self.is_told_to_leave() {
@@ -183,11 +186,11 @@ impl Shared {
             && !self.reachable_peers().values().any(|status| status.role == RoleStatus::Leading)
     }
 
-    /// Returns true if this server belonged to an ensemble of several, and is the only voter in its configuration now. It
-    /// must take a new ensemble ID: the others may continue, too, and neither history may pass for the other. Where
+    /// Returns true if this server belonged to an ensemble of several, and is the only voter in its configuration now.
+    /// It must take a new ensemble ID: the others may continue, too, and neither history may pass for the other. Where
     /// members can change, one entry may be all that a server's configuration has ever had.
     fn must_leave(&self) -> bool {
-        inject_bug!(self.defects(), AloneInOldEnsemble => return false);
+        inject_bug!(self.defects(), StandaloneKeepsId => return false);
         let epochs = self.storage.epochs();
         let has_fixed_voters = !self.voters.are_replicated() && !self.settings().reconfigurable;
         let has_shared_history = epochs.ensemble != 0 && !epochs.has_lost_data() && !self.was_standalone();
@@ -254,8 +257,9 @@ impl Shared {
         self.voters.are_replicated() && !self.identity.awaited.is_empty()
     }
 
-    /// Returns true if another disk has been admitted under the ID of this peer, which is about to vote or to follow. At
-    /// other times, its status does not have the end of its history. A server that has lost data does not vote anyway.
+    /// Returns true if another disk has been admitted under the ID of this peer, which is about to vote or to follow.
+    /// At other times, its status does not have the end of its history. A server that has lost data does not vote
+    /// anyway.
     pub(super) fn is_superseded(&self, peer: ServerId, status: &Status) -> bool {
         inject_bug!(self.defects(), SupersededDiskVotes => return false);
         status.rights.ensemble() != 0

@@ -1,5 +1,5 @@
-//! Timestamps of a change of leaders: when this server noticed that it had no leader, and when it reached each later step. No
-//! decision depends on them; they are for operators, and for measuring the parts of a failover.
+//! Timestamps of a change of leaders: when this server noticed that it had no leader, and when it reached each later
+//! step. No decision depends on them; they are for operators, and for measuring the parts of a failover.
 
 use super::RoleChange;
 use crate::ids::{Instant, ServerId, Zxid};
@@ -7,7 +7,8 @@ use crate::voters::VoterSet;
 use core::time::Duration;
 use thiserror::Error;
 
-/// Timestamps of the last change of leaders, as one server saw it. Each is the time of the iteration in which the step happened.
+/// Timestamps of the last change of leaders, as one server saw it. Each is the time of the iteration in which the step
+/// happened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaderChange {
     /// The server began to look for a leader: the former one was gone, or the server had started.
@@ -30,7 +31,8 @@ impl LeaderChange {
         LeaderChange { noticed: now, elected: None, established: None, committed: None }
     }
 
-    /// Notes that the server's role, or its attempt at one, has ended. An attempt that failed belongs to the change under way.
+    /// Notes that the server's role, or its attempt at one, has ended. An attempt that failed belongs to the change
+    /// under way.
     pub(super) fn looks(&mut self, now: Instant) {
         let noticed = if self.established.is_some() { now } else { self.noticed };
         *self = LeaderChange::begins(noticed);

@@ -3,8 +3,8 @@
 //! ([`LearnerSync::replicate`]). The receiving side is `follower/catch_up.rs`.
 //!
 //! Recent transactions are in memory, older ones in the log; those that the log has dropped are only in a snapshot. A
-//! learner moves between memory and log as it falls behind or catches up. Its window limits the bytes in flight, so that
-//! neither the links nor a slow learner hold more than that.
+//! learner moves between memory and log as it falls behind or catches up. Its window limits the bytes in flight, so
+//! that neither the links nor a slow learner hold more than that.
 
 use super::{Effect, Message, Position, Shared, StateHead, SyncStart};
 use crate::defect::inject_bug;
@@ -14,8 +14,8 @@ use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Maximum number of bytes of proposals, or of a snapshot, in flight to one learner; the last chunk may exceed it. A learner that is far
-/// away gets this much in each round trip.
+/// Maximum number of bytes of proposals, or of a snapshot, in flight to one learner; the last chunk may exceed it. A
+/// learner that is far away gets this much in each round trip.
 const WINDOW: u64 = 8 << 20;
 const READ_BYTES: usize = 1 << 20;
 
@@ -70,14 +70,15 @@ pub(super) struct LearnerSync {
     source: Source,
     /// Last transaction sent; before the histories are joined, the last one that the learner has.
     sent: Zxid,
-    flight: Flight,
+    flight: InFlight,
     sent_committed: Zxid,
     /// Newest transaction that the learner knows to be committed as soon as it has it on disk.
     sent_with_yours: Zxid,
     /// NEWLEADER is sent after this transaction.
     through: Zxid,
     new_leader: NewLeader,
-    /// True once the learner was sent `UpToDate`. An observer's comes from the leader, and may overtake its `AckNewLeader`.
+    /// True once the learner was sent `UpToDate`. An observer's comes from the leader, and may overtake its
+    /// `AckNewLeader`.
     up_to_date: bool,
     /// Last transaction that the learner had; for [`Synchronised`], as are the next two.
     from: Zxid,
@@ -119,12 +120,12 @@ struct Snapshot {
 }
 
 #[derive(Clone, Hash, Debug, Default)]
-struct Flight {
+struct InFlight {
     batches: VecDeque<(Zxid, u64)>,
     bytes: u64,
 }
 
-impl Flight {
+impl InFlight {
     fn sent(&mut self, batch: &FrameBatch) {
         let bytes = batch.as_bytes().len() as u64;
         self.batches.push_back((batch.last(), bytes));
@@ -157,7 +158,8 @@ impl LearnerSync {
         LearnerSync { to, sent: last, through, from: last, since: now, ..LearnerSync::default() }
     }
 
-    /// Begins to synchronise a learner. The log cannot be read after `unreadable`: a learner that lacks more gets a full snapshot.
+    /// Begins to synchronise a learner. The log cannot be read after `unreadable`: a learner that lacks more gets a
+    /// full snapshot.
     pub(super) fn start(mut self, shared: &mut Shared, leader: LeaderEpoch, unreadable: Option<Zxid>) -> LearnerSync {
         let last = self.sent;
         if is_foreign(shared, self.to, leader.ensemble) && last > Zxid::ZERO {
@@ -174,7 +176,8 @@ impl LearnerSync {
         self
     }
 
-    /// Tells the learner that its history, truncated if necessary, is ours through `sent`; the missing transactions follow.
+    /// Tells the learner that its history, truncated if necessary, is ours through `sent`; the missing transactions
+    /// follow.
     fn begin(&mut self, shared: &mut Shared, leader: LeaderEpoch, start: SyncStart, sent: Zxid) {
         assert!(self.start.is_none(), "a learner's history is joined with ours once");
         (self.start, self.sent) = (Some(start), sent);
@@ -185,7 +188,7 @@ impl LearnerSync {
     /// Requests a full snapshot for the learner: no transactions are kept that continue its history.
     fn request_snapshot(&mut self, shared: &mut Shared) {
         self.source = Source::Snapshot(Snapshot::default());
-        shared.emit(Effect::SendState(self.to));
+        shared.emit(Effect::SendSnapshot(self.to));
     }
 
     /// Sends the transactions that the learner lacks, as far as its window allows, or requests them from the log.
@@ -210,9 +213,9 @@ impl LearnerSync {
         }
     }
 
-    /// Tells the learner which transactions are committed, and which will be when the learner has them on disk (`with_yours`).
-    /// The latter is enough, unless the learner's disk is behind those of a quorum (`is_behind`): then each new commit is sent, too,
-    /// so that its clients see at once what others see.
+    /// Tells the learner which transactions are committed, and which will be when the learner has them on disk
+    /// (`with_yours`). The latter is enough, unless the learner's disk is behind those of a quorum (`is_behind`): then
+    /// each new commit is sent, too, so that its clients see at once what others see.
     pub(super) fn send_commit(&mut self, shared: &mut Shared, leader: LeaderEpoch, with_yours: Zxid, is_behind: bool) {
         let LeaderEpoch { epoch, committed: through, .. } = leader;
         let news = self.sent_with_yours < with_yours || (is_behind && self.sent_committed < through);
@@ -230,8 +233,8 @@ impl LearnerSync {
         }
     }
 
-    /// Sends a batch with the newest commit, also to a learner that still catches up: it may lack more than it should hold
-    /// without applying it, and transactions that a quorum has stay, whatever becomes of this leader.
+    /// Sends a batch with the newest commit, also to a learner that still catches up: it may lack more than it should
+    /// hold without applying it, and transactions that a quorum has stay, whatever becomes of this leader.
     fn propose(&mut self, shared: &mut Shared, leader: LeaderEpoch, batch: Arc<FrameBatch>) {
         self.sent = batch.last();
         self.flight.sent(&batch);
@@ -369,9 +372,9 @@ impl LearnerSync {
     }
 }
 
-/// Returns true if a learner's history belongs to another ensemble: equal zxids mean nothing then. A history that belongs to no
-/// ensemble is empty, or was received before the learner could record an epoch. If it has an epoch, it is a copy of ZooKeeper's
-/// data that was never verified.
+/// Returns true if a learner's history belongs to another ensemble: equal zxids mean nothing then. A history that
+/// belongs to no ensemble is empty, or was received before the learner could record an epoch. If it has an epoch, it is
+/// a copy of ZooKeeper's data that was never verified.
 fn is_foreign(shared: &Shared, learner: ServerId, ensemble: u64) -> bool {
     let status = shared.peers.status(learner);
     status.is_some_and(|status| match status.rights.ensemble() {

@@ -1,7 +1,7 @@
 //! Messages of consensus between the servers of an ensemble. Names follow ZooKeeper's (`Leader.java`).
 //!
-//! A link keeps order and loses nothing while it is up. Messages between a leader and its learners carry the leader's epoch, so
-//! that late messages of an earlier epoch are ignored.
+//! A link keeps order and loses nothing while it is up. Messages between a leader and its learners carry the leader's
+//! epoch, so that late messages of an earlier epoch are ignored.
 
 use super::Status;
 use crate::frame::FrameBatch;
@@ -29,8 +29,8 @@ pub enum Message {
     FollowerInfo { accepted: Epoch },
     /// Leader to learner: accept this epoch, newer than any that a quorum had accepted.
     LeaderInfo { epoch: Epoch },
-    /// Learner to leader: accepted, durably; my history is that of the epoch `current` and ends with `last`. `fresh`: this
-    /// leader's message made me accept it. Having accepted it from another leader does not count.
+    /// Learner to leader: accepted, durably; my history is that of the epoch `current` and ends with `last`. `fresh`:
+    /// this leader's message made me accept it. Having accepted it from another leader does not count.
     AckEpoch { epoch: Epoch, fresh: bool, current: Epoch, last: Zxid },
     /// Leader to learner: synchronisation begins.
     Sync { epoch: Epoch, ensemble: u64, start: SyncStart },
@@ -42,15 +42,15 @@ pub enum Message {
     NewLeader { epoch: Epoch, through: Zxid },
     /// Learner to leader: that history is durable, and the epoch after it.
     AckNewLeader { epoch: Epoch },
-    /// Leader to learner: a quorum has that history; committed transactions may be shown. Requests that the learner submitted
-    /// earlier are in the history up to `proposed`, or will never be.
+    /// Leader to learner: a quorum has that history; committed transactions may be shown. Requests that the learner
+    /// submitted earlier are in the history up to `proposed`, or will never be.
     UpToDate { epoch: Epoch, committed: Zxid, proposed: Zxid },
     /// Leader to learner: the next transactions, and the newest committed one.
     Propose { epoch: Epoch, committed: Zxid, batch: Arc<FrameBatch> },
     /// Learner to leader: everything through this transaction is durable.
     Ack { epoch: Epoch, through: Zxid },
-    /// Leader to learner: everything through `through` is committed, and everything through `with_yours` as soon as the learner
-    /// has it on its own disk. So the learner need not wait for the commit that answers its acknowledgement.
+    /// Leader to learner: everything through `through` is committed, and everything through `with_yours` as soon as the
+    /// learner has it on its own disk. So the learner need not wait for the commit that answers its acknowledgement.
     Commit { epoch: Epoch, through: Zxid, with_yours: Zxid },
     /// Heartbeat over an idle link, in either direction.
     Ping,
@@ -58,15 +58,17 @@ pub enum Message {
     Confirm { epoch: Epoch, round: u64 },
     /// Learner to leader: yes.
     Confirmed { epoch: Epoch, round: u64 },
-    /// Between an established leader and an up-to-date learner: a message for the receiver's replica, opaque to consensus. It
-    /// keeps its place among the other messages.
+    /// Between an established leader and an up-to-date learner: a message for the receiver's replica, opaque to
+    /// consensus. It keeps its place among the other messages.
     Payload { epoch: Epoch, bytes: Payload },
-    /// Observer to leader: the follower `source` has brought me your history, and passes on what you tell me. `attempt` tells
-    /// this attempt to follow from earlier ones.
+    /// Observer to leader: the follower `source` has brought me your history, and passes on what you tell me. `attempt`
+    /// tells this attempt to follow from earlier ones.
     FedBy { epoch: Epoch, source: ServerId, attempt: u64 },
-    /// Leader to the follower that is the master of the observer `to`, and from there to the observer: [`Message::UpToDate`].
+    /// Leader to the follower that is the master of the observer `to`, and from there to the observer:
+    /// [`Message::UpToDate`].
     UpToDateFor { to: ServerId, attempt: u64, epoch: Epoch, committed: Zxid, proposed: Zxid },
-    /// Leader to the follower that is the master of the observer `to`, and from there to the observer: [`Message::Payload`].
+    /// Leader to the follower that is the master of the observer `to`, and from there to the observer:
+    /// [`Message::Payload`].
     PayloadFor { to: ServerId, attempt: u64, epoch: Epoch, bytes: Payload },
     /// From a server's watchdog to its own event loop, before all other input of an iteration: the peers got a
     /// [`Message::Ping`] at this time, while the loop was busy. No link delivers this message.

@@ -101,7 +101,8 @@ pub struct Zab {
     unsettled: Unsettled,
 }
 
-/// True if another [`Zab::settle`] may do more without a new event. It only saves work, so it does not distinguish states.
+/// True if another [`Zab::settle`] may do more without a new event. It only saves work, so it does not distinguish
+/// states.
 #[derive(Clone, Copy, Debug, Default)]
 struct Unsettled(bool);
 
@@ -201,8 +202,8 @@ impl Zab {
         theirs != ours && !may_differ
     }
 
-    /// Notes that these epochs, which [`Effect::SaveEpochs`] named, are durable. Earlier ones may have been skipped: the newer
-    /// epochs include them.
+    /// Notes that these epochs, which [`Effect::SaveEpochs`] named, are durable. Earlier ones may have been skipped:
+    /// the newer epochs include them.
     pub fn epochs_saved(&mut self, epochs: Epochs) {
         self.shared.storage.epochs_saved(epochs);
     }
@@ -213,18 +214,18 @@ impl Zab {
     }
 
     /// Notes whether the disk of the log has free space.
-    pub fn log_room(&mut self, has_space: bool) {
+    pub fn set_disk_space(&mut self, has_space: bool) {
         self.shared.storage.set_full(!has_space, self.shared.now);
     }
 
     /// Returns true if the log is to be truncated and the driver has not taken that output yet. The log's reports
     /// still refer to the history before the truncation.
-    pub fn cuts_log(&self) -> bool {
+    pub fn has_pending_truncation(&self) -> bool {
         self.shared.out.iter().any(|output| matches!(output, Output::Effect(Effect::Truncate(_))))
     }
 
     /// Notes that the disk has taken a chunk of the snapshot that this server receives.
-    pub fn chunk_taken(&mut self, bytes: u64) {
+    pub fn snapshot_chunk_stored(&mut self, bytes: u64) {
         if let Role::Following(following) = &mut self.role {
             following.snapshot_chunk_stored(&mut self.shared, bytes);
         }
@@ -341,7 +342,8 @@ impl Zab {
         }
     }
 
-    /// The zxid that the next proposal will have; `None` unless this server is an established leader whose epoch has one.
+    /// The zxid that the next proposal will have; `None` unless this server is an established leader whose epoch has
+    /// one.
     pub fn next_zxid(&self) -> Option<Zxid> {
         self.broadcast().and_then(Broadcast::next_zxid)
     }
@@ -369,16 +371,16 @@ impl Zab {
         self.step_down(StepDown::Exhausted);
     }
 
-    /// Asks a quorum to confirm that this server still leads, and returns the round. [`Output::Confirmed`] with this round, or a
-    /// later one, is the answer. Returns `None` if no other server needs to be asked.
+    /// Asks a quorum to confirm that this server still leads, and returns the round. [`Output::Confirmed`] with this
+    /// round, or a later one, is the answer. Returns `None` if no other server needs to be asked.
     pub fn confirm(&mut self) -> Option<u64> {
         let Role::Leading(leading) = &mut self.role else { panic!("only a leader can be confirmed") };
         self.unsettled.0 = true;
         if self.shared.is_only_voter() { None } else { Some(leading.request_confirmation()) }
     }
 
-    /// Sends a payload to the replica of an up-to-date learner, or of the leader that this server is up to date with. Returns
-    /// false if `to` is neither.
+    /// Sends a payload to the replica of an up-to-date learner, or of the leader that this server is up to date with.
+    /// Returns false if `to` is neither.
     pub fn send_payload(&mut self, to: ServerId, bytes: Arc<[u8]>) -> bool {
         self.send_parts(to, Payload::from(&*bytes))
     }
@@ -409,8 +411,8 @@ impl Zab {
         }
     }
 
-    /// Returns the synchronisation of `learner`, and the arguments that its methods need; `None` if it is no learner of this
-    /// server.
+    /// Returns the synchronisation of `learner`, and the arguments that its methods need; `None` if it is no learner of
+    /// this server.
     fn sync_of(&mut self, learner: ServerId) -> Option<(&mut LearnerSync, &mut Shared, LeaderEpoch)> {
         self.unsettled.0 = true;
         let (sync, leader_epoch) = match &mut self.role {
@@ -427,14 +429,15 @@ impl Zab {
         Some((sync, &mut self.shared, leader_epoch))
     }
 
-    /// Begins to send a snapshot that [`Effect::SendState`] requested. Returns false if the learner no longer waits for it.
-    pub fn state_begins(&mut self, learner: ServerId, head: StateHead) -> bool {
+    /// Begins to send a snapshot that [`Effect::SendSnapshot`] requested. Returns false if the learner no longer waits
+    /// for it.
+    pub fn begin_snapshot_transfer(&mut self, learner: ServerId, head: StateHead) -> bool {
         let Some((sync, shared, leader_epoch)) = self.sync_of(learner) else { return false };
         sync.begin_snapshot(shared, leader_epoch, head)
     }
 
     /// Returns the number of bytes of the snapshot that may be sent now; `None` if the learner receives none.
-    pub fn state_room(&self, learner: ServerId) -> Option<u64> {
+    pub fn snapshot_window(&self, learner: ServerId) -> Option<u64> {
         match &self.role {
             Role::Leading(leading) => leading.snapshot_window(learner),
             Role::Following(following) => following.observers.snapshot_window(learner),
@@ -443,7 +446,7 @@ impl Zab {
     }
 
     /// Sends the next chunk of that snapshot.
-    pub fn state_chunk(&mut self, learner: ServerId, bytes: Arc<[u8]>, last: bool) {
+    pub fn send_snapshot_chunk(&mut self, learner: ServerId, bytes: Arc<[u8]>, last: bool) {
         if let Some((sync, shared, leader_epoch)) = self.sync_of(learner) {
             sync.send_snapshot_chunk(shared, leader_epoch.epoch, bytes, last);
         }
@@ -477,8 +480,8 @@ impl Zab {
         matches!(self.role, Role::Looking(_))
     }
 
-    /// Returns this server's role, as the users of consensus see it: only an established leader leads, only an up-to-date learner
-    /// follows.
+    /// Returns this server's role, as the users of consensus see it: only an established leader leads, only an
+    /// up-to-date learner follows.
     pub fn role(&self) -> RoleChange {
         let role = match &self.role {
             Role::Leading(leading) => leading.established_epoch().map(|epoch| RoleChange::Leading { epoch }),
@@ -508,8 +511,8 @@ impl Zab {
     /// Returns true if this server follows, but its clients are better off elsewhere. Either its own disk has lacked
     /// committed transactions for too long, and they would read older and older states; or the leader does not hear it,
     /// and their writes would wait for ever.
-    pub fn is_late(&self) -> bool {
-        self.following().is_some_and(|following| following.is_late(&self.shared))
+    pub fn is_lagging(&self) -> bool {
+        self.following().is_some_and(|following| following.is_lagging(&self.shared))
     }
 
     /// Returns true if the leader takes writes of sessions that only this server knows. An older release rejects them.

@@ -9,7 +9,8 @@
 //!   observer ── Payload ───────► leader
 //! ```
 //!
-//! The leader's messages take the path of its proposals: its decision on a request must arrive before later transactions.
+//! The leader's messages take the path of its proposals: its decision on a request must arrive before later
+//! transactions.
 
 use super::learner_sync::{LeaderEpoch, LearnerSync, LogOutcome, LogRead, ReadResult};
 use super::{Message, Role, RoleStatus, Shared, Status, Zab};
@@ -102,7 +103,7 @@ impl Observer {
     /// Returns true if the observer has more of this epoch than this server, from another follower. It must wait: a
     /// synchronisation now would truncate transactions that may be committed.
     fn is_ahead_of(&self, shared: &Shared) -> bool {
-        inject_bug!(shared.defects(), AheadIsCutOff => return false);
+        inject_bug!(shared.defects(), ObserverAheadTruncated => return false);
         self.last.epoch() == self.epoch && self.last > shared.storage.last()
     }
 }

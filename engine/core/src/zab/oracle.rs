@@ -65,7 +65,8 @@ impl Zab {
 }
 
 impl Shared {
-    /// Returns true if there is an oracle, so that the other voter's voter set may differ from this server's for a while.
+    /// Returns true if there is an oracle, so that the other voter's voter set may differ from this server's for a
+    /// while.
     pub(super) fn has_oracle(&self) -> bool {
         self.oracle.permits.is_some()
     }
@@ -115,7 +116,7 @@ impl Shared {
 
     /// Returns true for a voter set with which only the oracle lets this server lead.
     pub(super) fn needs_oracle(&self, voters: VoterSet) -> bool {
-        inject_bug!(self.defects(), OracleListLeads => return false);
+        inject_bug!(self.defects(), LeadsWithoutOracle => return false);
         voters == self.only_this_server() && (self.has_oracle() || self.has_continued_alone())
     }
 
@@ -125,7 +126,7 @@ impl Shared {
     }
 
     /// Returns true if the oracle permits this server to continue alone, but it may lack committed transactions.
-    pub(super) fn is_permitted_in_vain(&self) -> bool {
+    pub(super) fn is_permitted_but_may_lack_commits(&self) -> bool {
         self.oracle.permits == Some(true) && self.voters.current().len() == 2 && !self.may_continue_alone()
     }
 

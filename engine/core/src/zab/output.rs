@@ -18,10 +18,11 @@ pub enum Output {
     Committed(Zxid),
     /// This server has a new role.
     Role(RoleChange),
-    /// A learner has stopped following, or starts again; its link may still be up. Once up to date it submits every request again
-    /// that it has not seen proposed, so its requests that are not proposed yet must be dropped.
+    /// A learner has stopped following, or starts again; its link may still be up. Once up to date it submits every
+    /// request again that it has not seen proposed, so its requests that are not proposed yet must be dropped.
     LearnerLost(ServerId),
-    /// A quorum has confirmed this round, and those before, in which this server asked whether it leads: see [`Zab::confirm`].
+    /// A quorum has confirmed this round, and those before, in which this server asked whether it leads: see
+    /// [`Zab::confirm`].
     Confirmed(u64),
     /// A message from another server's replica to this server's.
     Payload { from: ServerId, bytes: Payload },
@@ -31,38 +32,39 @@ pub enum Output {
 /// [`Replica`](crate::replica::Replica), by the [`Input`](crate::replica::Input) of the same name.
 #[derive(Clone, Hash, Debug)]
 pub enum Effect {
-    /// Make the epochs durable, then call [`Zab::epochs_saved`]. Epochs whose write has not begun when newer ones come may be
-    /// skipped.
+    /// Make the epochs durable, then call [`Zab::epochs_saved`]. Epochs whose write has not begun when newer ones come
+    /// may be skipped.
     SaveEpochs(Epochs),
     /// Append the frames to the log, then call [`Zab::log_durable`].
     Append(Arc<FrameBatch>),
-    /// Cut the log back: the history ends with this transaction. When the cut is durable, call [`Zab::log_durable`], also if
-    /// nothing follows.
+    /// Truncate the log: the history ends with this transaction. When the truncation is durable, call
+    /// [`Zab::log_durable`], also if nothing follows.
     Truncate(Zxid),
     /// Send a message over the link to a server.
     Send(ServerId, Message),
-    /// End the link to a server; it may come up again.
+    /// Close the link to a server; it may come up again.
     Unlink(ServerId),
-    /// A learner needs a full snapshot: when the tree can be walked, call [`Zab::state_begins`] and send the state in pieces.
-    SendState(ServerId),
-    /// A learner needs transactions that are only in the log: read them, beside everything else, then call [`Zab::log_read`].
+    /// A learner needs a full snapshot: when the tree can be walked, call [`Zab::begin_snapshot_transfer`] and send it
+    /// in chunks.
+    SendSnapshot(ServerId),
+    /// A learner needs transactions that are only in the log: read them in the background, then call [`Zab::log_read`].
     ReadLog(LogRead),
-    /// The leader begins to send a full snapshot: keep it beside the present state, and make it durable. Then replace the present
-    /// one by it, and call [`Zab::installed`], or [`Zab::install_failed`] if that is impossible.
+    /// The leader begins to send a full snapshot: store it durably, and keep the current state meanwhile. Then replace
+    /// the current state with it, and call [`Zab::installed`], or [`Zab::install_failed`] if that is impossible.
     BeginInstall(StateHead),
-    /// The next piece of that state. Call [`Zab::chunk_taken`] when the disk has taken it.
+    /// The next chunk of that snapshot. Call [`Zab::snapshot_chunk_stored`] when it has been written.
     InstallChunk { bytes: Arc<[u8]>, last: bool },
-    /// The rest of that state will not come. Call [`Zab::install_failed`] when it is discarded, or [`Zab::installed`] if it was in
-    /// place already.
+    /// The rest of that snapshot will not come. Call [`Zab::install_failed`] when it is discarded, or
+    /// [`Zab::installed`] if it was in place already.
     AbortInstall,
-    /// Begin a snapshot of the tree as it is now, then send [`SnapshotEnded`](crate::replica::Input::SnapshotEnded). Only a
-    /// replica asks for this.
+    /// Begin a snapshot of the tree as it is now, then send [`SnapshotEnded`](crate::replica::Input::SnapshotEnded).
+    /// Only a replica asks for this.
     TakeSnapshot,
-    /// Tell the operator that a learner of this server is up to date.
+    /// Log that a learner of this server is up to date.
     Synchronised(Synchronised),
-    /// Tell the operator why this server no longer leads, or follows.
+    /// Log why this server no longer leads, or follows.
     RoleEnded(RoleEnded),
-    /// Tell the operator something about the ensemble.
+    /// Log an event of the ensemble.
     Notice(Notice),
     /// An invariant is broken, by a bug or a disk that lies: stop the process at once, and acknowledge nothing more.
     Halt(String),

@@ -133,7 +133,7 @@ impl Shared {
         self.peers.last_sent = Some(latest);
         let defects = self.defects();
         for (&to, peer) in &mut self.peers.links {
-            inject_bug!(defects, ToldOnce => if peer.sent_status.is_some() { continue });
+            inject_bug!(defects, StatusSentOnce => if peer.sent_status.is_some() { continue });
             let status = own.as_sent_to(peer.status.as_ref(), peer.sent_status.as_ref(), successor == Some(to));
             if peer.sent_status != Some(status) {
                 (peer.sent_status, peer.sent_at) = (Some(status), self.now);

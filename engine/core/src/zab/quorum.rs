@@ -1,5 +1,5 @@
-//! Quorums: the sets of servers that may decide. Two quorums of a voter set always share a server. While the voter set changes, a
-//! decision takes a quorum of each active voter set.
+//! Quorums: the sets of servers that may decide. Two quorums of a voter set always share a server. While the voter set
+//! changes, a decision takes a quorum of each active voter set.
 
 use crate::ids::ServerId;
 use crate::voters::{VoterSet, VoterSets};
@@ -21,8 +21,8 @@ impl Quorum {
         Quorum::of(voters.into_iter().collect())
     }
 
-    /// Creates the rule of a voter set: a majority decides or, if there are groups, more than half of the weight in more than
-    /// half of the groups that have any.
+    /// Creates the rule of a voter set: a majority decides or, if there are groups, more than half of the weight in
+    /// more than half of the groups that have any.
     pub fn of(voters: VoterSet) -> Quorum {
         assert!(!voters.is_empty(), "an ensemble has at least one voter");
         Quorum { voters, others: VoterSets::default(), unanimous: false }

@@ -120,7 +120,7 @@ impl Zab {
         self.shared.out.push(Output::Role(RoleChange::Looking));
         // This server may lead again in the same iteration. Learners that did not hear of the end of its epoch would
         // wait in it for ever.
-        inject_bug!(self.shared.defects(), EndNotTold => return);
+        inject_bug!(self.shared.defects(), EpochEndNotSent => return);
         self.send_status();
     }
 

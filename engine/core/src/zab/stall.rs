@@ -1,7 +1,8 @@
 //! Gaps between the iterations of this server's own event loop.
 //!
-//! The server was *busy* if its watchdog sent heartbeats during the gap ([`Message::HeartbeatSent`]), and *paused* otherwise.
-//! Only timeouts depend on the difference. A leader that wrongly keeps its role still needs a quorum for every commit.
+//! The server was *busy* if its watchdog sent heartbeats during the gap ([`Message::HeartbeatSent`]), and *paused*
+//! otherwise. Only timeouts depend on the difference. A leader that wrongly keeps its role still needs a quorum for
+//! every commit.
 
 #[cfg(doc)]
 use super::Message;
@@ -27,7 +28,8 @@ impl Stalls {
 }
 
 impl Zab {
-    /// Advances the clock to `now`. The time for which this server could not read does not count as silence of its peers.
+    /// Advances the clock to `now`. The time for which this server could not read does not count as silence of its
+    /// peers.
     pub fn at(&mut self, now: Instant) {
         self.check_stall();
         let previous = self.shared.now;
@@ -47,15 +49,15 @@ impl Zab {
     /// Notes a heartbeat of the watchdog. It may be later than the time of this iteration, which has been slow already.
     pub(super) fn heartbeat_sent(&mut self, at: Instant) {
         self.stalls.busy_until = at;
-        self.sign_of_life(at);
+        self.note_own_activity(at);
     }
 
-    /// Checks the gap before this iteration. That happens after the watchdog's heartbeats are known, and before any other input
-    /// is handled.
+    /// Checks the gap before this iteration. That happens after the watchdog's heartbeats are known, and before any
+    /// other input is handled.
     pub(super) fn check_stall(&mut self) {
         let Some(previous) = self.stalls.unchecked.take() else { return };
         let now = self.shared.now;
-        self.sign_of_life(now);
+        self.note_own_activity(now);
         let busy = self.stalls.busy_until.min(now).since(previous).saturating_sub(self.usual_gap());
         match &mut self.role {
             _ if busy.is_zero() => {}
@@ -65,10 +67,10 @@ impl Zab {
         }
     }
 
-    /// Steps down if this leader has shown no sign of life for longer than its followers wait: they may have elected another one.
-    /// Servers on busy cores pause again and again; their followers have seen such gaps, too, and wait longer. A candidate has
-    /// no followers yet that could have declared it failed.
-    fn sign_of_life(&mut self, at: Instant) {
+    /// Steps down if this leader has shown no sign of life for longer than its followers wait: they may have elected
+    /// another one. Servers on busy cores pause again and again; their followers have seen such gaps, too, and wait
+    /// longer. A candidate has no followers yet that could have declared it failed.
+    fn note_own_activity(&mut self, at: Instant) {
         let own = &self.stalls.own;
         let (gap, timeout) = (own.silence(at), own.timeout(&self.shared.timing));
         if gap.is_zero() {

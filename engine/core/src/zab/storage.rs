@@ -1,7 +1,7 @@
 //! What consensus knows of this server's disk: the epoch record, the history, and how much of each is durable.
 //!
-//! Every change has two steps. Consensus requests it with an [`Effect`], and the driver reports later that it is durable.
-//! Only what has been reported may be acknowledged to another server.
+//! Every change has two steps. Consensus requests it with an [`Effect`], and the driver reports later that it is
+//! durable. Only what has been reported may be acknowledged to another server.
 
 use super::invariants::{Violation, require};
 use super::{Effect, History, Output, Shared, ZabConfig};
@@ -42,7 +42,7 @@ impl Storage {
     /// Takes the result of recovery: a state that is committed through `state`, and the log after it.
     pub(super) fn new(config: &ZabConfig, mut epochs: Epochs, state: Zxid, tail: &[Arc<FrameBatch>]) -> Storage {
         assert!(epochs.current <= epochs.accepted, "the current epoch has been accepted: {epochs:?}");
-        inject_bug!(config.defects, LapseForgotten => if epochs.has_lost_data() { epochs.standing = Standing::Joining });
+        inject_bug!(config.defects, VotesAfterDataLoss => if epochs.has_lost_data() { epochs.standing = Standing::Joining });
         let mut history = History::new(state, config.history_bytes);
         for batch in tail {
             history.append(Arc::clone(batch));
@@ -190,7 +190,7 @@ impl Shared {
         let committed = storage.committed;
         assert!(to >= committed, "{to} is before {committed}, which is committed: nothing committed is cut off");
         storage.history.truncate(to);
-        inject_bug!(defects, CutNotDurable => {
+        inject_bug!(defects, TruncationNotDurable => {
             (storage.durable, storage.truncating) = (storage.durable.min(to), false);
             return;
         });
@@ -214,9 +214,9 @@ impl Shared {
     }
 }
 
-/// Records that the server has the whole history with which `epoch` of `ensemble` began. That makes up for any data that
-/// it had lost. A member of another ensemble is not a member of this one yet. `voter_sets` are the voter sets that stay
-/// active until the leader is known to be established.
+/// Records that the server has the whole history with which `epoch` of `ensemble` began. That makes up for any data
+/// that it had lost. A member of another ensemble is not a member of this one yet. `voter_sets` are the voter sets that
+/// stay active until the leader is known to be established.
 pub(super) fn record_history(epochs: &mut Epochs, epoch: Epoch, ensemble: u64, voter_sets: Option<VoterSets>) {
     if epochs.ensemble != ensemble || epochs.has_lost_data() {
         epochs.standing = Standing::Joining;

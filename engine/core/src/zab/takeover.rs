@@ -1,10 +1,10 @@
-//! Takeover of a ZooKeeper ensemble: a server that is no member yet takes transactions that a ZooKeeper ensemble has committed, with their
-//! zxids. It takes no part in consensus until its copy is complete, or until others have completed theirs and have a leader: then it
-//! joins them like any server that lacks the end of the history.
+//! Takeover of a ZooKeeper ensemble: a server that is no member yet takes transactions that a ZooKeeper ensemble has
+//! committed, with their zxids. It takes no part in consensus until its copy is complete, or until others have
+//! completed theirs and have a leader: then it joins them like any server that lacks the end of the history.
 //!
-//! A complete copy makes its server a member of an ensemble whose identity follows from the end of the copied history. So all
-//! servers with a complete copy are members of the same one, and a majority of them goes on as after a common restart. What
-//! ZooKeeper had committed is on the disk of each.
+//! A complete copy makes its server a member of an ensemble whose identity follows from the end of the copied history.
+//! So all servers with a complete copy are members of the same one, and a majority of them goes on as after a common
+//! restart. What ZooKeeper had committed is on the disk of each.
 
 use super::storage::{record_history, record_membership};
 use super::{Effect, RoleStatus, Shared, StateHead, Zab};
@@ -47,8 +47,8 @@ pub(super) struct Takeover {
     leader_since: Option<Instant>,
 }
 
-/// Time that a server has to complete its own copy when others have a leader. A member is worth more to them than a server that they
-/// must bring up to date.
+/// Time that a server has to complete its own copy when others have a leader. A member is worth more to them than a
+/// server that they must bring up to date.
 const COMPLETES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Hashes nothing: the small worlds that compare hashes copy nothing.
@@ -161,8 +161,8 @@ impl Zab {
         }
     }
 
-    /// Ends the copy, if it has everything through `completion.last`. There is no way back: this server becomes a member as soon
-    /// as its disk has the copy.
+    /// Ends the copy, if it has everything through `completion.last`. There is no way back: this server becomes a
+    /// member as soon as its disk has the copy.
     pub fn complete_copy(&mut self, completion: Completion) {
         if let Some(takeover) = &mut self.takeover
             && takeover.last(&self.shared) == completion.last

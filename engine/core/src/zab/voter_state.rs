@@ -123,7 +123,7 @@ impl Shared {
     /// Looks for a leader with another active voter set that contains this server. The voters of a new membership may
     /// be down, not know of it yet, or have shorter histories. The next leader tries the change again.
     pub(super) fn try_other_voters(&mut self) {
-        inject_bug!(self.defects(), NewVotersInsisted => return);
+        inject_bug!(self.defects(), NoFallbackVoters => return);
         if !self.voters.replicated {
             return;
         }

@@ -102,7 +102,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     })?;
     plan.status.live.set_loaded(Loaded::of(&recovered, began.elapsed()));
     let heartbeat = plan.replica.timing.heartbeat;
-    let (follows_followers, copies) = (plan.replica.follows_followers, plan.replica.copies);
+    let (uses_observer_master, copies) = (plan.replica.uses_observer_master, plan.replica.copies);
     let mut replica =
         Replica::new(plan.replica, recovered.epochs, &recovered.tree, recovered.tail, recovered.summary.frames);
     if let Some(ensemble) = replica.would_leave() {
@@ -129,7 +129,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let links = plan.links.map(|config| {
         let (status, awaited) = (Arc::clone(&plan.status), awaited.unwrap_or_default());
         let (sasl, admission) = (plan.peer_sasl, plan.admission);
-        let peers = PeerPlan { config, sasl, admission, status, follows_followers, awaited, addresses };
+        let peers = PeerPlan { config, sasl, admission, status, uses_observer_master, awaited, addresses };
         let own_executor = plan.placement.has_link_executor.then(|| LinkPlacement {
             runtime: plan.runtime,
             placement: plan.placement.clone(),

@@ -60,7 +60,7 @@ pub(super) struct PeerPlan {
     pub(super) sasl: Option<LinkSasl>,
     pub(super) admission: Option<Admission>,
     pub(super) status: Arc<ServerContext>,
-    pub(super) follows_followers: bool,
+    pub(super) uses_observer_master: bool,
     /// Peers that are not dialled until [`PeerLinks::is_at_home`].
     pub(super) awaited: ServerSet,
     pub(super) addresses: Option<Addresses>,
@@ -83,7 +83,7 @@ pub(crate) struct Peers {
     reported: Rc<Cell<u64>>,
     live: Arc<Live>,
     /// True if observers have no links to each other.
-    follows_followers: bool,
+    uses_observer_master: bool,
     /// Entries to record when the ensemble has accepted this server at its new address.
     addresses: Rc<Cell<Option<Addresses>>>,
 }
@@ -91,7 +91,7 @@ pub(crate) struct Peers {
 impl Peers {
     /// Creates the links of this configuration. `due` is raised when they have brought events.
     pub(super) fn new(plan: PeerPlan, due: Rc<Signal>, queues: Option<Arc<LinkQueues>>) -> io::Result<Peers> {
-        let PeerPlan { config, sasl, admission, status, follows_followers, awaited, addresses } = plan;
+        let PeerPlan { config, sasl, admission, status, uses_observer_master, awaited, addresses } = plan;
         let arrivals = Rc::new(Arrivals {
             due,
             queues,
@@ -122,7 +122,7 @@ impl Peers {
             compared,
             reported,
             live,
-            follows_followers,
+            uses_observer_master,
             addresses: Rc::new(Cell::new(addresses)),
         })
     }
@@ -239,7 +239,7 @@ impl PeerLinks for Peers {
         let mut others: BTreeMap<ServerId, PeerAddress> = peer_addresses(self.own, members, &self.configured, address);
         let own = members.get(self.own);
         self.ports.follow(own, &self.links.listening_ports());
-        if self.follows_followers && own.is_some_and(|own| !own.votes) {
+        if self.uses_observer_master && own.is_some_and(|own| !own.votes) {
             let voters = members.voters();
             others.retain(|id, _| voters.contains(*id));
         }

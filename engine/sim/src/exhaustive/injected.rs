@@ -33,30 +33,42 @@ const PROMPT: Bounds = Bounds {
 pub fn injected_bugs() -> Vec<InjectedBug> {
     let found = |rule: Rule, defect: Defect, bounds: Bounds| InjectedBug { defect, rule, bounds };
     vec![
-        found(Rule::OneLeader, Defect::PromiseForgotten, Bounds { transactions: 0, crashes: 2, cuts: 1, ..PROMPT }),
+        found(
+            Rule::OneLeader,
+            Defect::AcceptedEpochNotDurable,
+            Bounds { transactions: 0, crashes: 2, cuts: 1, ..PROMPT },
+        ),
         found(Rule::OneTransaction, Defect::CommitWithoutQuorum, Bounds { transactions: 2, crashes: 1, ..PROMPT }),
         found(Rule::ShownStays, Defect::CommitWithoutQuorum, Bounds { crashes: 1, ..PROMPT }),
-        found(Rule::SoundVoters, Defect::LapseForgotten, Bounds { losses: 1, ..PROMPT }),
-        found(Rule::SoundVoters, Defect::LapsedGetsCommitted, Bounds { losses: 1, delays: None, ..PROMPT }),
-        found(Rule::PromiseKept, Defect::LostPromiseIgnored, Bounds { cuts: 2, losses: 1, transactions: 0, ..PROMPT }),
+        found(Rule::SoundVoters, Defect::VotesAfterDataLoss, Bounds { losses: 1, ..PROMPT }),
+        found(Rule::SoundVoters, Defect::RecoveryEndsEarly, Bounds { losses: 1, delays: None, ..PROMPT }),
+        found(Rule::PromiseKept, Defect::LostEpochIgnored, Bounds { cuts: 2, losses: 1, transactions: 0, ..PROMPT }),
         found(
             Rule::PromiseKept,
-            Defect::LapsedPromiseTrusted,
+            Defect::RecoveringNotConfirmed,
             Bounds { cuts: 2, losses: 1, transactions: 0, ..PROMPT },
         ),
         found(Rule::DurableFirst, Defect::AckBeforeDurable, PROMPT),
-        found(Rule::DurableFirst, Defect::PromiseForgotten, PROMPT),
+        found(Rule::DurableFirst, Defect::AcceptedEpochNotDurable, PROMPT),
         found(Rule::WholeHistory, Defect::NewLeaderBeforeHistory, Bounds { crashes: 1, delays: Some(1), ..PROMPT }),
         found(Rule::NotCutOff, Defect::CommitWithoutQuorum, Bounds { crashes: 1, ..PROMPT }),
         found(Rule::Quorums, Defect::CommitWithoutQuorum, PROMPT),
         found(Rule::Quorums, Defect::CountedBeforeDurable, Bounds { delays: Some(1), ..PROMPT }),
         found(
             Rule::FoundersData,
-            Defect::FounderPassedOver,
+            Defect::SeedServerIgnored,
             Bounds { start: Start::Founder, transactions: 0, timeouts: 1, delays: Some(1), ..PROMPT },
         ),
-        found(Rule::Confirmation, Defect::OldAnswerCounts, Bounds { questions: 2, cuts: 2, transactions: 0, ..PROMPT }),
-        found(Rule::LeaderInTheEnd, Defect::ToldOnce, Bounds { start: Start::Restarted, recover_every: 1, ..PROMPT }),
+        found(
+            Rule::Confirmation,
+            Defect::OldConfirmationCounts,
+            Bounds { questions: 2, cuts: 2, transactions: 0, ..PROMPT },
+        ),
+        found(
+            Rule::LeaderInTheEnd,
+            Defect::StatusSentOnce,
+            Bounds { start: Start::Restarted, recover_every: 1, ..PROMPT },
+        ),
         found(
             Rule::Answered,
             Defect::LateLearnersNotAsked,

@@ -180,7 +180,7 @@ fn start(setup: &Setup, id: ServerId, seed: u8, founder: bool, disk: &Disk) -> Z
         quorum: Quorum::majority((1..=setup.voters).map(ServerId)),
         replicated: false,
         reconfigurable: false,
-        follows_followers: false,
+        uses_observer_master: false,
         timing: clock::timing(),
         last_counter: u32::MAX,
         history_bytes: 1 << 20,

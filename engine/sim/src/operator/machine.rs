@@ -172,7 +172,7 @@ impl Machine {
             history_bytes: [1 << 10, 8 << 20][plan.seed as usize % 2],
             hold_clients: ms(300),
             local_sessions: plan.local_sessions,
-            follows_followers: plan.follows_followers,
+            uses_observer_master: plan.uses_observer_master,
             ..standalone
         }
     }

@@ -15,7 +15,7 @@ pub struct Plan {
     /// The members get groups and weights before the actions.
     pub(super) groups: bool,
     pub(super) local_sessions: bool,
-    pub(super) follows_followers: bool,
+    pub(super) uses_observer_master: bool,
     /// Each server's own entry has the host 0.0.0.0.
     pub(super) wildcard: bool,
     /// Servers cannot write the replicated members to their files.
@@ -103,7 +103,7 @@ impl Plan {
             reconfig,
             groups: reconfig && voters != 2 && rng.percent(20),
             local_sessions: rng.percent(25),
-            follows_followers: rng.percent(50),
+            uses_observer_master: rng.percent(50),
             wildcard: rng.percent(20),
             read_only_files: rng.percent(35),
             actions: (0..2 + rng.below(3)).map(|_| Action::draw(&mut rng)).collect(),
@@ -135,12 +135,12 @@ pub const BUGS: &[Bug] = &[
     bug("restore keeps foreign members", Defect::ForeignMembersKept, Action::RestoreElsewhere),
     bug("new disk bootstraps", Defect::NewDiskBootstraps, Action::Wipe),
     bug("follower hides its lag", Defect::FollowerHidesLag, Action::HangFeeder),
-    bug("leads without the oracle", Defect::OracleListLeads, Action::Oracle),
+    bug("leads without the oracle", Defect::LeadsWithoutOracle, Action::Oracle),
     bug("new disk blocks the oracle", Defect::NewDiskBlocksOracle, Action::Oracle),
     bug("superseded disk votes", Defect::SupersededDiskVotes, Action::ReuseNumber),
     bug("bootstrap has no effect", Defect::BootstrapIgnored, Action::LoseQuorum),
     bug("voter with a full disk counts", Defect::StuckVoterCounts, Action::AddFullDisk),
     bug("unreadable members accepted", Defect::UnreadableMembers, Action::UnreadableMembers),
     bug("wildcard replicated", Defect::WildcardReplicated, Action::StaleFile),
-    bug("empty file leaves the ensemble", Defect::LeavesUnasked, Action::EmptyFile),
+    bug("empty file leaves the ensemble", Defect::LeavesWithoutRequest, Action::EmptyFile),
 ];

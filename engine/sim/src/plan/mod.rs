@@ -60,7 +60,7 @@ pub struct Plan {
     /// New sessions are known to one server only, until they own an ephemeral node.
     pub local_sessions: bool,
     /// Followers send observers what the leader proposes.
-    pub follows_followers: bool,
+    pub uses_observer_master: bool,
     /// The new ensemble finalizes its formats, so new disks need an admission. Otherwise it behaves as during an upgrade.
     pub finalizes: bool,
     pub budgets: Budgets,
@@ -94,7 +94,7 @@ impl Plan {
         let read_only_after = (seed % 4 == 3).then(|| Rng::new(seed).pick(&[80 * MS, 400 * MS]));
         let mut limits = Limits { read_only_after, ..Limits::draw(&mut rng) };
         // In every fourth run followers feed the observers; in some of these there are more of them.
-        let follows_followers = seed % 4 == 2;
+        let uses_observer_master = seed % 4 == 2;
         if seed % 32 == 18 {
             limits.observers = 3;
         }
@@ -155,7 +155,7 @@ impl Plan {
             client_loops,
             restless,
             local_sessions,
-            follows_followers,
+            uses_observer_master,
             finalizes: !seed.is_multiple_of(3),
             budgets: Budgets::draw(&mut Rng::new(seed ^ 0xB0D6)),
             defects: Defects::default(),
@@ -181,7 +181,7 @@ impl fmt::Display for Plan {
         writeln!(
             f,
             "local sessions: {}, followers replicate to observers: {}",
-            self.local_sessions, self.follows_followers
+            self.local_sessions, self.uses_observer_master
         )?;
         writeln!(f, "finalized: {}", self.finalizes)?;
         writeln!(f, "{:?}", self.limits)?;

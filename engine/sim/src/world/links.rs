@@ -275,7 +275,7 @@ impl World {
             !server.runs_alone && (other < server.voters || other >= self.plan.limits.voters)
         };
         let observe = [a, b].iter().all(|at| *at >= self.plan.limits.voters);
-        lists(a, b) && lists(b, a) && !(observe && self.plan.follows_followers)
+        lists(a, b) && lists(b, a) && !(observe && self.plan.uses_observer_master)
     }
 
     /// Makes a new link. An end that still has an old one learns first that it is gone.

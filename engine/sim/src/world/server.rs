@@ -279,7 +279,7 @@ impl Server {
             hold_clients: Duration::from_nanos(limits.hold),
             read_only_after: limits.read_only_after.map(Duration::from_nanos),
             local_sessions: plan.local_sessions,
-            follows_followers: plan.follows_followers,
+            uses_observer_master: plan.uses_observer_master,
             defects: plan.defects,
             tick: Duration::from_millis(50),
             min_session_timeout_ms: timeout_ms,

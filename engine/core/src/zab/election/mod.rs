@@ -86,7 +86,8 @@ impl Looking {
 impl Zab {
     /// Evaluates the election, if this server has no leader. Returns true if it now leads or follows.
     pub(super) fn elect(&mut self) -> bool {
-        // While a snapshot or a takeover's copy may still replace its data, a server cannot report which history it has.
+        // While a snapshot or a takeover's copy may still replace its data, a server cannot report which history it
+        // has.
         if !self.is_looking() || self.shared.storage.installing().is_some() || self.takeover.is_some() {
             return false;
         }

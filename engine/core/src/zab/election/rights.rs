@@ -1,8 +1,8 @@
 //! Voting rights: what a server's disk says about whether it may vote.
 //!
-//! A server whose disk is empty or was replaced has forgotten its acknowledgements and its accepted epoch: its vote could
-//! elect a leader that lacks acknowledged transactions. So a server becomes a member only when an established leader has
-//! synchronised it. [`Electorate`](super::Electorate) decides from the rights of all voters who may vote.
+//! A server whose disk is empty or was replaced has forgotten its acknowledgements and its accepted epoch: its vote
+//! could elect a leader that lacks acknowledged transactions. So a server becomes a member only when an established
+//! leader has synchronised it. [`Electorate`](super::Electorate) decides from the rights of all voters who may vote.
 
 use crate::ids::{Epochs, Standing};
 use crate::zab::Shared;
@@ -15,8 +15,8 @@ pub enum VotingRights {
     Joining { ensemble: u64 },
     /// An established leader has synchronised the server.
     Member { ensemble: u64 },
-    /// A formerly standalone server, so the only member of its ensemble, whose operator wants its data to become that of
-    /// all voters. Servers without data may vote for it.
+    /// A formerly standalone server, so the only member of its ensemble, whose operator wants its data to become that
+    /// of all voters. Servers without data may vote for it.
     Seed { ensemble: u64 },
     /// The server has lost the end of its history.
     LostTail { ensemble: u64 },

@@ -90,7 +90,7 @@ impl<'a> ElectionView<'a> {
     /// later lists itself.
     pub(super) fn may_lead(&self, id: ServerId, status: &Status) -> bool {
         let trusts_candidate = self.replicated && self.electorate != Electorate::Bootstrap;
-        let voters = status.configured().filter(|_| trusts_candidate).unwrap_or(self.voters.current());
+        let voters = status.configured().filter(|_| trusts_candidate).unwrap_or(self.voters.voter_set());
         voters.has_weight(id) && self.electorate.admits(status.rights)
     }
 
@@ -98,7 +98,7 @@ impl<'a> ElectionView<'a> {
     /// does not reach a quorum yet, or a server that it has already synchronised, which has the longer history if the
     /// seed has crashed since.
     pub(super) fn has_seed_data(&self, status: &Status) -> bool {
-        inject_bug!(self.defects, FounderPassedOver => return true);
+        inject_bug!(self.defects, SeedServerIgnored => return true);
         match self.electorate {
             Electorate::Seeded(ensemble) => status.rights.ensemble() == ensemble,
             _ => true,

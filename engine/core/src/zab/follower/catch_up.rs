@@ -30,7 +30,7 @@ impl Following {
     pub(super) fn acknowledge_epoch(&mut self, shared: &mut Shared) {
         let Phase::AcceptingEpoch { epoch, fresh } = self.phase else { return };
         let mut is_durable = shared.storage.epochs().accepted >= epoch;
-        inject_bug!(shared.defects(), PromiseForgotten => is_durable = true);
+        inject_bug!(shared.defects(), AcceptedEpochNotDurable => is_durable = true);
         if is_durable {
             self.phase = Phase::AwaitingSync { epoch };
             let (current, last) = (shared.storage.epochs().current, shared.storage.last());
@@ -144,8 +144,8 @@ impl Following {
         Ok(())
     }
 
-    /// Records that this server has the history of the leader's epoch. It does so again if it has lost data in this very
-    /// epoch, or was in an epoch with the same number in another ensemble.
+    /// Records that this server has the history of the leader's epoch. It does so again if it has lost data in this
+    /// very epoch, or was in an epoch with the same number in another ensemble.
     fn record_current_epoch(&self, shared: &mut Shared, Leadership { epoch, ensemble }: Leadership) {
         let own = shared.storage.pending_epochs();
         if own.current < epoch || own.has_lost_data() || own.ensemble != ensemble {

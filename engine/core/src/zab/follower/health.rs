@@ -131,8 +131,9 @@ impl Following {
         self.health.unheard_since.is_some_and(|since| shared.elapsed(since) > shared.timing.lag)
     }
 
-    /// Returns true if this server's clients are better off elsewhere: see [`Zab::is_late`](crate::zab::Zab::is_late).
-    pub(in crate::zab) fn is_late(&self, shared: &Shared) -> bool {
+    /// Returns true if this server's clients are better off elsewhere: see
+    /// [`Zab::is_lagging`](crate::zab::Zab::is_lagging).
+    pub(in crate::zab) fn is_lagging(&self, shared: &Shared) -> bool {
         self.phase.is_serving() && (self.health.lags || self.is_unheard(shared))
     }
 }

@@ -16,9 +16,9 @@ pub(super) enum Phase {
     AwaitingSync { epoch: Epoch },
     /// Receives a snapshot that replaces its state and history. Other learners skip this phase.
     ReceivingSnapshot { leadership: Leadership, snapshot: IncomingSnapshot, new_leader: Option<Zxid> },
-    /// Its history is a prefix of the leader's, and it logs the rest. `new_leader` is the transaction that it must have,
-    /// once `NewLeader` has named it. When that is durable it records the epoch as its current one, and when that is
-    /// durable it sends `AckNewLeader`.
+    /// Its history is a prefix of the leader's, and it logs the rest. `new_leader` is the transaction that it must
+    /// have, once `NewLeader` has named it. When that is durable it records the epoch as its current one, and when that
+    /// is durable it sends `AckNewLeader`.
     CatchingUp { leadership: Leadership, new_leader: Option<Zxid> },
     /// Waits for `UpToDate`, which says that a quorum has got as far. `announced` is the time at which an observer
     /// told the leader which observer master has synchronised it.

@@ -1,5 +1,5 @@
-//! Broadcast phase of ZAB: the leader assigns zxids in order, voters acknowledge transactions that are durable on their disks, and
-//! a transaction is committed when a quorum has acknowledged it.
+//! Broadcast phase of ZAB: the leader assigns zxids in order, voters acknowledge transactions that are durable on their
+//! disks, and a transaction is committed when a quorum has acknowledged it.
 
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::Quorum;
@@ -49,8 +49,8 @@ impl Broadcast {
         self.committed
     }
 
-    /// Notes that `voter`, which has the history that the epoch began with, has everything through `through` on disk. Returns the
-    /// new committed watermark if it moved.
+    /// Notes that `voter`, which has the history that the epoch began with, has everything through `through` on disk.
+    /// Returns the new committed watermark if it moved.
     pub fn acknowledge(&mut self, voter: ServerId, through: Zxid) -> Option<Zxid> {
         assert!(through <= self.proposed, "{voter:?} acknowledged {through}, proposed is {}", self.proposed);
         let durable = self.durable.entry(voter).or_default();
@@ -59,7 +59,8 @@ impl Broadcast {
         }
         *durable = through;
         let reached = self.quorum.reached(|id| self.durable_on(id));
-        // Transactions that a quorum has had stay committed, also when one of its servers is gone and has to catch up again.
+        // Transactions that a quorum has had stay committed, also when one of its servers is gone and has to catch up
+        // again.
         (reached > self.committed).then(|| {
             self.committed = reached;
             reached

@@ -90,7 +90,7 @@ impl Leading {
 
     /// Notes a learner's response, which settles the earlier rounds, too, but no later one.
     pub(super) fn on_confirmed(&mut self, shared: &Shared, from: ServerId, mut round: u64) {
-        inject_bug!(shared.defects(), OldAnswerCounts => round = self.rounds.sent);
+        inject_bug!(shared.defects(), OldConfirmationCounts => round = self.rounds.sent);
         if let Some(learner) = self.learners.get_mut(&from) {
             learner.rounds.confirmed = learner.rounds.confirmed.max(round).min(self.rounds.sent);
         }

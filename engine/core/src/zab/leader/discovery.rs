@@ -1,7 +1,7 @@
 //! Discovery: a candidate chooses a new epoch, and a quorum accepts it.
 //!
-//! This is what makes an election safe. A server that has accepted the epoch follows no older leader any more, so once a
-//! quorum has, no older leader can commit. And if none of that quorum has a longer history than the candidate, the
+//! This is what makes an election safe. A server that has accepted the epoch follows no older leader any more, so once
+//! a quorum has, no older leader can commit. And if none of that quorum has a longer history than the candidate, the
 //! candidate has everything that was committed, because any two quorums share a server.
 
 use super::learner::{EpochAck, Learner};
@@ -42,13 +42,14 @@ impl Leading {
     /// A candidate asks only voters. Any other server would be bound to a leader that may never be established, and
     /// could not follow the one that is.
     fn may_be_sent_epoch(&self, shared: &Shared, id: ServerId, learner: &Learner) -> bool {
-        inject_bug!(shared.defects(), LearnersPromiseEarly => return self.is_admitted(shared, id, learner));
+        inject_bug!(shared.defects(), ObserversAcceptEarly => return self.is_admitted(shared, id, learner));
         learner.is_voter() || (self.is_established() && self.is_admitted(shared, id, learner))
     }
 
     /// Returns false for a new disk until a quorum has confirmed this leader since it joined. With its former disk, the
     /// server may have accepted a newer epoch; if that has established another leader, no quorum confirms this one. The
-    /// disk's admission must be committed, too, so that every quorum without it knows that the former disk is superseded.
+    /// disk's admission must be committed, too, so that every quorum without it knows that the former disk is
+    /// superseded.
     fn is_admitted(&self, shared: &Shared, id: ServerId, learner: &Learner) -> bool {
         let awaits_admission = learner.has_new_disk()
             && self.admissions.get(&id).is_some_and(|at| at.is_none_or(|at| at > shared.storage.committed()));
@@ -133,7 +134,7 @@ impl Leading {
     /// leader. So the voters that accepted first must confirm it after the last one has accepted. That is unnecessary
     /// where one other server completes the quorum, as with three voters.
     fn accepted_simultaneously(&self, shared: &Shared, epoch: Epoch) -> bool {
-        inject_bug!(shared.defects(), StalePromiseCounted => return true);
+        inject_bug!(shared.defects(), StaleEpochAckCounted => return true);
         let needs_at_most_one_other = self.is_endorsed_by(shared, epoch, |_, _| false)
             || self.learners.keys().any(|one| self.is_endorsed_by(shared, epoch, |id, _| id == *one));
         needs_at_most_one_other

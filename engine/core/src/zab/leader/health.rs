@@ -14,22 +14,22 @@ pub(super) struct Health {
     /// Time at which a voter last made progress towards establishing this leader; at first, that of the election.
     progressed: Instant,
     /// Set while the log has something to write: the last durable transaction.
-    log: Option<Standstill>,
+    log: Option<ProgressTimer>,
     /// Set while proposals wait for the disks of others: the last committed transaction.
-    commits: Option<Standstill>,
+    commits: Option<ProgressTimer>,
 }
 
 /// A zxid that should advance, and the time since which it has not.
 #[derive(Clone, Copy, Hash, Debug)]
-struct Standstill {
+struct ProgressTimer {
     at: Zxid,
     since: Instant,
 }
 
-impl Standstill {
+impl ProgressTimer {
     /// Continues `before` if the zxid has not advanced, and begins again otherwise.
-    fn watch(before: Option<Standstill>, at: Zxid, now: Instant) -> Standstill {
-        before.filter(|before| before.at == at).unwrap_or(Standstill { at, since: now })
+    fn watch(before: Option<ProgressTimer>, at: Zxid, now: Instant) -> ProgressTimer {
+        before.filter(|before| before.at == at).unwrap_or(ProgressTimer { at, since: now })
     }
 
     fn is_stall(self, shared: &Shared) -> bool {
@@ -95,7 +95,7 @@ impl Leading {
     /// Returns true if the disk of a voter, this server's included, has been asked to store the epoch and has not done
     /// so yet. An fsync may take longer than a candidate waits for servers that do not respond.
     fn awaits_accepted_epoch(&self, shared: &Shared) -> bool {
-        inject_bug!(shared.defects(), ImpatientCandidate => return false);
+        inject_bug!(shared.defects(), FixedJoinTimeout => return false);
         self.epoch().is_some_and(|epoch| shared.storage.epochs().accepted < epoch)
             || self.learners.values().any(|learner| learner.is_voter() && learner.epoch_ack == EpochAck::Asked)
     }
@@ -125,7 +125,7 @@ impl Leading {
             self.health.log = None;
             return Ok(());
         }
-        let standstill = Standstill::watch(self.health.log, shared.storage.durable(), shared.now);
+        let standstill = ProgressTimer::watch(self.health.log, shared.storage.durable(), shared.now);
         self.health.log = Some(standstill);
         if standstill.is_stall(shared) { Err(StepDown::DiskStalled) } else { Ok(()) }
     }
@@ -140,7 +140,7 @@ impl Leading {
     pub(in crate::zab) fn better_connected_follower(&mut self, shared: &Shared) -> Option<ServerId> {
         let committed = shared.storage.committed();
         let awaits_others = self.is_established() && shared.storage.durable() > committed;
-        self.health.commits = awaits_others.then(|| Standstill::watch(self.health.commits, committed, shared.now));
+        self.health.commits = awaits_others.then(|| ProgressTimer::watch(self.health.commits, committed, shared.now));
         if !self.health.commits?.is_stall(shared) {
             return None;
         }
@@ -168,9 +168,9 @@ impl Leading {
             && self.others_can_write(shared)
     }
 
-    /// Steps down if this server's disk is full, the others can continue without it, and one of them has everything that
-    /// was proposed. Then nothing is lost, and requests wait only for a moment. If no quorum has free space, the leader
-    /// stays: reads need one, too.
+    /// Steps down if this server's disk is full, the others can continue without it, and one of them has everything
+    /// that was proposed. Then nothing is lost, and requests wait only for a moment. If no quorum has free space, the
+    /// leader stays: reads need one, too.
     pub(super) fn step_down_if_disk_is_full(&self, shared: &Shared) -> Result<(), StepDown> {
         let Some(broadcast) = self.broadcast().filter(|_| shared.storage.is_full()) else { return Ok(()) };
         let last = shared.storage.last();

@@ -22,7 +22,8 @@ pub(super) struct Learner {
     pub(super) master: Option<Master>,
     /// The learner's disk has everything through this transaction.
     pub(super) acked: Zxid,
-    /// A committed transaction that the learner has not acknowledged, and since when. Kept only where voters can change.
+    /// A committed transaction that the learner has not acknowledged, and since when. Kept only where voters can
+    /// change.
     pub(super) behind: Option<(Zxid, Instant)>,
     pub(super) rounds: LearnerRounds,
 }
@@ -34,8 +35,8 @@ pub(super) enum Kind {
     Voter,
     /// Any other server that has forgotten nothing, such as an observer.
     NonVoter,
-    /// A server whose disk is empty or of another ensemble, or that has lost data. It is sent nothing until a quorum has
-    /// confirmed this leader in the round `after`, which is set when that round is chosen.
+    /// A server whose disk is empty or of another ensemble, or that has lost data. It is sent nothing until a quorum
+    /// has confirmed this leader in the round `after`, which is set when that round is chosen.
     NewDisk { after: Option<u64> },
 }
 
@@ -235,8 +236,8 @@ impl Leading {
 
 /// Returns true if a server may have forgotten an accepted epoch or an acknowledgement, which is why it may not vote.
 fn has_new_disk(shared: &Shared, rights: Option<VotingRights>, may_vote: bool) -> bool {
-    inject_bug!(shared.defects(), LostPromiseIgnored => return false);
-    inject_bug!(shared.defects(), LapsedPromiseTrusted => if rights.is_some_and(VotingRights::has_lost_data) {
+    inject_bug!(shared.defects(), LostEpochIgnored => return false);
+    inject_bug!(shared.defects(), RecoveringNotConfirmed => if rights.is_some_and(VotingRights::has_lost_data) {
         return false;
     });
     !may_vote

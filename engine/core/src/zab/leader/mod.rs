@@ -9,8 +9,8 @@
 //! ```
 //!
 //! A leader in the last phase is *established*; before that it is also called a candidate. Learners can join in any
-//! phase, and each goes through the same steps (`learner.rs`). `confirmation.rs` asks a quorum whether this server still
-//! leads, and `health.rs`, `transfer.rs` and `voter_change.rs` have the reasons to step down.
+//! phase, and each goes through the same steps (`learner.rs`). `confirmation.rs` asks a quorum whether this server
+//! still leads, and `health.rs`, `transfer.rs` and `voter_change.rs` have the reasons to step down.
 
 mod broadcast;
 mod commit;
@@ -220,6 +220,6 @@ impl Leading {
 /// all voters: a smaller quorum could leave out the only server that still has a committed transaction.
 fn quorum_to_establish(shared: &Shared, electorate: Electorate) -> Quorum {
     let quorum = shared.quorum_to_lead();
-    inject_bug!(shared.defects(), ReunitedByMajority => return quorum);
+    inject_bug!(shared.defects(), MajorityAfterDataLoss => return quorum);
     if matches!(electorate, Electorate::AllVoters(_)) { quorum.unanimous() } else { quorum }
 }

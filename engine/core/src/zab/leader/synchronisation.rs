@@ -116,6 +116,6 @@ impl Leading {
 /// If it has lost data, it may have acknowledged those proposals, or concluded from its own disk that they are
 /// committed, and could otherwise elect a leader that lacks them.
 fn required_history(shared: &Shared, learner: &Learner, committed: Zxid) -> Zxid {
-    inject_bug!(shared.defects(), LapsedGetsCommitted => return committed);
+    inject_bug!(shared.defects(), RecoveryEndsEarly => return committed);
     if learner.is_voter() { committed } else { shared.storage.last() }
 }

@@ -1,11 +1,11 @@
 //! Leadership transfer to a server that an operator has named.
 //!
-//! The rule of elections stays: the longest history wins. So the leader makes the successor's history the longest, in the
-//! steps of [`Step`]. As soon as the successor looks for a leader, this one steps down, and is not a candidate while the
-//! successor is one.
+//! The rule of elections stays: the longest history wins. So the leader makes the successor's history the longest, in
+//! the steps of [`Step`]. As soon as the successor looks for a leader, this one steps down, and is not a candidate
+//! while the successor is one.
 //!
-//! To the other servers, the transaction that only the successor gets is a proposal that is late. If the successor fails,
-//! the leader continues, or an ordinary election follows. Servers of earlier releases take part like any other.
+//! To the other servers, the transaction that only the successor gets is a proposal that is late. If the successor
+//! fails, the leader continues, or an ordinary election follows. Servers of earlier releases take part like any other.
 
 use super::Leading;
 use crate::ids::{Instant, ServerId, Zxid};
@@ -36,22 +36,22 @@ pub(super) struct Transfer {
 enum Step {
     /// The leader proposes nothing more, and waits until everything is committed and the successor has it.
     Draining,
-    /// It proposes one transaction without effect after `drained`, the *mark*, and sends it only to the successor.
+    /// It proposes one transaction without effect after `drained`, the *marker*, and sends it only to the successor.
     Marking { drained: Zxid },
-    /// The successor has the mark, and is sent a status which says that this server no longer leads.
+    /// The successor has the marker, and is sent a status which says that this server no longer leads.
     Notifying,
 }
 
 impl Transfer {
-    /// Returns true if this learner must not get the next transaction, which is the mark for another one.
+    /// Returns true if this learner must not get the next transaction, which is the marker for another one.
     pub(super) fn withholds_from(&self, learner: ServerId) -> bool {
         self.step != Step::Draining && self.to != learner
     }
 }
 
 impl Zab {
-    /// Begins to transfer the leadership to `to`. Until that has succeeded or failed, [`Zab::hands_over`] is true.
-    pub fn hand_over(&mut self, to: ServerId) -> Result<(), NoSuccessor> {
+    /// Begins to transfer the leadership to `to`. Until that has succeeded or failed, [`Zab::is_handing_over`] is true.
+    pub fn transfer_leadership(&mut self, to: ServerId) -> Result<(), NoSuccessor> {
         let leading = self.role.leading_mut().ok_or(NoSuccessor::Busy)?;
         leading.check_successor(&self.shared, to)?;
         if leading.transfer.is_some() || self.shared.voters.next().is_some() {
@@ -63,7 +63,7 @@ impl Zab {
     }
 
     /// Cancels a leadership transfer.
-    pub fn keep_leading(&mut self) {
+    pub fn cancel_transfer(&mut self) {
         if let Some(leading) = self.role.leading_mut() {
             leading.transfer = None;
             self.unsettled.0 = true;
@@ -75,8 +75,9 @@ impl Zab {
         self.leading()?.successor()
     }
 
-    /// Returns true if the next proposal must be the mark: a transaction without effect, which only the successor gets.
-    pub fn awaits_mark(&self) -> bool {
+    /// Returns true if the next proposal must be the marker: a transaction without effect, which only the successor
+    /// gets.
+    pub fn awaits_transfer_marker(&self) -> bool {
         let Some(transfer) = self.leading().and_then(|leading| leading.transfer) else { return false };
         transfer.step == Step::Marking { drained: self.shared.storage.last() } && self.next_zxid().is_some()
     }
@@ -87,7 +88,7 @@ impl Zab {
     }
 
     /// Returns true if this server leads, and is about to step down for another one: requests should wait for that.
-    pub fn hands_over(&self) -> bool {
+    pub fn is_handing_over(&self) -> bool {
         self.leading().is_some_and(|leading| {
             leading.transfer.is_some()
                 || leading.is_draining_for_full_disk(&self.shared)

@@ -1,7 +1,7 @@
 //! Changes of the voter set while the ensemble runs.
 //!
-//! The membership is part of the history. A leader that has applied a new one continues with the voters of its epoch. As
-//! soon as a quorum of the new voters follows it, it stops proposing, waits until everything is committed and on the
+//! The membership is part of the history. A leader that has applied a new one continues with the voters of its epoch.
+//! As soon as a quorum of the new voters follows it, it stops proposing, waits until everything is committed and on the
 //! disks of such a quorum, and steps down. The next leader needs a majority of the former voters and one of the new, as
 //! after a change in the configuration files. Once it is established, the new voters alone decide.
 
@@ -43,8 +43,8 @@ impl Zab {
         })
     }
 
-    /// Returns true if a quorum of `voters` follows this leader and keeps up with it. This server counts if it is one of
-    /// them; `excluded` servers do not.
+    /// Returns true if a quorum of `voters` follows this leader and keeps up with it. This server counts if it is one
+    /// of them; `excluded` servers do not.
     pub fn is_followed_by(&self, voters: VoterSet, excluded: ServerSet) -> bool {
         let Some(leading) = self.leading() else { return false };
         Quorum::of(voters).is_reached_by(|id| !excluded.contains(id) && leading.keeps_up(&self.shared, id))

@@ -4,8 +4,8 @@
 use super::*;
 use core::ops::Range;
 
-/// Asserts that a run with one of these seeds fails because of the bug. Most bugs show within the first seeds, a rare one
-/// where it is known to.
+/// Asserts that a run with one of these seeds fails because of the bug. Most bugs show within the first seeds, a rare
+/// one where it is known to.
 fn assert_is_noticed(defect: Defect, seeds: Range<u64>) {
     let found = seeds.clone().find_map(|seed| Some((seed, run(seed, Defects::injected(defect)).err()?)));
     let (seed, why) = found.unwrap_or_else(|| panic!("{defect:?} goes unnoticed for the seeds {seeds:?}"));
@@ -39,7 +39,7 @@ fn an_acknowledgement_waits_for_the_disk() {
 
 #[test]
 fn an_epoch_is_durable_before_it_is_acknowledged() {
-    assert_violates(Defect::PromiseForgotten, "AckEpoch follows the durable accepted epoch");
+    assert_violates(Defect::AcceptedEpochNotDurable, "AckEpoch follows the durable accepted epoch");
 }
 
 #[test]
@@ -64,5 +64,5 @@ fn a_leader_counts_only_learners_as_its_support() {
 
 #[test]
 fn a_server_that_has_lost_data_does_not_vote() {
-    assert_is_noticed(Defect::LapseForgotten, 0..200);
+    assert_is_noticed(Defect::VotesAfterDataLoss, 0..200);
 }

@@ -1,6 +1,6 @@
 //! Ensembles of consensus alone, under crashes, cuts, pauses and slow disks, from seeds. All servers deliver the same
-//! transactions in the same order; committed transactions are in every later leader's history; and when the faults end, work goes
-//! on. Injected defects prove that the tests would notice a violation.
+//! transactions in the same order; committed transactions are in every later leader's history; and when the faults end,
+//! work goes on. Injected defects prove that the tests would notice a violation.
 
 #![allow(clippy::disallowed_methods, reason = "tests take their seeds from the environment")]
 

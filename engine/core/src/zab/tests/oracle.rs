@@ -60,7 +60,8 @@ fn the_other_one_joins_while_the_oracle_still_permits_the_first() {
     world.heal();
 }
 
-/// The first one goes on alone and is stopped. The second one was down meanwhile, and lacks what the first one has committed.
+/// The first one goes on alone and is stopped. The second one was down meanwhile, and lacks what the first one has
+/// committed.
 #[test]
 fn a_server_that_was_down_does_not_continue_alone() {
     tell_apart(Defect::OracleAfterRestart, 2, 0..20, |world| {
@@ -85,7 +86,8 @@ fn a_server_that_was_down_does_not_continue_alone() {
     });
 }
 
-/// The second server was cut off, not stopped, while the first one went on alone. Later the oracle permits the second one to do so, too.
+/// The second server was cut off, not stopped, while the first one went on alone. Later the oracle permits the second
+/// one to do so, too.
 #[test]
 fn servers_that_have_both_gone_on_alone_say_so() {
     let mut world = pair(3, Defects::default());

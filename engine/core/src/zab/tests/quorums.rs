@@ -1,5 +1,5 @@
-//! Ensembles of which a quorum is well: it has a leader, and commits, however far the servers are from each other, and whatever is
-//! wrong with the others.
+//! Ensembles of which a quorum is well: it has a leader, and commits, however far the servers are from each other, and
+//! whatever is wrong with the others.
 
 use super::schedules::quiet;
 use super::*;
@@ -78,7 +78,8 @@ impl World {
     }
 }
 
-/// Strikes less than half of the servers, and returns the number of transactions that are committed between 60 and 80 seconds later.
+/// Strikes less than half of the servers, and returns the number of transactions that are committed between 60 and 80
+/// seconds later.
 fn commits(seed: u64) -> usize {
     let mut rng = Rng(seed * 7919 + 13);
     let mut pick = |values: &[u64]| values[rng.below(values.len() as u64) as usize];
@@ -134,7 +135,8 @@ fn a_quorum_that_is_well_commits() {
     [0, 1, 2, 5047].into_iter().for_each(|seed| assert!(commits(seed) > 50, "seed {seed}"));
 }
 
-/// The disk of one of five hangs. The last one, which leads, reaches a quorum only with that one. The first one may be far away.
+/// The disk of one of five hangs. The last one, which leads, reaches a quorum only with that one. The first one may be
+/// far away.
 #[test]
 fn a_quorum_does_without_a_leader_that_needs_a_disk_that_hangs() {
     for (everywhere, far, hung, unreached) in [(0, 250, 2, [1, 3]), (20, 100, 2, [0, 3]), (60, 250, 3, [1, 2])] {
@@ -153,7 +155,8 @@ fn a_quorum_does_without_a_leader_that_needs_a_disk_that_hangs() {
     }
 }
 
-/// The disk of the server that the others would elect hangs for good: that of the leader, or that of a follower when the leader dies.
+/// The disk of the server that the others would elect hangs for good: that of the leader, or that of a follower when
+/// the leader dies.
 #[test]
 fn a_server_whose_disk_hangs_gives_way_however_far_the_others_are() {
     for (servers, ms) in [(3, 0), (3, 100), (3, 400), (5, 0), (5, 100), (5, 400)] {

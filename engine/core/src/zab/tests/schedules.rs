@@ -1,5 +1,5 @@
-//! Schedules that consensus must survive, each forced step by step. With the injected defect that it is about the same schedule
-//! goes wrong, which proves that the test would notice it.
+//! Schedules that consensus must survive, each forced step by step. With the injected defect that it is about the same
+//! schedule goes wrong, which proves that the test would notice it.
 
 use super::*;
 use std::panic::catch_unwind;
@@ -18,8 +18,8 @@ pub(super) fn quiet(count: usize, seed: u64, defects: Defects) -> World {
     }
 }
 
-/// Runs the schedule with the seeds, without and with the defect: all runs without it must succeed, and at least one run with it
-/// must fail.
+/// Runs the schedule with the seeds, without and with the defect: all runs without it must succeed, and at least one
+/// run with it must fail.
 pub(super) fn tell_apart(defect: Defect, servers: usize, seeds: core::ops::Range<u64>, schedule: fn(&mut World)) {
     let run = |seed: u64, defects: Defects| schedule(&mut quiet(servers, seed, defects));
     for seed in seeds.clone() {
@@ -70,11 +70,11 @@ impl World {
     }
 }
 
-/// A server with data founds an ensemble with two empty ones. It is far away from them, or stands still for a moment. The world
-/// asserts that each leader has the founder's data.
+/// A server with data founds an ensemble with two empty ones. It is far away from them, or stands still for a moment.
+/// The world asserts that each leader has the founder's data.
 #[test]
 fn servers_without_data_wait_for_the_seed() {
-    tell_apart(Defect::FounderPassedOver, 3, 0..12, |world| {
+    tell_apart(Defect::SeedServerIgnored, 3, 0..12, |world| {
         let ways = [(0, 0), (12, 0), (40, 0), (0, 30), (0, 120)];
         let (far, pause) = ways[world.rng.0 as usize % ways.len()];
         world.far = far;
@@ -110,8 +110,8 @@ fn whoever_has_the_founders_data_may_finish_what_it_began() {
     }
 }
 
-/// Two servers have the old voter set of three voters; one has the new voter set of five, and leads. Each quorum that commits by the new
-/// voter set must share a server with each quorum that can elect a leader by the old one.
+/// Two servers have the old voter set of three voters; one has the new voter set of five, and leads. Each quorum that
+/// commits by the new voter set must share a server with each quorum that can elect a leader by the old one.
 #[test]
 fn a_majority_of_each_active_voter_set_decides() {
     tell_apart(Defect::VotersAsConfigured, 5, 0..8, |world| {
@@ -145,7 +145,7 @@ fn a_majority_of_each_active_voter_set_decides() {
 /// Links so long that the promises of an epoch take longer than a candidate waits at first.
 #[test]
 fn a_leader_is_found_however_far_the_servers_are() {
-    tell_apart(Defect::ImpatientCandidate, 3, 0..3, |world| {
+    tell_apart(Defect::FixedJoinTimeout, 3, 0..3, |world| {
         world.everywhere = [100, 300, 700][world.rng.0 as usize % 3];
         (0..3).for_each(|at| world.start(at));
         world.steps(60_000);
@@ -153,8 +153,8 @@ fn a_leader_is_found_however_far_the_servers_are() {
     });
 }
 
-/// Three servers become five in the order that operators use: first new ones with the new voter set, then the old ones, one after the
-/// other.
+/// Three servers become five in the order that operators use: first new ones with the new voter set, then the old ones,
+/// one after the other.
 #[test]
 fn an_ensemble_grows_by_edited_lists_and_rolling_restarts() {
     for seed in 0..10 {
@@ -220,11 +220,11 @@ fn an_ensemble_shrinks_by_edited_lists_and_rolling_restarts() {
     }
 }
 
-/// One of three is started without the others in its configuration, and comes back: the transactions that it committed alone must
-/// not count as the ensemble's.
+/// One of three is started without the others in its configuration, and comes back: the transactions that it committed
+/// alone must not count as the ensemble's.
 #[test]
 fn a_member_that_continues_alone_is_a_new_ensemble() {
-    tell_apart(Defect::AloneInOldEnsemble, 3, 0..8, |world| {
+    tell_apart(Defect::StandaloneKeepsId, 3, 0..8, |world| {
         world.start_all();
         for at in 0..3 {
             world.crash(at);
@@ -250,7 +250,7 @@ fn a_member_that_continues_alone_is_a_new_ensemble() {
 
 #[test]
 fn there_is_a_leader_however_long_a_sync_takes() {
-    tell_apart(Defect::ImpatientCandidate, 3, 0..4, |world| {
+    tell_apart(Defect::FixedJoinTimeout, 3, 0..4, |world| {
         let leader = world.start_all();
         world.slow_ms = 520 + 100 * (world.rng.0 % 5);
         (0..3).for_each(|at| world.nodes[at].slow_disk = true);
@@ -261,8 +261,8 @@ fn there_is_a_leader_however_long_a_sync_takes() {
     });
 }
 
-/// Four of five reach each other. The fifth, which has logged one transaction more than they have, reaches one of them, and its disk
-/// is the quickest.
+/// Four of five reach each other. The fifth, which has logged one transaction more than they have, reaches one of them,
+/// and its disk is the quickest.
 #[test]
 fn a_longer_history_that_few_reach_does_not_end_every_attempt() {
     tell_apart(Defect::LongerHistoryDeposes, 5, 3..6, |world| {
@@ -290,8 +290,8 @@ fn a_longer_history_that_few_reach_does_not_end_every_attempt() {
     });
 }
 
-/// The learner that is asked whether the leader still leads dies before it answers; another follower is up to date a moment
-/// later.
+/// The learner that is asked whether the leader still leads dies before it answers; another follower is up to date a
+/// moment later.
 #[test]
 fn a_question_is_answered_by_whoever_becomes_up_to_date() {
     tell_apart(Defect::LateLearnersNotAsked, 3, 0..4, |world| {
@@ -321,10 +321,11 @@ fn a_question_is_answered_by_whoever_becomes_up_to_date() {
     });
 }
 
-/// A follower that has deposed a leader loses its epoch record, and with it its promise, and meets the old leader again.
+/// A follower that has deposed a leader loses its epoch record, and with it its promise, and meets the old leader
+/// again.
 #[test]
 fn a_damaged_epoch_record_is_a_forgotten_promise() {
-    tell_apart(Defect::LapsedPromiseTrusted, 3, 0..30, |world| {
+    tell_apart(Defect::RecoveringNotConfirmed, 3, 0..30, |world| {
         let old = world.start_all();
         let (lost, third) = ((old + 1) % 3, (old + 2) % 3);
         world.cut.extend([(old, lost), (old, third)]);
@@ -342,11 +343,11 @@ fn a_damaged_epoch_record_is_a_forgotten_promise() {
     });
 }
 
-/// A follower shows a transaction that only it and the leader have. It loses that before the leader hears of it, is taken up
-/// again, and elects the next leader.
+/// A follower shows a transaction that only it and the leader have. It loses that before the leader hears of it, is
+/// taken up again, and elects the next leader.
 #[test]
 fn what_a_follower_has_shown_outlives_the_loss_of_its_log() {
-    tell_apart(Defect::LapsedGetsCommitted, 3, 0..20, |world| {
+    tell_apart(Defect::RecoveryEndsEarly, 3, 0..20, |world| {
         let leader = world.start_all();
         world.idle = true;
         world.steps(300);
@@ -405,11 +406,11 @@ fn what_a_follower_has_shown_outlives_the_loss_of_its_log() {
     });
 }
 
-/// All servers are started on copies, of which two lack the end of the log. The disk of the third, which has everything, is there only when
-/// the others are about to follow one of themselves.
+/// All servers are started on copies, of which two lack the end of the log. The disk of the third, which has
+/// everything, is there only when the others are about to follow one of themselves.
 #[test]
 fn one_intact_log_survives_when_the_others_lose_their_tail() {
-    tell_apart(Defect::ReunitedByMajority, 3, 0..20, |world| {
+    tell_apart(Defect::MajorityAfterDataLoss, 3, 0..20, |world| {
         let whole = world.start_all();
         world.steps(500);
         world.idle = true;
@@ -454,11 +455,11 @@ fn the_last_member_founds_the_ensemble_anew() {
     }
 }
 
-/// An observer that had promised the epoch of a candidate which is never established could not follow the leader that there is
-/// instead.
+/// An observer that had promised the epoch of a candidate which is never established could not follow the leader that
+/// there is instead.
 #[test]
 fn an_observer_promises_only_to_established_leaders() {
-    tell_apart(Defect::LearnersPromiseEarly, 4, 0..4, |world| {
+    tell_apart(Defect::ObserversAcceptEarly, 4, 0..4, |world| {
         (0..4).for_each(|at| _ = world.voter_sets.insert(at, vec![0, 1, 2]));
         world.observers.insert(3);
         let leader = world.start_all();
@@ -478,7 +479,7 @@ fn an_observer_promises_only_to_established_leaders() {
 /// A leader loses its majority, and already has the votes for the next epoch: an observer must not wait in the old one.
 #[test]
 fn whoever_leads_anew_says_that_the_old_epoch_is_over() {
-    tell_apart(Defect::EndNotTold, 4, 0..3, |world| {
+    tell_apart(Defect::EpochEndNotSent, 4, 0..3, |world| {
         (0..4).for_each(|at| _ = world.voter_sets.insert(at, vec![0, 1, 2]));
         world.observers.insert(3);
         let leader = world.start_all();
@@ -502,17 +503,18 @@ fn whoever_leads_anew_says_that_the_old_epoch_is_over() {
     });
 }
 
-/// One of five voters promises a candidate its epoch, loses its disk before the candidate hears of that, and helps the old leader
-/// to commit. Then another voter promises, too.
+/// One of five voters promises a candidate its epoch, loses its disk before the candidate hears of that, and helps the
+/// old leader to commit. Then another voter promises, too.
 #[test]
 fn an_epoch_that_was_lost_with_its_disk_does_not_count() {
-    tell_apart(Defect::StalePromiseCounted, 5, 0..20, |world| {
+    tell_apart(Defect::StaleEpochAckCounted, 5, 0..20, |world| {
         let old = world.start_all();
         world.idle = true;
         world.steps(300);
         let others: Vec<usize> = (0..5).filter(|at| *at != old).collect();
         let [faithful, wavering, replaced, candidate] = others[..] else { unreachable!("four of five") };
-        // Three lose the leader, which does not notice it yet, and elect the candidate. Its question does not get to one of them.
+        // Three lose the leader, which does not notice it yet, and elect the candidate. Its question does not get to
+        // one of them.
         for at in [wavering, replaced, candidate] {
             world.cut_both_ways(old, at);
             world.zab(at).link_down(World::id(old));
@@ -564,8 +566,8 @@ fn an_epoch_that_was_lost_with_its_disk_does_not_count() {
     });
 }
 
-/// The leader of a new ensemble loses its disk when it has committed a transaction with a server that is no member yet. Then all
-/// three are reachable, and none is a member, as if there had never been any data.
+/// The leader of a new ensemble loses its disk when it has committed a transaction with a server that is no member yet.
+/// Then all three are reachable, and none is a member, as if there had never been any data.
 #[test]
 fn nothing_is_committed_before_a_majority_are_members() {
     tell_apart(Defect::CountedBeforeMember, 3, 0..10, |world| {
@@ -601,8 +603,8 @@ fn nothing_is_committed_before_a_majority_are_members() {
     });
 }
 
-/// A server has promised epochs of another ensemble before its disk was damaged. An epoch that is newer than its promise must be found
-/// at once, not one by one: each attempt interrupts the ensemble.
+/// A server has promised epochs of another ensemble before its disk was damaged. An epoch that is newer than its
+/// promise must be found at once, not one by one: each attempt interrupts the ensemble.
 #[test]
 fn a_promise_from_elsewhere_costs_few_leaders() {
     for (seed, far) in [0, 0, 0, 12, 12, 40, 40, 100, 100].into_iter().enumerate() {

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// The leader tells the follower once which transactions are committed as soon as its own disk has them. If that disk hangs, the
-/// follower needs the commits of the others, too.
+/// The leader tells the follower once which transactions are committed as soon as its own disk has them. If that disk
+/// hangs, the follower needs the commits of the others, too.
 #[test]
 fn a_follower_whose_disk_hangs_shows_what_the_others_have() {
     for seed in 0..20 {
@@ -25,8 +25,8 @@ fn a_follower_whose_disk_hangs_shows_what_the_others_have() {
     }
 }
 
-/// An up-to-date learner submits the requests again that it does not see proposed, whether its link was lost or not. So the loss
-/// must be reported after the requests that it had sent, and those still waiting can be dropped.
+/// An up-to-date learner submits the requests again that it does not see proposed, whether its link was lost or not. So
+/// the loss must be reported after the requests that it had sent, and those still waiting can be dropped.
 #[test]
 fn a_learner_that_begins_anew_is_lost_after_what_it_had_sent() {
     let mut world = World::at_work(1);
@@ -59,8 +59,8 @@ fn a_learner_that_begins_anew_is_lost_after_what_it_had_sent() {
     assert!(told(zab).is_empty());
 }
 
-/// The link and the leader's status may come in one turn. A leader without the status of the new learner takes a member for a new
-/// server.
+/// The link and the leader's status may come in one turn. A leader without the status of the new learner takes a member
+/// for a new server.
 #[test]
 fn a_server_says_who_it_is_before_it_asks_to_follow() {
     let mut world = World::at_work(1);
@@ -84,8 +84,8 @@ fn a_server_says_who_it_is_before_it_asks_to_follow() {
     assert!(says.is_some() && asks.is_some() && says < asks, "{out:?}");
 }
 
-/// The others do not hear the leader and depose it. One of them loses its disk, and with it the promise of the new epoch, before
-/// the old leader has noticed anything. Returns true if the two have met then.
+/// The others do not hear the leader and depose it. One of them loses its disk, and with it the promise of the new
+/// epoch, before the old leader has noticed anything. Returns true if the two have met then.
 fn meet_a_deposed_leader(seed: u64, defects: Defects) -> bool {
     let mut world = World::at_work_with(seed, defects);
     if world.nodes.len() > 3 || world.last_counter < u32::MAX {
@@ -112,7 +112,7 @@ fn meet_a_deposed_leader(seed: u64, defects: Defects) -> bool {
 fn a_new_disk_does_not_help_a_deposed_leader() {
     let met = (0..40).filter(|seed| meet_a_deposed_leader(*seed, Defects::default())).count();
     assert!(met > 5, "only {met} have met one");
-    let defects = Defects::injected(Defect::LostPromiseIgnored);
+    let defects = Defects::injected(Defect::LostEpochIgnored);
     let wrong = (0..40).filter(|seed| std::panic::catch_unwind(|| meet_a_deposed_leader(*seed, defects)).is_err());
     assert!(wrong.count() > 5, "it would not be noticed");
 }
@@ -124,7 +124,7 @@ fn one_of_three(id: u8) -> ZabConfig {
         quorum: Quorum::majority([1, 2, 3].map(ServerId)),
         replicated: false,
         reconfigurable: false,
-        follows_followers: false,
+        uses_observer_master: false,
         timing: Timing::default(),
         last_counter: u32::MAX,
         history_bytes: 0,
@@ -169,7 +169,8 @@ impl Member {
         Member { zab, now, other }
     }
 
-    /// Lets some time pass, gives the server a message of the other one, and does what it asks of its disk. Returns its answers.
+    /// Lets some time pass, gives the server a message of the other one, and does what it asks of its disk. Returns its
+    /// answers.
     fn answer(&mut self, message: Message) -> Vec<Message> {
         self.now = self.now.plus(Duration::from_millis(200));
         self.zab.at(self.now);
@@ -184,9 +185,9 @@ impl Member {
                     Output::Effect(Effect::Send(_, message)) => sent.push(message),
                     Output::Effect(Effect::SaveEpochs(epochs)) => self.zab.epochs_saved(epochs),
                     Output::Effect(Effect::ReadLog(read)) => self.zab.log_read(&read, LogOutcome::Gone),
-                    Output::Effect(Effect::SendState(to)) => {
+                    Output::Effect(Effect::SendSnapshot(to)) => {
                         let head = StateHead { zxid: self.zab.last(), ..StateHead::default() };
-                        assert!(self.zab.state_begins(to, head), "it needs the state");
+                        assert!(self.zab.begin_snapshot_transfer(to, head), "it needs the state");
                     }
                     _ => {}
                 }
@@ -196,8 +197,8 @@ impl Member {
     }
 }
 
-/// The only other reachable server lacks so much that it needs a full snapshot, and takes longer for it than a leader waits for silent
-/// servers.
+/// The only other reachable server lacks so much that it needs a full snapshot, and takes longer for it than a leader
+/// waits for silent servers.
 #[test]
 fn a_leader_waits_for_a_state_that_arrives_slowly() {
     let (other, epoch) = (ServerId(2), Epoch(2));
@@ -211,8 +212,8 @@ fn a_leader_waits_for_a_state_that_arrives_slowly() {
     leader.answer(Message::FollowerInfo { accepted: Epoch(1) });
     leader.answer(Message::AckEpoch { epoch, fresh: true, current: Epoch(1), last });
     for taken in 1..500 {
-        assert!(leader.zab.state_room(other).is_some(), "the state is on its way");
-        leader.zab.state_chunk(other, [0; 10].into(), false);
+        assert!(leader.zab.snapshot_window(other).is_some(), "the state is on its way");
+        leader.zab.send_snapshot_chunk(other, [0; 10].into(), false);
         leader.answer(Message::SnapTaken { epoch, bytes: taken * 10 });
     }
     assert!(!leader.zab.is_looking(), "it goes on as long as something arrives");
@@ -234,7 +235,7 @@ fn a_learner_takes_no_more_of_a_state_than_its_disk_does() {
     learner.answer(Message::Sync { epoch, ensemble: 7, start: SyncStart::Snap(head) });
     let mut taken = |written: u64| {
         if written > 0 {
-            learner.zab.chunk_taken(written);
+            learner.zab.snapshot_chunk_stored(written);
         }
         let sent = learner.answer(Message::SnapChunk { epoch, bytes: [0; 10].into(), last: false });
         let taken = |message| if let Message::SnapTaken { bytes, .. } = message { Some(bytes) } else { None };
@@ -253,9 +254,9 @@ fn a_server_without_a_leader_says_what_it_lacks() {
             zab.link_up(ServerId(2));
             zab.message(ServerId(2), Message::Status(status_of(role, &epochs, Zxid::ZERO).into()));
         }
-        let known = zab.why_no_leader_given(&["two servers have the same id".to_owned()]);
+        let known = zab.explain_no_leader(&["two servers have the same id".to_owned()]);
         assert!(known.contains("; two servers have the same id") && !known.contains("bootstrapping"), "{known}");
-        zab.why_no_leader_given(&[])
+        zab.explain_no_leader(&[])
     };
     let why_no_leader = |own, other: Option<Epochs>| explain(1, own, other.map(|epochs| (looking, epochs)));
     assert!(
@@ -292,14 +293,15 @@ fn a_leader_whose_disk_is_full_gives_way_and_is_not_elected_again_while_it_is() 
         let mut world = World::at_work(seed);
         world.until("a leader", |world| world.leader().is_some());
         let full = world.leader().expect("just seen");
-        world.zab(full).log_room(false);
+        world.zab(full).set_disk_space(false);
         world.until("another leader", |world| world.leader().is_some_and(|leader| leader != full));
         for _ in 0..1_000 {
             world.step();
             assert_ne!(world.leader(), Some(full), "seed {seed}: elected again");
         }
         for _ in 0..3 {
-            // If only a full server has some transactions, it leads once more, but not for longer than others need to get them.
+            // If only a full server has some transactions, it leads once more, but not for longer than others need to
+            // get them.
             world.until("one with room leads", |world| world.leader().is_some_and(|leader| leader != full));
             let before = world.committed.len();
             world.until("writes", |world| world.committed.len() > before + 10);
@@ -309,7 +311,7 @@ fn a_leader_whose_disk_is_full_gives_way_and_is_not_elected_again_while_it_is() 
                 world.start(leader);
             }
         }
-        world.zab(full).log_room(true);
+        world.zab(full).set_disk_space(true);
         world.heal();
     }
 }
@@ -326,17 +328,17 @@ fn where_nobody_could_write_the_leader_stays_or_is_replaced_by_another_full_one(
         assert!(world.zab(leader).can_write());
         // The servers with room are no quorum.
         for at in &others[..others.len() / 2 + 1] {
-            world.zab(*at).log_room(false);
+            world.zab(*at).set_disk_space(false);
         }
         world.until("the leader hears of it", |world| !world.zab(leader).can_write());
-        world.zab(leader).log_room(false);
+        world.zab(leader).set_disk_space(false);
         let epoch = world.nodes[leader].established;
         (0..3_000).for_each(|_| world.step());
         assert_eq!(world.nodes[leader].established, epoch, "seed {seed}: the leader changes to no avail");
         world.crash(leader);
         world.until("a leader for those who read", |world| world.leader().is_some());
         world.start(leader);
-        (0..world.nodes.len()).for_each(|at| world.zab(at).log_room(true));
+        (0..world.nodes.len()).for_each(|at| world.zab(at).set_disk_space(true));
         world.idle = false;
         world.heal();
     }
@@ -359,16 +361,16 @@ fn a_follower_that_its_leader_does_not_hear_is_no_place_for_clients() {
         }
         while world.now < since + lag {
             world.step();
-            assert!((0..world.nodes.len()).all(|at| !world.zab(at).is_late()));
+            assert!((0..world.nodes.len()).all(|at| !world.zab(at).is_lagging()));
         }
-        world.until("clients are sent elsewhere", |world| world.zab(mute).is_late());
-        assert!(world.zab(mute).why_no_leader_given(&[]).contains("receives none from this server"));
-        assert!((0..world.nodes.len()).all(|at| at == mute || !world.zab(at).is_late()));
+        world.until("clients are sent elsewhere", |world| world.zab(mute).is_lagging());
+        assert!(world.zab(mute).explain_no_leader(&[]).contains("receives none from this server"));
+        assert!((0..world.nodes.len()).all(|at| at == mute || !world.zab(at).is_lagging()));
         let now = world.now;
         for to in others {
             world.wires.entry((mute, to)).or_default().iter_mut().for_each(|(when, _)| *when = now);
         }
-        world.until("clients are served again", |world| !world.zab(mute).is_late());
+        world.until("clients are served again", |world| !world.zab(mute).is_lagging());
         assert_eq!(world.leader(), Some(leader));
         world.heal();
     }
@@ -384,23 +386,23 @@ fn a_follower_is_late_while_its_disk_lacks_what_is_committed() {
         }
         let slow = (world.leader().expect("nobody is disturbed") + 1) % world.nodes.len();
         let lag = Timing::default().lag.as_millis() as u64;
-        world.zab(slow).log_room(!full);
+        world.zab(slow).set_disk_space(!full);
         let (since, mut late) = (world.now, None);
         while world.now < since + 2 * lag {
             world.step();
             world.nodes[slow].disk.writes.iter_mut().for_each(|(done, _)| *done = u64::MAX);
-            if world.zab(slow).is_late() {
+            if world.zab(slow).is_lagging() {
                 late.get_or_insert(world.now - since);
             }
         }
         let borne = if full { lag / 10 } else { lag };
         assert!(late.is_some_and(|after| (borne..=borne + 200).contains(&after)), "seed {seed}: late after {late:?}");
-        assert!(world.zab(slow).why_no_leader_given(&[]).contains(if full { "is full" } else { "slow or stalled" }));
-        assert!((0..world.nodes.len()).all(|at| at == slow || !world.zab(at).is_late()));
+        assert!(world.zab(slow).explain_no_leader(&[]).contains(if full { "is full" } else { "slow or stalled" }));
+        assert!((0..world.nodes.len()).all(|at| at == slow || !world.zab(at).is_lagging()));
         let now = world.now;
         world.nodes[slow].disk.writes.iter_mut().for_each(|(done, _)| *done = now);
-        world.zab(slow).log_room(true);
-        world.until("it keeps up again", |world| !world.zab(slow).is_late());
+        world.zab(slow).set_disk_space(true);
+        world.until("it keeps up again", |world| !world.zab(slow).is_lagging());
         world.heal();
     }
 }

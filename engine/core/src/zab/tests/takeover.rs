@@ -49,7 +49,8 @@ impl World {
         false
     }
 
-    /// Copies and fences while servers crash; then all is well. Each server is told of the end some time, and again after a crash.
+    /// Copies and fences while servers crash; then all is well. Each server is told of the end some time, and again
+    /// after a crash.
     fn take_over(&mut self, origin: &Origin) {
         let is_new = self.committed.is_empty();
         let ends = if is_new { 1_000 + self.rng.below(500) } else { 0 };

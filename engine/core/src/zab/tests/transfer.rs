@@ -4,9 +4,9 @@ use super::*;
 
 impl World {
     /// Asks the leader, if there is one, to hand over to a server. Returns its answer.
-    pub(super) fn hand_over(&mut self, to: usize) -> Option<Result<(), NoSuccessor>> {
+    pub(super) fn transfer_leadership(&mut self, to: usize) -> Option<Result<(), NoSuccessor>> {
         let leader = self.leader().filter(|leader| *leader != to && self.running(*leader))?;
-        let answer = self.zab(leader).hand_over(World::id(to));
+        let answer = self.zab(leader).transfer_leadership(World::id(to));
         if answer.is_ok() {
             self.note("leadership moves");
         }
@@ -40,7 +40,7 @@ fn the_named_server_leads_the_next_epoch_whatever_its_number_and_its_distance() 
             if from == to {
                 continue;
             }
-            assert_eq!(world.hand_over(to), Some(Ok(())), "seed {seed}");
+            assert_eq!(world.transfer_leadership(to), Some(Ok(())), "seed {seed}");
             world.until("the next leader", |world| world.newest().0 > epoch);
             assert_eq!(world.newest(), (Epoch(epoch.0 + 1), to), "seed {seed}: {count} servers, {everywhere}, {far}");
             world.steps(500);
@@ -56,7 +56,7 @@ fn a_successor_that_dies_meanwhile_is_replaced_by_an_ordinary_election() {
             let mut world = World::calm(count, moment);
             let leader = world.leader().expect("nothing disturbs them");
             let to = (leader + 1) % count;
-            assert_eq!(world.hand_over(to), Some(Ok(())));
+            assert_eq!(world.transfer_leadership(to), Some(Ok(())));
             world.steps(moment);
             world.crash(to);
             let before = world.committed.len();
@@ -71,8 +71,8 @@ fn a_successor_that_cannot_lead_is_refused() {
     let mut world = World::calm(5, 1);
     let leader = world.leader().expect("nothing disturbs them");
     let [full, away, lonely, fit] = [1, 2, 3, 4].map(|n| (leader + n) % 5);
-    assert_eq!(world.zab(leader).hand_over(ServerId(77)), Err(NoSuccessor::NotVoter));
-    world.zab(full).log_room(false);
+    assert_eq!(world.zab(leader).transfer_leadership(ServerId(77)), Err(NoSuccessor::NotVoter));
+    world.zab(full).set_disk_space(false);
     world.crash(away);
     for other in [full, fit] {
         world.cut.extend([(lonely, other), (other, lonely)]);
@@ -86,7 +86,7 @@ fn a_successor_that_cannot_lead_is_refused() {
         (fit, Ok(())),
         (fit, Err(NoSuccessor::Busy)),
     ] {
-        assert_eq!(world.hand_over(to), Some(answer), "{to}");
+        assert_eq!(world.transfer_leadership(to), Some(answer), "{to}");
     }
 }
 
@@ -97,7 +97,7 @@ fn a_successor_that_is_too_slow_does_not_stop_the_ensemble() {
     let before = world.newest();
     let to = (before.1 + 1) % 3;
     world.steps(100);
-    world.hand_over(to);
+    world.transfer_leadership(to);
     for _ in 0..1_000 {
         world.nodes[to].disk.writes.iter_mut().for_each(|(done, _)| *done = u64::MAX);
         world.step();

@@ -27,7 +27,7 @@ fn looking(defects: Defects) -> Zab {
         quorum: Quorum::majority(set(&[3, 4, 5]).iter()),
         replicated: true,
         reconfigurable: true,
-        follows_followers: false,
+        uses_observer_master: false,
         timing: Timing::default(),
         last_counter: u32::MAX,
         history_bytes: 1 << 20,

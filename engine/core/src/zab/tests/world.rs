@@ -197,7 +197,7 @@ impl World {
             quorum: Quorum::majority(self.voters(at).into_iter().map(World::id)),
             replicated: false,
             reconfigurable: false,
-            follows_followers: self.observers.contains(&at),
+            uses_observer_master: self.observers.contains(&at),
             timing: Timing::default(),
             last_counter: self.last_counter,
             history_bytes: self.history_bytes,
@@ -427,8 +427,8 @@ impl World {
             }
             return;
         }
-        let is_mark = zab.awaits_mark();
-        if !is_mark && (self.idle || zab.hands_over() || !self.rng.permille(150)) {
+        let is_mark = zab.awaits_transfer_marker();
+        if !is_mark && (self.idle || zab.is_handing_over() || !self.rng.permille(150)) {
             return;
         }
         let mut bytes = FrameBuf::new();
@@ -501,7 +501,7 @@ impl World {
                 let after = disk.reads.back().map_or(0, |(when, ..)| *when);
                 disk.reads.push_back((after.max(now + delay), read, false));
             }
-            Output::Effect(Effect::SendState(_)) if self.copies => self.note("snapshot requested for a copy"),
+            Output::Effect(Effect::SendSnapshot(_)) if self.copies => self.note("snapshot requested for a copy"),
             Output::Effect(Effect::RoleEnded(_)) => self.note("role ended"),
             Output::Effect(Effect::Halt(why)) => panic!("server {at} halts: {why}"),
             other => panic!("not expected here: {other:?}"),
@@ -626,7 +626,7 @@ impl World {
         for _ in 0..6_000 {
             if self.swarm % 4 == 1 && moves.permille(8) {
                 let to = moves.below(self.nodes.len() as u64) as usize;
-                self.hand_over(to);
+                self.transfer_leadership(to);
             }
             if self.rng.permille(rate) {
                 self.chaos(self.swarm);
