@@ -3,10 +3,10 @@
 use super::super::offline::{Lockout, tree_facts};
 use anyhow::Context as _;
 use clap::ArgMatches;
-use ringkeeper_client::four_letter::{Fields, send_command_on};
+use ringkeeper_client::four_letter::{Fields, send_command};
 use ringkeeper_config::Origin;
 use ringkeeper_core::tree::Tree;
-use ringkeeper_daemon::takeover::dial::{Dialler, connect};
+use ringkeeper_daemon::takeover::dial::Dialler;
 use ringkeeper_daemon::takeover::follow::ORPHAN_TIMEOUT_MS;
 use ringkeeper_daemon::takeover::members::OldMembers;
 use ringkeeper_daemon::takeover::old_ensemble::OldEnsemble;
@@ -14,6 +14,7 @@ use ringkeeper_daemon::tls::Renewals;
 use ringkeeper_zookeeper_files::{into_tree, nodes};
 use ringkeeper_zookeeper_observer::{Joined, Learner, Start, State, Vote};
 use std::collections::BTreeMap;
+use std::net::ToSocketAddrs as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -134,7 +135,7 @@ fn client_warnings(tree: &Tree, members: &OldMembers, max_buffer: usize) -> Vec<
 
 /// Returns true if the server reports local sessions. It can do so only if it allows `mntr`.
 fn has_local_sessions(origin: &Origin, members: &OldMembers) -> bool {
-    let text = word(origin, members, "mntr").unwrap_or_default();
+    let text = four_letter(origin, members, "mntr").unwrap_or_default();
     Fields::from_mntr(&text).get("zk_local_sessions").is_some_and(|count| count != "0")
 }
 
@@ -162,17 +163,41 @@ fn role(state: State) -> &'static str {
 /// Returns the server's version, if its client port tells it.
 fn version(vote: &Vote, origin: &Origin) -> String {
     let Some(membership) = &vote.membership else { return "3.4".to_owned() };
-    let text = word(origin, &OldMembers::parse(membership), "srvr").unwrap_or_default();
+    let text = four_letter(origin, &OldMembers::parse(membership), "srvr").unwrap_or_default();
     let version = Fields::from_srvr(&text).version().and_then(|version| version.split(['-', ',']).next());
     version.unwrap_or("3.5 or later").to_owned()
 }
 
 /// Sends a four-letter word to a server, if its client port is known.
-fn word(origin: &Origin, members: &OldMembers, word: &str) -> Option<String> {
+fn four_letter(origin: &Origin, members: &OldMembers, command: &str) -> Option<String> {
     let has_ports = |at: &Origin| (at.quorum, at.election) == (origin.quorum, origin.election);
     let port = members.servers.values().find(|member| member.addresses.iter().any(has_ports));
     let port = port.and_then(|member| member.client_port).or((origin.quorum == QUORUM).then_some(CLIENT_PORT))?;
-    let stream = connect(&origin.host, port).ok()?;
-    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
-    send_command_on(stream, word, u64::MAX).ok()
+    (&*origin.host, port).to_socket_addrs().ok()?.find_map(|address| send_command(address, command, TIMEOUT).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{self, Read as _};
+    use std::net::TcpListener;
+
+    /// Sends `srvr` to a server that responds with so many bytes, and returns the length of the result.
+    fn accepted_length(bytes: u64) -> Option<usize> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let members = OldMembers::parse(&format!("server.1=127.0.0.1:2888:3888;{port}"));
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept()?;
+            stream.read_exact(&mut [0; 4])?;
+            io::copy(&mut io::repeat(b'x').take(bytes), &mut stream)
+        });
+        four_letter(&members.servers[&1].addresses[0], &members, "srvr").map(|response| response.len())
+    }
+
+    #[test]
+    fn an_oversized_four_letter_response_is_dropped() {
+        assert_eq!(accepted_length(1000), Some(1000));
+        assert_eq!(accepted_length(65 << 20), None);
+    }
 }
