@@ -5,7 +5,7 @@ use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{FrontendConfig, KeeperConfig};
 use ringkeeper_core::ids::{ConnId, Stat};
 use ringkeeper_core::jute::keeper::{
-    CheckStat, FEATURE_FLAGS, Feature, Features, ListChildren, ListFields, Part, SERVED,
+    ANY_STAT, CheckStat, FEATURE_FLAGS, Feature, Features, ListChildren, ListFields, Part, SERVED,
 };
 use ringkeeper_core::jute::{
     AclItem, ConnectRequest, ConnectResponse, Create, MultiOp, MultiRead, MultiResult, OpCode, PREFIX_LEN, Request,
@@ -23,19 +23,6 @@ const NO_AUTH: i32 = ErrorCode::NoAuth.wire();
 const NO_NODE: i32 = ErrorCode::NoNode.wire();
 const NOT_EMPTY: i32 = ErrorCode::NotEmpty.wire();
 const UNIMPLEMENTED: i32 = ErrorCode::Unimplemented.wire();
-const ANY: Stat = Stat {
-    czxid: -1,
-    mzxid: -1,
-    ctime: -1,
-    mtime: -1,
-    version: -1,
-    cversion: -1,
-    aversion: -1,
-    ephemeral_owner: -1,
-    data_length: -1,
-    num_children: -1,
-    pzxid: -1,
-};
 
 fn create_if_not_exists<'a>(path: &'a str, data: &'a [u8], flags: i32) -> Create<'a> {
     let Request::Create(plain) = create(path, data, flags) else { unreachable!("it creates") };
@@ -212,8 +199,8 @@ fn conditions() {
     assert_eq!(ask(&not("/none", -1)), Ok(0));
     assert_eq!((ask(&not("/a", -1)), ask(&not("/a", 1)), ask(&not("/a", 0))), (Err(EXISTS), Err(EXISTS), Ok(0)));
     assert_eq!(ask(&Request::CheckStat(check_stat("/a", stat))), Ok(0));
-    assert_eq!(ask(&Request::CheckStat(check_stat("/a", Stat { num_children: 2, ..ANY }))), Err(BAD_VERSION));
-    assert_eq!(ask(&Request::CheckStat(check_stat("/none", ANY))), Err(NO_NODE));
+    assert_eq!(ask(&Request::CheckStat(check_stat("/a", Stat { num_children: 2, ..ANY_STAT }))), Err(BAD_VERSION));
+    assert_eq!(ask(&Request::CheckStat(check_stat("/none", ANY_STAT))), Err(NO_NODE));
 }
 
 #[test]
@@ -231,7 +218,10 @@ fn a_multi_has_one_result_for_each_operation() {
         MultiOp::RemoveRecursive { path: path("/none"), limit: 9 },
         MultiOp::Create(plain),
         // Of a node that this very multi has made.
-        MultiOp::CheckStat(check_stat("/new", Stat { data_length: 0, num_children: 0, ephemeral_owner: 0, ..ANY })),
+        MultiOp::CheckStat(check_stat(
+            "/new",
+            Stat { data_length: 0, num_children: 0, ephemeral_owner: 0, ..ANY_STAT },
+        )),
     ];
     let body = server.call(client, &Request::Multi(list(&ops))).unwrap();
     let Ok(Response::Multi(results)) = Response::decode(OpCode::Multi, &body) else { panic!("{body:?}") };
@@ -334,7 +324,7 @@ fn nobody_learns_or_does_more_than_alone() {
         assert_eq!(ask(&secret), Err(NO_AUTH), "{secret:?}");
     }
     assert_eq!(ask(&Request::CheckNotExists { path: "/open/closed".into(), version: 5 }), Err(NO_AUTH));
-    assert_eq!(ask(&Request::CheckStat(check_stat("/open/closed", ANY))), Err(NO_AUTH));
+    assert_eq!(ask(&Request::CheckStat(check_stat("/open/closed", ANY_STAT))), Err(NO_AUTH));
     assert_eq!(ask(&Request::ListRecursive { path: "/open/closed".into(), limit: 9 }), Err(NO_AUTH));
     assert_eq!(ask(&remove_recursive("/open", 9)), Err(NO_AUTH));
     assert_eq!(ask(&remove_recursive("/open/closed/none", 9)), Err(NO_AUTH));
@@ -467,7 +457,7 @@ fn some_write(rng: &mut Rng) -> (Request<'static>, MultiOp<'static>) {
         3 => (Request::RemoveRecursive { path: path.clone(), limit }, MultiOp::RemoveRecursive { path, limit }),
         4 => (Request::CheckNotExists { path: path.clone(), version }, MultiOp::CheckNotExists { path, version }),
         _ => {
-            let check = check_stat(name, Stat { num_children: version, ..ANY });
+            let check = check_stat(name, Stat { num_children: version, ..ANY_STAT });
             (Request::CheckStat(check.clone()), MultiOp::CheckStat(check))
         }
     }

@@ -6,7 +6,7 @@ use super::{Frontend, Operation};
 use crate::error_code::ErrorCode;
 use crate::frame::MAX_LEN;
 use crate::ids::Stat;
-use crate::jute::keeper::{CheckStat, Feature, Features};
+use crate::jute::keeper::{ANY_STAT, CheckStat, Feature, Features};
 use crate::jute::{self, MultiOp, MultiResult, OpCode, PREFIX_LEN, ReplyFrame, Request, RequestHeader};
 use crate::membership::has_keeper_form;
 use crate::tree::{Applied, OpResult};
@@ -15,21 +15,6 @@ use std::borrow::Cow;
 /// Largest request size that is announced. The transaction of a multi is up to 3.6 times as long as its request: a check takes
 /// 18 bytes there, and 64 in the transaction.
 const ANNOUNCED_MAX: usize = MAX_LEN / 4;
-
-/// The condition that every stat fulfils.
-const ANY_STAT: Stat = Stat {
-    czxid: -1,
-    mzxid: -1,
-    ctime: -1,
-    mtime: -1,
-    version: -1,
-    cversion: -1,
-    aversion: -1,
-    ephemeral_owner: -1,
-    data_length: -1,
-    num_children: -1,
-    pzxid: -1,
-};
 
 /// The server's limits and features, as clients of the dialect read them.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

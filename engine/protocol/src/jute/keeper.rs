@@ -225,6 +225,21 @@ impl<'a> ListChildren<'a> {
     }
 }
 
+/// The [`CheckStat::stat`] that every node fulfils.
+pub const ANY_STAT: Stat = Stat {
+    czxid: -1,
+    mzxid: -1,
+    ctime: -1,
+    mtime: -1,
+    version: -1,
+    cversion: -1,
+    aversion: -1,
+    ephemeral_owner: -1,
+    data_length: -1,
+    num_children: -1,
+    pzxid: -1,
+};
+
 /// Condition on the version and the stat of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CheckStat<'a> {
@@ -376,19 +391,7 @@ mod tests {
 
     #[test]
     fn a_stat_is_compared_field_by_field() {
-        let any = Stat {
-            czxid: -1,
-            mzxid: -1,
-            ctime: -1,
-            mtime: -1,
-            version: -1,
-            cversion: -1,
-            aversion: -1,
-            ephemeral_owner: -1,
-            data_length: -1,
-            num_children: -1,
-            pzxid: -1,
-        };
+        let any = ANY_STAT;
         let stat = Stat {
             czxid: 1,
             mzxid: 2,
