@@ -127,13 +127,6 @@ impl Histogram {
         if self.count == 0 { 0.0 } else { self.sum as f64 / self.count as f64 }
     }
 
-    /// Returns the exact number of values below 2^`power`.
-    #[inline]
-    pub fn below_power(&self, power: u32) -> u64 {
-        let end = if power as usize >= POWERS { BUCKETS } else { bucket(1 << power) };
-        self.buckets[..end].iter().sum()
-    }
-
     /// Returns the number of values in the buckets below that of `value`. It is the exact number of smaller values if
     /// `value` is 1, 1.25, 1.5 or 1.75 times a power of two.
     #[inline]
@@ -188,8 +181,8 @@ mod tests {
     fn counts_below_powers_of_two_are_exact() {
         let mut seen = Histogram::default();
         [0, 1, 2, 3, 4, 7, 8, 1023, 1024, u64::MAX].into_iter().for_each(|value| seen.record(value));
-        let below = [0, 1, 2, 3, 10, 11, 40, 41].map(|power| seen.below_power(power));
-        assert_eq!(below, [1, 2, 4, 6, 8, 9, 9, 10]);
+        let below = [0, 1, 2, 3, 10, 11, 40].map(|power| seen.below(1 << power));
+        assert_eq!(below, [1, 2, 4, 6, 8, 9, 9]);
     }
 
     #[test]

@@ -136,13 +136,6 @@ impl Frontend {
         self.sampler.seen(now)
     }
 
-    /// Resets the counters of every connection (`crst`).
-    pub fn reset_connection_stats(&mut self) {
-        for conn in self.conns.iter_mut().filter_map(|slot| slot.conn.as_mut()) {
-            conn.traffic = Traffic::default();
-        }
-    }
-
     pub fn connections(&self) -> impl Iterator<Item = ConnInfo> + '_ {
         self.ids().filter_map(|id| Some(ConnInfo::of(id, self.peek(id)?)))
     }

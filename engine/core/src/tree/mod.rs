@@ -54,7 +54,7 @@ pub use restore::RestoreError;
 pub use twin::Journal;
 pub use view::{CapturedNode, Layout, NodeId, View, ViewNode};
 
-use crate::acl::{AclRef, allows, perms};
+use crate::acl::{AclRef, perms};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
 use crate::membership::Membership;
 use index::{PathIndex, Slab};
@@ -197,14 +197,6 @@ impl Tree {
     pub(crate) fn get_by_key(&self, key: Key<'_>) -> Option<Node<'_>> {
         let slot = self.find_hashed(key.hash, key.path)?;
         Some(Node { tree: self, slot, record: &self.slab[slot] })
-    }
-
-    /// Returns the longest leading part of a path whose names are public: every client may list each node above it. A
-    /// missing node counts as not listable, as its ACL is unknown.
-    pub fn public_part<'p>(&self, path: &'p str) -> &'p str {
-        let is_listed = |parent: &str| self.get(parent).is_some_and(|node| allows(node.acl(), perms::READ, &[]));
-        let parents: Vec<&str> = path::ancestors(path).collect();
-        parents.into_iter().rev().find(|parent| !is_listed(parent)).unwrap_or(path)
     }
 
     /// Returns the number of nodes, with the root and ZooKeeper's own.
@@ -456,15 +448,6 @@ impl<'a> Node<'a> {
     pub fn children(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         let tree = self.tree;
         tree.children(self.slot).map(move |slot| name_of(&tree.slab[slot]))
-    }
-
-    /// Returns the direct children with their names, in no particular order.
-    pub fn child_nodes(&self) -> impl Iterator<Item = (&'a str, Node<'a>)> + use<'a> {
-        let tree = self.tree;
-        tree.children(self.slot).map(move |slot| {
-            let record = &tree.slab[slot];
-            (name_of(record), Node { tree, slot, record })
-        })
     }
 
     /// Returns the number of children ever created: the persisted `cversion`, from which the suffixes of sequential
