@@ -71,6 +71,7 @@ settings! {
         pub slow_write: Duration = Duration::from_secs(1),
         /// Time between two checks for files that were removed from outside. `None`: no checks.
         pub look_every: Option<Duration> = Some(Duration::from_secs(60)),
+        #[doc(hidden)]
         pub bug: InjectedBug = InjectedBug::default(),
     }
 }
@@ -115,6 +116,7 @@ settings! {
         pub rate: u64 = 128 << 20,
         /// A thread reads and decompresses ahead when a snapshot is loaded.
         pub read_ahead: bool = true,
+        #[doc(hidden)]
         pub bug: InjectedBug = InjectedBug::default(),
     }
 }

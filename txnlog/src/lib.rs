@@ -13,12 +13,13 @@
 //!      └──────── Log ────────┘             ties them together for the server's executor
 //! ```
 //!
-//! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::retention`] and [`segment::Pacer`] are pure.
+//! [`LogWriter`](writer::LogWriter), [`recovery::decide`], [`snapshot::task::plan`] and [`segment::Pacer`] are pure.
 //! Recovery, snapshots, the epoch record and segment preparation see the disk through [`disk::Disk`] alone, so that a
-//! simulated one ([`sim`]) can stand in for it; what runs beside the writes is handed out as [`background::Job`]s. Only
+//! simulated one (`sim`) can stand in for it; what runs beside the writes is handed out as [`background::Job`]s. Only
 //! `driver`, `disk::fs` and [`background::Threads`] know the operating system.
 
 pub mod background;
+#[doc(hidden)]
 pub mod bug;
 pub mod config;
 pub mod disk;
@@ -32,7 +33,6 @@ pub mod inventory;
 pub mod log;
 pub mod reader;
 pub mod recovery;
-mod rng;
 pub mod segment;
 pub mod snapshot;
 #[cfg(test)]
@@ -42,10 +42,11 @@ mod tests;
 pub mod writer;
 
 /// A simulated disk and a log device that is driven by hand, for tests and for simulations of whole ensembles.
+/// `.ci/layers` checks that the product does not use them.
 #[doc(hidden)]
 pub mod sim {
     pub use crate::disk::sim::*;
-    pub use crate::driver::{SimDevice, Waiting};
+    pub use crate::driver::sim::{SimDevice, Waiting};
 }
 
 pub use log::{Log, LogEvent};

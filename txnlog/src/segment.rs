@@ -15,7 +15,7 @@ const ZEROS: usize = 256 << 10;
 
 /// Makes a segment: of zeros, or an old one under a new header. It gets its name when it is whole and on the disk.
 /// `pace` is told the bytes just written and may take its time.
-pub fn prepare(
+pub(crate) fn prepare(
     disk: &dyn Disk,
     op: &PrepareOp,
     bug: InjectedBug,
@@ -98,7 +98,7 @@ fn make(disk: &dyn Disk, op: &PrepareOp, bug: InjectedBug, pace: &mut dyn FnMut(
 }
 
 /// Removes a segment, durably. Succeeds also if the file is gone already.
-pub fn delete(disk: &dyn Disk, segment: u64, bug: InjectedBug) -> io::Result<()> {
+pub(crate) fn delete(disk: &dyn Disk, segment: u64, bug: InjectedBug) -> io::Result<()> {
     match disk.remove(&segment_name(segment)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

@@ -8,6 +8,7 @@
 
 pub mod acl;
 pub mod applied_batch;
+#[doc(hidden)]
 pub mod defect;
 mod distinguished_name;
 pub mod exchange;

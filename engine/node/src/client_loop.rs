@@ -100,7 +100,8 @@ impl ClientLoop {
         self.queues.wake_links();
     }
 
-    /// Holds the published tree until the result is dropped.
+    /// Holds the published tree until the result is dropped, as a slow reader does. Only for the simulator.
+    #[doc(hidden)]
     pub fn hold_tree(&self) -> HeldTree {
         self.published.hold()
     }

@@ -52,8 +52,8 @@ pub enum OnCorruption {
 /// before anything else is changed, so if the process ends at any moment, the server still reports the damage, or does
 /// not vote.
 ///
-/// # Errors [`OpenError`]. If it [is damage](OpenError::is_damage), the damaged data was not, or could not be, given
-/// up.
+/// # Errors
+/// If the error [is corruption](OpenError::is_corruption), the corrupt data was not, or could not be, discarded.
 pub fn recover_or_give_up(
     dirs: &Dirs,
     log: &LogConfig,
@@ -104,7 +104,7 @@ pub fn recover_or_give_up(
                 );
                 let in_part = recovery.filter(|_| attempt < ATTEMPTS).map(give_up_a_part);
                 if !in_part.transpose()?.unwrap_or(false) {
-                    give_up_all(dirs, log, error)?;
+                    give_up_all(dirs, error)?;
                 }
                 tracing::error!("this server cannot vote until it has caught up with a leader");
             }
@@ -173,8 +173,8 @@ mod read_errors {
 }
 
 /// Gives up all data. If the server may not do that, returns the damage itself.
-fn give_up_all(dirs: &Dirs, log: &LogConfig, damage: OpenError) -> Result<(), OpenError> {
-    match start_over(dirs, log.bug) {
+fn give_up_all(dirs: &Dirs, damage: OpenError) -> Result<(), OpenError> {
+    match start_over(dirs) {
         Ok(_) => Ok(()),
         Err(OpenError::Refused(_)) => Err(damage),
         Err(error) => Err(error),

@@ -36,8 +36,8 @@ pub struct Trust {
     subjects: Vec<DistinguishedName>,
 }
 
-/// Returns a verifier that checks only the CA of a server's certificate. Only for [`crate::links`], which check the
-/// names afterwards.
+/// Returns a verifier that checks only the CA of a server's certificate. Only for tests that act as a peer.
+#[doc(hidden)]
 pub fn authority_verifier(roots: Arc<RootCertStore>, provider: &CryptoProvider) -> Arc<dyn ServerCertVerifier> {
     let mut paths = PathValidator::new(provider.signature_verification_algorithms, None);
     roots.roots.iter().for_each(|anchor| paths.add_anchor(anchor, true));

@@ -1,10 +1,10 @@
 //! The storage boundary: one directory and the files in it, seen through few and simple operations.
 //!
 //! Everything that recovery, snapshots, the epoch record and segment preparation do to a disk passes through [`Disk`]
-//! and [`DiskFile`]. [`FsDisk`] is a real directory, [`crate::sim::SimDisk`] one that loses power.
+//! and [`DiskFile`]. [`FsDisk`] is a real directory, `sim::SimDisk` one that loses power.
 
 mod fs;
-pub mod sim;
+pub(crate) mod sim;
 mod view;
 
 pub use fs::{FsDisk, LOCK, PROBE};

@@ -12,7 +12,7 @@
 //! ensembles alike.
 
 use super::{Disk, DiskFile, Entry};
-pub use crate::rng::Rng;
+pub use ringkeeper_base::rng::SplitMix64 as Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;

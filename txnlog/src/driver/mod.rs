@@ -1,10 +1,9 @@
 //! Drivers, which carry out the writer's requests on a real disk. Each of them is a [`LogDevice`]; answers come back
 //! from any thread through one queue, which wakes the executor.
 
-mod sim;
+pub(crate) mod sim;
 mod uring;
 
-pub use sim::{SimDevice, Waiting};
 pub use uring::UringDevice;
 
 use crate::bug::{InjectedBug, inject_bug};

@@ -30,12 +30,13 @@ mod tests;
 use crate::background::{Background, Job, Threads};
 use crate::config::{DriverKind, LogConfig, SnapshotConfig};
 use crate::disk::FsDisk;
-use crate::driver::{self, Completion, Completions, LogDevice, SimDevice, ThreadDevice, UringDevice};
+use crate::driver::{self, Completion, Completions, LogDevice, ThreadDevice, UringDevice};
 use crate::epochs::{self, Epochs, SaveError};
 use crate::error::{Attempt, LogFailed, OpenError};
 use crate::format::segment_name;
 use crate::reader::{LogReader, ReadOutcome, ReadTicket, Reading};
 use crate::recovery::{Dirs, Recovery, Repaired};
+use crate::sim::SimDevice;
 use crate::writer::{Done, LogMeasures, LogWriter, WriteError};
 use files::Files;
 use history::Snapshot;
@@ -125,6 +126,7 @@ impl Log {
 
     /// Like [`Log::go_live`], in a simulation, which has all that the log asks for carried out by the device. The log itself
     /// then uses neither threads nor clocks nor random numbers; `salt` must be one that it has not had before.
+    #[doc(hidden)]
     pub fn simulated(mut recovery: Recovery, salt: u64, now: Instant) -> Result<(Log, SimDevice), OpenError> {
         let repaired = recovery.repair(salt)?;
         let completions = Arc::new(Completions::default());

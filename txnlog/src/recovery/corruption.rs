@@ -19,6 +19,7 @@ use crate::inventory;
 use crate::segment::{self, sync_dir, sync_file, write_zeros};
 use crate::snapshot::{self, snapshot_zxid, task};
 use crate::writer::{Chain, CurrentSegment, FirstBatch, PrepareOp, SegmentStart, Tail};
+use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_protocol::ids::Standing;
 use ringkeeper_protocol::ids::{Epoch, Zxid};
 use std::collections::{BTreeSet, VecDeque};
@@ -164,7 +165,8 @@ impl Recovery {
 /// # Errors
 /// [`OpenError::Refused`], with nothing changed, if an intact record says that the server is standalone: no peer could
 /// give it its data back. Or the disk's.
-pub fn start_over(dirs: &Dirs, bug: InjectedBug) -> Result<Epochs, OpenError> {
+pub fn start_over(dirs: &Dirs) -> Result<Epochs, OpenError> {
+    let bug = InjectedBug::default();
     let Dirs { log, data } = dirs;
     let before = match epochs::load(&**data) {
         Ok(epochs) => epochs,
@@ -409,7 +411,7 @@ impl Recovery {
             epochs::save(data, Epochs::default(), bug).attempt(|| format!("saving {}", data.describe(EPOCHS)))?;
         }
         let sequence = 1;
-        let generation = crate::rng::Rng::new(salt ^ 1).next_u64();
+        let generation = SplitMix64::new(salt ^ 1).next_u64();
         let op = PrepareOp { segment: sequence, generation, len, reuse: None, filled: true, urgent: true };
         let file = segment::prepare_now(disk, &op, bug)?;
         let header = BatchHeader {

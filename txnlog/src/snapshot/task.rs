@@ -193,7 +193,7 @@ impl Writing {
 
 /// Removes all snapshots but those kept, which are durable and verified: older ones, and those of a history that was
 /// cut off, because the mark that says so is in the part of the log that may go next. Oldest first.
-pub fn purge(disk: &dyn Disk, kept: &[Zxid], bug: InjectedBug) -> Result<(), OpenError> {
+pub(crate) fn purge(disk: &dyn Disk, kept: &[Zxid], bug: InjectedBug) -> Result<(), OpenError> {
     for entry in disk.list().attempt(|| format!("listing {}", disk.describe("")))? {
         if snapshot_zxid(&entry.name).is_some_and(|zxid| !kept.contains(&zxid)) {
             disk.remove(&entry.name).attempt(|| format!("removing {}", disk.describe(&entry.name)))?;

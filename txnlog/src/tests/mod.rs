@@ -365,7 +365,7 @@ impl World {
             let intact = epochs::load(&trial).is_ok_and(|e| e.is_some());
             let stored = trial.names().into_iter().filter(|n| is_stored(n)).count() - usize::from(intact);
             trial.crash_after(step);
-            let result = start_over(&Dirs::one(Arc::new(trial.clone())), InjectedBug::default());
+            let result = start_over(&Dirs::one(Arc::new(trial.clone())));
             let style = self.rng.pick(&CrashStyle::ALL);
             trial.power_loss(style);
             let aside = trial.names().into_iter().filter(|n| n.ends_with(".damaged")).count();
@@ -533,7 +533,7 @@ fn a_server_that_stands_alone_gives_nothing_up() {
         recovery.replay(&mut world::State::default()).unwrap_err();
         let result = recovery.discard_after(damage.good_through);
         assert!(matches!(result, Err(OpenError::Refused(_))), "{result:?}");
-        let result = start_over(&Dirs::one(Arc::new(disk.clone())), InjectedBug::default());
+        let result = start_over(&Dirs::one(Arc::new(disk.clone())));
         assert!(matches!(result, Err(OpenError::Refused(_))), "{result:?}");
         assert_eq!(disk.names(), names);
         refused += 1;

@@ -6,6 +6,7 @@ use crate::bug::{InjectedBug, inject_bug};
 use crate::config::LogConfig;
 use crate::format::{BLOCK, SegmentHeader};
 use crate::inventory::EnteredSegment;
+use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -340,7 +341,7 @@ impl Segments {
 
 /// A number that no client can guess and that no segment has had before: SplitMix64's finaliser over a random salt.
 fn generation(salt: u64, count: u64) -> u64 {
-    crate::rng::Rng::new(salt.wrapping_add(count.wrapping_mul(crate::rng::Rng::GAMMA))).next_u64()
+    SplitMix64::new(salt.wrapping_add(count.wrapping_mul(SplitMix64::GAMMA))).next_u64()
 }
 
 // The newest committed transaction, as the writer knows it and as the log states it.

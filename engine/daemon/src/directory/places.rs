@@ -4,7 +4,6 @@ use super::record::{self, Found, Identity, PairMismatch};
 use super::{Diagnosis, DirectoryError, ZOOKEEPER, failed, look};
 use ringkeeper_config::{Config, Problems, UnusablePath};
 use ringkeeper_offline::Directories;
-use ringkeeper_txnlog::bug::InjectedBug;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::disk::{ViewDisk, is_full};
 use ringkeeper_txnlog::epochs::{self, EPOCHS};
@@ -121,7 +120,7 @@ impl Places {
                     "part of this server's data is permanently lost: it starts with an empty state, and cannot \
                      vote until it has caught up with a leader"
                 );
-                start_over(dirs, InjectedBug::default())?;
+                start_over(dirs)?;
                 None
             }
         };
