@@ -3,6 +3,7 @@
 //!
 //! Targets appear in the log, and operators name them in `logging.level`, so they must not follow the name of this
 //! crate. For the same reason, a module whose target differs from its path calls `tracing` with an explicit `target:`.
+//! `.ci/layers` rejects a call without one.
 
 const CRATE: &str = env!("CARGO_CRATE_NAME");
 const PROGRAM: &str = "ringkeeper";
