@@ -382,7 +382,7 @@ fn link_tls(tls: &PeerTls, endpoint: TlsEndpoint) -> LinkTls {
     }
 }
 
-/// Returns the defect that the environment plants, for tests which prove that real processes reveal it.
+/// Returns the bug that the environment injects, for tests which prove that real processes reveal it.
 #[cfg(debug_assertions)]
 fn defects() -> Defects {
     use ringkeeper_core::defect::Defect;
@@ -398,7 +398,7 @@ fn defects() -> Defects {
     Defects::injected(defect)
 }
 
-/// Release builds have no defects to plant.
+/// Release builds have no bugs to inject.
 #[cfg(not(debug_assertions))]
 fn defects() -> Defects {
     Defects::default()

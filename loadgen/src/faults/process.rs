@@ -146,7 +146,7 @@ impl LaunchCommand {
         self.supervisor.is_some_and(|supervisor| !is_gone(supervisor))
     }
 
-    /// Returns the present end of the server's log; [`said_since`](Start::said_since) returns a later message.
+    /// Returns the present end of the server's log; [`Self::said_since`] returns a later message.
     pub fn said(&self) -> u64 {
         self.output[1].as_ref().and_then(|log| log.metadata().ok()).map_or(0, |found| found.len())
     }

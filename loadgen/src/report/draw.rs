@@ -196,7 +196,7 @@ pub struct Chart {
 }
 
 impl Chart {
-    /// Returns the SVG for a page that includes [`style`].
+    /// Returns the SVG for a page that includes the CSS rules of this module.
     pub fn inline(&self) -> String {
         self.svg("", "")
     }

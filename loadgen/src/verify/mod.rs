@@ -1,7 +1,7 @@
 //! `loadgen verify`: checks that servers keep their guarantees, with or without faults.
 //!
 //! [`script`] generates the clients' operations, and translates them to the wire and back; [`load`] runs the clients and
-//! records the responses; [`check`] judges the [`history`], and uses nothing else.
+//! records the responses; [`mod@check`] validates the [`history`], and uses nothing else.
 
 mod check;
 mod history;

@@ -1,5 +1,5 @@
 //! The table of all settings that have an effect. The parser, the flags, `--help`, the documentation and `conf` are made from it.
-//! [`super::zookeeper`] lists the known settings of ZooKeeper that have none.
+//! `zookeeper.rs` lists the known settings of ZooKeeper that have none.
 
 use super::key_type::{self, Group, Key};
 use super::zookeeper;

@@ -65,7 +65,7 @@ impl fmt::Display for Source {
 pub struct Setting {
     /// The name as in the table; for a member of a family its full name.
     pub name: String,
-    /// The value as given, trimmed. Messages use [`Setting::printable`] instead.
+    /// The value as given, trimmed. Messages use `Setting::printable` instead.
     pub value: String,
     pub source: Source,
 }

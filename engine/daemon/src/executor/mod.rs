@@ -1,4 +1,4 @@
-//! Starts and stops executors. An executor's turn is that of [`ringkeeper_node::EventLoop`], which a [`Worker`] drives.
+//! Starts and stops executors. On each, a `Worker` drives the iterations of a [`ringkeeper_node::EventLoop`].
 
 mod context;
 mod frontend_status;

@@ -1,7 +1,7 @@
 //! The client protocol: ZooKeeper's record encoding ("jute"), requests, replies, notifications, both ways.
 //!
 //! A connection carries frames: a big-endian `i32` payload length, then the payload. The first payload each way is the
-//! connect exchange ([`connect`]); after that a client sends a [`RequestHeader`] and a body that its opcode names
+//! connect exchange (`connect.rs`); after that a client sends a [`RequestHeader`] and a body that its opcode names
 //! ([`Request`]), and a server answers with a [`ReplyHeader`] and a body ([`Response`]).
 //!
 //! Decoding borrows from the receive buffer and allocates only to replace invalid UTF-8. A [`List`] of a decoded

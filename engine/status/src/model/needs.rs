@@ -1,7 +1,8 @@
 //! What a status query collects and resets.
 
 use ringkeeper_config::four_letter::Word;
-/// Facts that are costly to collect. A snapshot has only those that the word needs.
+
+/// Facts that are costly to collect. A `ServerStatus` has only those that its query needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Needs {
     /// `Listings::connections`.
@@ -14,7 +15,8 @@ pub struct Needs {
     pub sessions: bool,
     /// `StorageStatus::directories` with their sizes.
     pub directories: bool,
-    /// `ServerStatus::metrics`, `measures`, `leader_change`, `quotas` and the gauges that only mntr shows.
+    /// `ServerStatus::metrics` and `measures`, `ConsensusStatus::leader_change`, `TreeStatus::quotas`, and the gauges
+    /// that only `mntr` shows.
     pub metrics: bool,
     /// `ClientsStatus::hot` and `slow`.
     pub paths: bool,
@@ -23,7 +25,7 @@ pub struct Needs {
 }
 
 impl Needs {
-    /// Returns the costly facts that the answer needs.
+    /// Returns the costly facts that the response to `word` needs.
     pub const fn of(word: Word) -> Needs {
         Needs {
             connections: matches!(word, Word::Cons | Word::Stat),
@@ -38,7 +40,7 @@ impl Needs {
     }
 }
 
-/// Counters that a word resets.
+/// Counters that a four-letter word resets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reset {
     /// Counters and latencies of each connection.
@@ -48,7 +50,7 @@ pub enum Reset {
 }
 
 impl Reset {
-    /// Returns the counters to reset before the answer is sent.
+    /// Returns the counters to reset before the response is sent.
     pub const fn of(word: Word) -> Option<Reset> {
         match word {
             Word::Crst => Some(Reset::Connections),
