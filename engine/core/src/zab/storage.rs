@@ -132,7 +132,8 @@ impl Storage {
         let zxid = self.installing.take().expect("only a snapshot that was received is installed");
         self.history.restart(zxid);
         (self.durable, self.truncating) = (zxid, false);
-        self.committed = self.committed.max(zxid);
+        // It may decrease: the replaced history may have been that of another ensemble.
+        self.committed = zxid;
     }
 
     pub(super) fn install_failed(&mut self) {
@@ -156,6 +157,7 @@ impl Storage {
         require(self.saving.back().unwrap_or(saved) == pending, "every change of the epoch record is being saved")?;
         require(!pending.is_member() || pending.ensemble != 0, "a member belongs to an ensemble")?;
         require(self.durable <= self.last(), "only transactions of the history are durable")?;
+        require(self.committed <= self.last(), "only transactions of the history are committed")?;
         require(!self.truncating || self.durable == Zxid::ZERO, "nothing is durable before a truncation is")?;
         require(self.history.base() <= self.committed, "uncommitted transactions stay in memory")
     }

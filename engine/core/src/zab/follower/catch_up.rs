@@ -132,7 +132,7 @@ impl Following {
         }
         self.record_current_epoch(shared, leadership);
         let saved = shared.storage.epochs();
-        if saved.current != leadership.epoch || saved.has_lost_data() {
+        if saved.current != leadership.epoch || saved.ensemble != leadership.ensemble || saved.has_lost_data() {
             return Ok(());
         }
         let (epoch, announced) = (leadership.epoch, self.uses_observer_master().then_some(shared.now));

@@ -163,7 +163,11 @@ fn member() -> Epochs {
 impl Member {
     /// Creates a server that has a link to one other.
     fn new(id: u8, last: Zxid, other: ServerId) -> Member {
-        let (mut zab, now) = (Zab::new(one_of_three(id), member(), last, &[]), Instant(1_000_000_000_000));
+        Member::with_epochs(id, member(), last, other)
+    }
+
+    fn with_epochs(id: u8, epochs: Epochs, last: Zxid, other: ServerId) -> Member {
+        let (mut zab, now) = (Zab::new(one_of_three(id), epochs, last, &[]), Instant(1_000_000_000_000));
         zab.at(now);
         zab.link_up(other);
         Member { zab, now, other }
@@ -242,6 +246,43 @@ fn a_learner_takes_no_more_of_a_state_than_its_disk_does() {
         sent.into_iter().filter_map(taken).last()
     };
     assert_eq!([taken(0), taken(0), taken(10), taken(20)], [None, None, Some(10), Some(30)]);
+}
+
+/// Returns a server that was joining another ensemble, and has now installed the snapshot of a leader. That leader's
+/// epoch has the same number as the server's own, and its history is shorter.
+fn learner_from_another_ensemble(snapshot: Zxid) -> Member {
+    let own = Epochs { ensemble: 9, standing: Standing::Joining, ..member() };
+    let (epoch, head) = (own.current, StateHead { zxid: snapshot, ..StateHead::default() });
+    let mut learner = Member::with_epochs(2, own, Zxid::new(epoch, 100), ServerId(1));
+    learner.answer(Message::Status(status_of(RoleStatus::Leading, &member(), snapshot).into()));
+    learner.answer(Message::LeaderInfo { epoch });
+    learner.answer(Message::Sync { epoch, ensemble: 7, start: SyncStart::Snap(head) });
+    learner.zab.installed();
+    learner
+}
+
+/// Otherwise the server would not apply the leader's transactions until their zxids had passed its own old ones.
+#[test]
+fn commits_of_another_ensemble_end_with_its_snapshot() {
+    let snapshot = Zxid::new(Epoch(1), 5);
+    let learner = learner_from_another_ensemble(snapshot);
+    assert_eq!(learner.zab.shared.storage.committed(), snapshot);
+    assert_eq!(learner.zab.invariants(), Ok(()));
+}
+
+#[test]
+fn an_epoch_of_another_ensemble_does_not_count_as_recorded() {
+    let (epoch, through) = (Epoch(1), Zxid::new(Epoch(1), 5));
+    let mut learner = learner_from_another_ensemble(through);
+    learner.zab.message(learner.other, Message::NewLeader { epoch, through });
+    learner.zab.settle();
+    let mut out = Vec::new();
+    learner.zab.take_output(&mut out);
+    let is_ack = |message: &Message| matches!(message, Message::AckNewLeader { .. });
+    assert!(!out.iter().any(|output| matches!(output, Output::Effect(Effect::Send(_, sent)) if is_ack(sent))));
+    let Output::Effect(Effect::SaveEpochs(epochs)) = out[0] else { panic!("the record is not saved: {out:?}") };
+    learner.zab.epochs_saved(epochs);
+    assert!(learner.answer(Message::Ping).iter().any(is_ack));
 }
 
 #[test]
