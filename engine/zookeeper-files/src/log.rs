@@ -149,11 +149,6 @@ impl<R: BufRead> LogReader<R> {
         &self.harmless
     }
 
-    /// Returns the offset of the next transaction.
-    pub fn offset(&self) -> u64 {
-        self.input.at()
-    }
-
     /// Handles an incomplete transaction at `offset`, of which `taken` was read. It is the end of the log, unless a
     /// whole transaction follows.
     fn broken(&mut self, offset: u64, taken: Vec<u8>, len: usize) -> Result<(), FileError> {

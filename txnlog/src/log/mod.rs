@@ -16,7 +16,7 @@
 //!     // ... log.append(frames) as the replica asks for it, log.committed(zxid) as it hears of it, then once per turn:
 //!     log.turn(now(), &mut events);
 //!     for event in events.drain(..) { /* to the replica */ }
-//!     log.ready().await; // or poll_ready beside sockets and timers
+//!     log.ready().await;
 //! }
 //! # }
 //! ```
@@ -44,7 +44,6 @@ use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// Event that the log reports to the server.
@@ -333,11 +332,7 @@ impl Log {
         self.writer.next_deadline().into_iter().chain(retry).chain(look).min()
     }
 
-    /// Ready when [`turn`](Self::turn) has something to harvest.
-    pub fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<()> {
-        self.completions.poll_ready(cx)
-    }
-
+    /// Completes when [`turn`](Self::turn) has something to process.
     pub fn ready(&self) -> impl Future<Output = ()> + use<> {
         let completions = Arc::clone(&self.completions);
         std::future::poll_fn(move |cx| completions.poll_ready(cx))

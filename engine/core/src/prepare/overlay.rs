@@ -358,10 +358,6 @@ impl Overlay {
         std::mem::take(&mut self.work)
     }
 
-    pub fn len(&self) -> usize {
-        self.changes.queue.len()
-    }
-
     pub fn is_empty(&self) -> bool {
         self.changes.queue.is_empty()
     }

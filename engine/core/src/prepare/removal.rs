@@ -109,12 +109,6 @@ impl Removal {
 }
 
 impl<'a> Prepare<'a> {
-    /// Ends a session and deletes all its ephemeral znodes in one transaction, however many they are. Cannot be rejected.
-    pub fn close_session(mut self, out: &mut FrameBuf) {
-        self.allowance = DeleteBudget { znodes: usize::MAX, bytes: usize::MAX };
-        self.close_step(false, out);
-    }
-
     /// Ends a session and deletes its ephemeral znodes. If they are too many, it deletes a part of them, but only if
     /// `may_split`. Cannot be rejected.
     pub(crate) fn close_step(mut self, may_split: bool, out: &mut FrameBuf) -> Progress {

@@ -69,11 +69,6 @@ impl Loader {
         }
     }
 
-    /// Returns the snapshot's head, once its first record was fed.
-    pub fn head(&self) -> Option<&StateHead> {
-        self.head.as_ref()
-    }
-
     pub fn feed(&mut self, mut bytes: &[u8]) -> Result<(), LoadError> {
         while !self.partial.is_empty() && !bytes.is_empty() {
             let have = self.partial.len();
