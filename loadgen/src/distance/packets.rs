@@ -52,7 +52,7 @@ impl Device {
         if unsafe { libc::unshare(libc::CLONE_NEWNET) } != 0 {
             let error = io::Error::last_os_error();
             bail!(
-                "--packets needs a network namespace: {error}; run it as root, or after `unshare --topology-root-user --net`"
+                "--packets needs a network namespace: {error}; run it as root, or after `unshare --map-root-user --net`"
             );
         }
         let options = OpenOptions::new().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun");
