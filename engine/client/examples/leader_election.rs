@@ -40,7 +40,7 @@ pub fn campaign(
     mut on_change: impl FnMut(Role) -> ControlFlow<()>,
 ) -> Result<(), Box<dyn Error>> {
     loop {
-        let lease = Lease::acquire(options, path, name.as_bytes())?;
+        let mut lease = Lease::acquire(options, path, name.as_bytes())?;
         if on_change(Role::Leader(lease.token)).is_break() {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Runs a command while holding a distributed lock, and kills it if the lock is lost.
+//! Runs a command while holding a distributed lock, and kills it and its children if the lock is lost.
 //!
 //! ```sh
 //! cargo run -p ringkeeper-client --example lock -- 127.0.0.1:2181 /locks/job sh -c 'echo $LOCK_TOKEN; sleep 5'
@@ -9,7 +9,8 @@ mod queue;
 use queue::Lease;
 use ringkeeper_client::{HostList, Options};
 use std::error::Error;
-use std::process::{Command, ExitCode, ExitStatus};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
@@ -22,16 +23,21 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs `command` under the lock at `path`, with the fencing token in `LOCK_TOKEN`.
+/// Runs `command` under the lock at `path`, with the fencing token in `LOCK_TOKEN`. It gets no input, because only the
+/// foreground process group may read from a terminal.
 pub fn run_locked(options: &Options, path: &str, command: &mut Command) -> Result<ExitStatus, Box<dyn Error>> {
-    let lease = Lease::acquire(options, path, b"")?;
-    let mut child = command.env("LOCK_TOKEN", lease.token.to_string()).spawn()?;
-    while !lease.is_lost_within(Duration::from_millis(20)) {
-        if let Some(status) = child.try_wait()? {
-            return Ok(status);
-        }
+    let mut lease = Lease::acquire(options, path, b"")?;
+    // No process of the command may outlive the lock. They join the process group of a guard, which kills the group when
+    // its input is closed: by `wait`, or because this process has died.
+    let mut guard =
+        Command::new("sh").args(["-c", "read line; kill -KILL 0"]).stdin(Stdio::piped()).process_group(0).spawn()?;
+    command.env("LOCK_TOKEN", lease.token.to_string()).stdin(Stdio::null()).process_group(guard.id().try_into()?);
+    let mut child = command.spawn()?;
+    let mut status = None;
+    while status.is_none() && !lease.is_lost_within(Duration::from_millis(20)) {
+        status = child.try_wait()?;
     }
-    child.kill()?;
+    guard.wait()?;
     child.wait()?;
-    Err("the lock was lost, so the command was killed".into())
+    status.ok_or_else(|| "the lock was lost, so the command was killed".into())
 }

@@ -8,12 +8,15 @@ mod leader_election;
 #[path = "../../client/examples/lock.rs"]
 #[allow(dead_code, reason = "its main function")]
 mod lock;
+#[path = "../../client/examples/queue/mod.rs"]
+#[allow(dead_code, reason = "the token")]
+mod queue;
 
 use crate::support::server::{Server, Target};
 use crate::support::{TIMEOUT, wait_until};
 use leader_election::Role;
 use ringkeeper_client::{Acl, Client, CreateMode, Error, HostList, MultiError, Op, OpResult, Options, code};
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::ops::ControlFlow;
 use std::process::Command;
@@ -125,6 +128,36 @@ fn the_lock_is_exclusive_even_if_the_response_to_a_create_is_lost() {
     let tokens = fs::read_to_string(directory.path().join("tokens")).unwrap();
     let tokens: Vec<i64> = tokens.lines().map(|line| line.parse().unwrap()).collect();
     assert!(dropped.load(SeqCst) && tokens.len() == 6 && tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+}
+
+#[test]
+fn a_lost_lock_ends_the_children_of_the_command_too() {
+    let server = start();
+    let (observer, (output, writer)) = (open(server.addr()), std::io::pipe().unwrap());
+    let options = options(server.addr());
+    let holder = thread::spawn(move || {
+        let mut command = Command::new("sh");
+        command.args(["-c", "(echo started; sleep 20; echo survived) & wait"]).stdout(writer);
+        lock::run_locked(&options, "/job", &mut command).map_err(|error| error.to_string())
+    });
+    let mut lines = BufReader::new(output).lines().map(Result::unwrap);
+    assert_eq!(lines.next().as_deref(), Some("started"));
+    observer.delete(&format!("/job/{}", observer.children("/job", false).unwrap().0[0]), -1).unwrap();
+    assert!(holder.join().unwrap().unwrap_err().contains("the lock was lost"));
+    assert_eq!(lines.next(), None);
+}
+
+#[test]
+fn a_lease_needs_no_access_to_existing_ancestors_and_stays_lost() {
+    let server = start();
+    let observer = open(server.addr());
+    observer.create("/app", None, &[Acl::open()], CreateMode::Persistent).unwrap();
+    observer.set_acl("/", &[Acl { perms: 1, ..Acl::open() }], -1).unwrap();
+    let mut lease = queue::Lease::acquire(&options(server.addr()), "/app/job", b"").unwrap();
+    assert!(!lease.is_lost_within(Duration::ZERO));
+    observer.delete(&format!("/app/job/{}", observer.children("/app/job", false).unwrap().0[0]), -1).unwrap();
+    assert!(lease.is_lost_within(TIMEOUT) && lease.is_lost_within(Duration::ZERO));
+    assert!(queue::Lease::acquire(&options(server.addr()), "/other/job", b"").is_err());
 }
 
 #[test]

@@ -4,12 +4,14 @@ use ringkeeper_client::{Acl, Client, CreateMode, Error, Event, Options, code, pa
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// The first position in the queue. Dropping it closes its session, which deletes its znode.
+/// The first position in the queue. Dropping it closes its session, which deletes its znode. Without a connection, the
+/// znode stays until the session expires, and the next contender waits that long.
 pub struct Lease {
     /// Fencing token: it is higher for each later holder. A process can be paused past the end of its session, so a
     /// protected resource should reject tokens below the highest that it has seen.
     pub token: i64,
     events: Receiver<Event>,
+    is_lost: bool,
     _session: Client,
 }
 
@@ -21,7 +23,7 @@ impl Lease {
             let (sender, events) = channel();
             let client = Client::try_open(options.clone(), move |event| drop(sender.send(event)))?;
             match wait_until_first(&client, &events, directory, data) {
-                Ok(token) => return Ok(Lease { token, events, _session: client }),
+                Ok(token) => return Ok(Lease { token, events, is_lost: false, _session: client }),
                 Err(Error::SessionExpired) => eprintln!("the session expired; joining the queue again"),
                 Err(error) => return Err(error.into()),
             }
@@ -30,8 +32,9 @@ impl Lease {
 
     /// Waits up to `timeout`, and returns true if the lease must be dropped: its znode was deleted, or the connection was
     /// lost. A disconnected client cannot learn that its session has expired, so it must not wait for that.
-    pub fn is_lost_within(&self, timeout: Duration) -> bool {
-        self.events.recv_timeout(timeout).is_ok()
+    pub fn is_lost_within(&mut self, timeout: Duration) -> bool {
+        self.is_lost = self.is_lost || self.events.recv_timeout(timeout).is_ok();
+        self.is_lost
     }
 }
 
@@ -93,6 +96,8 @@ fn create_directory(client: &Client, directory: &str) -> Result<(), Error> {
     for (depth, end) in ends.enumerate() {
         match client.create(&directory[..end], None, &[Acl::open()], CreateMode::Container) {
             Ok(_) | Err(Error::Refused { code: code::NODE_EXISTS, .. }) => {}
+            // The server checks the parent's ACL before it looks whether the znode exists.
+            Err(Error::Refused { code: code::NO_AUTH, .. }) if client.exists(&directory[..end], false) != Ok(None) => {}
             // An empty ancestor was just deleted. At depth 0 the chroot is missing, which a retry cannot fix.
             Err(Error::Refused { code: code::NO_NODE, .. }) if depth > 0 => break,
             Err(error) if error.is_connection_loss() => break,
