@@ -1,6 +1,7 @@
 //! Settings and facts that can change while the server runs. The operator's thread writes them; executors check for changes at
 //! every tick, which costs one comparison.
 
+mod allocator;
 mod memory;
 mod operator;
 

@@ -1,6 +1,7 @@
 //! Runs the operator's thread: on SIGHUP it reads the configuration and the files of TLS again, and it regularly checks the
 //! memory in use.
 
+use super::allocator::Allocator;
 use super::{Current, Live};
 use crate::logging;
 use crate::sasl::Users;
@@ -24,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Interval at which the memory limit is read again. The limit of a cgroup can change, but rarely does.
 const LIMIT_EVERY: Duration = Duration::from_secs(30);
 /// Interval at which the allocator has to return unused memory under memory pressure.
-const GIVE_BACK_EVERY: Duration = Duration::from_secs(10);
+const TRIM_EVERY: Duration = Duration::from_secs(10);
 
 /// Time for the executors to apply a change before the log says that it is active.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -153,7 +154,8 @@ pub(crate) fn connection_limits(limits: &Limits, descriptors: u32) -> Connection
 struct MemoryWatch {
     /// Time of the last reading, and the memory of the machine or its cgroup.
     found: Option<(Instant, u64)>,
-    gave_back: Option<Instant>,
+    allocator: Allocator,
+    trimmed: Option<Instant>,
 }
 
 impl MemoryWatch {
@@ -162,10 +164,11 @@ impl MemoryWatch {
         let configured = live.current().limits.memory;
         let limit = configured.bytes.unwrap_or_else(|| self.limit(now));
         live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
+        self.allocator.set_limit(limit);
         let short = live.memory.measure().short;
-        if short && self.gave_back.is_none_or(|last| now - last >= GIVE_BACK_EVERY) {
-            self.gave_back = Some(now);
-            give_back();
+        if short && self.trimmed.is_none_or(|last| now - last >= TRIM_EVERY) {
+            self.trimmed = Some(now);
+            self.allocator.trim();
         }
     }
 
@@ -184,15 +187,6 @@ impl MemoryWatch {
 /// Returns true if the oracle's file begins with 1. As in ZooKeeper, a file that cannot be read permits nothing.
 fn permits(file: &Path) -> bool {
     fs::read(file).is_ok_and(|text| text.first() == Some(&b'1'))
-}
-
-/// Has the allocator return unused memory to the system: otherwise deletes would not lower the memory in use.
-fn give_back() {
-    #[cfg(target_env = "gnu")]
-    // SAFETY: takes the allocator's own locks; no memory that is in use is touched.
-    unsafe {
-        libc::malloc_trim(0);
-    }
 }
 
 #[cfg(test)]
@@ -218,14 +212,14 @@ mod tests {
         let (mut watch, start) = (MemoryWatch::default(), Instant::now());
         for (after, given_back) in [
             (Duration::ZERO, Duration::ZERO),
-            (GIVE_BACK_EVERY / 2, Duration::ZERO),
-            (GIVE_BACK_EVERY, GIVE_BACK_EVERY),
+            (TRIM_EVERY / 2, Duration::ZERO),
+            (TRIM_EVERY, TRIM_EVERY),
         ] {
             watch.look(&short, start + after);
-            assert_eq!(watch.gave_back, Some(start + given_back), "{after:?}");
+            assert_eq!(watch.trimmed, Some(start + given_back), "{after:?}");
         }
         let mut watch = MemoryWatch::default();
         watch.look(&Live::new(Current::of(&configured("memory.limit.bytes=1000\nmemory.refuse.percent=0"))), start);
-        assert_eq!(watch.gave_back, None);
+        assert_eq!(watch.trimmed, None);
     }
 }
