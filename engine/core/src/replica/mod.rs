@@ -310,7 +310,7 @@ impl Replica {
         self.budget.renew();
         self.stages = Stages::new(self.config.work_budget);
         self.note_absence(now);
-        self.zab.at(now);
+        self.zab.advance_clock(now);
         // A ping only shows that its sender lives, and every tick looks at that.
         let has_news = inputs.iter().any(|input| !matches!(input, Input::Message(_, Message::Ping)));
         for input in inputs.drain(..) {

@@ -49,7 +49,7 @@ impl Startup {
             timing: config.timing,
             last_counter: config.last_counter,
             history_bytes: config.history_bytes,
-            ensemble_seed: config.seed | 1,
+            new_ensemble_id: config.seed | 1,
             bootstrap: config.bootstrap,
             copies: config.copies,
             defects: config.defects,

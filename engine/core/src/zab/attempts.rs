@@ -40,7 +40,7 @@ impl Shared {
     /// Returns a number that no other attempt to follow has, not even one of a former process of this server.
     pub(super) fn next_attempt(&mut self) -> u64 {
         self.attempts.through_master += 1;
-        self.settings().ensemble_seed.wrapping_add(self.attempts.through_master)
+        self.settings().new_ensemble_id.wrapping_add(self.attempts.through_master)
     }
 
     /// Time that this server waits for others to join it, or for a leader's response. It doubles with each attempt that

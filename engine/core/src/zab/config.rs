@@ -22,7 +22,7 @@ pub struct ZabConfig {
     /// Bytes of recent transactions that are kept for learners that must catch up.
     pub history_bytes: u64,
     /// ID of an ensemble that this server bootstraps; random, not 0.
-    pub ensemble_seed: u64,
+    pub new_ensemble_id: u64,
     /// True if the ensemble is to be bootstrapped from this server's data, provided that the server has been standalone
     /// until now or is the last one with data.
     pub bootstrap: bool,
@@ -64,7 +64,7 @@ pub(super) struct Settings {
     pub(super) reconfigurable: bool,
     pub(super) uses_observer_master: bool,
     pub(super) last_counter: u32,
-    pub(super) ensemble_seed: u64,
+    pub(super) new_ensemble_id: u64,
     pub(super) bootstrap: bool,
     pub(super) defects: Defects,
 }
@@ -72,9 +72,16 @@ pub(super) struct Settings {
 impl From<&ZabConfig> for Settings {
     fn from(config: &ZabConfig) -> Settings {
         let ZabConfig {
-            id, reconfigurable, uses_observer_master, last_counter, ensemble_seed, bootstrap, defects, ..
+            id,
+            reconfigurable,
+            uses_observer_master,
+            last_counter,
+            new_ensemble_id,
+            bootstrap,
+            defects,
+            ..
         } = *config;
-        assert!(ensemble_seed != 0, "an ensemble has an ID");
-        Settings { id, reconfigurable, uses_observer_master, last_counter, ensemble_seed, bootstrap, defects }
+        assert!(new_ensemble_id != 0, "an ensemble has an ID");
+        Settings { id, reconfigurable, uses_observer_master, last_counter, new_ensemble_id, bootstrap, defects }
     }
 }

@@ -88,7 +88,7 @@ impl Zab {
 
     /// Returns a warning for a server that serves although it has moved or is a copy.
     pub fn copy_warning(&self) -> Option<String> {
-        self.shared.may_be_a_copy().then(|| {
+        self.shared.may_be_a_clone().then(|| {
             let ensemble = self.shared.storage.epochs().ensemble;
             format!(
                 "its {HAS_MOVED}, so it may be a copy, and accepts no new members: restart it once with --leave \

@@ -226,7 +226,7 @@ impl Shared {
 
     /// Begins a new ensemble with the data that this server has, and the voters of its configuration.
     fn leave_ensemble(&mut self) {
-        let ensemble = self.settings().ensemble_seed;
+        let ensemble = self.settings().new_ensemble_id;
         self.save_epochs(|epochs| {
             epochs.ensemble = ensemble;
             record_membership(epochs, false, VoterSets::default());
@@ -253,7 +253,7 @@ impl Shared {
 
     /// Returns true if this server must take no new members: they would dial the replicated addresses, which are the
     /// original's.
-    pub(super) fn may_be_a_copy(&self) -> bool {
+    pub(super) fn may_be_a_clone(&self) -> bool {
         self.voters.are_replicated() && !self.identity.awaited.is_empty()
     }
 

@@ -30,7 +30,7 @@ impl Stalls {
 impl Zab {
     /// Advances the clock to `now`. The time for which this server could not read does not count as silence of its
     /// peers.
-    pub fn at(&mut self, now: Instant) {
+    pub fn advance_clock(&mut self, now: Instant) {
         self.check_stall();
         let previous = self.shared.now;
         self.shared.now = previous.max(now);

@@ -210,11 +210,9 @@ mod tests {
     fn while_memory_is_short_unused_memory_is_given_back_now_and_then() {
         let short = Live::new(Current::of(&configured("memory.limit.bytes=1000")));
         let (mut watch, start) = (MemoryWatch::default(), Instant::now());
-        for (after, given_back) in [
-            (Duration::ZERO, Duration::ZERO),
-            (TRIM_EVERY / 2, Duration::ZERO),
-            (TRIM_EVERY, TRIM_EVERY),
-        ] {
+        for (after, given_back) in
+            [(Duration::ZERO, Duration::ZERO), (TRIM_EVERY / 2, Duration::ZERO), (TRIM_EVERY, TRIM_EVERY)]
+        {
             watch.look(&short, start + after);
             assert_eq!(watch.trimmed, Some(start + given_back), "{after:?}");
         }

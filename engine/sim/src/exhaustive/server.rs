@@ -184,13 +184,13 @@ fn start(setup: &Setup, id: ServerId, seed: u8, founder: bool, disk: &Disk) -> Z
         timing: clock::timing(),
         last_counter: u32::MAX,
         history_bytes: 1 << 20,
-        ensemble_seed: u64::from(seed) << 8 | u64::from(id.0),
+        new_ensemble_id: u64::from(seed) << 8 | u64::from(id.0),
         bootstrap: founder,
         copies: false,
         defects: setup.defects,
     };
     let mut zab = Zab::new(config, disk.epochs, Zxid::ZERO, &disk.log);
-    zab.at(clock::START);
+    zab.advance_clock(clock::START);
     zab
 }
 
@@ -273,7 +273,7 @@ impl Server {
 
     fn advance_clock(&mut self, step: core::time::Duration) {
         self.now = self.now.plus(step);
-        self.zab.at(self.now);
+        self.zab.advance_clock(self.now);
     }
 
     fn hear(&mut self, peers: u8) {

@@ -63,6 +63,7 @@ pub(super) struct Master {
 }
 
 impl Learner {
+    /// Returns true if the learner counts towards the leader's first quorum. A voter with a new disk does not.
     pub(super) fn is_voter(&self) -> bool {
         self.kind == Kind::Voter
     }
@@ -111,7 +112,7 @@ impl Leading {
             Kind::NonVoter
         };
         if let Kind::NewDisk { .. } = kind {
-            if shared.may_be_a_copy() {
+            if shared.may_be_a_clone() {
                 shared.emit(Effect::Notice(Notice::JoinsCopy { peer: from, ensemble: self.ensemble }));
                 return Ok(());
             }

@@ -3,7 +3,7 @@
 //! ```text
 //!   Phase             waits for a quorum that has                               file
 //!   Gathering         sent FollowerInfo; then it chooses a new epoch            discovery.rs
-//!   Discovery         accepted that epoch, and has no longer history            discovery.rs
+//!   Discovery         accepted that epoch, and is not ahead of this leader      discovery.rs
 //!   Synchronisation   this leader's history and the epoch on disk               synchronisation.rs
 //!   Broadcast         each proposal on disk; then it commits the proposal       commit.rs
 //! ```
@@ -76,7 +76,7 @@ impl Leading {
             (Electorate::Members(ensemble) | Electorate::Seeded(ensemble) | Electorate::AllVoters(ensemble), _) => {
                 ensemble
             }
-            (Electorate::Bootstrap | Electorate::Nobody, 0) => shared.settings().ensemble_seed,
+            (Electorate::Bootstrap | Electorate::Nobody, 0) => shared.settings().new_ensemble_id,
             (Electorate::Bootstrap | Electorate::Nobody, own) => own,
         };
         Leading {

@@ -112,9 +112,10 @@ impl Leading {
 
 /// Returns the last transaction that a learner must have before it acknowledges `NewLeader`.
 ///
-/// For a voter that is the leader's commit point. Any other server gets everything that was proposed, committed or not.
-/// If it has lost data, it may have acknowledged those proposals, or concluded from its own disk that they are
-/// committed, and could otherwise elect a leader that lacks them.
+/// For a voter that is the leader's commit point, or the end of its initial history until it is established. Any other
+/// server gets everything that was proposed, committed or not. If it has lost data, it may have acknowledged those
+/// proposals, or concluded from its own disk that they are committed, and could otherwise elect a leader that lacks
+/// them.
 fn required_history(shared: &Shared, learner: &Learner, committed: Zxid) -> Zxid {
     inject_bug!(shared.defects(), RecoveryEndsEarly => return committed);
     if learner.is_voter() { committed } else { shared.storage.last() }

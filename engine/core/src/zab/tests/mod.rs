@@ -38,9 +38,9 @@ fn run(seed: u64, defects: Defects) -> Result<BTreeMap<&'static str, u64>, Strin
 
 /// Events that must happen at least once, or the test covers less than it claims.
 const MUST_HAPPEN: &str = "\
-    crash, fed by a follower, leadership moves, power failure, founded by one, lapsed, truncated, epoch renewed, leader established, \
+    crash, replicated by a follower, leadership moves, power failure, bootstrapped by one, lost data, truncated, epoch renewed, leader established, \
     follower up to date, read from the log, joined by the log, synchronised from memory, synchronised from the log, \
-    cut back and synchronised from memory, cut back and synchronised from the log";
+    truncated and synchronised from memory, truncated and synchronised from the log";
 
 #[test]
 fn agreement_holds_for_every_seed() {

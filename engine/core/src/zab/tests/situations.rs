@@ -70,7 +70,7 @@ fn a_server_says_who_it_is_before_it_asks_to_follow() {
     world.start(learner);
     let (status, now) = (world.zab(leader).status(), Instant(world.now * 1_000_000));
     let zab = world.zab(learner);
-    zab.at(now);
+    zab.advance_clock(now);
     zab.link_up(World::id(leader));
     zab.message(World::id(leader), Message::Status(status.into()));
     zab.settle();
@@ -128,7 +128,7 @@ fn one_of_three(id: u8) -> ZabConfig {
         timing: Timing::default(),
         last_counter: u32::MAX,
         history_bytes: 0,
-        ensemble_seed: 1,
+        new_ensemble_id: 1,
         bootstrap: false,
         copies: false,
         defects: Defects::default(),
@@ -168,7 +168,7 @@ impl Member {
 
     fn with_epochs(id: u8, epochs: Epochs, last: Zxid, other: ServerId) -> Member {
         let (mut zab, now) = (Zab::new(one_of_three(id), epochs, last, &[]), Instant(1_000_000_000_000));
-        zab.at(now);
+        zab.advance_clock(now);
         zab.link_up(other);
         Member { zab, now, other }
     }
@@ -177,7 +177,7 @@ impl Member {
     /// answers.
     fn answer(&mut self, message: Message) -> Vec<Message> {
         self.now = self.now.plus(Duration::from_millis(200));
-        self.zab.at(self.now);
+        self.zab.advance_clock(self.now);
         self.zab.message(self.other, message);
         self.zab.tick();
         let (mut out, mut sent) = (Vec::new(), Vec::new());

@@ -28,7 +28,7 @@ impl World {
 
     fn report(&mut self, at: usize, now: u64, heartbeats: &[Instant]) {
         let zab = self.zab(at);
-        zab.at(ms(now));
+        zab.advance_clock(ms(now));
         heartbeats.iter().for_each(|sent| zab.message(World::id(at), Message::HeartbeatSent { at: *sent }));
     }
 
@@ -56,7 +56,7 @@ fn a_busy_leader_keeps_its_role_although_its_log_has_waited() {
         let heartbeats = world.keep_busy(leader, 4_000);
         let now = world.now;
         world.report(leader, if reads_clock_first { began } else { now }, &heartbeats);
-        world.zab(leader).at(ms(now));
+        world.zab(leader).advance_clock(ms(now));
         // The log reports its progress after the tick.
         world.zab(leader).tick();
         world.steps(1_000);

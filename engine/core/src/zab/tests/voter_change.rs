@@ -31,7 +31,7 @@ fn looking(defects: Defects) -> Zab {
         timing: Timing::default(),
         last_counter: u32::MAX,
         history_bytes: 1 << 20,
-        ensemble_seed: 1,
+        new_ensemble_id: 1,
         bootstrap: false,
         copies: false,
         defects,

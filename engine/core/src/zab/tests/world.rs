@@ -151,7 +151,7 @@ impl World {
         }
         node.disk.durable = node.disk.log.len();
         self.committed = node.disk.log.clone();
-        self.note("founded by one");
+        self.note("bootstrapped by one");
     }
 
     /// Returns a world in which every server has a leader, and has delivered something.
@@ -201,7 +201,7 @@ impl World {
             timing: Timing::default(),
             last_counter: self.last_counter,
             history_bytes: self.history_bytes,
-            ensemble_seed: self.rng.next() | 1,
+            new_ensemble_id: self.rng.next() | 1,
             bootstrap: self.founder == Some(at),
             copies: self.copies,
             defects: self.defects,
@@ -256,7 +256,7 @@ impl World {
         }
         let last = disk.last();
         self.cut_frames(at, last);
-        self.note("lapsed");
+        self.note("lost data");
     }
 
     /// A stopped server finds a log that ends too early.
@@ -351,7 +351,7 @@ impl World {
     /// Passes the time, and the messages of the disk and the other servers, to a server.
     pub(super) fn receive(&mut self, at: usize) {
         let now = Instant(self.now * 1_000_000);
-        self.zab(at).at(now);
+        self.zab(at).advance_clock(now);
         self.finish_disk(at);
         for from in 0..self.nodes.len() {
             while let Some(message) = self.arrived(from, at) {
@@ -493,8 +493,8 @@ impl World {
             Output::Effect(Effect::Synchronised(how)) => self.note(match (how.start, how.from_log) {
                 (SyncStart::Diff, false) => "synchronised from memory",
                 (SyncStart::Diff, true) => "synchronised from the log",
-                (SyncStart::Trunc(_), false) => "cut back and synchronised from memory",
-                (SyncStart::Trunc(_), true) => "cut back and synchronised from the log",
+                (SyncStart::Trunc(_), false) => "truncated and synchronised from memory",
+                (SyncStart::Trunc(_), true) => "truncated and synchronised from the log",
                 (SyncStart::Snap(_), _) => "synchronised by a state",
             }),
             Output::Effect(Effect::ReadLog(read)) => {
@@ -529,7 +529,7 @@ impl World {
         let is_new =
             matches!(message, Message::FedBy { .. } | Message::UpToDateFor { .. } | Message::PayloadFor { .. });
         if matches!(message, Message::UpToDateFor { .. }) && self.observers.contains(&to) {
-            self.note("fed by a follower");
+            self.note("replicated by a follower");
         }
         assert!(!is_new || !self.old.contains(&to), "server {to} cannot read {message:?}");
         let jitter = if self.rng.permille(20) { 30 } else { 2 };
