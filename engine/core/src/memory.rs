@@ -10,7 +10,7 @@ const RELIEF_PERCENT: u64 = 3;
 /// The default size of a server's in-memory history is at most this fraction of the limit. It fits above the default bound.
 const HISTORY_FRACTION: u64 = 16;
 
-/// One reply may always take this fraction of the limit. It fits above the default bound, too.
+/// One reply may take this fraction of the limit, if that much is left. It fits above the default bound, too.
 const REPLY_FRACTION: u64 = 16;
 
 /// Memory that a multi of small operations may take until it is answered, as a multiple of its length. Up to 26 were measured.
@@ -114,10 +114,12 @@ impl Budgets {
         }
     }
 
-    /// Lets one reply take this frontend's share of a fixed part of the limit, however little is left: clients must be able to
-    /// list the children that have filled the memory, to delete them.
-    pub fn with_reply_floor(self, bound: &MemoryBound, frontends: usize) -> Budgets {
-        let floor = usize::try_from(bound.limit / REPLY_FRACTION).unwrap_or(usize::MAX) / frontends.max(1);
+    /// Lets one reply take this frontend's share of a fixed part of the limit, even if that is most of what is left:
+    /// clients must be able to list the children that have filled the memory, to delete them.
+    pub fn with_reply_floor(self, bound: &MemoryBound, used: u64, frontends: usize) -> Budgets {
+        let wanted = usize::try_from(bound.limit / REPLY_FRACTION).unwrap_or(usize::MAX);
+        // A reply is found to be too long only after one more znode has been added to it.
+        let floor = wanted.min(bound.headroom(used).saturating_sub(MIN_REPLY)) / frontends.max(1);
         Budgets { reply: self.reply.max(floor), unsent: self.unsent.max(floor + MIN_REPLY), ..self }
     }
 }
@@ -167,6 +169,16 @@ mod tests {
             assert!(budgets.unsent > budgets.buffers && budgets.buffers > data, "{budgets:?}");
             assert!(budgets.input > MIB && budgets.input_per_tick > 0, "{budgets:?}");
         }
+    }
+
+    #[test]
+    fn a_long_reply_must_fit_into_the_limit() {
+        let bound = MemoryBound { limit: 128 << 20, percent: 90 };
+        let reply = |used_mib: u64| {
+            let used = used_mib << 20;
+            Budgets::of(bound.headroom(used), 1, MIB, 0).with_reply_floor(&bound, used, 1).reply / MIB
+        };
+        assert_eq!([116, 118, 121, 200].map(reply), [8, 8, 5, 2]);
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl Worker {
         let budgets =
             Budgets::of(memory.bound.headroom(memory.used), frontends, largest_data, frontend.pending_bytes());
         let budgets @ Budgets { unsent, input, input_per_tick, .. } =
-            budgets.with_reply_floor(&memory.bound, frontends);
+            budgets.with_reply_floor(&memory.bound, memory.used, frontends);
         frontend.set_limits(self.status.live.current().limits.clients.share(frontends));
         frontend.set_memory_budgets(&budgets);
         // A client reads the announced request size only once, so it must not follow the memory in use.
