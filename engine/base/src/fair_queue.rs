@@ -3,6 +3,10 @@
 //!
 //! Each level is start-time fair queueing (Goyal, Vin and Cheng, SIGCOMM 1996): whoever has received the least work in
 //! virtual time is next, and time spent idle earns nothing beyond a small credit.
+//!
+//! In that algorithm only members that stay move the virtual time, so a stream of newcomers would overtake the others for
+//! ever. Here their work moves it too. With `n` members waiting, one that is `lead` ahead of the virtual time is overtaken
+//! by newcomers for about `2 * n * (lead + credit)` of work.
 
 use crate::work::Work;
 use core::hash::Hash;
@@ -22,7 +26,14 @@ pub struct FairQueue<G, M> {
 
 impl<G, M> Default for FairQueue<G, M> {
     fn default() -> FairQueue<G, M> {
-        FairQueue { groups: Level::default(), members: HashMap::new() }
+        FairQueue::with_credit(CREDIT)
+    }
+}
+
+impl<G, M> FairQueue<G, M> {
+    /// Creates a queue in which an idle member may save up this much work.
+    pub fn with_credit(credit: Work) -> FairQueue<G, M> {
+        FairQueue { groups: Level::new(credit), members: HashMap::new() }
     }
 }
 
@@ -34,13 +45,14 @@ impl<G: Copy + Eq + Hash, M: Copy + Eq + Hash> FairQueue<G, M> {
 
     /// Adds a member, unless it waits already.
     pub fn push(&mut self, group: G, member: M) {
-        self.members.entry(group).or_default().push(member, CREDIT);
-        self.groups.push(group, CREDIT);
+        let credit = self.groups.credit;
+        self.members_of(group).push(member, credit);
+        self.groups.push(group, credit);
     }
 
     /// As [`FairQueue::push`], for work that many members get at the same moment: it goes behind that of light members.
     pub fn push_bulk(&mut self, group: G, member: M) {
-        self.members.entry(group).or_default().push(member, 0);
+        self.members_of(group).push(member, 0);
         self.groups.push(group, 0);
     }
 
@@ -50,14 +62,14 @@ impl<G: Copy + Eq + Hash, M: Copy + Eq + Hash> FairQueue<G, M> {
         let members = self.members.get_mut(&group).expect("a waiting group has members");
         let member = members.pop().expect("a waiting group has a waiting member");
         if !members.waiting.is_empty() {
-            self.groups.push(group, CREDIT);
+            self.groups.push(group, self.groups.credit);
         }
         Some((group, member))
     }
 
     /// Counts work against a member and its group, whether it waits or not.
     pub fn charge(&mut self, group: G, member: M, work: Work) {
-        self.members.entry(group).or_default().charge(member, work);
+        self.members_of(group).charge(member, work);
         self.groups.charge(group, work);
     }
 
@@ -76,8 +88,12 @@ impl<G: Copy + Eq + Hash, M: Copy + Eq + Hash> FairQueue<G, M> {
     /// Forgets all charges if no member waits: work that delayed nobody is held against nobody.
     pub fn reset_if_idle(&mut self) {
         if self.is_empty() && !self.members.is_empty() {
-            *self = FairQueue::default();
+            *self = FairQueue::with_credit(self.groups.credit);
         }
+    }
+
+    fn members_of(&mut self, group: G) -> &mut Level<M> {
+        self.members.entry(group).or_insert_with(|| Level::new(self.groups.credit))
     }
 }
 
@@ -88,21 +104,25 @@ type Position = (Work, u64);
 struct Account {
     /// Virtual time up to which work was received.
     served: Work,
+    /// True from the time that it is new, or back from being idle, until it has caught up with the virtual time.
+    is_newcomer: bool,
     waiting: Option<Position>,
 }
 
 #[derive(Debug)]
 struct Level<K> {
-    /// Virtual time: the latest at which work was begun.
+    /// Virtual time: the latest at which work was begun, plus half a member's share of newcomers' work since.
     now: Work,
+    credit: Work,
     arrivals: u64,
     accounts: HashMap<K, Account>,
     waiting: BTreeMap<Position, K>,
 }
 
-impl<K> Default for Level<K> {
-    fn default() -> Level<K> {
-        Level { now: CREDIT, arrivals: 0, accounts: HashMap::new(), waiting: BTreeMap::new() }
+impl<K> Level<K> {
+    fn new(credit: Work) -> Level<K> {
+        // A new account is further behind than its credit, like one that was idle.
+        Level { now: credit + 1, credit, arrivals: 0, accounts: HashMap::new(), waiting: BTreeMap::new() }
     }
 }
 
@@ -110,6 +130,7 @@ impl<K: Copy + Eq + Hash> Level<K> {
     fn push(&mut self, key: K, credit: Work) {
         let account = self.accounts.entry(key).or_default();
         if account.waiting.is_none() {
+            account.is_newcomer |= account.served < self.now - credit;
             account.served = account.served.max(self.now - credit);
             self.arrivals += 1;
             account.waiting = Some((account.served, self.arrivals));
@@ -126,7 +147,13 @@ impl<K: Copy + Eq + Hash> Level<K> {
 
     fn charge(&mut self, key: K, work: Work) {
         let account = self.accounts.entry(key).or_default();
-        account.served = account.served.max(self.now - CREDIT) + work;
+        let start = account.served.max(self.now - self.credit);
+        if account.is_newcomer && self.waiting.last_key_value().is_some_and(|((last, _), _)| *last > start) {
+            // With a whole share, newcomers that stay would never catch up, and light members would wait behind them.
+            self.now += work.div_ceil(2 * (self.waiting.len() as Work + 1));
+        }
+        account.served = start + work;
+        account.is_newcomer &= account.served < self.now;
         if let Some(position) = &mut account.waiting {
             self.waiting.remove(position);
             position.0 = account.served;
@@ -188,6 +215,27 @@ mod tests {
                 assert_eq!(queue.pop(), Some(('a', 0)), "step {step}");
                 queue.charge('a', 0, 6_000);
             }
+        }
+    }
+
+    #[test]
+    fn a_stream_of_newcomers_delays_a_member_for_a_bounded_time() {
+        const LEAD: Work = 100_000;
+        const PRICE: Work = 1_000;
+        for (is_bulk, has_own_group) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut queue = FairQueue::default();
+            queue.charge(0, 0, CREDIT + LEAD);
+            queue.push(0, 0);
+            // The member and one newcomer at a time share the server.
+            let overtaken = (1..=4 * (LEAD + CREDIT) / PRICE + 1).find(|newcomer| {
+                let group = if has_own_group { *newcomer } else { 0 };
+                let push = if is_bulk { FairQueue::push_bulk } else { FairQueue::push };
+                push(&mut queue, group, *newcomer);
+                let (group, member) = queue.pop().unwrap();
+                queue.charge(group, member, PRICE);
+                member == 0
+            });
+            assert!(overtaken.is_some(), "bulk: {is_bulk}, own groups: {has_own_group}");
         }
     }
 

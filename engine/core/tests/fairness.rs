@@ -1,8 +1,10 @@
 //! Heavy clients are delayed, and light ones are not.
 
 use crate::support::*;
+use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::jute::{MultiOp, ReplyHeader, Request, SetData};
+use ringkeeper_core::replica::ReplicaConfig;
 use ringkeeper_core::work::{self, Work};
 use std::time::Duration;
 
@@ -92,6 +94,25 @@ fn a_light_write_overtakes_expensive_ones() {
     assert!(early.len() < 50);
     server.sync();
     assert_eq!([early, server.xids(heavy)].concat(), (0..100).collect::<Vec<_>>());
+}
+
+#[test]
+fn ordinary_writes_behind_an_expensive_one_do_not_wait_for_the_window() {
+    // Every multi fills the window.
+    let config = ReplicaConfig { work_budget: 1, ..ReplicaConfig::default() };
+    let mut server = Server::start_with(config, FrontendConfig::default());
+    server.sync();
+    let conn = server.client();
+    server.call(conn, &create("/a", b"", 0)).unwrap();
+    let ops = [MultiOp::SetData(SetData { path: "/a".into(), data: None, version: -1 })];
+    (0..2).for_each(|xid| server.send(conn, xid, &Request::Multi(list(&ops))));
+    (2..8).for_each(|xid| server.send(conn, xid, &set("/a", b"x", -1)));
+    server.turn();
+    for answered in [0..1, 1..8] {
+        server.report_durable();
+        server.turn();
+        assert_eq!(server.xids(conn), answered.collect::<Vec<_>>());
+    }
 }
 
 #[test]

@@ -57,6 +57,14 @@ fn seeds_that_have_found_a_mistake_find_it_no_more() {
     scenario::run_seed(7_008_076, Mode::Safety).unwrap();
 }
 
+/// With an fsync of 1 s and one expensive request per commit, new sessions overtook an older one again and again.
+#[test]
+fn no_client_of_a_saturated_ensemble_starves() {
+    for seed in [1_798_374_283_172, 52_039_637, 52_042_737] {
+        scenario::run_seed(seed, Mode::Liveness).unwrap();
+    }
+}
+
 #[test]
 fn operators_do_no_harm() {
     // In the last one, a server that was restarted during its first catch-up went on without the replicated members.

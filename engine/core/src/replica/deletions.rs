@@ -6,7 +6,7 @@
 //! leader continues the close; one of an older release lets the session expire at its next tick.
 
 use super::leader::LeaderState;
-use super::parked::{Address, Task, Wait, address_of};
+use super::parked::{Address, Task, Wait, Weight, address_of};
 use super::submitted::Decision;
 use super::{Replica, Turn};
 use crate::acl::Id;
@@ -56,7 +56,7 @@ impl LeaderState {
         self.sessions.track(now, id, super::millis(session.timeout_ms), session.owner);
         if is_marked(session) {
             self.sessions.begin_close(id);
-            self.parked.push(id, || None, Task::Close(Closing { is_marked: true, ..Closing::EXPIRY }), true);
+            self.parked.push(id, || None, Task::Close(Closing { is_marked: true, ..Closing::EXPIRY }), Weight::Large);
         }
     }
 }

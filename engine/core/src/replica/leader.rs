@@ -49,7 +49,7 @@ impl LeaderState {
     pub(super) fn new(now: Instant, config: &super::ReplicaConfig, tree: &Tree) -> LeaderState {
         let mut leader = LeaderState {
             sessions: SessionTable::new(config.tick),
-            parked: Parked::default(),
+            parked: Parked::new(config.work_budget),
             window: Window::default(),
             is_expiring: false,
             reap_more: None,

@@ -1,5 +1,5 @@
 //! Expensive work that waits at the leader, in one queue per session. The queues are served fairly, first by client address and
-//! then by session.
+//! then by session. Ordinary requests are here only to keep their session's order, and continue as soon as they are first.
 
 use super::deletions::{Closing, Removing};
 use super::submitted::RequestKind;
@@ -30,6 +30,16 @@ pub(super) enum Task {
     Remove(Box<Removing>),
 }
 
+/// What a task may cost, as far as that is known before it is decoded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Weight {
+    Ordinary,
+    /// Short, but it may change many znodes.
+    Unknown,
+    /// It does not go before other sessions.
+    Large,
+}
+
 /// Condition on which an unfinished task continues.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wait {
@@ -42,11 +52,11 @@ impl Wait {
     pub(super) const NOTHING: Wait = Wait::Applied(Zxid::ZERO);
 }
 
-/// Tasks of one session. A queue is either in the fair queue, or paused, or being served.
+/// Tasks of one session. A queue is either in the fair queue, or unblocked, or paused, or being served.
 #[derive(Debug, Default)]
 struct Queue {
     address: Address,
-    tasks: VecDeque<Task>,
+    tasks: VecDeque<(Task, Weight)>,
     is_paused: bool,
 }
 
@@ -54,6 +64,8 @@ struct Queue {
 pub(super) struct Parked {
     queues: BTreeMap<SessionId, Queue>,
     fair: FairQueue<Address, SessionId>,
+    /// Queues whose first task is ordinary.
+    unblocked: VecDeque<SessionId>,
     /// Paused queues, by the transaction that they wait for.
     until_applied: BTreeSet<(Zxid, SessionId)>,
     until_disk_space: Vec<SessionId>,
@@ -64,11 +76,22 @@ pub(super) struct Parked {
 }
 
 impl Parked {
+    /// Creates the queues for a leader that may have `window` of expensive work in flight. A window can take a whole
+    /// fsync, so the credit of a new session is a part of it: it delays the others by a part of one commit.
+    pub(super) fn new(window: Work) -> Parked {
+        Parked { fair: FairQueue::with_credit(window / 8), ..Parked::default() }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.queues.is_empty()
     }
 
-    /// Returns true if a task can be served now.
+    /// Returns true if an ordinary task can be served now.
+    pub(super) fn has_unblocked(&self) -> bool {
+        !self.unblocked.is_empty()
+    }
+
+    /// Returns true if an expensive task can be served now.
     pub(super) fn is_ready(&self) -> bool {
         !self.fair.is_empty()
     }
@@ -83,26 +106,26 @@ impl Parked {
         self.closes
     }
 
-    /// Adds a task behind those of its session. `is_large`: it is known to be, so it does not go before other sessions.
-    pub(super) fn push(&mut self, session: SessionId, address: impl FnOnce() -> Address, task: Task, is_large: bool) {
+    /// Adds a task behind those of its session.
+    pub(super) fn push(&mut self, session: SessionId, address: impl FnOnce() -> Address, task: Task, weight: Weight) {
         self.closes += usize::from(matches!(task, Task::Close(_)));
         let queue = self.queues.entry(session).or_insert_with(|| {
             let address = address();
-            if is_large {
+            if weight == Weight::Large {
                 self.fair.push_bulk(address, session);
             } else {
                 self.fair.push(address, session);
             }
             Queue { address, ..Queue::default() }
         });
-        queue.tasks.push_back(task);
+        queue.tasks.push_back((task, weight));
     }
 
     /// Puts an unfinished task in front of those of its session, which is being served or has none.
     pub(super) fn pause(&mut self, session: SessionId, address: Address, task: Task, wait: Wait) {
         self.closes += usize::from(matches!(task, Task::Close(_)));
         let queue = self.queues.entry(session).or_insert_with(|| Queue { address, ..Queue::default() });
-        queue.tasks.push_front(task);
+        queue.tasks.push_front((task, Weight::Large));
         queue.is_paused = true;
         match wait {
             Wait::Applied(zxid) => drop(self.until_applied.insert((zxid, session))),
@@ -114,7 +137,7 @@ impl Parked {
     pub(super) fn claim_close(&mut self, session: SessionId, tag: Tag, cxid: i32) -> bool {
         let tasks = self.queues.get_mut(&session).map(|queue| &mut queue.tasks).filter(|tasks| tasks.len() == 1);
         match tasks.and_then(VecDeque::front_mut) {
-            Some(Task::Close(closing)) if closing.is_marked && closing.tag == Tag::NONE => {
+            Some((Task::Close(closing), _)) if closing.is_marked && closing.tag == Tag::NONE => {
                 (closing.tag, closing.cxid) = (tag, cxid);
                 true
             }
@@ -138,15 +161,28 @@ impl Parked {
         self.until_disk_space.pop_if(|_| can_write)
     }
 
-    /// Takes the next task. The caller runs it, and then calls [`Parked::served`].
+    /// Takes the next expensive task. The caller runs it, and then calls [`Parked::served`].
     pub(super) fn pop(&mut self) -> Option<(SessionId, Task)> {
         loop {
             let (_, session) = self.fair.pop()?;
             match self.queues.get_mut(&session).and_then(|queue| queue.tasks.pop_front()) {
-                Some(task) => {
+                Some((task, _)) => {
                     self.closes -= usize::from(matches!(task, Task::Close(_)));
                     return Some((session, task));
                 }
+                None => self.served(session, 0),
+            }
+        }
+    }
+
+    /// As [`Parked::pop`], for ordinary tasks.
+    pub(super) fn pop_unblocked(&mut self) -> Option<(SessionId, Task)> {
+        loop {
+            let session = self.unblocked.pop_front()?;
+            let tasks = &mut self.queues.get_mut(&session).expect("an unblocked queue is kept").tasks;
+            match tasks.pop_front_if(|(_, weight)| *weight == Weight::Ordinary) {
+                Some((task, _)) => return Some((session, task)),
+                // The task was forgotten meanwhile.
                 None => self.served(session, 0),
             }
         }
@@ -161,8 +197,10 @@ impl Parked {
         if *is_paused {
             return;
         }
-        if !tasks.is_empty() {
-            return self.fair.push(address, session);
+        match tasks.front() {
+            Some((_, Weight::Ordinary)) => return self.unblocked.push_back(session),
+            Some(_) => return self.fair.push(address, session),
+            None => {}
         }
         self.queues.remove(&session);
         // A client that sends one expensive request after the other must not start afresh with each.
@@ -181,7 +219,7 @@ impl Parked {
     /// Drops the requests of a server that will submit them again. A session that has begun to close still does.
     pub(super) fn forget(&mut self, peer: ServerId) {
         for queue in self.queues.values_mut() {
-            queue.tasks.retain_mut(|task| match task {
+            queue.tasks.retain_mut(|(task, _)| match task {
                 Task::Own(_) => true,
                 Task::Forwarded(tag, _) => tag.server() != peer,
                 Task::Remove(removing) => removing.tag.server() != peer,

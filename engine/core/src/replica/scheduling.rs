@@ -5,7 +5,7 @@
 //! parked, with the later requests of its session.
 
 use super::messages::ReplicaMessage;
-use super::parked::{Task, address_of};
+use super::parked::{Task, Weight, address_of};
 use super::submitted::{Decision, RequestKind, SubmittedRequest};
 use super::{Replica, Turn};
 use crate::acl::Id;
@@ -59,15 +59,6 @@ impl Window {
     }
 }
 
-/// What a request may cost, as far as that is known before it is decoded.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Weight {
-    Ordinary,
-    /// Short, but it may change many znodes.
-    Unknown,
-    Large,
-}
-
 /// Returns true if a request that begins with a path may set a quota, which counts a subtree.
 fn sets_quota(body: &[u8]) -> bool {
     body.get(size_of::<i32>()..).is_some_and(|path| path.starts_with(b"/zookeeper/quota/"))
@@ -91,7 +82,7 @@ impl Replica {
             return false;
         }
         let prepares = self.leader.as_ref().is_some_and(|leader| {
-            let waits = !self.forwarded.is_empty() || self.submitted.has_more();
+            let waits = !self.forwarded.is_empty() || self.submitted.has_more() || leader.parked.has_unblocked();
             (waits || leader.parked.is_ready() && self.window_is_open()) && self.can_prepare()
         });
         prepares || self.is_applying() || self.expires_more()
@@ -105,9 +96,22 @@ impl Replica {
     /// Prepares new requests. This server's clients get half of the budget if they need it.
     pub(super) fn prepare_new(&mut self, turn: &Turn<'_>) {
         if self.leader.is_some() && self.can_prepare() {
+            self.prepare_unblocked(turn);
             self.prepare_forwarded(turn, self.stages.ordinary.left().div_ceil(2));
             self.prepare_own(turn);
             self.prepare_forwarded(turn, 0);
+        }
+    }
+
+    /// Prepares the ordinary requests that have waited behind an expensive one. In the window, each of them could wait for a
+    /// commit, and a client that pipelines would never leave its queue. They go before new requests, or an abandoned attempt to
+    /// resume a session could take it away from a later one.
+    fn prepare_unblocked(&mut self, turn: &Turn<'_>) {
+        while !self.stages.ordinary.is_exhausted() && self.can_propose() {
+            let Some((session, task)) = self.leader().parked.pop_unblocked() else { return };
+            let work = self.serve(turn, session, task);
+            self.stages.ordinary.charge(work);
+            self.leader().parked.served(session, 0);
         }
     }
 
@@ -216,7 +220,7 @@ impl Replica {
             self.charge_expensive(before, work);
             return decision;
         }
-        self.park(turn, request, weight == Weight::Large);
+        self.park(turn, request, weight);
         None
     }
 
@@ -241,8 +245,14 @@ impl Replica {
         turn.tree.count_owned(session) + self.leader().overlay.owned_by(session).len() > ORDINARY_COUNT
     }
 
-    fn park(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>, is_large: bool) {
+    fn park(&mut self, turn: &Turn<'_>, request: SubmittedRequest<&[u8]>, mut weight: Weight) {
         let SubmittedRequest { tag, session, kind } = request;
+        // The requests before a close may give the session many ephemeral znodes.
+        if weight == Weight::Ordinary
+            && matches!(&kind, RequestKind::Request(write) if write.op == OpCode::CloseSession.wire())
+        {
+            weight = Weight::Unknown;
+        }
         let is_own = tag.server() == self.config.id;
         let copied = kind.bytes().filter(|_| !is_own).map_or(0, |bytes| bytes.len());
         self.stages.ordinary.charge(work::EVENT + work::bytes(copied));
@@ -250,7 +260,7 @@ impl Replica {
         let address = || if let RequestKind::Request(request) = &kind { address_of(&request.auth) } else { None };
         let leader = self.leader();
         leader.sessions.touch(turn.now, session);
-        leader.parked.push(session, address, task, is_large);
+        leader.parked.push(session, address, task, weight);
     }
 
     /// Runs parked tasks, as far as the budget and the window permit.

@@ -2,7 +2,7 @@
 //! a leader closes its clients' connections.
 
 use super::deletions::{Closing, is_marked};
-use super::parked::Task;
+use super::parked::{Task, Weight};
 use super::{Effect, Replica, Turn, millis};
 use crate::exchange::Answer;
 use crate::ids::{SessionId, Tag, Zxid};
@@ -44,13 +44,13 @@ impl Replica {
         leader.is_expiring = expired.len() == most;
         for id in expired {
             self.stages.timers.charge(work::CHANGE);
-            let is_large = self.owns_many(turn, id);
+            let weight = if self.owns_many(turn, id) { Weight::Large } else { Weight::Unknown };
             let leader = self.leader();
             if leader.parked.holds(id) {
                 // The client is waiting for this server, which may have stopped reading its pings.
                 leader.sessions.touch(turn.now, id);
             } else if leader.sessions.begin_close(id) {
-                leader.parked.push(id, || None, Task::Close(Closing::EXPIRY), is_large);
+                leader.parked.push(id, || None, Task::Close(Closing::EXPIRY), weight);
                 self.measures.sessions_expired += 1;
             }
         }

@@ -411,9 +411,6 @@ const MESSAGES: Time = 16;
 const SYNCS: Time = 12;
 /// Number of attempts that may fail by chance.
 const ATTEMPTS: Time = 5;
-/// Syncs for which a client may be queued if the replica has the smallest budget. Every request counts as expensive then, so
-/// one is proposed per commit, and a client that has caused much work waits until the others have caught up.
-const QUEUED_SYNCS: Time = 120;
 /// Time between two looks at the servers.
 const LOOK: Time = 10 * MS;
 
@@ -472,8 +469,7 @@ impl World {
     /// Time that far servers and slow disks add to reaching consensus.
     fn delays(&self) -> Time {
         let limits = &self.plan.limits;
-        let queued = if self.plan.budgets.replica == 1 { QUEUED_SYNCS } else { 0 };
-        ATTEMPTS * (MESSAGES * limits.longest_message() + SYNCS * limits.sync_delay) + queued * limits.sync_delay
+        ATTEMPTS * (MESSAGES * limits.longest_message() + SYNCS * limits.sync_delay)
     }
 
     /// Runs until there is a leader and all clients have been served by it.
