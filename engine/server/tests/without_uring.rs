@@ -9,6 +9,7 @@ use crate::support::program::{Args, ringkeeper};
 use crate::support::server::{Server, Target, scratch};
 
 fn has_log_thread(server: &Server) -> bool {
+    server.assert_logged(&["serving"]);
     server.output().matches("falling back to a thread for transaction log writes").count() == 1
 }
 
@@ -17,8 +18,8 @@ fn the_death_of_a_leader_costs_no_acknowledged_write() {
     set_action(URING, refuse(libc::EPERM)).expect("the kernel has seccomp");
     let mut ensemble = Ensemble::start();
     let leader = ensemble.leader();
-    let output = ensemble[leader].output();
-    assert!(has_log_thread(&ensemble[leader]) && output.contains("the kernel denies access to io_uring"), "{output}");
+    assert!(has_log_thread(&ensemble[leader]), "{}", ensemble[leader].output());
+    ensemble[leader].assert_logged(&["the kernel denies access to io_uring"]);
     let writers = Load::start(&ensemble.addrs_without(leader), 4, "");
     writers.progress(300);
     ensemble[leader].kill();

@@ -326,10 +326,19 @@ pub fn run_alone<T: Send + 'static, F: Future<Output = T> + 'static>(
     spawn(Runtime::Epoll, name, main)?.join().map_err(|error| ServerFailed::Executor(error.to_string()))
 }
 
+/// Time that a panic has for the rest of the log, its message and its backtrace.
+const PANIC_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// A broken invariant on any thread ends the process: the others must not go on without it.
 fn end_on_panic() {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
+        // The message goes directly to standard error, and a blocked one must not keep the process alive.
+        let _ = std::thread::Builder::new().spawn(|| {
+            std::thread::sleep(PANIC_TIMEOUT);
+            std::process::abort();
+        });
+        crate::logging::flush();
         usual(info);
         std::process::abort();
     }));
@@ -338,6 +347,7 @@ fn end_on_panic() {
 /// Ends the process at once and tells no client or server: nothing can be promised any more.
 fn halt(reason: &str) -> ! {
     error!(reason, "halted");
+    crate::logging::flush();
     std::process::exit(Status::Failed.number().into())
 }
 
@@ -356,4 +366,34 @@ async fn until_first<A, B>(left: impl Future<Output = A>, right: impl Future<Out
         right.as_mut().poll(cx).map(Either::Right)
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use ringkeeper_config::{Logging, LoggingFormat};
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::{Command, Stdio};
+
+    /// Set in the child process, which runs the same test.
+    const CHILD: &str = "RINGKEEPER_TEST_PANICS";
+
+    #[test]
+    fn a_panic_aborts_after_the_log_or_without_it_if_standard_error_is_blocked() {
+        if std::env::var_os(CHILD).is_some() {
+            let no_core_file = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
+            rustix::process::setrlimit(rustix::process::Resource::Core, no_core_file).unwrap();
+            crate::logging::start(&Logging { filter: "debug".to_owned(), format: LoggingFormat::Text }).unwrap();
+            super::end_on_panic();
+            // More than a pipe holds.
+            (0..200).for_each(|number| debug!("{:1000} entry {number}", ""));
+            panic!("broken invariant");
+        }
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.args(["--nocapture", "a_panic_aborts_after_the_log"]).env(CHILD, "").env("RUST_BACKTRACE", "0");
+        child.stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut blocked = child.spawn().unwrap();
+        let output = String::from_utf8(child.output().unwrap().stderr).unwrap();
+        assert!(output.split_once("entry 199").is_some_and(|(_, rest)| rest.contains("broken invariant")));
+        assert_eq!(blocked.wait().unwrap().signal(), Some(libc::SIGABRT));
+    }
 }

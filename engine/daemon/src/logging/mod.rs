@@ -2,9 +2,11 @@
 //! stay in memory, for the admin command `log`.
 
 mod limits;
+mod output;
 mod rate;
 
 pub(crate) use limits::TRUNCATED;
+pub use output::flush;
 pub(crate) use rate::{REPORT_INTERVAL, RateLimit};
 
 use limits::{Limited, Statements};
@@ -39,8 +41,9 @@ impl Handle {
 /// Starts logging for the whole process. Fails if it was started before.
 pub fn start(logging: &Logging) -> anyhow::Result<Handle> {
     let (filter, handle) = reload::Layer::new(EnvFilter::try_new(&logging.filter)?);
-    // Standard error may lead to a full disk. Reporting that error there would end the process.
-    let lines = fmt::layer().with_writer(io::stderr).log_internal_errors(false);
+    let output = output::start()?;
+    // Internal errors would be printed directly to standard error, which may block.
+    let lines = fmt::layer().with_writer(move || output).log_internal_errors(false);
     let lines = match logging.format {
         LoggingFormat::Text => lines.with_ansi(io::stderr().is_terminal()).boxed(),
         LoggingFormat::Json => lines.json().flatten_event(true).boxed(),
@@ -56,22 +59,33 @@ pub fn start(logging: &Logging) -> anyhow::Result<Handle> {
 const RECENT_BYTES: usize = 512 << 10;
 
 /// The process has a single log, and so a single buffer.
-static RECENT: Mutex<Recent> = Mutex::new(Recent { lines: VecDeque::new(), bytes: 0 });
+static RECENT: Mutex<Lines> = Mutex::new(Lines::new(RECENT_BYTES));
 
 /// The newest lines of the log, oldest first.
-#[derive(Default)]
-struct Recent {
+struct Lines {
     lines: VecDeque<Box<str>>,
     bytes: usize,
+    max_bytes: usize,
 }
 
-impl Recent {
-    fn push(&mut self, line: &str) {
+impl Lines {
+    const fn new(max_bytes: usize) -> Lines {
+        Lines { lines: VecDeque::new(), bytes: 0, max_bytes }
+    }
+
+    /// Adds a line, and returns the number of lines that were dropped for it.
+    fn push(&mut self, line: &str) -> usize {
         self.bytes += line.len();
         self.lines.push_back(line.into());
-        while self.bytes > RECENT_BYTES {
-            self.bytes -= self.lines.pop_front().map_or(self.bytes, |oldest| oldest.len());
+        let mut dropped = 0;
+        while self.bytes > self.max_bytes && self.pop().is_some() {
+            dropped += 1;
         }
+        dropped
+    }
+
+    fn pop(&mut self) -> Option<Box<str>> {
+        self.lines.pop_front().inspect(|oldest| self.bytes -= oldest.len())
     }
 }
 
@@ -96,11 +110,11 @@ pub(crate) fn recent() -> Vec<Box<str>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{RECENT_BYTES, Recent};
+    use super::{Lines, RECENT_BYTES};
 
     #[test]
     fn the_newest_lines_stay_within_the_limit() {
-        let mut recent = Recent::default();
+        let mut recent = Lines::new(RECENT_BYTES);
         for number in 0..RECENT_BYTES {
             recent.push(&format!("line {number}"));
         }

@@ -172,13 +172,15 @@ fn serve(arguments: &ArgMatches) -> ExitCode {
     }
     let again = arguments.clone();
     let reload = Box::new(move || load(&again).map_err(|refusal| refusal.lines()));
-    match start::run(config, RuntimeControls { reload, logging }) {
+    let status = match start::run(config, RuntimeControls { reload, logging }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error}");
             error.status().into()
         }
-    }
+    };
+    logging::flush();
+    status
 }
 
 /// Prints to standard output. A reader that closes the pipe, as `| head` does, is not a failure.

@@ -79,7 +79,9 @@ fn an_ensemble_starts_from_copies_whose_logs_are_older_than_their_data() {
     ensemble.iter().zip(&copies).for_each(|(server, copied)| put_back(server, copied));
     ensemble.launch_all();
     ensemble.wait_until_serving();
-    assert!(ensemble.iter().any(|server| server.has_logged(&["the log is older than the data directory"])));
+    crate::support::wait_until("the operator is told", || {
+        ensemble.iter().any(|server| server.has_logged(&["the log is older than the data directory"]))
+    });
     must_have_nodes(&ensemble[0], "/before");
     // The ensemble works like any other.
     let writers = Load::start(&ensemble.addrs(), 4, "after");

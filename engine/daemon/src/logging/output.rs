@@ -1,0 +1,114 @@
+//! Writes the log to standard error on a thread of its own, so that a full pipe or a hung disk blocks no event loop.
+//!
+//! `tracing-appender` does not fit: it limits lines instead of bytes, drops the newest ones, which explain an exit, and
+//! prints to standard output, often the same pipe, when its flush times out.
+
+use super::Lines;
+use std::io::{self, Write};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Maximum number of bytes that wait to be written.
+const WAITING_BYTES: usize = 1 << 20;
+/// Time for which the end of the process waits for standard error.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The process has a single standard error.
+static STDERR: Output = Output::new();
+
+/// Starts the thread, and returns the writer that feeds it. Each call of that must get a whole line.
+pub(super) fn start() -> io::Result<impl Write + Copy> {
+    std::thread::Builder::new().name("server-log".to_owned()).spawn(|| {
+        loop {
+            let dropped = STDERR.write_next(&mut io::stderr());
+            if dropped > 0 {
+                error!(dropped, "log entries were dropped: standard error was blocked or too slow");
+            }
+        }
+    })?;
+    Ok(&STDERR)
+}
+
+/// Waits until the log is written, unless standard error is blocked. Must be called before the process ends.
+pub fn flush() {
+    STDERR.flush_within(FLUSH_TIMEOUT);
+}
+
+struct Output {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+struct State {
+    waiting: Lines,
+    /// Lines that were dropped and not reported yet.
+    dropped: usize,
+    /// True from taking a line until the thread is back for the next one.
+    is_writing: bool,
+}
+
+impl Output {
+    const fn new() -> Output {
+        let state = State { waiting: Lines::new(WAITING_BYTES), dropped: 0, is_writing: false };
+        Output { state: Mutex::new(state), changed: Condvar::new() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for a line and writes it. Returns the number of dropped lines once the output has caught up: a report in
+    /// a full queue would displace another line.
+    fn write_next(&self, to: &mut impl Write) -> usize {
+        let mut state = self.lock();
+        state.is_writing = false;
+        self.changed.notify_all();
+        let line = loop {
+            match state.waiting.pop() {
+                Some(line) => break line,
+                None => state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
+            }
+        };
+        state.is_writing = true;
+        let dropped = if state.waiting.bytes <= WAITING_BYTES / 2 { std::mem::take(&mut state.dropped) } else { 0 };
+        drop(state);
+        // There is no other place to report an error, such as a full disk.
+        let _ = to.write_all(line.as_bytes());
+        dropped
+    }
+
+    fn flush_within(&self, timeout: Duration) {
+        let is_busy = |state: &mut State| state.is_writing || !state.waiting.lines.is_empty();
+        drop(self.changed.wait_timeout_while(self.lock(), timeout, is_busy));
+    }
+}
+
+impl Write for &Output {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let mut state = self.lock();
+        state.dropped += state.waiting.push(&String::from_utf8_lossy(line));
+        drop(state);
+        self.changed.notify_all();
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_blocked_output_keeps_the_newest_lines_and_counts_the_others() {
+        let (output, count) = (Output::new(), WAITING_BYTES / 4);
+        (0..count).for_each(|number| (&output).write_all(format!("{number:07}\n").as_bytes()).unwrap());
+        output.flush_within(Duration::ZERO);
+        let mut written = Vec::new();
+        let reports: Vec<usize> = (0..count / 2).map(|_| output.write_next(&mut written)).filter(|n| *n > 0).collect();
+        assert_eq!(reports, [count / 2]);
+        assert!(written == (count / 2..count).map(|number| format!("{number:07}\n")).collect::<String>().as_bytes());
+    }
+}
