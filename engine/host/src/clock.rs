@@ -55,6 +55,10 @@ impl ringkeeper_node::Clock for Clock {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
     }
+
+    fn cpu_time(&self) -> Duration {
+        thread_time()
+    }
 }
 
 /// Returns the CPU time of this thread, user and system.

@@ -1,8 +1,9 @@
 //! The clients' part of a turn, on an executor without the replica.
 
-use crate::ReplicaLoop;
+use crate::progress::Progress;
 use crate::published_tree::{HeldTree, PublishedTree, TreeRef};
 use crate::queues::{Numbered, Queues, ToReplica};
+use crate::{Clock, ReplicaLoop};
 use ringkeeper_core::exchange::Inbox;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::Instant;
@@ -22,6 +23,7 @@ pub struct ClientLoop {
     early: Option<Numbered>,
     requests: Inbox,
     stall: ReplicaStall,
+    progress: Progress,
 }
 
 /// Time for which the replica's loop has had no iteration, as far as this loop has been running to see it.
@@ -60,7 +62,13 @@ impl ClientLoop {
             early: None,
             requests: Inbox::new(),
             stall: ReplicaStall::default(),
+            progress: Progress::default(),
         }
+    }
+
+    /// Shows the replica that this loop is not hung.
+    pub(crate) fn note_progress(&mut self, now: Instant, clock: &impl Clock) {
+        self.progress.begin_iteration(now, clock, &self.queues.deadlines[usize::from(self.index) + 1]);
     }
 
     /// Runs its part of a turn: delivers the replica's batches, and submits the requests that only the replica can
@@ -155,8 +163,16 @@ mod tests {
         let (trees, tree) = (Trees::new(Tree::new(), &queues), Tree::new());
         let frontend = Frontend::new(FrontendConfig { with_replica: false, ..FrontendConfig::default() });
         let (published, requests, stall) = (trees.published(), Inbox::new(), ReplicaStall::default());
-        let mut clients =
-            ClientLoop { frontend, index: 0, queues: Arc::clone(&queues), published, early: None, requests, stall };
+        let mut clients = ClientLoop {
+            frontend,
+            index: 0,
+            queues: Arc::clone(&queues),
+            published,
+            early: None,
+            requests,
+            stall,
+            progress: Progress::default(),
+        };
         let conn = clients.frontend.open(Instant(0), "127.0.0.1:1".parse().expect("an address"));
         let (timeout_ms, mut bytes) = (6_000, Vec::new());
         let request = ConnectRequest {
@@ -199,6 +215,7 @@ mod tests {
             early: None,
             requests,
             stall: ReplicaStall::default(),
+            progress: Progress::default(),
         };
         let conn = clients.frontend.open(Instant(1), "127.0.0.1:1".parse().expect("an address"));
         let mut batch = Outbox::default();

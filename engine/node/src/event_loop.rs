@@ -6,6 +6,7 @@ use crate::{ClientLoop, Halted, ReplicaLoop, Stages};
 use ringkeeper_core::frontend::{Frontend, SlowRequest};
 use ringkeeper_core::ids::{Instant, WallMs};
 use ringkeeper_core::replica::Input;
+use std::time::Duration;
 
 /// Time source of the event loops.
 pub trait Clock {
@@ -13,6 +14,10 @@ pub trait Clock {
     fn now(&self) -> Instant;
     /// Returns the wall clock, which is only recorded and shown.
     fn wall(&self) -> WallMs;
+    /// Returns the CPU time of the calling thread. Simulated iterations take none.
+    fn cpu_time(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// An executor's part of the server.
@@ -43,6 +48,7 @@ impl EventLoop {
             }
             EventLoop::Replica(replica) => replica.turn(now, clock, None),
             EventLoop::Clients(clients) => {
+                clients.note_progress(now, clock);
                 clients.turn(now);
                 Ok(())
             }

@@ -15,6 +15,7 @@ mod commits;
 mod counters;
 mod event_loop;
 mod link_loop;
+mod progress;
 mod published_tree;
 mod queues;
 mod recovery;

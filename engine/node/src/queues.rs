@@ -2,6 +2,7 @@
 //! message per turn and direction.
 
 use crate::commits::Commits;
+use crate::progress::Deadline;
 use crossbeam::queue::SegQueue;
 use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::exchange::Inbox;
@@ -43,6 +44,8 @@ pub struct Queues {
     wake: Box<dyn Fn(usize) + Send + Sync>,
     /// Iterations of the replica's loop, by which client loops notice that it is stalled.
     pub(crate) iterations: AtomicU64,
+    /// For each executor, by its index: when its loop counts as stalling.
+    pub(crate) deadlines: Box<[Deadline]>,
 }
 
 impl Queues {
@@ -57,6 +60,7 @@ impl Queues {
             wake_links: OnceLock::new(),
             wake: Box::new(wake),
             iterations: AtomicU64::new(0),
+            deadlines: (0..=client_loops).map(|_| Deadline::default()).collect(),
         })
     }
 

@@ -1,14 +1,15 @@
 //! The replica's part of a turn, whether its clients are on the same executor or on others.
 
 use crate::commits::may_commit;
+use crate::progress::Progress;
 use crate::published_tree::{Changes, PublishedTree, TreeRef, Trees};
-use crate::queues::{Queues, ToReplica};
+use crate::queues::{Queues, REPLICA, ToReplica};
 use crate::{Clock, Halted, ReplicaIo, Stages};
 use ringkeeper_core::applied_batch::Outbox;
 use ringkeeper_core::exchange::ClientSink;
 use ringkeeper_core::frontend::{Frontend, SlowRequest};
 use ringkeeper_core::ids::Instant;
-use ringkeeper_core::replica::{LentTree, Replica};
+use ringkeeper_core::replica::{Input, LentTree, Replica};
 use ringkeeper_core::tree::{Journal, Tree};
 use ringkeeper_txnlog::Log;
 use std::sync::Arc;
@@ -27,6 +28,9 @@ pub struct ReplicaLoop {
     awaits_readers: bool,
     /// True if they have kept a snapshot from its next slice. That comes first then, or a busy server would never finish it.
     owes_slice: bool,
+    progress: Progress,
+    /// True if the replica was told that a loop of this server is stalling.
+    is_stalling: bool,
 }
 
 /// What a step has done to the tree.
@@ -48,6 +52,8 @@ impl ReplicaLoop {
             outbox: Outbox::default(),
             awaits_readers: false,
             owes_slice: false,
+            progress: Progress::default(),
+            is_stalling: false,
         }
     }
 
@@ -77,12 +83,12 @@ impl ReplicaLoop {
         // Read before the input, which then includes them.
         let mut arrivals = commits.available();
         self.io.take_messages();
+        self.check_progress(now, clock);
         self.io.turn_log(now)?;
         if let Some(frontend) = clients {
             frontend.take_requests(&mut self.io.inbox);
             self.step(now, clock, frontend)?;
         } else {
-            self.queues.iterations.fetch_add(1, Ordering::Relaxed);
             if self.io.peers.is_some() && self.io.inputs.iter().any(may_commit) {
                 // The log's events were not counted yet, nor were those of links on this executor. If something else has arrived
                 // since, the next iteration is due and includes this arrival.
@@ -96,11 +102,34 @@ impl ReplicaLoop {
             let written = self.step(now, clock, &mut outbox)?;
             self.hand_out(&mut outbox, written);
             self.outbox = outbox;
+            // A reader that never leaves can keep the replica from its steps. The other client loops must notice that.
+            if !self.awaits_readers || !self.io.needs_writable_tree() {
+                self.queues.iterations.fetch_add(1, Ordering::Relaxed);
+            }
             if !self.awaits_readers {
                 self.queues.set_processed(arrivals);
             }
         }
         Ok(())
+    }
+
+    /// Tells the replica when a loop of this server begins to stall, and when all have recovered. A client loop counts
+    /// too: it may hold the copy of the tree that must be written next, and its queue of batches grows meanwhile.
+    fn check_progress(&mut self, now: Instant, clock: &impl Clock) {
+        self.progress.begin_iteration(now, clock, &self.queues.deadlines[REPLICA]);
+        let stalling = self.queues.deadlines.iter().position(|deadline| deadline.has_passed(now));
+        if stalling.is_some() == self.is_stalling {
+            return;
+        }
+        self.is_stalling = stalling.is_some();
+        // First, because the other inputs may end this server's role.
+        self.io.inputs.insert(0, Input::Stalling(self.is_stalling));
+        let Some(index) = stalling else { return tracing::info!("all event loops make progress again") };
+        let executor = index.checked_sub(1).map_or_else(|| "replica".to_owned(), |client| format!("client-{client}"));
+        tracing::warn!(
+            executor,
+            "an event loop is stalled most of the time: this server leads only if no other one can"
+        );
     }
 
     fn take_requests(&mut self) {

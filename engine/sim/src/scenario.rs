@@ -165,6 +165,23 @@ pub const SCENARIOS: &[Scenario] = &[
         spares: &["stalled leader kept"],
         make: |plan| at(plan, 400, Fault::SlowIteration(Who::Leader, plan.limits.hung_after() + 800 * MS)),
     },
+    force("a leader that stalls again and again is replaced", &["role changed after a slow iteration"], |plan| {
+        // Each stall alone is far from the watchdog's limit.
+        (plan.limits.silence, plan.limits.client_pause) = (1_000 * MS, 100 * MS);
+        (plan.limits.disk_delay, plan.limits.net_delay) = (20_000, 50_000);
+        (0..8).for_each(|n| at(plan, 1_000 + n * 1_010, Fault::SlowIteration(Who::Leader, 1_000 * MS)));
+        plan.faults_end = 9_500 * MS;
+    }),
+    Scenario {
+        name: "a leader with a hung client loop is replaced",
+        shows: &["stalled leader replaced"],
+        spares: &["stalled leader kept"],
+        make: |plan| {
+            (plan.client_loops, plan.limits.client_pause) = (2, 100 * MS);
+            at(plan, 400, Fault::HangClientLoop(Who::Leader, plan.seed % 2 == 0, 6_000 * MS));
+            plan.faults_end = 6_500 * MS;
+        },
+    },
     Scenario {
         name: "a leader is stopped during a slow iteration",
         shows: &["stalled leader replaced"],

@@ -75,6 +75,8 @@ pub enum Input {
     LogRoom(bool),
     /// True under memory pressure. The leader then rejects writes that make the tree larger.
     MemoryShort(bool),
+    /// True while an event loop of this server makes next to no progress. Another server should lead then.
+    Stalling(bool),
     /// The oracle permits this server to continue without the other one of two voters, or does not.
     Oracle { permits: bool },
     /// The snapshot asked for by [`Effect::TakeSnapshot`] is durable, or (`done: false`) was abandoned.
@@ -393,6 +395,7 @@ impl Replica {
                 self.zab.set_disk_space(room);
             }
             Input::MemoryShort(short) => self.config.prepare.memory_short = short,
+            Input::Stalling(is_stalling) => self.zab.set_stalling(is_stalling),
             Input::Oracle { permits } => self.zab.set_oracle(permits),
             Input::SnapshotEnded { done } => self.snapshot_ended(done),
             Input::LinkUp(peer) => self.zab.link_up(peer),

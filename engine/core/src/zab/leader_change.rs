@@ -77,6 +77,8 @@ pub enum StepDown {
     QuorumLost,
     #[error("this server was paused for so long that the others may have elected another leader")]
     Paused,
+    #[error("an event loop of this server is stalled most of the time, and another server can lead")]
+    Stalling,
     #[error("this server's transaction log has stalled")]
     DiskStalled,
     #[error("followers' disks have stalled, and another server is connected to enough other voters")]

@@ -262,6 +262,11 @@ impl Zab {
                 if let Some(successor) = leading.better_connected_follower(&self.shared) {
                     return self.yield_to(successor, StepDown::FollowersStalled);
                 }
+                if self.stalls.is_stalling
+                    && let Some(successor) = leading.independent_follower(&self.shared)
+                {
+                    return self.yield_to(successor, StepDown::Stalling);
+                }
             }
             Role::Following(following) => {
                 if let Some((peer, why)) = following.reason_to_leave(&self.shared) {

@@ -93,9 +93,15 @@ impl Zab {
             self.shared.attempts.note_timeout();
         }
         if matches!(why, StepDown::NotEstablished | StepDown::DiskStalled | StepDown::DiskFull) {
-            self.abstention.after_failure(&self.shared, PAUSE_AFTER_FAILURE.max(self.shared.join_timeout() / 2));
+            self.abstain();
         }
         self.become_looking(RoleEnded::Leading(why));
+    }
+
+    /// Gives the other servers a head start in the election. It ends, because this server may be the only one that can
+    /// win.
+    fn abstain(&mut self) {
+        self.abstention.after_failure(&self.shared, PAUSE_AFTER_FAILURE.max(self.shared.join_timeout() / 2));
     }
 
     /// Steps down, and leaves the next election to `successor`.
@@ -106,6 +112,9 @@ impl Zab {
 
     fn become_looking(&mut self, ended: RoleEnded) {
         self.unsettled.0 = true;
+        if self.stalls.is_stalling {
+            self.abstain();
+        }
         self.role = Role::Looking(Looking::default());
         self.shared.peers.reset_pace();
         self.shared.choose_voters();

@@ -3,6 +3,9 @@
 //! The server was *busy* if its watchdog sent heartbeats during the gap ([`Message::HeartbeatSent`]), and *paused*
 //! otherwise. Only timeouts depend on the difference. A leader that wrongly keeps its role still needs a quorum for
 //! every commit.
+//!
+//! Heartbeats show only that the process lives. The driver also reports whether the server is *stalling*: one of its
+//! event loops makes next to no progress. Such a server leads only while no other one can.
 
 #[cfg(doc)]
 use super::Message;
@@ -19,11 +22,13 @@ pub(super) struct Stalls {
     busy_until: Instant,
     /// Time of the previous iteration, until the gap after it has been checked.
     unchecked: Option<Instant>,
+    /// See [`Zab::set_stalling`].
+    pub(super) is_stalling: bool,
 }
 
 impl Stalls {
     pub(super) fn new(now: Instant) -> Stalls {
-        Stalls { own: PeerLiveness::new(now), busy_until: Instant::default(), unchecked: None }
+        Stalls { own: PeerLiveness::new(now), busy_until: Instant::default(), unchecked: None, is_stalling: false }
     }
 }
 
@@ -44,6 +49,11 @@ impl Zab {
         if !lost.is_zero() {
             self.shared.peers.discount_local_pause(now, lost);
         }
+    }
+
+    /// Notes whether an event loop of this server makes next to no progress.
+    pub fn set_stalling(&mut self, is_stalling: bool) {
+        self.stalls.is_stalling = is_stalling;
     }
 
     /// Notes a heartbeat of the watchdog. It may be later than the time of this iteration, which has been slow already.

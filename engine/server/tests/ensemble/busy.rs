@@ -1,4 +1,4 @@
-//! Servers whose replica thread is held in one iteration, by ptrace, while their other threads run.
+//! Servers whose event loop is held in one iteration, by ptrace, while their other threads run.
 
 use crate::support::client::Client;
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
@@ -13,14 +13,14 @@ const TIMEOUT: &[(&str, &str)] = &[("ensemble.silence.min.ms", "1000"), ("ensemb
 /// Longer than the timeouts for peers, links and disks, and shorter than the limit for an event loop.
 const BUSY: Duration = Duration::from_millis(3_500);
 
-/// The replica thread of a server, which is stopped until this is dropped.
+/// The thread of an executor, which is stopped until this is dropped.
 struct HeldThread(libc::pid_t);
 
 impl HeldThread {
     /// Stops the thread while it waits for events. Elsewhere it may hold a lock, or have a send in the ring, which would
     /// block the watchdog thread's heartbeats.
-    fn of(server: &Server) -> io::Result<HeldThread> {
-        wait_for("the replica thread to wait for events", || match HeldThread::anywhere(server) {
+    fn of(server: &Server, executor: &str) -> io::Result<HeldThread> {
+        wait_for("the thread to wait for events", || match HeldThread::anywhere(server, executor) {
             Ok(held) => held.is_waiting().then_some(Ok(held)),
             Err(error) => Some(Err(error)),
         })
@@ -37,14 +37,14 @@ impl HeldThread {
         }
     }
 
-    fn anywhere(server: &Server) -> io::Result<HeldThread> {
-        let is_replica = |task: &std::fs::DirEntry| {
-            std::fs::read_to_string(task.path().join("comm")).is_ok_and(|name| name.starts_with("replica"))
+    fn anywhere(server: &Server, executor: &str) -> io::Result<HeldThread> {
+        let is_executor = |task: &std::fs::DirEntry| {
+            std::fs::read_to_string(task.path().join("comm")).is_ok_and(|name| name.starts_with(executor))
         };
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", pid(server)))?.flatten().filter(is_replica);
-        // Threads that the replica starts inherit its name.
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", pid(server)))?.flatten().filter(is_executor);
+        // Threads that the executor starts inherit its name.
         let tid: libc::pid_t =
-            tasks.filter_map(|task| task.file_name().to_str()?.parse().ok()).min().expect("a replica thread");
+            tasks.filter_map(|task| task.file_name().to_str()?.parse().ok()).min().expect("its thread");
         for request in [libc::PTRACE_SEIZE, libc::PTRACE_INTERRUPT] {
             // SAFETY: a thread of this test's own child; neither request uses its pointers.
             checked(unsafe { libc::ptrace(request, tid, null_mut::<u8>(), null_mut::<u8>()) } as libc::c_int)?;
@@ -90,7 +90,8 @@ fn busy_servers_keep_their_roles() {
     let mut client = Client::connect(ensemble[(leader + 1) % 3].addr());
     let before = losses(&ensemble);
     for busy in [vec![leader], vec![(leader + 1) % 3, (leader + 2) % 3]] {
-        let held = match busy.iter().map(|at| HeldThread::of(&ensemble[*at])).collect::<io::Result<Vec<_>>>() {
+        let held = match busy.iter().map(|at| HeldThread::of(&ensemble[*at], "replica")).collect::<io::Result<Vec<_>>>()
+        {
             Ok(held) => held,
             Err(error) => return skipped("busy_servers_keep_their_roles", &format!("ptrace: {error}")),
         };
@@ -108,7 +109,7 @@ fn busy_servers_keep_their_roles() {
 fn a_hung_leader_is_replaced_and_returns_as_a_follower() {
     let ensemble = start();
     let leader = ensemble.leader();
-    let held = match HeldThread::of(&ensemble[leader]) {
+    let held = match HeldThread::of(&ensemble[leader], "replica") {
         Ok(held) => held,
         Err(error) => {
             return skipped("a_hung_leader_is_replaced_and_returns_as_a_follower", &format!("ptrace: {error}"));
@@ -120,4 +121,27 @@ fn a_hung_leader_is_replaced_and_returns_as_a_follower() {
     drop(held);
     ensemble[leader].wait_for("this server was paused for so long");
     ensemble.wait_until_equal();
+}
+
+#[test]
+fn a_leader_is_replaced_if_another_of_its_executors_hangs() {
+    let replace = |executor| {
+        let settings = [HOLD, TIMEOUT, &[("client.cores", "2")]].concat();
+        let ensemble = Ensemble::of(&Plan { steady: false, settings: &settings, ..Plan::default() });
+        let leader = ensemble.leader();
+        let held = match HeldThread::of(&ensemble[leader], executor) {
+            Ok(held) => held,
+            Err(error) => {
+                return skipped("a_leader_is_replaced_if_another_of_its_executors_hangs", &format!("ptrace: {error}"));
+            }
+        };
+        let next = ensemble.leader_without(leader);
+        Client::connect(ensemble[next].addr()).create("/meanwhile", b"", 0).unwrap();
+        drop(held);
+        ensemble.wait_until_equal();
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| replace("client-1"));
+        replace("links");
+    });
 }

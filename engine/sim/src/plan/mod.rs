@@ -394,6 +394,8 @@ pub enum Fault {
     Pause(Who, Time),
     /// One iteration of the event loops takes this long. The watchdog keeps running.
     SlowIteration(Who, Time),
+    /// The first client loop has no iteration for this long. If the flag is set, it holds a copy of the tree meanwhile.
+    HangClientLoop(Who, bool, Time),
     /// The link between two servers breaks; a new one can be made at once.
     Reset(Who, Who),
     /// Nothing gets from the first to the second for a while; the other way is open.

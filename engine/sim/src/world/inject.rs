@@ -43,6 +43,9 @@ impl World {
             Fault::Stop(who, down) => self.on(who, |world, at| world.stop(at, down)),
             Fault::Pause(who, time) => self.on(who, |world, at| world.pause(at, time)),
             Fault::SlowIteration(who, time) => self.on(who, |world, at| world.slow_iteration(at, time)),
+            Fault::HangClientLoop(who, holds_tree, time) => {
+                self.on(who, |world, at| world.hang_client_loop(at, holds_tree, time));
+            }
             Fault::Reset(a, b) => self.between(a, b, "link reset", |world, a, b| world.reset(a, b)),
             Fault::CutOneWay(a, b, time) => {
                 self.between(a, b, "one-way partition", |world, a, b| world.cut(a, b, time))

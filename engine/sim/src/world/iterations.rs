@@ -54,6 +54,9 @@ impl World {
             return;
         }
         let Some(process) = server.process(life) else { return };
+        if process.executors[executor].hung_until > self.now {
+            return self.queue.at(process.executors[executor].hung_until, Event::Turn(at, executor, life));
+        }
         process.executors[executor].turn_scheduled = false;
         process.executors[executor].held = None;
         if executor == REPLICA {

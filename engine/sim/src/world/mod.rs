@@ -113,6 +113,7 @@ impl World {
             Event::Turn(at, executor, life) => self.turn(at, executor, life),
             Event::Tick(at, life) => self.tick(at, life),
             Event::Watchdog(at, life) => self.watchdog(at, life),
+            Event::ClientLoopResumes(at) => self.note_stalled_leader(at),
             Event::Disk(at, life) => self.disk(at, life),
             Event::Start(at) => self.start(at),
             Event::Found => self.found(),
@@ -218,6 +219,8 @@ pub enum Event {
     Tick(usize, u32),
     /// Its watchdog checks the event loop.
     Watchdog(usize, u32),
+    /// The hang of one of its client loops ends.
+    ClientLoopResumes(usize),
     /// Its disk does a part of its requests.
     Disk(usize, u32),
     Start(usize),

@@ -92,6 +92,7 @@ pub struct Executor {
     pub event_loop: EventLoop,
     pub turn_scheduled: bool,
     pub held: Option<ringkeeper_node::HeldTree>,
+    pub hung_until: Time,
 }
 
 pub struct LinkExecutor {
@@ -240,7 +241,9 @@ impl Server {
         let (tick, hung_after) = (Duration::from_nanos(TICK), Duration::from_nanos(plan.limits.hung_after()));
         let heartbeat = plan.limits.timing().heartbeat;
         self.process = Some(Process {
-            executors: executors.map(|event_loop| Executor { event_loop, turn_scheduled: false, held: None }).collect(),
+            executors: executors
+                .map(|event_loop| Executor { event_loop, turn_scheduled: false, held: None, hung_until: 0 })
+                .collect(),
             woken,
             accepted: 0,
             device,

@@ -5,7 +5,7 @@
 use super::{Event, World};
 use crate::trace::{Time, US};
 use ringkeeper_core::zab::{Message, RoleChange};
-use ringkeeper_node::{Clock as _, WatchdogAction};
+use ringkeeper_node::{Clock as _, EventLoop, WatchdogAction};
 
 impl World {
     pub(super) fn pause(&mut self, at: usize, time: Time) {
@@ -22,6 +22,20 @@ impl World {
         let server = &mut self.servers[at];
         server.paused_until = server.paused_until.max(self.now + time);
         self.queue.at(self.now, Event::Watchdog(at, server.life));
+    }
+
+    pub(super) fn hang_client_loop(&mut self, at: usize, holds_tree: bool, time: Time) {
+        let executor = self.servers[at].process.as_mut().and_then(|process| process.executors.get_mut(1));
+        let Some(executor) = executor else { return };
+        let EventLoop::Clients(clients) = &executor.event_loop else { return };
+        (executor.held, executor.hung_until) = (holds_tree.then(|| clients.hold_tree()), self.now + time);
+        self.queue.at(self.now + time, Event::ClientLoopResumes(at));
+    }
+
+    /// Notes whether a leader has kept its role through a stall that ends now.
+    pub(super) fn note_stalled_leader(&mut self, at: usize) {
+        let is_kept = self.leader().is_none_or(|leader| leader == at);
+        self.seen.note(if is_kept { "stalled leader kept" } else { "stalled leader replaced" });
     }
 
     pub(super) fn watchdog(&mut self, at: usize, life: u32) {
@@ -44,7 +58,7 @@ impl World {
         if next <= resumes {
             self.queue.at(next, Event::Watchdog(at, life));
         } else if matches!(self.role(at), RoleChange::Leading { .. }) {
-            self.seen.note(if self.leader() == Some(at) { "stalled leader kept" } else { "stalled leader replaced" });
+            self.note_stalled_leader(at);
         }
     }
 }

@@ -55,7 +55,9 @@ impl Zab {
         let is_incomplete = self.takeover.is_some() || shared.storage.installing().is_some();
         let has_too_many_voter_sets = shared.voter_sets_to_lead().is_none();
         let defers = self.is_looking() && self.abstention.defers_to_successor(shared);
-        if is_incomplete || has_too_many_voter_sets || self.abstention.applies(shared) || defers {
+        // Otherwise servers that all stall would pass the role around. Without a leader they must be candidates again.
+        let is_no_successor = self.stalls.is_stalling && self.following().is_some();
+        if is_incomplete || has_too_many_voter_sets || self.abstention.applies(shared) || defers || is_no_successor {
             return Candidacy::withdrawn();
         }
         Candidacy::reaching(reachable_voters(shared))

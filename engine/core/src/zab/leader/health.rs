@@ -160,6 +160,20 @@ impl Leading {
             })
     }
 
+    /// Returns a follower that offers to lead, and has a quorum that needs nothing of this server. Without one, an
+    /// election would only add to the delays: a stalling leader is better than none.
+    pub(in crate::zab) fn independent_follower(&self, shared: &Shared) -> Option<ServerId> {
+        let helps = |id| id != shared.id() && self.can_write(shared, id);
+        let could_lead = |id| {
+            shared.reachable(id).is_some_and(|status| {
+                let quorum = status.quorum(shared.voters.quorum());
+                quorum.is_reached_by(|voter| status.candidacy.reaches(voter) && helps(voter))
+            })
+        };
+        let voters = shared.voters.current();
+        voters.iter().find(|id| voters.has_weight(*id) && helps(*id) && could_lead(*id))
+    }
+
     /// Returns true if this leader's disk is full and it is about to step down, so that it proposes nothing more. If
     /// that takes longer than `disk_stall`, returns false, so that waiting clients get an error.
     pub(super) fn is_draining_for_full_disk(&self, shared: &Shared) -> bool {

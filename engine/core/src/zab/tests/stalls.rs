@@ -118,3 +118,45 @@ fn crashes_and_long_pauses_that_are_seconds_apart_leave_the_timeout_unchanged() 
     assert!(world.leaders.len() > 6);
     assert_eq!(world.seen.get("timeout raised"), None);
 }
+
+#[test]
+fn a_stalling_leader_is_replaced_and_does_not_win_the_next_elections() {
+    let mut world = schedules::quiet(5, 6, Defects::default());
+    let stalling = world.start_all();
+    // With equal histories it would win every election, as it has won the first.
+    world.idle = true;
+    world.steps(200);
+    world.zab(stalling).set_stalling(true);
+    world.steps(2_000);
+    let successor = world.leader().expect("there is a leader");
+    assert_eq!((successor == stalling, world.leaders.len()), (false, 2));
+    world.crash(successor);
+    world.steps(2_000);
+    assert_eq!((world.leader() == Some(stalling), world.leaders.len()), (false, 3));
+}
+
+#[test]
+fn a_stalling_leader_stays_until_the_others_can_do_better() {
+    let (mut world, leader) = World::undisturbed(7);
+    let others = [1, 2].map(|n| (leader + n) % 3);
+    others.into_iter().for_each(|at| world.zab(at).set_stalling(true));
+    world.steps(200);
+    world.zab(leader).set_stalling(true);
+    world.steps(2_000);
+    assert_eq!(world.leaders.len(), 1, "all servers stall");
+    world.crash(others[0]);
+    world.steps(200);
+    world.zab(others[1]).set_stalling(false);
+    world.steps(2_000);
+    assert_eq!(world.leaders.len(), 1, "every quorum needs the leader");
+    world.start(others[0]);
+    world.until("another leader", |world| world.leader().is_some_and(|next| next != leader));
+}
+
+#[test]
+fn servers_that_all_stall_still_elect_a_leader() {
+    let (mut world, leader) = World::undisturbed(8);
+    (0..3).for_each(|at| world.zab(at).set_stalling(true));
+    world.crash(leader);
+    world.until("the next leader", |world| world.leaders.len() == 2);
+}
