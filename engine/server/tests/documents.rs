@@ -328,7 +328,8 @@ fn the_table_of_versions_starts_with_this_version() {
     assert_eq!([cells[1], cells[3], cells[4]], [version, &format_level, link_protocol]);
 
     let changelog = read("CHANGELOG.md");
-    let section = changelog.lines().find_map(|line| line.strip_prefix("## ")).unwrap();
+    let section =
+        changelog.lines().filter_map(|line| line.strip_prefix("## ")).find(|name| *name != "Unreleased").unwrap();
     assert_eq!(section.split(' ').next(), Some(version));
     assert!(read("deploy/helm/ringkeeper/Chart.yaml").contains(&format!("appVersion: {version}\n")));
     assert!(read("deploy/kubernetes/ringkeeper.yaml").contains(&format!("image: ringkeeper:{version}\n")));
