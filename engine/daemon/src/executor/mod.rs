@@ -384,9 +384,16 @@ mod tests {
             rustix::process::setrlimit(rustix::process::Resource::Core, no_core_file).unwrap();
             crate::logging::start(&Logging { filter: "debug".to_owned(), format: LoggingFormat::Text }).unwrap();
             super::end_on_panic();
-            // More than a pipe holds.
+            // The entries still wait at the panic. They are more than a pipe holds, and so is the message.
+            let (tell, is_locked) = std::sync::mpsc::channel();
+            std::thread::spawn(move || {
+                let _stderr = std::io::stderr().lock();
+                tell.send(()).unwrap();
+                std::thread::sleep(std::time::Duration::from_millis(100));
+            });
+            is_locked.recv().unwrap();
             (0..200).for_each(|number| debug!("{:1000} entry {number}", ""));
-            panic!("broken invariant");
+            panic!("broken invariant{}", " ".repeat(100_000));
         }
         let mut child = Command::new(std::env::current_exe().unwrap());
         child.args(["--nocapture", "a_panic_aborts_after_the_log"]).env(CHILD, "").env("RUST_BACKTRACE", "0");
