@@ -2,16 +2,13 @@
 
 use crate::framer::Framer;
 use crate::input::InputState;
-use crate::links::as_uninit;
 use crate::output::{Size, Unsent};
 use crate::readiness::Event;
 use crate::transport::Transport;
 use ringkeeper_protocol::ids::ConnId;
-use ringkeeper_runtime::RingSocket;
 use socket2::SockRef;
 use std::cell::{Cell, RefCell};
-use std::io::{self, IoSlice};
-use std::mem::MaybeUninit;
+use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
@@ -55,8 +52,6 @@ pub(crate) struct Connection {
     pub(crate) accounted: Cell<Size>,
     /// Still counted by `Admission`.
     pub(crate) counted: Cell<bool>,
-    /// Dropped before `fd` is closed.
-    pub(crate) ring: Option<RingSocket>,
     fd: OwnedFd,
     /// Bytes discarded since input is ignored.
     discarded: Cell<usize>,
@@ -80,7 +75,6 @@ impl Connection {
             queued: Cell::new(None),
             accounted: Cell::default(),
             counted: Cell::new(true),
-            ring: None,
             fd,
             discarded: Cell::new(0),
             phase: Cell::new(Phase::Open),
@@ -164,13 +158,6 @@ impl Connection {
 
     /// One non-blocking `send`: the number of bytes that the kernel took, 0 if it has no room.
     pub(crate) fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
-        match &self.ring {
-            Some(ring) => ring.send(&[IoSlice::new(bytes)], || self.send_directly(bytes)),
-            None => self.send_directly(bytes),
-        }
-    }
-
-    fn send_directly(&self, bytes: &[u8]) -> io::Result<usize> {
         loop {
             let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
             // SAFETY: pointer and length are those of a live slice, which the kernel only reads.
@@ -189,22 +176,16 @@ impl Connection {
 
     /// Returns the next byte that the socket has received, without taking it.
     pub(crate) fn peek(&self) -> Option<u8> {
-        let direct = || {
-            let mut byte = [0];
-            matches!(self.receive_with(as_uninit(&mut byte), libc::MSG_PEEK), Ok(Some(1))).then_some(byte[0])
-        };
-        self.ring.as_ref().map_or_else(direct, |ring| ring.peek(direct))
+        let mut byte = [0];
+        matches!(self.receive_with(&mut byte, libc::MSG_PEEK), Ok(Some(1))).then_some(byte[0])
     }
 
     /// Receives once, without waiting: `None` if there is nothing, 0 at the end of the stream.
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<Option<usize>> {
-        match &self.ring {
-            Some(ring) => ring.receive(as_uninit(buffer), |rest| self.receive_with(rest, 0)),
-            None => self.receive_with(as_uninit(buffer), 0),
-        }
+        self.receive_with(buffer, 0)
     }
 
-    fn receive_with(&self, buffer: &mut [MaybeUninit<u8>], flags: libc::c_int) -> io::Result<Option<usize>> {
+    fn receive_with(&self, buffer: &mut [u8], flags: libc::c_int) -> io::Result<Option<usize>> {
         let flags = flags | libc::MSG_DONTWAIT;
         loop {
             // SAFETY: pointer and length are those of a live slice that the kernel may fill.
@@ -238,9 +219,6 @@ impl Connection {
     /// Shuts the sending side, which tells the peer that no more output follows.
     pub(crate) fn shut_sending(&self) {
         self.advance(Phase::Lingering);
-        if let Some(ring) = &self.ring {
-            return ring.shut_sending();
-        }
         // SAFETY: a plain system call on an open descriptor. It fails only if the peer has closed the connection
         // already, and then it is not needed.
         unsafe { libc::shutdown(self.fd(), libc::SHUT_WR) };

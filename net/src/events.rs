@@ -274,11 +274,7 @@ impl Sockets {
         let counted = peer.is_some();
         let peer = peer.unwrap_or(SocketAddr::from((std::net::Ipv6Addr::UNSPECIFIED, 0)));
         let transport = if protocol == ListenerProtocol::Either { Transport::Undecided } else { Transport::Plain };
-        let conn = self.table.borrow_mut().insert(|token| {
-            let mut conn = Connection::new(id, peer, token, fd, transport);
-            conn.ring = self.readiness.ring_socket(conn.fd(), token);
-            conn
-        });
+        let conn = self.table.borrow_mut().insert(|token| Connection::new(id, peer, token, fd, transport));
         conn.counted.set(counted);
         if let Err(error) = self.readiness.add_connection(conn.fd(), conn.token) {
             tracing::warn!(%peer, %error, "cannot register a connection with epoll: closing it");

@@ -1,15 +1,12 @@
 //! Readiness of sockets for reading and writing: one epoll set per executor, on which the runtime waits.
 //!
-//! On an executor with a ring, sockets with short messages leave the set for a while, and their events come from the ring.
-//!
 //! Sockets are watched edge-triggered and registered once: an event is reported when something *arrives*. A reader that
 //! stops before the socket is empty calls [`Readiness::rearm`] to get an event for the rest.
 
-use ringkeeper_runtime::{Arrivals, RingEvent, RingSocket, RingSockets};
+use ringkeeper_runtime::Arrivals;
 use std::cell::Cell;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
-use std::rc::Rc;
 use std::time::Duration;
 
 /// Maximum number of events per `epoll_wait`; the set stays ready while there are more.
@@ -38,8 +35,7 @@ pub(crate) struct Event {
 
 /// The epoll set.
 pub(crate) struct Readiness {
-    epoll: Rc<Arrivals>,
-    ring: Option<RingSockets>,
+    epoll: Arrivals,
     more: Cell<bool>,
 }
 
@@ -51,13 +47,8 @@ impl Readiness {
             return Err(io::Error::last_os_error());
         }
         // SAFETY: a new descriptor without another owner.
-        let epoll = Rc::new(Arrivals::new(unsafe { OwnedFd::from_raw_fd(fd) })?);
-        Ok(Readiness { ring: RingSockets::new(&epoll, CONNECTION), epoll, more: Cell::new(false) })
-    }
-
-    /// Returns the handle through which a connection must be read and written, if the executor has a ring.
-    pub(crate) fn ring_socket(&self, fd: RawFd, token: u64) -> Option<RingSocket> {
-        self.ring.as_ref().map(|ring| ring.socket(fd, token))
+        let epoll = Arrivals::new(unsafe { OwnedFd::from_raw_fd(fd) })?;
+        Ok(Readiness { epoll, more: Cell::new(false) })
     }
 
     /// Adds a connection to the set, edge-triggered. Closing its descriptor removes it.
@@ -77,29 +68,12 @@ impl Readiness {
     }
 
     /// Has the connection's present readiness reported as a new event.
-    pub(crate) fn rearm(&self, fd: RawFd, token: u64, ring: Option<&RingSocket>) -> io::Result<()> {
-        if ring.is_none_or(RingSocket::rearm) {
-            self.control(libc::EPOLL_CTL_MOD, fd, CONNECTION, token)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Makes the bytes that have arrived readable on every connection, without waiting for its event.
-    pub(crate) fn collect(&self) {
-        self.ring.iter().for_each(RingSockets::collect);
+    pub(crate) fn rearm(&self, fd: RawFd, token: u64) -> io::Result<()> {
+        self.control(libc::EPOLL_CTL_MOD, fd, CONNECTION, token)
     }
 
     /// Calls `each` with every pending event, without waiting.
     pub(crate) fn take(&self, mut each: impl FnMut(Event)) -> io::Result<()> {
-        let Some(ring) = &self.ring else { return self.take_from_epoll(each) };
-        ring.take(EVENTS, |RingEvent { token, writable }| {
-            each(Event { token, readable: true, writable, ended: false })
-        });
-        if ring.take_epoll_signal() || self.more.get() { self.take_from_epoll(each) } else { Ok(()) }
-    }
-
-    fn take_from_epoll(&self, mut each: impl FnMut(Event)) -> io::Result<()> {
         let mut events = [libc::epoll_event { events: 0, u64: 0 }; EVENTS];
         // SAFETY: the array has room for as many events as is said.
         let n = unsafe { libc::epoll_wait(self.fd(), events.as_mut_ptr(), EVENTS as libc::c_int, 0) };
@@ -125,15 +99,13 @@ impl Readiness {
 
     /// Returns true if the last [`Readiness::take`] may have left events behind.
     pub(crate) fn has_more(&self) -> bool {
-        self.more.get() || self.ring.as_ref().is_some_and(RingSockets::has_events)
+        self.more.get()
     }
 
     /// Waits until there may be events.
     pub(crate) async fn wait(&self) {
         if self.has_more() {
             ringkeeper_runtime::yield_now().await;
-        } else if let Some(ring) = &self.ring {
-            ring.wait().await;
         } else if self.epoll.wait().await.is_err() {
             ringkeeper_runtime::sleep(RETRY_PAUSE).await;
         }

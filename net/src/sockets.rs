@@ -363,7 +363,7 @@ impl Sockets {
     /// Has the connection's present readiness reported as a new event: at least room to write, as soon as there is
     /// some.
     pub(crate) fn rearm(&self, conn: &Connection) {
-        if let Err(error) = self.readiness.rearm(conn.fd(), conn.token, conn.ring.as_ref()) {
+        if let Err(error) = self.readiness.rearm(conn.fd(), conn.token) {
             // Only possible for a descriptor that is not in the set.
             tracing::error!(%error, peer = %conn.peer, "cannot register a connection with epoll");
         }

@@ -14,6 +14,5 @@ mod members;
 mod peers;
 mod pki;
 mod revocation;
-mod ring;
 mod sockets;
 mod tls;

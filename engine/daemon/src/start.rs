@@ -50,8 +50,6 @@ const EXPIRY_GRANULARITY: Duration = Duration::from_secs(1);
 
 /// File descriptors reserved for the log, snapshots and the executor itself.
 const RESERVED_DESCRIPTORS: u64 = 128;
-/// File descriptors of the link to one server, on a ring.
-const LINK_DESCRIPTORS: u64 = 3;
 /// By default a snapshot is taken at the latest when the log has grown by this fraction (1/16) of its disk.
 const SNAPSHOTS_PER_DISK: u64 = 16;
 /// A snapshot of a large tree waits until the log since the last one has a quarter of the data's size. A start then reads little
@@ -96,7 +94,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     let seed = RandomState::new().hash_one(std::process::id());
     let ports = Ports::of(&listeners).map_err(start("the listening socket"))?;
     let members = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.members.len() as u64);
-    let reserved = RESERVED_DESCRIPTORS + members * LINK_DESCRIPTORS;
+    let reserved = RESERVED_DESCRIPTORS + members;
     let room = u32::try_from(descriptors.saturating_sub(reserved)).unwrap_or(u32::MAX).max(1);
     let limiter = ConnectionLimiter::new(connection_limits(&config.limits, room));
     let live = Arc::new(Live::new(Current { sasl: sasl.clone(), ..Current::of(&config) }));

@@ -15,7 +15,6 @@ use crate::wake::ThreadWaker;
 use crossbeam::queue::SegQueue;
 use ringkeeper_base::rng::SplitMix64;
 use ringkeeper_protocol::ids::ServerId;
-use ringkeeper_runtime::RingSocket;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::VecDeque;
 use std::io;
@@ -275,10 +274,7 @@ impl Links {
     /// Adds a new connection to the table and to the readiness set.
     pub(crate) fn watch(&self, socket: Socket, remote: SocketAddr, origin: Origin, deadline: Instant) -> Rc<Link> {
         let token = self.next_token.replace(self.next_token.get() + 1);
-        let mut link = Link::new(token, socket, remote, origin, deadline);
-        link.ring = self.readiness.ring_socket(link.fd(), token).map(RingSocket::closed_with_process);
-        link.stream.lock().deferred = link.ring.as_ref().map(RingSocket::deferred_output);
-        let link = Rc::new(link);
+        let link = Rc::new(Link::new(token, socket, remote, origin, deadline));
         self.table.borrow_mut().insert(token, Rc::clone(&link));
         if let Err(error) = self.readiness.add_connection(link.fd(), token) {
             self.end(&link, End::Down(error.into()));

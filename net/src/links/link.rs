@@ -6,11 +6,10 @@ use crate::links::hints::Hint;
 use crate::links::identity::{AcceptedPeer, Mismatch, Origin};
 use crate::links::inbound::Inbound;
 use crate::links::login::Login;
-use crate::links::outbound::{Sender, send_output};
+use crate::links::outbound::send_output;
 use crate::links::receiving::Transport;
 use crate::links::stream::{Sent, Stream};
 use ringkeeper_protocol::ids::ServerId;
-use ringkeeper_runtime::RingSocket;
 use socket2::{SockRef, Socket};
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -89,8 +88,6 @@ pub(crate) struct Link {
     /// The peer's greeting, once the connection has reached [`Stage::Resolving`].
     pub(crate) unresolved: Cell<Option<AcceptedPeer>>,
     pub(crate) inbound: RefCell<Inbound>,
-    /// Dropped before `stream` closes the socket.
-    pub(crate) ring: Option<RingSocket>,
     pub(crate) stream: Arc<Stream>,
     /// The socket has no room; an event will tell when it has.
     pub(crate) blocked: Cell<bool>,
@@ -145,7 +142,6 @@ impl Link {
             credentials: RefCell::default(),
             unresolved: Cell::default(),
             inbound: RefCell::default(),
-            ring: None,
             stream: Arc::new(Stream::new(socket.into())),
             blocked: Cell::new(false),
             unflushed: Cell::new(false),
@@ -165,10 +161,6 @@ impl Link {
 
     pub(crate) fn as_fd(&self) -> BorrowedFd<'_> {
         self.stream.fd()
-    }
-
-    fn sender(&self) -> Sender<'_> {
-        Sender { fd: self.as_fd(), ring: self.ring.as_ref() }
     }
 
     pub(crate) fn stage(&self) -> Stage {
@@ -202,7 +194,7 @@ impl Link {
     /// Sends up to `limit` queued bytes, or as many as the socket takes. Returns true if there are more although the
     /// socket has room.
     pub(crate) fn send_queued(&self, limit: usize) -> io::Result<bool> {
-        let sent = self.stream.lock().send_queued(self.sender(), limit)?;
+        let sent = self.stream.lock().send_queued(self.as_fd(), limit)?;
         if sent == Sent::SocketFull {
             self.blocked.set(true);
         }
@@ -213,7 +205,7 @@ impl Link {
     /// failed does not take them.
     pub(crate) fn send_tls(&self) -> io::Result<()> {
         if let Transport::Tls(session) = &mut self.stream.lock().transport
-            && !send_output(session, self.sender())?
+            && !send_output(session, self.as_fd())?
         {
             self.blocked.set(true);
         }
@@ -223,13 +215,6 @@ impl Link {
     /// Receives once, without waiting: `None` if there is nothing, 0 at the end of the stream. Writes nothing but
     /// received bytes to the buffer.
     pub(crate) fn receive(&self, buffer: &mut [MaybeUninit<u8>]) -> io::Result<Option<usize>> {
-        match &self.ring {
-            Some(ring) => ring.receive(buffer, |rest| self.receive_directly(rest)),
-            None => self.receive_directly(buffer),
-        }
-    }
-
-    fn receive_directly(&self, buffer: &mut [MaybeUninit<u8>]) -> io::Result<Option<usize>> {
         loop {
             match SockRef::from(&self.as_fd()).recv_with_flags(buffer, libc::MSG_DONTWAIT) {
                 Ok(n) => return Ok(Some(n)),

@@ -44,7 +44,6 @@ pub use greeting::{LinkDown, LinkFault, MAX_HEAD, MAX_TAIL};
 pub use login::{LinkLogin, LinkSasl};
 pub use outbound::Tail;
 pub use receiving::LinkTls;
-pub(crate) use receiving::as_uninit;
 pub use stream::Heartbeats;
 
 use crate::accept::Warnings;
@@ -341,7 +340,7 @@ impl Links {
 
     /// Has the connection's present readiness reported as a new event.
     pub(crate) fn rearm(&self, link: &Rc<Link>) {
-        if let Err(error) = self.readiness.rearm(link.fd(), link.token, link.ring.as_ref()) {
+        if let Err(error) = self.readiness.rearm(link.fd(), link.token) {
             // Only possible for a descriptor that is not in the set.
             tracing::error!(%error, peer = %link.remote, "cannot register a connection with epoll");
         }

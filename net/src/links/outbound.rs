@@ -5,7 +5,6 @@ use crate::tls::Session;
 use crc32c::crc32c_append;
 use ringkeeper_protocol::frame::FrameBatch;
 use ringkeeper_protocol::shared_bytes::{Payload, SharedBytes};
-use ringkeeper_runtime::RingSocket;
 use socket2::SockRef;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
@@ -48,14 +47,6 @@ impl Tail {
             Tail::Bytes(bytes) => bytes,
         }
     }
-}
-
-/// The socket of a link.
-#[derive(Clone, Copy)]
-pub(crate) struct Sender<'a> {
-    pub(crate) fd: BorrowedFd<'a>,
-    /// `None` on an executor without a ring, and on other threads.
-    pub(crate) ring: Option<&'a RingSocket>,
 }
 
 enum Chunk {
@@ -132,7 +123,7 @@ impl Outbound {
     }
 
     /// Sends as much as one system call takes. Returns false if the socket has no room for more.
-    pub(crate) fn send(&mut self, socket: Sender<'_>) -> io::Result<bool> {
+    pub(crate) fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<bool> {
         let mut slices = [IoSlice::new(&[]); SLICES];
         let (count, offered) = self.slices(&mut slices, CALL_BYTES);
         let taken = send_now(socket, &slices[..count])?;
@@ -142,7 +133,7 @@ impl Outbound {
 
     /// Sends encrypted output; if there is none, first encrypts some of the queue. Returns false if the socket has no
     /// room for more.
-    pub(crate) fn send_sealed(&mut self, session: &mut Session, socket: Sender<'_>) -> io::Result<bool> {
+    pub(crate) fn send_sealed(&mut self, session: &mut Session, socket: BorrowedFd<'_>) -> io::Result<bool> {
         if !session.has_output() {
             let mut slices = [IoSlice::new(&[]); SLICES];
             let (count, sealed) = self.slices(&mut slices, SEALED_BYTES);
@@ -201,7 +192,7 @@ impl Outbound {
 }
 
 /// Sends the session's encrypted output. Returns false if the socket has no room for more.
-pub(crate) fn send_output(session: &mut Session, socket: Sender<'_>) -> io::Result<bool> {
+pub(crate) fn send_output(session: &mut Session, socket: BorrowedFd<'_>) -> io::Result<bool> {
     while session.has_output() {
         if session.send(&mut NonBlocking(socket))? == 0 {
             return Ok(false);
@@ -211,7 +202,7 @@ pub(crate) fn send_output(session: &mut Session, socket: Sender<'_>) -> io::Resu
 }
 
 /// Socket to which TLS writes without blocking.
-struct NonBlocking<'a>(Sender<'a>);
+struct NonBlocking<'a>(BorrowedFd<'a>);
 
 impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -228,12 +219,7 @@ impl Write for NonBlocking<'_> {
 }
 
 /// One non-blocking `sendmsg`: the number of bytes that the kernel took, 0 if it has no room.
-fn send_now(socket: Sender<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    let direct = || send_directly(socket.fd, slices);
-    socket.ring.map_or_else(direct, |ring| ring.send(slices, direct))
-}
-
-fn send_directly(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+fn send_now(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     loop {
         let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
         match SockRef::from(&socket).send_vectored_with_flags(slices, flags) {
@@ -271,7 +257,7 @@ mod tests {
         }
         let (mut got, mut buffer) = (0, vec![0; 50_000]);
         while got < count {
-            while outbound.len() > 0 && outbound.send(Sender { fd: ours.as_fd(), ring: None }).unwrap() {}
+            while outbound.len() > 0 && outbound.send(ours.as_fd()).unwrap() {}
             let received = theirs.read(&mut buffer).unwrap();
             let mut chunk = &buffer[..received];
             while let Some(message) = inbound.next(&mut chunk).unwrap() {

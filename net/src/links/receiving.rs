@@ -23,7 +23,6 @@ impl Links {
     /// Reads every link that is up, without waiting for the task. Unlike other calls, this one calls the service: use it when
     /// the executor has been busy, before peers are declared silent.
     pub fn receive_now(&self) {
-        self.readiness.collect();
         let links: Vec<Rc<Link>> = self.table.borrow().values().cloned().collect();
         links.iter().filter(|link| link.stage() == Stage::Up).for_each(|link| self.read(link, false));
     }
@@ -280,7 +279,7 @@ impl Links {
     }
 }
 
-pub(crate) fn as_uninit(bytes: &mut [u8]) -> &mut [MaybeUninit<u8>] {
+fn as_uninit(bytes: &mut [u8]) -> &mut [MaybeUninit<u8>] {
     // SAFETY: the same bytes, of the same layout; [`Link::receive`] makes none of them uninitialised.
     unsafe { &mut *(std::ptr::from_mut(bytes) as *mut [MaybeUninit<u8>]) }
 }

@@ -4,9 +4,8 @@
 
 use crate::links::FLUSH_BYTES;
 use crate::links::greeting::tail_sum;
-use crate::links::outbound::{Outbound, Sender, Tail};
+use crate::links::outbound::{Outbound, Tail};
 use crate::links::receiving::Transport;
-use ringkeeper_runtime::DeferredOutput;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -24,8 +23,6 @@ pub(crate) struct StreamState {
     pub(crate) transport: Transport,
     /// The TLS session has failed, and accepts no more messages.
     pub(crate) failed: bool,
-    /// Output that the executor has left to its ring. It comes before `outbound`.
-    pub(crate) deferred: Option<DeferredOutput>,
 }
 
 /// Result of sending queued output.
@@ -40,7 +37,7 @@ pub(crate) enum Sent {
 impl Stream {
     pub(crate) fn new(fd: OwnedFd) -> Stream {
         let state =
-            StreamState { outbound: Outbound::default(), transport: Transport::Plain, failed: false, deferred: None };
+            StreamState { outbound: Outbound::default(), transport: Transport::Plain, failed: false };
         Stream { fd, state: Mutex::new(state) }
     }
 
@@ -55,7 +52,7 @@ impl Stream {
 
 impl StreamState {
     /// Sends up to `limit` queued bytes, or as many as the socket takes.
-    pub(crate) fn send_queued(&mut self, socket: Sender<'_>, limit: usize) -> io::Result<Sent> {
+    pub(crate) fn send_queued(&mut self, socket: BorrowedFd<'_>, limit: usize) -> io::Result<Sent> {
         let StreamState { outbound, transport, .. } = self;
         let enough = outbound.len().saturating_sub(limit);
         loop {
@@ -90,12 +87,9 @@ impl Heartbeats {
         let streams: Vec<Arc<Stream>> = self.streams().values().cloned().collect();
         for stream in streams {
             let Some(mut state) = stream.state.try_lock().ok().filter(|state| !state.failed) else { continue };
-            if state.deferred.as_ref().is_some_and(|deferred| !deferred.flush(stream.fd())) {
-                continue;
-            }
             state.outbound.push(head, Tail::None, Some(tail_sum(&[])));
             // The executor finds a broken connection itself, when it reads.
-            let _ = state.send_queued(Sender { fd: stream.fd(), ring: None }, FLUSH_BYTES);
+            let _ = state.send_queued(stream.fd(), FLUSH_BYTES);
         }
     }
 
