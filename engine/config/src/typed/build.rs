@@ -101,7 +101,7 @@ fn executors(settings: &mut Settings, cores: usize) -> Executors {
 
 fn runtime(settings: &Settings) -> RuntimeChoice {
     match settings.text(&keys::RUNTIME).map(str::to_ascii_lowercase).as_deref() {
-        Some("io_uring") => RuntimeChoice::Uring,
+        Some("glommio" | "io_uring") => RuntimeChoice::Uring,
         Some("epoll") => RuntimeChoice::Epoll,
         Some("ring") => RuntimeChoice::Ring,
         _ => RuntimeChoice::Auto,

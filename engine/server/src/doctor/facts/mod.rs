@@ -128,12 +128,13 @@ impl Default for Wanted {
 impl Wanted {
     /// Returns true if the server would not start without io_uring.
     pub(in crate::doctor) fn insists_on_uring(&self) -> bool {
-        self.driver.starts_with("uring") || self.runtime() == Some("io_uring")
+        self.driver.starts_with("uring") || self.uses_glommio()
     }
 
-    /// Returns the setting `runtime`, unless the configuration is refused.
-    pub(in crate::doctor) fn runtime(&self) -> Option<&str> {
-        self.in_force.get(keys::RUNTIME.name).map(String::as_str)
+    /// Returns true if the setting `runtime` selects glommio; false if the configuration is refused.
+    pub(in crate::doctor) fn uses_glommio(&self) -> bool {
+        let runtime = self.in_force.get(keys::RUNTIME.name);
+        runtime.is_some_and(|name| ["glommio", "io_uring"].iter().any(|known| name.eq_ignore_ascii_case(known)))
     }
 
     /// Returns the needs of a server with this configuration.

@@ -15,7 +15,7 @@ pub(super) fn version(facts: &Facts) -> Vec<CheckResult> {
     let result = if version < OLDEST {
         lacks_uring(facts, format!("{release}, which lacks required io_uring features (added in 5.8)"))
             .remedy("upgrade the kernel; all supported distributions provide 5.8 or later")
-    } else if version < RINGS_UNLOCKED && facts.wanted.runtime() == Some("io_uring") {
+    } else if version < RINGS_UNLOCKED && facts.wanted.uses_glommio() {
         CheckResult::note(format!("{release}, which is older than 5.12"))
             .because("io_uring rings count as locked memory on this kernel, so RLIMIT_MEMLOCK must be higher")
             .remedy(

@@ -20,8 +20,8 @@ fn in_force(facts: &Facts, key: &str, own: Option<u64>) -> (Option<u64>, &'stati
 }
 
 pub(super) fn locked_memory(facts: &Facts) -> Vec<CheckResult> {
-    if facts.wanted.runtime() != Some("io_uring") {
-        return vec![CheckResult::ok("required only with runtime=io_uring")];
+    if !facts.wanted.uses_glommio() {
+        return vec![CheckResult::ok("required only with runtime=glommio")];
     }
     let executors = 1 + u64::from(facts.wanted.client_cores) + u64::from(facts.wanted.has_link_executor);
     // Only old kernels count the rings, which need the same amount again.
