@@ -2,7 +2,7 @@
 
 use crate::framer::Framer;
 use crate::input::InputState;
-use crate::output::{Size, Unsent};
+use crate::output::{OutputMemory, Unsent};
 use crate::readiness::Event;
 use crate::transport::Transport;
 use ringkeeper_protocol::ids::ConnId;
@@ -48,8 +48,6 @@ pub(crate) struct Connection {
     pub(crate) is_streaming: Cell<bool>,
     /// Readiness that waits in the queue of bulk transfers.
     pub(crate) queued: Cell<Option<Event>>,
-    /// Unsent output as the executor's total has it.
-    pub(crate) accounted: Cell<Size>,
     /// Still counted by `Admission`.
     pub(crate) counted: Cell<bool>,
     fd: OwnedFd,
@@ -73,7 +71,6 @@ impl Connection {
             input: Cell::default(),
             is_streaming: Cell::new(false),
             queued: Cell::new(None),
-            accounted: Cell::default(),
             counted: Cell::new(true),
             fd,
             discarded: Cell::new(0),
@@ -124,21 +121,18 @@ impl Connection {
 
     /// Returns the number of bytes that wait for the peer to read.
     pub(crate) fn unsent(&self) -> usize {
-        self.unsent_size().bytes
+        self.unsent.borrow().as_ref().map_or(0, |unsent| unsent.len())
     }
 
-    pub(crate) fn unsent_size(&self) -> Size {
-        self.unsent.borrow().as_ref().map_or(Size::default(), |unsent| unsent.size())
+    /// Returns true if TLS records wait for the socket.
+    pub(crate) fn has_unsent_records(&self) -> bool {
+        self.unsent.borrow().as_ref().is_some_and(|unsent| !unsent.ready.is_empty())
     }
 
-    pub(crate) fn unsent_without_longest_frame(&self) -> usize {
-        self.unsent.borrow().as_ref().map_or(0, |unsent| unsent.without_longest_frame())
-    }
-
-    pub(crate) fn change_unsent<T>(&self, change: impl FnOnce(&mut Unsent) -> T) -> T {
-        let mut unsent = self.unsent.take().unwrap_or_default();
+    pub(crate) fn change_unsent<T>(&self, memory: &Rc<OutputMemory>, change: impl FnOnce(&mut Unsent) -> T) -> T {
+        let mut unsent = self.unsent.take().unwrap_or_else(|| Box::new(Unsent::new(memory)));
         let result = change(&mut unsent);
-        self.unsent.replace((unsent.size().bytes > 0).then_some(unsent));
+        self.unsent.replace((unsent.len() > 0).then_some(unsent));
         result
     }
 
@@ -146,14 +140,20 @@ impl Connection {
         self.unsent.take();
     }
 
-    /// Sends TLS records behind those that are unsent, and queues what the kernel does not take. The buffer may be taken.
-    pub(crate) fn send_records(&self, records: &mut Vec<u8>) -> io::Result<()> {
-        let is_next = self.unsent.borrow().as_ref().is_none_or(|unsent| unsent.ready.is_empty());
-        let taken = if is_next { self.send_now(records)? } else { 0 };
-        if taken < records.len() {
-            self.change_unsent(|unsent| unsent.ready.append(records, taken));
-        }
-        Ok(())
+    /// Returns the number of calls in a row at which output was unsent, and the peer had received none of it.
+    pub(crate) fn check_output_progress(&self) -> u32 {
+        self.unsent.borrow_mut().as_mut().map_or(0, |unsent| {
+            // The kernel knows of progress long before it reports room for more output.
+            let mut in_kernel: libc::c_int = 0;
+            // SAFETY: the request writes one integer. If it fails, the 0 counts as progress.
+            unsafe { libc::ioctl(self.fd(), libc::TIOCOUTQ, &raw mut in_kernel) };
+            unsent.check_progress(usize::try_from(in_kernel).unwrap_or(0))
+        })
+    }
+
+    /// Returns true if the last [`Connection::check_output_progress`] found none.
+    pub(crate) fn is_output_idle(&self) -> bool {
+        self.unsent.borrow().as_ref().is_some_and(|unsent| unsent.is_idle())
     }
 
     /// One non-blocking `send`: the number of bytes that the kernel took, 0 if it has no room.

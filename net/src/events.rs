@@ -107,8 +107,6 @@ impl Sockets {
         if conn.phase() != Phase::Open {
             self.drop_input(conn);
         }
-        // TLS answers some of what it receives.
-        self.account_output(conn);
     }
 
     /// Reads the connection and hands its frames to the service. Returns true if the connection is lost.
@@ -216,7 +214,7 @@ impl Sockets {
         conn.advance(Phase::Dead);
         self.uncount(conn);
         self.drop_input(conn);
-        self.drop_output(conn);
+        conn.drop_unsent();
         self.table.borrow_mut().remove(conn);
         self.service.gone(conn.id);
     }

@@ -22,8 +22,7 @@ const SMALL_BYTES: usize = 2 << 10;
 const RELEASED_PER_TICK: usize = 1024;
 /// Interval at which waiting connections are reported as alive.
 const KEEP_ALIVE: Duration = Duration::from_millis(200);
-/// While others wait for memory, a connection with a reservation must send [`PROGRESS_BYTES`] in each such interval.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Bytes of a long frame that count as progress. A peer must not keep its reservation for ever by sending single bytes.
 const PROGRESS_BYTES: usize = 16 << 10;
 
 /// Input of all connections of an executor.
@@ -37,7 +36,6 @@ pub(crate) struct Input {
     /// Tokens of connections that wait for a new allowance.
     throttled: VecDeque<u64>,
     kept_alive: Instant,
-    progress_checked: Instant,
 }
 
 #[derive(Default)]
@@ -52,8 +50,9 @@ struct Pool {
 pub(crate) struct InputState {
     reserved: usize,
     read_ahead: usize,
-    /// Bytes received since the last check of progress.
+    /// Bytes received since the last check that found progress, and the checks since then.
     progress: usize,
+    idle_checks: u32,
     /// Waits for a reservation.
     waiting: bool,
     throttled: bool,
@@ -73,14 +72,12 @@ pub(crate) enum Read {
 
 impl Input {
     pub(crate) fn new() -> Input {
-        let now = Instant::now();
         Input {
             allowance: usize::MAX,
             read_ahead: 0,
             pools: Default::default(),
             throttled: VecDeque::new(),
-            kept_alive: now,
-            progress_checked: now,
+            kept_alive: Instant::now(),
         }
     }
 
@@ -208,7 +205,7 @@ impl Sockets {
     }
 
     /// Renews the allowance, and continues with connections that waited for it or for a higher limit.
-    pub(crate) fn tick_input(&self, now: Instant) {
+    pub(crate) fn tick_input(&self) {
         let input = &mut *self.input.borrow_mut();
         input.allowance = self.limits.get().input_per_tick;
         let released = (input.allowance / SMALL_BYTES).clamp(1, RELEASED_PER_TICK).min(input.throttled.len());
@@ -219,32 +216,20 @@ impl Sockets {
             }
         }
         self.grant_waiting(input);
-        if input.has_waiting() && now.saturating_duration_since(input.progress_checked) >= PROGRESS_INTERVAL {
-            input.progress_checked = now;
-            self.close_stalled(input);
-        }
     }
 
-    /// Closes connections that have stopped in the middle of a frame while others wait for their reservation.
-    fn close_stalled(&self, input: &Input) {
-        for conn in self.table.borrow().iter() {
-            let InputState { reserved, progress, .. } = conn.input.get();
-            if reserved == 0 || conn.phase() == Phase::Dead || input.pools[pool_of(reserved)].waiting.is_empty() {
-                continue;
-            }
-            conn.change_input(|state| state.progress = 0);
-            // The delay is this server's, unless it waits for the client to read its replies.
-            let is_delayed_here = || !(conn.held_back.get() && conn.unsent() > 0) && conn.has_input();
-            if progress < PROGRESS_BYTES && !is_delayed_here() {
-                self.memory_warnings.borrow_mut().warn(|| {
-                    let why =
-                        "client stalled in the middle of a request while others wait for memory (memory.limit.bytes)";
-                    tracing::warn!(peer = %conn.peer, "{why}: closing");
-                });
-                self.count(|stats| stats.too_slow += 1);
-                self.kill(conn);
-            }
-        }
+    /// Returns the number of calls in a row at which the connection had stopped in the middle of a frame, while others
+    /// waited for its reservation.
+    pub(crate) fn check_input_progress(&self, conn: &Connection) -> u32 {
+        let InputState { reserved, progress, .. } = conn.input.get();
+        let is_needed = reserved > 0 && !self.input.borrow().pools[pool_of(reserved)].waiting.is_empty();
+        // Input that is not read is delayed by this server, unless that waits for a peer that does not read either.
+        let is_delayed_here = || !(conn.held_back.get() && conn.is_output_idle()) && conn.has_input();
+        let is_idle = is_needed && progress < PROGRESS_BYTES && !is_delayed_here();
+        conn.change_input(|state| {
+            (state.progress, state.idle_checks) = if is_idle { (progress, state.idle_checks + 1) } else { (0, 0) };
+        });
+        conn.input.get().idle_checks
     }
 
     /// Calls `heard` now and then with each connection whose input waits for memory. Such a client cannot even send a

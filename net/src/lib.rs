@@ -17,6 +17,7 @@ mod output;
 mod readiness;
 mod sending;
 mod sockets;
+mod stalls;
 mod tls;
 mod transport;
 mod wake;

@@ -1,214 +1,325 @@
-//! Output that a socket has not taken yet: of one connection, and of all connections of an executor together.
+//! Output that a socket has not taken yet, and the memory that it occupies.
+//!
+//! When a herd of clients reads one large value or listing, their replies differ only in their headers. Such a body is
+//! stored once, however many connections still have to send it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::cell::{Cell, RefCell};
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
+use std::rc::{Rc, Weak};
 
-/// Minimum length of output whose buffer is queued instead of copied. Shorter outputs are collected in chunks of this size.
+/// Minimum length of output whose buffer is queued instead of copied, and of a body that is shared. Shorter outputs are
+/// collected in chunks of this size.
 const CHUNK_BYTES: usize = 64 << 10;
+/// Longest body that is shared. Comparing it takes a few milliseconds.
+const SHARED_MAX: usize = 16 << 20;
+/// Bytes of a frame before its body: the length and the longest form of a reply's header.
+const HEADER_BYTES: usize = 24;
+/// Bytes at each end of a body by which an equal one is looked up. A reply ends with its znode's stat.
+const SAMPLE_BYTES: usize = 128;
+/// Unsent bytes from which on the kernel accepts no more (`TCP_NOTSENT_LOWAT`). Without this limit it would copy
+/// megabytes for each slow client, which count towards a container's memory.
+pub(crate) const KERNEL_UNSENT: usize = 32 << 10;
+/// Memory of a full socket in the kernel, which fills its last segment beyond [`KERNEL_UNSENT`].
+const FULL_SOCKET_BYTES: usize = KERNEL_UNSENT + (64 << 10);
+
+/// Memory of the unsent output of all connections of an executor.
+#[derive(Debug, Default)]
+pub(crate) struct OutputMemory {
+    bytes: Cell<usize>,
+    /// Queued bodies: the buffer of each, and where it starts.
+    bodies: RefCell<HashMap<BodyKey, (Weak<Buffer>, usize)>>,
+}
+
+/// The length of a body, and a checksum of its ends.
+type BodyKey = (usize, u32);
+
+fn key_of(body: &[u8]) -> BodyKey {
+    let (first, last) = (&body[..SAMPLE_BYTES], &body[body.len() - SAMPLE_BYTES..]);
+    (body.len(), crc32c::crc32c_append(crc32c::crc32c(first), last))
+}
+
+impl OutputMemory {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.get()
+    }
+
+    /// Removes the keys of bodies that all connections have sent.
+    pub(crate) fn sweep(&self) {
+        self.bodies.borrow_mut().retain(|_, (buffer, _)| buffer.strong_count() > 0);
+    }
+
+    /// Returns a queued body that equals this one.
+    fn find(&self, body: &[u8]) -> Option<Chunk> {
+        let bodies = self.bodies.borrow();
+        let (buffer, start) = bodies.get(&key_of(body))?;
+        Some(Chunk { buffer: buffer.upgrade()?, range: *start..start + body.len() }).filter(|it| it.bytes() == body)
+    }
+}
+
+/// Bytes that count towards an [`OutputMemory`] until this is dropped.
+#[derive(Debug)]
+struct Charge {
+    memory: Rc<OutputMemory>,
+    bytes: usize,
+}
+
+impl Charge {
+    fn new(memory: &Rc<OutputMemory>, bytes: usize) -> Charge {
+        let mut charge = Charge { memory: Rc::clone(memory), bytes: 0 };
+        charge.set(bytes);
+        charge
+    }
+
+    fn set(&mut self, bytes: usize) {
+        self.memory.bytes.set(self.memory.bytes() - self.bytes + bytes);
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+#[derive(Debug)]
+struct Buffer {
+    bytes: Vec<u8>,
+    charge: Charge,
+}
+
+/// The part of a buffer that a connection still has to send.
+#[derive(Debug)]
+struct Chunk {
+    buffer: Rc<Buffer>,
+    range: Range<usize>,
+}
+
+impl Chunk {
+    fn new(memory: &Rc<OutputMemory>, bytes: Vec<u8>, from: usize) -> Chunk {
+        let (range, charge) = (from..bytes.len(), Charge::new(memory, bytes.capacity()));
+        Chunk { buffer: Rc::new(Buffer { bytes, charge }), range }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        &self.buffer.bytes[self.range.clone()]
+    }
+
+    /// Appends bytes if the chunk is short and its buffer is its own. Returns false otherwise.
+    fn try_extend(&mut self, bytes: &[u8]) -> bool {
+        let has_room = |buffer: &&mut Buffer| {
+            buffer.bytes.len() == self.range.end && buffer.bytes.len() + bytes.len() <= CHUNK_BYTES
+        };
+        let Some(buffer) = Rc::get_mut(&mut self.buffer).filter(has_room) else { return false };
+        buffer.bytes.extend_from_slice(bytes);
+        buffer.charge.set(buffer.bytes.capacity());
+        self.range.end += bytes.len();
+        true
+    }
+}
 
 /// Unsent output of one connection.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Unsent {
     /// Bytes for the socket.
     pub(crate) ready: Chunks,
     /// TLS only: bytes that follow `ready`. They are encrypted when the socket has room for them.
     pub(crate) unencrypted: Chunks,
-    /// Length of the longest frame since nothing was unsent.
-    longest_frame: usize,
+    /// Bytes that the socket had taken, and those that the kernel still held, at the last check of progress.
+    checked: (usize, usize),
+    /// Checks in a row at which the peer had received nothing.
+    idle_checks: u32,
+    _full_socket: Charge,
 }
 
 impl Unsent {
-    pub(crate) fn size(&self) -> Size {
-        Size {
-            bytes: self.ready.len + self.unencrypted.len,
-            allocated: self.ready.allocated + self.unencrypted.allocated,
+    pub(crate) fn new(memory: &Rc<OutputMemory>) -> Unsent {
+        Unsent {
+            ready: Chunks::new(memory),
+            unencrypted: Chunks::new(memory),
+            checked: (0, 0),
+            idle_checks: 0,
+            _full_socket: Charge::new(memory, FULL_SOCKET_BYTES),
         }
     }
 
-    /// Returns the number of bytes without the longest frame.
-    pub(crate) fn without_longest_frame(&self) -> usize {
-        self.size().bytes.saturating_sub(self.longest_frame)
+    pub(crate) fn len(&self) -> usize {
+        self.ready.len + self.unencrypted.len
     }
 
-    /// Notes the frames of an output that is about to be queued.
-    pub(crate) fn note_frames(&mut self, output: &[u8]) {
-        if output.len() >= CHUNK_BYTES {
-            self.longest_frame = self.longest_frame.max(longest_frame(output));
-        }
+    /// Returns the number of checks in a row at which the peer had received nothing. `in_kernel`: the bytes that it has
+    /// not acknowledged. Without any, the peer is waiting for this server.
+    pub(crate) fn check_progress(&mut self, in_kernel: usize) -> u32 {
+        let now = (self.ready.consumed, in_kernel);
+        let is_idle = std::mem::replace(&mut self.checked, now) == now && in_kernel > 0;
+        self.idle_checks = if is_idle { self.idle_checks + 1 } else { 0 };
+        self.idle_checks
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.idle_checks > 0
     }
 }
 
 /// A queue of bytes. Appending never moves more than [`CHUNK_BYTES`] of what is queued, however long the queue is.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Chunks {
-    chunks: VecDeque<Vec<u8>>,
-    /// Consumed bytes of the first chunk.
-    start: usize,
+    memory: Rc<OutputMemory>,
+    chunks: VecDeque<Chunk>,
     len: usize,
-    allocated: usize,
+    consumed: usize,
 }
 
 impl Chunks {
+    fn new(memory: &Rc<OutputMemory>) -> Chunks {
+        Chunks { memory: Rc::clone(memory), chunks: VecDeque::new(), len: 0, consumed: 0 }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Appends `bytes[from..]`. Takes the buffer itself if that is long; `from` must be 0 unless the queue is empty.
-    pub(crate) fn append(&mut self, bytes: &mut Vec<u8>, from: usize) {
-        assert!(from == 0 || self.is_empty(), "output is sent in order");
-        if bytes.len() - from < CHUNK_BYTES {
-            return self.copy(&bytes[from..]);
+    /// Appends `frames[from..]`, sharing the long bodies that are queued already. May take the buffer itself.
+    pub(crate) fn append_frames(&mut self, frames: &mut Vec<u8>, mut from: usize) {
+        if frames.len() - from < CHUNK_BYTES {
+            return self.copy(&frames[from..]);
         }
-        let mut chunk = std::mem::take(bytes);
-        chunk.shrink_to_fit();
-        self.start += from;
-        self.len += chunk.len() - from;
-        self.allocated += chunk.capacity();
-        self.chunks.push_back(chunk);
+        let (bodies, unsent) = (long_bodies(frames), from);
+        for body in bodies.iter().filter(|body| body.end > unsent) {
+            let Some(mut shared) = self.memory.find(&frames[body.clone()]) else { continue };
+            self.copy(&frames[from.min(body.start)..body.start]);
+            shared.range.start += from.saturating_sub(body.start);
+            self.push(shared);
+            from = body.end;
+        }
+        if from > unsent {
+            return self.copy(&frames[from..]);
+        }
+        frames.shrink_to_fit();
+        let chunk = Chunk::new(&self.memory, std::mem::take(frames), from);
+        let entry = |body: Range<usize>| {
+            (key_of(&chunk.buffer.bytes[body.clone()]), (Rc::downgrade(&chunk.buffer), body.start))
+        };
+        self.memory.bodies.borrow_mut().extend(bodies.into_iter().map(entry));
+        self.push(chunk);
     }
 
-    fn copy(&mut self, bytes: &[u8]) {
-        if bytes.is_empty() {
-            return;
+    /// Appends a copy of the bytes.
+    pub(crate) fn copy(&mut self, bytes: &[u8]) {
+        if bytes.is_empty() || self.chunks.back_mut().is_some_and(|last| last.try_extend(bytes)) {
+            self.len += bytes.len();
+        } else {
+            self.push(Chunk::new(&self.memory, bytes.to_vec(), 0));
         }
-        if self.chunks.back().is_none_or(|last| last.len() + bytes.len() > CHUNK_BYTES) {
-            self.chunks.push_back(Vec::new());
-        }
-        let last = self.chunks.back_mut().expect("one was added if there was none");
-        self.allocated -= last.capacity();
-        last.extend_from_slice(bytes);
-        self.allocated += last.capacity();
-        self.len += bytes.len();
+    }
+
+    fn push(&mut self, chunk: Chunk) {
+        self.len += chunk.range.len();
+        self.chunks.push_back(chunk);
     }
 
     /// Returns the first bytes of the queue, at most `limit`; they are empty only if the queue is.
     pub(crate) fn front(&self, limit: usize) -> &[u8] {
-        let rest = self.chunks.front().map_or(&[][..], |first| &first[self.start..]);
+        let rest = self.chunks.front().map_or(&[][..], Chunk::bytes);
         &rest[..rest.len().min(limit)]
     }
 
     /// Removes `count` of the bytes that [`Chunks::front`] has returned.
     pub(crate) fn consume(&mut self, count: usize) {
-        self.start += count;
-        self.len -= count;
-        if let Some(first) = self.chunks.pop_front_if(|first| first.len() == self.start) {
-            self.start = 0;
-            self.allocated -= first.capacity();
-        }
+        (self.len, self.consumed) = (self.len - count, self.consumed.wrapping_add(count));
+        self.chunks.pop_front_if(|first| {
+            first.range.start += count;
+            first.range.is_empty()
+        });
     }
 }
 
-/// Amount of unsent output.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Size {
-    pub(crate) bytes: usize,
-    /// Memory that it occupies: a long reply is freed only when its last byte is sent.
-    pub(crate) allocated: usize,
-}
-
-/// Unsent output of all connections.
-#[derive(Debug, Default)]
-pub(crate) struct Backlog {
-    total: Size,
-    /// Allocated bytes and token of each connection that has unsent output.
-    by_size: BTreeSet<(usize, u64)>,
-}
-
-impl Backlog {
-    pub(crate) fn total(&self) -> Size {
-        self.total
+/// Returns the bodies in an output that may be shared. The response to a four-letter word is text, and counts as one frame.
+fn long_bodies(output: &[u8]) -> Vec<Range<usize>> {
+    let (mut bodies, mut start) = (Vec::new(), 0);
+    while let Some(prefix) = output[start..].first_chunk::<4>() {
+        let end = output.len().min(start + prefix.len() + u32::from_be_bytes(*prefix) as usize);
+        bodies.extend(Some(start + HEADER_BYTES..end).filter(|body| (CHUNK_BYTES..=SHARED_MAX).contains(&body.len())));
+        start = end;
     }
-
-    /// Records that the unsent output of the connection `token` has changed.
-    pub(crate) fn update(&mut self, token: u64, before: Size, after: Size) {
-        self.total.bytes = self.total.bytes - before.bytes + after.bytes;
-        self.total.allocated = self.total.allocated - before.allocated + after.allocated;
-        if before.allocated != after.allocated {
-            self.by_size.remove(&(before.allocated, token));
-            if after.allocated > 0 {
-                self.by_size.insert((after.allocated, token));
-            }
-        }
-    }
-
-    /// Returns the token of the connection whose output occupies the most memory.
-    pub(crate) fn largest(&self) -> Option<u64> {
-        self.by_size.last().map(|(_, token)| *token)
-    }
-}
-
-/// Returns the length of the longest frame in an output. The answer to a four-letter word is text, and counts as one
-/// frame.
-fn longest_frame(mut output: &[u8]) -> usize {
-    let mut longest = 0;
-    while let Some(prefix) = output.first_chunk::<4>() {
-        let length =
-            usize::try_from(i32::from_be_bytes(*prefix)).map_or(output.len(), |payload| payload + prefix.len());
-        let (frame, rest) = output.split_at(length.min(output.len()));
-        longest = longest.max(frame.len());
-        output = rest;
-    }
-    longest
+    bodies
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_base::rng::SplitMix64;
+
+    const LONG: usize = 1 << 20;
+
+    /// Returns a frame whose header has this number.
+    fn frame(number: u8, body: &[u8]) -> Vec<u8> {
+        let header = [number; HEADER_BYTES - 4];
+        [&((header.len() + body.len()) as u32).to_be_bytes()[..], &header, body].concat()
+    }
+
+    fn take(chunks: &mut Chunks, limit: usize, taken: &mut Vec<u8>) {
+        taken.extend_from_slice(chunks.front(limit));
+        chunks.consume(chunks.front(limit).len());
+    }
 
     #[test]
-    fn bytes_keep_their_order_and_their_memory_is_freed() {
-        let (mut chunks, mut given, mut taken) = (Chunks::default(), Vec::new(), Vec::new());
-        let mut take = |chunks: &mut Chunks, limit| {
-            let front = chunks.front(limit).to_vec();
-            chunks.consume(front.len());
-            taken.extend(front);
+    fn each_connection_gets_its_own_bytes_and_their_memory_is_freed() {
+        let (memory, mut rng) = (Rc::default(), SplitMix64::new(1));
+        let mut below = |limit: usize| rng.below(limit as u64) as usize;
+        let counting = |len: usize| (0..len).map(|at| (at % 251) as u8).collect::<Vec<u8>>();
+        let mut bodies = [0, 7, 30_000, CHUNK_BYTES, 3 * CHUNK_BYTES, 3 * CHUNK_BYTES].map(counting);
+        // Its key is that of the body before it.
+        bodies[5][CHUNK_BYTES] ^= 1;
+        let mut conns = [(); 4].map(|()| (Chunks::new(&memory), Vec::new(), Vec::new()));
+        for step in 0..400 {
+            let (chunks, given, taken) = &mut conns[below(4)];
+            let frames: Vec<Vec<u8>> = (0..=below(3)).map(|_| frame(step as u8, &bodies[below(6)])).collect();
+            let mut output = frames.concat();
+            let from = if chunks.is_empty() { below(output.len()) } else { 0 };
+            given.extend_from_slice(&output[from..]);
+            chunks.append_frames(&mut output, from);
+            (0..below(12)).for_each(|_| take(chunks, 1 + below(LONG / 4), taken));
+        }
+        for (chunks, given, taken) in &mut conns {
+            while !chunks.is_empty() {
+                take(chunks, usize::MAX, taken);
+            }
+            assert!(taken == given);
+        }
+        memory.sweep();
+        assert_eq!((memory.bytes(), memory.bodies.borrow().len()), (0, 0));
+    }
+
+    #[test]
+    fn a_herd_shares_one_body() {
+        let (memory, body) = (Rc::default(), vec![7; LONG]);
+        let queue = |number: u8| {
+            let mut chunks = Chunks::new(&memory);
+            chunks.append_frames(&mut [frame(0, b"event"), frame(number, &body)].concat(), 1_000 * usize::from(number));
+            chunks
         };
-        for step in 1..60 {
-            let length = [0, 7, 30_000, CHUNK_BYTES, 5, 3 * CHUNK_BYTES, 40_000][step % 7];
-            let mut more: Vec<u8> = (0..length).map(|at| (at + step) as u8).collect();
-            let from = if chunks.is_empty() { length / 3 } else { 0 };
-            given.extend_from_slice(&more[from..]);
-            chunks.append(&mut more, from);
-            (0..step % 4).for_each(|_| take(&mut chunks, step * 2_000));
-            assert_eq!(chunks.allocated, chunks.chunks.iter().map(Vec::capacity).sum());
-        }
-        while !chunks.is_empty() {
-            take(&mut chunks, usize::MAX);
-        }
-        assert!(taken == given);
-        assert_eq!((chunks.allocated, chunks.chunks.len()), (0, 0));
+        let herd: Vec<Chunks> = (0..50).map(queue).collect();
+        assert!((LONG..LONG + CHUNK_BYTES).contains(&memory.bytes()), "{} bytes", memory.bytes());
+        drop(herd);
+        assert_eq!(memory.bytes(), 0);
     }
 
     #[test]
-    fn long_output_is_never_copied() {
-        let mut chunks = Chunks::default();
-        let [mut first, mut second] = [vec![1; 1 << 20], vec![2; 1 << 20]];
-        let addresses = (first[900_000..].as_ptr(), second.as_ptr());
-        chunks.append(&mut first, 900_000);
-        chunks.append(&mut vec![3; 10], 0);
-        chunks.append(&mut second, 0);
-        assert_eq!((chunks.front(1).as_ptr(), chunks.chunks[2].as_ptr()), addresses);
+    fn long_output_is_not_copied() {
+        let (mut chunks, mut output) = (Chunks::new(&Rc::default()), frame(1, &vec![1; LONG]));
+        let address = output[900_000..].as_ptr();
+        chunks.append_frames(&mut output, 900_000);
+        assert_eq!(chunks.front(1).as_ptr(), address);
     }
 
     #[test]
-    fn the_largest_backlog_is_found() {
-        let size = |bytes| Size { bytes, allocated: 2 * bytes };
-        let mut backlog = Backlog::default();
-        backlog.update(1, size(0), size(10));
-        backlog.update(2, size(0), size(30));
-        assert_eq!((backlog.largest(), backlog.total()), (Some(2), size(40)));
-        backlog.update(2, size(30), size(5));
-        assert_eq!((backlog.largest(), backlog.total()), (Some(1), size(15)));
-        backlog.update(1, size(10), size(0));
-        backlog.update(2, size(5), size(0));
-        assert_eq!((backlog.largest(), backlog.total()), (None, size(0)));
-    }
-
-    #[test]
-    fn the_longest_frame_is_found() {
-        let frame = |len: usize| [&(len as i32).to_be_bytes()[..], &vec![7; len]].concat();
-        assert_eq!(longest_frame(&[frame(3), frame(900), frame(0), frame(50)].concat()), 904);
-        assert_eq!(longest_frame(b"zk_version\t3.9\n"), 15);
-        assert_eq!(longest_frame(&[0xff; 9]), 9);
-        assert_eq!(longest_frame(b""), 0);
+    fn any_byte_that_reaches_the_peer_is_progress() {
+        let mut unsent = Unsent::new(&Rc::default());
+        unsent.ready.copy(b"reply");
+        assert_eq!([9, 9, 9, 8, 8].map(|in_kernel| unsent.check_progress(in_kernel)), [0, 1, 2, 0, 1]);
+        unsent.ready.consume(1);
+        assert_eq!([8, 8, 0, 0].map(|in_kernel| unsent.check_progress(in_kernel)), [0, 1, 0, 0]);
     }
 }

@@ -5,9 +5,8 @@ use crate::backpressure::PausedConnections;
 use crate::connection::{Connection, Phase, Table};
 use crate::framer::{Frames, Rules};
 use crate::input::Input;
-use crate::output::Backlog;
+use crate::output::OutputMemory;
 use crate::readiness::Readiness;
-use crate::sending::NOT_READING;
 use crate::tls::TlsEndpoint;
 use crate::transport::{Handshakes, ListenerProtocol, Scratch};
 use ringkeeper_base::work::Work;
@@ -25,13 +24,9 @@ use std::time::{Duration, Instant};
 pub(crate) const SCRATCH_BYTES: usize = 256 << 10;
 /// Time that a closed connection waits for its peer to close too.
 const LINGER: Duration = Duration::from_secs(2);
-/// Time within which the peer of a closed connection must take more of the output that is left for it.
-const FLUSH: Duration = Duration::from_secs(5);
-/// An emptied output buffer is left to its owner for reuse unless it exceeds this fraction of [`MemoryLimits::unsent`]. The
+/// An emptied output buffer is left to its owner for reuse unless it exceeds this fraction of [`MemoryLimits::input`]. The
 /// owner may keep some hundreds of them.
-const REUSED_FRACTION: usize = 1024;
-/// Limit of the unread output of all connections of an executor, as a multiple of [`SocketsConfig::max_unsent`].
-const UNSENT_TOGETHER: usize = 32;
+const REUSED_FRACTION: usize = 256;
 /// Token of the waker that other executors use when they hand a connection over.
 pub(crate) const HANDOVER_TOKEN: u64 = u64::MAX;
 /// Token of the first listening socket; those of the others follow.
@@ -48,24 +43,13 @@ pub struct SocketsConfig {
     pub options: SocketOptions,
     /// Makes TLS connections; shared by all executors of a server. `None` if no port speaks TLS.
     pub tls: Option<TlsEndpoint>,
-    /// A connection whose unsent output exceeds this is closed: its peer does not read. The longest frame does not count, for
-    /// it may be the one that the peer is reading.
+    /// A connection with more unsent output than this is closed if its peer has stopped reading.
     pub max_unsent: usize,
 }
 
-impl SocketsConfig {
-    /// Returns the limit of the unsent output of all connections of an executor together. Beyond it the connection with
-    /// the most unsent output is closed, so no frame should be longer.
-    pub fn max_unsent_together(&self) -> usize {
-        self.max_unsent.saturating_mul(UNSENT_TOGETHER)
-    }
-}
-
-/// Limits on the memory of an executor's connections, in bytes. They follow the memory that the server has left.
+/// Limits on the input of an executor's connections, in bytes. They follow the memory that the server has left.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryLimits {
-    /// Unsent output of all connections; beyond it the connection with the most is closed.
-    pub unsent: usize,
     /// Input that the service has not taken, mostly incomplete frames; beyond it all but small frames wait in the kernel.
     /// A frame that is longer by itself closes its connection.
     pub input: usize,
@@ -75,7 +59,7 @@ pub struct MemoryLimits {
 }
 
 impl MemoryLimits {
-    pub const NONE: MemoryLimits = MemoryLimits { unsent: usize::MAX, input: usize::MAX, input_per_tick: usize::MAX };
+    pub const NONE: MemoryLimits = MemoryLimits { input: usize::MAX, input_per_tick: usize::MAX };
 }
 
 /// Counters since start.
@@ -148,7 +132,8 @@ pub struct Sockets {
     pub(crate) limits: Cell<MemoryLimits>,
     pub(crate) memory_warnings: RefCell<Warnings>,
     pub(crate) input: RefCell<Input>,
-    pub(crate) backlog: RefCell<Backlog>,
+    pub(crate) output: Rc<OutputMemory>,
+    pub(crate) stalls_checked: Cell<Instant>,
     pub(crate) held_back: RefCell<PausedConnections>,
     /// Encrypted output on its way to a socket.
     pub(crate) wire: RefCell<Vec<u8>>,
@@ -157,9 +142,6 @@ pub struct Sockets {
     /// Tokens of ready connections with bulk transfers, which share a budget round-robin.
     pub(crate) bulk: RefCell<VecDeque<u64>>,
     lingering: RefCell<VecDeque<(Instant, Weak<Connection>)>>,
-    /// Closed connections with unsent output, each with the time of its next check and the bytes unsent at the last
-    /// one.
-    flushing: RefCell<VecDeque<(Instant, Weak<Connection>, usize)>>,
 }
 
 impl Sockets {
@@ -185,13 +167,13 @@ impl Sockets {
             limits: Cell::new(MemoryLimits::NONE),
             memory_warnings: RefCell::default(),
             input: RefCell::new(Input::new()),
-            backlog: RefCell::default(),
+            output: Rc::default(),
+            stalls_checked: Cell::new(Instant::now()),
             held_back: RefCell::default(),
             wire: RefCell::default(),
             pass_budget: Cell::new(0),
             bulk: RefCell::default(),
             lingering: RefCell::default(),
-            flushing: RefCell::default(),
         }))
     }
 
@@ -251,8 +233,8 @@ impl Sockets {
     pub fn send(&self, id: ConnId, bytes: &mut Vec<u8>, close: bool) -> usize {
         let conn = self.table.borrow().by_id(id);
         let unsent = conn.map_or(0, |conn| {
-            if !bytes.is_empty() && conn.phase() < Phase::Flushing {
-                self.send_on(&conn, bytes);
+            if !bytes.is_empty() && conn.phase() < Phase::Flushing && self.send_or_queue(&conn, bytes).is_err() {
+                self.kill(&conn);
             }
             if close {
                 self.close(&conn);
@@ -260,7 +242,7 @@ impl Sockets {
             self.check_soon(&conn);
             conn.unsent()
         });
-        if bytes.capacity() > self.limits.get().unsent / REUSED_FRACTION {
+        if bytes.capacity() > self.limits.get().input / REUSED_FRACTION {
             *bytes = Vec::new();
         } else {
             bytes.clear();
@@ -268,13 +250,17 @@ impl Sockets {
         unsent
     }
 
+    /// Returns the memory that the unsent output of all connections occupies, here and in the kernel.
+    pub fn output_memory(&self) -> usize {
+        self.output.bytes()
+    }
+
     /// Returns the length of the longest frame that is accepted.
     pub fn max_frame(&self) -> usize {
         self.config.rules.max_frame as usize
     }
 
-    /// Replaces the limits on memory. Waiting input continues at the next [`Sockets::tick`]; unsent output is checked when it
-    /// grows.
+    /// Replaces the limits on memory. Waiting input continues at the next [`Sockets::tick`].
     pub fn set_memory_limits(&self, limits: MemoryLimits) {
         self.limits.set(limits);
     }
@@ -290,8 +276,7 @@ impl Sockets {
         }
         drop(lingering);
         self.held_back.borrow_mut().check_all = true;
-        self.tick_input(now);
-        self.end_stalled_flushes(now);
+        self.tick_input();
         self.end_late_handshakes(now);
         self.paused.borrow_mut().retain_mut(|(until, token)| {
             let listeners = self.listeners.borrow();
@@ -324,23 +309,8 @@ impl Sockets {
         }
         if conn.unsent() > 0 {
             conn.advance(Phase::Flushing);
-            let entry = (Instant::now() + FLUSH, Rc::downgrade(conn), conn.unsent());
-            self.flushing.borrow_mut().push_back(entry);
         } else {
             self.linger(conn);
-        }
-    }
-
-    /// Gives up closed connections whose peers have taken nothing for a while.
-    fn end_stalled_flushes(&self, now: Instant) {
-        let mut flushing = self.flushing.borrow_mut();
-        while let Some((_, conn, before)) = flushing.pop_front_if(|(due, ..)| *due <= now) {
-            let Some(conn) = conn.upgrade().filter(|conn| conn.phase() == Phase::Flushing) else { continue };
-            if conn.unsent() < before {
-                flushing.push_back((now + FLUSH, Rc::downgrade(&conn), conn.unsent()));
-            } else {
-                self.give_up(&conn, NOT_READING);
-            }
         }
     }
 

@@ -182,7 +182,7 @@ impl Sockets {
         let opened = session.open(&scratch.wire[..taken], &mut scratch.plain);
         let wire = &mut *self.wire.borrow_mut();
         session.take_output(wire);
-        send_and_clear(conn, wire)?;
+        self.send_records(conn, wire)?;
         Ok((opened, session.completed(conn.peer.ip())))
     }
 
@@ -212,7 +212,7 @@ impl Sockets {
         let Transport::Tls(session) = &mut *conn.transport.borrow_mut() else { unreachable!("the caller has checked") };
         let wire = &mut *self.wire.borrow_mut();
         session.seal(bytes, wire);
-        send_and_clear(conn, wire)
+        self.send_records(conn, wire)
     }
 
     /// Tells the client that no more output follows (`close_notify`), if the connection speaks TLS.
@@ -221,7 +221,7 @@ impl Sockets {
             let wire = &mut *self.wire.borrow_mut();
             session.say_goodbye(wire);
             // On an error the client is gone, and needs no notice.
-            let _ = send_and_clear(conn, wire);
+            let _ = self.send_records(conn, wire);
         }
     }
 
@@ -247,10 +247,4 @@ type Decrypted = (Result<Opened, TlsRefusal>, Option<Result<Option<Vec<u8>>, Tls
 
 fn is_handshaking(conn: &Connection) -> bool {
     matches!(&*conn.transport.borrow(), Transport::Tls(session) if session.is_handshaking())
-}
-
-fn send_and_clear(conn: &Connection, wire: &mut Vec<u8>) -> io::Result<()> {
-    let sent = if wire.is_empty() { Ok(()) } else { conn.send_records(wire) };
-    wire.clear();
-    sent
 }

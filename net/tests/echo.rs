@@ -21,6 +21,9 @@ pub const CLOSE: &[u8] = b"close";
 /// More than a socket buffers.
 pub const LONG_REPLY: usize = 12 << 20;
 
+/// Unsent output from which on the service reports congestion.
+const CONGESTED: usize = 20 << 20;
+
 const TICK: Duration = Duration::from_millis(5);
 
 /// A running server; it ends with the process.
@@ -70,11 +73,6 @@ pub fn start_speaking(config: SocketsConfig, protocol: ListenerProtocol) -> Serv
 
 /// As [`start_speaking`], with little memory.
 pub fn start_limited(config: SocketsConfig, protocol: ListenerProtocol, limits: MemoryLimits) -> Server {
-    // The tests of whole servers run on epoll.
-    start_on(Runtime::Uring, config, protocol, limits)
-}
-
-pub fn start_on(runtime: Runtime, config: SocketsConfig, protocol: ListenerProtocol, limits: MemoryLimits) -> Server {
     let listener = listen((Ipv4Addr::LOCALHOST, 0).into(), 1024).expect("a free port");
     let addr = listener.local_addr().expect("a bound socket");
     let (tell, told) = mpsc::channel();
@@ -90,7 +88,8 @@ pub fn start_on(runtime: Runtime, config: SocketsConfig, protocol: ListenerProto
         tell.send(clock).expect("the starter waits");
         run(config, Listening { socket: listener, protocol }, limits, counted).await;
     };
-    let _ = Executor::start(runtime, "echo", body).expect("an executor");
+    // The tests of whole servers run on epoll.
+    let _ = Executor::start(Runtime::Uring, "echo", body).expect("an executor");
     Server { addr, clock: told.recv().expect("the executor starts"), stats }
 }
 
@@ -106,6 +105,7 @@ async fn run(config: SocketsConfig, listening: Listening, limits: MemoryLimits, 
             loop {
                 ringkeeper_runtime::sleep(TICK).await;
                 sockets.tick(std::time::Instant::now());
+                sockets.close_stalled(std::time::Instant::now(), sockets.output_memory() > CONGESTED);
                 *counted.lock().expect("nobody panics with it") = sockets.stats();
                 echo.held.borrow_mut().clear();
                 sockets.resume(|conn| echo.accepts_input(conn));

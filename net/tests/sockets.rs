@@ -140,8 +140,8 @@ fn a_client_that_does_not_read_is_closed_and_others_live() {
         // The server may have closed already.
         (0..6).for_each(|_| drop(greedy.write_all(&frame(LONG))));
         echoes(&mut *place.connect(), b"hello");
-        assert!(read_rest(&mut *greedy).len() < 6 * LONG_REPLY);
         wait_until_counted(&place.server, |stats| stats.too_slow == 1 && stats.bad_frames == 0);
+        assert!(read_rest(&mut *greedy).len() < 6 * LONG_REPLY);
     }
 }
 
@@ -224,7 +224,7 @@ fn there_are_no_more_handshakes_than_allowed() {
 }
 
 /// Memory for one long frame at a time.
-const LITTLE: MemoryLimits = MemoryLimits { input: 256 << 10, input_per_tick: 64 << 10, ..MemoryLimits::NONE };
+const LITTLE: MemoryLimits = MemoryLimits { input: 256 << 10, input_per_tick: 64 << 10 };
 
 #[test]
 fn frames_that_do_not_fit_together_arrive_one_after_the_other() {
@@ -268,15 +268,25 @@ fn a_frame_that_can_never_fit_closes_its_connection() {
 }
 
 #[test]
-fn unsent_output_of_all_connections_is_limited() {
-    for protocol in [ListenerProtocol::Plain, ListenerProtocol::Tls] {
-        let limits = MemoryLimits { unsent: LONG_REPLY * 5 / 2, ..MemoryLimits::NONE };
-        let place = Place::limited(protocol, limits, |terms| terms);
-        let mut streams = [(); 5].map(|()| place.connect());
-        streams.iter_mut().for_each(|stream| stream.write_all(&frame(LONG)).unwrap());
-        wait_until_counted(&place.server, |stats| stats.too_slow == 3);
-        assert_eq!(streams.iter_mut().filter_map(|stream| read_frame(&mut **stream).ok()).count(), 2);
-    }
+fn under_congestion_a_slow_reader_stays_and_a_stalled_one_goes() {
+    let test = |protocol| {
+        let place = Place::new(protocol, |terms| terms);
+        let (mut slow, mut stalled) = (place.connect(), place.connect());
+        slow.write_all(&[frame(LONG), frame(LONG), frame(LONG)].concat()).unwrap();
+        stalled.write_all(&frame(LONG)).unwrap();
+        let (mut part, mut left) = (vec![0; 32 << 10], 3 * (4 + LONG_REPLY));
+        while place.server.stats().too_slow == 0 {
+            slow.read_exact(&mut part).unwrap();
+            left -= part.len();
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        slow.read_exact(&mut vec![0; left]).unwrap();
+        assert!(read_frame(&mut *stalled).is_err());
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| test(ListenerProtocol::Tls));
+        test(ListenerProtocol::Plain);
+    });
 }
 
 #[test]
@@ -409,7 +419,7 @@ fn output_buffers_are_left_for_reuse_unless_memory_is_scarce() {
             bytes.capacity()
         };
         assert!(capacity_after_send() > 100_000);
-        sockets.set_memory_limits(MemoryLimits { unsent: 4 << 20, ..MemoryLimits::NONE });
+        sockets.set_memory_limits(MemoryLimits { input: 4 << 20, ..MemoryLimits::NONE });
         assert_eq!(capacity_after_send(), 0);
     };
     Executor::start(Runtime::Epoll, "test", body).unwrap().join().unwrap();

@@ -175,6 +175,8 @@ pub struct Outbox {
     batch: AppliedBatch,
     /// The connections by frontend and slot.
     conns: Vec<Vec<Progress>>,
+    /// See [`ClientSink::is_behind_with_events`]: true if any frontend is.
+    pub is_behind_with_events: bool,
 }
 
 /// How far the requests of a connection are answered.
@@ -253,6 +255,10 @@ impl ClientSink for Outbox {
         if is_reply {
             self.answered(tree, conn);
         }
+    }
+
+    fn is_behind_with_events(&self) -> bool {
+        self.is_behind_with_events
     }
 
     fn capture(&mut self, tree: &Tree, conn: ConnId, after: u64, path: &str) {

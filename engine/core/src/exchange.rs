@@ -272,6 +272,11 @@ pub trait ClientSink {
     fn is_saturated(&self) -> bool {
         false
     }
+    /// Returns true if watch events are queued faster than they can be encoded. A leader slows down then. A follower does
+    /// not: it cannot slow the writes, and would only fall behind for all its clients.
+    fn is_behind_with_events(&self) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]

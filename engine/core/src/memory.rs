@@ -13,12 +13,20 @@ const HISTORY_FRACTION: u64 = 16;
 /// One reply may take this fraction of the limit, if that much is left. It fits above the default bound, too.
 const REPLY_FRACTION: u64 = 16;
 
-/// Memory that a multi of small operations may take until it is answered, as a multiple of its length. Up to 26 were measured.
-const MULTI_EXPANSION: usize = 32;
+/// Distance below the bound, in percent of the limit, at which watches stop growing if they take [`WATCHES_PERCENT`] of it.
+const WATCH_MARGIN_PERCENT: u64 = 5;
+/// Fewer watches than this cannot use up that margin when a failover adds half as many again.
+const WATCHES_PERCENT: u64 = 2 * WATCH_MARGIN_PERCENT;
+
+/// Memory that an operation of a multi takes until the multi is answered, without its data. Up to 770 bytes were measured.
+const OPERATION_BYTES: usize = 1 << 10;
+/// Length of a small operation in a request.
+const SMALL_OPERATION: usize = 32;
 
 // Budgets that a frontend keeps however little memory is left, so that operators can still read and delete data.
 const MIN_REPLY: usize = 2 << 20;
 const MIN_INPUT: usize = 4 << 20;
+const MIN_MULTI_OPERATIONS: usize = 4_000;
 const MIN_PENDING: usize = 1 << 20;
 const MIN_INPUT_PER_TICK: usize = 256 << 10;
 /// Input per tick while too many requests are pending. It is not 0 because they may be those of a client that never reads.
@@ -53,6 +61,18 @@ impl MemoryBound {
         percent > 0 && self.limit > 0 && u128::from(used) * 200 >= u128::from(self.limit) * (100 + percent)
     }
 
+    /// Returns true if watches of so many bytes are about to cause memory pressure. They are refused before the writes of
+    /// other clients are.
+    pub fn is_filled_by_watches(&self, used: u64, watch_bytes: usize) -> bool {
+        let percent_of_limit = |percent: u64| self.limit / 100 * percent;
+        self.is_near(used) && watch_bytes as u64 >= percent_of_limit(WATCHES_PERCENT)
+    }
+
+    /// Returns true if memory pressure is near, or has begun.
+    pub fn is_near(&self, used: u64) -> bool {
+        self.is_short(used.saturating_add(self.limit / 100 * WATCH_MARGIN_PERCENT), false)
+    }
+
     /// Returns the bytes that are left.
     pub fn headroom(&self, used: u64) -> usize {
         if self.limit == 0 {
@@ -65,7 +85,8 @@ impl MemoryBound {
     /// Returns the longest request that one of `frontends` can receive and execute while half of the memory is in use.
     pub fn usual_input(&self, frontends: usize) -> usize {
         let headroom = self.headroom(self.limit / 2);
-        Budgets::of(headroom, frontends, 0, 0).input.min((headroom / MULTI_EXPANSION).max(MIN_PENDING))
+        let budgets = Budgets::of(headroom, frontends, 0, 0);
+        budgets.input.min(budgets.multi_operations.saturating_mul(SMALL_OPERATION).max(MIN_PENDING))
     }
 
     /// Returns the size of the in-memory history, if `wanted` bytes are its default.
@@ -77,12 +98,13 @@ impl MemoryBound {
 /// Bytes that the clients of one frontend may occupy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budgets {
-    /// Replies under construction, cached listings and undelivered events.
+    /// Unsent responses, beyond which large ones wait; and again undelivered events. Long reads and the listing cache get
+    /// fractions of it.
     pub buffers: usize,
     /// The longest reply.
     pub reply: usize,
-    /// Output that the sockets have not sent. It still holds the longest reply when that has reduced the headroom.
-    pub unsent: usize,
+    /// Operations of the longest multi. The leader runs large multis one at a time, so this is not divided.
+    pub multi_operations: usize,
     /// Received input that the frontend has not taken, mostly incomplete requests; also the longest request.
     pub input: usize,
     /// Pending requests, beyond which connections have only short pipelines. Each has about four more copies: in the inbox, the
@@ -107,7 +129,7 @@ impl Budgets {
         Budgets {
             buffers: (share / 4).max(min_reply),
             reply: (share / 4).max(min_reply),
-            unsent: (share / 8 * 3).max(min_reply.saturating_mul(2)),
+            multi_operations: (headroom / OPERATION_BYTES).max(MIN_MULTI_OPERATIONS),
             input: (share / 8).max(MIN_INPUT),
             pending: max_pending,
             input_per_tick,
@@ -120,7 +142,7 @@ impl Budgets {
         let wanted = usize::try_from(bound.limit / REPLY_FRACTION).unwrap_or(usize::MAX);
         // A reply is found to be too long only after one more znode has been added to it.
         let floor = wanted.min(bound.headroom(used).saturating_sub(MIN_REPLY)) / frontends.max(1);
-        Budgets { reply: self.reply.max(floor), unsent: self.unsent.max(floor + MIN_REPLY), ..self }
+        Budgets { reply: self.reply.max(floor), ..self }
     }
 }
 
@@ -148,6 +170,14 @@ mod tests {
         assert!(!MemoryBound { limit: 0, ..bound }.is_exhausted(u64::MAX));
     }
 
+    #[test]
+    fn many_watches_stop_before_the_bound_and_few_do_not() {
+        let bound = MemoryBound { limit: 1000, percent: 90 };
+        let cases = [(849, 800), (850, 100), (940, 99)];
+        assert_eq!(cases.map(|(used, watches)| bound.is_filled_by_watches(used, watches)), [false, true, false]);
+        assert!(!MemoryBound { percent: 0, ..bound }.is_filled_by_watches(u64::MAX, usize::MAX));
+    }
+
     const MIB: usize = 1 << 20;
 
     #[test]
@@ -155,9 +185,7 @@ mod tests {
         for (headroom, frontends) in [(64 * MIB, 1), (250 * MIB, 3), (8192 * MIB, 8)] {
             let one = Budgets::of(headroom, frontends, MIB, 0);
             // Pending requests may reach twice their budget, and exist four times.
-            assert!((one.buffers + one.unsent + one.input + 8 * one.pending) * frontends <= headroom, "{one:?}");
-            let after_a_long_reply = Budgets::of(headroom - one.buffers * frontends, frontends, MIB, 0);
-            assert!(after_a_long_reply.unsent >= one.buffers, "{one:?}");
+            assert!((2 * one.buffers + one.input + 8 * one.pending) * frontends <= headroom, "{one:?}");
         }
     }
 
@@ -166,7 +194,7 @@ mod tests {
         let headroom = MemoryBound { limit: 1000, percent: 90 }.headroom(2000);
         for data in [MIB, 32 * MIB] {
             let budgets = Budgets::of(headroom, 4, data, 0);
-            assert!(budgets.unsent > budgets.buffers && budgets.buffers > data, "{budgets:?}");
+            assert!(budgets.buffers > data, "{budgets:?}");
             assert!(budgets.input > MIB && budgets.input_per_tick > 0, "{budgets:?}");
         }
     }
@@ -185,7 +213,7 @@ mod tests {
     fn ample_memory_leaves_the_defaults_alone() {
         for bound in [MemoryBound { limit: 5 << 30, percent: 90 }, MemoryBound { limit: 0, percent: 90 }] {
             let budgets = Budgets::of(bound.headroom(1 << 30), 1, MIB, 64 * MIB);
-            assert!(budgets.buffers >= 1024 * MIB && budgets.unsent >= 1024 * MIB && budgets.pending >= 64 * MIB);
+            assert!(budgets.buffers >= 1024 * MIB && budgets.pending >= 64 * MIB);
             assert_eq!(bound.history(64 << 20), 64 << 20);
         }
         assert_eq!(MemoryBound { limit: 128 << 20, percent: 90 }.history(64 << 20), 8 << 20);

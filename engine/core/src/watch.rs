@@ -82,6 +82,10 @@ const RECURSIVE: u8 = WatchKind::Recursive.bit();
 /// Maximum number of paths from which one step removes a closed connection. Each takes up to a microsecond.
 const REMOVED_AT_ONCE: usize = 500;
 
+/// Memory of a watch, and of a watched path without its text.
+pub(crate) const WATCH_BYTES: usize = 24;
+const PATH_BYTES: usize = 100;
+
 #[derive(Clone, Copy, Debug)]
 struct Watcher {
     conn: u32,
@@ -114,6 +118,8 @@ pub struct WatchTable {
     by_conn: HashMap<u32, HashMap<u32, u32>>,
     recursive: usize,
     watches: usize,
+    /// Total length of the watched paths.
+    path_bytes: usize,
     /// No recursive watch has a longer path. The ancestors of a deep path need not all be hashed.
     longest_recursive: usize,
     filter: Option<Arc<WatchFilter>>,
@@ -134,6 +140,10 @@ impl WatchTable {
         let slot = self.slot_of(path).unwrap_or_else(|| self.insert_path(path));
         let watchers = &mut self.entries[slot as usize].watchers;
         let at = *self.by_conn.entry(conn).or_default().entry(slot).or_insert_with(|| {
+            // Clients that watch the same paths fill all their lists at once. Doubling those would be a jump in memory.
+            if watchers.len() == watchers.capacity() {
+                watchers.reserve_exact(3 + watchers.len() / 16);
+            }
             watchers.push(Watcher { conn, kinds: 0 });
             watchers.len() as u32 - 1
         });
@@ -271,6 +281,7 @@ impl WatchTable {
         let found = self.index.find_entry(hash, |s| *s == slot).map(hashbrown::hash_table::OccupiedEntry::remove);
         assert!(found.is_ok(), "a watched path is in the index");
         self.free.push(slot);
+        self.path_bytes -= entry.path.len();
     }
 
     fn slot_of(&self, path: &str) -> Option<u32> {
@@ -280,6 +291,7 @@ impl WatchTable {
 
     fn insert_path(&mut self, path: &str) -> u32 {
         self.filter.iter().for_each(|filter| filter.insert(path));
+        self.path_bytes += path.len();
         let entry = PathWatches { path: path.into(), watchers: Vec::new() };
         let slot = match self.free.pop() {
             Some(slot) => {
@@ -295,6 +307,11 @@ impl WatchTable {
         let rehash = |s: &u32| hasher.hash_one(&*entries[*s as usize].path);
         index.insert_unique(hasher.hash_one(path), slot, rehash);
         slot
+    }
+
+    /// Returns the approximate memory of the table.
+    pub fn bytes(&self) -> usize {
+        self.watches * WATCH_BYTES + self.index.len() * PATH_BYTES + self.path_bytes
     }
 
     pub fn summary(&self) -> WatchSummary {

@@ -5,6 +5,7 @@
 
 mod access;
 mod answers;
+mod back_pressure;
 mod console_users;
 mod fairness;
 mod jute;

@@ -7,6 +7,7 @@ use ringkeeper_core::jute::{Item, MultiOp, MultiResult, Reader, Request, SetData
 use ringkeeper_core::memory::Budgets;
 
 const MIB: usize = 1 << 20;
+const THROTTLED: i32 = -127;
 
 /// Returns a server that has 16 MiB for replies and events.
 fn with_little_memory() -> (Server, ConnId) {
@@ -35,6 +36,7 @@ fn a_watcher_that_does_not_read_is_closed_and_delays_nobody() {
         server.call(conn, &Request::AddWatch { path: "/".into(), mode: 1 }).unwrap();
     }
     server.frontend.unsent(stuck, 10 * MIB);
+    server.frontend.set_unsent_memory(10 * MIB);
     let ops = vec![MultiOp::SetData(SetData { path: (&*path).into(), data: None, version: -1 }); 500];
     for _ in 0..40 {
         server.call(writer, &Request::Multi(list(&ops))).unwrap();
@@ -176,10 +178,8 @@ fn large_reads_between_two_writes_wait_for_their_client() {
     assert_eq!(xids, (0..=17).collect::<Vec<_>>());
 }
 
-#[test]
-fn a_set_watches_stops_when_memory_is_exhausted_meanwhile() {
-    let (mut server, client) = with_little_memory();
-    let paths: Vec<_> = (0..20_000).map(|n| format!("/{n}").into()).collect();
+fn restore_watches(server: &mut Server, client: ConnId, count: usize) {
+    let paths: Vec<_> = (0..count).map(|n| format!("/{n}").into()).collect();
     let (exist, none) = (list(&paths), list(&[]));
     let watches = ringkeeper_core::jute::SetWatches {
         relative_zxid: 0,
@@ -190,8 +190,42 @@ fn a_set_watches_stops_when_memory_is_exhausted_meanwhile() {
         persistent_recursive: none,
     };
     server.send(client, -8, &Request::SetWatches(watches));
+}
+
+#[test]
+fn a_set_watches_stops_when_memory_is_exhausted_meanwhile() {
+    let (mut server, client) = with_little_memory();
+    restore_watches(&mut server, client, 20_000);
     server.iteration();
     server.frontend.set_memory_exhausted(true);
     server.sync();
     assert_eq!((&server.closed[..], server.frontend.watch_summary().watches), (&[client][..], 0));
+}
+
+#[test]
+fn when_watches_fill_the_memory_only_more_of_them_are_refused() {
+    let (mut server, cache) = with_little_memory();
+    restore_watches(&mut server, cache, 1_000);
+    server.sync();
+    server.frontend.set_watches_fill_memory(true);
+    let (moved_cache, lock) = (server.client(), server.client());
+    restore_watches(&mut server, moved_cache, 1_000);
+    restore_watches(&mut server, lock, 3);
+    server.call(lock, &create("/500", b"", 0)).unwrap();
+    server.call(cache, &get("/500", true)).expect("a watch that has fired can be set again");
+    assert_eq!((&server.closed[..], server.frontend.watch_summary().watches), (&[moved_cache][..], 1_003));
+    let is_refused = |n| server.call(cache, &exists(&format!("/more{n}"), true)) == Err(THROTTLED);
+    assert!((0..20).any(is_refused));
+}
+
+#[test]
+fn a_multi_that_cannot_fit_is_refused_before_it_runs() {
+    let (mut server, client) = with_little_memory();
+    server.call(client, &create("/a", b"", 0)).unwrap();
+    server.frontend.set_memory_budgets(&Budgets::of(5 * MIB, 1, MIB, 0));
+    let mut sets = |count, data: &[u8]| {
+        let ops = vec![MultiOp::SetData(SetData { path: "/a".into(), data: Some(data), version: -1 }); count];
+        server.call(client, &Request::Multi(list(&ops))).map(drop)
+    };
+    assert_eq!([sets(6_000, b""), sets(5_000, b""), sets(9, &[7; 100_000])], [Err(THROTTLED), Ok(()), Ok(())]);
 }

@@ -50,6 +50,8 @@ const EXPIRY_GRANULARITY: Duration = Duration::from_secs(1);
 
 /// File descriptors reserved for the log, snapshots and the executor itself.
 const RESERVED_DESCRIPTORS: u64 = 128;
+/// Longest response, as a multiple of `connection.unsent.bytes`.
+const LONGEST_RESPONSE: usize = 32;
 /// By default a snapshot is taken at the latest when the log has grown by this fraction (1/16) of its disk.
 const SNAPSHOTS_PER_DISK: u64 = 16;
 /// A snapshot of a large tree waits until the log since the last one has a quarter of the data's size. A start then reads little
@@ -135,7 +137,7 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
         runtime,
         placement: executor::Placement::of(&config),
         replica: ReplicaConfig { password_key: Some(PasswordKey::new(&secret)), ..replica(&config, seed) },
-        frontend: FrontendConfig { max_reply: sockets.max_unsent_together(), sasl, ..frontend(&config) },
+        frontend: FrontendConfig { sasl, ..frontend(&config) },
         sockets,
         storage: StorageSettings::of(&config),
         links: config.ensemble.as_ref().map(|own| links(&config, own, peer_endpoint, seed)).transpose()?,
@@ -490,6 +492,8 @@ fn frontend(config: &Config) -> FrontendConfig {
     let since = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
     FrontendConfig {
         limits: config.limits.clients.clone(),
+        max_event_backlog: config.clients.max_unsent,
+        max_reply: config.clients.max_unsent.saturating_mul(LONGEST_RESPONSE),
         iteration_work: ringkeeper_core::work::ITERATION,
         super_digest: access.super_digest.as_ref().map(|digest| digest.expose().to_owned()),
         digest: access.digest,

@@ -4,7 +4,7 @@ use crate::progress::Progress;
 use crate::published_tree::{HeldTree, PublishedTree, TreeRef};
 use crate::queues::{Numbered, Queues, ToReplica};
 use crate::{Clock, ReplicaLoop};
-use ringkeeper_core::exchange::Inbox;
+use ringkeeper_core::exchange::{ClientSink, Inbox};
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::Instant;
 use std::sync::Arc;
@@ -83,6 +83,7 @@ impl ClientLoop {
         frontend.release_reads(released, &tree);
         frontend.settle(&tree);
         drop(tree);
+        self.queues.set_behind_with_events(self.index, self.frontend.is_behind_with_events());
         self.frontend.take_requests(&mut self.requests);
         if !self.requests.is_empty() {
             self.queues.to_replica(ToReplica::Requests(self.requests.split_off()));
@@ -152,7 +153,7 @@ mod tests {
     use super::*;
     use crate::published_tree::{Changes, Trees};
     use ringkeeper_core::applied_batch::Outbox;
-    use ringkeeper_core::exchange::{Answer, ClientSink};
+    use ringkeeper_core::exchange::Answer;
     use ringkeeper_core::tree::Tree;
 
     #[test]

@@ -31,6 +31,8 @@ struct Interests {
     watches: Arc<WatchFilter>,
     /// The next change of [`Commits::processed`].
     processed: AtomicBool,
+    /// The client loop is behind with its watch events, and a leader waits for it.
+    slows_replica: AtomicBool,
 }
 
 /// Queues between the replica's executor and those of client loops. Unused with `client.cores=0`.
@@ -135,6 +137,22 @@ impl Queues {
         if self.commits.processed() != seen {
             self.wake(usize::from(client_loop) + 1);
         }
+    }
+
+    /// Sets whether a client loop is behind with its watch events, at the end of its turn. The replica may be waiting for that
+    /// turn.
+    pub(crate) fn set_behind_with_events(&self, client_loop: u8, is_behind: bool) {
+        let flag = &self.interests[usize::from(client_loop)].slows_replica;
+        if flag.load(Ordering::Relaxed) || is_behind {
+            flag.store(is_behind, Ordering::SeqCst);
+            self.wake(REPLICA);
+        }
+    }
+
+    /// Returns, for each client loop that is behind with its watch events, whether it has a batch that it has not taken.
+    pub(crate) fn behind_with_events(&self) -> impl Iterator<Item = bool> {
+        let all = self.interests.iter().zip(&self.to_clients);
+        all.filter(|(interests, _)| interests.slows_replica.load(Ordering::SeqCst)).map(|(_, queue)| !queue.is_empty())
     }
 
     pub(crate) fn next_batch(&self, client_loop: u8) -> Option<Numbered> {

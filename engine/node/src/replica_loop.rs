@@ -99,6 +99,7 @@ impl ReplicaLoop {
                 self.continue_walks(clock)?;
             }
             let mut outbox = std::mem::take(&mut self.outbox);
+            outbox.is_behind_with_events = self.queues.behind_with_events().next().is_some();
             let written = self.step(now, clock, &mut outbox)?;
             self.hand_out(&mut outbox, written);
             self.outbox = outbox;
@@ -143,7 +144,11 @@ impl ReplicaLoop {
 
     fn step(&mut self, now: Instant, clock: &impl Clock, clients: &mut impl ClientSink) -> Result<Written, Halted> {
         let mut written = None;
-        if let Some((mut tree, copy)) = self.trees.write()? {
+        // As on one thread, a leader applies one transaction for each turn of a client loop that is behind with its events.
+        let awaits_turn = self.io.replica.leads()
+            && self.queues.behind_with_events().any(|has_batch| has_batch)
+            && !self.io.needs_writable_tree();
+        if !awaits_turn && let Some((mut tree, copy)) = self.trees.write()? {
             let replaced = self.io.finish_install(&mut tree)?;
             if replaced && self.queues.client_loops() > 0 {
                 tree.begin_journal();

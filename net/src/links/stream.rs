@@ -36,8 +36,7 @@ pub(crate) enum Sent {
 
 impl Stream {
     pub(crate) fn new(fd: OwnedFd) -> Stream {
-        let state =
-            StreamState { outbound: Outbound::default(), transport: Transport::Plain, failed: false };
+        let state = StreamState { outbound: Outbound::default(), transport: Transport::Plain, failed: false };
         Stream { fd, state: Mutex::new(state) }
     }
 

@@ -2,6 +2,7 @@
 
 use super::backlog::Backlog;
 use super::dialect::Dialect;
+use super::event_backlog::EventRange;
 use super::keeper::Expected;
 use super::long_reads::LongRead;
 use super::stats::Traffic;
@@ -65,7 +66,10 @@ impl Pending {
 pub(super) enum Outgoing {
     /// Whole frames.
     Bytes(Vec<u8>),
+    /// The events of one transaction.
     Events(Delivery),
+    /// Those of transactions that were applied while the connection was behind.
+    Backlog(EventRange),
     /// The reply of [`Conn::long_read`].
     LongRead,
 }
@@ -141,12 +145,18 @@ pub(super) struct Conn {
     pub(super) queued_bytes: usize,
     pub(super) tail: Vec<u8>,
     pub(super) unsent: usize,
+    /// Encoded length of the [`Outgoing::Backlog`] in `queued`.
+    pub(super) backlog_events: usize,
+    /// Upper bound of the events among the unread bytes.
+    pub(super) encoded_events: usize,
     /// Work waits for output to be taken, by the driver or by the client.
     pub(super) stalled: bool,
     /// The connection is in the frontend's fair queue.
     pub(super) scheduled: bool,
     /// The connection is in the queue of the write window.
     pub(super) awaits_window: bool,
+    /// The next request waits until there is memory for its response.
+    pub(super) awaits_memory: bool,
     /// The last long read had a large reply, so the next one may have, too.
     pub(super) had_large_reply: bool,
     /// The socket is lost. The connection only stays to submit the writes that it has received.
@@ -196,9 +206,12 @@ impl Conn {
             tail: Vec::new(),
             scheduled: false,
             awaits_window: false,
+            awaits_memory: false,
             had_large_reply: false,
             is_gone: false,
             unsent: 0,
+            backlog_events: 0,
+            encoded_events: 0,
             stalled: false,
             dirty: false,
             heard: false,
@@ -279,6 +292,11 @@ impl Conn {
     /// Bytes that only wait for the client to read them.
     pub(super) fn unread(&self) -> usize {
         self.unsent + self.out.len()
+    }
+
+    /// Bytes of events by which the client is behind.
+    pub(super) fn undelivered_events(&self) -> usize {
+        self.backlog_events + self.encoded_events.min(self.unread())
     }
 
     /// Bytes that the client has not taken yet.

@@ -51,11 +51,10 @@ impl Frontend {
         while self.peek(id).is_some_and(|conn| matches!(conn.pending.front(), Some(Pending::Ready { .. }))) {
             self.send_ready(id);
         }
-        let (is_out_of_memory, max_unsent) = (self.output_estimate > self.buffer_limit(), self.config.max_unsent);
+        let limit = self.overtaken_output_limit();
         let Some(conn) = self.conn(id).filter(|conn| conn.phase != Phase::Closing) else { return };
-        if is_out_of_memory && conn.output() > max_unsent {
-            self.limit_counts.slow_readers_closed += 1;
-            return self.abandon_output(id);
+        if conn.output() - conn.unsent > limit {
+            return self.close_slow_reader(id);
         }
         let is_next = |front: &mut Pending| matches!(front, Pending::Overtaken(..));
         let Some(Pending::Overtaken(frame, since)) = conn.pending.pop_front_if(is_next) else {

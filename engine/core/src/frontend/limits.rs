@@ -5,10 +5,10 @@ use super::counters::{Merge, counters};
 use crate::acl::{Acl, Checker, Id, allows, perms};
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, Instant, Zxid};
-use crate::jute::{AclItem, AclList, MultiOp, OpCode, ReplyFrame, Request, SetData, SetWatches};
+use crate::jute::{AclItem, AclList, Item, MultiOp, OpCode, ReplyFrame, Request, SetData, SetWatches};
 use crate::settings;
 use crate::tree::Tree;
-use crate::watch::{WatchKind, WatcherType};
+use crate::watch::{WATCH_BYTES, WatchKind, WatcherType};
 use crate::work::{self, Work};
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -86,6 +86,8 @@ pub(super) struct Admission {
     large_bytes: usize,
     /// See [`crate::memory::MemoryBound::is_exhausted`].
     memory_exhausted: bool,
+    /// While watches fill the memory: the bytes that they had when that was noticed, with some slack.
+    watch_bytes_max: Option<usize>,
 }
 
 impl Admission {
@@ -128,7 +130,7 @@ counters! {
         /// Reads answered with an error because their replies would have been too long.
         pub replies_refused: u64,
         pub writes_too_long: u64,
-        /// Connections closed because their undelivered events or replies took too much memory.
+        /// Connections closed because their clients were too far behind with events, or their replies took too much memory.
         pub slow_readers_closed: u64,
         /// Connections closed because their clients had seen a newer state than this server has.
         pub clients_ahead: u64,
@@ -153,6 +155,8 @@ impl Merge for Option<ClientAhead> {
 /// Sessions that operators may still open on each frontend under memory pressure, to find the data that fills it and to
 /// delete that.
 const RESERVE: usize = 4;
+/// Watched paths up to which a connection is not to blame for the memory of watches: locks and elections need only a few.
+const FEW_WATCHES: usize = 64;
 
 impl Frontend {
     /// Replaces the limits. Existing connections, requests and watches may exceed them.
@@ -172,6 +176,33 @@ impl Frontend {
     /// Sets whether memory is nearly used up. While it is, connections get no more watches, and only a few identities.
     pub fn set_memory_exhausted(&mut self, exhausted: bool) {
         self.admission.memory_exhausted = exhausted;
+    }
+
+    /// Returns the approximate memory of this frontend's watches.
+    pub fn watch_bytes(&self) -> usize {
+        self.watches.bytes()
+    }
+
+    /// Sets whether watches are about to cause memory pressure. While they are, their memory stops growing: connections with
+    /// many can replace watches that have fired, but get no others.
+    pub fn set_watches_fill_memory(&mut self, fill: bool) {
+        let (bytes, max) = (self.watches.bytes(), &mut self.admission.watch_bytes_max);
+        *max = fill.then(|| max.unwrap_or(bytes + bytes / 128));
+    }
+
+    /// Returns true if memory allows the connection to watch so many more paths.
+    fn has_memory_for_watches(&self, id: ConnId, paths: usize) -> bool {
+        let fits = |max| {
+            self.watches.bytes() + paths * WATCH_BYTES <= max || self.watches.paths_of(id.slot) + paths <= FEW_WATCHES
+        };
+        !self.is_memory_exhausted() && self.admission.watch_bytes_max.is_none_or(fits)
+    }
+
+    /// Returns false if running this multi would take more memory than is left.
+    pub(super) fn fits_multi(&self, body: &[u8]) -> bool {
+        let limit = self.multi_limit.unwrap_or(usize::MAX);
+        let is_too_long = |request| matches!(request, Request::Multi(ops) if ops.len() > limit);
+        body.len() / MultiOp::MIN_LEN <= limit || !Request::decode(OpCode::Multi.wire(), body).is_ok_and(is_too_long)
     }
 
     pub(super) fn is_memory_exhausted(&self) -> bool {
@@ -281,26 +312,26 @@ impl Frontend {
         self.watches.contains(id.slot, path, same) || self.admits_watches(id, 1, usize::from(is_new_path))
     }
 
-    /// Checks a setWatches. A client that resumes its session keeps its watches whatever the limits are, unless memory is
-    /// exhausted. Then its connection is closed after the reply, so that it tries another server: clients ignore the error,
+    /// Checks a setWatches. A client that resumes its session keeps its watches whatever the limits are, unless they do
+    /// not fit into the memory. Then its connection is closed after the reply, so that it tries another server: clients ignore the error,
     /// and would wait for events that never come.
     pub(super) fn admits_restored_watches(&mut self, id: ConnId, watches: &SetWatches<'_>) -> Result<(), ErrorCode> {
         let SetWatches { data, exist, child, persistent, persistent_recursive, .. } = watches;
         let count = data.len() + exist.len() + child.len() + persistent.len() + persistent_recursive.len();
         let is_new_session = self.admission.new_sessions.get(id.slot as usize) == Some(&Some(id.generation));
-        let is_limited = count > 0 && (is_new_session || self.is_memory_exhausted());
-        if !is_limited || self.admits_watches(id, count, count) {
+        let lacks_memory = !self.has_memory_for_watches(id, count);
+        if count == 0 || !(is_new_session || lacks_memory) || self.admits_watches(id, count, count) {
             return Ok(());
         }
-        if self.is_memory_exhausted() {
+        if lacks_memory {
             self.close(id);
         }
         Err(ErrorCode::ThrottledOp)
     }
 
-    /// Checks a setWatches that is under way. If memory is exhausted, its connection is closed after the reply.
+    /// Checks a setWatches that is under way. If memory has run out, its connection is closed after the reply.
     pub(super) fn admits_more_restored_watches(&mut self, id: ConnId) -> Result<(), ErrorCode> {
-        if !self.is_memory_exhausted() {
+        if self.has_memory_for_watches(id, 0) {
             return Ok(());
         }
         self.limit_counts.watches_refused += 1;
@@ -317,7 +348,7 @@ impl Frontend {
     fn has_room_for_watches(&self, id: ConnId, watches: usize, paths: usize) -> bool {
         let limits = &self.config.limits;
         let fits_connection = || self.watches.paths_of(id.slot) + paths <= limits.connection_watches;
-        !self.is_memory_exhausted()
+        self.has_memory_for_watches(id, paths)
             && self.watches.summary().watches + watches <= limits.watches
             && (limits.connection_watches == usize::MAX || paths == 0 || fits_connection())
     }

@@ -69,7 +69,7 @@ pub(super) struct LongReads {
     /// Reads that wait for memory, and those that wait to be the favoured one.
     waiting: BTreeSet<QueueKey>,
     waiting_alone: BTreeSet<QueueKey>,
-    /// The read that continues when there is no memory for all: it will free some.
+    /// The read that continues when there is no memory for all: its reply can then be sent, and freed.
     favoured: Option<u32>,
 }
 
@@ -99,14 +99,12 @@ impl LongReads {
         self.bytes > buffer_limit / 4
     }
 
-    fn can_admit(&self, buffer_limit: usize) -> bool {
-        !self.waiting.is_empty() && (self.favoured.is_none() || !self.is_full(buffer_limit))
+    pub(super) fn is_favoured(&self, slot: u32) -> bool {
+        self.favoured == Some(slot)
     }
 
-    pub(super) fn is_due(&self, buffer_limit: usize) -> bool {
-        self.can_admit(buffer_limit)
-            || self.favoured.is_none() && !self.waiting_alone.is_empty()
-            || self.history.has_garbage()
+    pub(super) fn give_up_favour(&mut self, slot: u32) {
+        self.favoured.take_if(|favoured| *favoured == slot);
     }
 
     fn stop_waiting(&mut self, place: QueueKey) {
@@ -157,13 +155,12 @@ impl Frontend {
         reads.stop_waiting(read.place(id.slot));
         // Reads that keep losing their state run one at a time, each so much faster.
         let runs_alone = read.restarts > 1 && read.state.is_none();
-        if runs_alone {
-            reads.favoured.get_or_insert(id.slot);
-        }
         let must_wait = (is_full || runs_alone) && reads.favoured != Some(id.slot);
         // A setWatches compares each path with the present state.
         let is_lost = !restores_watches(read.op) && read.state.is_some_and(|state| !reads.history.has(tree, state));
         let is_early = read.state.is_none() && self.peek(id).is_some_and(|conn| conn.queued.len() > 1);
+        // Events need not wait with a read that has not begun.
+        let must_wait = must_wait && !is_early;
         if must_wait || is_early || is_lost && read.restarts < MAX_RESTARTS {
             if must_wait {
                 let reads = &mut self.long_reads;
@@ -188,7 +185,8 @@ impl Frontend {
     fn lacks_memory(&self, id: ConnId, op: OpCode, length: usize) -> bool {
         let is_light = length < SMALL_REPLY && self.peek(id).is_some_and(|conn| !conn.had_large_reply);
         let limit = self.buffer_limit().saturating_mul(if is_light { 2 } else { 1 });
-        self.long_reads.is_full(limit) && op != OpCode::GetAllChildrenNumber && !restores_watches(op)
+        let is_full = self.long_reads.is_full(limit) || self.is_congested();
+        is_full && op != OpCode::GetAllChildrenNumber && !restores_watches(op)
     }
 
     fn run_slice(&mut self, id: ConnId, long: &mut LongRead, tree: &Tree) -> Step {
@@ -236,7 +234,7 @@ impl Frontend {
         self.popped_pending(read.bytes());
         self.long_reads.running -= 1;
         self.long_reads.showing_data -= usize::from(shows_data(read.op));
-        self.long_reads.favoured.take_if(|favoured| *favoured == slot);
+        self.long_reads.give_up_favour(slot);
         self.long_reads.reset(slot, read)
     }
 
@@ -256,15 +254,33 @@ impl Frontend {
         self.schedule(id);
     }
 
+    /// Returns true if a read that waits may continue: as the favoured one, or because there is memory for all.
+    fn can_admit_long_read(&self) -> bool {
+        let reads = &self.long_reads;
+        if reads.favoured.is_some() {
+            return !reads.waiting.is_empty() && !reads.is_full(self.buffer_limit()) && !self.is_congested();
+        }
+        !(reads.waiting.is_empty() && reads.waiting_alone.is_empty()) && self.has_memory_for_next_response()
+    }
+
+    pub(super) fn has_due_long_reads(&self) -> bool {
+        self.can_admit_long_read() || self.long_reads.history.has_garbage()
+    }
+
     /// Schedules reads that wait for memory: a few if there is some, otherwise the one that has got furthest.
     pub(super) fn admit_long_reads(&mut self) {
         for _ in 0..ADMITTED_AT_ONCE {
-            let can_admit = self.long_reads.can_admit(self.buffer_limit());
+            if !self.can_admit_long_read() {
+                return;
+            }
             let reads = &mut self.long_reads;
             let next = if reads.favoured.is_none() { reads.waiting_alone.pop_last() } else { None };
-            let Some((.., slot)) = next.or_else(|| can_admit.then(|| reads.waiting.pop_last())?) else { return };
-            reads.favoured.get_or_insert(slot);
-            self.schedule(self.id_of(slot));
+            let (.., slot) = next.or_else(|| reads.waiting.pop_last()).expect("a read waits");
+            let id = self.id_of(slot);
+            if *self.long_reads.favoured.get_or_insert(slot) == slot {
+                self.congestion.started(id);
+            }
+            self.schedule(id);
         }
     }
 }

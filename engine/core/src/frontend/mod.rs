@@ -14,6 +14,7 @@ mod connection;
 mod console_users;
 mod counters;
 mod dialect;
+mod event_backlog;
 mod events;
 mod held_reads;
 mod interleaved_reads;
@@ -56,9 +57,11 @@ use crate::tree::Tree;
 use crate::watch::{WatchSummary, WatchTable};
 use crate::work::{self, Budget, Work};
 use audit::Audit;
+use congestion::Congestion;
 use connection::{Conn, Outgoing, Pending, Phase};
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
+use event_backlog::EventBacklog;
 use limits::Admission;
 use listing_cache::ListingCache;
 use long_reads::LongReads;
@@ -80,6 +83,8 @@ settings! {
         pub limits: Limits = Limits::default(),
         /// Bytes of replies that a client may leave unread; above this its socket is not read.
         pub max_unsent: usize = 1 << 20,
+        /// Bytes of watch events by which a client may be behind; above this it is disconnected.
+        pub max_event_backlog: usize = 32 << 20,
         /// Longest reply to a read, in bytes; a longer one is replaced by an error.
         pub max_reply: usize = usize::MAX,
         /// Work of one iteration, usually [`work::ITERATION`]. With a limit the driver must call [`Frontend::end_iteration`],
@@ -164,14 +169,14 @@ pub struct Frontend {
     writes: WriteWindow,
     long_reads: LongReads,
     listings: ListingCache,
-    /// Approximate memory of undelivered events.
+    event_backlog: EventBacklog,
+    /// Approximate memory of undelivered events, without the backlog's own.
     event_bytes: usize,
     /// Work that committed transactions have caused here in this iteration.
     commit_work: Work,
     /// Work of encoding events in this iteration.
     event_work: Work,
-    /// Upper bound of the replies to reads and the events that clients have not taken yet.
-    output_estimate: usize,
+    congestion: Congestion,
     watches: WatchTable,
     /// Requests that wait on all connections, and their bytes.
     pending: usize,
@@ -198,12 +203,14 @@ pub struct Frontend {
     audit: Audit,
     budget: Budget,
     addresses: Addresses,
-    /// Bytes that replies under construction and undelivered events may take together; `None`: no limit.
+    /// Bytes that responses may take, and again undelivered events; `None`: no limit.
     buffer_limit: Option<usize>,
     /// Length that one reply may have even if `buffer_limit` is lower.
     reply_floor: usize,
     /// Bytes of pending requests that memory allows; `None`: no limit.
     pending_limit: Option<usize>,
+    /// Operations of the longest multi that memory allows; `None`: no limit.
+    multi_limit: Option<usize>,
     /// Longest request that memory usually allows; `None`: no limit.
     usual_input: Option<usize>,
 }
@@ -329,6 +336,7 @@ impl Frontend {
     /// itself. Writes that were received are still executed: many clients close their session without awaiting the reply.
     pub fn gone(&mut self, now: Instant, id: ConnId) {
         self.now = now;
+        self.congestion.socket_closed(id);
         let Some(conn) = self.conn(id).filter(|conn| conn.phase == Phase::Open && !conn.backlog.is_empty()) else {
             return self.drop_conn(id);
         };
@@ -424,11 +432,10 @@ impl Frontend {
         }
     }
 
-    /// Sets the memory that this frontend's clients may occupy. A read whose reply alone would exceed it gets an error. Other
-    /// long reads, their history, the listing cache and undelivered events each get a fraction of `buffers`.
+    /// Sets the memory that this frontend's clients may occupy.
     pub fn set_memory_budgets(&mut self, budgets: &Budgets) {
         (self.buffer_limit, self.reply_floor) = (Some(budgets.buffers), budgets.reply);
-        self.pending_limit = Some(budgets.pending);
+        (self.pending_limit, self.multi_limit) = (Some(budgets.pending), Some(budgets.multi_operations));
     }
 
     fn buffer_limit(&self) -> usize {
@@ -636,6 +643,7 @@ impl Frontend {
         (if has_watches { &mut self.leaving } else { &mut self.free }).push(id.slot);
         self.queue.remove(conn.address, id.slot);
         self.writes.remove(id.slot, &conn);
+        self.congestion.remove(conn.address, id.slot);
         self.stats.connections -= 1;
         self.addresses.closed(self.now, conn.address, conn.work);
         self.pending -= conn.outstanding();

@@ -114,7 +114,7 @@ impl Frontend {
     }
 
     pub(super) fn note_read(&mut self, id: ConnId, read: &Read<'_>, zxid: i64, bytes: usize) {
-        self.output_estimate += bytes;
+        self.congestion.produced(bytes);
         self.note_answer(id, (read.op.wire(), reply_xid(read)), zxid, read.since, bytes);
         self.note_slow(id, read.op.wire(), read.since, None, || path_of(read.op, read.body));
     }

@@ -53,7 +53,11 @@ impl ClientSink for Frontend {
     }
 
     fn is_saturated(&self) -> bool {
-        self.commit_work / 2 >= self.config.iteration_work || self.has_excess_events()
+        self.commit_work / 2 >= self.config.iteration_work
+    }
+
+    fn is_behind_with_events(&self) -> bool {
+        self.has_excess_events()
     }
 
     fn answer(&mut self, tree: &Tree, zxid: Zxid, answer: Answer) {

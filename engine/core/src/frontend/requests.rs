@@ -2,6 +2,7 @@
 
 use super::Frontend;
 use super::authentication::has_many_identities;
+use super::congestion::SMALL_OUTPUT;
 use super::connection::{Conn, Operation, Pending, Phase};
 use super::dialect::Dialect;
 use super::interleaved_reads::path_to_capture;
@@ -26,9 +27,8 @@ const WRITE_MAX: usize = MAX_LEN / 2;
 /// answered right after that write, before the next one, even if the client has not taken its earlier replies.
 const OVERTAKEN_READS: usize = 16;
 
-/// Unless there is this much memory for replies, only reads of at most [`OVERTAKEN_BYTES`] may be overtaken.
-const AMPLE_MEMORY: usize = 1 << 30;
-const OVERTAKEN_BYTES: usize = 16 << 10;
+/// Children or ACL entries up to which a response is expected to be small.
+const FEW_ENTRIES: usize = 256;
 
 impl Frontend {
     /// The first frame of a connection.
@@ -91,7 +91,8 @@ impl Frontend {
                 let may_defer = is_short_read(op)
                     && conn.deferred < OVERTAKEN_READS
                     && (self.config.with_replica || self.has_outbox && path_to_capture(op, body).is_some());
-                !may_defer || self.buffer_limit() < AMPLE_MEMORY && has_long_reply(op, body, tree)
+                // An overtaken read cannot wait for memory.
+                !may_defer || may_have_large_reply(frame, tree)
             }
             Some(OpCode::Sync) => jute::Request::decode(header.op, body).is_err(),
             Some(OpCode::CloseSession) => conn.local,
@@ -105,8 +106,9 @@ impl Frontend {
         let Some(conn) = self.peek(id) else { return false };
         let rewritten = if conn.dialect == Dialect::Keeper { keeper::check_as_check_stat(frame) } else { None };
         let frame = rewritten.as_deref().unwrap_or(frame);
-        let starts = !self.must_wait(conn, frame, tree);
-        let starts = starts && (is_read(frame) || self.admits_write(id, frame.len()));
+        let starts = !self.must_wait(conn, frame, tree)
+            && (self.takes_turn_for_memory(id)
+                || (is_read(frame) || self.admits_write(id, frame.len())) && self.admits_response(id, frame, tree));
         if starts {
             self.dispatch(id, frame, since, tree);
         }
@@ -166,6 +168,10 @@ impl Frontend {
                 }
                 _ => self.read_or_defer(id, header, op, frame, since, tree),
             },
+            OpCode::Multi if !self.fits_multi(body) => {
+                self.limit_counts.writes_refused_for_memory += 1;
+                self.ready(id, false, |out| dialect.reject(out, header.xid, 0, ErrorCode::ThrottledOp));
+            }
             _ if op.is_write() && self.memory_short && self.grows(id, header.op, body, tree) => {
                 self.limit_counts.writes_refused_for_memory += 1;
                 self.ready(id, false, |out| dialect.reject(out, header.xid, 0, ErrorCode::ThrottledOp));
@@ -285,8 +291,7 @@ impl Frontend {
     /// Continues after the head of the queue was answered: sends the replies and answers the reads that waited only for it,
     /// then resumes the backlog.
     pub(super) fn advance(&mut self, id: ConnId, tree: &Tree) {
-        let (limit, max_unsent) = (self.output_limit(), self.config.max_unsent);
-        let is_out_of_memory = self.output_estimate > self.buffer_limit();
+        let (limit, overtaken_limit) = (self.output_limit(), self.overtaken_output_limit());
         while let Some(conn) = self.conn(id).filter(|conn| matches!(conn.phase, Phase::Open | Phase::Ending)) {
             if matches!(conn.pending.front(), Some(Pending::Ready { .. })) {
                 self.send_ready(id);
@@ -297,9 +302,8 @@ impl Frontend {
             }
             // Overtaken reads cannot wait: the next write would change what they show.
             let is_due = matches!(conn.pending.front(), Some(Pending::Deferred(..)));
-            if is_due && is_out_of_memory && conn.output() > max_unsent {
-                self.limit_counts.slow_readers_closed += 1;
-                return self.abandon_output(id);
+            if is_due && conn.output() - conn.unsent > overtaken_limit {
+                return self.close_slow_reader(id);
             }
             let is_deferred = |front: &mut Pending| matches!(front, Pending::Deferred(..));
             let Some(Pending::Deferred(frame, since)) = conn.pending.pop_front_if(is_deferred) else {
@@ -365,12 +369,20 @@ pub(super) fn may_be_long(frame: &[u8]) -> bool {
     op.is_some_and(|op| is_local_read(op) && !is_short_read(op))
 }
 
-/// Returns true if a short read would have a long reply now.
-fn has_long_reply(op: OpCode, body: &[u8], tree: &Tree) -> bool {
+/// Returns true if the response to a whole frame may be longer than [`SMALL_OUTPUT`] now.
+pub(super) fn may_have_large_reply(frame: &[u8], tree: &Tree) -> bool {
+    let Ok((header, body)) = RequestHeader::decode(frame) else { return false };
+    let Some(op) = OpCode::from_wire(header.op) else { return false };
     let node = || tree.get(path_of(op, body)?);
     match op {
-        OpCode::GetData => node().and_then(|node| node.data()).is_some_and(|data| data.len() > OVERTAKEN_BYTES),
-        OpCode::GetAcl => true,
+        OpCode::GetData => node().and_then(|node| node.data()).is_some_and(|data| data.len() > SMALL_OUTPUT),
+        OpCode::GetAcl => node().and_then(|node| node.acl().as_ref()).is_some_and(|acl| acl.len() > FEW_ENTRIES),
+        OpCode::GetChildren | OpCode::GetChildren2 | OpCode::FilteredList => {
+            node().is_some_and(|node| node.child_count() as usize > FEW_ENTRIES)
+        }
+        OpCode::MultiRead | OpCode::ListWithStatsAndData | OpCode::ListRecursive => true,
+        // A result is at most four times as long as its operation.
+        OpCode::Multi => body.len() > SMALL_OUTPUT / 4,
         _ => false,
     }
 }

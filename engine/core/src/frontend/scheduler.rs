@@ -6,11 +6,11 @@
 //!
 //! A connection with work that is not in the queue waits for something that calls [`Frontend::resume`] or
 //! [`Frontend::schedule`]: an answer of the replica, its client reading, or memory for a long read. Or it waits
-//! for the write window, or for [`Frontend::release_reads`].
+//! for the write window, for memory for its response, or for [`Frontend::release_reads`].
 
 use super::Frontend;
-use super::congestion::CONGESTED_OUTPUT;
-use super::connection::Phase;
+use super::congestion::SMALL_OUTPUT;
+use super::connection::{Conn, Phase};
 use super::requests::{is_ping, is_read, may_be_long};
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, Instant};
@@ -42,7 +42,7 @@ impl Frontend {
         let is_next = conn.phase == Phase::Open && conn.backlog.is_empty() && conn.long_read.is_none();
         let awaited = self.held_reads.awaited_by(conn, frame).filter(|_| is_next);
         // One ping in an iteration goes first; a pipeline of them is work like any other.
-        let has_room = !is_congested || conn.output() <= CONGESTED_OUTPUT;
+        let has_room = !is_congested || conn.output() <= SMALL_OUTPUT;
         let runs_now = is_next && awaited.is_none() && (is_uncontended && has_room || !conn.dirty && is_ping(frame));
         if runs_now && self.request(id, frame, now, tree) {
             return;
@@ -65,10 +65,9 @@ impl Frontend {
     /// Answers a ping ahead of requests that have waited long for their share. Returns false if none has.
     fn overtake_with_ping(&mut self, id: ConnId) -> bool {
         let now = self.now;
-        let Some(conn) = self.conn(id).filter(|conn| conn.scheduled || conn.awaits_window || conn.long_read.is_some())
-        else {
-            return false;
-        };
+        let waits =
+            |conn: &&mut Conn| conn.scheduled || conn.awaits_window || conn.awaits_memory || conn.long_read.is_some();
+        let Some(conn) = self.conn(id).filter(waits) else { return false };
         let oldest = conn.long_read.as_ref().map(|read| read.since).or(conn.backlog.front().map(|(_, since)| since));
         if conn.dirty || oldest.is_none_or(|since: Instant| now.since(since) < PING_OVERTAKES_AFTER) {
             return false;
@@ -130,6 +129,7 @@ impl Frontend {
         self.admit_long_reads();
         self.forget_watches();
         self.serve_writers(tree);
+        self.serve_waiting_responses(tree);
         while !self.budget.is_exhausted() {
             let Some((address, slot)) = self.queue.pop() else { break };
             let id = self.id_of(slot);
@@ -198,6 +198,10 @@ impl Frontend {
     /// Returns true if work or output is left for another iteration.
     pub fn is_due(&self) -> bool {
         let has_work = !(self.queue.is_empty() && self.unsettled.is_empty() && self.leaving.is_empty());
-        has_work || self.has_due_writers() || !self.dirty.is_empty() || self.long_reads.is_due(self.buffer_limit())
+        has_work
+            || self.has_due_writers()
+            || !self.dirty.is_empty()
+            || self.has_due_long_reads()
+            || self.has_due_responses()
     }
 }

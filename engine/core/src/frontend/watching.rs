@@ -65,12 +65,25 @@ impl Frontend {
             }
         }
         let Some(conn) = self.conn(id).filter(|_| !fired.is_empty()) else { return };
+        let first = conn.queued.iter().rposition(|output| matches!(output, Outgoing::LongRead)).map_or(0, |at| at + 1);
+        // Events that other connections share cannot be cancelled there.
+        let mut later = Vec::new();
+        for mut output in conn.queued.split_off(first) {
+            loop {
+                let Outgoing::Backlog(range) = output else { break later.push(output) };
+                let (delivery, rest) = self.take_from_backlog(id, range);
+                later.push(Outgoing::Events(delivery));
+                let Some(rest) = rest else { break };
+                output = Outgoing::Backlog(rest);
+            }
+        }
         // Newest first: an older event for the same path belongs to a watch of an earlier request.
-        for output in conn.queued.iter_mut().rev().take_while(|output| !matches!(output, Outgoing::LongRead)) {
+        for output in later.iter_mut().rev() {
             if let Outgoing::Events(delivery) = output {
                 delivery.cancel(&mut fired);
             }
         }
+        self.conn(id).expect("it had the events").queued.extend(later);
     }
 
     /// Takes back the watch of a listing that has failed.

@@ -34,6 +34,11 @@ impl Replica {
         self.backlog.has_committed()
     }
 
+    /// Returns true if this server orders the writes.
+    pub fn leads(&self) -> bool {
+        self.leader.is_some()
+    }
+
     /// Applies committed transactions: `all` of them, or as many as this step can afford, which is at least one. Takes on a new
     /// role as soon as everything before it is applied.
     pub(super) fn apply_committed(&mut self, turn: &mut Turn<'_>, all: bool) -> Result<(), String> {
@@ -44,7 +49,8 @@ impl Replica {
             }
             let Some((batch, at)) = self.backlog.front() else { return Ok(()) };
             let budget = &self.stages.apply;
-            let is_spent = budget.is_exhausted() || budget.spent() > 0 && turn.clients.is_saturated();
+            let is_saturated = turn.clients.is_saturated() || self.leads() && turn.clients.is_behind_with_events();
+            let is_spent = budget.is_exhausted() || budget.spent() > 0 && is_saturated;
             let is_committed = Frame::trusted(&batch.as_bytes()[at..]).zxid() <= self.backlog.committed();
             if !is_committed || !turn.tree.is_writable() || is_spent && !all && !self.backlog.is_overfull() {
                 return Ok(());

@@ -15,14 +15,18 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+/// Length of an encoded event without its path.
+const ENCODED_BYTES: usize = 32;
+
 /// The events of one transaction that some connection watches, shared by all their deliveries.
 #[derive(Debug)]
 pub struct Notifications {
     pub zxid: Zxid,
     /// Paths of the events.
     text: String,
-    events: Vec<Event>,
-    lists: Vec<EventList>,
+    /// Most transactions have one event in one list, and a burst queues many transactions.
+    events: SmallVec<[Event; 1]>,
+    lists: SmallVec<[EventList; 1]>,
 }
 
 #[derive(Debug)]
@@ -41,6 +45,8 @@ struct EventList {
     entry: u32,
     /// Index of each event, and the kinds of watches that it fires.
     matches: SmallVec<[(u32, u8); 2]>,
+    /// Length of those events when they are encoded.
+    bytes: usize,
 }
 
 /// A watcher's position in a list. Ordered by the next event.
@@ -56,16 +62,18 @@ pub struct Cursor {
 impl WatchTable {
     /// Returns the events of a transaction that match a watched path; `None` if there are none.
     pub fn matching(&self, applied: &Applied) -> Option<Notifications> {
-        let mut all = Notifications { zxid: applied.zxid, text: String::new(), events: Vec::new(), lists: Vec::new() };
+        let mut all =
+            Notifications { zxid: applied.zxid, text: String::new(), events: SmallVec::new(), lists: SmallVec::new() };
         let mut list_of: HashMap<u32, usize> = HashMap::new();
         let mut offer = |kind: EventType, path: &str, acl: &AclRef| {
             let (index, mut is_watched) = (all.events.len() as u32, false);
             self.entries_for(kind, path, |entry, kinds| {
                 let list = *list_of.entry(entry).or_insert_with(|| {
-                    all.lists.push(EventList { entry, matches: SmallVec::new() });
+                    all.lists.push(EventList { entry, matches: SmallVec::new(), bytes: 0 });
                     all.lists.len() - 1
                 });
                 all.lists[list].matches.push((index, kinds));
+                all.lists[list].bytes += ENCODED_BYTES + path.len();
                 is_watched = true;
             });
             if is_watched {
@@ -87,7 +95,7 @@ impl WatchTable {
     /// Uses up the one-shot watches that the events fire, and returns each connection's cursors. The table must not have
     /// changed since [`WatchTable::matching`].
     pub fn trigger(&mut self, all: &Notifications, cursors: &mut Vec<(u32, Cursor)>) {
-        for (list, EventList { entry, matches }) in (0..).zip(&all.lists) {
+        for (list, EventList { entry, matches, .. }) in (0..).zip(&all.lists) {
             let fired = matches.iter().fold(0, |all, (_, kinds)| all | kinds);
             self.fire_at(*entry, fired, |conn, kinds| {
                 cursors.push((conn, Cursor { event: matches[0].0, list, position: 0, kinds: kinds & fired }));
@@ -107,7 +115,14 @@ impl Notifications {
 
     /// Returns the approximate memory use.
     pub fn bytes(&self) -> usize {
-        size_of::<Notifications>() + self.text.len() + (self.events.len() + self.lists.len()) * size_of::<Event>()
+        size_of::<Notifications>()
+            + self.text.capacity()
+            + (self.events.capacity() + self.lists.capacity()) * size_of::<Event>()
+    }
+
+    /// Returns the most bytes of events that a cursor produces.
+    pub fn encoded_bytes(&self, cursor: Cursor) -> usize {
+        self.lists[cursor.list as usize].bytes
     }
 }
 

@@ -263,7 +263,7 @@ pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String
         said(
             |c| c.writes_refused_for_memory,
             "writes rejected: they would have added data while this server or the leader is under memory pressure \
-             (memory.refuse.percent)",
+             (memory.refuse.percent), or were multis with too many operations for the remaining memory",
         ),
         said(
             |c| c.replies_refused,
@@ -272,7 +272,8 @@ pub(crate) fn limit_lines(before: &LimitCounts, now: &LimitCounts) -> Vec<String
         ),
         said(
             |c| c.slow_readers_closed,
-            "connections closed: their undelivered watch events or responses used too much memory (memory.limit.bytes)",
+            "connections closed: their undelivered watch events or responses exceeded connection.unsent.bytes, or used too \
+             much memory (memory.limit.bytes)",
         ),
         said(
             |c| c.writes_too_long,

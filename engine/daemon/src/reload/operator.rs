@@ -165,8 +165,8 @@ impl MemoryWatch {
         let limit = configured.bytes.unwrap_or_else(|| self.limit(now));
         live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
         self.allocator.set_limit(limit);
-        let short = live.memory.measure().short;
-        if short && self.trimmed.is_none_or(|last| now - last >= TRIM_EVERY) {
+        let memory = live.memory.measure();
+        if memory.bound.is_near(memory.used) && self.trimmed.is_none_or(|last| now - last >= TRIM_EVERY) {
             self.trimmed = Some(now);
             self.allocator.trim();
         }

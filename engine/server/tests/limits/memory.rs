@@ -5,7 +5,7 @@ use crate::support::client::{Client, Fault, create_body, get_body, set_body};
 use crate::support::server::Server;
 use crate::support::wait_until;
 use crate::support::wire::{Acl, Enc, multi, op, open_acl, request};
-use std::io::Write;
+use std::io::{Read, Write};
 use std::thread;
 
 const LIMIT: u64 = 128 << 20;
@@ -51,9 +51,40 @@ fn the_longest_reply_follows_the_limit() {
 fn unread_replies_are_limited_together() {
     within_the_limit(|server, _| {
         let mut clients = connect(server, 60);
-        clients.iter_mut().for_each(|client| _ = client.send(op::MULTI_READ, &read_of(8).0));
-        server.wait_for("has the most unread output (memory.limit.bytes): closing");
-        wait_until("all were answered", || server.metric("outstanding_requests") == 0);
+        // Replies of different lengths cannot share their bytes.
+        (5..12)
+            .cycle()
+            .zip(&mut clients)
+            .for_each(|(megabytes, client)| _ = client.send(op::MULTI_READ, &read_of(megabytes).0));
+        server.wait_for("client is not reading its responses while others wait for memory");
+    });
+}
+
+#[test]
+fn a_herd_that_reads_one_value_shares_it_and_need_not_wait() {
+    within_the_limit(|server, _| {
+        let mut herd = connect(server, 150);
+        herd.iter_mut().for_each(|client| _ = client.send(op::GET_DATA, &get_body("/big").0));
+        // The last one is answered although the others have not read anything yet.
+        herd.iter_mut().rev().for_each(|client| _ = client.reply().unwrap());
+    });
+}
+
+#[test]
+fn watchers_survive_a_burst_of_writes() {
+    const WRITES: usize = 3_000;
+    within_the_limit(|server, client| {
+        let mut watchers = connect(server, 200);
+        watchers.iter_mut().for_each(|watcher| _ = watcher.call(op::ADD_WATCH, Enc::new().str("/w").i32(0)).unwrap());
+        client.create("/w", b"", 0).unwrap();
+        (1..WRITES).for_each(|_| _ = client.send(op::SET_DATA, &set_body("/w", b"").0));
+        thread::scope(|scope| {
+            for mut socket in watchers.iter().map(|watcher| watcher.conn.writer()) {
+                // An event for this path has 34 bytes.
+                scope.spawn(move || socket.read_exact(&mut vec![0; 34 * WRITES]).unwrap());
+            }
+        });
+        (1..WRITES).for_each(|_| _ = client.reply().unwrap());
     });
 }
 

@@ -437,6 +437,7 @@ fn write_replies(frontend: &mut Frontend, sockets: &Sockets) {
             frontend.unsent(conn, unsent);
         }
     }
+    frontend.set_unsent_memory(sockets.output_memory());
 }
 
 /// Waits until a turn is due: `due` is raised, or the log's `deadline` has come. A deadline later than a tick is left to the

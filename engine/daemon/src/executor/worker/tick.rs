@@ -31,7 +31,6 @@ impl Worker {
         if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
             self.live.take_over_changes(|current| frontend.set_sasl(current.sasl.clone()));
             self.apply_limits(frontend, sockets, &memory);
-            frontend.set_memory_exhausted(memory.bound.is_exhausted(memory.used));
             if let Some(short) = memory_short {
                 frontend.set_memory_short(short);
             }
@@ -45,6 +44,7 @@ impl Worker {
                                           connection. Please report this bug");
             }
             sockets.tick(now);
+            sockets.close_stalled(now, frontend.is_congested());
             sockets.keep_waiting_alive(now, |conn| frontend.heard(conn));
         }
         if let Some(sockets) = self.sockets.get() {
@@ -71,12 +71,15 @@ impl Worker {
         let largest_data = LARGEST_DATA.min(sockets.max_frame());
         let budgets =
             Budgets::of(memory.bound.headroom(memory.used), frontends, largest_data, frontend.pending_bytes());
-        let budgets @ Budgets { unsent, input, input_per_tick, .. } =
+        let budgets @ Budgets { input, input_per_tick, .. } =
             budgets.with_reply_floor(&memory.bound, memory.used, frontends);
         frontend.set_limits(self.status.live.current().limits.clients.share(frontends));
         frontend.set_memory_budgets(&budgets);
+        frontend.set_memory_exhausted(memory.bound.is_exhausted(memory.used));
+        let watch_bytes = frontend.watch_bytes().saturating_mul(frontends.max(1));
+        frontend.set_watches_fill_memory(memory.bound.is_filled_by_watches(memory.used, watch_bytes));
         // A client reads the announced request size only once, so it must not follow the memory in use.
         frontend.set_usual_input(memory.bound.usual_input(frontends));
-        sockets.set_memory_limits(MemoryLimits { unsent, input, input_per_tick });
+        sockets.set_memory_limits(MemoryLimits { input, input_per_tick });
     }
 }

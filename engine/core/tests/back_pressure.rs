@@ -1,0 +1,181 @@
+//! Clients that read slowly: they are delayed, they do not delay others for long, and only a watcher is ever disconnected.
+
+use crate::support::*;
+use core::time::Duration;
+use ringkeeper_base::rng::SplitMix64;
+use ringkeeper_core::frontend::FrontendConfig;
+use ringkeeper_core::ids::ConnId;
+use ringkeeper_core::jute::{MultiOp, MultiRead, ReplyHeader, Request, SetData};
+use ringkeeper_core::memory::Budgets;
+use ringkeeper_core::replica::ReplicaConfig;
+use std::collections::BTreeMap;
+
+const MIB: usize = 1 << 20;
+/// Memory for responses, and again for events.
+const BUFFERS: usize = 8 * MIB;
+
+/// A server whose sockets take only what their clients have read.
+struct SlowSockets {
+    server: Server,
+    /// Bytes of each connection's output that its client has read.
+    read: BTreeMap<ConnId, usize>,
+}
+
+impl SlowSockets {
+    fn start(config: FrontendConfig) -> SlowSockets {
+        let mut server = Server::start_with(ReplicaConfig::default(), config);
+        server.frontend.set_memory_budgets(&Budgets::of(4 * BUFFERS, 1, MIB, 0));
+        SlowSockets { server, read: BTreeMap::new() }
+    }
+
+    fn slow_clients(&mut self, count: usize, first: impl Fn(&mut Server, ConnId)) -> Vec<ConnId> {
+        let conns: Vec<ConnId> = (0..count).map(|_| self.server.client()).collect();
+        conns.iter().for_each(|conn| first(&mut self.server, *conn));
+        self.read.extend(conns.iter().map(|conn| (*conn, 0)));
+        conns
+    }
+
+    /// Runs an iteration, after which each slow client reads at most so many bytes. Returns the bytes that are unsent then.
+    fn iteration(&mut self, mut bytes: impl FnMut(ConnId) -> usize) -> usize {
+        let Self { server, read } = self;
+        server.report_durable();
+        server.iteration();
+        let mut total = 0;
+        for (conn, read) in read {
+            let sent = server.sent.get(conn).map_or(0, Vec::len);
+            server.frontend.unsent(*conn, sent - *read);
+            *read = sent.min(*read + bytes(*conn));
+            server.frontend.unsent(*conn, sent - *read);
+            total += sent - *read;
+        }
+        server.frontend.set_unsent_memory(total);
+        total
+    }
+
+    /// Runs until the clients have read everything. Returns the most bytes that were unsent.
+    fn drain(&mut self, bytes: usize) -> usize {
+        let mut peak = 0;
+        loop {
+            let unsent = self.iteration(|_| bytes);
+            peak = peak.max(unsent);
+            if unsent == 0 && !self.server.is_due() && !self.server.report_durable() {
+                return peak;
+            }
+        }
+    }
+}
+
+fn event_paths(server: &mut Server, conn: ConnId) -> Vec<String> {
+    let path = |read| if let Read::Event { path, .. } = read { Some(path) } else { None };
+    server.reads(conn).into_iter().filter_map(path).collect()
+}
+
+fn watch_below(server: &mut Server, conn: ConnId, path: &str) {
+    server.call(conn, &Request::AddWatch { path: path.into(), mode: 1 }).unwrap();
+}
+
+#[test]
+fn large_responses_of_every_kind_wait_for_memory() {
+    let parts = vec![MultiRead::GetData { path: "/big".into(), watch: false }; 2];
+    let sets = vec![MultiOp::SetData(SetData { path: "/dir".into(), data: None, version: -1 }); 4_000];
+    let listing = Request::GetChildren { path: "/dir".into(), watch: true };
+    for request in [get("/big", true), listing, Request::MultiRead(list(&parts)), Request::Multi(list(&sets))] {
+        let mut sockets = SlowSockets::start(FrontendConfig::default());
+        let writer = sockets.server.client();
+        sockets.server.call(writer, &create("/big", &vec![7; MIB / 2], 0)).unwrap();
+        sockets.server.create_all(writer, ["/dir".to_owned()], 0);
+        sockets.server.create_all(writer, (0..5_000).map(|n| format!("/dir/{n:0100}")), 0);
+        let herd = sockets.slow_clients(80, |_, _| {});
+        let mut peak = 0;
+        for conn in &herd {
+            sockets.server.send(*conn, 1, &request);
+            (0..20).for_each(|_| peak = peak.max(sockets.iteration(|_| 0)));
+        }
+        peak = peak.max(sockets.drain(20_000));
+        assert!(peak < BUFFERS * 3 / 2, "{peak} bytes for {:?}", request.op());
+        for conn in herd {
+            assert!(matches!(sockets.server.reads(conn)[..], [Read::Reply { xid: 1, err: 0, .. }]));
+        }
+    }
+}
+
+#[test]
+fn a_client_that_waits_for_memory_gets_events_and_pings_and_its_turn() {
+    let mut sockets = SlowSockets::start(FrontendConfig::default());
+    let (light, waiting) = (sockets.server.client(), sockets.server.client_from([10, 0, 0, 1]));
+    sockets.server.call(light, &create("/big", &vec![7; MIB / 2], 0)).unwrap();
+    watch_below(&mut sockets.server, waiting, "/");
+    let herd = sockets.slow_clients(40, |_, _| {});
+    herd.iter().for_each(|conn| sockets.server.send(*conn, 1, &get("/big", false)));
+    (0..100).for_each(|_| _ = sockets.iteration(|_| 0));
+    let server = &mut sockets.server;
+    server.send(waiting, 1, &get("/big", false));
+    server.call(light, &create("/small", b"", 0)).unwrap();
+    server.call(light, &get("/small", false)).unwrap();
+    assert_eq!(event_paths(server, waiting), ["/small"]);
+    server.pass(Duration::from_millis(300));
+    server.send(waiting, ReplyHeader::PING, &Request::Ping);
+    server.turn();
+    assert_eq!(server.xids(waiting), [ReplyHeader::PING]);
+    // One client of the herd reads its response. Another address comes before the rest of the herd.
+    let last = *herd.iter().rfind(|conn| sockets.server.sent[conn].len() > MIB / 2).unwrap();
+    (0..10).for_each(|_| _ = sockets.iteration(|conn| if conn == last { MIB } else { 0 }));
+    assert_eq!(sockets.server.xids(waiting), [1]);
+}
+
+#[test]
+fn a_fast_client_is_served_while_slow_watchers_keep_the_memory_full() {
+    let mut sockets = SlowSockets::start(FrontendConfig::default());
+    let server = &mut sockets.server;
+    let client = server.client();
+    server.call(client, &create("/big", &vec![7; MIB / 2], 0)).unwrap();
+    server.frontend.set_unsent_memory(2 * BUFFERS);
+    let parts = vec![MultiRead::GetData { path: "/big".into(), watch: false }; 3];
+    for request in [get("/big", false), Request::MultiRead(list(&parts)), get("/big", false)] {
+        server.call(client, &request).unwrap();
+    }
+}
+
+#[test]
+fn slow_watchers_get_all_their_events_of_a_burst_in_order() {
+    let (mut sockets, mut rng) = (SlowSockets::start(FrontendConfig::default()), SplitMix64::new(1));
+    let writer = sockets.server.client();
+    let paths = ["a", "b", "c"].map(|name| format!("/{}", name.repeat(100)));
+    sockets.server.create_all(writer, paths.clone(), 0);
+    // Each combination of the paths; and with the root, two watches for each event.
+    let watched = |conn: ConnId, at: usize| conn.slot >> at & 1 == 1;
+    let watchers = sockets.slow_clients(96, |server, conn| {
+        (0..3).filter(|at| watched(conn, *at)).for_each(|at| watch_below(server, conn, &paths[at]));
+        if watched(conn, 3) {
+            watch_below(server, conn, "/");
+        }
+    });
+    let written: Vec<usize> = (0..6_000).map(|_| rng.below(3) as usize).collect();
+    let mut peak = 0;
+    for burst in written.chunks(50) {
+        burst.iter().for_each(|at| sockets.server.send(writer, 1, &set(&paths[*at], b"", -1)));
+        sockets.server.send(rng.pick(&watchers), 1, &get("/", false));
+        (0..5).for_each(|_| peak = peak.max(sockets.iteration(|_| rng.below(100) as usize)));
+    }
+    // Encoded, the events take more than 50 MB.
+    assert!(peak.max(sockets.drain(5_000)) < BUFFERS);
+    for conn in watchers {
+        let expected = written.iter().filter(|at| watched(conn, **at) || watched(conn, 3)).map(|at| &paths[*at]);
+        assert!(event_paths(&mut sockets.server, conn).iter().eq(expected), "{conn:?}");
+    }
+    assert_eq!(sockets.server.closed, []);
+}
+
+#[test]
+fn a_watcher_that_stays_slower_than_the_writes_is_closed_at_its_limit() {
+    let mut sockets = SlowSockets::start(FrontendConfig { max_event_backlog: MIB, ..FrontendConfig::default() });
+    let (writer, path) = (sockets.server.client(), format!("/{}", "n".repeat(991)));
+    sockets.server.create_all(writer, [path.clone()], 0);
+    let slow = sockets.slow_clients(1, |server, conn| watch_below(server, conn, "/"));
+    let closed_after = (1..10_000).find(|_| {
+        sockets.server.call(writer, &set(&path, b"", -1)).unwrap();
+        sockets.iteration(|_| 512);
+        sockets.server.closed == slow
+    });
+    assert_eq!(closed_after, Some(2_050), "each event of 1 KiB adds half of it to the backlog");
+}

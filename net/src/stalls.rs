@@ -1,0 +1,51 @@
+//! Closes connections whose peers have made no progress for seconds, while they hold memory that is needed. A peer that is
+//! only slow is never closed here.
+
+use crate::connection::{Connection, Phase};
+use crate::sockets::Sockets;
+use std::time::{Duration, Instant};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Checks in a row without progress after which a peer has stalled. They are counted, not timed, so that a pause of this
+/// server is not held against its clients.
+const IDLE_CHECKS: u32 = 5;
+
+impl Sockets {
+    /// Closes stalled connections; call it at every tick. `is_congested`: responses are waiting for the memory that unsent
+    /// output occupies.
+    pub fn close_stalled(&self, now: Instant, is_congested: bool) {
+        if now.saturating_duration_since(self.stalls_checked.get()) < CHECK_INTERVAL {
+            return;
+        }
+        self.stalls_checked.set(now);
+        self.output.sweep();
+        for conn in self.table.borrow().iter().filter(|conn| conn.phase() != Phase::Dead) {
+            let cause = if conn.check_output_progress() >= IDLE_CHECKS {
+                self.cause_against_unread_output(conn, is_congested)
+            } else {
+                None
+            };
+            let cause = cause.or((self.check_input_progress(conn) >= IDLE_CHECKS).then_some(
+                "client stalled in the middle of a request while others wait for memory (memory.limit.bytes)",
+            ));
+            let Some(cause) = cause else { continue };
+            tracing::warn!(peer = %conn.peer, unsent = conn.unsent(), "{cause}: closing");
+            self.count(|stats| stats.too_slow += 1);
+            conn.reset_on_close();
+            conn.drop_unsent();
+            self.kill(conn);
+        }
+    }
+
+    /// Returns the reason to close a connection whose peer has stopped reading; `None` if it does no harm.
+    fn cause_against_unread_output(&self, conn: &Connection, is_congested: bool) -> Option<&'static str> {
+        if conn.phase() == Phase::Flushing {
+            Some("client is not reading the last responses of its connection")
+        } else if conn.unsent() > self.config.max_unsent {
+            Some("client is not reading its responses (connection.unsent.bytes)")
+        } else {
+            is_congested
+                .then_some("client is not reading its responses while others wait for memory (memory.limit.bytes)")
+        }
+    }
+}
