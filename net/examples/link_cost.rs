@@ -85,7 +85,7 @@ fn config(own: ServerId, port: &TcpListener, addrs: &[SocketAddr]) -> LinksConfi
 
 fn executor<F: Future<Output = ()> + 'static>(main: impl FnOnce() -> F + Send + 'static) -> Executor<()> {
     // `epoll` as an argument compares the runtimes.
-    let runtime = if std::env::args().any(|arg| arg == "epoll") { Runtime::Epoll } else { Runtime::Uring };
+    let runtime = if std::env::args().any(|arg| arg == "epoll") { Runtime::Epoll } else { Runtime::Glommio };
     Executor::start(runtime, "cost", main).expect("an executor")
 }
 

@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_loop_that_raises_its_own_signal_still_lets_the_runtime_poll() {
-        for runtime in [Runtime::Epoll, Runtime::Ring, Runtime::Uring] {
+        for runtime in [Runtime::Epoll, Runtime::Glommio] {
             let executor = Executor::start(runtime, "test", iterations_until_input).expect("an executor");
             let iterations = executor.join().expect("no panic");
             assert!(iterations <= 3, "{runtime:?}: {iterations}");

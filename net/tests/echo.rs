@@ -89,7 +89,7 @@ pub fn start_limited(config: SocketsConfig, protocol: ListenerProtocol, limits: 
         run(config, Listening { socket: listener, protocol }, limits, counted).await;
     };
     // The tests of whole servers run on epoll.
-    let _ = Executor::start(Runtime::Uring, "echo", body).expect("an executor");
+    let _ = Executor::start(Runtime::Glommio, "echo", body).expect("an executor");
     Server { addr, clock: told.recv().expect("the executor starts"), stats }
 }
 

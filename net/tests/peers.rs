@@ -94,8 +94,7 @@ pub fn on_executor<F: Future<Output = ()> + 'static>(test: impl FnOnce() -> F + 
         ringkeeper_runtime::spawn_local(ticking).detach();
         test().await;
     };
-    let runtime = if ringkeeper_runtime::probe_sockets().is_ok() { Runtime::Ring } else { Runtime::Epoll };
-    Executor::start(runtime, "test", body).expect("an executor").join().expect("the test passes");
+    Executor::start(Runtime::Epoll, "test", body).expect("an executor").join().expect("the test passes");
 }
 
 /// A free port, and a listening socket on it.

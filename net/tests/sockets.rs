@@ -377,7 +377,7 @@ fn what_came_before_a_request_is_known_when_it_is_answered() {
 #[test]
 fn other_descriptors_are_polled_while_many_connections_have_input() {
     const CLIENTS: usize = 250;
-    for runtime in [Runtime::Epoll, Runtime::Ring, Runtime::Uring] {
+    for runtime in [Runtime::Epoll, Runtime::Glommio] {
         let body = || async {
             let reader = Rc::new(Reader::default());
             let sockets = Sockets::new(config(), Rc::clone(&reader) as Rc<dyn Service>).unwrap();

@@ -133,7 +133,7 @@ fn remedy(cause: &Unavailable, is_runtime: bool) -> String {
         }
     };
     let without = if is_runtime {
-        "Alternatively, set runtime=auto, which falls back to epoll"
+        "Alternatively, set runtime=auto, which selects epoll"
     } else {
         "Alternatively, set log.driver=auto, which does not require io_uring"
     };

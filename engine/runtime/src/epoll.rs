@@ -1,4 +1,4 @@
-//! The reactor that works everywhere: one epoll set, in which descriptors are watched edge-triggered.
+//! What the scheduler waits in: one epoll set, in which descriptors are watched edge-triggered.
 
 use crate::signal::Signal;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};

@@ -1,19 +1,19 @@
-//! Executors: threads with an event loop each, whose tasks stay on them. They run on io_uring or on epoll; code above
+//! Executors: threads with an event loop each, whose tasks stay on them. They run on epoll or on glommio; code above
 //! this crate need not know on which.
 //!
 //! They provide tasks, sleep, and waiting for one file descriptor. Wakers may be used from any thread. File I/O is not
 //! included: the log has drivers of its own.
 
 mod epoll;
+mod glommio_executor;
 mod placement;
-mod ring;
+mod probe;
 mod scheduler;
 mod signal;
-mod uring;
 
 pub use placement::{allowed_cpus, pin, spawn_thread};
-pub use ring::{DeferredOutput, RingEvent, RingSocket, RingSockets};
-use scheduler::{Reactor, Scheduler};
+pub use probe::{MEMLOCK_BYTES, Unavailable, probe, probe_ring};
+use scheduler::Scheduler;
 use signal::Signal;
 use std::cell::Cell;
 use std::fmt;
@@ -26,26 +26,22 @@ use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use thiserror::Error;
-pub use uring::{MEMLOCK_BYTES, Unavailable, probe, probe_ring, probe_sockets, probe_sockets_as_default};
 
-/// Kernel interface that executors run on.
+/// What executors run on. Sockets are in epoll sets on both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Runtime {
-    /// io_uring, by glommio.
-    Uring,
-    /// epoll.
+    /// glommio, which waits in io_uring.
+    Glommio,
+    /// This crate's scheduler, which waits in epoll.
     Epoll,
-    /// One io_uring ring for sockets, log writes and waiting.
-    Ring,
 }
 
 impl Runtime {
-    /// Returns the name that the setting `runtime` uses.
+    /// Returns the name that monitoring reports.
     pub fn name(self) -> &'static str {
         match self {
-            Runtime::Uring => "io_uring",
+            Runtime::Glommio => "io_uring",
             Runtime::Epoll => "epoll",
-            Runtime::Ring => "ring",
         }
     }
 
@@ -85,7 +81,7 @@ pub enum ExecutorError {
 pub struct Executor<T: Send + 'static>(ExecutorOn<T>);
 
 enum ExecutorOn<T: Send + 'static> {
-    Uring(uring::Executor<T>),
+    Glommio(glommio_executor::Executor<T>),
     Own(JoinHandle<io::Result<T>>),
 }
 
@@ -102,15 +98,9 @@ impl<T: Send + 'static> Executor<T> {
         let (tell, started) = channel();
         let main = move || begin(runtime, &tell, main);
         let executor = match runtime {
-            Runtime::Uring => uring::start(name, main).map(ExecutorOn::Uring),
-            Runtime::Epoll | Runtime::Ring => {
-                let run = move || {
-                    let reactor = match runtime {
-                        Runtime::Ring => Reactor::Ring(ring::Ring::new()?),
-                        _ => Reactor::Epoll(epoll::Epoll::new()?),
-                    };
-                    Scheduler::run(reactor, async { main().await })
-                };
+            Runtime::Glommio => glommio_executor::start(name, main).map(ExecutorOn::Glommio),
+            Runtime::Epoll => {
+                let run = move || Scheduler::run(async { main().await });
                 std::thread::Builder::new().name(name.to_owned()).spawn(run).map(ExecutorOn::Own)
             }
         };
@@ -128,7 +118,7 @@ impl<T: Send + 'static> Executor<T> {
     /// If it has ended by a panic.
     pub fn join(self) -> Result<T, ExecutorError> {
         match self.0 {
-            ExecutorOn::Uring(executor) => uring::join(executor),
+            ExecutorOn::Glommio(executor) => glommio_executor::join(executor),
             ExecutorOn::Own(thread) => thread.join().map_err(|_| ExecutorError::Panic)?.map_err(ExecutorError::Start),
         }
     }
@@ -146,15 +136,15 @@ fn begin<F: Future>(runtime: Runtime, tell: &Sender<()>, main: impl FnOnce() -> 
 pub struct Task<T>(TaskOn<T>);
 
 enum TaskOn<T> {
-    Uring(glommio::Task<T>),
+    Glommio(glommio::Task<T>),
     Own(scheduler::Task<T>),
 }
 
 /// Starts a task on the calling executor. It runs after every task that is ready now.
 pub fn spawn_local<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     Task(match current() {
-        Runtime::Uring => TaskOn::Uring(glommio::spawn_local(future)),
-        Runtime::Epoll | Runtime::Ring => TaskOn::Own(Scheduler::here().spawn(future)),
+        Runtime::Glommio => TaskOn::Glommio(glommio::spawn_local(future)),
+        Runtime::Epoll => TaskOn::Own(Scheduler::here().spawn(future)),
     })
 }
 
@@ -162,7 +152,7 @@ impl<T> Task<T> {
     /// Lets the task run on its own.
     pub fn detach(self) {
         match self.0 {
-            TaskOn::Uring(task) => _ = task.detach(),
+            TaskOn::Glommio(task) => _ = task.detach(),
             TaskOn::Own(task) => task.detach(),
         }
     }
@@ -170,7 +160,7 @@ impl<T> Task<T> {
     /// Ends the task, and waits until everything that it owned is dropped.
     pub async fn cancel(self) {
         match self.0 {
-            TaskOn::Uring(task) => _ = task.cancel().await,
+            TaskOn::Glommio(task) => _ = task.cancel().await,
             TaskOn::Own(task) => task.cancel().await,
         }
     }
@@ -181,7 +171,7 @@ impl<T> Future for Task<T> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         match &mut self.get_mut().0 {
-            TaskOn::Uring(task) => Pin::new(task).poll(cx),
+            TaskOn::Glommio(task) => Pin::new(task).poll(cx),
             TaskOn::Own(task) => Pin::new(task).poll(cx),
         }
     }
@@ -190,8 +180,8 @@ impl<T> Future for Task<T> {
 /// Waits for `time`, or a little longer.
 pub async fn sleep(time: Duration) {
     match current() {
-        Runtime::Uring => glommio::timer::sleep(time).await,
-        Runtime::Epoll | Runtime::Ring => scheduler::sleep(time).await,
+        Runtime::Glommio => glommio::timer::sleep(time).await,
+        Runtime::Epoll => scheduler::sleep(time).await,
     }
 }
 
@@ -212,8 +202,8 @@ pub async fn yield_now() {
 /// tasks that wait for sockets would not become ready.
 pub async fn yield_to_io() {
     match current() {
-        Runtime::Uring => uring::yield_to_io().await,
-        Runtime::Epoll | Runtime::Ring => scheduler::yield_to_io().await,
+        Runtime::Glommio => glommio_executor::yield_to_io().await,
+        Runtime::Epoll => scheduler::yield_to_io().await,
     }
 }
 
@@ -224,30 +214,12 @@ pub fn set_busy_poll(time: Duration) {
     }
 }
 
-fn current_ring() -> Option<Rc<ring::Ring>> {
-    if let Reactor::Ring(ring) = &Scheduler::current()?.reactor { Some(Rc::clone(ring)) } else { None }
-}
-
-/// Queues a request on the calling executor's ring. It is submitted with the next system call for a socket, or when the executor
-/// next waits. `done` gets its result, between two tasks.
-///
-/// # Safety
-/// Everything that the request refers to must stay valid until `done` is called, or for ever.
-///
-/// # Panics
-/// Unless the executor runs on [`Runtime::Ring`].
-pub unsafe fn submit(request: io_uring::squeue::Entry, done: impl FnOnce(i32) + 'static) {
-    let ring = current_ring().expect("the executor has a ring");
-    // SAFETY: the caller's guarantee.
-    unsafe { ring.submit(request, Box::new(done)) };
-}
-
 /// A file descriptor that can be waited for. It belongs to the executor on which it was made.
 pub struct Arrivals(ArrivalsOn);
 
 enum ArrivalsOn {
-    Uring(OwnedFd),
-    /// With its number in the reactor.
+    Glommio(OwnedFd),
+    /// With its number in the scheduler's epoll set.
     Own(OwnedFd, Rc<Signal>, usize),
 }
 
@@ -255,10 +227,10 @@ impl Arrivals {
     /// Takes a descriptor that epoll can watch.
     pub fn new(fd: OwnedFd) -> io::Result<Arrivals> {
         Ok(Arrivals(match current() {
-            Runtime::Uring => ArrivalsOn::Uring(fd),
-            Runtime::Epoll | Runtime::Ring => {
+            Runtime::Glommio => ArrivalsOn::Glommio(fd),
+            Runtime::Epoll => {
                 let signal = Rc::default();
-                let number = Scheduler::here().reactor.watch(fd.as_fd(), &signal)?;
+                let number = Scheduler::here().epoll.watch(fd.as_fd(), &signal)?;
                 ArrivalsOn::Own(fd, signal, number)
             }
         }))
@@ -268,18 +240,14 @@ impl Arrivals {
     /// not, and the wait may end without any data.
     pub async fn wait(&self) -> io::Result<()> {
         match &self.0 {
-            ArrivalsOn::Uring(fd) => uring::readable(fd.as_fd()).await,
+            ArrivalsOn::Glommio(fd) => glommio_executor::readable(fd.as_fd()).await,
             ArrivalsOn::Own(_, signal, _) => std::future::poll_fn(|cx| signal.poll(cx).map(Ok)).await,
         }
     }
 
-    fn signal(&self) -> Option<&Rc<Signal>> {
-        if let ArrivalsOn::Own(_, signal, _) = &self.0 { Some(signal) } else { None }
-    }
-
     /// Resets an eventfd, so that its past events are not reported again. Only glommio would report them.
     pub fn silence(&self) {
-        if let ArrivalsOn::Uring(fd) = &self.0 {
+        if let ArrivalsOn::Glommio(fd) = &self.0 {
             let _ = rustix::io::read(fd, &mut [0; 8]);
         }
     }
@@ -288,7 +256,7 @@ impl Arrivals {
 impl Drop for Arrivals {
     fn drop(&mut self) {
         if let (ArrivalsOn::Own(fd, _, number), Some(scheduler)) = (&self.0, Scheduler::current()) {
-            scheduler.reactor.forget(fd.as_fd(), *number);
+            scheduler.epoll.forget(fd.as_fd(), *number);
         }
     }
 }
@@ -296,7 +264,7 @@ impl Drop for Arrivals {
 impl AsFd for Arrivals {
     fn as_fd(&self) -> BorrowedFd<'_> {
         match &self.0 {
-            ArrivalsOn::Uring(fd) | ArrivalsOn::Own(fd, ..) => fd.as_fd(),
+            ArrivalsOn::Glommio(fd) | ArrivalsOn::Own(fd, ..) => fd.as_fd(),
         }
     }
 }

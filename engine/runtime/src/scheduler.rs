@@ -1,15 +1,14 @@
-//! Tasks and timers of one executor. It runs the tasks that are ready in order, and then waits in its reactor.
+//! Tasks and timers of one executor. It runs the tasks that are ready in order, and then waits in epoll.
 //!
 //! Waking a task of the same thread takes no lock. Waking one of another thread takes a system call only if that thread sleeps.
 
 use crate::epoll::Epoll;
-use crate::ring::Ring;
 use crate::signal::Signal;
 use rustix::event::{EventfdFlags, eventfd};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,36 +18,6 @@ use std::time::{Duration, Instant};
 
 /// Polls of tasks after which I/O and timers are checked although more tasks are ready.
 const POLLS_MAX: usize = 61;
-
-/// What an executor waits in.
-pub(crate) enum Reactor {
-    Epoll(Epoll),
-    Ring(Rc<Ring>),
-}
-
-impl Reactor {
-    /// Raises the signal whenever data arrives at the descriptor. Returns a number for [`Reactor::forget`].
-    pub(crate) fn watch(&self, fd: BorrowedFd<'_>, signal: &Rc<Signal>) -> io::Result<usize> {
-        match self {
-            Reactor::Epoll(epoll) => epoll.watch(fd, signal),
-            Reactor::Ring(ring) => Ok(ring.watch(fd, signal)),
-        }
-    }
-
-    pub(crate) fn forget(&self, fd: BorrowedFd<'_>, number: usize) {
-        match self {
-            Reactor::Epoll(epoll) => epoll.forget(fd, number),
-            Reactor::Ring(ring) => ring.forget(number),
-        }
-    }
-
-    fn wait(&self, timeout: Duration) {
-        match self {
-            Reactor::Epoll(epoll) => epoll.wait(timeout),
-            Reactor::Ring(ring) => ring.wait(timeout),
-        }
-    }
-}
 
 /// The part of a scheduler that other threads use.
 struct Remote {
@@ -115,7 +84,7 @@ pub(crate) struct Scheduler {
     /// Time for which it polls instead of sleeping, after a task has run.
     pub(crate) busy_poll: Cell<Duration>,
     remote: Arc<Remote>,
-    pub(crate) reactor: Reactor,
+    pub(crate) epoll: Epoll,
 }
 
 thread_local! {
@@ -145,9 +114,10 @@ impl Scheduler {
     }
 
     /// Runs `main`, and the tasks that it starts, until it ends.
-    pub(crate) fn run<T: 'static>(reactor: Reactor, main: impl Future<Output = T> + 'static) -> io::Result<T> {
+    pub(crate) fn run<T: 'static>(main: impl Future<Output = T> + 'static) -> io::Result<T> {
         let eventfd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        reactor.watch(eventfd.as_fd(), &Rc::default())?;
+        let epoll = Epoll::new()?;
+        epoll.watch(eventfd.as_fd(), &Rc::default())?;
         let running = Running(Rc::new(Scheduler {
             tasks: RefCell::default(),
             free: RefCell::default(),
@@ -157,7 +127,7 @@ impl Scheduler {
             timers_set: Cell::new(0),
             busy_poll: Cell::default(),
             remote: Arc::new(Remote { state: Mutex::default(), eventfd }),
-            reactor,
+            epoll,
         }));
         CURRENT.set(Some(Rc::clone(&running.0)));
         let (main, mut has_run) = (running.0.spawn(main), Instant::now());
@@ -230,7 +200,7 @@ impl Scheduler {
         };
         let next_timer = self.timers.borrow().first_key_value().map(|((at, _), _)| *at);
         let timeout = next_timer.map_or(Duration::from_secs(60), |at| at.saturating_duration_since(now));
-        self.reactor.wait(if sleeps { timeout } else { Duration::ZERO });
+        self.epoll.wait(if sleeps { timeout } else { Duration::ZERO });
         let mut remote = self.remote.state();
         remote.is_asleep = false;
         self.ready.borrow_mut().extend(remote.woken.drain(..));

@@ -1,5 +1,5 @@
-//! The log through io_uring: direct I/O. It uses its executor's ring if that has one. Otherwise it has a ring of its own, and
-//! the executor waits for an eventfd, by which that tells that something has ended.
+//! The log through io_uring: direct I/O. It has a ring of its own, and the executor waits for an eventfd, which signals that
+//! an operation has completed.
 //!
 //! With synchronous writes a commit is one operation; without, a write and then a fdatasync, which the kernel hands to a
 //! worker thread.
@@ -55,8 +55,8 @@ pub struct UringDevice {
     completions: Arc<Completions>,
     ring: Rc<RefCell<Ring>>,
     preparer: Preparer,
-    /// Takes completed operations out of the log's own ring.
-    _reaper: Option<Task<()>>,
+    /// Takes completed operations out of the ring.
+    _reaper: Task<()>,
 }
 
 impl UringDevice {
@@ -73,19 +73,15 @@ impl UringDevice {
                 "{obstacle}, so this log driver cannot be used: use the driver `auto` or `thread`"
             )));
         }
-        let own = (Runtime::current() != Some(Runtime::Ring)).then(|| own_ring(config)).transpose();
-        let (uring, ended) = own.attempt(|| "creating an io_uring".into())?.unzip();
-        let ring = Rc::new_cyclic(|this| {
-            RefCell::new(Ring {
-                sync_delay: (!config.sync_delay.is_zero()).then(|| Box::leak(Box::new(config.sync_delay.into())) as &_),
-                uring,
-                this: this.clone(),
-                under_way: ManuallyDrop::default(),
-                spare: Vec::new(),
-                completions: Arc::clone(&completions),
-            })
-        });
-        let reaper = ended.map(|ended| spawn_local(reap(Rc::downgrade(&ring), ended)));
+        let (uring, ended) = new_ring(config).attempt(|| "creating an io_uring".into())?;
+        let ring = Rc::new(RefCell::new(Ring {
+            sync_delay: (!config.sync_delay.is_zero()).then(|| Box::leak(Box::new(config.sync_delay.into())) as &_),
+            uring,
+            under_way: ManuallyDrop::default(),
+            spare: Vec::new(),
+            completions: Arc::clone(&completions),
+        }));
+        let reaper = spawn_local(reap(Rc::downgrade(&ring), ended));
         let name = segment_name(current);
         let file = disk.open_file(&name).attempt(|| format!("opening {}", disk.path().join(name).display()))?;
         let preparer = Preparer::start(Arc::clone(&disk) as Arc<_>, config, Arc::clone(&completions));
@@ -218,9 +214,7 @@ enum Delay {
 struct Ring {
     /// `None` unless a slower disk is emulated. The kernel reads it when a timeout is submitted, perhaps after the log's end.
     sync_delay: Option<&'static types::Timespec>,
-    /// `None` if the executor's ring is used.
-    uring: Option<IoUring>,
-    this: Weak<RefCell<Ring>>,
+    uring: IoUring,
     /// Operations in flight, by the number under which the kernel knows them.
     under_way: ManuallyDrop<Vec<Option<Operation>>>,
     spare: Vec<BlockBuf>,
@@ -228,7 +222,7 @@ struct Ring {
 }
 
 /// Makes a ring, and the eventfd that becomes readable when an operation has ended.
-fn own_ring(config: &LogConfig) -> io::Result<(IoUring, Arrivals)> {
+fn new_ring(config: &LogConfig) -> io::Result<(IoUring, Arrivals)> {
     // Completions are posted when this thread asks for them, and do not interrupt it. This needs Linux 6.1.
     let mut deferred = IoUring::builder();
     deferred.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
@@ -261,27 +255,19 @@ impl Ring {
             self.under_way.len() - 1
         });
         self.under_way[number] = Some(operation);
-        let Some(uring) = &mut self.uring else {
-            let this = self.this.clone();
-            let done =
-                move |result| this.upgrade().into_iter().for_each(|this| this.borrow_mut().completed(number, result));
-            // SAFETY: the file and the buffer are in `under_way` until the kernel has answered, or for ever.
-            return unsafe { ringkeeper_runtime::submit(entry, done) };
-        };
-        // SAFETY: as above.
-        unsafe { uring.submission().push(&entry.user_data(number as u64)) }
+        // SAFETY: the file and the buffer are in `under_way` until the kernel has answered, or for ever.
+        unsafe { self.uring.submission().push(&entry.user_data(number as u64)) }
             .expect("what was asked before is submitted");
-        enter(uring);
+        enter(&self.uring);
     }
 
-    /// Takes completed operations out of the log's own ring and answers them.
+    /// Takes completed operations out of the ring and answers them.
     fn reap(&mut self) {
-        if let Some(uring) = &mut self.uring
-            && uring.submission().taskrun()
-        {
-            enter(uring);
+        if self.uring.submission().taskrun() {
+            enter(&self.uring);
         }
-        while let Some(entry) = self.uring.as_mut().and_then(|uring| uring.completion().next()) {
+        loop {
+            let Some(entry) = self.uring.completion().next() else { return };
             self.completed(entry.user_data() as usize, entry.result());
         }
     }

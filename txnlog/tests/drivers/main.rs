@@ -216,9 +216,7 @@ write_restart_read! {
     thread_interval: Epoll, DriverKind::Thread, INTERVAL, 1;
     thread_os: Epoll, DriverKind::Thread, Durability::Os, 1;
     uring_dsync_always: Epoll, DriverKind::UringDsync, Durability::Always, 1;
-    uring_dsync_on_io_uring: Uring, DriverKind::UringDsync, Durability::Always, 2;
-    uring_dsync_on_the_executors_ring: Ring, DriverKind::UringDsync, Durability::Always, 2;
-    uring_fdatasync_on_the_executors_ring: Ring, DriverKind::UringFdatasync, INTERVAL, 1;
+    uring_dsync_on_glommio: Glommio, DriverKind::UringDsync, Durability::Always, 2;
     uring_dsync_interval: Epoll, DriverKind::UringDsync, INTERVAL, 1;
     uring_fdatasync_always: Epoll, DriverKind::UringFdatasync, Durability::Always, 1;
     auto_always: Epoll, DriverKind::Auto, Durability::Always, 1;

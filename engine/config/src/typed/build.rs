@@ -101,10 +101,8 @@ fn executors(settings: &mut Settings, cores: usize) -> Executors {
 
 fn runtime(settings: &Settings) -> RuntimeChoice {
     match settings.text(&keys::RUNTIME).map(str::to_ascii_lowercase).as_deref() {
-        Some("glommio" | "io_uring") => RuntimeChoice::Uring,
-        Some("epoll") => RuntimeChoice::Epoll,
-        Some("ring") => RuntimeChoice::Ring,
-        _ => RuntimeChoice::Auto,
+        Some("glommio" | "io_uring") => RuntimeChoice::Glommio,
+        _ => RuntimeChoice::Epoll,
     }
 }
 

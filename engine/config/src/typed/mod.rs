@@ -177,16 +177,12 @@ pub const fn needs_uring(driver: DriverKind) -> bool {
     matches!(driver, DriverKind::UringDsync | DriverKind::UringFdatasync)
 }
 
-/// I/O interface of the executors.
+/// What the executors run on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RuntimeChoice {
-    /// The ring where the kernel allows it, otherwise epoll.
-    Auto,
-    /// io_uring; the server does not start without it.
-    Uring,
     Epoll,
-    /// One io_uring ring for sockets and the log; the server does not start without it.
-    Ring,
+    /// The server does not start without io_uring then.
+    Glommio,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

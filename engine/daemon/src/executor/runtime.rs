@@ -1,4 +1,4 @@
-//! Choice of the runtime: the one that the configuration names, or else the ring with epoll as the fallback.
+//! Checks that the machine has what the configured runtime and log driver need.
 
 use crate::error::UringUnavailable;
 use ringkeeper_config::{Config, RuntimeChoice, keys, needs_uring};
@@ -16,26 +16,12 @@ pub(crate) fn choose(config: &Config) -> Result<Runtime, UringUnavailable> {
     if needs_uring(config.log.driver) {
         for_log?;
     }
-    let executors = config.executor_count();
     match config.runtime {
         RuntimeChoice::Epoll => Ok(Runtime::Epoll),
-        RuntimeChoice::Ring => ringkeeper_runtime::probe_sockets().map(|()| Runtime::Ring),
-        RuntimeChoice::Uring => ringkeeper_runtime::probe(executors).map(|()| Runtime::Uring),
-        // Operators choose this driver to keep the server from using io_uring.
-        RuntimeChoice::Auto
-            if config.settings.text(&keys::LOG_DRIVER).is_some_and(|name| name.eq_ignore_ascii_case("thread")) =>
-        {
-            Ok(Runtime::Epoll)
-        }
-        RuntimeChoice::Auto => Ok(match ringkeeper_runtime::probe_sockets_as_default(executors) {
-            Ok(()) => Runtime::Ring,
-            Err(reason) => {
-                info!(%reason, "runtime=auto selects epoll");
-                Runtime::Epoll
-            }
-        }),
+        RuntimeChoice::Glommio => ringkeeper_runtime::probe(config.executor_count())
+            .map(|()| Runtime::Glommio)
+            .map_err(unavailable(&keys::RUNTIME, true)),
     }
-    .map_err(unavailable(&keys::RUNTIME, true))
 }
 
 /// Returns the error number with which io_uring is refused to the log; `None` if the log can use it.

@@ -8,7 +8,7 @@ const ROUNDS: usize = 24;
 
 #[test]
 fn a_read_does_not_overtake_a_commit_that_waits_in_a_socket() {
-    for (runtime, cores) in [("auto", "0"), ("auto", "1"), ("auto", "2"), ("epoll", "0"), ("epoll", "2")] {
+    for (runtime, cores) in [("epoll", "0"), ("epoll", "1"), ("epoll", "2"), ("glommio", "0"), ("glommio", "2")] {
         // The follower must not be declared failed while it is stopped.
         let settings = [("runtime", runtime), ("client.cores", cores), ("ensemble.silence.min.ms", "2000")];
         let ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });

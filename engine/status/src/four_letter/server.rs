@@ -329,11 +329,7 @@ pub(super) fn mntr(server: &ServerStatus, out: &mut String) {
     }
     for (name, value) in values {
         // Monitoring agents expect numbers, except for versions and states.
-        let value = if name == "runtime" {
-            u8::from([Runtime::Uring.name(), Runtime::Ring.name()].contains(&value.as_str())).to_string()
-        } else {
-            value
-        };
+        let value = if name == "runtime" { u8::from(value == Runtime::Glommio.name()).to_string() } else { value };
         line!(out, "zk_{name}\t{value}");
     }
 }

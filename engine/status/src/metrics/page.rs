@@ -57,7 +57,7 @@ pub(super) const OWN_LINES: [(&str, &str); 20] = [
     ("memory_short", "`ringkeeper_memory_short`."),
     ("memory_used", "`ringkeeper_memory_used_bytes`."),
     ("process_resident_memory_bytes", "The metric of the same name."),
-    ("runtime", "1 for ring and io_uring, 0 for epoll. `monitor` reports the name instead."),
+    ("runtime", "1 for glommio, 0 for epoll. `monitor` reports io_uring or epoll instead."),
     ("sessions_rejected", "`ringkeeper_connections_closed_total` for `sessions`."),
     ("slow_clients_closed", "`ringkeeper_connections_closed_total` for `not_reading`."),
     ("tls_certificate_expiry_seconds", "`ringkeeper_tls_certificate_expiry_seconds`."),

@@ -44,11 +44,10 @@ fn state(server: &ServerStatus) -> Vec<Family> {
         },
         Family::gauges(
             "ringkeeper_runtime",
-            "1 for the runtime that the executors use: ring, io_uring (glommio) or epoll.",
+            "1 for the runtime that the executors use: epoll or io_uring (glommio). The series for ring is always 0.",
             "runtime",
-            [Runtime::Uring, Runtime::Epoll, Runtime::Ring].map(|runtime| {
-                (runtime.name().to_owned(), f64::from(u8::from(server.process.runtime == runtime.name())))
-            }),
+            [Runtime::Glommio.name(), Runtime::Epoll.name(), "ring"]
+                .map(|name| (name.to_owned(), f64::from(u8::from(server.process.runtime == name)))),
         ),
         Family::gauge(
             "ringkeeper_serving",

@@ -463,7 +463,7 @@ mod tests {
 
     /// Runs a test on either runtime.
     fn on_both<F: Future<Output = ()> + 'static>(test: fn() -> F) {
-        for runtime in [Runtime::Epoll, Runtime::Ring, Runtime::Uring] {
+        for runtime in [Runtime::Epoll, Runtime::Glommio] {
             Executor::start(runtime, "test", test).expect("an executor").join().expect("the test passes");
         }
     }

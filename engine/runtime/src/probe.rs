@@ -1,95 +1,15 @@
-//! Executors on io_uring: glommio's. They stay for comparisons on your kernel, and go when a new Rust no longer builds the pinned
-//! version, or a new kernel no longer runs it. Rules for its version 0.9, each learnt from a measurement or its source:
-//! - no task queue with `Latency::Matters`, and the default preempt timer: a shorter one can put an executor to sleep
-//!   with tasks that are ready to run;
-//! - a short tick per executor bounds any such stall;
-//! - no spinning: servers share small machines, and a spinning executor starves the kernel
-//!   threads that complete its own writes.
+//! Checks that io_uring is available, for the log and for glommio. The checks must run before either is started: if
+//! something is missing, glommio 0.9 panics, or ends the process.
 
-use crate::ExecutorError;
-use futures_io::AsyncRead;
-use glommio::net::TcpStream;
-use glommio::{BuilderErrorKind, ExecutorJoinHandle, GlommioError, LocalExecutorBuilder, Placement};
+use crate::glommio_executor::{EXECUTOR_RINGS, RING_DEPTH};
 use io_uring::{IoUring, Probe, opcode};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::future::poll_fn;
 use std::io;
-use std::os::fd::{BorrowedFd, FromRawFd, IntoRawFd};
-use std::pin::Pin;
 use std::sync::OnceLock;
-use std::task::Poll;
-use std::time::Duration;
 use thiserror::Error;
-
-/// Submission entries of a ring. Little is armed at a time: sockets are waited for through one epoll set.
-pub(crate) const RING_DEPTH: u32 = 256;
-/// Rings that glommio makes for an executor.
-pub(crate) const EXECUTOR_RINGS: usize = 3;
-/// Registered buffer memory of an executor; glommio's default of 10 MiB does not fit usual memlock limits.
-const IO_MEMORY: usize = 512 << 10;
-
-pub(crate) type Executor<T> = ExecutorJoinHandle<T>;
-
-pub(crate) fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
-    name: &str,
-    main: impl FnOnce() -> F + Send + 'static,
-) -> io::Result<Executor<T>> {
-    let builder =
-        LocalExecutorBuilder::new(Placement::Unbound).name(name).ring_depth(RING_DEPTH as usize).io_memory(IO_MEMORY);
-    builder.spawn(main).map_err(io::Error::from)
-}
-
-pub(crate) fn join<T: Send + 'static>(executor: Executor<T>) -> Result<T, ExecutorError> {
-    executor.join().map_err(|error| match error {
-        GlommioError::BuilderError(BuilderErrorKind::ThreadPanic(_)) => ExecutorError::Panic,
-        other => ExecutorError::Start(io::Error::from(other)),
-    })
-}
-
-/// Waits for a timer that is due at once. glommio polls for I/O only when no task is ready, or after 100 ms; its own yield
-/// leaves the task ready.
-pub(crate) async fn yield_to_io() {
-    let (mut delay, mut has_waited) = (Duration::from_micros(1), false);
-    while !has_waited {
-        let mut timer = glommio::timer::Timer::new(delay);
-        poll_fn(|cx| {
-            let state = Pin::new(&mut timer).poll(cx);
-            has_waited |= state.is_pending();
-            state
-        })
-        .await;
-        // A timer that has expired before its first poll does not wait.
-        delay *= 2;
-    }
-}
-
-/// Waits until any kind of descriptor is readable.
-///
-/// glommio has no call for that, but a `TcpStream` polls its descriptor once, when it is made, whatever it is; being
-/// woken means that it has become readable. (Asked again, the stream would try to receive, and fail.) It owns its
-/// descriptor, hence the duplicate.
-pub(crate) async fn readable(fd: BorrowedFd<'_>) -> io::Result<()> {
-    let duplicate = fd.try_clone_to_owned()?;
-    // SAFETY: the duplicate is open, and its ownership passes to the stream.
-    let mut stream = unsafe { TcpStream::from_raw_fd(duplicate.into_raw_fd()) };
-    let mut waiting = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut waiting, true) {
-            return Poll::Ready(());
-        }
-        Pin::new(&mut stream).poll_read(cx, &mut [0]).map(|_| ())
-    })
-    .await;
-    Ok(())
-}
-
-// Checks that io_uring is available, for the log and for executors. The checks must run before either is started: if
-// something is missing, glommio 0.9 panics, or ends the process.
 
 /// Locked memory without which glommio does not start.
 pub const MEMLOCK_BYTES: u64 = 512 << 10;
-/// Locked memory of one executor with a ring, rounded up.
-const RING_MEMLOCK_BYTES: u64 = 128 << 10;
 
 /// Reason that io_uring is missing or insufficient.
 #[derive(Debug, Error)]
@@ -134,7 +54,7 @@ const OPERATIONS: [(u8, &str); 23] = [
     (opcode::Recv::CODE, "IORING_OP_RECV"),
 ];
 
-/// Returns an error if no ring can write and sync files. Executors need more.
+/// Returns an error if no ring can write and sync files. glommio needs more.
 pub fn probe_ring() -> Result<(), Unavailable> {
     check_that_asking_is_survived()?;
     let mut ring = IoUring::new(1).map_err(Unavailable::Refused)?;
@@ -142,33 +62,7 @@ pub fn probe_ring() -> Result<(), Unavailable> {
     complete_one(&mut ring).map_err(Unavailable::Refused)
 }
 
-/// Returns an error if executors cannot run on [`Runtime::Ring`](crate::Runtime::Ring).
-pub fn probe_sockets() -> Result<(), Unavailable> {
-    probe_ring()?;
-    // Linux 6.1 has added the last of the features that are needed, and rejects a ring that asks for it before.
-    crate::ring::new_uring().map(drop).map_err(|error| match error.raw_os_error() {
-        Some(libc::EINVAL) => Unavailable::TooOld("IORING_SETUP_DEFER_TASKRUN (Linux 6.1)"),
-        _ => Unavailable::Refused(error),
-    })
-}
-
-/// Returns the reason unless this number of executors can run on [`Runtime::Ring`](crate::Runtime::Ring) without a drawback.
-pub fn probe_sockets_as_default(executors: usize) -> Result<(), String> {
-    probe_sockets().map_err(|cause| cause.to_string())?;
-    if !IoUring::new(1).is_ok_and(|ring| ring.params().is_feature_no_iowait()) {
-        return Err("before Linux 6.15, the idle time of an io_uring ring counts as iowait".to_owned());
-    }
-    // Rings count as locked memory, and those of the probes are released only later.
-    let needed = (MEMLOCK_BYTES + executors as u64 * RING_MEMLOCK_BYTES) >> 10;
-    match getrlimit(Resource::Memlock).current.map(|limit| limit >> 10) {
-        Some(limit) if limit < needed => {
-            Err(format!("the locked memory limit (RLIMIT_MEMLOCK) is {limit} KiB, but {needed} KiB are needed"))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Returns an error if this number of executors cannot run on io_uring.
+/// Returns an error if this number of executors cannot run on glommio.
 pub fn probe(executors: usize) -> Result<(), Unavailable> {
     check_that_asking_is_survived()?;
     // This comes first: if io_uring is refused altogether, raising a limit would not help.
