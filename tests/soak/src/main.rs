@@ -1,0 +1,125 @@
+//! The soak test: real servers under settings, clients and faults that a seed chooses.
+//!
+//! It covers what the simulator does not have: sockets, memory and size. [`plan`] draws a run, [`workloads`] and
+//! [`faults`] carry it out, and [`findings::Failure`] lists the reasons for which it fails. A seed repeats the plan, but
+//! not the timing. `docs/contributing.md` describes the environment variables.
+
+#![allow(clippy::unwrap_used, reason = "a panic here fails the test")]
+
+mod checks;
+mod client;
+mod cluster;
+mod conditions;
+mod faults;
+mod findings;
+mod history;
+mod plan;
+mod resources;
+mod run;
+mod stall;
+mod tls;
+mod workloads;
+
+use findings::Findings;
+use plan::Plan;
+use ringkeeper_test_harness::{Suite, skipped};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::time::Duration;
+use std::{env, fs, thread};
+
+const DEFAULT_SEEDS: &str = "1..5";
+
+struct Soak;
+
+impl Suite for Soak {
+    const TEMP_ROOT: &'static str = env!("CARGO_TARGET_TMPDIR");
+
+    fn binary() -> PathBuf {
+        // A build of the workspace puts the programs into the directory above that of the tests.
+        let built = || env::current_exe().unwrap().parent().unwrap().with_file_name("ringkeeper");
+        env::var_os("RINGKEEPER_BIN").map_or_else(built, PathBuf::from)
+    }
+}
+
+fn loadgen() -> PathBuf {
+    Soak::binary().with_file_name("loadgen")
+}
+
+#[test]
+fn healthy_clients_are_served_under_random_load_and_faults() {
+    if let Some(missing) = [Soak::binary(), loadgen()].iter().find(|program| !program.exists()) {
+        assert!(env::var_os("RINGKEEPER_BIN").is_none(), "there is no {}", missing.display());
+        return skipped("soak", &format!("{} is not built (cargo build -p ringkeeper -p loadgen)", missing.display()));
+    }
+    raise_descriptor_limit();
+    let seeds = parse_seeds(&env::var("RINGKEEPER_SOAK_SEEDS").unwrap_or(DEFAULT_SEEDS.to_owned()));
+    let seconds = env_number("RINGKEEPER_SOAK_SECONDS", 30);
+    let (queue, failed) = (Mutex::new(seeds.iter()), Mutex::new(Vec::new()));
+    let next = || queue.lock().unwrap().next().copied();
+    thread::scope(|scope| {
+        for _ in 0..env_number("RINGKEEPER_SOAK_JOBS", 2) {
+            scope.spawn(|| {
+                while let Some(seed) = next() {
+                    if !passes(seed, seconds) {
+                        failed.lock().unwrap().push(seed);
+                    }
+                }
+            });
+        }
+    });
+    let failed = failed.into_inner().unwrap();
+    assert!(failed.is_empty(), "{} of {} seeds failed: {failed:?}", failed.len(), seeds.len());
+}
+
+/// Runs a seed, and prints its result.
+fn passes(seed: u64, seconds: u64) -> bool {
+    let (plan, findings) = (Plan::draw(seed), Findings::new());
+    let kept = run::run(seed, &plan, Duration::from_secs(seconds), &findings);
+    let mut report =
+        format!("seed {seed} {}: {}\n", if kept.is_some() { "FAILED" } else { "passed" }, findings.summary());
+    if kept.is_some() || env::var_os("RINGKEEPER_SOAK_VERBOSE").is_some() {
+        report += &format!("{plan}{}", findings.timeline());
+    }
+    if let Some(kept) = &kept {
+        report += &format!(
+            "  logs: {}\n  repeat: RINGKEEPER_BIN={} RINGKEEPER_SOAK_SEEDS={seed} RINGKEEPER_SOAK_SECONDS={seconds} \
+             cargo test -p ringkeeper-soak\n",
+            kept.display(),
+            Soak::binary().display()
+        );
+        fs::write(kept.join("report.txt"), &report).unwrap();
+    }
+    // `print!` would be captured until a campaign of hours has ended.
+    let _ = io::stderr().write_all(report.as_bytes());
+    kept.is_none()
+}
+
+/// Parses a list such as `7,100..200`. A range does not include its end.
+fn parse_seeds(list: &str) -> Vec<u64> {
+    let number = |text: &str| text.parse::<u64>().unwrap_or_else(|_| panic!("RINGKEEPER_SOAK_SEEDS={list}: {text}?"));
+    let range = |item: &str| match item.split_once("..") {
+        Some((first, end)) => (number(first)..number(end)).collect(),
+        None => vec![number(item)],
+    };
+    let seeds: Vec<u64> = list.split(',').flat_map(range).collect();
+    assert!(!seeds.is_empty(), "RINGKEEPER_SOAK_SEEDS={list} has no seeds");
+    seeds
+}
+
+fn env_number(name: &str, default: u64) -> u64 {
+    let Ok(text) = env::var(name) else { return default };
+    text.parse().ok().filter(|number| *number > 0).unwrap_or_else(|| panic!("{name}={text} is not a positive integer"))
+}
+
+/// A run has up to about 2,300 sockets, and the usual soft limit is 1,024.
+fn raise_descriptor_limit() {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the first call fills the structure in, and the second reads it.
+    unsafe {
+        libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit);
+        limit.rlim_cur = limit.rlim_max;
+        libc::setrlimit(libc::RLIMIT_NOFILE, &limit);
+    }
+}
