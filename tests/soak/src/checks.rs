@@ -5,38 +5,36 @@ use crate::conditions::Conditions;
 use crate::findings::{Failure, Findings};
 use crate::plan::{KIB, MIB, Settings};
 use crate::resources::{Memory, descriptors};
-use std::time::Duration;
+use ringkeeper_test_harness::server::Server;
+use std::time::{Duration, Instant};
 
 /// Descriptors that depend on a server's role and on its log segments.
 const SPARE_DESCRIPTORS: usize = 8;
-/// Memory for the tree that the workloads leave, for buffers that are reused, and for what the allocator retains.
+/// Memory for the tree that the workloads leave, for buffers that are reused, and for what the allocator retains. A
+/// server may keep a quarter of its limit if that is more.
 const SPARE_MEMORY: usize = 64 * MIB;
 
 /// Samples the servers' memory until `is_over` returns true, and checks the highest sample of each.
 pub fn watch_memory(settings: &Settings, conditions: &Conditions, findings: &Findings, is_over: impl Fn() -> bool) {
     let mut highest = vec![(Memory::default(), Duration::ZERO); settings.servers()];
-    let began = std::time::Instant::now();
+    let (began, limit) = (Instant::now(), settings.memory_mib * MIB);
     while !is_over() {
         for (server, highest) in highest.iter_mut().enumerate() {
-            let sample = conditions.pid(server).and_then(|pid| Memory::measure(pid, conditions.addrs[server].port()));
-            if let Some(sample) = sample.filter(|sample| sample.total() > highest.0.total()) {
+            let Some(sample) = conditions.pid(server).and_then(Memory::of_process) else { continue };
+            let sample = sample.with_sockets(conditions.addrs[server].port(), limit);
+            if sample.total() > highest.0.total() {
                 *highest = (sample, began.elapsed());
             }
         }
-        std::thread::sleep(Duration::from_millis(300));
+        std::thread::sleep(Duration::from_millis(400));
     }
-    for (server, (memory, at)) in highest.into_iter().enumerate() {
-        let details = format!("server {server} had {memory} at {at:.1?}");
-        if memory.total() > settings.memory_mib * MIB {
-            findings.fail(Failure::MemoryLimit, "servers", details);
-        } else {
-            findings.note(details);
-        }
+    findings.note(format_args!("peaks in MiB: {:?}", highest.iter().map(|one| one.0.peak / MIB).collect::<Vec<_>>()));
+    for (server, (memory, at)) in highest.into_iter().enumerate().filter(|(_, one)| one.0.total() > limit) {
+        findings.fail(Failure::MemoryLimit, "servers", format_args!("server {server} had {memory} at {at:.1?}"));
     }
 }
 
 /// What a server holds without clients.
-#[derive(Clone, Copy, Debug)]
 pub struct Footprint {
     descriptors: usize,
     memory_mib: usize,
@@ -44,8 +42,8 @@ pub struct Footprint {
 
 impl Footprint {
     pub fn of_all(cluster: &Cluster<'_>) -> Vec<Footprint> {
-        let measure = |server: &ringkeeper_test_harness::server::Server<_>| {
-            let memory = Memory::measure(server.pid(), server.addr().port()).unwrap_or_default();
+        let measure = |server: &Server<_>| {
+            let memory = Memory::of_process(server.pid()).unwrap_or_default();
             Footprint { descriptors: descriptors(server.pid()), memory_mib: memory.anonymous / MIB }
         };
         cluster.servers.iter().map(measure).collect()
@@ -54,13 +52,19 @@ impl Footprint {
 
 /// Checks that the servers return to about the footprints that they had before the clients came.
 pub fn check_leaks(cluster: &Cluster<'_>, before: &[Footprint]) -> Result<(), Aborted> {
-    let spare_mib = (SPARE_MEMORY + cluster.settings.history_kib * KIB) / MIB;
+    let Settings { memory_mib, history_kib, .. } = cluster.settings;
+    let spare_mib = (SPARE_MEMORY / MIB).max(memory_mib / 4) + history_kib * KIB / MIB;
     let has_returned = |(now, before): (&Footprint, &Footprint)| {
         now.descriptors <= before.descriptors + SPARE_DESCRIPTORS && now.memory_mib <= before.memory_mib + spare_mib
     };
     let all_returned = || Footprint::of_all(cluster).iter().zip(before).all(has_returned).then_some(());
     let returned = cluster.poll(RECOVERY / 2, all_returned)?;
-    let details = format!("{before:?} before the clients, {:?} after them", Footprint::of_all(cluster));
+    let pairs = |all: &[Footprint]| all.iter().map(|one| (one.descriptors, one.memory_mib)).collect::<Vec<_>>();
+    let details = format!(
+        "descriptors and MiB: {:?} before the clients, {:?} after them",
+        pairs(before),
+        pairs(&Footprint::of_all(cluster))
+    );
     match returned {
         Some(()) => cluster.findings.note(details),
         None => cluster.findings.fail(Failure::Leak, "servers", details),

@@ -125,9 +125,9 @@ impl Settings {
             observers: rng.pick(&[0, 0, 0, 1, 2]).min(5 - voters),
             runtime: rng.pick(&["auto", "auto", "auto", "ring", "epoll", "io_uring"]),
             log_driver: rng.pick(&["auto", "auto", "auto", "uring-dsync", "uring-fdatasync", "thread"]),
-            client_cores: rng.pick(&[0, 0, 0, 1, 2, 3]),
+            client_cores: rng.pick(&[0, 0, 0, 1, 2, 2, 3]),
             tls: rng.percent(50),
-            memory_mib: rng.pick(&[128, 128, 256, 256, 1024]),
+            memory_mib: rng.pick(&[128, 128, 128, 256, 256, 1024]),
             history_kib: rng.pick(&[64, 1024, 8192]),
             snap_count: rng.pick(&[2_000, 100_000]),
         }
@@ -145,9 +145,9 @@ fn draw_workloads(rng: &mut SplitMix64, settings: &Settings, small_tree: bool) -
     let mut between = |low: usize, high: usize| rng.range(low as u64..high as u64 + 1) as usize;
     let all = [
         (Workload::Lock, between(2, 20)),
-        (Workload::Cache { burst: between(200, 5_000) }, between(crowd / 8, crowd.min(600))),
-        (Workload::Herd { bytes: between(50_000, 900_000), listing: between(0, 2) == 0 }, between(crowd / 4, crowd)),
-        (Workload::Upload { bytes: between(100_000, 1_000_000) }, between(crowd / 4, crowd.min(600))),
+        (Workload::Cache { burst: between(500, 6_000) }, between(crowd / 4, crowd.min(600))),
+        (Workload::Herd { bytes: between(100_000, 900_000), listing: between(0, 2) == 0 }, between(crowd / 2, crowd)),
+        (Workload::Upload { bytes: between(200_000, 1_000_000) }, between(crowd.min(600) / 2, crowd.min(600))),
         (Workload::Bulk { bytes: if small_tree { 2 * MIB } else { between(2 * MIB, 8 * MIB) } }, between(1, 4)),
         (Workload::Pipeline { depth: between(100, 3_000) }, between(1, 6)),
         (Workload::Churn, between(2, 30)),
@@ -176,7 +176,7 @@ impl Group {
         Group {
             workload,
             clients,
-            server: rng.percent(60).then(|| rng.below(settings.servers() as u64) as usize),
+            server: rng.percent(75).then(|| rng.below(settings.servers() as u64) as usize),
             link: rng.pick(&shapes),
             tls: settings.tls && rng.percent(75),
             seed: rng.next_u64(),

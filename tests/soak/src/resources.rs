@@ -17,16 +17,23 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Returns `None` if the process has exited.
-    pub fn measure(pid: u32, client_port: u16) -> Option<Memory> {
+    /// Measures all but the sockets. Returns `None` if the process has exited.
+    pub fn of_process(pid: u32) -> Option<Memory> {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
         let bytes = |name: &str| -> Option<usize> {
             let line = status.lines().find_map(|line| line.strip_prefix(name))?;
             Some(line.trim().trim_end_matches(" kB").parse::<usize>().ok()? << 10)
         };
-        let (unread, unsent) = socket_queues(client_port).expect("the kernel supports sock_diag for TCP");
         let peak = bytes("VmHWM:")?.saturating_sub(bytes("RssFile:")?);
-        Some(Memory { anonymous: bytes("RssAnon:")?, peak, unread, unsent })
+        Some(Memory { anonymous: bytes("RssAnon:")?, peak, unread: 0, unsent: 0 })
+    }
+
+    /// Adds the sockets if they may take the total beyond `limit`. Finding them takes the kernel milliseconds.
+    pub fn with_sockets(mut self, client_port: u16, limit: usize) -> Memory {
+        if tcp_memory().is_none_or(|bytes| self.anonymous + bytes > limit) {
+            (self.unread, self.unsent) = socket_queues(client_port).expect("the kernel supports sock_diag for TCP");
+        }
+        self
     }
 
     pub fn total(&self) -> usize {
@@ -43,6 +50,14 @@ impl fmt::Display for Memory {
 
 pub fn descriptors(pid: u32) -> usize {
     fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count)
+}
+
+/// Returns the memory of all TCP sockets of the machine.
+fn tcp_memory() -> Option<usize> {
+    let text = fs::read_to_string("/proc/net/sockstat").ok()?;
+    let pages: usize = text.lines().find(|line| line.starts_with("TCP:"))?.rsplit_once(" mem ")?.1.parse().ok()?;
+    // SAFETY: takes no pointers.
+    Some(pages * unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize)
 }
 
 /// Returns the bytes in the receive and send queues of the connections to a port, by sock_diag(7). `/proc/net/tcp`

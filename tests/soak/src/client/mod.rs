@@ -171,12 +171,14 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Waits until the next reply begins to arrive.
-    pub async fn reply_begins(&mut self) -> Result<(), Lost> {
-        while self.replies.is_empty() && self.connection.as_ref().is_none_or(|open| open.partial_len() == 0) {
+    /// Waits until more of the next reply has arrived. Returns false once it is complete.
+    pub async fn reply_grows(&mut self) -> Result<bool, Lost> {
+        let partial_len = |client: &Self| client.connection.as_ref().map(Connection::partial_len);
+        let before = partial_len(self);
+        while self.replies.is_empty() && partial_len(self) == before {
             self.step().await?;
         }
-        Ok(())
+        Ok(self.replies.is_empty())
     }
 
     /// Waits until the socket has taken all requests.

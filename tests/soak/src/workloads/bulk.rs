@@ -36,7 +36,7 @@ pub async fn run(crowd: &mut Crowd<'_>, bytes: usize) {
 }
 
 async fn round(client: &mut Client<'_>, tree: &Tree, bytes: usize) -> Result<(), Lost> {
-    chatter(client, 12, Some(&tree.parent)).await?;
+    chatter(client, 8, Some(&tree.parent)).await?;
     client.connect().await;
     let bytes = client.rng.range(MIB as u64..bytes as u64) as usize;
     let expected = match client.rng.below(10) {
@@ -57,10 +57,11 @@ async fn round(client: &mut Client<'_>, tree: &Tree, bytes: usize) -> Result<(),
             Some(gets.len() * (HEADER_LEN + 4 + tree.value_len + STAT_LEN) + HEADER_LEN)
         }
     };
-    if client.rng.percent(70) {
-        client.reply_begins().await?;
+    let mut pings = client.rng.below(10);
+    while pings > 0 && client.reply_grows().await? {
         client.ping();
         client.flush().await?;
+        pings -= 1;
     }
     let reply = client.reply().await?;
     // A reply or a multi that does not fit into memory is refused.
@@ -70,7 +71,7 @@ async fn round(client: &mut Client<'_>, tree: &Tree, bytes: usize) -> Result<(),
         client.fail(Failure::WrongReply, format_args!("{} bytes instead of {expected:?}", reply.len));
     }
     // New connections begin with small buffers, and in another state.
-    if client.rng.percent(20) {
+    if client.rng.percent(30) {
         client.close().await;
         catch_up(client).await;
     }

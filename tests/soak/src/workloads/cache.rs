@@ -13,7 +13,7 @@ const KEYS: u64 = 50;
 
 pub async fn run(crowd: &mut Crowd<'_>, burst: usize) {
     let root = crowd.root.clone();
-    while crowd.next_round(crowd.length / 4).await {
+    while crowd.next_round(crowd.length / 6).await {
         let subscribed = crowd.each(async |client, _| subscribe(client, &root).await).await;
         let written = crowd.first(async |client| write_burst(client, &root, burst).await).await;
         if written.is_err() {

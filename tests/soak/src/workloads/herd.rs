@@ -19,7 +19,7 @@ pub async fn run(crowd: &mut Crowd<'_>, bytes: usize, listing: bool) {
     let expected = crowd.first(fill).await;
     crowd.catch_up().await;
     let read = if listing { list(&state) } else { get(&state) };
-    while crowd.next_round(crowd.length / 2).await {
+    while crowd.next_round(crowd.length / 4).await {
         let watches = crowd.each(async |client, _| watch(client, &signal).await).await;
         let react = async |client: &mut Client<'_>, index: usize| {
             if index == 0 {

@@ -34,7 +34,8 @@ pub async fn run(group: &Group, context: &Context<'_>, length: Duration) {
     let mut rng = SplitMix64::new(group.seed);
     let server = |index: usize| group.server.unwrap_or(index % context.conditions.addrs.len());
     let clients = (0..group.clients).map(|index| Client::new(context, server(index), rng.next_u64())).collect();
-    let mut crowd = Crowd { clients, context, rng, root: format!("/{}", context.name), length };
+    let mut crowd =
+        Crowd { clients, context, rng, root: format!("/{}", context.name), length, round_began: Instant::now() };
     let root = crowd.root.clone();
     crowd
         .each(async |client, index| {
@@ -67,6 +68,7 @@ struct Crowd<'a> {
     root: String,
     /// Length of the run.
     length: Duration,
+    round_began: Instant,
 }
 
 impl<'a> Crowd<'a> {
@@ -96,11 +98,11 @@ impl<'a> Crowd<'a> {
         self.each(async |client, _| catch_up(client).await).await;
     }
 
-    /// Rests for a random time below `pause`, and for as long as the traffic since the last rest requires. Returns
+    /// Rests for a random time below `pause`, or longer if the traffic of the last round requires it. Returns
     /// false if the load is over.
     async fn next_round(&mut self, pause: Duration) -> bool {
         let earned = Duration::from_secs_f64(self.context.link.take_bytes() as f64 / AVERAGE_RATE);
-        let end = Instant::now() + earned + pause.mul_f64(self.rng.unit());
+        let end = (self.round_began + earned).max(Instant::now() + pause.mul_f64(self.rng.unit()));
         let conditions = self.context.conditions;
         self.first(async |client| {
             while !conditions.is_load_over() && Instant::now() < end {
@@ -109,6 +111,7 @@ impl<'a> Crowd<'a> {
             }
         })
         .await;
+        self.round_began = Instant::now();
         let is_next = !conditions.is_load_over();
         if is_next {
             self.context.findings.count(self.context.name);
@@ -163,12 +166,12 @@ async fn fill_listing(client: &mut Client<'_>, parent: &str, bytes: usize) -> us
 async fn chatter(client: &mut Client<'_>, most: u64, scratch: Option<&str>) -> Result<(), Lost> {
     for _ in 0..client.rng.below(most + 1) {
         match (client.rng.below(8), scratch) {
-            (0, Some(path)) => {
+            (0..2, Some(path)) => {
                 let data = vec![1; client.rng.below(8 * KIB as u64) as usize];
                 let reply = client.call(&set(path, &data)).await?;
                 client.accept(&reply, &[]);
             }
-            (0..3, _) => {
+            (0..4, _) => {
                 client.ping();
                 client.think(4).await;
             }

@@ -12,8 +12,8 @@ const XID: i32 = i32::MAX;
 
 pub async fn run(crowd: &mut Crowd<'_>, bytes: usize) {
     let root = crowd.root.clone();
-    while crowd.next_round(crowd.length / 2).await {
-        crowd.each(async |client, _| chatter(client, 30, None).await).await;
+    while crowd.next_round(crowd.length / 4).await {
+        crowd.each(async |client, _| chatter(client, 40, None).await).await;
         let read_version = async |client: &mut Client<'_>| {
             catch_up(client).await;
             client.retry(&exists(&root)).await.stat().unwrap().version
