@@ -15,6 +15,8 @@ use tokio::net::TcpStream;
 
 /// Only this much of a frame is kept. A herd's replies would take a gigabyte.
 const HEAD_LEN: usize = 4 * KIB;
+/// Bytes that are encrypted, or gathered from small packets, for one write.
+const STAGE_LEN: usize = 64 * KIB;
 
 /// An encoded request with its length prefix. A crowd shares one.
 pub type Packet = Rc<Vec<u8>>;
@@ -28,7 +30,8 @@ pub struct Connection<'a> {
     /// Bytes of the first unsent packet that have been staged.
     offset: usize,
     /// Bytes for the socket, encrypted if there is TLS.
-    staged: Vec<u8>,
+    staged: Packet,
+    written: usize,
     input: Deframer,
     may_read_at: Option<Instant>,
     may_write_at: Option<Instant>,
@@ -53,7 +56,8 @@ impl<'a> Connection<'a> {
             rng: SplitMix64::new(seed),
             unsent: VecDeque::new(),
             offset: 0,
-            staged: Vec::new(),
+            staged: Packet::default(),
+            written: 0,
             input: Deframer::default(),
             may_read_at: None,
             may_write_at: None,
@@ -66,7 +70,9 @@ impl<'a> Connection<'a> {
     }
 
     pub fn has_unsent(&self) -> bool {
-        !self.staged.is_empty() || !self.unsent.is_empty() || self.tls.as_ref().is_some_and(|tls| tls.wants_write())
+        self.written < self.staged.len()
+            || !self.unsent.is_empty()
+            || self.tls.as_ref().is_some_and(|tls| tls.wants_write())
     }
 
     /// Returns the bytes so far of a frame that has arrived in part.
@@ -99,13 +105,14 @@ impl<'a> Connection<'a> {
         let is_fragmenting = matches!(self.link.shape, LinkShape::Fragmenting);
         while sent < turn && self.has_unsent() && !(is_fragmenting && sent > 0) {
             self.stage()?;
-            let mut len = self.staged.len();
+            let bytes = &self.staged[self.written..];
+            let mut len = bytes.len().min(turn);
             if is_fragmenting {
                 let longest = if self.rng.percent(50) { len.min(5) } else { len };
                 len = 1 + self.rng.below(longest as u64) as usize;
             }
-            match self.stream.try_write(&self.staged[..len]) {
-                Ok(written) => sent += self.staged.drain(..written).len(),
+            match self.stream.try_write(&bytes[..len]) {
+                Ok(written) => (sent, self.written) = (sent + written, self.written + written),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error),
             }
@@ -115,25 +122,33 @@ impl<'a> Connection<'a> {
         Ok(sent)
     }
 
-    /// Refills `staged` if it is empty.
+    /// Refills `staged` if all of it is written.
     fn stage(&mut self) -> io::Result<()> {
-        if !self.staged.is_empty() {
+        if self.written < self.staged.len() {
             return Ok(());
         }
-        while let Some(packet) = self.unsent.front().filter(|_| self.staged.len() < 64 * KIB) {
-            let end = packet.len().min(self.offset + 64 * KIB);
-            self.staged.extend_from_slice(&packet[self.offset..end]);
+        self.written = 0;
+        // A large packet goes to the socket in one call, as in other clients, and a crowd does not copy it.
+        if let Some(packet) = self.unsent.pop_front_if(|packet| self.tls.is_none() && packet.len() > STAGE_LEN) {
+            self.staged = packet;
+            return Ok(());
+        }
+        let mut bytes = Vec::new();
+        while let Some(packet) = self.unsent.front().filter(|_| bytes.len() < STAGE_LEN) {
+            let end = if self.tls.is_some() { packet.len().min(self.offset + STAGE_LEN) } else { packet.len() };
+            bytes.extend_from_slice(&packet[self.offset..end]);
             self.offset = end % packet.len();
             if self.offset == 0 {
                 self.unsent.pop_front();
             }
         }
         if let Some(tls) = &mut self.tls {
-            tls.writer().write_all(&std::mem::take(&mut self.staged))?;
+            tls.writer().write_all(&std::mem::take(&mut bytes))?;
             while tls.wants_write() {
-                tls.write_tls(&mut self.staged)?;
+                tls.write_tls(&mut bytes)?;
             }
         }
+        self.staged = bytes.into();
         Ok(())
     }
 

@@ -34,8 +34,15 @@ pub async fn run(group: &Group, context: &Context<'_>, length: Duration) {
     let mut rng = SplitMix64::new(group.seed);
     let server = |index: usize| group.server.unwrap_or(index % context.conditions.addrs.len());
     let clients = (0..group.clients).map(|index| Client::new(context, server(index), rng.next_u64())).collect();
-    let mut crowd =
-        Crowd { clients, context, rng, root: format!("/{}", context.name), length, round_began: Instant::now() };
+    let mut crowd = Crowd {
+        clients,
+        context,
+        rng,
+        root: format!("/{}", context.name),
+        length,
+        has_begun: false,
+        round_began: Instant::now(),
+    };
     let root = crowd.root.clone();
     crowd
         .each(async |client, index| {
@@ -68,6 +75,7 @@ struct Crowd<'a> {
     root: String,
     /// Length of the run.
     length: Duration,
+    has_begun: bool,
     round_began: Instant,
 }
 
@@ -99,7 +107,7 @@ impl<'a> Crowd<'a> {
     }
 
     /// Rests for a random time below `pause`, or longer if the traffic of the last round requires it. Returns
-    /// false if the load is over.
+    /// false if the load is over, except the first time: even on a slow machine each workload gets a round.
     async fn next_round(&mut self, pause: Duration) -> bool {
         let earned = Duration::from_secs_f64(self.context.link.take_bytes() as f64 / AVERAGE_RATE);
         let end = (self.round_began + earned).max(Instant::now() + pause.mul_f64(self.rng.unit()));
@@ -112,7 +120,7 @@ impl<'a> Crowd<'a> {
         })
         .await;
         self.round_began = Instant::now();
-        let is_next = !conditions.is_load_over();
+        let is_next = !std::mem::replace(&mut self.has_begun, true) || !conditions.is_load_over();
         if is_next {
             self.context.findings.count(self.context.name);
         }
