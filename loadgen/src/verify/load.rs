@@ -12,6 +12,7 @@ use crate::keyspace::Random;
 use crate::reconnect::{ReconnectingSession, SessionHandler, SessionPool};
 use crate::results::OpKind;
 use anyhow::{Result, bail};
+use ringkeeper_protocol::error_code::ErrorCode;
 use ringkeeper_protocol::jute::WatcherEvent;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -290,6 +291,10 @@ impl SessionHandler for Client {
                 let response = script::response(&request, err, body)
                     .map_err(|error| format!("reply to {request} of {} bytes: {error}", body.len()))?;
                 let err = script::code(err, &response);
+                // Under memory pressure a request is rejected unexecuted: it shows no state, and leaves no watch.
+                if err == ErrorCode::ThrottledOp.wire() {
+                    return Ok(());
+                }
                 self.newest_zxid = self.newest_zxid.max(zxid);
                 self.learn(&request, err, &response);
                 self.note(called, request, Some((now, zxid, err, response)), history);
