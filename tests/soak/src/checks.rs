@@ -1,8 +1,9 @@
-//! Checks of the servers' state: memory throughout a run, and digests and leaks at its end.
+//! Checks of the servers' state: memory and overload throughout a run, and digests and leaks at its end.
 
 use crate::cluster::{Aborted, Cluster, RECOVERY};
 use crate::conditions::Conditions;
 use crate::findings::{Failure, Findings};
+use crate::overload::OverloadWatch;
 use crate::plan::{KIB, MIB, Settings};
 use crate::resources::{Memory, descriptors};
 use ringkeeper_test_harness::server::Server;
@@ -14,13 +15,21 @@ const SPARE_DESCRIPTORS: usize = 8;
 /// server may keep a quarter of its limit if that is more.
 const SPARE_MEMORY: usize = 64 * MIB;
 
-/// Samples the servers' memory until `is_over` returns true, and checks the highest sample of each.
-pub fn watch_memory(settings: &Settings, conditions: &Conditions, findings: &Findings, is_over: impl Fn() -> bool) {
+/// Samples the servers until `is_over` returns true. Then checks their highest memory use, and the disconnections.
+pub fn monitor(
+    settings: &Settings,
+    mut watches: Vec<OverloadWatch>,
+    conditions: &Conditions,
+    findings: &Findings,
+    is_over: impl Fn() -> bool,
+) {
     let mut highest = vec![(Memory::default(), Duration::ZERO); settings.servers()];
     let (began, limit) = (Instant::now(), settings.memory_mib * MIB);
     while !is_over() {
         for (server, highest) in highest.iter_mut().enumerate() {
-            let Some(sample) = conditions.pid(server).and_then(Memory::of_process) else { continue };
+            let Some(pid) = conditions.pid(server) else { continue };
+            watches[server].sample(pid);
+            let Some(sample) = Memory::of_process(pid) else { continue };
             let sample = sample.with_sockets(conditions.addrs[server].port(), limit);
             if sample.total() > highest.0.total() {
                 *highest = (sample, began.elapsed());
@@ -28,6 +37,7 @@ pub fn watch_memory(settings: &Settings, conditions: &Conditions, findings: &Fin
         }
         std::thread::sleep(Duration::from_millis(400));
     }
+    conditions.take_disconnections().iter().for_each(|lost| watches[lost.server].judge(lost, findings));
     findings.note(format_args!("peaks in MiB: {:?}", highest.iter().map(|one| one.0.peak / MIB).collect::<Vec<_>>()));
     for (server, (memory, at)) in highest.into_iter().enumerate().filter(|(_, one)| one.0.total() > limit) {
         findings.fail(Failure::MemoryLimit, "servers", format_args!("server {server} had {memory} at {at:.1?}"));

@@ -3,6 +3,7 @@
 //! No check uses the wall clock for a deadline. The clocks here are advanced by the clients' event loop, and so stand
 //! still while that gets no CPU.
 
+use crate::overload::Disconnection;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -24,6 +25,7 @@ struct State {
     now: Duration,
     starved_at: Option<Instant>,
     servers: Vec<ServerState>,
+    disconnections: Vec<Disconnection>,
     is_load_over: bool,
 }
 
@@ -41,7 +43,8 @@ struct ServerState {
 impl Conditions {
     pub fn new(addrs: Vec<SocketAddr>) -> Conditions {
         let servers = vec![ServerState::default(); addrs.len()];
-        let state = State { now: Duration::ZERO, starved_at: None, servers, is_load_over: false };
+        let state =
+            State { now: Duration::ZERO, starved_at: None, servers, disconnections: Vec::new(), is_load_over: false };
         Conditions { addrs, state: Mutex::new(state) }
     }
 
@@ -108,6 +111,15 @@ impl Conditions {
 
     pub fn was_starved_since(&self, since: Instant) -> bool {
         self.state().starved_at.is_some_and(|at| at + AFTERMATH > since)
+    }
+
+    /// Keeps a disconnection until the end of the run: a server may log its reason later.
+    pub fn report(&self, disconnection: Disconnection) {
+        self.state().disconnections.push(disconnection);
+    }
+
+    pub fn take_disconnections(&self) -> Vec<Disconnection> {
+        std::mem::take(&mut self.state().disconnections)
     }
 
     pub fn pid(&self, server: usize) -> Option<u32> {

@@ -1,7 +1,7 @@
 //! What a run has found: failed checks, counts of what happened, and a timeline.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
+use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -35,7 +35,7 @@ struct Records {
     /// Number of failures, by reason and by who observed them.
     failures: BTreeMap<(Failure, &'static str), u64>,
     counts: BTreeMap<&'static str, u64>,
-    timeline: String,
+    timeline: Vec<(Instant, String)>,
 }
 
 impl Findings {
@@ -47,16 +47,20 @@ impl Findings {
         self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a failure. The timeline gets only the first two of a kind: a crowd fails by the hundred.
     pub fn fail(&self, failure: Failure, observer: &'static str, details: impl Display) {
-        let count = *self.records().failures.entry((failure, observer)).and_modify(|count| *count += 1).or_insert(1);
-        if count <= 2 {
-            self.note(format_args!("FAILED {failure:?} ({observer}): {details}"));
+        self.fail_at(Instant::now(), failure, observer, details);
+    }
+
+    /// Records a failure. The timeline gets only the first two of a kind: a crowd fails by the hundred.
+    pub fn fail_at(&self, at: Instant, failure: Failure, observer: &'static str, details: impl Display) {
+        let mut records = self.records();
+        if *records.failures.entry((failure, observer)).and_modify(|count| *count += 1).or_insert(1) <= 2 {
+            records.timeline.push((at, format!("FAILED {failure:?} ({observer}): {details}")));
         }
     }
 
     pub fn note(&self, text: impl Display) {
-        let _ = writeln!(self.records().timeline, "  {:5.1} s  {text}", self.began.elapsed().as_secs_f64());
+        self.records().timeline.push((Instant::now(), text.to_string()));
     }
 
     /// Counts an event, so that the summary shows what a run that passed has really done.
@@ -76,6 +80,8 @@ impl Findings {
     }
 
     pub fn timeline(&self) -> String {
-        self.records().timeline.clone()
+        let mut entries = self.records().timeline.clone();
+        entries.sort();
+        entries.iter().map(|(at, text)| format!("  {:5.1} s  {text}\n", (*at - self.began).as_secs_f64())).collect()
     }
 }

@@ -13,6 +13,7 @@ mod conditions;
 mod faults;
 mod findings;
 mod history;
+mod overload;
 mod plan;
 mod resources;
 mod run;
@@ -29,7 +30,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 use std::{env, fs, thread};
 
-const DEFAULT_SEEDS: &str = "1..5";
+/// Together these have every workload and runtime, and most faults. Choose again after a change to [`Plan::draw`].
+const DEFAULT_SEEDS: &str = "42,581,224,204,481";
 
 struct Soak;
 
@@ -59,7 +61,7 @@ fn healthy_clients_are_served_under_random_load_and_faults() {
     let (queue, failed) = (Mutex::new(seeds.iter()), Mutex::new(Vec::new()));
     let next = || queue.lock().unwrap().next().copied();
     thread::scope(|scope| {
-        for _ in 0..env_number("RINGKEEPER_SOAK_JOBS", 2) {
+        for _ in 0..env_number("RINGKEEPER_SOAK_JOBS", 3) {
             scope.spawn(|| {
                 while let Some(seed) = next() {
                     if !passes(seed, seconds) {

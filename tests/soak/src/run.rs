@@ -1,7 +1,7 @@
 //! One seed from start to end. The calling thread owns the servers and injects the faults, a second one runs the
-//! clients and the clocks, and a third one samples memory.
+//! clients and the clocks, and a third one monitors the servers.
 
-use crate::checks::{Footprint, check_digests, check_leaks, watch_memory};
+use crate::checks::{Footprint, check_digests, check_leaks, monitor};
 use crate::client::Context;
 use crate::client::link::Link;
 use crate::cluster::{self, Aborted, Cluster, RECOVERY};
@@ -9,6 +9,7 @@ use crate::conditions::{Conditions, TICK};
 use crate::faults::FaultInjector;
 use crate::findings::{Failure, Findings};
 use crate::history::HistoryCheck;
+use crate::overload::OverloadWatch;
 use crate::plan::{Group, Plan};
 use crate::{Soak, tls, workloads};
 use futures_util::future::join_all;
@@ -48,9 +49,11 @@ pub fn run(seed: u64, plan: &Plan, length: Duration, findings: &Findings) -> Opt
         is_over: AtomicBool::new(false),
     };
     let conditions = &run.conditions;
+    let watches = servers.iter().map(|server| OverloadWatch::new(&server.data_dir().with_extension("log"))).collect();
     thread::scope(|scope| {
-        scope
-            .spawn(|| run.guarded(|| watch_memory(&plan.settings, conditions, findings, || run.is_over.load(Relaxed))));
+        scope.spawn(|| {
+            run.guarded(|| monitor(&plan.settings, watches, conditions, findings, || run.is_over.load(Relaxed)))
+        });
         scope.spawn(|| {
             run.guarded(|| run.event_loop(run.run_clients()));
             run.have_clients_left.store(true, Relaxed);

@@ -10,6 +10,7 @@ pub mod watches;
 
 use crate::conditions::Conditions;
 use crate::findings::{Failure, Findings};
+use crate::overload::Disconnection;
 use connection::{Connection, Packet};
 use link::Link;
 use requests::encode;
@@ -120,8 +121,11 @@ impl<'a> Client<'a> {
     }
 
     pub fn fail(&self, failure: Failure, details: impl Display) {
-        let details = format_args!("session {:#x} at server {}: {details}", self.session_id, self.server);
-        self.context.findings.fail(failure, self.context.name, details);
+        self.context.findings.fail(failure, self.context.name, self.describe(details));
+    }
+
+    fn describe(&self, details: impl Display) -> String {
+        format!("session {:#x} at server {}: {details}", self.session_id, self.server)
     }
 
     /// Returns true if a request has succeeded. Fails the run for errors other than `allowed` and memory pressure.
@@ -388,7 +392,7 @@ impl<'a> Client<'a> {
         silence > GIVE_UP + GIVE_UP && conditions.is_disturbed(self.server)
     }
 
-    /// Handles the loss of the connection, and fails the run if both sides were healthy.
+    /// Handles the loss of the connection, and reports it if both sides were healthy.
     fn lose(&mut self, reason: impl Display) -> Lost {
         let (conditions, since) = (self.context.conditions, self.verified_at);
         let starved_at = self.connection.as_ref().and_then(|connection| connection.starved_at);
@@ -400,7 +404,9 @@ impl<'a> Client<'a> {
             self.context.findings.count("disconnects of starved clients");
         } else {
             let (pending, silence) = (self.pending.len(), self.received_at.elapsed());
-            self.fail(Failure::Disconnected, format_args!("{reason}; {pending} pending, last read {silence:.1?} ago"));
+            let details = self.describe(format_args!("{reason}; {pending} pending, last read {silence:.1?} ago"));
+            let (server, group) = (self.server, self.context.name);
+            conditions.report(Disconnection { server, group, verified_at: since, at: Instant::now(), details });
         }
         self.disconnect();
         Lost
