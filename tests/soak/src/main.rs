@@ -1,8 +1,8 @@
 //! The soak test: real servers under settings, clients and faults that a seed chooses.
 //!
 //! It covers what the simulator does not have: sockets, memory and size. [`plan`] draws a run, [`workloads`] and
-//! [`faults`] carry it out, and [`findings::Failure`] lists the reasons for which it fails. A seed repeats the plan, but
-//! not the timing. `docs/contributing.md` describes the environment variables.
+//! [`faults`] carry it out, and [`findings::Failure`] lists the reasons for which it fails. A seed repeats the plan,
+//! but not the timing. `docs/contributing.md` describes the environment variables.
 
 #![allow(clippy::unwrap_used, reason = "a panic here fails the test")]
 
@@ -31,7 +31,7 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 /// Together these have every workload and runtime, and most faults. Choose again after a change to [`Plan::draw`].
-const DEFAULT_SEEDS: &str = "42,581,224,204,481";
+const DEFAULT_SEEDS: &str = "42,224,204,208,481";
 
 struct Soak;
 

@@ -1,7 +1,7 @@
 //! Followers that cannot keep up for lack of CPU, and the disconnections that this explains.
 //!
-//! A follower that is 5 s behind its leader sends its clients to other servers, and a burst of events takes that long on
-//! a slow machine. Such a server is not healthy. One that falls behind while it is idle has no excuse.
+//! A follower that is 5 s behind its leader sends its clients to other servers, and a burst of events takes that long
+//! on a slow machine. Such a server is not healthy. One that falls behind while it is idle has no excuse.
 
 use crate::findings::{Failure, Findings};
 use std::collections::VecDeque;

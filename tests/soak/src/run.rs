@@ -107,7 +107,7 @@ impl Run<'_> {
         join_all(self.plan.groups.iter().map(run_group)).await;
     }
 
-    /// Runs `work` until it or the run is over. The clocks tick in the same task, so they are late when the clients are.
+    /// Runs `work` until it or the run is over. The clocks tick in the same task, so they share its delays.
     fn event_loop(&self, work: impl Future<Output = ()>) {
         let tick = async {
             while !self.is_over.load(Relaxed) {
