@@ -1,11 +1,46 @@
 //! Makes glibc's allocator return freed memory to the system. What it keeps counts towards the memory limit.
 
+use std::time::{Duration, Instant};
+
 /// glibc raises its mmap threshold to the size of each larger block that is freed, up to this size.
 const MAX_MMAP_THRESHOLD: u64 = 32 << 20;
 /// Buffers of the largest znodes are still reused, which saves their page faults.
 const MIN_MMAP_THRESHOLD: u64 = 2 << 20;
 /// A freed block of more than this fraction of the limit is returned at once.
 const KEPT_BLOCK_FRACTION: u64 = 64;
+
+/// Minimum time between two trims, and the time over which the process must have been idle.
+const TRIM_INTERVAL: Duration = Duration::from_secs(5);
+/// The process is idle if it uses less than this fraction of a core.
+const IDLE_FRACTION: u32 = 10;
+/// Growth that is worth a trim: so many bytes, and this fraction of the memory in use.
+const MIN_GROWTH: u64 = 16 << 20;
+const GROWTH_FRACTION: u64 = 16;
+
+/// Decides when unused memory is returned. That locks the allocator, and busy executors would soon need the pages again. So
+/// it waits until the server is idle after a burst, unless memory pressure is near.
+#[derive(Default)]
+pub(super) struct TrimSchedule {
+    /// Time of the last decision, and the CPU time of the process then.
+    decided: Option<(Instant, Duration)>,
+    /// Least memory in use since the last trim of an idle server.
+    lowest: Option<u64>,
+}
+
+impl TrimSchedule {
+    pub(super) fn is_due(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
+        let lowest = *self.lowest.insert(self.lowest.map_or(used, |lowest| lowest.min(used)));
+        let (since, cpu_before) = *self.decided.get_or_insert((now, cpu));
+        if now - since < TRIM_INTERVAL {
+            return false;
+        }
+        self.decided = Some((now, cpu));
+        let is_idle = cpu.saturating_sub(cpu_before) < (now - since) / IDLE_FRACTION;
+        let is_after_burst = is_idle && used - lowest >= MIN_GROWTH.max(used / GROWTH_FRACTION);
+        self.lowest.take_if(|_| is_after_burst);
+        is_after_burst || is_pressure_near
+    }
+}
 
 /// Adapts the allocator to the memory limit. Each thread has its own arena, so a few freed replies in each can fill a
 /// small limit although the budgets are kept.
@@ -59,6 +94,19 @@ fn set_mmap_threshold(_bytes: u64) {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn memory_is_returned_once_after_a_burst_and_regularly_under_pressure() {
+        let (mut schedule, mut now, mut cpu) = (TrimSchedule::default(), Instant::now(), Duration::ZERO);
+        let mut after = |seconds: u64, is_busy: bool, used_mib: u64, is_pressure_near: bool| {
+            now += Duration::from_secs(seconds);
+            cpu += Duration::from_secs(seconds) * u32::from(is_busy);
+            schedule.is_due(now, cpu, used_mib << 20, is_pressure_near)
+        };
+        assert_eq!([after(0, false, 10, false), after(5, false, 20, false), after(5, true, 90, false)], [false; 3]);
+        assert_eq!([after(5, false, 90, false), after(5, false, 90, false)], [true, false]);
+        assert_eq!([after(5, true, 90, true), after(1, true, 90, true), after(4, true, 90, true)], [true, false, true]);
+    }
 
     #[test]
     fn only_a_small_limit_changes_the_threshold() {

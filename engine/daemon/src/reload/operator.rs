@@ -1,7 +1,7 @@
 //! Runs the operator's thread: on SIGHUP it reads the configuration and the files of TLS again, and it regularly checks the
 //! memory in use.
 
-use super::allocator::Allocator;
+use super::allocator::{Allocator, TrimSchedule};
 use super::{Current, Live};
 use crate::logging;
 use crate::sasl::Users;
@@ -11,6 +11,7 @@ use ringkeeper_config::{Change, changes};
 use ringkeeper_config::{Config, Limits, Problems};
 use ringkeeper_core::memory::MemoryBound;
 use ringkeeper_host::cgroup::memory_limit;
+use ringkeeper_host::clock::process_time;
 use ringkeeper_net::{ConnectionLimiter, ConnectionLimits};
 use signal_hook::consts::SIGHUP;
 use signal_hook::flag;
@@ -24,8 +25,6 @@ use std::{fs, io, thread};
 const PAUSE: Duration = Duration::from_millis(200);
 /// Interval at which the memory limit is read again. The limit of a cgroup can change, but rarely does.
 const LIMIT_EVERY: Duration = Duration::from_secs(30);
-/// Interval at which the allocator has to return unused memory under memory pressure.
-const TRIM_EVERY: Duration = Duration::from_secs(10);
 
 /// Time for the executors to apply a change before the log says that it is active.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -155,7 +154,7 @@ struct MemoryWatch {
     /// Time of the last reading, and the memory of the machine or its cgroup.
     found: Option<(Instant, u64)>,
     allocator: Allocator,
-    trimmed: Option<Instant>,
+    trims: TrimSchedule,
 }
 
 impl MemoryWatch {
@@ -166,8 +165,7 @@ impl MemoryWatch {
         live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
         self.allocator.set_limit(limit);
         let memory = live.memory.measure();
-        if memory.bound.is_near(memory.used) && self.trimmed.is_none_or(|last| now - last >= TRIM_EVERY) {
-            self.trimmed = Some(now);
+        if self.trims.is_due(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
             self.allocator.trim();
         }
     }
@@ -204,20 +202,5 @@ mod tests {
         let total = |lines, descriptors| connection_limits(&configured(lines).limits, descriptors).total;
         assert_eq!((total("", 100), total("maxCnxns=7", 100), total("maxCnxns=700", 100)), (100, 7, 100));
         assert_eq!(connection_limits(&configured("maxClientCnxns=0").limits, 100).per_address, 0, "no limit");
-    }
-
-    #[test]
-    fn while_memory_is_short_unused_memory_is_given_back_now_and_then() {
-        let short = Live::new(Current::of(&configured("memory.limit.bytes=1000")));
-        let (mut watch, start) = (MemoryWatch::default(), Instant::now());
-        for (after, given_back) in
-            [(Duration::ZERO, Duration::ZERO), (TRIM_EVERY / 2, Duration::ZERO), (TRIM_EVERY, TRIM_EVERY)]
-        {
-            watch.look(&short, start + after);
-            assert_eq!(watch.trimmed, Some(start + given_back), "{after:?}");
-        }
-        let mut watch = MemoryWatch::default();
-        watch.look(&Live::new(Current::of(&configured("memory.limit.bytes=1000\nmemory.refuse.percent=0"))), start);
-        assert_eq!(watch.trimmed, None);
     }
 }
