@@ -263,7 +263,6 @@ pub fn first_that_listens(addresses: Vec<SocketAddr>, backlog: i32) -> io::Resul
 pub fn prepare_accepted(fd: BorrowedFd<'_>, options: SocketOptions) -> io::Result<()> {
     let socket = SockRef::from(&fd);
     socket.set_tcp_nodelay(true)?;
-    socket.set_tcp_notsent_lowat(crate::output::KERNEL_UNSENT as u32)?;
     if options.keepalive {
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
     }

@@ -2,7 +2,7 @@
 
 use crate::framer::Framer;
 use crate::input::InputState;
-use crate::output::{OutputMemory, Unsent};
+use crate::output::{KERNEL_UNSENT, OutputMemory, Unsent};
 use crate::readiness::Event;
 use crate::transport::Transport;
 use ringkeeper_protocol::ids::ConnId;
@@ -207,6 +207,14 @@ impl Connection {
         self.advance(Phase::Dead);
         // SAFETY: a plain system call on an open descriptor. It fails only if the peer has closed the connection already.
         unsafe { libc::shutdown(self.fd(), libc::SHUT_RDWR) };
+    }
+
+    /// Limits the memory that the kernel uses for unsent output, and for unread input if a size is given.
+    pub(crate) fn limit_kernel_buffers(&self, receive_buffer: Option<usize>) -> io::Result<()> {
+        let socket = SockRef::from(&self.fd);
+        socket.set_tcp_notsent_lowat(KERNEL_UNSENT as u32)?;
+        // The kernel doubles the value.
+        receive_buffer.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(bytes / 2))
     }
 
     /// Has the kernel drop its unsent output when the socket is closed: the peer does not read.

@@ -274,6 +274,9 @@ impl Sockets {
         let transport = if protocol == ListenerProtocol::Either { Transport::Undecided } else { Transport::Plain };
         let conn = self.table.borrow_mut().insert(|token| Connection::new(id, peer, token, fd, transport));
         conn.counted.set(counted);
+        if counted && let Err(error) = conn.limit_kernel_buffers(self.limits.get().receive_buffer) {
+            tracing::debug!(%peer, %error, "cannot limit the socket's buffers");
+        }
         if let Err(error) = self.readiness.add_connection(conn.fd(), conn.token) {
             tracing::warn!(%peer, %error, "cannot register a connection with epoll: closing it");
             return self.lose(&conn);

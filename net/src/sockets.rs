@@ -56,10 +56,12 @@ pub struct MemoryLimits {
     /// Input between two ticks; beyond it only small frames are read. It bounds what clients can add to the server's memory
     /// before that is measured again.
     pub input_per_tick: usize,
+    /// The kernel's receive buffer of each new connection; `None`: the kernel tunes it.
+    pub receive_buffer: Option<usize>,
 }
 
 impl MemoryLimits {
-    pub const NONE: MemoryLimits = MemoryLimits { input: usize::MAX, input_per_tick: usize::MAX };
+    pub const NONE: MemoryLimits = MemoryLimits { input: usize::MAX, input_per_tick: usize::MAX, receive_buffer: None };
 }
 
 /// Counters since start.

@@ -3,6 +3,7 @@
 
 use crate::connection::{Connection, Phase};
 use crate::sockets::Sockets;
+use ringkeeper_protocol::ids::ConnId;
 use std::time::{Duration, Instant};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -12,8 +13,8 @@ const IDLE_CHECKS: u32 = 5;
 
 impl Sockets {
     /// Closes stalled connections; call it at every tick. `is_congested`: responses are waiting for the memory that unsent
-    /// output occupies.
-    pub fn close_stalled(&self, now: Instant, is_congested: bool) {
+    /// output occupies. `is_closing`: the service will close this connection when the peer has read its output.
+    pub fn close_stalled(&self, now: Instant, is_congested: bool, is_closing: impl Fn(ConnId) -> bool) {
         if now.saturating_duration_since(self.stalls_checked.get()) < CHECK_INTERVAL {
             return;
         }
@@ -21,7 +22,7 @@ impl Sockets {
         self.output.sweep();
         for conn in self.table.borrow().iter().filter(|conn| conn.phase() != Phase::Dead) {
             let cause = if conn.check_output_progress() >= IDLE_CHECKS {
-                self.cause_against_unread_output(conn, is_congested)
+                self.cause_against_unread_output(conn, is_congested, is_closing(conn.id))
             } else {
                 None
             };
@@ -38,8 +39,13 @@ impl Sockets {
     }
 
     /// Returns the reason to close a connection whose peer has stopped reading; `None` if it does no harm.
-    fn cause_against_unread_output(&self, conn: &Connection, is_congested: bool) -> Option<&'static str> {
-        if conn.phase() == Phase::Flushing {
+    fn cause_against_unread_output(
+        &self,
+        conn: &Connection,
+        is_congested: bool,
+        is_closing: bool,
+    ) -> Option<&'static str> {
+        if is_closing || conn.phase() == Phase::Flushing {
             Some("client is not reading the last responses of its connection")
         } else if conn.unsent() > self.config.max_unsent {
             Some("client is not reading its responses (connection.unsent.bytes)")

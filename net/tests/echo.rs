@@ -105,7 +105,7 @@ async fn run(config: SocketsConfig, listening: Listening, limits: MemoryLimits, 
             loop {
                 ringkeeper_runtime::sleep(TICK).await;
                 sockets.tick(std::time::Instant::now());
-                sockets.close_stalled(std::time::Instant::now(), sockets.output_memory() > CONGESTED);
+                sockets.close_stalled(std::time::Instant::now(), sockets.output_memory() > CONGESTED, |_| false);
                 *counted.lock().expect("nobody panics with it") = sockets.stats();
                 echo.held.borrow_mut().clear();
                 sockets.resume(|conn| echo.accepts_input(conn));

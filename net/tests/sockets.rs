@@ -224,7 +224,8 @@ fn there_are_no_more_handshakes_than_allowed() {
 }
 
 /// Memory for one long frame at a time.
-const LITTLE: MemoryLimits = MemoryLimits { input: 256 << 10, input_per_tick: 64 << 10 };
+const LITTLE: MemoryLimits =
+    MemoryLimits { input: 256 << 10, input_per_tick: 64 << 10, receive_buffer: Some(128 << 10) };
 
 #[test]
 fn frames_that_do_not_fit_together_arrive_one_after_the_other() {

@@ -34,6 +34,12 @@ const TRICKLE_PER_TICK: usize = 64 << 10;
 /// Room for the header, Stat and path that accompany the data of a znode in a reply.
 const REPLY_OVERHEAD: usize = 64 << 10;
 
+/// A socket's receive buffer may take this fraction of the limit, and at least the kernel's initial size. Above the maximum
+/// the kernel tunes it.
+const RECEIVE_BUFFER_FRACTION: u64 = 4096;
+const MIN_RECEIVE_BUFFER: usize = 128 << 10;
+const MAX_RECEIVE_BUFFER: usize = 1 << 20;
+
 /// Limit on the use of memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryBound {
@@ -87,6 +93,14 @@ impl MemoryBound {
         let headroom = self.headroom(self.limit / 2);
         let budgets = Budgets::of(headroom, frontends, 0, 0);
         budgets.input.min(budgets.multi_operations.saturating_mul(SMALL_OPERATION).max(MIN_PENDING))
+    }
+
+    /// Returns the size of a client socket's receive buffer, if the limit is too small to leave that to the kernel. It would
+    /// grow the buffer of each client that writes large values to megabytes, and requests that wait there count towards a
+    /// container's memory.
+    pub fn receive_buffer(&self) -> Option<usize> {
+        let share = usize::try_from(self.limit / RECEIVE_BUFFER_FRACTION).unwrap_or(usize::MAX);
+        (self.limit > 0 && share < MAX_RECEIVE_BUFFER).then_some(share.max(MIN_RECEIVE_BUFFER))
     }
 
     /// Returns the size of the in-memory history, if `wanted` bytes are its default.
@@ -176,6 +190,13 @@ mod tests {
         let cases = [(849, 800), (850, 100), (940, 99)];
         assert_eq!(cases.map(|(used, watches)| bound.is_filled_by_watches(used, watches)), [false, true, false]);
         assert!(!MemoryBound { percent: 0, ..bound }.is_filled_by_watches(u64::MAX, usize::MAX));
+    }
+
+    #[test]
+    fn only_a_small_limit_bounds_receive_buffers() {
+        let kib =
+            |limit_mib: u64| MemoryBound { limit: limit_mib << 20, percent: 90 }.receive_buffer().map(|n| n >> 10);
+        assert_eq!([128, 1024, 4096, 0].map(kib), [Some(128), Some(256), None, None]);
     }
 
     const MIB: usize = 1 << 20;

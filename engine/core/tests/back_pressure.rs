@@ -137,6 +137,39 @@ fn a_fast_client_is_served_while_slow_watchers_keep_the_memory_full() {
 }
 
 #[test]
+fn a_fast_client_does_not_wait_until_a_slow_transfer_ends() {
+    let mut sockets = SlowSockets::start(FrontendConfig::default());
+    let fast = sockets.server.client_from([10, 0, 0, 1]);
+    sockets.server.call(fast, &create("/big", &vec![7; MIB / 2], 0)).unwrap();
+    let herd = sockets.slow_clients(40, |_, _| {});
+    herd.iter().for_each(|conn| sockets.server.send(*conn, 1, &get("/big", false)));
+    (0..100).for_each(|_| _ = sockets.iteration(|_| 1));
+    let small = [
+        MultiRead::GetData { path: "/".into(), watch: false },
+        MultiRead::GetChildren { path: "/".into(), watch: false },
+    ];
+    sockets.server.call(fast, &Request::MultiRead(list(&small))).expect("a short response does not wait");
+    sockets.server.send(fast, 1, &get("/big", false));
+    sockets.server.tick(Duration::from_millis(250));
+    sockets.iteration(|_| 1);
+    assert_eq!(sockets.server.xids(fast), [1]);
+}
+
+#[test]
+fn a_lost_connection_is_dropped_however_far_behind_it_was() {
+    let mut server = SlowSockets::start(FrontendConfig::default()).server;
+    let (writer, lost) = (server.client(), server.client());
+    watch_below(&mut server, lost, "/");
+    server.frontend.unsent(lost, 2 * BUFFERS);
+    server.frontend.set_unsent_memory(2 * BUFFERS);
+    server.create_all(writer, ["/a", "/b"].map(String::from), 0);
+    server.send(lost, 1, &get("/a", false));
+    server.frontend.gone(server.now, lost);
+    server.sync();
+    assert_eq!((server.frontend.stats().connections, server.frontend.watch_summary().watches), (1, 0));
+}
+
+#[test]
 fn slow_watchers_get_all_their_events_of_a_burst_in_order() {
     let (mut sockets, mut rng) = (SlowSockets::start(FrontendConfig::default()), SplitMix64::new(1));
     let writer = sockets.server.client();

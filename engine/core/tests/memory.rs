@@ -214,6 +214,7 @@ fn when_watches_fill_the_memory_only_more_of_them_are_refused() {
     server.call(lock, &create("/500", b"", 0)).unwrap();
     server.call(cache, &get("/500", true)).expect("a watch that has fired can be set again");
     assert_eq!((&server.closed[..], server.frontend.watch_summary().watches), (&[moved_cache][..], 1_003));
+    assert!(matches!(server.reads(moved_cache)[..], [Read::Reply { zxid: 0, err: THROTTLED, .. }]));
     let is_refused = |n| server.call(cache, &exists(&format!("/more{n}"), true)) == Err(THROTTLED);
     assert!((0..20).any(is_refused));
 }

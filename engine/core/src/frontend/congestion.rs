@@ -4,15 +4,16 @@
 //! The driver closes only those that have stopped reading, which ends the congestion if nothing else does.
 
 use super::Frontend;
-use super::requests::may_have_large_reply;
+use super::reply_size::{SMALL_OUTPUT, may_have_large_reply};
 use crate::fair_queue::FairQueue;
-use crate::ids::ConnId;
+use crate::ids::{ConnId, Instant};
 use crate::tree::Tree;
 use crate::work::{self, Work};
 use core::net::IpAddr;
+use core::time::Duration;
 
-/// Length up to which a response never waits for memory. During congestion, a connection with more output gets no more.
-pub(super) const SMALL_OUTPUT: usize = 16 << 10;
+/// Time after which the client of [`Congestion::last`] counts as slow, and the next response need not wait for it.
+const SLOW_AFTER: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
 pub(super) struct Congestion {
@@ -23,9 +24,9 @@ pub(super) struct Congestion {
     /// Connections whose next request waits for memory, and the one among them that may start it now.
     waiting: FairQueue<IpAddr, u32>,
     serving: Option<ConnId>,
-    /// The connection that has last started a large response after waiting. Once it has sent that, the next one may start
-    /// even during congestion: many slow clients must not lock a fast one out.
-    last: Option<ConnId>,
+    /// The connection that has last started a large response after waiting, and when. Once it has sent that, the next one may
+    /// start even during congestion, so a fast client does not wait until the slow ones have finished.
+    last: Option<(ConnId, Instant)>,
 }
 
 impl Congestion {
@@ -33,8 +34,8 @@ impl Congestion {
         self.untaken += bytes;
     }
 
-    pub(super) fn started(&mut self, id: ConnId) {
-        self.last = Some(id);
+    pub(super) fn started(&mut self, id: ConnId, now: Instant) {
+        self.last = Some((id, now));
     }
 
     pub(super) fn remove(&mut self, address: IpAddr, slot: u32) {
@@ -43,7 +44,7 @@ impl Congestion {
 
     /// Notes that the driver has freed the output of a connection.
     pub(super) fn socket_closed(&mut self, id: ConnId) {
-        self.last.take_if(|last| *last == id);
+        self.last.take_if(|(last, _)| *last == id);
     }
 }
 
@@ -86,7 +87,9 @@ impl Frontend {
             let is_done = self.peek(id).is_some_and(|conn| conn.output() <= SMALL_OUTPUT && conn.pending.is_empty());
             is_done && !self.long_reads.is_favoured(id.slot)
         };
-        !self.is_congested() || self.congestion.last.is_none_or(has_sent)
+        let may_overtake =
+            |since| self.now.since(since) >= SLOW_AFTER && self.output_memory() / 2 < self.buffer_limit();
+        !self.is_congested() || self.congestion.last.is_none_or(|(id, since)| has_sent(id) || may_overtake(since))
     }
 
     /// Returns true, once, if the connection's turn has come after it has waited for memory.
@@ -120,8 +123,8 @@ impl Frontend {
             self.conn(id).expect("a closed connection has left the queue").awaits_memory = false;
             self.congestion.serving = Some(id);
             let has_more = self.serve_backlog(id, self.budget.spent() + self.quantum(), tree);
-            if self.congestion.serving.take().is_none() {
-                self.congestion.started(id);
+            if self.congestion.serving.take().is_none() && self.peek(id).is_some_and(|conn| !conn.is_gone) {
+                self.congestion.started(id, self.now);
             }
             self.budget.charge(work::EVENT);
             self.congestion.waiting.charge(address, slot, SMALL_OUTPUT as Work);

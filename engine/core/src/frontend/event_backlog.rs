@@ -127,11 +127,8 @@ impl EventBacklog {
         };
         let (all, mut cursors) = (&transactions[start].0, cursors_in(start));
         let first = cursors.next().expect("a range begins with events for its connection");
-        let (mut delivery, mut bytes) = (Delivery::new(Arc::clone(all), first), all.encoded_bytes(first));
-        for cursor in cursors {
-            delivery.add(cursor);
-            bytes += all.encoded_bytes(cursor);
-        }
+        let (mut delivery, bytes) = (Delivery::new(Arc::clone(all), first), all.encoded_bytes(cursors_in(start)));
+        cursors.for_each(|cursor| delivery.add(cursor));
         let has_events = |index: &usize| {
             Arc::ptr_eq(&transactions[*index].1, &transactions[start].1) || cursors_in(*index).next().is_some()
         };

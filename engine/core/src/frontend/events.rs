@@ -44,7 +44,9 @@ impl Frontend {
         let (mut watchers, mut behind) = (Vec::new(), Vec::new());
         for (slot, cursor) in cursors {
             let id = self.id_of(slot);
-            let Some(conn) = self.conn(id).filter(|conn| conn.phase != Phase::Closing) else { continue };
+            let Some(conn) = self.conn(id).filter(|conn| conn.phase != Phase::Closing && !conn.is_gone) else {
+                continue;
+            };
             match conn.queued.back_mut() {
                 Some(Outgoing::Events(delivery)) if Arc::ptr_eq(delivery.source(), &all) => {
                     delivery.add(cursor);
@@ -95,7 +97,7 @@ impl Frontend {
         recipients.sort_unstable();
         let position = self.event_backlog.append(all, recipients);
         for cursors in recipients.chunk_by(|one, other| one.0 == other.0) {
-            let (slot, bytes) = (cursors[0].0, cursors.iter().map(|(_, cursor)| all.encoded_bytes(*cursor)).sum());
+            let (slot, bytes) = (cursors[0].0, all.encoded_bytes(cursors.iter().map(|(_, cursor)| *cursor)));
             let conn = self.conns[slot as usize].conn.as_deref_mut().expect("it was found to be behind");
             conn.queue_tail();
             conn.backlog_events += bytes;
@@ -162,12 +164,17 @@ impl Frontend {
     pub(super) fn close_slow_reader(&mut self, id: ConnId) {
         self.limit_counts.slow_readers_closed += 1;
         self.close(id);
+        self.discard_queued(id);
+        self.mark_dirty(id);
+    }
+
+    /// Drops the output that is queued behind the buffer of a connection that has no long read.
+    pub(super) fn discard_queued(&mut self, id: ConnId) {
         let Some(conn) = self.conn(id) else { return };
-        (conn.queued_bytes, conn.tail) = (0, Vec::new());
+        (conn.queued_bytes, conn.backlog_events, conn.tail) = (0, 0, Vec::new());
         for output in core::mem::take(&mut conn.queued) {
             self.discard(output);
         }
-        self.mark_dirty(id);
     }
 
     /// Moves queued output to the connection's buffer until the iteration's work reaches `until`. A long read continues only

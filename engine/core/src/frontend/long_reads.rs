@@ -278,7 +278,7 @@ impl Frontend {
             let (.., slot) = next.or_else(|| reads.waiting.pop_last()).expect("a read waits");
             let id = self.id_of(slot);
             if *self.long_reads.favoured.get_or_insert(slot) == slot {
-                self.congestion.started(id);
+                self.congestion.started(id, self.now);
             }
             self.schedule(id);
         }

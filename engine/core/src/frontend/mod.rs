@@ -26,6 +26,7 @@ mod listing_cache;
 mod long_reads;
 mod reads;
 mod replies;
+mod reply_size;
 mod requests;
 mod scheduler;
 mod stats;
@@ -340,8 +341,9 @@ impl Frontend {
         let Some(conn) = self.conn(id).filter(|conn| conn.phase == Phase::Open && !conn.backlog.is_empty()) else {
             return self.drop_conn(id);
         };
-        conn.is_gone = true;
+        (conn.is_gone, conn.unsent) = (true, 0);
         self.cancel_long_read(id);
+        self.discard_queued(id);
         self.schedule(id);
     }
 
@@ -480,6 +482,11 @@ impl Frontend {
                     && (!conn.backlog.is_empty() || conn.pending.len() >= SHORT_PIPELINE);
             !full && !matches!(conn.phase, Phase::Ending | Phase::Closing)
         })
+    }
+
+    /// Returns true if the connection only stays until its client has read the output.
+    pub fn is_closing(&self, id: ConnId) -> bool {
+        self.peek(id).is_some_and(|conn| conn.phase == Phase::Closing)
     }
 
     /// Returns the next connection with output. The driver sends and empties `bytes`. It keeps bytes that the socket

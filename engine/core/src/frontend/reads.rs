@@ -172,15 +172,16 @@ impl Frontend {
             }
         };
         if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
+            // A rejection has no zxid: the client would restore its watches from there next time, and miss changes.
             if let Some(Request::SetWatches(watches) | Request::SetWatches2(watches)) = &request
                 && let Err(error) = self.admits_restored_watches(reader.conn, watches)
             {
-                dialect.reject(out, xid, zxid, error);
+                dialect.reject(out, xid, 0, error);
                 return Step::Done;
             }
             // Admission reserves nothing, and many connections may be restoring their watches.
             if has_begun && let Err(error) = self.admits_more_restored_watches(reader.conn) {
-                dialect.reject(out, xid, zxid, error);
+                dialect.reject(out, xid, 0, error);
                 return Step::Done;
             }
             let step = self.set_watches(reader, (body, if op == OpCode::SetWatches { 3 } else { 5 }), progress, out);

@@ -2,13 +2,12 @@
 
 use super::Frontend;
 use super::authentication::has_many_identities;
-use super::congestion::SMALL_OUTPUT;
 use super::connection::{Conn, Operation, Pending, Phase};
 use super::dialect::Dialect;
 use super::interleaved_reads::path_to_capture;
 use super::keeper;
 use super::reads::Read;
-use super::stats::path_of;
+use super::reply_size::may_have_large_reply;
 use super::wide_xids::WideXids;
 use crate::error_code::ErrorCode;
 use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, RESTORE, Request, hash_of_path};
@@ -26,9 +25,6 @@ const WRITE_MAX: usize = MAX_LEN / 2;
 /// Most short reads of a connection that later writes may overtake while the reads wait for an earlier write. They are all
 /// answered right after that write, before the next one, even if the client has not taken its earlier replies.
 const OVERTAKEN_READS: usize = 16;
-
-/// Children or ACL entries up to which a response is expected to be small.
-const FEW_ENTRIES: usize = 256;
 
 impl Frontend {
     /// The first frame of a connection.
@@ -367,24 +363,6 @@ pub(super) fn is_ping(frame: &[u8]) -> bool {
 pub(super) fn may_be_long(frame: &[u8]) -> bool {
     let op = RequestHeader::decode(frame).ok().and_then(|(header, _)| OpCode::from_wire(header.op));
     op.is_some_and(|op| is_local_read(op) && !is_short_read(op))
-}
-
-/// Returns true if the response to a whole frame may be longer than [`SMALL_OUTPUT`] now.
-pub(super) fn may_have_large_reply(frame: &[u8], tree: &Tree) -> bool {
-    let Ok((header, body)) = RequestHeader::decode(frame) else { return false };
-    let Some(op) = OpCode::from_wire(header.op) else { return false };
-    let node = || tree.get(path_of(op, body)?);
-    match op {
-        OpCode::GetData => node().and_then(|node| node.data()).is_some_and(|data| data.len() > SMALL_OUTPUT),
-        OpCode::GetAcl => node().and_then(|node| node.acl().as_ref()).is_some_and(|acl| acl.len() > FEW_ENTRIES),
-        OpCode::GetChildren | OpCode::GetChildren2 | OpCode::FilteredList => {
-            node().is_some_and(|node| node.child_count() as usize > FEW_ENTRIES)
-        }
-        OpCode::MultiRead | OpCode::ListWithStatsAndData | OpCode::ListRecursive => true,
-        // A result is at most four times as long as its operation.
-        OpCode::Multi => body.len() > SMALL_OUTPUT / 4,
-        _ => false,
-    }
 }
 
 /// Returns true if a read concerns one znode at most, and so never takes more than one slice.

@@ -9,8 +9,8 @@
 //! for the write window, for memory for its response, or for [`Frontend::release_reads`].
 
 use super::Frontend;
-use super::congestion::SMALL_OUTPUT;
 use super::connection::{Conn, Phase};
+use super::reply_size::SMALL_OUTPUT;
 use super::requests::{is_ping, is_read, may_be_long};
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, Instant};

@@ -120,9 +120,10 @@ impl Notifications {
             + (self.events.capacity() + self.lists.capacity()) * size_of::<Event>()
     }
 
-    /// Returns the most bytes of events that a cursor produces.
-    pub fn encoded_bytes(&self, cursor: Cursor) -> usize {
-        self.lists[cursor.list as usize].bytes
+    /// Returns the most bytes of events that the cursors of one connection produce.
+    pub fn encoded_bytes(&self, cursors: impl Iterator<Item = Cursor>) -> usize {
+        let sum: usize = cursors.map(|cursor| self.lists[cursor.list as usize].bytes).sum();
+        sum.min(self.events.len() * ENCODED_BYTES + self.text.len())
     }
 }
 

@@ -4,7 +4,7 @@ use super::{NO_NODE, THROTTLED, change, start};
 use crate::support::client::{Client, Fault, create_body, get_body, set_body};
 use crate::support::server::Server;
 use crate::support::wait_until;
-use crate::support::wire::{Acl, Enc, multi, op, open_acl, request};
+use crate::support::wire::{Acl, ConnectRequest, Enc, multi, op, open_acl, request};
 use std::io::{Read, Write};
 use std::thread;
 
@@ -86,6 +86,19 @@ fn watchers_survive_a_burst_of_writes() {
         });
         (1..WRITES).for_each(|_| _ = client.reply().unwrap());
     });
+}
+
+#[test]
+fn a_watcher_that_has_stopped_reading_is_disconnected_when_its_session_expires() {
+    let mut server = start(&[("memory.limit.bytes", &LIMIT.to_string()), ("minSessionTimeout", "2000")]);
+    let (mut writer, path) = (Client::connect(server.addr()), format!("/{}", "w".repeat(100_000)));
+    writer.create(&path, b"", 0).unwrap();
+    let request = ConnectRequest { timeout_ms: 4_000, ..ConnectRequest::default() };
+    let mut watcher = Client::connect_with(server.addr(), &request).unwrap();
+    watcher.call(op::ADD_WATCH, Enc::new().str("/").i32(1)).unwrap();
+    // More events than are encoded ahead, and fewer than the limit of the backlog.
+    (0..250).for_each(|_| _ = writer.set(&path, b"", -1).unwrap());
+    server.wait_for("client is not reading the last responses");
 }
 
 #[test]

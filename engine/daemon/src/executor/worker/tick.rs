@@ -44,7 +44,7 @@ impl Worker {
                                           connection. Please report this bug");
             }
             sockets.tick(now);
-            sockets.close_stalled(now, frontend.is_congested());
+            sockets.close_stalled(now, frontend.is_congested(), |conn| frontend.is_closing(conn));
             sockets.keep_waiting_alive(now, |conn| frontend.heard(conn));
         }
         if let Some(sockets) = self.sockets.get() {
@@ -80,6 +80,10 @@ impl Worker {
         frontend.set_watches_fill_memory(memory.bound.is_filled_by_watches(memory.used, watch_bytes));
         // A client reads the announced request size only once, so it must not follow the memory in use.
         frontend.set_usual_input(memory.bound.usual_input(frontends));
-        sockets.set_memory_limits(MemoryLimits { input, input_per_tick });
+        sockets.set_memory_limits(MemoryLimits {
+            input,
+            input_per_tick,
+            receive_buffer: memory.bound.receive_buffer(),
+        });
     }
 }
