@@ -110,7 +110,7 @@ impl<'a, 'c> FaultInjector<'a, 'c> {
             self.check_leader()?;
         }
         conditions.recover();
-        findings.note(format_args!("all servers serve; {:?}", self.leader));
+        findings.note(format_args!("all servers are serving; {:?}", self.leader));
         Ok(())
     }
 

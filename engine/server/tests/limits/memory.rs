@@ -90,7 +90,7 @@ fn watchers_survive_a_burst_of_writes() {
 
 #[test]
 fn a_watcher_that_has_stopped_reading_is_disconnected_when_its_session_expires() {
-    let mut server = start(&[("memory.limit.bytes", &LIMIT.to_string()), ("minSessionTimeout", "2000")]);
+    let server = start(&[("memory.limit.bytes", &LIMIT.to_string()), ("minSessionTimeout", "2000")]);
     let (mut writer, path) = (Client::connect(server.addr()), format!("/{}", "w".repeat(100_000)));
     writer.create(&path, b"", 0).unwrap();
     let request = ConnectRequest { timeout_ms: 4_000, ..ConnectRequest::default() };
