@@ -17,8 +17,8 @@ const BUSY: Duration = Duration::from_millis(3_500);
 struct HeldThread(libc::pid_t);
 
 impl HeldThread {
-    /// Stops the thread while it waits for events. Elsewhere it may hold a lock, which would
-    /// block the watchdog thread's heartbeats.
+    /// Stops the thread while it waits for events. Elsewhere it may hold a lock, which would block the watchdog
+    /// thread's heartbeats.
     fn of(server: &Server, executor: &str) -> io::Result<HeldThread> {
         wait_for("the thread to wait for events", || match HeldThread::anywhere(server, executor) {
             Ok(held) => held.is_waiting().then_some(Ok(held)),
