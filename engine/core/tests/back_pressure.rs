@@ -113,6 +113,8 @@ fn a_client_that_waits_for_memory_gets_events_and_pings_and_its_turn() {
     server.call(light, &create("/small", b"", 0)).unwrap();
     server.call(light, &get("/small", false)).unwrap();
     assert_eq!(event_paths(server, waiting), ["/small"]);
+    // With this much unsent, no response starts ahead of the slow ones.
+    server.frontend.set_unsent_memory(2 * BUFFERS);
     server.pass(Duration::from_millis(300));
     server.send(waiting, ReplyHeader::PING, &Request::Ping);
     server.turn();
@@ -121,6 +123,20 @@ fn a_client_that_waits_for_memory_gets_events_and_pings_and_its_turn() {
     let last = *herd.iter().rfind(|conn| sockets.server.sent[conn].len() > MIB / 2).unwrap();
     (0..10).for_each(|_| _ = sockets.iteration(|conn| if conn == last { MIB } else { 0 }));
     assert_eq!(sockets.server.xids(waiting), [1]);
+}
+
+#[test]
+fn a_pipeline_continues_after_a_congestion_although_its_client_has_not_read() {
+    let mut server = SlowSockets::start(FrontendConfig::default()).server;
+    let client = server.client();
+    server.frontend.set_unsent_memory(2 * BUFFERS);
+    server.frontend.unsent(client, MIB / 2);
+    server.send(client, 1, &get("/", false));
+    server.turn();
+    assert!(server.xids(client).is_empty());
+    server.frontend.set_unsent_memory(MIB / 2);
+    (0..2).for_each(|_| _ = server.iteration());
+    assert_eq!(server.xids(client), [1]);
 }
 
 #[test]

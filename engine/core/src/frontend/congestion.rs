@@ -27,6 +27,8 @@ pub(super) struct Congestion {
     /// The connection that has last started a large response after waiting, and when. Once it has sent that, the next one may
     /// start even during congestion, so a fast client does not wait until the slow ones have finished.
     last: Option<(ConnId, Instant)>,
+    /// True if a pipeline has stopped at the lower output limit of a congestion, and must continue after it.
+    pub(super) has_stopped_pipelines: bool,
 }
 
 impl Congestion {
@@ -140,6 +142,20 @@ impl Frontend {
         if self.congestion.untaken > self.buffer_limit() / 16 {
             let conns = self.conns.iter().filter_map(|slot| slot.conn.as_ref());
             self.congestion.untaken = conns.map(|conn| conn.output() - conn.unsent).sum();
+        }
+    }
+
+    /// Continues the pipelines that a congestion has stopped, once it is over. Waiting until their clients read would hang one
+    /// that sends a whole batch of requests before it reads the first response.
+    pub(super) fn resume_after_congestion(&mut self) {
+        if self.is_congested() || !core::mem::take(&mut self.congestion.has_stopped_pipelines) {
+            return;
+        }
+        for slot in 0..self.conns.len() as u32 {
+            let id = self.id_of(slot);
+            if self.peek(id).is_some_and(|conn| conn.stalled && !conn.backlog.is_empty()) {
+                self.schedule(id);
+            }
         }
     }
 }

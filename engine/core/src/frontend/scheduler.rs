@@ -166,6 +166,7 @@ impl Frontend {
             let is_full = !conn.is_gone && conn.output() > limit;
             conn.stalled |= is_full;
             let is_skipped = conn.is_gone && is_read(frame);
+            self.congestion.has_stopped_pipelines |= is_full && limit < self.config.max_unsent;
             if is_full || !(is_skipped || self.request(id, frame, since, tree)) {
                 break;
             }
@@ -191,6 +192,7 @@ impl Frontend {
         self.budget.renew();
         (self.commit_work, self.event_work, self.outputs) = (0, 0, 0);
         self.recount_output();
+        self.resume_after_congestion();
         self.queue.reset_if_idle();
         self.long_reads.collect_garbage();
     }
