@@ -23,21 +23,24 @@ const GROWTH_FRACTION: u64 = 16;
 pub(super) struct TrimSchedule {
     /// Time of the last decision, and the CPU time of the process then.
     decided: Option<(Instant, Duration)>,
-    /// Least memory in use since the last trim of an idle server.
-    lowest: Option<u64>,
+    /// Memory from which growth is measured: the least that was in use, raised by the trims that could not return to it.
+    baseline: Option<u64>,
 }
 
 impl TrimSchedule {
     pub(super) fn is_due(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
-        let lowest = *self.lowest.insert(self.lowest.map_or(used, |lowest| lowest.min(used)));
+        let baseline = *self.baseline.insert(self.baseline.map_or(used, |baseline| baseline.min(used)));
         let (since, cpu_before) = *self.decided.get_or_insert((now, cpu));
         if now - since < TRIM_INTERVAL {
             return false;
         }
         self.decided = Some((now, cpu));
         let is_idle = cpu.saturating_sub(cpu_before) < (now - since) / IDLE_FRACTION;
-        let is_after_burst = is_idle && used - lowest >= MIN_GROWTH.max(used / GROWTH_FRACTION);
-        self.lowest.take_if(|_| is_after_burst);
+        let is_after_burst = is_idle && used - baseline >= MIN_GROWTH.max(used / GROWTH_FRACTION);
+        if is_after_burst {
+            // Only halfway, which allows a few more tries: the burst may have paused with its memory still in use.
+            self.baseline = Some(baseline.midpoint(used));
+        }
         is_after_burst || is_pressure_near
     }
 }
@@ -95,17 +98,29 @@ fn set_mmap_threshold(_bytes: u64) {}
 mod tests {
     use super::*;
 
-    #[test]
-    fn memory_is_returned_once_after_a_burst_and_regularly_under_pressure() {
+    /// Returns a function that lets seconds pass, busy or idle, and then asks a schedule.
+    fn schedule() -> impl FnMut(u64, bool, u64, bool) -> bool {
         let (mut schedule, mut now, mut cpu) = (TrimSchedule::default(), Instant::now(), Duration::ZERO);
-        let mut after = |seconds: u64, is_busy: bool, used_mib: u64, is_pressure_near: bool| {
+        move |seconds, is_busy, used_mib, is_pressure_near| {
             now += Duration::from_secs(seconds);
             cpu += Duration::from_secs(seconds) * u32::from(is_busy);
             schedule.is_due(now, cpu, used_mib << 20, is_pressure_near)
-        };
+        }
+    }
+
+    #[test]
+    fn memory_is_returned_once_after_a_burst_and_regularly_under_pressure() {
+        let mut after = schedule();
         assert_eq!([after(0, false, 10, false), after(5, false, 20, false), after(5, true, 90, false)], [false; 3]);
-        assert_eq!([after(5, false, 90, false), after(5, false, 90, false)], [true, false]);
+        assert_eq!([after(5, false, 90, false), after(5, false, 20, false)], [true, false]);
         assert_eq!([after(5, true, 90, true), after(1, true, 90, true), after(4, true, 90, true)], [true, false, true]);
+    }
+
+    #[test]
+    fn a_trim_that_returns_nothing_is_repeated_a_few_times() {
+        let mut after = schedule();
+        after(0, false, 10, false);
+        assert_eq!([(); 5].map(|()| after(5, false, 90, false)), [true, true, true, false, false]);
     }
 
     #[test]
