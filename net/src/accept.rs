@@ -199,6 +199,10 @@ impl Handover {
         self.waker.reset();
     }
 
+    pub(crate) fn wake(&self) {
+        self.waker.wake();
+    }
+
     /// Wakes the executor again if it has left sockets in the queue.
     pub(crate) fn wake_if_any(&self) {
         if !self.waiting.is_empty() {

@@ -28,7 +28,7 @@ impl Sockets {
         let check = |conn: &Connection| {
             if conn.held_back.get() && (conn.phase() != Phase::Open || accepts_input(conn.id)) {
                 conn.held_back.set(false);
-                self.rearm(conn);
+                self.continue_reading(conn);
             }
         };
         held.changed.drain(..).for_each(|conn| check(&conn));

@@ -80,6 +80,20 @@ impl Sockets {
         conn.queued.set(Some(event));
     }
 
+    /// Has a connection read again in a later pass.
+    pub(crate) fn continue_reading(&self, conn: &Connection) {
+        self.rearm(conn);
+        // The kernel knows nothing of frames that were already received. It reports no event while the socket is full.
+        if conn.has_whole_frame() && conn.queued.get().is_none() {
+            conn.queued.set(Some(Event { token: conn.token, readable: false, writable: false, ended: false }));
+            let bulk = &mut *self.bulk.borrow_mut();
+            if bulk.is_empty() {
+                self.handover.wake();
+            }
+            bulk.push_back(conn.token);
+        }
+    }
+
     fn continue_bulk(&self) {
         while !self.is_pass_exhausted() {
             let Some(token) = self.bulk.borrow_mut().pop_front() else { return };

@@ -151,7 +151,7 @@ impl Sockets {
     /// Continues later with a connection that may have more input; the other connections come first.
     pub(crate) fn read_later(&self, conn: &Connection) {
         let input = &mut *self.input.borrow_mut();
-        if input.allowance == 0 { throttle(conn, input) } else { self.rearm(conn) }
+        if input.allowance == 0 { throttle(conn, input) } else { self.continue_reading(conn) }
     }
 
     /// Updates the totals after the connection's framer has changed, and passes a finished reservation on.
@@ -212,7 +212,7 @@ impl Sockets {
         for token in input.throttled.drain(..released) {
             if let Some(conn) = self.table.borrow().by_token(token) {
                 conn.change_input(|state| state.throttled = false);
-                self.rearm(&conn);
+                self.continue_reading(&conn);
             }
         }
         self.grant_waiting(input);

@@ -77,6 +77,7 @@ fn watchers_survive_a_burst_of_writes() {
         let mut watchers = connect(server, 200);
         watchers.iter_mut().for_each(|watcher| _ = watcher.call(op::ADD_WATCH, Enc::new().str("/w").i32(0)).unwrap());
         client.create("/w", b"", 0).unwrap();
+        // The writer reads no response until the end, so its socket fills while the server still holds some of its requests.
         (1..WRITES).for_each(|_| _ = client.send(op::SET_DATA, &set_body("/w", b"").0));
         thread::scope(|scope| {
             for mut socket in watchers.iter().map(|watcher| watcher.conn.writer()) {
