@@ -3,6 +3,8 @@
 //! This crate is internal: its API may change in any release. Like `ringkeeper-core`, it uses no I/O, clock, thread or
 //! source of entropy, which `.ci/purity` checks.
 
+#![forbid(unsafe_code)]
+
 mod declare;
 pub mod fair_queue;
 pub mod histogram;

@@ -20,6 +20,7 @@
 //! [`Client::multi`] applies several operations atomically, and [`four_letter`] queries a server without a session. The
 //! crate's README says which errors are safe to retry, and its `examples` directory has a lock and a leader election.
 
+#![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
 mod address;

@@ -10,6 +10,8 @@
 //! does the simulator, which drives whole ensembles on simulated networks, disks and clocks. Results of the simulator
 //! hold for the server, since this crate cannot tell which of them drives it.
 
+#![forbid(unsafe_code)]
+
 mod client_loop;
 mod commits;
 mod counters;

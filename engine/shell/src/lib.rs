@@ -7,6 +7,8 @@
 //! The steps between a line and a [`table::Command`], and between an [`text::Output`] and its text, are pure. A failure has
 //! ZooKeeper's words, a remedy, and an exit status ([`failure`]).
 
+#![forbid(unsafe_code)]
+
 pub mod execute;
 pub mod failure;
 pub mod flags;

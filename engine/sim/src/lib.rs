@@ -13,6 +13,8 @@
 //! The simulator replaces the sockets, the executor and the device. Tests of real processes cover what it leaves out:
 //! framing, back-pressure of sockets, executors.
 
+#![forbid(unsafe_code)]
+
 pub mod check;
 pub mod client;
 pub mod exhaustive;

@@ -9,6 +9,8 @@
 //! A [`sample::Sample`] holds the answers of one server at one time; [`model`] compares samples for rates and lags.
 //! Samples, the model and drawing are pure. The view shows only values that servers report: a missing one is `-`.
 
+#![forbid(unsafe_code)]
+
 pub mod clients;
 pub mod discovery;
 pub mod health;

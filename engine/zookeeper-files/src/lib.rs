@@ -12,6 +12,8 @@
 //! | `frames` | ZooKeeper's transactions as frames of ours |
 //! | `load` | a whole directory: which files count, and in which order; from ZooKeeper's state to ours |
 
+#![forbid(unsafe_code)]
+
 mod data_tree;
 mod frames;
 mod input;

@@ -9,6 +9,8 @@
 //! | `login` | SASL on a connection to either port |
 //! | `packet` | messages between leader and learners as bytes |
 
+#![forbid(unsafe_code)]
+
 mod election;
 mod learner;
 mod login;
