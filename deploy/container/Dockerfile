@@ -14,6 +14,7 @@ FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked -p ringkeeper && install -s -D target/release/ringkeeper /out/ringkeeper
+RUN deploy/third-party-notices ringkeeper >/out/THIRD-PARTY-NOTICES.txt
 
 # Not distroless: the entry point, health checks and interactive debugging need a shell. The server needs only glibc.
 FROM debian:bookworm-slim AS server
@@ -36,6 +37,8 @@ RUN install -d /opt/bitnami/scripts/zookeeper /opt/bitnami/zookeeper/conf \
         ln -s /docker-entrypoint.sh "$name" && ln -s /docker-entrypoint.sh "/opt/bitnami/scripts/zookeeper$name"; \
     done
 COPY --from=build /out/ringkeeper /usr/bin/ringkeeper
+COPY --from=build /out/THIRD-PARTY-NOTICES.txt /usr/share/doc/ringkeeper/THIRD-PARTY-NOTICES.txt
+COPY LICENSE /usr/share/doc/ringkeeper/LICENSE
 COPY deploy/container/entrypoint /docker-entrypoint.sh
 COPY deploy/container/places.sh /usr/share/ringkeeper/places.sh
 COPY deploy/container/healthy /usr/bin/healthy

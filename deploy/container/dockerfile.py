@@ -92,6 +92,10 @@ def carry_out(image: Image, root: Path, name: str, value: str, binary: Path) -> 
             )
             for place in ("proc", "dev"):
                 run("umount", "--recursive", "--lazy", root / place)
+        case "COPY" if value.startswith("--from=build /out/THIRD-PARTY-NOTICES.txt "):
+            notices = root / value.split()[-1][1:]
+            notices.parent.mkdir(parents=True, exist_ok=True)
+            notices.write_text(run(ROOT / "deploy/third-party-notices", "ringkeeper"))
         case "COPY":
             source, to = value.split()[-2:]
             file = binary if value.startswith("--from=build /out/ringkeeper ") else ROOT / source

@@ -283,6 +283,7 @@ fn the_debian_package_installs_serves_and_goes() {
     assert!(control.contains("Package: ringkeeper\n") && control.contains("libc6 (>= 2."), "{control}");
     let files = stdout_of(Command::new("dpkg-deb").args(["--contents", package]));
     for file in [
+        "doc/ringkeeper/THIRD-PARTY-NOTICES.txt",
         "man/man1/ringkeeper-serve.1.gz",
         "bash-completion/completions/ringkeeper",
         "zsh/vendor-completions/_ringkeeper",

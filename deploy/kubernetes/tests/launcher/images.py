@@ -68,7 +68,8 @@ def load_server(base: Path, binary: Path, names: list[str]) -> None:
     run("mount", "-t", "overlay", "overlay", "-o", f"lowerdir={base}/root,upperdir={upper},workdir={scratch}", root)
     image = dockerfile.Image()
     for instruction, value in default_target()[1]:
-        if not (instruction == "RUN" and "apt-get install" in value):
+        # The node has neither a network nor cargo. try-image covers these two steps.
+        if "apt-get install" not in value and "THIRD-PARTY-NOTICES" not in value:
             dockerfile.carry_out(image, root, instruction, value, WORK / "ringkeeper")
     run("tar", "--create", "--numeric-owner", "--file", WORK / "layer.tar", "--directory", upper, ".")
     settings = {
