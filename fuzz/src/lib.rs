@@ -4,8 +4,14 @@
 //! `seeds`, the initial corpus. The programs in `targets` pass libFuzzer's inputs to `run`; the tests pass the seeds and
 //! seeded mutations of them, on the stable toolchain.
 
+#![forbid(unsafe_code)]
+
+pub mod certificates;
 pub mod client;
 pub mod peer;
+#[path = "../../net/tests/pki.rs"]
+#[allow(dead_code, unreachable_pub, clippy::unwrap_used, reason = "shared with the tests of the net crate")]
+mod pki;
 pub mod sasl;
 mod script;
 #[path = "../../engine/core/tests/support.rs"]

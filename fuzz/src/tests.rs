@@ -1,7 +1,7 @@
 //! Runs each target on its seeds and on seeded mutations of them. `FUZZ_SEED=n` selects other mutations.
 
 use crate::simulated::Rng;
-use crate::{client, peer, sasl};
+use crate::{certificates, client, peer, sasl};
 use std::panic::catch_unwind;
 
 const MUTATIONS: usize = 400;
@@ -41,4 +41,9 @@ fn peer_handshake() {
 #[test]
 fn sasl_exchanges() {
     check(sasl::run, &sasl::seeds(), 6);
+}
+
+#[test]
+fn certificate_chains() {
+    check(certificates::run, &certificates::seeds(), 36);
 }

@@ -100,7 +100,10 @@ impl Key {
     }
 
     pub fn ed25519() -> Key {
-        let pair = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+        Key::of_ed25519(KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap())
+    }
+
+    pub fn of_ed25519(pair: KeyPair) -> Key {
         let (info, algorithm) = (pair.subject_public_key_info(), seq(&[&oid("1.3.101.112")]));
         Key { info, algorithm, sign: std::rc::Rc::new(move |message| pair.sign(message).unwrap()) }
     }
@@ -123,7 +126,8 @@ impl Key {
         &self.info[self.info.len() - 20..]
     }
 
-    fn signed(&self, message: &[u8], attachment: &[u8]) -> Vec<u8> {
+    /// Returns a certificate, CRL or OCSP response whose signed part is `message`.
+    pub fn signed(&self, message: &[u8], attachment: &[u8]) -> Vec<u8> {
         seq(&[message, &self.algorithm, &der(3, &[&[0], &(self.sign)(message)]), attachment])
     }
 }

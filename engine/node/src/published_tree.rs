@@ -13,8 +13,14 @@ use crate::queues::{Queues, REPLICA};
 use ringkeeper_core::applied_batch::AppliedBatch;
 use ringkeeper_core::tree::{Journal, Tree};
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
-use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
+use sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
+use sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+#[cfg(all(test, feature = "loom"))]
+use loom::{hint, sync};
+#[cfg(not(all(test, feature = "loom")))]
+use std::{hint, sync};
 
 /// The writing side, with one copy or two.
 #[allow(clippy::large_enum_variant, reason = "there is one in a server")]
@@ -213,7 +219,7 @@ impl PublishedTree {
             {
                 return reading;
             }
-            std::hint::spin_loop();
+            hint::spin_loop();
         }
     }
 
@@ -300,6 +306,10 @@ impl Publisher {
 }
 
 #[cfg(test)]
+#[cfg(feature = "loom")]
+mod loom_tests;
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use ringkeeper_core::applied_batch::Outbox;
@@ -323,7 +333,7 @@ mod tests {
         }
     }
 
-    fn create(zxid: u64, path: &str) -> FrameBuf {
+    pub(super) fn create(zxid: u64, path: &str) -> FrameBuf {
         let mut out = FrameBuf::new();
         let txn = v1::Create { path, data: Some(b"0"), acl: &[], owner: 0, parent_cversion: zxid as i32 };
         encode(&mut out, &header(zxid, TxnType::Create), |buf| txn::write_create(buf, &txn));
