@@ -1,6 +1,6 @@
 //! Tests of `loadgen distance` with three servers that it starts.
 
-use crate::support::{finish, loadgen, logged_by, number, ringkeeper, signal, skipped_even_in_ci, start, wait_until};
+use crate::support::{finish, loadgen, logged_by, number, ringkeeper, signal, skipped, start, wait_until};
 use serde_json::Value;
 use std::fs;
 use std::process::Command;
@@ -76,10 +76,7 @@ fn try_packets() -> Result<(), String> {
 #[test]
 fn a_cut_of_real_tcp_ends_links_that_would_come_back_late() {
     if let Err(reason) = try_packets() {
-        return skipped_even_in_ci(
-            "packet-level WAN emulation",
-            &format!("no network namespace with a TUN device: {reason}"),
-        );
+        return skipped("packet-level WAN emulation", &format!("no network namespace with a TUN device: {reason}"));
     }
     let (dir, logs, Some(program)) = (scratch(), scratch(), ringkeeper()) else { return };
     let line = format!(

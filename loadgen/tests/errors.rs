@@ -235,11 +235,12 @@ fn watchers_and_clients_of_verify() {
     let Some(ensemble) = Ensemble::start() else { return };
     let nodes = || metric(ensemble[0].addr(), "znode_count");
     let before = nodes();
-    let running = start(&format!("watch -s {} -n 30 --rounds 1000m --prefix /a/b", ensemble.hosts()));
-    let watches = || (0..3).map(|at| metric(ensemble[at].addr(), "watch_count")).sum::<u64>();
-    wait_until("watches", || watches() >= 20);
+    let running = start(&format!("watch -s {} -n 30 --warmup 0 --rounds 1000m --prefix /a/b", ensemble.hosts()));
+    let events = || (0..3).map(|at| metric(ensemble[at].addr(), "sum_node_changed_watch_count")).sum::<u64>();
+    wait_until("the second round", || events() > 30);
     let ran = interrupt(running);
-    assert!(number(ran.result(), "events") >= 0.0, "{ran:#?}");
+    let rounds = number(ran.result(), "rounds");
+    assert!(rounds >= 1.0 && number(ran.result(), "events") == 30.0 * rounds, "{ran:#?}");
     // The prefix and the node are removed. The prefix's parent stays, because it may have another owner. A follower may be
     // behind.
     wait_until("the removal of watch's nodes", || nodes() == before + 1);

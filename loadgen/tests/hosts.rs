@@ -2,7 +2,7 @@
 
 use crate::support::comparison::Comparison;
 use crate::support::network::Network;
-use crate::support::{number, ringkeeper, skipped_even_in_ci};
+use crate::support::{number, ringkeeper, skipped};
 use std::fs;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
@@ -14,7 +14,7 @@ fn a_matrix_runs_on_three_hosts_with_the_load_from_two_others() {
     let Some(program) = ringkeeper() else { return };
     let network = match Network::new(HOSTS.len()) {
         Ok(network) => network,
-        Err(why) => return skipped_even_in_ci("the example for real hosts", &why),
+        Err(why) => return skipped("the example for real hosts", &why),
     };
     let comparison = Comparison::new();
     // As ssh does, it joins its arguments and gives them to a shell on the host.

@@ -6,6 +6,7 @@
 mod scenarios;
 
 use crate::pki::*;
+use crate::skip::skipped;
 use std::fs;
 use std::path::Path;
 
@@ -160,7 +161,7 @@ fn write_pem<'a>(path: &Path, label: &str, all: impl Iterator<Item = &'a Vec<u8>
 fn compare(scenarios: fn() -> Vec<(&'static str, Scenario)>) {
     let version = std::process::Command::new("openssl").arg("version").output();
     if !version.is_ok_and(|output| output.stdout.starts_with(b"OpenSSL 3")) {
-        return println!("SKIPPED chains: OpenSSL 3 is not installed");
+        return skipped("the comparison with OpenSSL", "openssl 3 is not installed");
     }
     let mismatches: Vec<String> = scenarios().into_iter().flat_map(|(name, one)| one.mismatches(name)).collect();
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));

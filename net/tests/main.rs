@@ -14,5 +14,7 @@ mod members;
 mod peers;
 mod pki;
 mod revocation;
+#[path = "../../tests/harness/src/skip.rs"]
+mod skip;
 mod sockets;
 mod tls;

@@ -10,6 +10,7 @@ import pytest
 from kazoo.client import KazooClient
 from playwright.sync_api import expect, sync_playwright
 from servers import BINARY, SUPER_SETTING, die_with_parent
+from skips import pytest_sessionfinish  # noqa: F401 (a hook)
 from steps import wait_for
 
 # Serves the page's files from this directory, so that a change needs no build.

@@ -14,6 +14,7 @@ import pytest
 from kazoo.client import KazooClient
 from reconnecting import ReconnectingClient
 from servers import TIMEOUT, Servers
+from skips import pytest_sessionfinish  # noqa: F401 (a hook)
 
 # How many servers there are, and what clients are like.
 KINDS = {"one": (1, KazooClient), "three": (3, KazooClient), "reconnecting": (3, ReconnectingClient)}

@@ -217,6 +217,7 @@ def test_configuration_node(server, connect):
     assert stat.dataLength == len(data)
     if len(server) == 1:
         assert data == b""
+        # Not a skip: a standalone server has no members.
         return
     *members, version = data.decode().split("\n")
     assert version == "version=0"

@@ -6,7 +6,7 @@ pub mod ensemble;
 pub mod null_server;
 
 pub use ringkeeper_test_harness::ports::free_port;
-pub use ringkeeper_test_harness::{network, skipped, skipped_even_in_ci, surface, wait_until};
+pub use ringkeeper_test_harness::{network, skipped, surface, wait_until};
 
 use base64::Engine as _;
 use hdrhistogram::serialization::Deserializer;

@@ -12,10 +12,12 @@ pub mod network;
 pub mod ports;
 pub mod process;
 pub mod server;
+mod skip;
 pub mod surface;
 pub mod target;
 
-use std::io::{self, Write};
+pub use skip::skipped;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,16 +55,4 @@ pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
 /// Waits until a condition holds.
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     wait_for(what, || condition().then_some(()));
-}
-
-/// Reports that a test cannot run here, with the reason. In CI (`CI=true`) that is a failure.
-pub fn skipped(test: &str, reason: &str) {
-    assert!(std::env::var_os("CI").is_none_or(|v| v != "true"), "{test} must not be skipped in CI: {reason}");
-    skipped_even_in_ci(test, reason);
-}
-
-/// Reports a skipped test that needs more than CI machines are required to have.
-pub fn skipped_even_in_ci(test: &str, reason: &str) {
-    // `eprintln!` would be captured, and discarded because the test passes.
-    let _ = writeln!(io::stderr(), "SKIPPED {test}: {reason}");
 }

@@ -85,6 +85,7 @@ fn what_is_acknowledged_survives_every_seed() {
         let mut world = World::new(seed, InjectedBug::default());
         world.traced = true;
         world.run();
+        // Not a skip: a replay of one seed.
         return;
     }
     let mut seen = Coverage::new();

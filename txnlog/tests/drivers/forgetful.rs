@@ -242,8 +242,7 @@ fn mounted(at: &Path, files: &Forgetful) -> Option<BackgroundSession> {
     match fuser::spawn_mount(files.clone(), at, &Config::default()) {
         Ok(session) => Some(session),
         Err(error) => {
-            assert!(std::env::var_os("CI").is_none_or(|ci| ci != "true"), "must not be skipped in CI: {error}");
-            eprintln!("SKIPPED file systems of processes: {error}");
+            crate::skip::skipped("power failures on a FUSE file system", &error.to_string());
             None
         }
     }

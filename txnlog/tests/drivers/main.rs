@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod forgetful;
+#[path = "../../../tests/harness/src/skip.rs"]
+mod skip;
 
 use ringkeeper_protocol::frame::{Frame, FrameBatch, FrameBuf, FrameHeader, encode};
 use ringkeeper_protocol::ids::Standing;

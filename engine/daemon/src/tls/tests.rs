@@ -1,5 +1,8 @@
 //! Tests certificates and stores as operators make them.
 
+#[path = "../../../../tests/harness/src/skip.rs"]
+mod skip;
+
 use super::certificate::facts;
 use super::*;
 use rcgen::{
@@ -166,7 +169,7 @@ fn certificates_that_end_are_warned_about() {
 fn passwords_open_keys_and_stores() {
     let bench = Bench::new();
     if !bench.openssl("version") {
-        return println!("SKIPPED passwords_open_keys_and_stores: no openssl");
+        return skip::skipped("passwords_open_keys_and_stores", "openssl is not installed");
     }
     let (certificate, key) = bench.certificate(server_name(), 2040);
     bench.file("cert.pem", &certificate);

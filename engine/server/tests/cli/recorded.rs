@@ -100,6 +100,7 @@ fn scripts_hear_what_zkcli_says() {
     let shell = namesake.as_ref().unwrap_or(&ours);
     let mut now = runs.iter().map(|run| play(shell, &server, run));
     if namesake.is_some() {
+        // Not a skip: this run makes a new recording.
         return std::fs::write(RECORDING, before + &now.collect::<String>()).unwrap();
     }
     let wrong: String = runs

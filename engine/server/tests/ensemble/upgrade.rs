@@ -1,12 +1,13 @@
 //! Tests servers of two releases in one ensemble, as during an upgrade or a downgrade, and data directories of a former release.
 //!
-//! `RINGKEEPER_OLD_BIN` names the program of the other release.
+//! `RINGKEEPER_OLD_BIN` names the program of the other release. `.ci/last-release` builds it.
 
 use super::reconfig::operator;
-use crate::support::client::{Client, Fault, Reconfig};
+use crate::support::client::{Client, Reconfig};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
 use crate::support::load::{Load, check};
 use crate::support::network::Network;
+use crate::support::pki::TlsFiles;
 use crate::support::program::{assert_fails, json_object, stdout_of};
 use crate::support::server::{SUPER, Server, Settings, Target, ringkeeper_binary};
 use crate::support::wire::ConnectRequest;
@@ -25,14 +26,20 @@ struct Fleet {
 pub(super) fn old_program() -> Option<PathBuf> {
     let program = std::env::var_os("RINGKEEPER_OLD_BIN").map(PathBuf::from);
     if program.is_none() {
-        eprintln!("SKIPPED an upgrade: set RINGKEEPER_OLD_BIN to the program of the last release");
+        skipped("the last release", "set RINGKEEPER_OLD_BIN=$(.ci/last-release)");
     }
     program
 }
 
-/// Returns true if a release can change the members of an ensemble, and move its leadership.
-fn changes_members(program: &Path) -> bool {
-    Command::new(program).args(["members", "lead", "--help"]).output().unwrap().status.success()
+/// Returns true if this build has a higher format level than the release, by the manual's table of versions.
+fn has_newer_formats_than(release: &Path) -> bool {
+    let level = |program: &Path| -> u32 {
+        let banner = stdout_of(Command::new(program).arg("--version"));
+        let version = format!("| {} |", banner.split_whitespace().nth(1).unwrap());
+        let row = include_str!("../../../../docs/formats.md").lines().find(|line| line.starts_with(&version));
+        row.expect("the table has each version").split('|').nth(3).unwrap().trim().parse().unwrap()
+    };
+    level(&ringkeeper_binary()) > level(release)
 }
 
 impl Fleet {
@@ -101,19 +108,36 @@ fn servers_are_upgraded_and_downgraded_one_after_the_other_under_load() {
 }
 
 #[test]
+fn servers_with_tls_between_them_are_upgraded_and_downgraded() {
+    let Some(old) = old_program() else { return };
+    let files = TlsFiles::new();
+    let (key, trust) = (files.path("server.pem"), files.path("ca.pem"));
+    let tls =
+        [("sslQuorum", "true"), ("ssl.quorum.keyStore.location", &*key), ("ssl.quorum.trustStore.location", &*trust)];
+    let mut fleet = Fleet::start(&old, &tls);
+    fleet.switch_binaries(&ringkeeper_binary());
+    fleet.switch_binaries(&old);
+    assert!(check(&fleet.ensemble, [fleet.clients]) > 0);
+    for output in fleet.ensemble.iter().map(Server::output) {
+        assert!(output.contains("tls=true") && !output.contains("tls=false"), "{output}");
+    }
+}
+
+#[test]
 fn an_upgrade_with_replicated_members_is_rolled_back_until_it_is_finalized() {
-    let Some(old) = old_program().filter(|old| changes_members(old)) else { return };
+    let Some(old) = old_program() else { return };
+    let needs_finalizing = has_newer_formats_than(&old);
     let mut fleet = Fleet::start(&old, &[("reconfigEnabled", "true"), ("snapCount", "200")]);
     let (hosts, new) = (fleet.ensemble.hosts(), ringkeeper_binary());
     let is_pending = || json_object(&[&"status", &hosts])["upgradePending"] == true;
     fleet.switch_binaries(&new);
-    assert!(is_pending());
+    assert_eq!(is_pending(), needs_finalizing);
     fleet.switch_binaries(&old);
     for at in 0..3 {
         fleet.ensemble[at].stop();
         fleet.ensemble[at].program.clone_from(&new);
         fleet.ensemble[at].restart();
-        if at < 2 {
+        if at < 2 && needs_finalizing {
             fleet.make_lead(0);
             assert_fails(&[&"members", &"-s", &hosts, &"finalize"], "every member must run this release");
         }
@@ -146,8 +170,6 @@ fn a_new_ensemble_is_finalized_and_one_with_older_data_only_on_request() {
 
 #[test]
 fn members_can_be_changed_as_soon_as_the_last_server_is_upgraded() {
-    const NO_QUORUM: i32 = -13;
-    const DISABLED: i32 = -123;
     let Some(old) = old_program() else { return };
     let mut fleet = Fleet::start(&old, &[]);
     for at in 0..3 {
@@ -156,16 +178,6 @@ fn members_can_be_changed_as_soon_as_the_last_server_is_upgraded() {
         fleet.ensemble[at].configure(&[("reconfigEnabled", "true")]);
         fleet.ensemble[at].restart();
         fleet.works();
-        for leader in (0..3).filter(|_| at < 2 && !changes_members(&old)) {
-            fleet.make_lead(leader);
-            for (asked, server) in fleet.ensemble.iter().enumerate() {
-                // The old release has no such changes: neither as a leader nor for its clients.
-                let expected = if leader <= at && asked <= at { NO_QUORUM } else { DISABLED };
-                let response = operator(server).reconfig(&Reconfig::default()).map(drop);
-                assert_eq!(response, Err(Fault::Code(expected)), "{asked} is asked, {leader} leads, {at} is upgraded");
-            }
-            fleet.works();
-        }
     }
     let mut operator = operator(&fleet.ensemble[0]);
     wait_until("the members are in the tree", || operator.get("/zookeeper/config", false).unwrap().1.mzxid > 0);
@@ -179,7 +191,6 @@ fn the_leadership_moves_while_an_ensemble_is_upgraded() {
     const OLD: usize = 2;
     let Some(old) = old_program() else { return };
     let mut ensemble = Ensemble::prepare(&Plan { settings: &[SUPER], client_ports: true, ..Plan::default() });
-    let knows_how = changes_members(&old);
     ensemble[OLD].program = old;
     ensemble.launch_all();
     if ensemble.leader() == OLD {
@@ -188,20 +199,12 @@ fn the_leadership_moves_while_an_ensemble_is_upgraded() {
     }
     let clients = Load::start(&ensemble.addrs(), 6, "moves");
     let new = 1 - ensemble.leader();
-    for (through, to) in [(OLD, new), (new, OLD)] {
+    for (through, to) in [(OLD, new), (new, OLD), (new, new)] {
         let through = ensemble[through].addr().to_string();
         json_object(&[&"members", &"-s", &through, &"lead", &(to + 1).to_string()]);
         assert_eq!(ensemble.leader(), to);
         clients.progress(300);
     }
-    let through = ensemble[new].addr().to_string();
-    let back = (new + 1).to_string();
-    if knows_how {
-        json_object(&[&"members", &"-s", &through, &"lead", &back]);
-    } else {
-        assert_fails(&[&"members", &"-s", &through, &"lead", &back], "upgrade it first");
-    }
-    clients.progress(300);
     check(&ensemble, [clients]);
 }
 

@@ -6,6 +6,7 @@ mod cases;
 use crate::sandbox;
 use crate::support::program::{ProgramOutput, run};
 use crate::support::server::checked;
+use crate::support::skipped;
 use cases::{Case, Fixture};
 use std::collections::BTreeSet;
 use std::fs::Permissions;
@@ -45,7 +46,7 @@ fn check_case(case: &Case, failures: &mut Vec<String>) {
     let fixture = Fixture::new();
     let mut command = (case.start)(&fixture);
     if let Err(error) = (case.obstacle)(&mut command, &fixture) {
-        return println!("SKIPPED {}: {error}", case.name);
+        return skipped(case.name, &error.to_string());
     }
     let ProgramOutput { err, status, .. } = run(&mut command);
     let expected =
@@ -76,7 +77,7 @@ fn a_check_says_the_same_without_starting_and_changes_nothing() {
         let fixture = Fixture::new();
         let mut command = (case.start)(&fixture);
         if let Err(error) = (case.obstacle)(&mut command, &fixture) {
-            println!("SKIPPED {}: {error}", case.name);
+            skipped(case.name, &error.to_string());
             continue;
         }
         let mut check = Command::new(env!("CARGO_BIN_EXE_ringkeeper"));

@@ -272,8 +272,9 @@ fn a_closed_session_leaves_what_is_no_longer_its_own() {
 
 #[test]
 fn nodes_of_sessions_that_are_gone_go() {
-    let tree = tree(&[payload(1, 1, &create("/e", true, 1))]);
-    assert!(tree.get("/e").is_none());
+    let exists_after = |first: Vec<u8>| tree(&[first, payload(2, 1, &create("/e", true, 2))]).get("/e").is_some();
+    assert!(exists_after(payload(1, -10, &int(30_000))), "with a session");
+    assert!(!exists_after(payload(1, 1, &create("/other", false, 1))), "without one");
 }
 
 #[test]

@@ -1,11 +1,12 @@
-//! The rules of ZAB itself. Each test breaks one with an injected bug, and shows that random runs notice it;
+//! The rules of ZAB itself. Each test breaks one with an injected bug, and shows that a run notices it;
 //! `agreement_holds_for_every_seed` shows that they pass otherwise.
 
+use super::schedules::tell_apart;
 use super::*;
 use core::ops::Range;
 
-/// Asserts that a run with one of these seeds fails because of the bug. Most bugs show within the first seeds, a rare
-/// one where it is known to.
+/// Asserts that a run with one of these seeds fails because of the bug. A bug that few random runs show needs a
+/// scripted schedule instead.
 fn assert_is_noticed(defect: Defect, seeds: Range<u64>) {
     let found = seeds.clone().find_map(|seed| Some((seed, run(seed, Defects::injected(defect)).err()?)));
     let (seed, why) = found.unwrap_or_else(|| panic!("{defect:?} goes unnoticed for the seeds {seeds:?}"));
@@ -52,9 +53,33 @@ fn a_voter_with_a_longer_history_does_not_count() {
     assert_is_noticed(Defect::ElectionIgnoresZxid, 0..400);
 }
 
+/// A follower that is behind joins a new leader, and the power fails while it writes what it has missed. With the new epoch
+/// as its current one, it would win the next election against a server that has everything.
 #[test]
 fn the_history_is_durable_before_the_current_epoch() {
-    assert_is_noticed(Defect::NewLeaderBeforeHistory, 600..900);
+    tell_apart(Defect::NewLeaderBeforeHistory, 3, 0..5, |world| {
+        let leader = world.start_all();
+        let (behind, complete) = ((leader + 1) % 3, (leader + 2) % 3);
+        world.crash(behind);
+        world.steps(300);
+        world.crash(complete);
+        world.crash(leader);
+        world.start(leader);
+        world.start(behind);
+        for _ in 0..1_000 {
+            world.step();
+            world.hang(behind);
+        }
+        let disk = &mut world.nodes[behind].disk;
+        assert!(disk.log.len() > disk.durable, "it has received what it has missed");
+        disk.log.truncate(disk.durable);
+        world.crash(behind);
+        world.crash(leader);
+        world.start(behind);
+        world.start(complete);
+        world.until("one of them leads", |world| world.leader().is_some());
+        world.heal();
+    });
 }
 
 #[test]

@@ -47,6 +47,7 @@ fn agreement_holds_for_every_seed() {
     if let Ok(seed) = std::env::var("ZAB_SEED") {
         let mut world = World::new(seed.parse().unwrap(), Defects::default());
         world.run();
+        // Not a skip: a replay of one seed.
         return;
     }
     let seeds = std::env::var("ZAB_SEEDS").ok().map_or(50, |n| n.parse().unwrap());

@@ -1,0 +1,12 @@
+"""Makes a skipped test fail the run in CI. A suite's conftest.py imports the hook."""
+
+import os
+
+import pytest
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if os.environ.get("CI") == "true" and reporter.stats.get("skipped"):
+        reporter.write_line("\nskipping tests is an error when CI=true")
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED

@@ -1,0 +1,19 @@
+//! The one way for a test to end without having run. `.ci/skips` rejects all others.
+//!
+//! This file has no dependencies, so that crates below the harness can include it by its path.
+
+use std::io::{self, Write};
+
+const ALLOWED: &str = include_str!("../../allowed-skips.txt");
+
+/// Reports that a test cannot run here, with the reason.
+///
+/// # Panics
+/// In CI (`CI=true`), unless `tests/allowed-skips.txt` lists `test`.
+pub fn skipped(test: &str, reason: &str) {
+    let is_allowed = ALLOWED.lines().any(|line| line.split_once(": ").is_some_and(|(name, _)| name == test));
+    let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
+    assert!(is_allowed || !is_ci, "{test} must not be skipped in CI: {reason}");
+    // `eprintln!` would be captured, and discarded because the test passes.
+    let _ = writeln!(io::stderr(), "SKIPPED {test}: {reason}");
+}
