@@ -1,0 +1,37 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  nightly:
+    strategy:
+      fail-fast: false
+      matrix:
+        check: [simulator, soak, fuzz, advisories, slow]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/prepare
+      - if: matrix.check == 'fuzz'
+        run: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz
+      - run: .ci/nightly ${{ matrix.check }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.check }}
+          path: |
+            fuzz/artifacts
+            target/tmp/soak
+          if-no-files-found: ignore
