@@ -158,6 +158,7 @@ const VICTIM: &str = "RINGKEEPER_TEST_LINK_VICTIM";
 
 #[test]
 fn the_end_of_a_peers_process_is_noticed() {
+    // Not a skip: this is the child process.
     if let Ok(addr) = std::env::var(VICTIM) {
         let addr = addr.parse().unwrap();
         on_executor(move || async move {

@@ -176,6 +176,7 @@ mod tests {
     #[test]
     fn the_page_in_the_repository_is_current() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+        // Not a skip: the variable rewrites the expected file.
         if std::env::var_os("REGENERATE_DOCS").is_some() {
             std::fs::write(&path, text()).unwrap();
         }

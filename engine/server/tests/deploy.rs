@@ -23,8 +23,13 @@ fn text(path: &str) -> String {
     std::fs::read_to_string(deploy(path)).unwrap()
 }
 
-fn is_available(program: &str) -> bool {
-    Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success())
+/// Reports a skip of `test` if the program is missing.
+fn is_installed(program: &str, test: &str) -> bool {
+    let is_installed = Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success());
+    if !is_installed {
+        skipped(test, &format!("{program} is not installed"));
+    }
+    is_installed
 }
 
 #[test]
@@ -126,8 +131,10 @@ fn the_image_is_made_of_what_is_there() {
         }
     }
     assert!(stdout_of(&mut check).contains("the configuration is valid"));
-    let stages = recipe.lines().filter(|line| line.starts_with("COPY --from=build ")).count();
-    assert!(stages == 1 && recipe.contains(" AS build\n") && recipe.contains("/out/ringkeeper\n"), "{recipe}");
+    let built = recipe.lines().filter_map(|line| line.strip_prefix("COPY --from=build ")?.split(' ').next());
+    assert_eq!(built.collect::<Vec<_>>(), ["/out/ringkeeper", "/out/THIRD-PARTY-NOTICES.txt"]);
+    assert!(recipe.contains(" AS build\n") && recipe.contains("/out/ringkeeper\n"), "{recipe}");
+    assert!(recipe.contains("/out/THIRD-PARTY-NOTICES.txt\n"), "{recipe}");
     // Runs as a user that the host does not have, and is healthy when it responds.
     assert!(recipe.contains("\nUSER 10001:10001\n") && recipe.contains("CMD [\"healthy\"]\n"));
 }
@@ -149,8 +156,8 @@ fn the_unit_gives_what_doctor_asks_for() {
     let output = Status::ALL.into_iter().filter(|status| *status != Status::Stopped && !status.again_helps());
     let output: Vec<String> = output.map(|status| status.number().to_string()).collect();
     assert_eq!(hopeless, output.join(" "));
-    if !is_available("systemd-analyze") {
-        return skipped("systemd-analyze verify", "it is not installed");
+    if !is_installed("systemd-analyze", "the check of the unit") {
+        return;
     }
     // systemd-analyze looks for the program, so a copy of the unit names the one under test.
     let copy = dir.path().join("ringkeeper.service");
@@ -270,8 +277,8 @@ fn zk_server_initialize_sh_lets_a_server_begin_anew() {
 /// Uses the real dpkg, in a temporary overlay of this machine.
 #[test]
 fn the_debian_package_installs_serves_and_goes() {
-    if !is_available("dpkg-deb") || !is_available("objdump") {
-        return skipped("the Debian package", "dpkg-deb or objdump is not installed");
+    if !is_installed("dpkg-deb", "the Debian package") || !is_installed("objdump", "the Debian package") {
+        return;
     }
     let dir = scratch();
     let mut build = Command::new(deploy("debian/build"));

@@ -1,4 +1,4 @@
-//! The one way for a test to end without having run. `.ci/skips` rejects all others.
+//! The one way for a test to end without having run. `.ci/skips` looks for others.
 //!
 //! This file has no dependencies, so that crates below the harness can include it by its path.
 

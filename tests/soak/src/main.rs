@@ -64,6 +64,7 @@ fn healthy_clients_are_served_under_random_load_and_faults() {
         for _ in 0..env_number("RINGKEEPER_SOAK_JOBS", 3) {
             scope.spawn(|| {
                 while let Some(seed) = next() {
+                    // Not a skip: `passes` reads only its options from the environment.
                     if !passes(seed, seconds) {
                         failed.lock().unwrap().push(seed);
                     }

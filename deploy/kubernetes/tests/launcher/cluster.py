@@ -50,13 +50,13 @@ class Cluster:
         """Starts the cluster and runs a trivial pod. An attached cluster stops when this process exits, for any reason."""
         try:
             check_machine()
-            with ThreadPoolExecutor() as pool:
-                base = pool.submit(images.download_base)
-                path = downloads.search_path(kubernetes, helm)
-                base.result()
-            lock = self.claim()
         except (Failure, OSError) as error:
             raise Unavailable(str(error)) from error
+        with ThreadPoolExecutor() as pool:
+            base = pool.submit(images.download_base)
+            path = downloads.search_path(kubernetes, helm)
+            base.result()
+        lock = self.claim()
         try:
             self.start_node(path, lock, attached)
             self.prepare()
@@ -64,7 +64,7 @@ class Cluster:
             logs = self.log_tails()
             self.down()
             if isinstance(error, Failure | OSError):
-                raise Unavailable(f"the cluster did not start: {error}\n{logs}") from error
+                raise Failure(f"the cluster did not start: {error}\n{logs}") from error
             raise
 
     def claim(self) -> int:

@@ -68,6 +68,7 @@ fn the_schema_of_the_chart_refuses_what_the_server_would() {
     let lines: Vec<String> = settings.iter().map(|(name, schema)| format!("        \"{name}\": {schema}")).collect();
     let expected = format!("{HEAD}{}\n      }}\n    }},\n", lines.join(",\n"));
     let written = std::fs::read_to_string(SCHEMA).unwrap();
+    // Not a skip: the variable rewrites the expected file.
     if std::env::var_os("WRITE_SCHEMA").is_some() {
         let (before, rest) = written.split_once("    \"config\": {").unwrap();
         let (_, after) = rest.split_once(NEXT).unwrap();

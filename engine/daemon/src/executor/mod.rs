@@ -379,6 +379,7 @@ mod tests {
 
     #[test]
     fn a_panic_aborts_after_the_log_or_without_it_if_standard_error_is_blocked() {
+        // Not a skip: this is the child process.
         if std::env::var_os(CHILD).is_some() {
             let no_core_file = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
             rustix::process::setrlimit(rustix::process::Resource::Core, no_core_file).unwrap();

@@ -121,6 +121,7 @@ fn worse<'a>(measured: &'a str, recorded: &str) -> Vec<&'a str> {
 #[test]
 fn no_count_is_worse_than_recorded() {
     let (measured, file) = (measure_all(), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/costs/counts.txt"));
+    // Not a skip: the variable rewrites the expected file.
     if std::env::var_os("WRITE_COSTS").is_some() {
         std::fs::write(file, &measured).expect("the checkout is writable");
     }

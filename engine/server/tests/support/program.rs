@@ -21,6 +21,10 @@ pub type Args<'a> = &'a [&'a dyn AsRef<OsStr>];
 pub fn command(args: Args<'_>) -> Command {
     let mut command = Command::new(ringkeeper_binary());
     command.args(args).env("TZ", "UTC");
+    // The program would take the tests' own variables for settings.
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"RINGKEEPER_")) {
+        command.env_remove(name);
+    }
     command
 }
 

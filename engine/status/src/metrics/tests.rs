@@ -322,6 +322,7 @@ fn current_page() -> String {
 #[test]
 fn the_page_in_the_repository_is_current() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/metrics.md");
+    // Not a skip: the variable rewrites the expected file.
     if std::env::var_os("WRITE_DOCS").is_some() {
         std::fs::write(&path, current_page()).unwrap();
     }

@@ -7,7 +7,7 @@ import (
 	"io"
 	"log"
 	"os"
-	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -169,7 +169,7 @@ func (w *worker) entries() (all, mine []string) {
 		return err
 	}))
 	number := func(entry string) string { return entry[strings.LastIndex(entry, "-"):] }
-	slices.SortFunc(all, func(a, b string) int { return strings.Compare(number(a), number(b)) })
+	sort.Slice(all, func(a, b int) bool { return number(all[a]) < number(all[b]) })
 	for _, entry := range all {
 		if strings.HasPrefix(entry, w.name+"-") {
 			mine = append(mine, entry)
@@ -190,7 +190,10 @@ func (w *worker) lock() {
 			// If it was lost, the next look tells whether it is there.
 			continue
 		}
-		at := slices.Index(all, mine[0])
+		at := 0
+		for all[at] != mine[0] {
+			at++
+		}
 		if at == 0 {
 			return
 		}
