@@ -427,6 +427,12 @@ mod tests {
             ("sha", "xQJmxLMiHGwaqBvst5y6rkB6HQs="),
             ("MD5", "vmvqb9Jqk1r+pQsU7OKtLQ=="),
             ("SHA-256", "wtZw1Um4mq1rRKbXqxHs8ueodBP35/JhtBP/nwJ62WY="),
+            ("SHA-224", "TKEn5Y1mky3Uh6A7+bMh1TPJgKlkcRututL4gg=="),
+            ("SHA-384", "AiQTwhiDeP3kDoiUQOML+I9miGA1gKrmc4a4kQiyxZuR/PE8jM/7K5jr7trT/Q8d"),
+            ("SHA-512", "ICbpgQLY7IUUeqcBGefDeb/WOl1Du5KoY5RX0+hDpW6UmhIeG6yfXhhCfQJHZChZeBdvUBXNvoumekY+NNKIPg=="),
+            ("SHA3-224", "lQBR4+SBNfwCatzl7SI1BZjj79SPiQlvaNYdyA=="),
+            ("SHA3-384", "n/1qY03X29x69kCFY+QusMs5JjBsIbsuO9GDSsEiJd988vo6s+XUL6fUu+xPCoyS"),
+            ("SHA3-512", "oqMHFOxcJdRIfsJaSRrLtjFjRGzBqKAig8eLLCwzc7HRwsfhOVcPeJpiHP86f9w2QDqDm6yl+5x5CsdwGrp2dw=="),
             ("SHA3-256", "n/RvsobH/8zZOcOjetd7nUc1fh+dZeopA1uboPolGDE="),
         ] {
             let id = DigestAlgorithm::parse(name).unwrap().id(b"super:admin");
@@ -448,6 +454,13 @@ mod tests {
         assert!(allows(&read_only, perms::READ | perms::ADMIN, &[]));
         assert!(!allows(&list(&[(31, "world", "somebody")]), perms::READ, &[]));
         assert!(!allows(&list(&[(0, "world", "anyone")]), perms::READ, &[]));
+    }
+
+    #[test]
+    fn a_list_is_rejected_only_above_the_longest_length() {
+        let user = "u".repeat(LENGTH_MAX - 32 - "digest".len() - ":h".len());
+        let check = |user: &str| fixup(&[Acl::new(1, "digest", &format!("{user}:h"))], &[], WITH_TLS).map(drop);
+        assert_eq!((check(&user), check(&(user + "u"))), (Ok(()), Err(ErrorCode::InvalidAcl)));
     }
 
     #[test]

@@ -313,19 +313,23 @@ mod tests {
         assert_eq!(table.check(S, FIRST), Ok(()));
         assert_eq!(table.take_over(at(1), S, TICK, SECOND), Ok(()));
         assert_eq!((table.check(S, FIRST), table.check(S, SECOND)), (Err(Rejection::Moved), Ok(())));
+        assert_eq!(table.touch_and_check(at(2), S, FIRST), Err(Rejection::Moved));
+        assert_eq!(table.touch_and_check(at(2), S, SECOND), Ok(()));
     }
 
     #[test]
     fn nothing_is_accepted_from_a_closing_session() {
         let mut table = table();
+        assert!(!table.is_closing(S));
         assert!(table.begin_close(S));
+        assert!(table.is_closing(S));
         assert!(!table.begin_close(S));
         assert_eq!(table.check(S, FIRST), Err(Rejection::Expired));
         assert_eq!(table.take_over(at(1), S, TICK, SECOND), Err(Rejection::Expired));
         table.touch(at(1), S);
         assert!(table.expired(at(99_000), 9).is_empty(), "its end has been proposed already");
         table.forget(S);
-        assert!(table.is_empty());
+        assert!(table.is_empty() && !table.is_closing(S));
     }
 
     #[test]
