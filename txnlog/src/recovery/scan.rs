@@ -441,3 +441,44 @@ impl Recovery {
         installed.any(|head| !self.restarted_after(head.log_batch))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::sim::SimDisk;
+
+    const LEN: u64 = 2 * BLOCK as u64;
+
+    /// Writes a segment with one batch, whose number in the log is `batch`.
+    fn write(disk: &SimDisk, sequence: u64, generation: u64, batch: u64) {
+        let (kind, zxid) = (BatchKind::Seal, Zxid::ZERO);
+        let header = BatchHeader {
+            kind,
+            generation,
+            sequence: batch,
+            unsynced: 0,
+            prev: zxid,
+            last: zxid,
+            committed: zxid,
+            frames: 0,
+            payload: 0,
+            payload_crc: 0,
+        };
+        let mut block = zeros(BLOCK);
+        header.encode(&mut block);
+        let file = disk.create(&segment_name(sequence)).unwrap();
+        file.write_at(0, &SegmentHeader { generation, sequence, len: LEN }.encode()).unwrap();
+        file.write_at(BLOCK as u64, &block).unwrap();
+    }
+
+    #[test]
+    fn a_rebuilt_header_does_not_make_the_batches_of_an_earlier_use_valid() {
+        let disk = SimDisk::new(0);
+        write(&disk, 1, 7, 10);
+        write(&disk, 2, 8, 3);
+        write(&disk, 3, 9, 11);
+        let before = Segment::open(&disk, 1, LEN).unwrap();
+        assert_ne!(Segment::unbegun(&disk, 2, LEN, &before).unwrap().header.generation, 8);
+        assert!(Segment::unbegun(&disk, 3, LEN, &before).is_none(), "it has a newer batch");
+    }
+}

@@ -172,3 +172,35 @@ impl<'a> Blocks<'a> {
         Ok(false)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::SnapshotConfig;
+    use crate::disk::sim::SimDisk;
+    use crate::snapshot::{Origin, SnapshotWriter, snapshot_name};
+    use ringkeeper_protocol::ids::WallMs;
+    use ringkeeper_protocol::ids::Zxid;
+
+    #[test]
+    fn a_snapshot_larger_than_the_read_window_is_read_whole() {
+        // Hashes do not compress.
+        let state: Vec<u8> =
+            (0..1_u32 << 20).flat_map(|n| n.wrapping_mul(crc32c::crc32c(&n.to_le_bytes())).to_le_bytes()).collect();
+        let disk = Arc::new(SimDisk::new(0));
+        let head = SnapshotHead { zxid: Zxid::ZERO, digest: 0, nodes: 1, sessions: 0, wall: WallMs(1) };
+        let mut writer =
+            SnapshotWriter::create(disk.clone(), head, Origin::Local, 0, &SnapshotConfig::default()).unwrap();
+        writer.write(&state).unwrap();
+        writer.complete().unwrap();
+        writer.publish().unwrap();
+        let mut read = Vec::new();
+        let reader = SnapshotReader::open(&*disk, &snapshot_name(head.zxid)).unwrap();
+        let keep = |block: &[u8]| {
+            read.extend_from_slice(block);
+            Ok(())
+        };
+        reader.read(keep).unwrap();
+        assert!(read == state);
+    }
+}

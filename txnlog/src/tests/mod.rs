@@ -173,7 +173,7 @@ impl World {
             durable: life.log.durable(),
             generation: life.log.generation(),
             resetting: life.is_resetting(),
-            reached_back_to: life.log.writer().segments.reaches_back_to(),
+            reached_back_to: life.log.reaches_back_to(),
             ticket: life.log.read_after(&life.reader, after, max_bytes),
         });
     }
@@ -205,7 +205,7 @@ impl World {
             ReadOutcome::Gone => {
                 let what = self.why_gone(life, &asked);
                 self.note(what);
-                life.read = life.log.writer().segments.reaches_back_to().unwrap_or(Zxid::ZERO);
+                life.read = life.log.reaches_back_to().unwrap_or(Zxid::ZERO);
             }
             ReadOutcome::Damaged(corruption) => panic!("{asked:?}: nothing is damaged, but {corruption}"),
         }

@@ -113,6 +113,20 @@ fn without_a_follower_near_it_an_observer_follows_the_leader() {
     world.heal();
 }
 
+#[test]
+fn an_observer_waits_for_its_links_to_the_followers_before_it_loads_the_leader() {
+    let mut world = quiet(5, 1, Defects::default());
+    let leader = fed(&mut world);
+    world.crash(3);
+    world.cut.extend((0..3).filter(|at| *at != leader).map(|follower| (3, follower)));
+    world.start(3);
+    world.steps(Timing::default().join.as_millis() as u64 / 2);
+    assert!(matches!(world.zab(3).role, Role::Looking(_)));
+    world.cut.clear();
+    world.until("the observer has a source", |world| world.zab(3).following().is_some());
+    assert_ne!(source_of(&mut world, 3), leader);
+}
+
 /// The leader's decision on a request is late, and the observer has sent the request again.
 #[test]
 fn a_payload_for_a_former_attempt_to_follow_is_dropped() {

@@ -38,7 +38,7 @@ impl World {
     }
 
     /// Makes the leader propose one transaction at once.
-    fn propose_one(&mut self, at: usize) -> Zxid {
+    pub(super) fn propose_one(&mut self, at: usize) -> Zxid {
         let zxid = self.zab(at).next_zxid().expect("it leads");
         let prev_zxid = self.zab(at).broadcast().expect("it leads").proposed();
         self.next_number += 1;

@@ -97,3 +97,20 @@ fn new_voters_decide_only_when_a_quorum_of_them_has_recorded_it() {
         assert_eq!(world.nodes[at].disk.epochs.voter_sets, VoterSets::only(next), "server {at}");
     }
 }
+
+#[test]
+fn a_server_returns_to_the_configured_voters_when_its_history_has_no_members() {
+    let mut zab = looking(Defects::default());
+    zab.set_voters(set(&[1, 2, 3]).into());
+    zab.use_configured_voters();
+    assert_eq!((zab.voters(), zab.shared.voters.are_replicated()), (set(&[3, 4, 5]).into(), false));
+}
+
+#[test]
+fn a_server_without_a_leader_alternates_between_its_active_voter_sets() {
+    let mut zab = looking(Defects::default());
+    for expected in [[1, 2, 3], [3, 4, 5], [1, 2, 3]] {
+        zab.shared.try_other_voters();
+        assert_eq!(zab.voters(), set(&expected).into());
+    }
+}
