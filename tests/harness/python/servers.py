@@ -5,14 +5,12 @@ Each server has its own directory and free loopback ports.
 """
 
 import ctypes
-import fcntl
 import itertools
 import os
 import pathlib
 import signal
 import socket
 import subprocess
-import tempfile
 import time
 from collections.abc import Iterable
 
@@ -48,17 +46,14 @@ def die_with_parent(signal_number: int = signal.SIGKILL) -> None:
 
 
 port_candidates = itertools.count(os.getpid() * 7919)
-# A lock on a byte of this file reserves the port of that number until the process ends. The Rust harness uses it too.
-port_reservations = os.open(pathlib.Path(tempfile.gettempdir(), "ringkeeper-test-ports"), os.O_RDWR | os.O_CREAT, 0o666)
 
 
 def free_port() -> int:
-    """Reserves a port that nothing listens on, below those that the system gives to outgoing connections."""
+    """Returns a port that nothing listens on, below those that the system gives to outgoing connections."""
     while True:
         port = 10_000 + next(port_candidates) % 22_000
         with socket.socket() as probe:
             try:
-                fcntl.lockf(port_reservations, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
                 probe.bind(("127.0.0.1", port))
                 return port
             except OSError:
