@@ -247,6 +247,24 @@ def growth() -> str:
     return table(["", "Resident memory for each", "Restart"], rows)
 
 
+def large_tree() -> str:
+    found = load("large-tree")
+    ours, theirs = found["ringkeeper"], found["zookeeper"]
+    labels = {
+        "bytes_each": "Memory per znode",
+        "start_s": "Restart",
+        "start_cpu_s": "Restart, CPU time",
+        "catch_up_s": "An empty follower serves, under 5,000 writes/s",
+        "catch_up_cpu_s": "The same, the follower's CPU time",
+    }
+
+    def cell(key: str, value: float) -> str:
+        return f"{digits(value)} bytes" if key == "bytes_each" else duration(value * 1e6)
+
+    rows = [[label, cell(key, ours[key]), cell(key, theirs[key]), f"{ours[key] / theirs[key]:.2f}"] for key, label in labels.items()]
+    return table([f"{found['nodes']:,} znodes", "Ringkeeper", "ZooKeeper", "Ratio"], rows)
+
+
 def regions() -> str:
     runs = load("distance")["result"]["systems"][0]["runs"]
     places = [(place, place["place"] == run["leader"]) for run in runs for place in run["places"]]
@@ -262,5 +280,6 @@ def regions() -> str:
 
 
 TABLES: dict[str, Callable[[], str]] = {
-    make.__name__: make for make in [setup, headline, throughput, cost, latency, failover, fsync, tuning, neighbours, etcd, growth, regions]
+    make.__name__: make
+    for make in [setup, headline, throughput, cost, latency, failover, fsync, tuning, neighbours, etcd, growth, large_tree, regions]
 }

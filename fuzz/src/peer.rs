@@ -276,7 +276,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let messages = [
         encoded(Message::Ping, 0),
         encoded(Message::Ack { epoch, through }, 0),
-        encoded(Message::SnapChunk { epoch, bytes: [].into(), last: true }, 100),
+        encoded(Message::SnapChunk { epoch, chunk: ringkeeper_core::zab::SnapshotChunk::state([].into(), true) }, 100),
     ];
     let mut seeds = Vec::new();
     for options in 0..16 {

@@ -241,7 +241,7 @@ impl Sockets {
     fn accept_waiting(&self, token: u64) {
         let listeners = self.listeners.borrow();
         let place = usize::try_from(token - LISTENER_TOKEN).unwrap_or(usize::MAX);
-        let Some(Listening { socket: listener, protocol }) = listeners.get(place) else {
+        let Some(Listening { socket: listener, protocol, .. }) = listeners.get(place) else {
             return;
         };
         for _ in 0..ACCEPTS {
@@ -262,13 +262,19 @@ impl Sockets {
         }
     }
 
-    /// Counts an accepted socket, and gives it to the next executor in turn.
-    fn admit(&self, peer: SocketAddr, fd: OwnedFd, protocol: ListenerProtocol) {
+    /// Counts an accepted socket. Returns false if it must be closed.
+    pub(crate) fn is_within_limits(&self, peer: SocketAddr) -> bool {
         self.count(|stats| stats.accepted += 1);
-        let entered = self.config.limiter.enter(peer.ip());
-        if let Err(refusal) = entered {
-            self.count(|stats| stats.refused += 1);
-            return self.warnings.borrow_mut().refused(peer, refusal);
+        let Err(refusal) = self.config.limiter.enter(peer.ip()) else { return true };
+        self.count(|stats| stats.refused += 1);
+        self.warnings.borrow_mut().refused(peer, refusal);
+        false
+    }
+
+    /// Gives an accepted socket to the next executor in turn.
+    fn admit(&self, peer: SocketAddr, fd: OwnedFd, protocol: ListenerProtocol) {
+        if !self.is_within_limits(peer) {
+            return;
         }
         let others = self.others.borrow();
         let next = self.next_other.get();

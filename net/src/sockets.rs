@@ -1,6 +1,6 @@
 //! All client connections of one executor, as the turn sees them: send, resume, tick, stop.
 
-use crate::accept::{ConnectionLimiter, EXHAUSTED_PAUSE, Handover, SocketOptions, Warnings};
+use crate::accept::{ConnectionLimiter, EXHAUSTED_PAUSE, Handover, SocketOptions, Warnings, prepare_accepted};
 use crate::backpressure::PausedConnections;
 use crate::connection::{Connection, Phase, Table};
 use crate::framer::{Frames, Rules};
@@ -14,8 +14,8 @@ use ringkeeper_protocol::ids::ConnId;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
-use std::os::fd::AsRawFd;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::fd::{AsFd, AsRawFd};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -112,6 +112,14 @@ pub struct Listening {
     pub socket: TcpListener,
     /// Protocol of its connections.
     pub protocol: ListenerProtocol,
+    /// Connections that were accepted before an executor ran. Nothing has been read from them.
+    pub accepted: Vec<TcpStream>,
+}
+
+impl Listening {
+    pub fn new(socket: TcpListener, protocol: ListenerProtocol) -> Listening {
+        Listening { socket, protocol, accepted: Vec::new() }
+    }
 }
 
 /// The connections of one executor. Its calls never call the [`Service`]; only the task of [`Sockets::run`] does.
@@ -187,10 +195,18 @@ impl Sockets {
 
     /// Accepts connections from `listeners` from now on, and deals them out in turn: to itself, then to each of
     /// `others`. (Executors that all accept for themselves end up with unequal shares.)
-    pub fn accept_from(&self, listeners: Vec<Listening>, others: Vec<Arc<Handover>>) -> io::Result<()> {
+    pub fn accept_from(&self, mut listeners: Vec<Listening>, others: Vec<Arc<Handover>>) -> io::Result<()> {
         for (token, Listening { socket, .. }) in (LISTENER_TOKEN..HANDOVER_TOKEN).zip(&listeners) {
             socket.set_nonblocking(true)?;
             self.readiness.add_listener(socket.as_raw_fd(), token)?;
+        }
+        for Listening { accepted, protocol, .. } in &mut listeners {
+            for stream in accepted.drain(..) {
+                let peer = prepare_accepted(stream.as_fd(), self.config.options).and_then(|()| stream.peer_addr());
+                if let Some(peer) = peer.ok().filter(|peer| self.is_within_limits(*peer)) {
+                    self.handover.give((Some(peer), stream.into(), *protocol));
+                }
+            }
         }
         *self.listeners.borrow_mut() = listeners;
         *self.others.borrow_mut() = others;

@@ -96,7 +96,7 @@ pub fn start_limited(config: SocketsConfig, protocol: ListenerProtocol, limits: 
         };
         tell.send(clock).expect("the starter waits");
         let echo = Rc::new(Echo { hears: Some(hears), ..Echo::default() });
-        run(echo, config, Listening { socket: listener, protocol }, limits, counted).await;
+        run(echo, config, Listening::new(listener, protocol), limits, counted).await;
     };
     // The tests of whole servers run on epoll.
     let _ = Executor::start(Runtime::Glommio, "echo", body).expect("an executor");

@@ -355,9 +355,7 @@ fn what_came_before_a_request_is_known_when_it_is_answered() {
         let sockets = Sockets::new(config(), Rc::clone(&reader) as Rc<dyn Service>).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        sockets
-            .accept_from(vec![Listening { socket: listener, protocol: ListenerProtocol::Plain }], Vec::new())
-            .unwrap();
+        sockets.accept_from(vec![Listening::new(listener, ListenerProtocol::Plain)], Vec::new()).unwrap();
         spawn_local(sockets.run()).detach();
         let (mut teller, told) = UnixStream::pair().unwrap();
         let (hears, learns) = (Rc::clone(&reader), Rc::clone(&reader));
@@ -415,9 +413,7 @@ fn other_descriptors_are_polled_while_many_connections_have_input() {
             let listener = ringkeeper_net::listen(([127, 0, 0, 1], 0).into(), 1024).unwrap();
             let connect = |_| TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let mut clients: Vec<TcpStream> = (0..CLIENTS).map(connect).collect();
-            sockets
-                .accept_from(vec![Listening { socket: listener, protocol: ListenerProtocol::Plain }], Vec::new())
-                .unwrap();
+            sockets.accept_from(vec![Listening::new(listener, ListenerProtocol::Plain)], Vec::new()).unwrap();
             spawn_local(sockets.run()).detach();
             let received = async |frames: usize| {
                 while reader.frames.get() < frames {

@@ -2,7 +2,11 @@
 
 use crate::bug::InjectedBug;
 use crate::format::BLOCK;
+use ringkeeper_base::progress::Stage;
 use ringkeeper_base::settings;
+use ringkeeper_base::workers::{Serial, Workers};
+use ringkeeper_runtime::AllCores;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// When an appended transaction counts as durable.
@@ -114,14 +118,41 @@ settings! {
         pub block_bytes: usize = 256 << 10,
         /// Bytes written per second at most; zero for no limit.
         pub rate: u64 = 128 << 20,
-        /// A thread reads and decompresses ahead when a snapshot is loaded.
-        pub read_ahead: bool = true,
+        /// A snapshot is loaded on all cores.
+        pub parallel: bool = true,
+        /// Receives the progress of a recovery.
+        pub recovery_progress: Arc<RecoveryProgress> = Arc::default(),
         #[doc(hidden)]
         pub bug: InjectedBug = InjectedBug::default(),
     }
 }
 
+/// The stage of a recovery, with the bytes that it has read and that it has to read, for another thread to report.
+#[derive(Debug, Default)]
+pub struct RecoveryProgress(Mutex<Option<(Stage, u64, u64)>>);
+
+impl RecoveryProgress {
+    pub fn get(&self) -> Option<(Stage, u64, u64)> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set(&self, stage: Stage, (done, total): (u64, u64)) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((stage, done, total));
+    }
+}
+
 impl SnapshotConfig {
+    /// Returns the workers that load a snapshot.
+    pub fn workers(&self) -> &'static dyn Workers {
+        if self.parallel { &AllCores } else { &Serial }
+    }
+
+    /// Returns the bytes of state that are loaded at once: enough to be worth a thread for each worker, and few enough
+    /// for an iteration of an event loop to scan them.
+    pub fn piece_bytes(&self) -> usize {
+        self.block_bytes * (16 * self.workers().count()).min(128)
+    }
+
     pub fn check(&self) -> Result<(), String> {
         if self.keep == 0 {
             return Err("at least one snapshot must be kept".into());

@@ -8,6 +8,8 @@
 mod declare;
 pub mod fair_queue;
 pub mod histogram;
+pub mod progress;
 pub mod rng;
 pub mod units;
 pub mod work;
+pub mod workers;

@@ -60,6 +60,15 @@ impl MemoryBound {
         u128::from(used) * 100 >= u128::from(self.limit) * u128::from(bound)
     }
 
+    /// As [`MemoryBound::is_short`], if deletes have `freed` bytes of `used` for reuse. New znodes may not fit into those
+    /// gaps, so half of the memory above the bound always remains in reserve.
+    pub fn is_short_despite(&self, used: u64, freed: u64, was: bool) -> bool {
+        // That reserve is too small for the usual distance.
+        let relief = if was { self.limit / 200 } else { 0 };
+        self.is_short(used.saturating_sub(freed), was)
+            || self.is_exhausted(used.saturating_add(relief)) && self.is_short(used, was)
+    }
+
     /// Returns true if half of the memory above the bound is used, too. Then clients that are already connected get no more
     /// watches and identities; until then they keep working as they are.
     pub fn is_exhausted(&self, used: u64) -> bool {

@@ -8,7 +8,9 @@ use crate::frame::{FrameBatch, FrameBuf};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::shared_bytes::{Payload, SharedBytes};
 use crate::voters::{ServerSet, VoterSet, VoterSets};
-use crate::zab::{Candidacy, Features, Message, RoleStatus, StateHead, Status, SyncStart, Voters, VotingRights};
+use crate::zab::{
+    Candidacy, Features, Message, RoleStatus, SnapshotChunk, StateHead, Status, SyncStart, Voters, VotingRights,
+};
 use rkyv::rancor::Error as RkyvError;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -36,7 +38,8 @@ pub enum BadMessage {
 
 /// No variant may be larger than `Sync`, for that would move the others' bytes. `StatusWithVoters` has the voter sets
 /// of voters, the configured one first, and is only for servers that have shown that they can read it.
-/// `StatusWithGroups` stands in for it if voters have groups or weights: that needs servers that can read it.
+/// `StatusWithGroups` stands in for it if voters have groups or weights: that needs servers that can read it. So does
+/// `SnapFileChunk`.
 #[derive(Archive, Serialize, Deserialize)]
 enum Head {
     Status { role: u8, of: u8, current: Epoch, last: Zxid, ensemble: u64, membership: u8, reaches: Vec<u8> },
@@ -61,6 +64,7 @@ enum Head {
     FedBy { epoch: Epoch, source: u8, attempt: u64 },
     UpToDateFor { to: u8, attempt: u64, epoch: Epoch, committed: Zxid, proposed: Zxid },
     PayloadFor { to: u8, attempt: u64, epoch: Epoch },
+    SnapFileChunk { epoch: Epoch, last: bool, file_bytes: u64 },
 }
 
 /// A voter set, then its groups and weights.
@@ -80,7 +84,7 @@ struct StatusFields {
 pub fn encode(message: &Message) -> (AlignedVec<16>, Tail) {
     let tail = match message {
         Message::Propose { batch, .. } => Tail::Batch(Arc::clone(batch)),
-        Message::SnapChunk { bytes, .. } => Tail::Bytes(Arc::clone(bytes)),
+        Message::SnapChunk { chunk, .. } => Tail::Bytes(Arc::clone(&chunk.bytes)),
         Message::Payload { bytes, .. } | Message::PayloadFor { bytes, .. } => Tail::Payload(bytes.clone()),
         _ => Tail::None,
     };
@@ -106,7 +110,10 @@ fn head(message: &Message) -> Head {
             };
             Head::Sync { epoch, ensemble, start, zxid, state }
         }
-        Message::SnapChunk { epoch, last, .. } => Head::SnapChunk { epoch, last },
+        Message::SnapChunk { epoch, chunk: SnapshotChunk { last, file_bytes, .. } } => match file_bytes {
+            Some(file_bytes) => Head::SnapFileChunk { epoch, last, file_bytes },
+            None => Head::SnapChunk { epoch, last },
+        },
         Message::SnapTaken { epoch, bytes } => Head::SnapTaken { epoch, bytes },
         Message::NewLeader { epoch, through } => Head::NewLeader { epoch, through },
         Message::AckNewLeader { epoch } => Head::AckNewLeader { epoch },
@@ -243,8 +250,14 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
     let mut aligned = AlignedVec::<16>::with_capacity(head.len());
     aligned.extend_from_slice(head);
     let head = rkyv::from_bytes::<Head, RkyvError>(&aligned).map_err(|_| BadMessage::Head)?;
-    let bulk =
-        matches!(head, Head::Propose { .. } | Head::SnapChunk { .. } | Head::Payload { .. } | Head::PayloadFor { .. });
+    let bulk = matches!(
+        head,
+        Head::Propose { .. }
+            | Head::SnapChunk { .. }
+            | Head::SnapFileChunk { .. }
+            | Head::Payload { .. }
+            | Head::PayloadFor { .. }
+    );
     if tail.is_some() && !bulk {
         return Err(BadMessage::Tail);
     }
@@ -272,7 +285,13 @@ pub fn decode(head: &[u8], tail: Option<FrameBuf>) -> Result<Message, BadMessage
             };
             Message::Sync { epoch, ensemble, start }
         }
-        Head::SnapChunk { epoch, last } => Message::SnapChunk { epoch, bytes: tail.as_slice().into(), last },
+        Head::SnapChunk { epoch, last } => {
+            Message::SnapChunk { epoch, chunk: SnapshotChunk::state(tail.as_slice().into(), last) }
+        }
+        Head::SnapFileChunk { epoch, last, file_bytes } => Message::SnapChunk {
+            epoch,
+            chunk: SnapshotChunk { bytes: tail.as_slice().into(), last, file_bytes: Some(file_bytes) },
+        },
         Head::SnapTaken { epoch, bytes } => Message::SnapTaken { epoch, bytes },
         Head::NewLeader { epoch, through } => Message::NewLeader { epoch, through },
         Head::AckNewLeader { epoch } => Message::AckNewLeader { epoch },
@@ -345,7 +364,8 @@ mod tests {
             sync(SyncStart::Diff),
             sync(SyncStart::Trunc(through)),
             sync(SyncStart::Snap(StateHead { zxid: through, digest: 1, nodes: 2, sessions: 3 })),
-            Message::SnapChunk { epoch, bytes: [1, 2, 3].into(), last: true },
+            Message::SnapChunk { epoch, chunk: SnapshotChunk::state([1, 2, 3].into(), true) },
+            Message::SnapChunk { epoch, chunk: SnapshotChunk { bytes: [4].into(), last: false, file_bytes: Some(9) } },
             Message::SnapTaken { epoch, bytes: 5 },
             Message::NewLeader { epoch, through },
             Message::AckNewLeader { epoch },

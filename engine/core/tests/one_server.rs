@@ -356,6 +356,19 @@ fn a_snapshot_is_asked_for_when_it_is_due_and_one_at_a_time() {
 }
 
 #[test]
+fn each_operation_of_a_multi_counts_towards_a_snapshot() {
+    let config = ReplicaConfig { snap_count: 250, ..ReplicaConfig::default() };
+    let mut server = Server::start_with(config, FrontendConfig::default());
+    let client = server.client();
+    server.call(client, &create("/a", b"", 0)).unwrap();
+    let changes = vec![MultiOp::SetData(SetData { path: Cow::Borrowed("/a"), data: Some(b"1"), version: -1 }); 100];
+    for expected in [0, 0, 1] {
+        server.call(client, &Request::Multi(list(&changes))).unwrap();
+        assert_eq!(server.snapshots_asked, expected);
+    }
+}
+
+#[test]
 fn a_large_tree_is_not_written_out_for_little() {
     let config = ReplicaConfig { snap_count: 10, snap_part: 4, ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());

@@ -28,7 +28,7 @@ struct Spread {
 impl Spread {
     fn start() -> Spread {
         let tree = Tree::new();
-        let replica = Replica::new(ReplicaConfig::default(), Epochs::default(), &tree, Vec::new(), 0);
+        let replica = Replica::new(ReplicaConfig::default(), Epochs::default(), &tree, Vec::new(), Default::default());
         let config = |index| FrontendConfig { index, with_replica: false, ..FrontendConfig::default() };
         let frontends = (0..2).map(|index| Frontend::new(config(index)).with_outbox()).collect();
         Spread {

@@ -55,7 +55,7 @@ impl Server {
 
     pub fn recover(config: ReplicaConfig, frontend: FrontendConfig, epochs: Epochs, tree: Tree) -> Server {
         let mut server = Server {
-            replica: Replica::new(config, epochs, &tree, Vec::new(), 0),
+            replica: Replica::new(config, epochs, &tree, Vec::new(), Default::default()),
             tree,
             frontend: Frontend::new(FrontendConfig {
                 iteration_work: frontend.iteration_work.min(ITERATION),

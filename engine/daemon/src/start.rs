@@ -168,7 +168,7 @@ struct Ports {
 impl Ports {
     fn of(listeners: &[Listening]) -> io::Result<Ports> {
         let mut ports = Ports { plain: None, secure: None };
-        for Listening { socket, protocol } in listeners {
+        for Listening { socket, protocol, .. } in listeners {
             let port = socket.local_addr()?.port();
             match protocol {
                 ListenerProtocol::Tls => {
@@ -294,7 +294,7 @@ fn bind(config: &Config, shared: &SharedPorts) -> Result<Vec<(Listening, Port)>,
             shared.share([address.port]);
         }
         let socket = bound.map_or_else(|| bind_one(config, rows, whom, &Address { port: 0, ..address.clone() }), Ok)?;
-        Ok((Listening { socket, protocol }, port))
+        Ok((Listening::new(socket, protocol), port))
     };
     let plain = clients.plain.then(|| {
         let protocol = if clients.unified { ListenerProtocol::Either } else { ListenerProtocol::Plain };

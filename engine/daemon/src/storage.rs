@@ -6,7 +6,7 @@ use ringkeeper_config::{Config, keys};
 use ringkeeper_host::clock::Clock;
 use ringkeeper_node::{Clock as _, OnCorruption, Recovered, recover_for_ensemble, recover_or_give_up};
 use ringkeeper_txnlog::Log;
-use ringkeeper_txnlog::config::{DriverKind, LogConfig, SnapshotConfig};
+use ringkeeper_txnlog::config::{DriverKind, LogConfig, RecoveryProgress, SnapshotConfig};
 use ringkeeper_txnlog::disk::FsDisk;
 use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::recovery::Dirs;
@@ -84,6 +84,10 @@ impl StorageSettings {
             peers: Peers::of(config),
             bootstrap: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.bootstrap),
         }
+    }
+
+    pub(crate) fn progress(&self) -> Arc<RecoveryProgress> {
+        Arc::clone(&self.snapshot.recovery_progress)
     }
 
     /// Records the owner in the directories, once this process has locked them.

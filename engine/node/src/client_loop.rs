@@ -225,7 +225,7 @@ mod tests {
         queues.hand_out(&(1, Arc::new(batch.take().expect("an answer"))), || {
             clients.turn(Instant(2));
             assert!(clients.frontend.next_output().is_none(), "it is too early");
-            trees.publisher().publish(Changes::Everything);
+            trees.publisher().publish(Changes { replacement: Some(Box::new(Tree::new())), transactions: None });
         });
         clients.turn(Instant(3));
         assert!(clients.frontend.next_output().is_some_and(|output| output.close));

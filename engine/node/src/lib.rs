@@ -17,6 +17,8 @@ mod commits;
 mod counters;
 mod event_loop;
 mod link_loop;
+mod local_snapshot;
+mod log_reads;
 mod progress;
 mod published_tree;
 mod queues;
@@ -24,7 +26,8 @@ mod recovery;
 mod replica_io;
 mod replica_loop;
 mod role_log;
-mod state_transfer;
+mod snapshot_install;
+mod snapshot_sending;
 mod watchdog;
 mod write_stages;
 

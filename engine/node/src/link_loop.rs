@@ -160,7 +160,7 @@ fn memory_of(input: &Input) -> usize {
     size_of::<Input>()
         + match input {
             Input::Message(_, Message::Propose { batch, .. }) => batch.as_bytes().len(),
-            Input::Message(_, Message::SnapChunk { bytes, .. }) => bytes.len(),
+            Input::Message(_, Message::SnapChunk { chunk, .. }) => chunk.bytes.len(),
             Input::Message(_, Message::Payload { bytes, .. } | Message::PayloadFor { bytes, .. }) => bytes.len(),
             _ => 0,
         }
@@ -347,7 +347,8 @@ mod tests {
     fn a_replica_that_takes_no_input_congests_the_links() {
         let mut bench = Bench::linked();
         let bytes = vec![0; CONGESTED_BYTES / 2].into();
-        let chunk = Message::SnapChunk { epoch: Epoch(1), bytes, last: false };
+        let chunk =
+            Message::SnapChunk { epoch: Epoch(1), chunk: ringkeeper_core::zab::SnapshotChunk::state(bytes, false) };
         for is_congested in [false, true] {
             bench.turn([Input::Message(PEER, chunk.clone())]);
             assert_eq!(bench.link_loop.queues.is_congested(), is_congested);

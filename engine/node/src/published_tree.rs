@@ -82,16 +82,42 @@ impl DerefMut for TreeMut<'_> {
     }
 }
 
-/// What the unpublished copy lacks.
-pub(crate) enum Changes {
-    Transactions(Arc<AppliedBatch>, Journal),
-    /// The published copy has another tree altogether.
-    Everything,
+/// What the unpublished copy lacks, in this order.
+pub(crate) struct Changes {
+    /// The twin of a tree that has replaced the published one.
+    pub(crate) replacement: Option<Box<Tree>>,
+    pub(crate) transactions: Option<(Arc<AppliedBatch>, Journal)>,
+}
+
+/// A tree that is ready to replace all copies at once.
+pub(crate) struct NewTree {
+    pub(crate) tree: Tree,
+    pub(crate) twin: Option<Box<Tree>>,
+}
+
+impl NewTree {
+    /// Takes time in proportion to the tree if there are two `copies`.
+    pub(crate) fn of(mut tree: Tree, copies: usize) -> NewTree {
+        let twin = (copies > 1).then(|| {
+            tree.begin_journal();
+            Box::new(tree.twin())
+        });
+        NewTree { tree, twin }
+    }
 }
 
 impl Trees {
     pub(crate) fn new(tree: Tree, queues: &Arc<Queues>) -> Trees {
         if queues.client_loops() > 0 { Trees::Two(Publisher::new(tree, Arc::clone(queues))) } else { Trees::One(tree) }
+    }
+
+    pub(crate) fn copies(&self) -> usize {
+        if matches!(self, Trees::One(_)) { 1 } else { 2 }
+    }
+
+    /// Takes the second copy of a tree that was replaced. Freeing a large one takes too long for an event loop.
+    pub(crate) fn take_replaced(&mut self) -> Option<Box<Tree>> {
+        if let Trees::Two(publisher) = self { publisher.replaced.take() } else { None }
     }
 
     /// Returns the tree as clients see it.
@@ -234,6 +260,7 @@ impl PublishedTree {
 pub(crate) struct Publisher {
     published: PublishedTree,
     behind: Option<Changes>,
+    replaced: Option<Box<Tree>>,
     /// Version of the published copy.
     version: u64,
 }
@@ -248,7 +275,7 @@ impl Publisher {
             holds: AtomicUsize::new(0),
         });
         let published = PublishedTree(Arc::new(Copies { copies, published: AtomicUsize::new(0), queues }));
-        Publisher { published, behind: None, version: 0 }
+        Publisher { published, behind: None, replaced: None, version: 0 }
     }
 
     pub(crate) fn version(&self) -> u64 {
@@ -273,19 +300,14 @@ impl Publisher {
             lock()
         });
         let Some(mut tree) = locked else { return Ok(None) };
-        match self.behind.take() {
-            None => {}
-            Some(Changes::Transactions(batch, journal)) => {
-                let repeated = tree.repeat(&self.published.read().tree, batch.transactions(), journal);
-                repeated.map_err(|error| Halted(format!("the two copies of the tree have diverged: {error}")))?;
-            }
-            Some(Changes::Everything) => {
-                // Memory may not suffice for three trees.
-                *tree = Tree::new();
-                *tree = self.published.read().tree.twin();
-                // A snapshot walks the published copy, not this one.
-                tree.snapshot_abort();
-            }
+        let Some(Changes { replacement, transactions }) = self.behind.take() else { return Ok(Some(tree)) };
+        if let Some(mut other) = replacement {
+            std::mem::swap(&mut *tree, &mut other);
+            self.replaced = Some(other);
+        }
+        if let Some((batch, journal)) = transactions {
+            let repeated = tree.repeat(&self.published.read().tree, batch.transactions(), journal);
+            repeated.map_err(|error| Halted(format!("the two copies of the tree have diverged: {error}")))?;
         }
         Ok(Some(tree))
     }
@@ -371,7 +393,9 @@ mod tests {
             outbox.committed(&tree, &Committed { zxid: frame.zxid(), origin: None, frame, applied: &applied });
             break tree.take_journal();
         };
-        trees.publisher().publish(Changes::Transactions(Arc::new(outbox.take().unwrap()), journal));
+        trees
+            .publisher()
+            .publish(Changes { replacement: None, transactions: Some((Arc::new(outbox.take().unwrap()), journal)) });
     }
 
     #[test]
@@ -444,10 +468,11 @@ mod tests {
         let (mut tree, _) = trees.write().unwrap().unwrap();
         *tree = other;
         tree.begin_journal();
+        let replacement = Some(Box::new(tree.twin()));
         // In the same turn a snapshot of it may begin.
         tree.snapshot_begin();
         drop(tree);
-        trees.publisher().publish(Changes::Everything);
+        trees.publisher().publish(Changes { replacement, transactions: None });
         assert!(trees.read().get("/gone").is_none());
         for zxid in 3..6 {
             turn(&mut trees, &set_both(zxid));

@@ -2,9 +2,10 @@
 
 use ringkeeper_core::frame::{Frame, FrameBatch};
 use ringkeeper_core::ids::{Epochs, Standing};
-use ringkeeper_core::replica::Input;
+use ringkeeper_core::replica::{Input, LogSinceSnapshot};
 use ringkeeper_core::tree::{Applied, Loader, Tree};
 use ringkeeper_core::txn::TxnType;
+use ringkeeper_core::workers::Workers;
 use ringkeeper_txnlog::LogEvent;
 use ringkeeper_txnlog::config::{LogConfig, SnapshotConfig};
 use ringkeeper_txnlog::error::OpenError;
@@ -22,6 +23,8 @@ pub struct Recovered {
     pub tail: Vec<Arc<FrameBatch>>,
     /// Summary of the recovery.
     pub summary: Summary,
+    /// The log that was applied after the snapshot.
+    pub replayed: LogSinceSnapshot,
 }
 
 impl Recovered {
@@ -39,9 +42,10 @@ impl Recovered {
 
 /// Reads the newest snapshot and the log behind it. After that the log can be prepared for new writes.
 pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
-    let mut state = Rebuilding::default();
+    let mut state = Rebuilding::new(recovery.snapshot_config().workers());
     let summary = recovery.replay(&mut state)?;
-    Ok(Recovered { tree: state.tree, epochs: recovery.epochs(), tail: recovery.take_tail(), summary })
+    let Rebuilding { tree, replayed, .. } = state;
+    Ok(Recovered { tree, epochs: recovery.epochs(), tail: recovery.take_tail(), summary, replayed })
 }
 
 /// Maximum number of attempts to give up damaged data, as one damaged place can hide another. The last attempt gives up
@@ -229,20 +233,23 @@ fn give_up_a_part(recovery: Recovery) -> Result<bool, OpenError> {
 
 /// Tree that is being rebuilt.
 struct Rebuilding {
+    workers: &'static dyn Workers,
     tree: Tree,
     loader: Loader,
     applied: Applied,
+    replayed: LogSinceSnapshot,
 }
 
-impl Default for Rebuilding {
-    fn default() -> Rebuilding {
-        Rebuilding { tree: Tree::new(), loader: Loader::new(), applied: Applied::default() }
+impl Rebuilding {
+    fn new(workers: &'static dyn Workers) -> Rebuilding {
+        let (tree, loader) = (Tree::new(), Loader::with_workers(workers));
+        Rebuilding { workers, tree, loader, applied: Applied::default(), replayed: LogSinceSnapshot::default() }
     }
 }
 
 impl Rebuild for Rebuilding {
     fn begin(&mut self, _: &SnapshotHead) {
-        self.loader = Loader::new();
+        *self = Rebuilding::new(self.workers);
     }
 
     fn chunk(&mut self, bytes: &[u8]) -> Result<(), String> {
@@ -255,11 +262,13 @@ impl Rebuild for Rebuilding {
     }
 
     fn empty(&mut self) {
-        self.tree = Tree::new();
+        *self = Rebuilding::new(self.workers);
     }
 
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), String> {
-        self.tree.apply(frame, &mut self.applied).map_err(|error| error.to_string())
+        self.tree.apply(frame, &mut self.applied).map_err(|error| error.to_string())?;
+        self.replayed.add(frame, &self.applied);
+        Ok(())
     }
 }
 

@@ -1,19 +1,20 @@
 //! Passes events of the log, the snapshots and the links to the replica, and carries out the replica's effects.
 
+use crate::local_snapshot::LocalSnapshot;
+use crate::log_reads::LogReads;
 use crate::role_log::RoleLog;
-use crate::state_transfer::LogReads;
-use crate::state_transfer::Progress;
-use crate::state_transfer::Transfers;
+use crate::snapshot_install::Install;
+use crate::snapshot_sending::Senders;
 use crate::write_stages::Timeline;
 use crate::{BusyPeriod, Clock, recovery};
 use ringkeeper_core::exchange::{ClientSink, Inbox};
 use ringkeeper_core::histogram::Histogram;
 use ringkeeper_core::ids::{Instant, ServerId, WallMs, Zxid};
 use ringkeeper_core::membership::Membership;
+use ringkeeper_core::progress::{LOG_INTERVAL, Progress};
 use ringkeeper_core::replica::{Effect, Input, LentTree, Replica};
 use ringkeeper_core::voters::ServerSet;
 use ringkeeper_core::zab::{Message, Notice, RoleChange};
-use ringkeeper_txnlog::snapshot::SnapshotHead;
 use ringkeeper_txnlog::{Log, LogEvent};
 use std::collections::BTreeSet;
 
@@ -79,7 +80,7 @@ pub struct ReplicaIo {
     pub inputs: Vec<Input>,
     /// `None` once it was taken to be closed, after the last turn.
     pub(crate) log: Option<Log>,
-    pub(crate) snapshot: Option<Progress>,
+    pub(crate) snapshot: Option<LocalSnapshot>,
     /// Copies of the tree with a walk that must be aborted, as its purpose was given up.
     pub(crate) abandoned_walks: BTreeSet<usize>,
     pub(crate) role_log: RoleLog,
@@ -89,7 +90,7 @@ pub struct ReplicaIo {
     /// A snapshot was requested, and is not begun yet.
     pub(crate) snapshot_wanted: bool,
     /// Time at which the current turn began.
-    now: Instant,
+    pub(crate) now: Instant,
     /// Members that the links were told of; `None` before the first turn.
     members: Option<KnownMembers>,
     /// Servers that the links were told not to dial.
@@ -99,19 +100,21 @@ pub struct ReplicaIo {
     /// Links to the other servers, if there are any.
     pub(crate) peers: Option<Box<dyn PeerLinks>>,
     busy: Option<BusyPeriod>,
-    pub(crate) transfers: Transfers,
+    pub(crate) senders: Senders,
     pub(crate) reads: LogReads,
-    /// State to be received, while the log is not ready for it.
-    pub(crate) pending_install: Option<SnapshotHead>,
-    /// True if the received state is durable, false if it was given up; the tree does not show it yet.
-    pub(crate) installed: Option<bool>,
+    /// The leader's snapshot, until it is the tree.
+    pub(crate) install: Option<Install>,
+    /// Number of copies of the tree.
+    pub(crate) copies: usize,
+    /// Time since which transfers have been running without a log line.
+    progress_logged: Instant,
     effects: Vec<Effect>,
     events: Vec<LogEvent>,
 }
 
 impl ReplicaIo {
     /// Creates the I/O of a replica that has not been started.
-    pub(crate) fn new(replica: Replica, log: Log) -> ReplicaIo {
+    pub(crate) fn new(replica: Replica, log: Log, copies: usize) -> ReplicaIo {
         let (inbox, inputs, effects, events) = (Inbox::new(), Vec::new(), Vec::new(), Vec::new());
         ReplicaIo {
             not_dialled: replica.peers_not_to_dial(),
@@ -131,10 +134,11 @@ impl ReplicaIo {
             members: None,
             peers: None,
             busy: None,
-            transfers: Transfers::default(),
+            senders: Senders::default(),
             reads: LogReads::default(),
-            pending_install: None,
-            installed: None,
+            install: None,
+            copies,
+            progress_logged: Instant::default(),
             effects,
             events,
         }
@@ -169,9 +173,14 @@ impl ReplicaIo {
         let mut events = std::mem::take(&mut self.events);
         self.log().turn(now, &mut events);
         for event in events.drain(..) {
+            let is_install = self.install.as_ref().is_some_and(Install::is_being_written);
             match &event {
-                LogEvent::SnapshotDone { .. } | LogEvent::SnapshotFailed { .. } if self.is_installing() => {
-                    self.installed = Some(matches!(event, LogEvent::SnapshotDone { .. }));
+                LogEvent::SnapshotDone { .. } if is_install => {
+                    self.install_written(Ok(()));
+                    continue;
+                }
+                LogEvent::SnapshotFailed { reason, .. } if is_install => {
+                    self.install_written(Err(reason));
                     continue;
                 }
                 LogEvent::SnapshotNeeded => {
@@ -195,7 +204,7 @@ impl ReplicaIo {
 
     /// Returns true if the next step cannot run on a read-only tree.
     pub(crate) fn needs_writable_tree(&self) -> bool {
-        self.installed.is_some() || self.replica.needs_writable_tree(&self.inputs)
+        self.install.as_ref().is_some_and(Install::replaces_tree) || self.replica.needs_writable_tree(&self.inputs)
     }
 
     /// Runs the replica's step.
@@ -231,10 +240,10 @@ impl ReplicaIo {
                 Effect::Truncate(to) => self.truncate(to)?,
                 Effect::Send(to, message) => self.peers().send(to, &message),
                 Effect::Unlink(peer) => self.peers().unlink(peer),
-                Effect::SendSnapshot(to) => self.send_state(to),
+                Effect::SendSnapshot { to, at_least } => self.send_snapshot(to, at_least, &tree),
                 Effect::ReadLog(read) => self.read_log(read, &tree),
-                Effect::BeginInstall(head) => self.begin_install(head, tree.writable().expect(WRITABLE), copy, clock),
-                Effect::InstallChunk { bytes, last } => self.install_chunk(bytes, last),
+                Effect::BeginInstall(head) => self.begin_install(head, tree.writable().expect(WRITABLE), clock),
+                Effect::InstallChunk(chunk) => self.install_chunk(chunk),
                 Effect::AbortInstall => self.abort_install(),
                 Effect::TakeSnapshot => self.begin_snapshot(tree.writable().expect(WRITABLE), copy, clock),
                 Effect::Synchronised(how) => self.role_log.synchronised(&how),
@@ -253,7 +262,8 @@ impl ReplicaIo {
         if let Some(tree) = tree.writable().filter(|_| self.snapshot_wanted) {
             self.begin_wanted_snapshot(tree, copy, clock);
         }
-        self.continue_receiving();
+        self.continue_install()?;
+        self.log_progress();
         // Everything that the tree shows is committed, and the log's next writes record that.
         self.log().committed(tree.last_zxid());
         if let Some(peers) = &self.peers {
@@ -312,8 +322,30 @@ impl ReplicaIo {
 
     /// Returns the reason that there is no leader, for operators.
     pub fn why_no_leader(&self) -> String {
+        if let Some(install) = &self.install {
+            return install.progress(self.now).to_string();
+        }
         let contradictions = self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
         self.replica.explain_no_leader(&contradictions)
+    }
+
+    /// Returns the progress of the snapshots that this server sends, receives or loads.
+    pub fn progress(&self) -> Vec<Progress> {
+        self.install.iter().map(|install| install.progress(self.now)).chain(self.senders.progress(self.now)).collect()
+    }
+
+    /// Returns the progress of loading a leader's snapshot, while an empty tree stands in for it.
+    pub fn loading(&self) -> Option<Progress> {
+        self.install.as_ref().filter(|_| self.replica.is_loading()).map(|install| install.progress(self.now))
+    }
+
+    fn log_progress(&mut self) {
+        if self.install.is_none() && self.senders.progress(self.now).next().is_none() {
+            self.progress_logged = self.now;
+        } else if self.now.since(self.progress_logged) >= LOG_INTERVAL {
+            self.progress_logged = self.now;
+            self.progress().iter().for_each(|progress| tracing::info!("{progress}"));
+        }
     }
 
     /// Reports what the watchdog has done since the last iteration. The next one must follow at once.
@@ -333,7 +365,7 @@ impl ReplicaIo {
         }
     }
 
-    fn peers(&self) -> &dyn PeerLinks {
+    pub(crate) fn peers(&self) -> &dyn PeerLinks {
         self.peers.as_deref().expect("only a server that was given links has peers")
     }
 
@@ -361,6 +393,6 @@ impl ReplicaIo {
 
     /// Returns true if another turn is due at once.
     pub(crate) fn is_due(&self) -> bool {
-        !self.inputs.is_empty() || self.replica.is_due()
+        !self.inputs.is_empty() || self.replica.is_due() || self.install.as_ref().is_some_and(Install::replaces_tree)
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::commits::may_commit;
 use crate::progress::Progress;
-use crate::published_tree::{Changes, PublishedTree, TreeRef, Trees};
+use crate::published_tree::{Changes, NewTree, PublishedTree, TreeRef, Trees};
 use crate::queues::{Queues, REPLICA, ToReplica};
 use crate::{Clock, Halted, ReplicaIo, Stages};
 use ringkeeper_core::applied_batch::Outbox;
@@ -34,10 +34,11 @@ pub struct ReplicaLoop {
 }
 
 /// What a step has done to the tree.
-enum Written {
-    Transactions(Journal),
-    /// The tree was replaced by a state that the leader has sent.
-    Replaced,
+#[derive(Default)]
+struct Written {
+    /// If the tree was replaced before the step: the second copy of the new one.
+    twin: Option<Box<Tree>>,
+    journal: Journal,
 }
 
 impl ReplicaLoop {
@@ -45,7 +46,7 @@ impl ReplicaLoop {
     pub fn new(replica: Replica, tree: Tree, log: Log, queues: Arc<Queues>) -> ReplicaLoop {
         let trees = Trees::new(tree, &queues);
         ReplicaLoop {
-            io: ReplicaIo::new(replica, log),
+            io: ReplicaIo::new(replica, log, trees.copies()),
             trees,
             queues,
             slow: Vec::new(),
@@ -96,7 +97,7 @@ impl ReplicaLoop {
             }
             self.take_requests();
             if self.owes_slice {
-                self.continue_walks(clock)?;
+                self.continue_snapshot(clock)?;
             }
             let mut outbox = std::mem::take(&mut self.outbox);
             outbox.is_behind_with_events = self.queues.behind_with_events().next().is_some();
@@ -149,15 +150,15 @@ impl ReplicaLoop {
             && self.queues.behind_with_events().any(|has_batch| has_batch)
             && !self.io.needs_writable_tree();
         if !awaits_turn && let Some((mut tree, copy)) = self.trees.write()? {
-            let replaced = self.io.finish_install(&mut tree)?;
-            if replaced && self.queues.client_loops() > 0 {
-                tree.begin_journal();
-            }
+            let twin = self.io.next_tree().and_then(|NewTree { tree: new, twin }| {
+                self.io.discard_tree(std::mem::replace(&mut *tree, new));
+                twin
+            });
             self.io.step(now, clock.wall(), LentTree::Writable(&mut tree), clients);
             self.io.act(LentTree::Writable(&mut tree), copy, clock)?;
             // An unused journal stays in the tree, with its memory.
             let journal = if clients.has_transactions() { tree.take_journal() } else { Journal::default() };
-            written = Some(if replaced { Written::Replaced } else { Written::Transactions(journal) });
+            written = Some(Written { twin, journal });
         }
         self.awaits_readers = written.is_none();
         if self.awaits_readers && !self.io.needs_writable_tree() {
@@ -166,19 +167,15 @@ impl ReplicaLoop {
             self.io.act(LentTree::ReadOnly(&tree), 0, clock)?;
         }
         self.io.turn_log(now)?;
-        Ok(written.unwrap_or(Written::Transactions(Journal::default())))
+        Ok(written.unwrap_or_default())
     }
 
     /// Hands the step's batch to the client loops, and publishes the tree if it has changed.
     fn hand_out(&mut self, outbox: &mut Outbox, written: Written) {
         let (batch, publisher) = (outbox.take().map(Arc::new), self.trees.publisher());
-        let changes = match written {
-            Written::Replaced => Some(Changes::Everything),
-            Written::Transactions(journal) => batch
-                .clone()
-                .filter(|batch| batch.has_transactions())
-                .map(|batch| Changes::Transactions(batch, journal)),
-        };
+        let transactions = batch.clone().filter(|batch| batch.has_transactions()).map(|batch| (batch, written.journal));
+        let changes = Some(Changes { replacement: written.twin, transactions })
+            .filter(|changes| changes.replacement.is_some() || changes.transactions.is_some());
         let version = publisher.version() + u64::from(changes.is_some());
         let publish = || changes.into_iter().for_each(|changes| publisher.publish(changes));
         match batch {
@@ -190,20 +187,23 @@ impl ReplicaLoop {
     /// Runs background work. Returns true if another turn is due at once.
     pub(crate) fn end_turn(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
         self.io.replied(clock);
-        let sends_on = self.continue_walks(clock)?;
-        Ok(sends_on || !self.awaits_readers && self.io.is_due())
+        self.continue_snapshot(clock)?;
+        self.trees.take_replaced().into_iter().for_each(|tree| self.io.discard_tree(*tree));
+        let has_sent = self.io.continue_sending(&self.trees.read());
+        Ok(has_sent || !self.awaits_readers && self.io.is_due())
     }
 
-    /// Continues snapshots, for the disk and for other servers. Returns true if more can be sent at once.
-    fn continue_walks(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
-        self.owes_slice = self.io.walks();
-        if !self.owes_slice {
-            return Ok(false);
+    /// Takes the next slice of the running snapshot.
+    fn continue_snapshot(&mut self, clock: &impl Clock) -> Result<(), Halted> {
+        let walked = self.io.walked_copy();
+        self.owes_slice = walked.is_some();
+        if self.owes_slice
+            && let Some((mut tree, _)) = self.trees.write_copy(walked)?
+        {
+            self.owes_slice = false;
+            self.io.continue_snapshot(&mut tree, clock);
         }
-        let Some((mut tree, copy)) = self.trees.write_copy(self.io.walked_copy())? else { return Ok(false) };
-        self.owes_slice = false;
-        self.io.continue_snapshot(&mut tree, clock);
-        Ok(self.io.continue_sending(&mut tree, copy))
+        Ok(())
     }
 
     /// Adds the stages of their transactions to slow requests.

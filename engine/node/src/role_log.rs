@@ -96,12 +96,16 @@ impl RoleLog {
             self.role = (role, now);
             self.attempt_ended = None;
             tell_role(role, replica.source(), last);
-        } else if replica.is_copying() {
-            // It needs no leader until its copy is complete.
+        } else if replica.is_copying() || replica.is_installing() {
+            // It needs no leader until its copy is complete, or its snapshot loaded.
             self.role.1 = now;
         } else if role == RoleChange::Looking && now.since(self.role.1) >= NO_LEADER_REPORT {
             self.role.1 = now;
-            tracing::warn!("still no leader; {}", replica.explain_no_leader(&contradictions()));
+            let why = replica.explain_no_leader(&contradictions());
+            match replica.is_catching_up() {
+                true => tracing::info!("catching up: {why}"),
+                false => tracing::warn!("still no leader; {why}"),
+            }
         }
         let read_only = replica.is_read_only();
         if read_only && !self.read_only {

@@ -17,7 +17,7 @@ use ringkeeper_txnlog::error::OpenError;
 use ringkeeper_txnlog::format::BLOCK;
 use ringkeeper_txnlog::recovery::{Dirs, Ignore, Loss, Recovery};
 use ringkeeper_txnlog::snapshot::{
-    Origin, SnapshotHead, SnapshotReader, snapshot_name, snapshot_zxid, verify, zxid_of_file,
+    Chunk, Origin, SnapshotHead, SnapshotReader, snapshot_name, snapshot_zxid, verify, zxid_of_file,
 };
 use ringkeeper_txnlog::{Log, LogEvent};
 use ringkeeper_zookeeper_files as files;
@@ -124,12 +124,15 @@ fn with_snapshot_name<T>(path: &Path, read: impl FnOnce(&dyn Disk, &str) -> anyh
 }
 
 fn load(disk: &dyn Disk, name: &str, progress: &mut dyn FnMut()) -> Result<Tree, OpenError> {
-    let mut loader = Loader::new();
+    let config = SnapshotConfig::default();
+    let mut loader = Loader::with_workers(config.workers());
     let read = SnapshotReader::open(disk, name).and_then(|reader| {
-        reader.read(|bytes| {
+        let (mut blocks, mut piece) = (reader.blocks(), Vec::new());
+        while !blocks.has_ended() {
             progress();
-            loader.feed(bytes).map_err(|error| error.to_string())
-        })?;
+            blocks.read_state(config.piece_bytes(), config.workers(), &mut piece)?;
+            loader.feed(&piece).map_err(|error| OpenError::Refused(error.to_string()))?;
+        }
         Ok(*reader.head())
     });
     read.and_then(|head| {
@@ -388,7 +391,7 @@ fn install(log: &mut Log, tree: &mut Tree, wall: WallMs, clock: Clock) -> Result
         if more {
             let mut bytes = log.snapshot_buffer();
             complete = tree.snapshot_slice(SLICE, &mut bytes);
-            log.snapshot_chunk(bytes, complete);
+            log.snapshot_chunk(Chunk::State(bytes), complete);
         }
         more
     };

@@ -23,8 +23,42 @@ fn short(bytes: &[u8]) -> u32 {
     !rest.iter().fold(crc as u32, |crc, byte| _mm_crc32_u8(crc, *byte))
 }
 
+/// Returns the sum of two concatenated pieces from their sums and the length of the second one. The crate's function
+/// squares matrices, which takes as long as summing 200 KB.
+pub fn combine(first: u32, second: u32, second_len: u32) -> u32 {
+    // Polynomials have their bits in reverse order: this is x^8, for one byte.
+    let (mut shifted, mut power) = (first, 1 << (31 - 8));
+    for bit in 0..u32::BITS - second_len.leading_zeros() {
+        if second_len >> bit & 1 == 1 {
+            shifted = multiply(shifted, power);
+        }
+        power = multiply(power, power);
+    }
+    shifted ^ second
+}
+
+/// Multiplies modulo the polynomial of CRC-32C.
+fn multiply(a: u32, mut b: u32) -> u32 {
+    const POLYNOMIAL: u32 = 0x82F6_3B78;
+    (0..u32::BITS).rev().fold(0, |product, bit| {
+        let term = b * (a >> bit & 1);
+        b = (b >> 1) ^ (POLYNOMIAL * (b & 1));
+        product ^ term
+    })
+}
+
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn combined_sums_are_the_sum_of_the_whole() {
+        let bytes = ringkeeper_base::rng::SplitMix64::new(54).bytes(300_000);
+        for at in [0, 1, 37_856, 299_999, 300_000] {
+            let (first, second) = bytes.split_at(at);
+            let combined = super::combine(super::crc32c(first), super::crc32c(second), second.len() as u32);
+            assert_eq!(combined, super::crc32c(&bytes), "{at}");
+        }
+    }
+
     #[test]
     fn every_length_and_alignment_gives_the_sum_of_the_crate() {
         let mut rng = ringkeeper_base::rng::SplitMix64::new(53);

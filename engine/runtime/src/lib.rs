@@ -4,6 +4,7 @@
 //! They provide tasks, sleep, and waiting for one file descriptor. Wakers may be used from any thread. File I/O is not
 //! included: the log has drivers of its own.
 
+mod all_cores;
 mod epoll;
 mod glommio_executor;
 mod placement;
@@ -11,6 +12,7 @@ mod probe;
 mod scheduler;
 mod signal;
 
+pub use all_cores::AllCores;
 pub use placement::{allowed_cpus, pin, spawn_thread};
 pub use probe::{MEMLOCK_BYTES, Unavailable, probe, probe_ring};
 use scheduler::Scheduler;

@@ -312,7 +312,7 @@ fn the_index_lists_every_page() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
-/// A format or protocol cannot change without a new row in the table, and so not without a new version.
+/// A format or protocol cannot change without a new row in the table, and so not without a new version at the next release.
 #[test]
 fn the_table_of_versions_starts_with_this_version() {
     let read = |file: &str| fs::read_to_string(root().join(file)).unwrap();
@@ -325,9 +325,10 @@ fn the_table_of_versions_starts_with_this_version() {
     let newest = formats.lines().skip_while(|line| !line.starts_with("| Version | Commit |")).nth(2).unwrap();
     let cells: Vec<&str> = newest.split('|').map(str::trim).collect();
     let format_level = ringkeeper_core::tree::FORMAT_LEVEL.to_string();
-    assert_eq!([cells[1], cells[3], cells[4]], [version, &format_level, link_protocol]);
+    assert_eq!([cells[3], cells[4]], [&format_level, link_protocol]);
 
     let changelog = read("CHANGELOG.md");
+    assert!(cells[1] == version || cells[1] == "Unreleased" && changelog.contains("\n## Unreleased\n"), "{newest}");
     let section =
         changelog.lines().filter_map(|line| line.strip_prefix("## ")).find(|name| *name != "Unreleased").unwrap();
     assert_eq!(section.split(' ').next(), Some(version));

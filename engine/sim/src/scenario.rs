@@ -127,6 +127,24 @@ pub const SCENARIOS: &[Scenario] = &[
             at(plan, 316 + n * 240, Fault::Kill(Who::Leader, SOON));
         }
     }),
+    force(
+        "a learner fails at each step of a snapshot transfer",
+        &["synchronised by SNAP", "crash while a snapshot is loaded"],
+        |plan| {
+            plan.limits.history_bytes = 1 << 10;
+            plan.limits.snap_count = 5;
+            plan.limits.disk_delay = 300_000;
+            for n in 0..8 {
+                let returns = 300 + n * 200;
+                at(plan, returns - 100, Fault::PowerLoss(Who::Other(0), CrashStyle::Half, 100 * MS));
+                let fault = match n % 4 {
+                    3 => Fault::Kill(Who::Leader, SOON),
+                    _ => Fault::PowerLoss(Who::Other(0), CrashStyle::None, SOON),
+                };
+                at(plan, returns + 10 + (plan.seed + n * 7) % 50, fault);
+            }
+        },
+    ),
     force("the leader is cut off with its clients", &["partition", "connection lost"], |plan| {
         (0..3).for_each(|n| at(plan, 200 + n * 400, Fault::Isolate(Who::Leader, 350 * MS)))
     }),

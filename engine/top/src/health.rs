@@ -286,6 +286,11 @@ fn next_step(name: &str, result: &PollResult) -> Option<String> {
         PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.starts_with("disk full") => {
             format!("free up disk space on {name}; the server then resumes automatically")
         }
+        PollResult::Unavailable(ProbeError::NotServing(reason))
+            if reason.starts_with("catching up") || reason.starts_with("starting") =>
+        {
+            format!("wait for {name}: it serves when it has its data, and a restart would only delay that")
+        }
         PollResult::Unavailable(ProbeError::NotServing(reason)) if reason.contains("--leave ") => {
             format!("{name} suggests a recovery command above; see docs/disaster-recovery.md before you run it")
         }

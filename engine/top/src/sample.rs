@@ -305,6 +305,10 @@ pub fn poll(server: &str, tls: Option<&Tls>, timeout: Duration) -> PollResult {
 fn fetch_responses(tls: Option<&Tls>, server: (&str, SocketAddr), timeout: Duration) -> std::io::Result<Responses> {
     let send = |command| four_letter::send_command_tls(tls, server, command, timeout);
     let srvr = send("srvr")?;
+    // A server that is still starting answers nothing else.
+    if srvr.contains("\nReason: starting") {
+        return Ok(Responses { srvr, ..Responses::default() });
+    }
     let mntr = send("mntr")?;
     // Each kind of server has something that the other one does not have; without it the sample has gaps.
     let (envi, hotp) = match srvr.contains("ringkeeper") {

@@ -261,6 +261,8 @@ pub enum Completion {
     Epochs(Epochs, Result<(), SaveError>),
     /// A snapshot has its name, or failed.
     Snapshot(SnapshotEnd),
+    /// The result of a job for the log's owner is [ready](crate::log::Pending::take).
+    Ready,
     /// The record of the log's segments was replaced.
     Recorded,
     /// The files that the directories have.

@@ -7,7 +7,7 @@ use crate::driver::Completion;
 use crate::error::{Attempt, LogFailed, OpenError};
 use crate::segment::sync_dir;
 use crate::snapshot::task::{self, SnapshotEnd, SnapshotJob, SnapshotTask};
-use crate::snapshot::{Origin, SnapshotHead, snapshot_name};
+use crate::snapshot::{Chunk, Origin, SnapshotHead, snapshot_name};
 use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -86,8 +86,7 @@ impl Log {
         self.snapshots.retain(|&z| z <= to);
         self.generation += 1;
         self.writer.cut_back(to);
-        self.writer
-            .release_through(task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config)).log_through);
+        self.release_unneeded();
         self.invariants();
         Ok(())
     }
@@ -161,9 +160,9 @@ impl Log {
     }
 
     /// Hands over the next bytes of the snapshot; `last` with the final ones.
-    pub fn snapshot_chunk(&mut self, bytes: Vec<u8>, last: bool) {
+    pub fn snapshot_chunk(&mut self, chunk: Chunk, last: bool) {
         let snapshot = self.snapshot.as_mut().expect("a snapshot is being made");
-        snapshot.task.as_mut().expect("and wants bytes").chunk(bytes);
+        snapshot.task.as_mut().expect("and wants bytes").chunk(chunk);
         snapshot.complete = last;
     }
 
@@ -236,6 +235,7 @@ impl Log {
     fn take_up(&mut self, now: Instant, zxid: Zxid, installed: bool) {
         if installed {
             self.snapshots.clear();
+            self.retention.unneeded_through = Zxid::ZERO;
             self.generation += 1;
             self.writer.restart_at(zxid);
         }
@@ -257,13 +257,29 @@ impl Log {
         }
     }
 
+    /// Releases the part of the log that no kept snapshot needs.
+    fn release_unneeded(&mut self) {
+        let plan = task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
+        self.retention.unneeded_through = plan.log_through;
+        self.writer.release_through(self.retention.releasable());
+    }
+
+    /// Keeps the transactions after `zxid` for a learner, as far as the log still has them, until the next call.
+    pub fn keep_after(&mut self, zxid: Option<Zxid>) {
+        if std::mem::replace(&mut self.retention.kept_after, zxid) != zxid {
+            self.writer.release_through(self.retention.releasable());
+        }
+    }
+
+    /// Stops counting on a snapshot whose file cannot be read. The next one removes or replaces the file.
+    pub fn forget_snapshot(&mut self, zxid: Zxid) {
+        self.snapshots.retain(|kept| *kept != zxid);
+    }
+
     pub(super) fn purged(&mut self, result: Result<(), String>, events: &mut Vec<LogEvent>) {
         let Some(zxid) = self.purging.take() else { return };
         match result {
-            Ok(()) => {
-                let plan = task::plan(&self.snapshots, self.retention.keep(&self.snapshot_config));
-                self.writer.release_through(plan.log_through);
-            }
+            Ok(()) => self.release_unneeded(),
             // The log keeps its segments, too, and the next snapshot comes with another attempt.
             Err(error) => tracing::warn!(%zxid, error, "cannot remove the files that the snapshot made obsolete"),
         }

@@ -23,9 +23,12 @@
 
 mod files;
 mod history;
+mod jobs;
 mod retention;
 #[cfg(test)]
 mod tests;
+
+pub use jobs::{Pending, SnapshotFile};
 
 use crate::background::{Background, Job, Threads};
 use crate::config::{DriverKind, LogConfig, SnapshotConfig};
@@ -246,6 +249,7 @@ impl Log {
             }
             Completion::Epochs(epochs, result) => self.epochs_ended(now, epochs, result, events),
             Completion::Snapshot(end) => self.snapshot_ended(now, end, events),
+            Completion::Ready => {}
             Completion::Recorded => self.recorded(),
             Completion::Found(found) => self.files_found(found, events),
             Completion::Purged(result) => self.purged(result, events),

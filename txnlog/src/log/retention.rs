@@ -1,7 +1,7 @@
 //! Decides when old snapshots and their log are removed. Copies of a running server's files need them to stay for a while.
 
 use crate::config::SnapshotConfig;
-use ringkeeper_protocol::ids::Instant;
+use ringkeeper_protocol::ids::{Instant, Zxid};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,12 +11,22 @@ pub(super) struct Retention {
     is_deferred: bool,
     /// Set by the job that follows each snapshot, because asking a file system may block.
     pub(super) has_space: Arc<AtomicBool>,
+    /// No kept snapshot needs the log through this transaction.
+    pub(super) unneeded_through: Zxid,
+    /// A learner needs the log after this transaction.
+    pub(super) kept_after: Option<Zxid>,
 }
 
 impl Retention {
     /// A start purges, as in ZooKeeper.
     pub(super) fn new(now: Instant) -> Retention {
-        Retention { last_purge: now, is_deferred: false, has_space: Arc::new(AtomicBool::new(true)) }
+        let has_space = Arc::new(AtomicBool::new(true));
+        Retention { last_purge: now, is_deferred: false, has_space, unneeded_through: Zxid::ZERO, kept_after: None }
+    }
+
+    /// Returns the transaction through which the log may be removed.
+    pub(super) fn releasable(&self) -> Zxid {
+        self.kept_after.map_or(self.unneeded_through, |kept| kept.min(self.unneeded_through))
     }
 
     /// Decides whether a new snapshot removes older ones.

@@ -24,6 +24,7 @@ use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{BLOCK, BatchHeader, BatchKind, segment_name};
 use crate::inventory::{self, EnteredSegment};
 use crate::snapshot::{Origin, SnapshotHead, SnapshotReader, snapshot_zxid};
+use ringkeeper_base::progress::Stage;
 use ringkeeper_protocol::frame::{Frame, FrameBatch};
 use ringkeeper_protocol::ids::Zxid;
 use run::{Pending, Run, SegmentEnd};
@@ -231,6 +232,10 @@ impl Recovery {
 
     pub fn log_config(&self) -> &LogConfig {
         &self.log_config
+    }
+
+    pub fn snapshot_config(&self) -> &SnapshotConfig {
+        &self.snapshot_config
     }
 
     pub(crate) fn log_disk(&self) -> Arc<dyn Disk> {
@@ -448,7 +453,13 @@ impl Recovery {
     ) -> Result<(bool, Pending), OpenError> {
         let mut run = Run::new(self, start, base, state);
         let mut index = start;
+        let begun = |segments: &[Segment]| -> u64 {
+            segments.iter().filter(|segment| segment.first.is_some()).map(|segment| segment.header.len).sum()
+        };
+        let total = begun(&self.segments[start..]);
         let torn = loop {
+            let done = begun(&self.segments[start..index]);
+            self.snapshot_config.recovery_progress.set(Stage::ReplayingLog, (done, total));
             match run.segment(index) {
                 Ok(SegmentEnd::Next(next)) => index = next,
                 Ok(SegmentEnd::Log { torn }) => break torn,
@@ -615,11 +626,14 @@ impl Recovery {
             return Err(UnusableSnapshot::OutOfReach);
         }
         state.begin(reader.head());
-        let read = match self.snapshot_config.read_ahead {
-            true => reader.read_ahead(|bytes| state.chunk(bytes)),
-            false => reader.read(|bytes| state.chunk(bytes)),
-        };
-        read.map_err(|e| UnusableSnapshot::from(&e))?;
+        let (config, mut blocks, mut piece) = (&self.snapshot_config, reader.blocks(), Vec::new());
+        while !blocks.has_ended() {
+            let read = blocks.read_state(config.piece_bytes(), config.workers(), &mut piece);
+            read.and_then(|()| state.chunk(&piece).map_err(OpenError::Refused))
+                .map_err(|e| UnusableSnapshot::from(&e))?;
+            config.recovery_progress.set(Stage::LoadingSnapshot, blocks.position());
+        }
+        drop((blocks, piece));
         state.end().map_err(UnusableSnapshot::Damaged)?;
         Ok(base)
     }

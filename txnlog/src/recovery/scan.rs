@@ -13,6 +13,7 @@ use crate::snapshot::Origin;
 use ringkeeper_protocol::frame::{Frame, FrameError};
 use ringkeeper_protocol::ids::Zxid;
 use std::io;
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// Bytes read at once.
@@ -90,8 +91,8 @@ impl Segment {
 }
 
 /// A window that moves forward over a file.
-pub(crate) struct Window<'a> {
-    file: &'a dyn DiskFile,
+pub(crate) struct Window<F> {
+    file: F,
     pub(crate) buf: BlockBuf,
     /// Place in the file at which the buffer begins.
     pub(crate) start: u64,
@@ -99,8 +100,8 @@ pub(crate) struct Window<'a> {
     file_len: u64,
 }
 
-impl<'a> Window<'a> {
-    pub(crate) fn new(file: &'a dyn DiskFile, file_len: u64) -> Window<'a> {
+impl<F: Deref<Target = dyn DiskFile>> Window<F> {
+    pub(crate) fn new(file: F, file_len: u64) -> Window<F> {
         Window { file, buf: BlockBuf::new(), start: 0, end: 0, file_len }
     }
 
@@ -124,12 +125,12 @@ impl<'a> Window<'a> {
             self.buf.resize(whole, 0);
         }
         (self.start, self.end) = (offset, offset + kept as u64);
-        let mut read = read_exact_at(self.file, self.end, &mut self.buf[kept..whole]);
+        let mut read = read_exact_at(&*self.file, self.end, &mut self.buf[kept..whole]);
         let mut got = whole;
         if read.is_err() && len < whole {
             // One bad sector far ahead must not fail the read of the bytes that are wanted here.
             got = len.max(kept);
-            read = read_exact_at(self.file, self.end, &mut self.buf[kept..got]);
+            read = read_exact_at(&*self.file, self.end, &mut self.buf[kept..got]);
         }
         read?;
         self.end = offset + got as u64;
@@ -154,7 +155,7 @@ pub(crate) enum Found<'b> {
 
 pub(crate) struct Scanner<'a> {
     segment: &'a Segment,
-    window: Window<'a>,
+    window: Window<&'a (dyn DiskFile + 'static)>,
     bug: InjectedBug,
 }
 

@@ -4,8 +4,8 @@
 mod reader;
 pub mod task;
 
-pub use reader::{SnapshotReader, verify};
-pub use task::SnapshotWriter;
+pub use reader::{Blocks, SnapshotReader, verify};
+pub use task::{Chunk, SnapshotWriter};
 
 use crate::error::{Corruption, OpenError};
 use crate::format::{BLOCK, BlockBuf, check_head, head_block, numbered, seed, u32_at, u64_at};
@@ -130,10 +130,10 @@ pub(crate) struct Totals {
 pub(crate) const TOTALS: usize = 24;
 
 impl Totals {
-    pub(crate) fn add(&mut self, raw: &[u8]) {
+    pub(crate) fn add(&mut self, block: &BlockHeader) {
         self.blocks += 1;
-        self.raw += raw.len() as u64;
-        self.raw_crc = crc32c::crc32c_append(self.raw_crc, raw);
+        self.raw += u64::from(block.raw);
+        self.raw_crc = ringkeeper_protocol::checksum::combine(self.raw_crc, block.raw_crc, block.raw);
     }
 
     pub(crate) fn encode(&self) -> [u8; TOTALS] {

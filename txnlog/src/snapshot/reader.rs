@@ -1,15 +1,14 @@
-//! Reading a snapshot file. A helper thread can read and decompress ahead of the consumer.
+//! Reading a snapshot file: its state, decompressed in parallel, or its blocks as they are stored.
 
 use super::{BLOCK_HEADER, BlockHeader, Codec, FileHead, MAX_BLOCK, SnapshotHead, TOTALS, Totals};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{BLOCK, zeros};
 use crate::recovery::scan::Window;
+use ringkeeper_base::workers::{Serial, Workers};
+use ringkeeper_protocol::ids::Zxid;
 use std::sync::Arc;
-use std::sync::mpsc::sync_channel;
-
-/// Blocks that may wait for the consumer.
-const AHEAD: usize = 8;
+use zstd::bulk::Decompressor;
 
 /// An open snapshot whose header is intact.
 pub struct SnapshotReader {
@@ -56,37 +55,27 @@ impl SnapshotReader {
     /// # Errors
     /// Corruption, or what `sink` refused as [`OpenError::Refused`].
     pub fn read(&self, mut sink: impl FnMut(&[u8]) -> Result<(), String>) -> Result<(), OpenError> {
-        let mut blocks = Blocks::new(self)?;
-        let mut raw = Vec::new();
-        while blocks.next(&mut raw)? {
-            sink(&raw).map_err(OpenError::Refused)?;
+        let (mut blocks, mut state) = (self.blocks(), Vec::new());
+        while !blocks.has_ended() {
+            blocks.read_state(1, &Serial, &mut state)?;
+            sink(&state).map_err(OpenError::Refused)?;
         }
         Ok(())
     }
 
-    /// Like [`SnapshotReader::read`], with a thread that reads and decompresses ahead.
-    pub fn read_ahead(&self, mut sink: impl FnMut(&[u8]) -> Result<(), String>) -> Result<(), OpenError> {
-        let (full, ready) = sync_channel::<Result<Vec<u8>, OpenError>>(AHEAD);
-        let (empty, spare) = sync_channel::<Vec<u8>>(AHEAD + 1);
-        std::thread::scope(|scope| {
-            let mut blocks = Blocks::new(self)?;
-            scope.spawn(move || {
-                loop {
-                    let mut raw = spare.try_recv().unwrap_or_default();
-                    let next = blocks.next(&mut raw).map(|more| more.then_some(raw));
-                    // The consumer is gone when it refused something: then there is nothing left to do.
-                    if next.transpose().is_none_or(|next| full.send(next).is_err()) {
-                        return;
-                    }
-                }
-            });
-            for block in ready {
-                let raw = block?;
-                sink(&raw).map_err(OpenError::Refused)?;
-                let _ = empty.try_send(raw);
-            }
-            Ok(())
-        })
+    /// Starts to read the file. That can continue after it was removed.
+    pub fn blocks(&self) -> Blocks {
+        Blocks {
+            name: self.name.clone(),
+            zxid: self.head.head.zxid,
+            window: Window::new(Arc::clone(&self.file), self.len),
+            len: self.len,
+            at: BLOCK as u64,
+            totals: Totals::default(),
+            has_ended: false,
+            stored: Vec::new(),
+            decompressors: Vec::new(),
+        }
     }
 }
 
@@ -95,47 +84,98 @@ pub fn verify(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
     SnapshotReader::open(disk, name)?.read(|_| Ok(()))
 }
 
-struct Blocks<'a> {
-    reader: &'a SnapshotReader,
-    window: Window<'a>,
+/// The blocks of a snapshot file, which are read once, in order. Each is checked against its checksum.
+pub struct Blocks {
+    name: String,
+    zxid: Zxid,
+    window: Window<Arc<dyn DiskFile>>,
+    len: u64,
     /// The next block begins here.
     at: u64,
     totals: Totals,
-    decompressor: zstd::bulk::Decompressor<'static>,
-    ended: bool,
+    has_ended: bool,
+    /// The blocks that are being decompressed, with their headers.
+    stored: Vec<u8>,
+    /// One for each worker.
+    decompressors: Vec<Decompressor<'static>>,
 }
 
-impl<'a> Blocks<'a> {
-    fn new(reader: &'a SnapshotReader) -> Result<Blocks<'a>, OpenError> {
-        let decompressor = zstd::bulk::Decompressor::new().attempt(|| "starting zstd".into())?;
-        let window = Window::new(&*reader.file, reader.len);
-        Ok(Blocks { reader, window, at: BLOCK as u64, totals: Totals::default(), decompressor, ended: false })
+impl Blocks {
+    /// Returns true if everything was read, and has added up.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    /// Returns the number of bytes that were read, and that there are, without the file's header.
+    pub fn position(&self) -> (u64, u64) {
+        (self.at - BLOCK as u64, self.len - BLOCK as u64)
+    }
+
+    /// Returns the next bytes of the file: whole blocks, until there are `enough` bytes.
+    pub fn read_stored(&mut self, enough: usize) -> Result<Vec<u8>, OpenError> {
+        let mut stored = Vec::new();
+        while !self.has_ended && stored.len() < enough {
+            self.next(&mut stored)?;
+        }
+        Ok(stored)
+    }
+
+    /// Replaces `state` by the next bytes of the state: those of whole blocks, until there are `enough`.
+    pub fn read_state(&mut self, enough: usize, workers: &dyn Workers, state: &mut Vec<u8>) -> Result<(), OpenError> {
+        let (start, mut stored) = (self.at, std::mem::take(&mut self.stored));
+        stored.clear();
+        let (mut headers, mut len) = (Vec::new(), 0);
+        while !self.has_ended && len < enough {
+            let at = stored.len();
+            let header = self.next(&mut stored)?;
+            if header.codec != Codec::End {
+                headers.push((at, header));
+                len += header.raw as usize;
+            }
+        }
+        while self.decompressors.len() < workers.count().min(headers.len()) {
+            self.decompressors.push(Decompressor::new().attempt(|| "starting zstd".into())?);
+        }
+        state.resize(len, 0);
+        let mut rest = &mut state[..];
+        let place = |(at, header): (usize, BlockHeader)| {
+            (at, header, rest.split_off_mut(..header.raw as usize).expect("the lengths were added up"))
+        };
+        let mut blocks: Vec<_> = headers.into_iter().map(place).collect();
+        let each = blocks.len().div_ceil(workers.count()).max(1);
+        let results = workers.map(blocks.chunks_mut(each).zip(&mut self.decompressors), |(blocks, decompressor)| {
+            blocks.iter_mut().try_for_each(|(at, header, raw)| {
+                let bytes = &stored[*at + BLOCK_HEADER..][..header.stored as usize];
+                decompress(decompressor, header, bytes, raw).map_err(|what| (start + *at as u64, what))
+            })
+        });
+        self.stored = stored;
+        results.into_iter().collect::<Result<(), _>>().map_err(|(at, what)| self.bad_at(at, what))
     }
 
     fn bad(&self, what: impl Into<String>) -> OpenError {
-        let zxid = self.reader.head.head.zxid;
-        Corruption::new(&self.reader.name, self.at, what).between(None, Some(zxid)).into()
+        self.bad_at(self.at, what)
+    }
+
+    fn bad_at(&self, at: u64, what: impl Into<String>) -> OpenError {
+        Corruption::new(&self.name, at, what).between(None, Some(self.zxid)).into()
     }
 
     /// Makes sure that `len` bytes from the current place are in the window; their place in it.
     fn need(&mut self, len: usize) -> Result<usize, OpenError> {
         let end = self.at + len as u64;
-        if end > self.reader.len {
+        if end > self.len {
             return Err(self.bad("the snapshot is truncated"));
         }
         let from = self.at / BLOCK as u64 * BLOCK as u64;
-        let whole = end.next_multiple_of(BLOCK as u64).min(self.reader.len) - from;
+        let whole = end.next_multiple_of(BLOCK as u64).min(self.len) - from;
         let loaded = self.window.slice(from, whole as usize).map(drop);
-        loaded.map_err(|e| Corruption::unreadable(&self.reader.name, self.at, &e))?;
+        loaded.map_err(|e| Corruption::unreadable(&self.name, self.at, &e))?;
         Ok((self.at - self.window.start) as usize)
     }
 
-    /// Reads the next block into `raw`; false when the end was reached and everything added up.
-    fn next(&mut self, raw: &mut Vec<u8>) -> Result<bool, OpenError> {
-        if self.ended {
-            return Ok(false);
-        }
-        let zxid = self.reader.head.head.zxid;
+    /// Appends the next block to `out`, with its header, and the last one with its padding.
+    fn next(&mut self, out: &mut Vec<u8>) -> Result<BlockHeader, OpenError> {
         let at = self.need(BLOCK_HEADER)?;
         let Some(header) = BlockHeader::parse(&self.window.buf[at..]) else {
             return Err(self.bad("invalid block header"));
@@ -143,48 +183,51 @@ impl<'a> Blocks<'a> {
         if header.raw as usize > MAX_BLOCK || header.stored as usize > MAX_BLOCK {
             return Err(self.bad("invalid block length"));
         }
-        let at = self.need(BLOCK_HEADER + header.stored as usize)?;
-        let (head, stored) = self.window.buf[at..at + BLOCK_HEADER + header.stored as usize].split_at(BLOCK_HEADER);
-        if !BlockHeader::check(head, zxid, stored) {
+        let len = BLOCK_HEADER + header.stored as usize;
+        let at = self.need(len)?;
+        let block = &self.window.buf[at..at + len];
+        let (head, stored) = block.split_at(BLOCK_HEADER);
+        if !BlockHeader::check(head, self.zxid, stored) {
             return Err(self.bad("a block fails its checksum"));
         }
         if header.index != self.totals.blocks {
             return Err(self.bad(format!("found block {}, expected block {}", header.index, self.totals.blocks)));
         }
-        if header.codec == Codec::End {
-            let totals = (stored.len() == TOTALS).then(|| Totals::decode(stored));
-            return self.end(totals, header.stored);
+        out.extend_from_slice(block);
+        if header.codec != Codec::End {
+            self.totals.add(&header);
+            self.at += len as u64;
+            return Ok(header);
         }
-        raw.clear();
-        match header.codec {
-            Codec::Raw => raw.extend_from_slice(stored),
-            _ => {
-                raw.reserve(header.raw as usize);
-                let done = self.decompressor.decompress_to_buffer(stored, raw);
-                done.map_err(|e| self.bad(format!("cannot decompress a block: {e}")))?;
-            }
-        }
-        if raw.len() != header.raw as usize || crc32c::crc32c(raw) != header.raw_crc {
-            return Err(self.bad("a decompressed block does not match its header"));
-        }
-        self.totals.add(raw);
-        self.at += (BLOCK_HEADER + header.stored as usize) as u64;
-        Ok(true)
-    }
-
-    fn end(&mut self, totals: Option<Totals>, stored: u32) -> Result<bool, OpenError> {
+        let totals = (stored.len() == TOTALS).then(|| Totals::decode(stored));
         if totals != Some(self.totals) {
             return Err(
                 self.bad(format!("the snapshot's totals do not match: expected {totals:?}, read {:?}", self.totals))
             );
         }
-        self.at += BLOCK_HEADER as u64 + u64::from(stored);
-        if self.at.next_multiple_of(BLOCK as u64) != self.reader.len {
+        self.at += len as u64;
+        if self.at.next_multiple_of(BLOCK as u64) != self.len {
             return Err(self.bad("trailing bytes after the end of the snapshot"));
         }
-        self.ended = true;
-        Ok(false)
+        out.resize(out.len() + (self.len - self.at) as usize, 0);
+        (self.at, self.has_ended) = (self.len, true);
+        Ok(header)
     }
+}
+
+/// Fills `raw`, which has the length that the header states.
+fn decompress(with: &mut Decompressor<'_>, header: &BlockHeader, stored: &[u8], raw: &mut [u8]) -> Result<(), String> {
+    let len = match header.codec {
+        Codec::Raw => {
+            raw.get_mut(..stored.len()).into_iter().for_each(|raw| raw.copy_from_slice(stored));
+            stored.len()
+        }
+        _ => with.decompress_to_buffer(stored, raw).map_err(|e| format!("cannot decompress a block: {e}"))?,
+    };
+    if len != raw.len() || crc32c::crc32c(raw) != header.raw_crc {
+        return Err("a decompressed block does not match its header".to_owned());
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -194,7 +237,6 @@ mod tests {
     use crate::disk::sim::SimDisk;
     use crate::snapshot::{Origin, SnapshotWriter, snapshot_name};
     use ringkeeper_protocol::ids::WallMs;
-    use ringkeeper_protocol::ids::Zxid;
 
     #[test]
     fn a_snapshot_larger_than_the_read_window_is_read_whole() {

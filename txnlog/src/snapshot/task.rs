@@ -30,8 +30,15 @@ pub struct SnapshotEnd {
     pub named: bool,
 }
 
+/// The next bytes of a snapshot. All of its chunks are of one kind.
+pub enum Chunk {
+    State(Vec<u8>),
+    /// Bytes of another server's file, from [`Blocks::read_stored`](super::Blocks::read_stored).
+    Stored(Arc<[u8]>),
+}
+
 enum Message {
-    Chunk(Vec<u8>),
+    Chunk(Chunk),
     Finish,
 }
 
@@ -76,8 +83,8 @@ impl SnapshotTask {
     }
 
     /// Hands over the next bytes. Call only if [`wants_more`](Self::wants_more).
-    pub fn chunk(&mut self, bytes: Vec<u8>) {
-        self.send(Message::Chunk(bytes));
+    pub fn chunk(&mut self, chunk: Chunk) {
+        self.send(Message::Chunk(chunk));
     }
 
     pub fn finish(&mut self) {
@@ -143,6 +150,7 @@ impl Writing {
         let result = match self.advance() {
             Ok(Some(piece)) => return piece,
             Ok(None) => Ok(()),
+            Err(OpenError::Refused(why)) => Err(why),
             Err(e) => Err(e.to_string()),
         };
         if let Stage::Write(writer) = std::mem::replace(&mut self.stage, Stage::Over) {
@@ -169,7 +177,8 @@ impl Writing {
     fn write(&mut self) -> Result<Step<Completion>, OpenError> {
         let Stage::Write(writer) = &mut self.stage else { unreachable!("only called while writing") };
         match self.messages.try_recv() {
-            Ok(Message::Chunk(mut bytes)) => {
+            Ok(Message::Chunk(Chunk::Stored(bytes))) => Ok(Step::More { written: writer.write_stored(&bytes)? }),
+            Ok(Message::Chunk(Chunk::State(mut bytes))) => {
                 let written = writer.write(&bytes)?;
                 bytes.clear();
                 let _ = self.used.try_send(bytes);
@@ -246,6 +255,8 @@ pub struct SnapshotWriter {
     /// Number of bytes written.
     at: u64,
     totals: Totals,
+    /// True if the blocks, with the last one, come from another file.
+    is_copy: bool,
 }
 
 impl SnapshotWriter {
@@ -271,6 +282,7 @@ impl SnapshotWriter {
             out,
             at: 0,
             totals: Totals::default(),
+            is_copy: false,
         })
     }
 
@@ -291,6 +303,14 @@ impl SnapshotWriter {
         Ok(self.at - before)
     }
 
+    /// As [`write`](Self::write), for the bytes of another file of the same transaction, after its header.
+    fn write_stored(&mut self, bytes: &[u8]) -> Result<u64, OpenError> {
+        self.is_copy = true;
+        self.out.extend_from_slice(bytes);
+        let len = self.out.len() / BLOCK * BLOCK;
+        self.write_out(len).map(|()| len as u64)
+    }
+
     fn flush_block(&mut self) -> Result<(), OpenError> {
         let raw = std::mem::take(&mut self.raw);
         let compressed = self.compressor.compress(&raw).attempt(|| "compressing a block".into())?;
@@ -305,7 +325,7 @@ impl SnapshotWriter {
         };
         self.out.extend_from_slice(&header.encode(self.zxid, stored));
         self.out.extend_from_slice(stored);
-        self.totals.add(&raw);
+        self.totals.add(&header);
         self.raw = raw;
         self.raw.clear();
         if self.out.len() >= WRITE { self.write_out(self.out.len() / BLOCK * BLOCK) } else { Ok(()) }
@@ -327,6 +347,13 @@ impl SnapshotWriter {
     /// # Errors
     /// Of the disk, or corruption if the file reads back differently. The snapshot is then lost.
     pub fn complete(&mut self) -> Result<(), OpenError> {
+        if !self.is_copy {
+            self.write_end()?;
+        }
+        self.verify()
+    }
+
+    fn write_end(&mut self) -> Result<(), OpenError> {
         if !self.raw.is_empty() {
             self.flush_block()?;
         }
@@ -341,8 +368,7 @@ impl SnapshotWriter {
         self.out.extend_from_slice(&end.encode(self.zxid, &totals));
         self.out.extend_from_slice(&totals);
         self.out.resize(padded(self.out.len()), 0);
-        self.write_out(self.out.len())?;
-        self.verify()
+        self.write_out(self.out.len())
     }
 
     fn verify(&self) -> Result<(), OpenError> {

@@ -138,7 +138,7 @@ impl World {
         let mut buffer = life.log.snapshot_buffer();
         buffer.extend_from_slice(&handing.bytes[handing.handed..end]);
         handing.handed = end;
-        life.log.snapshot_chunk(buffer, end == handing.bytes.len());
+        life.log.snapshot_chunk(crate::snapshot::Chunk::State(buffer), end == handing.bytes.len());
     }
 
     pub(super) fn save_epochs(&mut self, life: &mut Incarnation) {

@@ -114,7 +114,8 @@ impl World {
             level: 1,
             block_bytes: r.pick(&[256, 1024, 4096]),
             rate: 0,
-            read_ahead: false,
+            parallel: false,
+            recovery_progress: Arc::default(),
             bug,
         };
         let disk = SimDisk::new(rng.next_u64());

@@ -139,7 +139,7 @@ async fn snapshot(log: &mut Log, counter: u32, bytes: &[u8]) {
             let chunk = chunks.next().unwrap();
             let mut buffer = log.snapshot_buffer();
             buffer.extend_from_slice(chunk);
-            log.snapshot_chunk(buffer, chunks.peek().is_none());
+            log.snapshot_chunk(ringkeeper_txnlog::snapshot::Chunk::State(buffer), chunks.peek().is_none());
         } else {
             log.ready().await;
         }

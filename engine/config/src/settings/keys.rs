@@ -283,7 +283,7 @@ keys! {
         .means("Threshold for slow disk warnings. A transaction log write or fsync that takes longer is reported in the server log and counted in the metrics.");
 
     SNAP_COUNT = Key::int("snapCount", Group::Snapshots, 2, I32_MAX, "100000").unit("transactions")
-        .means("Number of transactions between snapshots. Unless this is set explicitly, the transaction log written since the last snapshot must also have reached a quarter of the total data size. Lower values shorten log replay at startup, and cost more disk writes.");
+        .means("Number of transactions between snapshots. Each operation of a multi counts as one, as does each ephemeral znode that the end of a session deletes. Unless this is set explicitly, the transaction log written since the last snapshot must also have reached a quarter of the total data size. Lower values shorten log replay at startup, and cost more disk writes.");
     SNAP_SIZE_LIMIT = Key::int("snapSizeLimitInKb", Group::Snapshots, -1, I32_MAX, "4194304").unit("KiB")
         .means("Amount of transaction log after which a snapshot is taken. 0 or less disables this trigger. The default is capped at 1/16 of the size of the transaction log's disk.");
     SNAP_RETAIN_COUNT = Key::int("autopurge.snapRetainCount", Group::Snapshots, 0, 1_000_000, "3").unit("snapshots")
@@ -291,7 +291,7 @@ keys! {
     PURGE_INTERVAL = Key::shaped("autopurge.purgeInterval", Group::Snapshots, "hours, or a number with ms, s, m, h or d", "1", key_type::purge_interval)
         .means("Minimum interval between purges of old snapshots and transaction logs. 0 keeps them until the next start. They are purged earlier when less than half of a disk is free. If this is not set, they are purged after every snapshot, unlike in ZooKeeper.");
     SNAPSHOT_RATE = Key::int("snapshot.rate.bytes", Group::Snapshots, 0, i64::MAX, "134217728").unit("bytes/s")
-        .means("Rate limit for writing snapshots. Lower values leave more disk bandwidth for the transaction log, but snapshots take longer. 0 means no limit.");
+        .means("Rate limit for writing snapshots, and separately for sending them to all learners together. Lower values leave more disk bandwidth for the transaction log, but snapshots take longer. 0 means no limit.");
     SNAPSHOT_ZSTD_LEVEL = Key::int("snapshot.zstd.level", Group::Snapshots, -7, 19, "1")
         .means("Compression level (zstd) for snapshots. Higher levels produce smaller files and use more CPU; negative levels are faster and compress less.");
 

@@ -94,9 +94,8 @@ impl Replica {
             session: frame.session(),
             work,
         });
-        self.applied_since_snapshot = self.applied_since_snapshot.saturating_add(1);
+        self.since_snapshot.add(frame, &applied);
         self.measures.applied += 1;
-        self.bytes_since_snapshot += frame.as_bytes().len() as u64;
         if let Some(leader) = &mut self.leader {
             leader.overlay.applied(frame.zxid());
             leader.window.applied(frame.zxid());

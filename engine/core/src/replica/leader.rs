@@ -137,7 +137,7 @@ impl Replica {
         if self.connect_read_only(turn, who) {
             return;
         }
-        if self.turns_clients_away() {
+        if self.turns_clients_away() || self.is_loading {
             turn.answer(Answer::Close { conn: who.conn });
             return;
         }

@@ -43,7 +43,7 @@ use crate::voters::VoterSet;
 use crate::work::Budget;
 use crate::zab::{
     Completion, CopyStep, Epochs, LeaderChange, LearnerStatus, LinkTraits, LogOutcome, LogRead, Message, Output,
-    RoleChange, StateHead, Zab,
+    RoleChange, SnapshotChunk, StateHead, Zab,
 };
 use backlog::Backlog;
 pub use config::ReplicaConfig;
@@ -62,6 +62,7 @@ use std::sync::Arc;
 use submitted::Submitted;
 use takeover::Comparison;
 pub use takeover::CopyReport;
+pub use ticks::LogSinceSnapshot;
 
 pub use crate::zab::Effect;
 
@@ -95,6 +96,9 @@ pub enum Input {
     Message(ServerId, Message),
     /// A chunk of the snapshot that the leader sends has been written.
     SnapshotChunkStored { bytes: u64 },
+    /// The snapshot received from the leader is durable. Until it is loaded, the tree that is lent is an empty one, which
+    /// no client may see.
+    TreeDiscarded,
     /// The snapshot received from the leader is durable, and is the tree that is lent from this step on. The log has
     /// been restarted: its generation has risen.
     Installed,
@@ -196,8 +200,9 @@ pub struct Replica {
     snapshotting: bool,
     /// True if a snapshot is due because the next start would take too long.
     snapshot_overdue: bool,
-    applied_since_snapshot: u64,
-    bytes_since_snapshot: u64,
+    since_snapshot: LogSinceSnapshot,
+    /// True from [`Input::TreeDiscarded`] to [`Input::Installed`].
+    is_loading: bool,
     without_leader_since: Option<Instant>,
     /// Time at which this server last led, or heard from the leader that it follows.
     led: Instant,
@@ -235,14 +240,13 @@ pub struct Replica {
 
 impl Replica {
     /// Creates a replica from `tree` (snapshot and log, replayed as far as known to be committed), `tail` (the rest of
-    /// the log) and the promises in `epochs`. `replayed` is the number of transactions read from the log after the
-    /// snapshot.
+    /// the log) and the promises in `epochs`. `replayed` is what was applied after the snapshot.
     pub fn new(
         config: ReplicaConfig,
         epochs: Epochs,
         tree: &Tree,
         tail: Vec<Arc<FrameBatch>>,
-        replayed: u64,
+        replayed: LogSinceSnapshot,
     ) -> Replica {
         let Startup { zab, membership, members_dropped } = Startup::of(&config, epochs, tree, &tail);
         let comparison = zab.copy_status().map_or_else(Comparison::default, |_| Comparison::begin(tree));
@@ -260,9 +264,9 @@ impl Replica {
             log_generation: 0,
             log_room: true,
             snapshotting: false,
-            snapshot_overdue: replayed >= config.snap_count,
-            applied_since_snapshot: replayed,
-            bytes_since_snapshot: 0,
+            snapshot_overdue: replayed.operations >= config.snap_count,
+            since_snapshot: replayed,
+            is_loading: false,
             without_leader_since: None,
             led: Instant::default(),
             released: Instant::default(),
@@ -321,7 +325,7 @@ impl Replica {
         let has_news = inputs.iter().any(|input| !matches!(input, Input::Message(_, Message::Ping)));
         for input in inputs.drain(..) {
             turn.ticked |= matches!(input, Input::Tick);
-            if matches!(input, Input::Installed) {
+            if matches!(input, Input::TreeDiscarded | Input::Installed) {
                 self.forget_clients(turn);
                 self.end_read_only(turn);
             }
@@ -415,7 +419,10 @@ impl Replica {
                 self.zab.message(from, message);
             }
             Input::SnapshotChunkStored { bytes } => self.zab.snapshot_chunk_stored(bytes),
+            Input::TreeDiscarded => self.is_loading = true,
             Input::Installed => {
+                (self.is_loading, self.snapshot_overdue, self.since_snapshot) =
+                    (false, false, LogSinceSnapshot::default());
                 self.backlog = Backlog::new(Vec::new());
                 self.log_generation += 1;
                 self.zab.installed();
@@ -476,7 +483,7 @@ impl Replica {
             Output::Role(role) => {
                 self.role_changed(role);
                 // A follower that has caught up needs it to recognise superseded disks.
-                if !matches!(role, RoleChange::Leading { .. }) {
+                if !matches!(role, RoleChange::Leading { .. }) && !self.is_loading {
                     self.summarize_history(&turn.tree);
                 }
                 return self.apply_committed(turn, false);
@@ -524,7 +531,7 @@ impl Replica {
         }
     }
 
-    /// Begins to send a state, that of the tree as it is now, to `learner`. Returns false if the learner does not wait
+    /// Begins to send a snapshot to `learner`. Returns false if the learner does not wait
     /// for one.
     pub fn begin_snapshot_transfer(&mut self, learner: ServerId, head: StateHead) -> bool {
         self.zab.begin_snapshot_transfer(learner, head)
@@ -536,8 +543,33 @@ impl Replica {
     }
 
     /// Sends the next piece of the state with the next step.
-    pub fn send_snapshot_chunk(&mut self, learner: ServerId, bytes: Arc<[u8]>, last: bool) {
-        self.zab.send_snapshot_chunk(learner, bytes, last);
+    pub fn send_snapshot_chunk(&mut self, learner: ServerId, chunk: SnapshotChunk) {
+        self.zab.send_snapshot_chunk(learner, chunk);
+    }
+
+    /// See [`Zab::takes_files`].
+    pub fn takes_files(&self, learner: ServerId) -> bool {
+        self.zab.takes_files(learner)
+    }
+
+    /// See [`Zab::log_needed_after`].
+    pub fn log_needed_after(&self) -> impl Iterator<Item = Zxid> {
+        self.zab.log_needed_after()
+    }
+
+    /// See [`Zab::is_installing`].
+    pub fn is_installing(&self) -> bool {
+        self.zab.is_installing()
+    }
+
+    /// See [`Zab::is_catching_up`].
+    pub fn is_catching_up(&self) -> bool {
+        self.zab.is_catching_up()
+    }
+
+    /// Returns true while the tree that is lent only stands in for one that is being loaded.
+    pub fn is_loading(&self) -> bool {
+        self.is_loading
     }
 
     /// Explains to operators why this server does not serve.

@@ -5,9 +5,10 @@ use super::deletions::{Closing, is_marked};
 use super::parked::{Task, Weight};
 use super::{Effect, Replica, Turn, millis};
 use crate::exchange::Answer;
+use crate::frame::Frame;
 use crate::ids::{SessionId, Tag, Zxid};
 use crate::prepare::Prepare;
-use crate::tree::SessionEntry;
+use crate::tree::{Applied, SessionEntry};
 use crate::work;
 use crate::zab::RoleChange;
 use core::time::Duration;
@@ -20,6 +21,21 @@ const CLOSING_MAX: usize = 1024;
 const REAP_BYTES: usize = 128 << 10;
 /// Interval at which a server without a leader looks for sessions that it can no longer serve.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The transactions since the last snapshot, which a start has to replay.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LogSinceSnapshot {
+    /// Each operation of a multi counts, and each znode that the end of a session deletes.
+    pub operations: u64,
+    pub bytes: u64,
+}
+
+impl LogSinceSnapshot {
+    pub fn add(&mut self, frame: &Frame<'_>, applied: &Applied) {
+        self.operations += applied.results.len().max(applied.changes.len()).max(1) as u64;
+        self.bytes += frame.as_bytes().len() as u64;
+    }
+}
 
 impl Replica {
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
@@ -131,7 +147,7 @@ impl Replica {
         let has_copy = self.is_copying() && turn.tree.last_zxid() != Zxid::ZERO;
         let due = has_copy || self.config.read_only_after.is_some_and(|after| waited >= after);
         // A server that is about to follow or to lead does not become read-only.
-        if due && self.read_only.is_none() && self.zab.is_looking() {
+        if due && self.read_only.is_none() && self.zab.is_looking() && !self.is_loading {
             self.begin_read_only(turn);
         }
     }
@@ -174,14 +190,14 @@ impl Replica {
     }
 
     pub(super) fn ask_for_snapshot(&mut self, turn: &mut Turn<'_>) {
-        let (part, bytes) = (self.config.snap_part, self.bytes_since_snapshot);
+        let (part, bytes) = (self.config.snap_part, self.since_snapshot.bytes);
         let is_worth_it = part == 0 || bytes.saturating_mul(part) >= turn.tree.approximate_data_size();
         let due = self.snapshot_overdue
             || bytes >= self.config.snap_bytes
-            || (self.applied_since_snapshot >= self.config.snap_count && is_worth_it);
-        if due && !self.snapshotting && self.log_room && turn.tree.is_writable() {
+            || (self.since_snapshot.operations >= self.config.snap_count && is_worth_it);
+        if due && !self.snapshotting && self.log_room && turn.tree.is_writable() && !self.zab.is_installing() {
             (self.snapshotting, self.snapshot_overdue) = (true, false);
-            (self.applied_since_snapshot, self.bytes_since_snapshot) = (0, 0);
+            self.since_snapshot = LogSinceSnapshot::default();
             turn.effects.push(Effect::TakeSnapshot);
         }
     }

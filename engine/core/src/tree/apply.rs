@@ -81,6 +81,7 @@ impl Tree {
             }
         }
         self.last_zxid = zxid;
+        self.largest = self.largest.max(self.approximate_memory());
         (out.zxid, out.images) = (zxid, self.images.take());
         Ok(())
     }

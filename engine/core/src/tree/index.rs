@@ -4,20 +4,36 @@
 //! split and growing needs no second copy of the table. Entries hold their hash: a split does not look at the nodes. A
 //! bucket that is full before its turn comes chains to a spare one.
 //!
-//! The table does not shrink. Clients can choose names whose hashes collide; the cost is a longer chain for those
+//! It shrinks in the same way. Clients can choose names whose hashes collide; the cost is a longer chain for those
 //! names.
 //!
 //! Source: Litwin, "Linear hashing: a new tool for file and table addressing", VLDB 1980.
 
-use super::node::{NONE, NodeRecord, Slot};
+use super::node::{NONE, ROOT, Slot};
 use super::path::PathHash;
+use ringkeeper_base::workers::Workers;
 use smallvec::SmallVec;
-use std::ops::{Index, IndexMut};
+use std::ops::Range;
 
 const WIDTH: usize = 7;
 /// Average number of entries in a bucket that the table aims at. A bucket about to be split has half as many again.
 const TARGET: usize = 4;
 const FIRST_BUCKETS: u32 = 16;
+/// Most parts in which a table is built. Each part reads all hashes.
+const MAX_PARTS: usize = 16;
+/// Hashes whose buckets are loaded into the CPU's cache together.
+const BATCH: usize = 128;
+
+/// Returns true if two slots have the same path.
+type IsSamePath<'a> = &'a (dyn Fn(Slot, Slot) -> bool + Sync);
+
+/// Returns the bucket where the chain for a hash begins, in a table with `homes` buckets.
+#[inline]
+fn home_among(homes: u32, hash: u32) -> u32 {
+    let below = 1 << homes.ilog2();
+    let wide = hash & (u32::MAX >> (31 - homes.ilog2()));
+    if wide < homes { wide } else { hash & (below - 1) }
+}
 
 /// 64 bytes, one cache line.
 #[derive(Clone, Copy)]
@@ -72,6 +88,11 @@ impl Buckets {
         self.len - 1
     }
 
+    fn pop(&mut self) {
+        self.len -= 1;
+        self.chunks.pop_if(|last| last.pop().is_some() && last.is_empty());
+    }
+
     fn get(&self, at: u32) -> &Bucket {
         &self.chunks[(at >> Buckets::CHUNK_BITS) as usize][at as usize & (Buckets::CHUNK - 1)]
     }
@@ -112,12 +133,32 @@ impl PathIndex {
         self.len
     }
 
-    /// Enlarges an empty table for this number of entries, without splitting buckets. Does nothing if the table has
-    /// entries.
-    pub fn reserve(&mut self, entries: usize) {
-        while self.len == 0 && (self.homes.len as usize) * TARGET < entries {
-            self.homes.push();
+    /// Builds the table of all slots but the root's, from the low halves of their hashes. Each worker fills a range of
+    /// buckets.
+    ///
+    /// # Errors
+    /// A slot that has the same path as another one.
+    pub fn of(hashes: &[u32], workers: &dyn Workers, is_same_path: IsSamePath<'_>) -> Result<PathIndex, Slot> {
+        let homes = FIRST_BUCKETS.max((hashes.len() - 1).div_ceil(TARGET) as u32);
+        let part_len = homes.div_ceil(workers.count().min(MAX_PARTS) as u32).next_multiple_of(Buckets::CHUNK as u32);
+        let ranges = (0..homes).step_by(part_len as usize).map(|first| first..homes.min(first + part_len));
+        let mut index =
+            PathIndex { homes: Buckets::default(), spares: Buckets::default(), free: NONE, len: hashes.len() - 1 };
+        let mut overflow = Vec::new();
+        for part in workers.map(ranges, |range| fill_buckets(range, homes, hashes, is_same_path)) {
+            let (buckets, slots) = part?;
+            index.homes.chunks.extend(buckets.chunks);
+            index.homes.len += buckets.len;
+            overflow.push(slots);
         }
+        for slot in overflow.into_iter().flatten() {
+            let hash = hashes[slot as usize];
+            if index.find(hash.into(), |other| is_same_path(slot, other)).is_some() {
+                return Err(slot);
+            }
+            index.put(index.home(hash), hash, slot);
+        }
+        Ok(index)
     }
 
     pub fn find(&self, hash: PathHash, mut is_it: impl FnMut(Slot) -> bool) -> Option<Slot> {
@@ -176,13 +217,14 @@ impl PathIndex {
             self.free_spare(spare);
         }
         self.len -= 1;
+        if self.homes.len > FIRST_BUCKETS && self.len < self.homes.len as usize * TARGET / 2 {
+            self.merge();
+        }
     }
 
     /// Returns the bucket where the chain for a hash begins.
     fn home(&self, hash: u32) -> u32 {
-        let below = 1 << self.homes.len.ilog2();
-        let wide = hash & (2 * below - 1);
-        if wide < self.homes.len { wide } else { hash & (below - 1) }
+        home_among(self.homes.len, hash)
     }
 
     fn bucket(&self, at: BucketLocation) -> &Bucket {
@@ -219,12 +261,24 @@ impl PathIndex {
             return;
         }
         let from = self.homes.len - (1 << self.homes.len.ilog2());
+        let entries = self.take_chain(from);
         self.homes.push();
-        let mut entries = SmallVec::<[(u32, Slot); 2 * WIDTH]>::new();
-        let home = self.homes.get_mut(from);
+        entries.into_iter().for_each(|(hash, slot)| self.put(self.home(hash), hash, slot));
+    }
+
+    /// Undoes the last split.
+    fn merge(&mut self) {
+        let entries = self.take_chain(self.homes.len - 1);
+        self.homes.pop();
+        entries.into_iter().for_each(|(hash, slot)| self.put(self.home(hash), hash, slot));
+    }
+
+    /// Empties the chain that begins at `home`, and returns its entries.
+    fn take_chain(&mut self, home: u32) -> SmallVec<[(u32, Slot); 2 * WIDTH]> {
+        let mut entries = SmallVec::new();
+        let home = std::mem::replace(self.homes.get_mut(home), EMPTY);
         entries.extend(home.entries());
         let mut next = home.next;
-        *home = EMPTY;
         while next != NONE {
             let spare = next;
             let bucket = self.spares.get(spare);
@@ -232,9 +286,7 @@ impl PathIndex {
             next = bucket.next;
             self.free_spare(spare);
         }
-        for (hash, slot) in entries {
-            self.put(self.home(hash), hash, slot);
-        }
+        entries
     }
 
     fn take_spare(&mut self) -> u32 {
@@ -253,88 +305,43 @@ impl PathIndex {
     }
 }
 
-// Node records are stored in chunks of a fixed size that never move, so that growing costs one chunk and no copy.
-
-const CHUNK_BITS: u32 = 11;
-/// Records of one chunk: 224 KiB.
-const CHUNK: usize = 1 << CHUNK_BITS;
-
-/// Records by slot. A freed slot is used again, the last one freed first.
-#[derive(Clone)]
-pub(super) struct Slab {
-    chunks: Vec<Vec<NodeRecord>>,
-    first_vacant: Slot,
-    occupied: usize,
-}
-
-impl Slab {
-    pub fn new() -> Slab {
-        Slab { chunks: Vec::new(), first_vacant: NONE, occupied: 0 }
+/// Returns the buckets of `range` in a table of `homes`, and the slots for which they have no room.
+fn fill_buckets(
+    range: Range<u32>,
+    homes: u32,
+    hashes: &[u32],
+    is_same_path: IsSamePath<'_>,
+) -> Result<(Buckets, Vec<Slot>), Slot> {
+    let (mut buckets, mut overflow) = (Buckets::default(), Vec::new());
+    for _ in range.clone() {
+        buckets.push();
     }
-
-    pub fn len(&self) -> usize {
-        self.occupied
-    }
-
-    /// Returns `None` if the slot has never been used.
-    pub fn get(&self, slot: Slot) -> Option<&NodeRecord> {
-        self.chunks.get((slot >> CHUNK_BITS) as usize)?.get(slot as usize & (CHUNK - 1))
-    }
-
-    /// Returns a slot above all those in use.
-    pub fn limit(&self) -> Slot {
-        match self.chunks.last() {
-            Some(last) => ((self.chunks.len() - 1) * CHUNK + last.len()) as Slot,
-            None => 0,
+    let mut batch = [(ROOT, 0); BATCH];
+    for (first, group) in (ROOT + 1..).step_by(BATCH).zip(hashes[1..].chunks(BATCH)) {
+        let mut count = 0;
+        // Without a branch, which could not be predicted.
+        for (slot, hash) in (first..).zip(group) {
+            let at = home_among(homes, *hash).wrapping_sub(range.start);
+            batch[count] = (slot, at);
+            count += usize::from(at < buckets.len);
+        }
+        batch[..count].iter().for_each(|(_, at)| super::prefetch::prefetch(buckets.get(*at)));
+        for (slot, at) in batch[..count].iter().copied() {
+            let (hash, bucket) = (hashes[slot as usize], buckets.get_mut(at));
+            if bucket.is_full() {
+                overflow.push(slot);
+            } else if bucket.entries().any(|(other_hash, other)| other_hash == hash && is_same_path(slot, other)) {
+                return Err(slot);
+            } else {
+                bucket.push(hash, slot);
+            }
         }
     }
-
-    pub fn insert(&mut self, record: NodeRecord) -> Slot {
-        self.occupied += 1;
-        let slot = self.first_vacant;
-        if slot != NONE {
-            let vacant = &mut self[slot];
-            let next = vacant.next;
-            *vacant = record;
-            self.first_vacant = next;
-            return slot;
-        }
-        let slot = self.limit();
-        assert!(slot != NONE, "the slab is full: 2^32 nodes");
-        if self.chunks.last().is_none_or(|last| last.len() == CHUNK) {
-            self.chunks.push(Vec::with_capacity(CHUNK));
-        }
-        self.chunks.last_mut().expect("a chunk with room was just made").push(record);
-        slot
-    }
-
-    pub fn remove(&mut self, slot: Slot) -> NodeRecord {
-        let vacant = NodeRecord::vacant(self.first_vacant);
-        let record = std::mem::replace(&mut self[slot], vacant);
-        assert!(!record.is_vacant(), "slot {slot} is freed once");
-        self.first_vacant = slot;
-        self.occupied -= 1;
-        record
-    }
-}
-
-impl Index<Slot> for Slab {
-    type Output = NodeRecord;
-
-    fn index(&self, slot: Slot) -> &NodeRecord {
-        &self.chunks[(slot >> CHUNK_BITS) as usize][slot as usize & (CHUNK - 1)]
-    }
-}
-
-impl IndexMut<Slot> for Slab {
-    fn index_mut(&mut self, slot: Slot) -> &mut NodeRecord {
-        &mut self.chunks[(slot >> CHUNK_BITS) as usize][slot as usize & (CHUNK - 1)]
-    }
+    Ok((buckets, overflow))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::node::Kind;
     use super::*;
     use std::collections::BTreeMap;
 
@@ -421,26 +428,15 @@ mod tests {
                 assert!(f64::from(index.spares.len) < homes * 0.15, "{} spare of {homes}", index.spares.len);
             }
         }
-        let mut reserved = PathIndex::new();
-        reserved.reserve(100_000);
-        assert_eq!(reserved.homes.len, index.homes.len);
     }
 
     #[test]
-    fn freed_slots_are_used_again_before_the_slab_grows() {
-        let mut slab = Slab::new();
-        let record = |name: &str| NodeRecord::new(name, None, Kind::Persistent, 0);
-        for n in 0..5000_u32 {
-            assert_eq!(slab.insert(record(&n.to_string())), n);
-        }
-        assert_eq!((slab.len(), slab.limit()), (5000, 5000));
-        for n in [7, 4999, 2048] {
-            assert_eq!(slab.remove(n).name(), n.to_string().as_bytes());
-            assert!(slab[n].is_vacant());
-        }
-        assert_eq!((slab.len(), slab.limit()), (4997, 5000));
-        assert_eq!([slab.insert(record("a")), slab.insert(record("b")), slab.insert(record("c"))], [2048, 4999, 7]);
-        assert_eq!(slab.insert(record("d")), 5000);
-        assert_eq!(slab[4999].name(), b"b");
+    fn the_table_shrinks_with_its_entries() {
+        let hash_of = |slot: Slot| super::super::path::child_hash(1, &slot.to_le_bytes());
+        let mut index = PathIndex::new();
+        (0..100_000).for_each(|slot| index.insert(hash_of(slot), slot));
+        (100..100_000).for_each(|slot| index.remove(hash_of(slot), slot));
+        check(&index, &(0..100).map(|slot| (slot, hash_of(slot))).collect());
+        assert_eq!((index.homes.len, index.homes.chunks.len()), (50, 1));
     }
 }

@@ -1,13 +1,17 @@
 //! Builds a tree from the bytes of a snapshot, and trusts none of them: the result is a whole tree that matches its
 //! digest, or an error.
+//!
+//! Each piece is read twice. [`Loader::scan`] finds its records and allocates their memory, in one thread.
+//! [`Loader::fill`] builds them, a chunk of the slab for each worker.
 
 use super::node::{Kind, NAME_MAX, NONE, NodeRecord, ROOT, Slot};
-use super::path::{ROOT_HASH, child_hash};
-use super::snapshot::{self, NodeFields, Record};
-use super::{FORMAT_LEVEL, SessionEntry, Tree, digest, node};
+use super::snapshot::{self, NodeOutline, Record};
+use super::{FORMAT_LEVEL, SessionEntry, Tree, assembly, digest, node};
 use crate::acl::Acl;
 use crate::ids::{SessionId, StateHead, Zxid};
-use std::collections::BTreeMap;
+use ringkeeper_base::workers::{Serial, Workers};
+use std::mem::MaybeUninit;
+use std::ops::Range;
 use thiserror::Error;
 
 /// Error in the bytes of a snapshot.
@@ -27,21 +31,54 @@ pub enum LoadError {
     Mismatch { what: &'static str, stated: u64, found: u64 },
 }
 
-/// Loads one snapshot, which is fed in pieces of any size.
+/// Loads one snapshot, which is fed in pieces of any size. It is of no use after an error.
 pub struct Loader {
+    workers: &'static dyn Workers,
     tree: Tree,
     head: Option<StateHead>,
     records: u64,
-    /// CRC-32C of all records taken.
+    /// CRC-32C of all records before the end record.
     crc: u32,
-    ended: bool,
+    /// CRC-32C that the end record states, once that has come.
+    stated_crc: Option<u32>,
     /// Beginning of a record whose end has not been fed yet.
     partial: Vec<u8>,
     /// From the numbers of ACLs to slots of the table. Loading counts as one user of each.
     lists: Vec<u32>,
-    /// Snapshot's id of the node in each slot.
+    /// Snapshot's id of the node in each slot, and of its parent.
     ids: Vec<u32>,
+    parent_ids: Vec<u32>,
+    /// Containers and TTL nodes. Whether they can be reaped depends on their children.
+    reapable: Vec<Slot>,
     root_seen: bool,
+    /// Nodes of the scanned piece that have a slot, and no record yet.
+    scanned: Vec<ScannedNode>,
+    /// Bytes of that piece that `crc` lacks.
+    unsummed: Range<usize>,
+    /// Memory that workers touch, and that is then freed for the contents of the next piece. The allocator writes beside
+    /// each small content, so the page faults would otherwise be the greater part of the serial work.
+    prefaulted: Vec<Vec<u8>>,
+}
+
+const PAGE_BYTES: usize = 4096;
+/// Size of a block of [`Loader::prefaulted`]: small enough to come from the same heap as contents.
+const PREFAULT_BYTES: usize = 16 * PAGE_BYTES;
+
+struct ScannedNode {
+    /// Place of its record in the piece, without the length field.
+    bytes: Range<usize>,
+    /// Number of that record in the snapshot.
+    number: u64,
+    acl: u32,
+    /// Empty, with the capacity for the node's content.
+    content: Vec<u8>,
+}
+
+/// Work of [`Loader::fill`].
+enum FillTask<'a> {
+    Sum(&'a mut u32, &'a [u8]),
+    Chunk(&'a mut Vec<NodeRecord>, &'a mut [ScannedNode]),
+    Prefault(&'a mut [Vec<u8>]),
 }
 
 impl Default for Loader {
@@ -51,54 +88,134 @@ impl Default for Loader {
 }
 
 impl Loader {
+    /// Returns a loader that works in the calling thread.
     pub fn new() -> Loader {
+        Loader::with_workers(&Serial)
+    }
+
+    pub fn with_workers(workers: &'static dyn Workers) -> Loader {
         let mut tree = Tree::empty();
         // The root's slot is reserved for it, wherever its record stands.
         tree.slab.insert(NodeRecord::new("", None, Kind::Persistent, node::OPEN));
-        let lists = vec![node::OPEN];
         Loader {
+            workers,
             tree,
             head: None,
             records: 0,
             crc: 0,
-            ended: false,
+            stated_crc: None,
             partial: Vec::new(),
-            lists,
+            lists: vec![node::OPEN],
             ids: vec![ROOT],
+            parent_ids: vec![NONE],
+            reapable: Vec::new(),
             root_seen: false,
+            scanned: Vec::new(),
+            unsummed: 0..0,
+            prefaulted: Vec::new(),
         }
     }
 
-    pub fn feed(&mut self, mut bytes: &[u8]) -> Result<(), LoadError> {
-        while !self.partial.is_empty() && !bytes.is_empty() {
-            let have = self.partial.len();
-            let whole = if have < snapshot::LEN_SIZE { snapshot::LEN_SIZE } else { self.whole_len(&self.partial)? };
-            let more = (whole - have).min(bytes.len());
-            self.partial.extend_from_slice(&bytes[..more]);
-            bytes = &bytes[more..];
-            let have = self.partial.len();
-            if have >= snapshot::LEN_SIZE && have == self.whole_len(&self.partial)? {
-                let mut partial = std::mem::take(&mut self.partial);
-                self.take(&partial)?;
-                partial.clear();
-                self.partial = partial;
+    pub fn feed(&mut self, piece: &[u8]) -> Result<(), LoadError> {
+        self.scan(piece)?;
+        self.fill(piece)
+    }
+
+    /// The first, short half of [`Loader::feed`]. Call it on the thread that will write to the tree: glibc's allocator
+    /// reuses freed memory only for the thread that had allocated it.
+    pub fn scan(&mut self, piece: &[u8]) -> Result<(), LoadError> {
+        let mut at = self.complete_partial(piece)?;
+        self.unsummed = at..at;
+        // The last block keeps the others from the top of the heap, which the allocator would return to the system.
+        let (_last_block, mut small_bytes) = (self.prefaulted.pop(), 0);
+        self.prefaulted.clear();
+        while piece.len() - at >= snapshot::LEN_SIZE {
+            let (start, end) = (at + snapshot::LEN_SIZE, at + self.whole_len(&piece[at..])?);
+            let Some(record) = piece.get(start..end) else { break };
+            let is_amid_records = self.records > 0 && self.stated_crc.is_none();
+            match snapshot::outline(record).filter(|node| is_amid_records && node.id != ROOT) {
+                Some(node) => {
+                    let (acl, content) = (self.note_node(&node)?, Vec::with_capacity(node.content_len()));
+                    if (1..PAGE_BYTES).contains(&content.capacity()) {
+                        small_bytes += content.capacity() + 2 * size_of::<usize>();
+                    }
+                    self.scanned.push(ScannedNode { bytes: start..end, number: self.records, acl, content });
+                    self.records += 1;
+                }
+                None => self.take(record)?,
+            }
+            at = end;
+            if self.stated_crc.is_none() {
+                self.unsummed.end = end;
             }
         }
-        while bytes.len() >= snapshot::LEN_SIZE {
-            let whole = self.whole_len(bytes)?;
-            let Some((first, rest)) = bytes.split_at_checked(whole) else { break };
-            self.take(first)?;
-            bytes = rest;
+        self.partial.extend_from_slice(&piece[at..]);
+        self.tree.slab.reserve(self.scanned.len());
+        if self.workers.count() > 1 && self.stated_crc.is_none() {
+            self.prefaulted.resize_with(small_bytes / PREFAULT_BYTES, || Vec::with_capacity(PREFAULT_BYTES));
         }
-        self.partial.extend_from_slice(bytes);
         Ok(())
+    }
+
+    /// The second half of [`Loader::feed`], for the piece that was scanned last.
+    pub fn fill(&mut self, piece: &[u8]) -> Result<(), LoadError> {
+        let mut scanned = &mut self.scanned[..];
+        let chunks = self.tree.slab.unfilled().map(|(records, count)| {
+            FillTask::Chunk(records, scanned.split_off_mut(..count).expect("each reserved slot has a scanned node"))
+        });
+        let sum = FillTask::Sum(&mut self.crc, &piece[std::mem::take(&mut self.unsummed)]);
+        let blocks = self.prefaulted.chunks_mut(4).map(FillTask::Prefault);
+        let results = self.workers.map(std::iter::once(sum).chain(chunks).chain(blocks), |task| match task {
+            FillTask::Prefault(blocks) => {
+                let pages =
+                    blocks.iter_mut().flat_map(|block| block.spare_capacity_mut().iter_mut().step_by(PAGE_BYTES));
+                pages.for_each(|byte| *byte = MaybeUninit::new(0));
+                Ok(())
+            }
+            FillTask::Sum(crc, bytes) => {
+                *crc = crc32c::crc32c_append(*crc, bytes);
+                Ok(())
+            }
+            FillTask::Chunk(records, nodes) => nodes.iter_mut().try_for_each(|node| {
+                let wrong = |what| LoadError::Record { at: node.number, what };
+                let Some(Record::Node(_, state)) = snapshot::read(&piece[node.bytes.clone()]) else {
+                    return Err(wrong("malformed"));
+                };
+                records.push(build(&state, node.acl, std::mem::take(&mut node.content)).map_err(wrong)?);
+                Ok(())
+            }),
+        });
+        self.scanned.clear();
+        results.into_iter().collect()
+    }
+
+    /// Takes the record that an earlier piece has begun, if this one has its end. Returns the number of bytes used.
+    fn complete_partial(&mut self, piece: &[u8]) -> Result<usize, LoadError> {
+        let mut used = 0;
+        while !self.partial.is_empty() && used < piece.len() {
+            let have = self.partial.len();
+            let whole = if have < snapshot::LEN_SIZE { snapshot::LEN_SIZE } else { self.whole_len(&self.partial)? };
+            let more = (whole - have).min(piece.len() - used);
+            self.partial.extend_from_slice(&piece[used..used + more]);
+            used += more;
+            let have = self.partial.len();
+            if have >= snapshot::LEN_SIZE && have == self.whole_len(&self.partial)? {
+                let record = std::mem::take(&mut self.partial);
+                self.take(&record[snapshot::LEN_SIZE..])?;
+                if self.stated_crc.is_none() {
+                    self.crc = crc32c::crc32c_append(self.crc, &record);
+                }
+            }
+        }
+        Ok(used)
     }
 
     /// Returns the tree, if the snapshot is complete and consistent.
     pub fn finish(self) -> Result<Tree, LoadError> {
-        let (Some(head), true) = (self.head, self.ended) else {
+        let (Some(head), Some(stated_crc)) = (self.head, self.stated_crc) else {
             return Err(LoadError::Short { records: self.records });
         };
+        check("checksum", stated_crc.into(), self.crc.into())?;
         if !self.partial.is_empty() {
             return Err(self.wrong("data after the end record"));
         }
@@ -110,18 +227,19 @@ impl Loader {
     }
 
     /// Makes a tree of the nodes and sessions that were added.
-    pub(super) fn assemble(mut self, zxid: Zxid) -> Result<Tree, LoadError> {
+    fn assemble(self, zxid: Zxid) -> Result<Tree, LoadError> {
         if !self.root_seen {
             return Err(LoadError::Structure { what: "no root znode", id: ROOT });
         }
-        self.link()?;
-        self.index()?;
-        for slot in std::mem::take(&mut self.lists) {
-            self.tree.acls.release(slot);
-        }
-        self.tree.last_zxid = zxid;
-        self.tree.find_quotas();
-        Ok(self.tree)
+        drop(self.scanned);
+        let mut tree = self.tree;
+        assembly::assemble(&mut tree, &self.ids, self.parent_ids, self.workers)?;
+        self.reapable.into_iter().for_each(|slot| tree.reap.enter(slot, &tree.slab[slot]));
+        self.lists.into_iter().for_each(|slot| tree.acls.release(slot));
+        tree.last_zxid = zxid;
+        tree.largest = tree.approximate_memory();
+        tree.find_quotas();
+        Ok(tree)
     }
 
     /// Returns the length of the record at the start of at least [`snapshot::LEN_SIZE`] bytes, its length field
@@ -135,10 +253,10 @@ impl Loader {
         LoadError::Record { at: self.records, what }
     }
 
-    /// Adds a whole record, its length field included.
+    /// Adds a whole record, without its length field.
     fn take(&mut self, bytes: &[u8]) -> Result<(), LoadError> {
-        let record = snapshot::read(&bytes[snapshot::LEN_SIZE..]).ok_or_else(|| self.wrong("malformed"))?;
-        if self.ended {
+        let record = snapshot::read(bytes).ok_or_else(|| self.wrong("malformed"))?;
+        if self.stated_crc.is_some() {
             return Err(self.wrong("data after the end record"));
         }
         match record {
@@ -154,7 +272,7 @@ impl Loader {
                 }
                 self.take_list(acl.into_iter());
             }
-            Record::Node(fields) => self.take_node(&fields)?,
+            Record::Node(outline, state) => self.take_node(&outline, &state)?,
             Record::Session { id, entry } => self.take_session(id, entry)?,
             Record::Restored { zxid } if self.records == 1 && zxid != Zxid::ZERO => {
                 self.tree.restored_at = zxid;
@@ -167,23 +285,21 @@ impl Loader {
             Record::Admissions(_) => return Err(self.wrong("admissions out of order, or of an unknown level")),
             Record::End { records, crc } => {
                 check("number of records", records, self.records)?;
-                check("checksum", crc.into(), self.crc.into())?;
-                self.ended = true;
+                self.stated_crc = Some(crc);
             }
         }
         self.records += 1;
-        self.crc = crc32c::crc32c_append(self.crc, bytes);
         Ok(())
     }
 
     /// Adds an ACL and returns its number.
-    pub(super) fn take_list<'a>(&mut self, acl: impl ExactSizeIterator<Item = (i32, &'a str, &'a str)> + Clone) -> u32 {
+    fn take_list<'a>(&mut self, acl: impl ExactSizeIterator<Item = (i32, &'a str, &'a str)> + Clone) -> u32 {
         let slot = self.tree.acls.acquire(acl);
         self.lists.push(slot);
         self.lists.len() as u32 - 1
     }
 
-    pub(super) fn take_session(&mut self, id: SessionId, entry: SessionEntry) -> Result<(), LoadError> {
+    fn take_session(&mut self, id: SessionId, entry: SessionEntry) -> Result<(), LoadError> {
         if self.tree.sessions.contains_key(&id) {
             return Err(self.wrong("duplicate session"));
         }
@@ -191,142 +307,65 @@ impl Loader {
         Ok(())
     }
 
-    pub(super) fn take_node(&mut self, fields: &NodeFields<'_>) -> Result<(), LoadError> {
-        let NodeFields { id, parent, state: node } = *fields;
+    /// Adds a node with its record. Only the root can be added while scanned nodes wait for theirs.
+    fn take_node(&mut self, outline: &NodeOutline, state: &NodeState<'_>) -> Result<(), LoadError> {
+        let acl = self.note_node(outline)?;
+        let record = build(state, acl, Vec::new()).map_err(|what| self.wrong(what))?;
+        if outline.id == ROOT {
+            self.tree.slab[ROOT] = record;
+        } else {
+            self.tree.slab.insert(record);
+        }
+        Ok(())
+    }
+
+    /// Enters a node in all tables but the slab. Returns the slot of its ACL.
+    #[inline]
+    fn note_node(&mut self, node: &NodeOutline) -> Result<u32, LoadError> {
         let kind = Kind::from_owner(node.owner).ok_or_else(|| self.wrong("unknown owner marker"))?;
-        let is_root = id == ROOT;
-        if is_root != (parent == NONE) || is_root != node.name.is_empty() || id == NONE {
+        let is_root = node.id == ROOT;
+        if is_root != (node.parent == NONE) || is_root != (node.name_len == 0) || node.id == NONE {
             return Err(self.wrong("invalid root znode"));
         }
-        if node.name.contains('/') || (is_root && (self.root_seen || kind != Kind::Persistent)) {
+        if is_root && (self.root_seen || kind != Kind::Persistent) {
             return Err(self.wrong("invalid znode"));
         }
         let acl = *self.lists.get(node.acl as usize).ok_or_else(|| self.wrong("reference to an unknown ACL"))?;
         self.tree.acls.add_user(acl);
-        let mut record = NodeRecord::new(node.name, node.data, kind, acl);
-        (record.czxid, record.mzxid, record.pzxid) = (node.czxid, node.mzxid, node.pzxid);
-        (record.ctime, record.mtime) = (node.ctime, node.mtime);
-        (record.version, record.create_count, record.aversion) = (node.version, node.create_count, node.aversion);
-        record.parent = parent;
         if is_root {
             self.root_seen = true;
-            self.tree.slab[ROOT] = record;
-            return Ok(());
+            return Ok(acl);
         }
-        let slot = self.tree.slab.insert(record);
-        self.ids.push(id);
+        let slot = self.ids.len() as Slot;
+        self.ids.push(node.id);
+        self.parent_ids.push(node.parent);
         match kind {
             Kind::Persistent => {}
             Kind::Ephemeral(session) => {
                 self.tree.ephemerals.entry(session).or_default().insert(slot);
                 self.tree.ephemeral_count += 1;
             }
-            // `index` adds it to the reapable nodes, once the children are known.
-            Kind::Container | Kind::Ttl(_) => self.tree.reap.note(slot, kind),
+            Kind::Container | Kind::Ttl(_) => {
+                self.tree.reap.note(slot, kind);
+                self.reapable.push(slot);
+            }
         }
-        Ok(())
+        Ok(acl)
     }
+}
 
-    /// Replaces the parents' ids by their slots and builds the lists of children.
-    fn link(&mut self) -> Result<(), LoadError> {
-        let slots = SlotsById::new(&self.ids)?;
-        for slot in 1..self.ids.len() as Slot {
-            let wrong = |what| LoadError::Structure { what, id: self.ids[slot as usize] };
-            let parent = slots.get(self.tree.slab[slot].parent).ok_or_else(|| wrong("missing parent"))?;
-            if self.tree.slab[parent].is_ephemeral() {
-                return Err(wrong("ephemeral parent"));
-            }
-            self.tree.link(slot, parent);
-        }
-        Ok(())
-    }
-
-    /// Walks the tree from the root: fills the index and the table of reapable nodes, and computes digest and size.
-    fn index(&mut self) -> Result<(), LoadError> {
-        let tree = &mut self.tree;
-        tree.index.reserve(tree.slab.len());
-        let mut open = vec![(ROOT, ROOT_HASH, 0)];
-        let mut visited = 0;
-        while let Some((slot, hash, path_len)) = open.pop() {
-            visited += 1;
-            let kind = tree.kind_of(slot);
-            let node = &tree.slab[slot];
-            if slot != ROOT {
-                let same = |other: Slot| {
-                    let other = &tree.slab[other];
-                    other.parent == node.parent && other.name() == node.name()
-                };
-                if tree.index.find(hash, same).is_some() {
-                    return Err(LoadError::Structure { what: "duplicate path", id: self.ids[slot as usize] });
-                }
-                tree.index.insert(hash, slot);
-            }
-            if let Kind::Ephemeral(session) = kind
-                && !tree.sessions.contains_key(&session)
-            {
-                return Err(LoadError::Structure {
-                    what: "the owning session does not exist",
-                    id: self.ids[slot as usize],
-                });
-            }
-            if node.is_container() || node.is_ttl() {
-                tree.reap.enter(slot, node);
-            }
-            tree.digest = tree.digest.wrapping_add(digest::of_node(hash, node, kind, &tree.acls));
-            tree.size += path_len + node.data_len() as u64;
-            open.extend(tree.children(slot).map(|child| {
-                let below = &tree.slab[child];
-                (child, child_hash(hash, below.name()), path_len + 1 + below.name_len() as u64)
-            }));
-        }
-        if visited < self.ids.len() {
-            // These nodes form a cycle, each the parent of the next, which cannot be reached from the root.
-            return Err(LoadError::Structure { what: "znodes unreachable from the root", id: ROOT });
-        }
-        Ok(())
-    }
+/// Returns the record of a node, without links. `content` is empty memory for its name and data.
+fn build(node: &NodeState<'_>, acl: u32, content: Vec<u8>) -> Result<NodeRecord, &'static str> {
+    let kind = Kind::from_owner(node.owner).filter(|_| !node.name.contains('/')).ok_or("invalid znode")?;
+    let mut record = NodeRecord::new_in(content, node.name, node.data, kind, acl);
+    (record.czxid, record.mzxid, record.pzxid) = (node.czxid, node.mzxid, node.pzxid);
+    (record.ctime, record.mtime) = (node.ctime, node.mtime);
+    (record.version, record.create_count, record.aversion) = (node.version, node.create_count, node.aversion);
+    Ok(record)
 }
 
 fn check(what: &'static str, stated: u64, found: u64) -> Result<(), LoadError> {
     if stated == found { Ok(()) } else { Err(LoadError::Mismatch { what, stated, found }) }
-}
-
-/// Maps the snapshot's ids to slots. Ids are a slab's slots and so nearly always dense; only then do they index an
-/// array, whose size the number of nodes bounds.
-enum SlotsById {
-    Dense(Vec<Slot>),
-    Sparse(BTreeMap<u32, Slot>),
-}
-
-impl SlotsById {
-    fn new(ids: &[u32]) -> Result<SlotsById, LoadError> {
-        let twice = |id| LoadError::Structure { what: "duplicate znode ID", id };
-        let span = ids.iter().max().map_or(0, |max| *max as usize + 1);
-        let by_slot = ids.iter().enumerate().map(|(slot, id)| (*id, slot as Slot));
-        if span > ids.len().saturating_mul(8) {
-            let mut slots = BTreeMap::new();
-            for (id, slot) in by_slot {
-                if slots.insert(id, slot).is_some() {
-                    return Err(twice(id));
-                }
-            }
-            return Ok(SlotsById::Sparse(slots));
-        }
-        let mut slots = vec![NONE; span];
-        for (id, slot) in by_slot {
-            if std::mem::replace(&mut slots[id as usize], slot) != NONE {
-                return Err(twice(id));
-            }
-        }
-        Ok(SlotsById::Dense(slots))
-    }
-
-    fn get(&self, id: u32) -> Option<Slot> {
-        match self {
-            SlotsById::Dense(slots) => slots.get(id as usize).copied().filter(|slot| *slot != NONE),
-            SlotsById::Sparse(slots) => slots.get(&id).copied(),
-        }
-    }
 }
 
 // Builds a tree from nodes of another source than a snapshot of ours, with all fields of their stats.
@@ -374,7 +413,7 @@ impl Builder {
             return Err(LoadError::Structure { what: "name too long, or too many znodes", id });
         }
         let parent = if id == ROOT { NONE } else { parent };
-        self.loader.take_node(&NodeFields { id, parent, state: *node })?;
+        self.loader.take_node(&NodeOutline::of(id, parent, node), node)?;
         self.nodes += 1;
         Ok(id)
     }

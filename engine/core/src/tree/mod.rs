@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `node` | record of a node; ACLs, each stored once |
 //! | `digest` | one number for the entire tree, and each node's part of it |
-//! | `path`, `index` | rules and hashes of paths; from a path to a node, and the storage of nodes |
+//! | `path`, `index`, `slab` | rules and hashes of paths; from a path to a node; the storage of nodes |
 //! | `apply` | application of one transaction, with its results and changes |
 //! | `restore` | replacement of the tree by that of a snapshot, and the changes between the two |
 //! | `view`, `history` | read access to one state, also an earlier one, for reads that take several iterations |
@@ -15,10 +15,11 @@
 //! | `twin` | a second copy that shares the values, for readers on other threads |
 //! | `quota`, `reap` | usage of subtrees; containers and TTL nodes that may be deleted |
 //! | `zookeeper_digest` | the number by which ZooKeeper's servers compare their trees |
-//! | `snapshot`, `loader` | the state of one zxid as bytes, and back; a tree built from nodes of another source |
+//! | `snapshot`, `loader`, `assembly` | the state of one zxid as bytes, and back; a tree built from nodes of another source |
 
 mod admissions;
 mod apply;
+mod assembly;
 mod digest;
 mod history;
 mod index;
@@ -31,6 +32,7 @@ mod quota;
 mod reap;
 mod removal;
 mod restore;
+mod slab;
 mod snapshot;
 mod twin;
 mod view;
@@ -57,11 +59,12 @@ pub use view::{CapturedNode, Layout, NodeId, View, ViewNode};
 use crate::acl::{AclRef, perms};
 use crate::ids::{SessionId, Tag, WallMs, Zxid};
 use crate::membership::Membership;
-use index::{PathIndex, Slab};
+use index::PathIndex;
 use node::{AclTable, NONE, NodeRecord, ROOT, Slot};
 use path::{Hashed, Key, PathHash, ROOT_HASH};
 use quota::QuotaTable;
 use reap::Reapable;
+use slab::Slab;
 use snapshot::Walk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -92,6 +95,8 @@ pub struct Tree {
     digest: u64,
     /// Bytes of all paths and data.
     size: u64,
+    /// Highest value that [`Tree::approximate_memory`] has had.
+    largest: u64,
     /// Snapshot that is being taken.
     walk: Option<Walk>,
     /// Tree that this one has replaced, kept until the running snapshot of it is complete.
@@ -164,6 +169,7 @@ impl Tree {
             digest: 0,
             // ZooKeeper counts the root's second name, `/`.
             size: 1,
+            largest: 0,
             walk: None,
             replaced: None,
             restored_at: Zxid::ZERO,
@@ -220,6 +226,17 @@ impl Tree {
     /// Source: `DataTree.approximateDataSize`, which counts paths in UTF-16 units.
     pub fn approximate_data_size(&self) -> u64 {
         self.size
+    }
+
+    /// Returns a rough measure of the tree's memory in bytes, and so of the work of loading it.
+    pub fn approximate_memory(&self) -> u64 {
+        self.size + (size_of::<NodeRecord>() * self.node_count()) as u64
+    }
+
+    /// Returns by how much [`Tree::approximate_memory`] is below its highest value. Unless whole pages have become free,
+    /// the process keeps that memory, and new znodes reuse it.
+    pub fn freed_memory(&self) -> u64 {
+        self.largest.saturating_sub(self.approximate_memory())
     }
 
     pub fn ephemeral_count(&self) -> usize {
@@ -338,13 +355,7 @@ impl Tree {
     }
 
     fn kind_of(&self, slot: Slot) -> Kind {
-        let node = &self.slab[slot];
-        match node.session() {
-            Some(session) => Kind::Ephemeral(session),
-            None if node.is_container() => Kind::Container,
-            None if node.is_ttl() => Kind::Ttl(self.reap.ttl(slot)),
-            None => Kind::Persistent,
-        }
+        self.reap.kind_of(slot, &self.slab[slot])
     }
 
     fn stat_of(&self, slot: Slot) -> Stat {

@@ -159,6 +159,17 @@ pub(crate) fn visible_cversion(creates: i32, children: u32) -> i32 {
 impl NodeRecord {
     /// Returns a node without links, its versions 0.
     pub fn new(name: &str, data: Option<&[u8]>, kind: Kind, acl: u32) -> NodeRecord {
+        NodeRecord::new_in(Vec::new(), name, data, kind, acl)
+    }
+
+    /// Returns the number of bytes that a node allocates.
+    pub fn content_len(name_len: usize, data_len: usize) -> usize {
+        if name_len <= INLINE { data_len } else { name_len + data_len }
+    }
+
+    /// As [`NodeRecord::new`]. `content` is empty, and may have the memory already.
+    #[inline]
+    pub fn new_in(mut content: Vec<u8>, name: &str, data: Option<&[u8]>, kind: Kind, acl: u32) -> NodeRecord {
         assert!(name.len() <= NAME_MAX, "a name of {} bytes came through a frame", name.len());
         let (first_child, child_count) = match kind {
             Kind::Ephemeral(session) => (session.0 as u32, (session.0 >> 32) as u32),
@@ -166,17 +177,18 @@ impl NodeRecord {
         };
         let null = if data.is_none() { NULL } else { 0 };
         let mut short_name = [0; INLINE];
-        let mut long_name: &[u8] = &[];
+        content.reserve_exact(NodeRecord::content_len(name.len(), data.map_or(0, <[u8]>::len)));
         match short_name.get_mut(..name.len()) {
             Some(place) => place.copy_from_slice(name.as_bytes()),
-            None => long_name = name.as_bytes(),
+            None => content.extend_from_slice(name.as_bytes()),
         }
+        content.extend_from_slice(data.unwrap_or_default());
         NodeRecord {
             short_name,
             bits: name.len() as u32 | null | (kind.tag() << TAG_SHIFT),
             parent: NONE,
             data_checksum: crc32c(data.unwrap_or_default()),
-            content: Content::Own([long_name, data.unwrap_or_default()].concat().into()),
+            content: Content::Own(content.into()),
             czxid: 0,
             mzxid: 0,
             pzxid: 0,

@@ -34,6 +34,15 @@ impl Reapable {
         *self.ttls.get(&slot).expect("every TTL node has its TTL here")
     }
 
+    pub fn kind_of(&self, slot: Slot, node: &NodeRecord) -> Kind {
+        match node.session() {
+            Some(session) => Kind::Ephemeral(session),
+            None if node.is_container() => Kind::Container,
+            None if node.is_ttl() => Kind::Ttl(self.ttl(slot)),
+            None => Kind::Persistent,
+        }
+    }
+
     pub fn add(&mut self, slot: Slot, kind: Kind, node: &NodeRecord) {
         self.note(slot, kind);
         self.enter(slot, node);

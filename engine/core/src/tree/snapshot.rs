@@ -166,13 +166,15 @@ impl Tree {
         self.replaced = None;
         let Some(walk) = self.walk.take() else { return };
         for slot in walk.marked {
-            self.slab[slot].set_skipped(false);
+            if self.slab[slot].is_skipped() {
+                self.slab[slot].set_skipped(false);
+            }
         }
     }
 
     fn walk_node(&mut self, walk: &mut Walk, out: &mut Vec<u8>) {
         let slot = walk.cursor;
-        walk.cursor += 1;
+        walk.cursor = self.slab.after(slot).min(walk.limit);
         if self.slab[slot].is_vacant() {
             return;
         }
@@ -331,17 +333,32 @@ const NULL_DATA: u32 = u32::MAX;
 pub(super) enum Record<'a> {
     Head { format: u32, head: StateHead },
     List { number: u32, acl: Vec<(i32, &'a str, &'a str)> },
-    Node(NodeFields<'a>),
+    Node(NodeOutline, NodeState<'a>),
     Session { id: SessionId, entry: SessionEntry },
     Restored { zxid: Zxid },
     Admissions(Admissions),
     End { records: u64, crc: u32 },
 }
 
-pub(super) struct NodeFields<'a> {
+/// The fields of a node's record that give it a place in the tree.
+pub(super) struct NodeOutline {
     pub id: Slot,
     pub parent: Slot,
-    pub state: NodeState<'a>,
+    pub acl: u32,
+    pub owner: i64,
+    pub name_len: usize,
+    data_len: usize,
+}
+
+impl NodeOutline {
+    pub fn of(id: Slot, parent: Slot, node: &NodeState<'_>) -> NodeOutline {
+        let (name_len, data_len) = (node.name.len(), node.data.map_or(0, <[u8]>::len));
+        NodeOutline { id, parent, acl: node.acl, owner: node.owner, name_len, data_len }
+    }
+
+    pub fn content_len(&self) -> usize {
+        NodeRecord::content_len(self.name_len, self.data_len)
+    }
 }
 
 pub(super) fn write_head(out: &mut Vec<u8>, format: u32, head: &StateHead) {
@@ -445,7 +462,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Record<'_>> {
             let acl: Option<Vec<_>> = (0..entries).map(|_| Some((from.i32()?, from.text()?, from.text()?))).collect();
             Record::List { number, acl: acl? }
         }
-        NODE => Record::Node(from.node()?),
+        NODE => from.node()?,
         SESSION => {
             let (id, timeout_ms) = (SessionId(from.i64()?), from.i32()?);
             Record::Session { id, entry: SessionEntry { timeout_ms, passwd: from.array()?, owner: Tag(from.u64()?) } }
@@ -461,6 +478,17 @@ pub(super) fn read(bytes: &[u8]) -> Option<Record<'_>> {
         _ => return None,
     };
     from.rest.is_empty().then_some(record)
+}
+
+/// Reads no more than the outline of a record without its length field; `None` unless it is a node of the right length.
+#[inline]
+pub(super) fn outline(bytes: &[u8]) -> Option<NodeOutline> {
+    let mut from = Fields { rest: bytes.strip_prefix(&[NODE])? };
+    let (id, parent, acl, _zxids_and_times) = (from.u32()?, from.u32()?, from.u32()?, from.take(40)?);
+    let (owner, _versions) = (from.i64()?, from.take(12)?);
+    let (name_len, data_len) = (from.u32()? as usize, from.u32()?);
+    let data_len = if data_len == NULL_DATA { 0 } else { data_len as usize };
+    (from.rest.len() == name_len + data_len).then_some(NodeOutline { id, parent, acl, owner, name_len, data_len })
 }
 
 struct Fields<'a> {
@@ -503,7 +531,7 @@ impl<'a> Fields<'a> {
         std::str::from_utf8(self.take(len as usize)?).ok()
     }
 
-    fn node(&mut self) -> Option<NodeFields<'a>> {
+    fn node(&mut self) -> Option<Record<'a>> {
         let (id, parent, acl) = (self.u32()?, self.u32()?, self.u32()?);
         let (czxid, mzxid, pzxid) = (self.u64()?, self.u64()?, self.u64()?);
         let (ctime, mtime, owner) = (self.i64()?, self.i64()?, self.i64()?);
@@ -513,6 +541,6 @@ impl<'a> Fields<'a> {
         let data = if data_len == NULL_DATA { None } else { Some(self.take(data_len as usize)?) };
         let state =
             NodeState { name, data, acl, czxid, mzxid, pzxid, ctime, mtime, version, create_count, aversion, owner };
-        Some(NodeFields { id, parent, state })
+        Some(Record::Node(NodeOutline::of(id, parent, &state), state))
     }
 }

@@ -94,7 +94,7 @@ impl Tree {
     }
 
     pub(super) fn share_contents(&mut self) {
-        (0..self.slab.limit()).for_each(|slot| self.slab[slot].share_content());
+        self.slab.records_mut().for_each(|(_, record)| record.share_content());
     }
 
     /// Returns the second copy of a tree that keeps a journal.
@@ -135,7 +135,7 @@ impl Tree {
         }
         if self.restored_at != restored_at {
             // Each copy has loaded the snapshot by itself.
-            (0..self.slab.limit()).for_each(|slot| self.slab[slot].adopt_content(&other.slab[slot]));
+            self.slab.records_mut().for_each(|(slot, record)| record.adopt_content(&other.slab[slot]));
         }
         Ok(())
     }

@@ -24,6 +24,9 @@ impl Zab {
         if self.is_lagging() {
             return self.explain_lag();
         }
+        if let Some(following) = self.following().filter(|_| self.is_catching_up()) {
+            return following.explain_catch_up(&self.shared);
+        }
         if self.shared.voters.current().iter().any(|voter| self.awaited_peers().contains(voter)) {
             return self.explain_relocation();
         }

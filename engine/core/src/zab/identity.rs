@@ -19,6 +19,8 @@ const SUPERSEDED: u64 = 2;
 pub struct LinkTraits {
     /// The peer's release reads the formats of a finalized ensemble.
     pub can_finalize: bool,
+    /// The peer's release accepts a snapshot as it is stored.
+    pub takes_files: bool,
     /// The peer is at the address that this server has for its number.
     pub is_at_listed_address: bool,
     /// The peer has opened the connection, so it has this server's present address.

@@ -6,7 +6,7 @@
 //! learner moves between memory and log as it falls behind or catches up. Its window limits the bytes in flight, so
 //! that neither the links nor a slow learner hold more than that.
 
-use super::{Effect, Message, Position, Shared, StateHead, SyncStart};
+use super::{Effect, Message, Position, Shared, SnapshotChunk, StateHead, SyncStart};
 use crate::defect::inject_bug;
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Instant, ServerId, Zxid};
@@ -163,13 +163,15 @@ impl LearnerSync {
     pub(super) fn start(mut self, shared: &mut Shared, leader: LeaderEpoch, unreadable: Option<Zxid>) -> LearnerSync {
         let last = self.sent;
         if is_foreign(shared, self.to, leader.ensemble) && last > Zxid::ZERO {
-            self.request_snapshot(shared);
+            self.request_snapshot(shared, Zxid::ZERO, unreadable);
             return self;
         }
         match shared.storage.history().position(last) {
             Position::Ours => self.begin(shared, leader, SyncStart::Diff, last),
             Position::After(to) => self.begin_with_truncation(shared, leader, to),
-            Position::TooOld if unreadable.is_some_and(|after| last <= after) => self.request_snapshot(shared),
+            Position::TooOld if unreadable.is_some_and(|after| last <= after) => {
+                self.request_snapshot(shared, last, unreadable);
+            }
             // The recent history does not show where the learner's history joins it: the log may.
             Position::TooOld => self.source = Source::Log(None),
         }
@@ -185,10 +187,21 @@ impl LearnerSync {
         shared.send(self.to, Message::Sync { epoch, ensemble, start });
     }
 
-    /// Requests a full snapshot for the learner: no transactions are kept that continue its history.
-    fn request_snapshot(&mut self, shared: &mut Shared) {
+    /// Requests a snapshot for a learner that has this ensemble's history through `last`.
+    ///
+    /// **The snapshot must be newer than that.** It replaces the learner's history, and the rest may never follow: with
+    /// an older one the learner would lose transactions that it has acknowledged, and still vote. A new snapshot will
+    /// do, since transactions that have left memory are committed. The log after it must be readable, too.
+    fn request_snapshot(&mut self, shared: &mut Shared, last: Zxid, unreadable: Option<Zxid>) {
+        let in_memory_after = shared.storage.history().base();
+        let at_least = if unreadable.is_some() { in_memory_after } else { Zxid(last.0 + 1).min(in_memory_after) };
         self.source = Source::Snapshot(Snapshot::default());
-        shared.emit(Effect::SendSnapshot(self.to));
+        shared.emit(Effect::SendSnapshot { to: self.to, at_least });
+    }
+
+    /// Returns the transaction after which the learner will read the log, unless memory has all that it lacks.
+    pub(super) fn log_needed_after(&self) -> Option<Zxid> {
+        (self.start.is_some() && !matches!(self.source, Source::Memory)).then_some(self.sent)
     }
 
     /// Sends the transactions that the learner lacks, as far as its window allows, or requests them from the log.
@@ -282,7 +295,7 @@ impl LearnerSync {
             LogOutcome::Diverged(before) if self.start.is_none() && before < self.sent => {
                 self.begin_with_truncation(shared, leader, before);
             }
-            _ if self.start.is_none() => self.request_snapshot(shared),
+            _ if self.start.is_none() => self.request_snapshot(shared, self.sent, *unreadable),
             // The learner has been told to begin otherwise. It gets a snapshot when it joins again.
             _ => {
                 shared.emit(Effect::Unlink(self.to));
@@ -315,13 +328,13 @@ impl LearnerSync {
         true
     }
 
-    pub(super) fn send_snapshot_chunk(&mut self, shared: &mut Shared, epoch: Epoch, bytes: Arc<[u8]>, last: bool) {
+    pub(super) fn send_snapshot_chunk(&mut self, shared: &mut Shared, epoch: Epoch, chunk: SnapshotChunk) {
         let Source::Snapshot(snapshot) = &mut self.source else { return };
-        snapshot.sent += bytes.len() as u64;
-        if last {
+        snapshot.sent += chunk.bytes.len() as u64;
+        if chunk.last {
             self.source = Source::Memory;
         }
-        shared.send(self.to, Message::SnapChunk { epoch, bytes, last });
+        shared.send(self.to, Message::SnapChunk { epoch, chunk });
     }
 
     /// Notes that the learner has taken `bytes` of the snapshot.

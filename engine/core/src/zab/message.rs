@@ -20,6 +20,22 @@ pub enum SyncStart {
     Snap(StateHead),
 }
 
+/// The next bytes of a snapshot.
+#[derive(Clone, Hash, Debug)]
+pub struct SnapshotChunk {
+    pub bytes: Arc<[u8]>,
+    pub last: bool,
+    /// Size of all chunks, if they are the sender's file as it is stored. Otherwise they are the uncompressed state.
+    pub file_bytes: Option<u64>,
+}
+
+impl SnapshotChunk {
+    /// Returns a chunk of the uncompressed state, which is all that version 0.2.0 and earlier ones send and accept.
+    pub fn state(bytes: Arc<[u8]>, last: bool) -> SnapshotChunk {
+        SnapshotChunk { bytes, last, file_bytes: None }
+    }
+}
+
 /// A message between two servers. `epoch` is the leader's, also where transactions of older ones are sent.
 #[derive(Clone, Hash, Debug)]
 pub enum Message {
@@ -34,8 +50,8 @@ pub enum Message {
     AckEpoch { epoch: Epoch, fresh: bool, current: Epoch, last: Zxid },
     /// Leader to learner: synchronisation begins.
     Sync { epoch: Epoch, ensemble: u64, start: SyncStart },
-    /// Leader to learner: the next chunk, perhaps the last one, of the snapshot announced by [`SyncStart::Snap`].
-    SnapChunk { epoch: Epoch, bytes: Arc<[u8]>, last: bool },
+    /// Leader to learner: the next chunk of the snapshot announced by [`SyncStart::Snap`].
+    SnapChunk { epoch: Epoch, chunk: SnapshotChunk },
     /// Learner to leader: I have taken `bytes` of the snapshot, counted from its beginning; more may be sent.
     SnapTaken { epoch: Epoch, bytes: u64 },
     /// Leader to learner: acknowledge when your disk has my history through this transaction, and my epoch.

@@ -63,7 +63,7 @@ pub use invariants::Violation;
 pub use leader::{Broadcast, LearnerStatus, NoSuccessor};
 pub use leader_change::{LeaderChange, LeaveLeader, Notice, RoleEnded, StepDown};
 pub use learner_sync::{LogOutcome, LogRead, Synchronised};
-pub use message::{Message, SyncStart};
+pub use message::{Message, SnapshotChunk, SyncStart};
 pub use output::{Effect, Output, RoleChange};
 pub use quorum::Quorum;
 pub use status::{Candidacy, Features, RoleStatus, Status, Voters};
@@ -456,10 +456,33 @@ impl Zab {
     }
 
     /// Sends the next chunk of that snapshot.
-    pub fn send_snapshot_chunk(&mut self, learner: ServerId, bytes: Arc<[u8]>, last: bool) {
+    pub fn send_snapshot_chunk(&mut self, learner: ServerId, chunk: SnapshotChunk) {
         if let Some((sync, shared, leader_epoch)) = self.sync_of(learner) {
-            sync.send_snapshot_chunk(shared, leader_epoch.epoch, bytes, last);
+            sync.send_snapshot_chunk(shared, leader_epoch.epoch, chunk);
         }
+    }
+
+    /// Returns true if a peer accepts a snapshot as it is stored.
+    pub fn takes_files(&self, peer: ServerId) -> bool {
+        self.shared.peers.traits(peer).is_some_and(|traits| traits.takes_files)
+    }
+
+    /// Returns, for each learner that needs more than the transactions in memory, the last one that it has been sent.
+    pub fn log_needed_after(&self) -> impl Iterator<Item = Zxid> {
+        let learners = self.leading().into_iter().flat_map(Leading::syncs);
+        let observers = self.following().into_iter().flat_map(|following| following.observers.syncs());
+        learners.chain(observers).filter_map(LearnerSync::log_needed_after)
+    }
+
+    /// Returns true from the announcement of a leader's snapshot until it is in place, or has failed.
+    pub fn is_installing(&self) -> bool {
+        self.shared.storage.installing().is_some()
+    }
+
+    /// Returns true if this server does not serve only because it has yet to get a leader's snapshot or transactions.
+    pub fn is_catching_up(&self) -> bool {
+        self.takeover.is_none() && self.is_installing()
+            || !self.shared.storage.is_full() && self.following().is_some_and(follower::Following::is_catching_up)
     }
 
     /// Moves all pending outputs to `into`, in order.

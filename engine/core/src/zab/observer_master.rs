@@ -79,6 +79,10 @@ impl ObserverMaster {
         self.observers.get_mut(&observer)?.sync.as_mut()
     }
 
+    pub(super) fn syncs(&self) -> impl Iterator<Item = &LearnerSync> {
+        self.observers.values().filter_map(|observer| observer.sync.as_ref())
+    }
+
     pub(super) fn snapshot_window(&self, observer: ServerId) -> Option<u64> {
         self.observers.get(&observer)?.sync.as_ref()?.snapshot_window()
     }

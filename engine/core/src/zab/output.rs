@@ -1,6 +1,6 @@
 //! Requests of consensus to its driver, and its results for the replica.
 
-use super::{LogRead, Message, Notice, RoleEnded, Synchronised};
+use super::{LogRead, Message, Notice, RoleEnded, SnapshotChunk, Synchronised};
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Epochs, ServerId, StateHead, Zxid};
 use crate::shared_bytes::Payload;
@@ -44,18 +44,18 @@ pub enum Effect {
     Send(ServerId, Message),
     /// Close the link to a server; it may come up again.
     Unlink(ServerId),
-    /// A learner needs a full snapshot: when the tree can be walked, call [`Zab::begin_snapshot_transfer`] and send it
-    /// in chunks.
-    SendSnapshot(ServerId),
+    /// A learner needs a snapshot, of the transaction `at_least` or a later one: when there is one, call
+    /// [`Zab::begin_snapshot_transfer`] and send it in chunks.
+    SendSnapshot { to: ServerId, at_least: Zxid },
     /// A learner needs transactions that are only in the log: read them in the background, then call [`Zab::log_read`].
     ReadLog(LogRead),
     /// The leader begins to send a full snapshot: store it durably, and keep the current state meanwhile. Then replace
     /// the current state with it, and call [`Zab::installed`], or [`Zab::install_failed`] if that is impossible.
     BeginInstall(StateHead),
     /// The next chunk of that snapshot. Call [`Zab::snapshot_chunk_stored`] when it has been written.
-    InstallChunk { bytes: Arc<[u8]>, last: bool },
+    InstallChunk(SnapshotChunk),
     /// The rest of that snapshot will not come. Call [`Zab::install_failed`] when it is discarded, or
-    /// [`Zab::installed`] if it was in place already.
+    /// [`Zab::installed`] if it was durable already.
     AbortInstall,
     /// Begin a snapshot of the tree as it is now, then send [`SnapshotEnded`](crate::replica::Input::SnapshotEnded).
     /// Only a replica asks for this.

@@ -69,7 +69,7 @@ impl Zab {
             | LeaveLeader::FollowsNoMore
             | LeaveLeader::BecameVoter
             | LeaveLeader::BetterSource => Duration::ZERO,
-            // Most likely the disk is full, and each attempt costs the leader a walk through its tree.
+            // Most likely the disk is full, and each attempt costs the leader a transfer.
             LeaveLeader::SnapshotFailed => self.shared.timing.disk_stall,
             _ => PAUSE_AFTER_FAILURE,
         };

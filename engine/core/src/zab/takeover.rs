@@ -7,7 +7,7 @@
 //! restart. What ZooKeeper had committed is on the disk of each.
 
 use super::storage::{record_history, record_membership};
-use super::{Effect, RoleStatus, Shared, StateHead, Zab};
+use super::{Effect, RoleStatus, Shared, SnapshotChunk, StateHead, Zab};
 use crate::defect::inject_bug;
 use crate::frame::FrameBatch;
 use crate::ids::{Epoch, Instant, Zxid};
@@ -117,7 +117,7 @@ impl Takeover {
                     shared.begin_install(head);
                     let count = pieces.len();
                     for (at, bytes) in pieces.into_iter().enumerate() {
-                        shared.emit(Effect::InstallChunk { bytes, last: at + 1 == count });
+                        shared.emit(Effect::InstallChunk(SnapshotChunk::state(bytes, at + 1 == count)));
                     }
                     return false;
                 }

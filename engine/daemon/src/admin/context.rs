@@ -27,8 +27,8 @@ const LANE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(crate) enum StatusError {
-    #[error("the server is starting: loading data from disk")]
-    Starting,
+    #[error("the server is starting: loading data from disk{}", .0.map(|progress| format!(" ({progress})")).unwrap_or_default())]
+    Starting(Option<ringkeeper_core::progress::Progress>),
     #[error("an executor has not responded for {} s", TIMEOUT.as_secs())]
     Silent,
     #[error("earlier listings of this kind have not finished within {} s: try again", LANE_TIMEOUT.as_secs())]
@@ -103,7 +103,7 @@ impl AdminContext {
         before: Option<AdminCommand>,
     ) -> Result<ServerStatus, StatusError> {
         if !self.progress.is_started() {
-            return Err(StatusError::Starting);
+            return Err(StatusError::Starting(self.progress.loading()));
         }
         let facts = self.status.collect(viewer, &self.executors, needs, before, TIMEOUT).ok_or(StatusError::Silent)?;
         if facts.listings.is_too_large { Err(StatusError::TooLarge) } else { Ok(facts) }

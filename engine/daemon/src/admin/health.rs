@@ -29,7 +29,7 @@ pub(super) fn metrics(site: Site, request: &Request, caller: &Caller, context: &
 pub(super) fn live(context: &AdminContext) -> Response {
     match context.query(Needs::default(), None) {
         Ok(_) => Response::text(status::OK, "live\n"),
-        Err(StatusError::Starting) => Response::text(status::OK, format!("live: {}\n", StatusError::Starting)),
+        Err(starting @ StatusError::Starting(_)) => Response::text(status::OK, format!("live: {starting}\n")),
         Err(silent) => Response::text(status::SERVICE_UNAVAILABLE, format!("not live: {silent}\n")),
     }
 }
@@ -63,6 +63,7 @@ fn readiness(server: &ServerStatus) -> Response {
     }
     let why = match server.consensus.why_no_leader.as_str() {
         "" => "no leader; the first epoch has not been written to disk yet".to_owned(),
+        why if server.consensus.is_catching_up => format!("catching up; {why}"),
         why if matches!(server.consensus.role, Some(RoleChange::Following { .. })) => why.to_owned(),
         why => format!("no leader; {why}"),
     };

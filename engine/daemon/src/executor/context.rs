@@ -8,6 +8,7 @@ use crate::read_policy::ReadPolicy;
 use crate::reload::Live;
 use crate::tls::{self, CertificateNames};
 use ringkeeper_config::{Data, Ensemble};
+use ringkeeper_core::progress;
 use ringkeeper_core::replica::ReplicaStatus;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::RoleChange;
@@ -21,7 +22,7 @@ use ringkeeper_status::{
     AdminMeasures, ChangeTimes, ClientsStatus, ConsensusStatus, Deadlines, Descriptors, Directories, Measures, Members,
     Mode, Needs, ProcessStatus, ServerStatus, StorageStatus, TreeStatus,
 };
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// Settings, services and features that all executors of a server share.
 #[derive(Debug)]
@@ -86,6 +87,8 @@ impl ServerContext {
                 source: status.source,
                 epoch: status.epoch,
                 why_no_leader: if status.serving { String::new() } else { io.why_no_leader() },
+                is_catching_up: io.replica.is_catching_up(),
+                progress: io.progress(),
                 proposal_size: io.replica.measures().proposal_size,
                 learners: io.learners(now, status.proposed),
                 server_id: self.ensemble.as_ref().map_or(0, |ensemble| ensemble.id),
@@ -124,6 +127,10 @@ impl ServerContext {
             },
             ..ServerStatus::default()
         };
+        if io.keeps_learner_waiting() {
+            let warning = "another server cannot catch up, because this one cannot take a snapshot: see its log";
+            facts.warnings.push(warning.to_owned());
+        }
         if needs.sessions {
             facts.listings.own_sessions = io.replica.local_session_buckets().map(|_| Deadlines::default());
         }
@@ -189,20 +196,37 @@ impl ServerContext {
 
 /// Progress of the server's start.
 #[derive(Debug, Default)]
-pub(crate) struct Progress(OnceLock<Arc<Handover>>);
+pub(crate) struct Progress {
+    handover: OnceLock<Arc<Handover>>,
+    loading: Mutex<Option<progress::Progress>>,
+}
 
 impl Progress {
     /// Reports that the stored state is loaded and the executors answer. `handover` hands connections to one of them.
     pub(crate) fn started(&self, handover: Arc<Handover>) {
-        assert!(self.0.set(handover).is_ok(), "a server starts once");
+        assert!(self.handover.set(handover).is_ok(), "a server starts once");
+    }
+
+    /// Notes how much of the stored state has been read, at a start or after a leader's snapshot; `None` when all has.
+    pub(super) fn set_loading(&self, progress: Option<progress::Progress>) {
+        *self.loading.lock().unwrap_or_else(PoisonError::into_inner) = progress;
+    }
+
+    pub(crate) fn loading(&self) -> Option<progress::Progress> {
+        *self.loading.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns false while the executors have no tree, or an empty one in place of one that is being loaded.
+    pub(crate) fn has_tree(&self) -> bool {
+        self.is_started() && self.loading().is_none()
     }
 
     pub(crate) fn is_started(&self) -> bool {
-        self.0.get().is_some()
+        self.handover.get().is_some()
     }
 
     /// Returns the way to hand a connection to a client executor; `None` while the server is starting.
     pub(crate) fn handover(&self) -> Option<&Arc<Handover>> {
-        self.0.get()
+        self.handover.get()
     }
 }

@@ -12,6 +12,7 @@ mod placement;
 mod queries;
 mod runtime;
 mod slow_log;
+mod start_report;
 mod state_report;
 mod watchdog;
 mod worker;
@@ -42,6 +43,7 @@ use ringkeeper_net::{Handover, Listening, SocketsConfig};
 use ringkeeper_node::{ClientLoop, Clock as _, EventLoop, Halted, Queues, REPLICA, ReplicaLoop};
 use ringkeeper_runtime::{Executor, Runtime, spawn_local};
 use ringkeeper_status::Loaded;
+use start_report::StartReport;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -95,6 +97,8 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let clock = Clock::start();
     let advice = plan.storage.advice();
     let began = Instant::now();
+    let report = StartReport::begin(plan.storage.progress(), Arc::clone(&plan.status), plan.listeners);
+    let report = report.map_err(failed("the thread that reports the start"))?;
     let recovered = storage::recover(plan.storage, clock).await;
     let (recovered, log) = recovered.map_err(|error| match error.is_corruption() {
         true => ServerFailed::Damaged { error, advice },
@@ -103,8 +107,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     plan.status.live.set_loaded(Loaded::of(&recovered, began.elapsed()));
     let heartbeat = plan.replica.timing.heartbeat;
     let (uses_observer_master, copies) = (plan.replica.uses_observer_master, plan.replica.copies);
-    let mut replica =
-        Replica::new(plan.replica, recovered.epochs, &recovered.tree, recovered.tail, recovered.summary.frames);
+    let mut replica = Replica::new(plan.replica, recovered.epochs, &recovered.tree, recovered.tail, recovered.replayed);
     if let Some(ensemble) = replica.would_leave() {
         log.close(|| clock.now()).await?;
         return Err(ServerFailed::WouldLeave { ensemble });
@@ -116,6 +119,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         Queues::new(executors.for_clients(), move |executor| executors.wake(executor))
     };
     let replica = ReplicaLoop::new(replica, recovered.tree, log, Arc::clone(&queues));
+    let listeners = report.end();
     let limits = plan.frontend.limits.share(plan.executors.for_clients().into());
     let config = FrontendConfig { limits, ..plan.frontend };
     let loops = client_loops(&replica, &config, plan.executors.for_clients());
@@ -164,11 +168,11 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         };
         let started = match &sockets {
             Some(sockets) => {
-                sockets.accept_from(plan.listeners, Vec::new()).map_err(failed("the listening sockets"))?;
+                sockets.accept_from(listeners, Vec::new()).map_err(failed("the listening sockets"))?;
                 plan.admin.started(sockets.handover());
                 Vec::new()
             }
-            None => clients.start(loops, plan.listeners, plan.admin)?,
+            None => clients.start(loops, listeners, plan.admin)?,
         };
         // Only now: the threads that were started so far would have inherited it.
         clients.placement.apply(REPLICA);

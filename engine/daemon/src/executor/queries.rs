@@ -399,7 +399,8 @@ mod tests {
         let mut recovery = Recovery::open(dirs, LogConfig::default(), SnapshotConfig::default()).unwrap();
         let stored = recover(&mut recovery).unwrap();
         let (log, _) = Log::simulated(recovery, 1, ids::Instant(1)).unwrap();
-        let replica = Replica::new(ReplicaConfig::default(), stored.epochs, &stored.tree, stored.tail, 0);
+        let replica =
+            Replica::new(ReplicaConfig::default(), stored.epochs, &stored.tree, stored.tail, Default::default());
         let replica = ReplicaLoop::new(replica, stored.tree, log, Queues::new(0, |_| {}));
         EventLoop::Whole(replica, Frontend::new(FrontendConfig::default()))
     }

@@ -30,9 +30,19 @@ pub(super) struct TrimSchedule {
     baseline: Option<u64>,
     /// Earliest time of the next trim, and the pause after it.
     next: Option<(Instant, Duration)>,
+    /// Least memory that the tree had freed since its last shrinking was noticed.
+    freed: u64,
 }
 
 impl TrimSchedule {
+    /// Notes how far the tree is below its largest size. Many deletes are worth a trim, as a burst is.
+    pub(super) fn note_freed(&mut self, now: Instant, freed: u64) {
+        self.freed = self.freed.min(freed);
+        if freed - self.freed >= MIN_GROWTH {
+            (self.freed, self.next) = (freed, Some((now, TRIM_INTERVAL)));
+        }
+    }
+
     pub(super) fn is_due(&mut self, now: Instant, cpu: Duration, used: u64, is_pressure_near: bool) -> bool {
         let baseline = self.baseline.insert(self.baseline.map_or(used, |baseline| baseline.min(used)));
         if used - *baseline >= MIN_GROWTH.max(used / GROWTH_FRACTION) {

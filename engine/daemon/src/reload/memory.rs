@@ -13,6 +13,10 @@ pub(crate) struct Measurement {
     pub(crate) bound: MemoryBound,
     pub(crate) used: u64,
     pub(crate) short: bool,
+    /// See [`Tree::freed_memory`](ringkeeper_core::tree::Tree::freed_memory).
+    pub(super) freed: u64,
+    /// The part of `freed` from before memory last came near the bound. It is not known to be part of `used`.
+    freed_earlier: u64,
 }
 
 #[derive(Debug)]
@@ -24,18 +28,28 @@ pub(super) struct MemoryMeter {
 
 impl MemoryMeter {
     pub(super) fn new() -> MemoryMeter {
-        let last = Measurement { bound: MemoryBound { limit: 0, percent: 0 }, used: 0, short: false };
+        let last = Measurement {
+            bound: MemoryBound { limit: 0, percent: 0 },
+            used: 0,
+            short: false,
+            freed: 0,
+            freed_earlier: 0,
+        };
         MemoryMeter { statm: File::open("/proc/self/statm").ok(), last: Mutex::new(last) }
     }
 
     pub(super) fn last(&self) -> MemoryUse {
-        let Measurement { bound, used, short } = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let Measurement { bound, used, short, .. } = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         MemoryUse { used, limit: bound.limit, short }
     }
 
     /// Replaces the bound from the next measurement on.
     pub(super) fn set_bound(&self, bound: MemoryBound) {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).bound = bound;
+    }
+
+    pub(super) fn set_freed(&self, bytes: u64) {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner).freed = bytes;
     }
 
     pub(super) fn measure(&self) -> Measurement {
@@ -56,7 +70,10 @@ impl MemoryMeter {
     /// Records that `used` bytes are in use, and logs it if memory pressure begins or ends.
     fn record(&self, used: u64) -> Measurement {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = Measurement { bound: last.bound, used, short: last.bound.is_short(used, last.short) };
+        let Measurement { bound, freed, .. } = *last;
+        let freed_earlier = if bound.is_near(used) { last.freed_earlier.min(freed) } else { freed };
+        let short = bound.is_short_despite(used, freed - freed_earlier, last.short);
+        let now = Measurement { bound, used, short, freed, freed_earlier };
         let before = std::mem::replace(&mut *last, now);
         drop(last);
         let (used_mib, limit_mib) = (used >> 20, now.bound.limit >> 20);
@@ -89,6 +106,20 @@ mod tests {
             meter.record(used);
             assert_eq!(meter.last(), MemoryUse { used, limit: 1000, short });
         }
+    }
+
+    #[test]
+    fn memory_that_deletes_have_freed_counts_as_free_within_half_of_the_reserve() {
+        let meter = MemoryMeter::new();
+        meter.set_bound(MemoryBound { limit: 1000, percent: 90 });
+        let is_short = |used, freed| {
+            meter.set_freed(freed);
+            meter.record(used).short
+        };
+        assert!(is_short(905, 0) && is_short(905, 20) && !is_short(905, 300));
+        assert!(!is_short(945, 300) && is_short(950, 300), "large values do not fit into the gaps");
+        assert!(is_short(946, 300) && !is_short(930, 300), "a peak does not keep the pressure on");
+        assert!(!is_short(500, 300) && is_short(900, 300), "the system has that memory back");
     }
 
     #[test]

@@ -193,6 +193,10 @@ impl Follower {
         (self.leader_lacks_keeper.replace(lacks) != lacks).then_some(!lacks)
     }
 
+    pub(crate) fn set_freed_memory(&self, bytes: u64) {
+        self.live.memory.set_freed(bytes);
+    }
+
     pub(crate) fn measure_memory(&self) -> Measurement {
         self.live.memory.measure()
     }

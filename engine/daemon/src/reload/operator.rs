@@ -165,6 +165,7 @@ impl MemoryWatch {
         live.memory.set_bound(MemoryBound { limit, percent: configured.percent });
         self.allocator.set_limit(limit);
         let memory = live.memory.measure();
+        self.trims.note_freed(now, memory.freed);
         if self.trims.is_due(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
             self.allocator.trim();
         }

@@ -108,7 +108,7 @@ impl Server {
             password_key: Some(PasswordKey::new(&[id.0])),
             ..ReplicaConfig::default()
         };
-        let replica = Replica::new(config, recovered.epochs, &recovered.tree, recovered.tail, 0);
+        let replica = Replica::new(config, recovered.epochs, &recovered.tree, recovered.tail, Default::default());
         let (due, links) = (Arc::new(AtomicU64::new(1)), Links::default());
         let woken = Arc::clone(&due);
         let queues = Queues::new(client_loops, move |executor| _ = woken.fetch_or(1 << executor, Ordering::Relaxed));

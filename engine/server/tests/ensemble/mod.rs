@@ -18,52 +18,15 @@ mod procedures;
 mod read_only;
 mod reconfig;
 mod session_passwords;
+mod snapshot_transfer;
 mod stale_dns;
 pub mod upgrade;
 
 use crate::support::client::{Client, Fault};
 use crate::support::ensemble::{Ensemble, HOLD, Plan};
-use crate::support::load::{Load, check, check_written};
+use crate::support::load::{Load, check};
 use crate::support::server::Server;
 use crate::support::{wait_for, wait_until};
-
-// Servers whose clients have executors of their own (`client.cores`), and with them a second copy of the tree.
-
-/// A leader sends at most 2 MiB ahead of a learner, so these nodes take many iterations.
-const NODES: usize = 30;
-const NODE_BYTES: usize = 500_000;
-
-#[test]
-fn the_whole_state_goes_from_a_server_with_client_executors_to_another_one() {
-    // With so little history, an empty server gets the state, and not all past transactions.
-    let settings = [HOLD, &[("client.cores", "1"), ("ensemble.history.bytes", "65536")]].concat();
-    let mut ensemble = Ensemble::of(&Plan { settings: &settings, ..Plan::default() });
-    let mut client = Client::connect(ensemble[0].addr());
-    for n in 0..NODES {
-        client.create(&format!("/large-{n}"), &[b'x'; NODE_BYTES], 0).unwrap();
-    }
-    client.close();
-    let leader = ensemble.leader();
-    // The state may come from either copy of the tree, depending on timing; the result must be the same.
-    for round in 1..=2 {
-        let follower = (leader + round) % 3;
-        let writers = Load::start(&ensemble.addrs_without(follower), 2, &round.to_string());
-        writers.progress(100);
-        ensemble[follower].kill();
-        ensemble[follower].wipe();
-        ensemble[follower].launch();
-        wait_until("the state is on its way", || {
-            ensemble[leader].output().matches("sending a snapshot to the learner").count() == round
-        });
-        let written = writers.stop();
-        ensemble[follower].wait_until_serving();
-        check_written(&ensemble, &written);
-    }
-    // On a server that has loaded a state, both copies of the tree must be the same.
-    let loads = [Load::moving(&ensemble.addrs(), 3, "last", 50), Load::start(&ensemble.addrs(), 3, "last")];
-    loads.iter().for_each(|load| load.progress(500));
-    check(&ensemble, loads);
-}
 
 // One server that is short of memory.
 

@@ -339,6 +339,7 @@ impl Datacenter {
         for (at, machine) in [(caller, called), (called, caller)] {
             let traits = LinkTraits {
                 can_finalize: true,
+                takes_files: true,
                 is_at_listed_address: self.is_listed(at, machine),
                 is_inbound: at == called,
             };

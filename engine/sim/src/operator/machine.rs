@@ -107,7 +107,7 @@ impl Machine {
             self.files.entries.as_ref().is_some_and(|entries| !entries.voters().without(self.id).is_empty());
         let (log, device, recovered) = open(&self.disk, has_peers, now, rng);
         let config = self.config(plan, rng);
-        let mut replica = Replica::new(config, recovered.epochs, &recovered.tree, recovered.tail, 0);
+        let mut replica = Replica::new(config, recovered.epochs, &recovered.tree, recovered.tail, Default::default());
         self.refusal = replica.would_leave().map(|ensemble| format!("start once with --leave {ensemble:016x}"));
         if self.refusal.is_some() {
             self.starts = None;
@@ -284,7 +284,7 @@ fn open(disk: &SimDisk, has_peers: bool, now: Time, rng: &mut Rng) -> (Log, SimD
         look_every: None,
         ..LogConfig::default()
     };
-    let snapshots = SnapshotConfig { level: -5, rate: 0, read_ahead: false, ..SnapshotConfig::default() };
+    let snapshots = SnapshotConfig { level: -5, rate: 0, parallel: false, ..SnapshotConfig::default() };
     let dirs = Dirs::one(Arc::new(disk.clone()));
     let recover = if has_peers { recover_for_ensemble } else { recover_or_give_up };
     let (recovery, recovered) =
@@ -306,7 +306,7 @@ pub(super) fn restored_disk(mut tree: Tree, rng: &mut Rng) -> SimDisk {
         if let Some(tree) = feed.take_if(|_| log.snapshot_wants_more()) {
             let mut bytes = log.snapshot_buffer();
             while !tree.snapshot_slice(usize::MAX, &mut bytes) {}
-            log.snapshot_chunk(bytes, true);
+            log.snapshot_chunk(ringkeeper_txnlog::snapshot::Chunk::State(bytes), true);
         }
         if !device.waiting().is_empty() {
             device.step(0);

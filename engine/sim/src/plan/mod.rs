@@ -352,14 +352,14 @@ impl Limits {
         }
     }
 
-    /// The servers' snapshots. Nothing is read ahead: that would need a thread.
+    /// The servers' snapshots. They are loaded without threads.
     pub fn snapshots(&self) -> SnapshotConfig {
         SnapshotConfig {
             keep: self.keep,
             block_bytes: 1 << 10,
             level: -5,
             rate: 0,
-            read_ahead: false,
+            parallel: false,
             ..SnapshotConfig::default()
         }
     }

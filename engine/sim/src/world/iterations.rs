@@ -200,6 +200,9 @@ impl World {
     pub(super) fn end(&mut self, at: usize, end: End) {
         let now = self.now;
         let server = &mut self.servers[at];
+        if server.process.as_ref().is_some_and(|process| process.replica().io.replica.is_loading()) {
+            self.seen.note("crash while a snapshot is loaded");
+        }
         let Some(role) = server.process.take().map(|process| process.role) else { return };
         if matches!(role, RoleChange::Leading { .. }) {
             self.leaders_ended = [self.leaders_ended[1], now];
@@ -336,6 +339,7 @@ impl World {
         }
         if let Some(process) = &self.servers[at].process
             && !self.servers[at].strayed
+            && !process.replica().io.replica.is_loading()
         {
             self.check.shows(self.now, at, &process.tree());
         }
@@ -358,6 +362,12 @@ impl World {
         let role = replica.role();
         let has_leader = role != RoleChange::Looking;
         assert!(!has_leader || !replica.is_read_only(), "server {at} is read-only although it is {role:?}");
+        if replica.is_loading() {
+            assert!(!has_leader && !replica.is_read_only(), "server {at} serves while it has no tree");
+            let (snapshot, had) = (process.replica().io.newest_snapshot(), server.reported_last);
+            let loses_nothing = snapshot >= Some(had) || !server.sound || server.strayed;
+            assert!(loses_nothing, "server {at} replaces its history through {had} by a snapshot of {snapshot:?}");
+        }
         if matches!(role, RoleChange::Leading { .. }) {
             server.led = self.now;
         }

@@ -7,7 +7,7 @@ use ringkeeper_core::frame::{Frame, FrameBuf};
 use ringkeeper_core::ids::{ServerId, Zxid};
 use ringkeeper_core::peer;
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::zab::{LinkTraits, Message, RoleStatus, Status, SyncStart};
+use ringkeeper_core::zab::{LinkTraits, Message, RoleStatus, SnapshotChunk, Status, SyncStart};
 use ringkeeper_node::PeerLinks;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -103,6 +103,10 @@ impl World {
                 SyncStart::Trunc(_) => "synchronised by TRUNC",
                 SyncStart::Snap(_) => "synchronised by SNAP",
             }),
+            Message::SnapChunk { chunk, .. } if chunk.last => self.seen.note(match chunk.file_bytes {
+                Some(_) => "snapshot sent as a file",
+                None => "snapshot sent uncompressed",
+            }),
             Message::FedBy { .. } => self.seen.note("observer replicating from a follower"),
             Message::AckEpoch { epoch, .. } | Message::AckNewLeader { epoch } => {
                 let promised = server.promised;
@@ -125,8 +129,8 @@ impl World {
             }
             _ => {}
         }
-        if let Message::AckEpoch { epoch, .. } = message {
-            self.servers[from].promised = *epoch;
+        if let Message::AckEpoch { epoch, last, .. } = message {
+            (self.servers[from].promised, self.servers[from].reported_last) = (*epoch, *last);
         }
     }
 
@@ -292,7 +296,8 @@ impl World {
         self.bring(a, Input::LinkUp(id(b)));
         self.bring(b, Input::LinkUp(id(a)));
         if self.plan.finalizes {
-            let traits = LinkTraits { can_finalize: true, is_at_listed_address: true, is_inbound: false };
+            let traits =
+                LinkTraits { can_finalize: true, takes_files: true, is_at_listed_address: true, is_inbound: false };
             self.bring(a, Input::LinkTraits(id(b), traits));
             self.bring(b, Input::LinkTraits(id(a), traits));
         }
@@ -319,7 +324,7 @@ fn brief(message: &Message) -> String {
         Message::Sync { start: SyncStart::Diff, .. } => "Sync: DIFF".to_owned(),
         Message::Sync { start: SyncStart::Trunc(last), .. } => format!("Sync: TRUNC to {last}"),
         Message::Sync { start: SyncStart::Snap(head), .. } => format!("Sync: SNAP of {}", head.zxid),
-        Message::SnapChunk { bytes, last, .. } => {
+        Message::SnapChunk { chunk: SnapshotChunk { bytes, last, .. }, .. } => {
             format!("SnapChunk: {} bytes{}", bytes.len(), if *last { ", last chunk" } else { "" })
         }
         Message::SnapTaken { bytes, .. } => format!("SnapTaken: {bytes} bytes"),

@@ -63,6 +63,8 @@ pub struct Server {
     pub crashes: Option<(ringkeeper_txnlog::sim::CrashStyle, Time)>,
     /// The newest epoch that it was seen to have promised durably.
     pub promised: Epoch,
+    /// The end of the history with which it has last joined a leader.
+    pub reported_last: Zxid,
     /// The last time at which it was seen to lead.
     pub led: Time,
 }
@@ -177,6 +179,7 @@ impl Server {
             disk_faults: false,
             crashes: None,
             promised: Epoch(0),
+            reported_last: Zxid::ZERO,
             led: 0,
         }
     }
@@ -214,7 +217,7 @@ impl Server {
         let config = self.config(plan, alone || self.runs_alone, rng.next_u64());
         let tail = std::mem::take(&mut recovered.tail);
         let tree = std::mem::take(&mut recovered.tree);
-        let replica = Replica::new(config, recovered.epochs, &tree, tail, recovered.summary.frames);
+        let replica = Replica::new(config, recovered.epochs, &tree, tail, recovered.replayed);
         let woken = Arc::new(AtomicU64::new(0));
         let bits = Arc::clone(&woken);
         let queues = Queues::new(plan.client_loops, move |executor| {

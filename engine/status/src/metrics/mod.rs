@@ -8,6 +8,7 @@ mod jmx;
 mod loaded;
 #[cfg(test)]
 mod page;
+mod progress;
 pub mod prometheus;
 mod ringkeeper;
 mod takeover;
@@ -30,6 +31,7 @@ pub fn families(server: &ServerStatus) -> Vec<Family> {
     all.extend(zookeeper_families(server));
     all.extend(jmx::families(server, &gauges));
     all.extend(ringkeeper::families(server));
+    all.extend(progress::families(&server.consensus.progress));
     all.extend(ringkeeper::process(&server.process.descriptors));
     all
 }

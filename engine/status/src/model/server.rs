@@ -9,6 +9,7 @@ use ringkeeper_core::acl::AclRef;
 use ringkeeper_core::frontend::{HotPaths, ResponseSize};
 use ringkeeper_core::ids::{Epoch, ServerId, SessionId, Zxid};
 use ringkeeper_core::jute::keeper::Features;
+use ringkeeper_core::progress::Progress;
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::RoleChange;
 use ringkeeper_node::Learner;
@@ -49,6 +50,7 @@ impl ServerStatus {
         match (self.storage.log_room, &*self.consensus.why_no_leader) {
             (false, _) => Some("disk full: no space for the transaction log".to_owned()),
             (true, "") => None,
+            (true, why) if self.consensus.is_catching_up => Some(format!("catching up: {why}")),
             (true, why) => Some(format!("no leader: {}", why.replace('\n', " "))),
         }
     }
@@ -82,6 +84,10 @@ pub struct ConsensusStatus {
     pub epoch: Epoch,
     /// Reason why there is no leader; empty while the server is serving.
     pub why_no_leader: String,
+    /// True if the server is getting its leader's data; `why_no_leader` then says how far it is.
+    pub is_catching_up: bool,
+    /// Snapshots that it sends, receives or loads.
+    pub progress: Vec<Progress>,
     /// Milliseconds since the server took on its role.
     pub part_since_ms: u64,
     /// Last change of leaders; `None` for a stand-alone server.

@@ -63,7 +63,7 @@ impl Bench {
     }
 
     fn open(disk: SimDisk, config: &LogConfig, keep: usize, salt: u64) -> (Bench, Count) {
-        let snapshots = SnapshotConfig { keep, read_ahead: false, block_bytes: 256, ..SnapshotConfig::default() };
+        let snapshots = SnapshotConfig { keep, parallel: false, block_bytes: 256, ..SnapshotConfig::default() };
         let mut recovery = Recovery::open(Dirs::one(Arc::new(disk.clone())), config.clone(), snapshots).unwrap();
         let mut count = Count::default();
         count.summary = recovery.replay(&mut count).unwrap();
@@ -131,7 +131,7 @@ impl Bench {
         while !self.log.snapshot_wants_more() {
             self.turn();
         }
-        self.log.snapshot_chunk(vec![7; 1000], true);
+        self.log.snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
         self.step_job("snapshot");
         self.turn();
         self.step_job("snapshot");
@@ -284,6 +284,19 @@ fn an_installed_snapshot_that_may_have_its_name_is_not_gone_back_on() {
 }
 
 #[test]
+fn the_log_is_kept_for_a_learner_until_it_has_read_it() {
+    let mut bench = Bench::new(&config(16 << 10), 1);
+    bench.append(1, 40, 700);
+    bench.log.keep_after(Some(Zxid(5)));
+    bench.snapshot(40, Origin::Local);
+    bench.append(41, 60, 700);
+    assert_eq!(range(&bench.read(&LogReader::default(), 5, 100)), (6, 6));
+    bench.log.keep_after(None);
+    bench.append(61, 80, 700);
+    assert_eq!(bench.read(&LogReader::default(), 5, 100), ReadOutcome::Gone);
+}
+
+#[test]
 fn consecutive_reads_bring_the_whole_log_across_segments() {
     let mut bench = Bench::new(&config(16 << 10), 1);
     bench.append(1, 60, 700);
@@ -386,7 +399,7 @@ fn a_segment_used_again_under_a_read_is_gone() {
         }
         let head = SnapshotHead { zxid: Zxid(30), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
         bench.log.begin_snapshot(head, Origin::Local).unwrap();
-        bench.log.snapshot_chunk(vec![7; 1000], true);
+        bench.log.snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
         bench.turn();
         let mut next = 31;
         // The read waits while everything else goes on.

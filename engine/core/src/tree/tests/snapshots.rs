@@ -41,6 +41,56 @@ pub fn load(bytes: &[u8], piece: usize) -> Result<Tree, LoadError> {
     loader.finish()
 }
 
+/// Divides work as five cores would, and runs the tasks in reverse order.
+struct FiveWorkers;
+
+impl crate::workers::Workers for FiveWorkers {
+    fn count(&self) -> usize {
+        5
+    }
+
+    fn run(&self, tasks: Vec<crate::workers::Task<'_>>) {
+        tasks.into_iter().rev().for_each(|task| task());
+    }
+}
+
+#[test]
+fn several_workers_load_the_same_tree_as_one() {
+    let mut w = some_tree();
+    // The parents reuse late slots, and siblings are spread over all chunks of the slab.
+    (0..40_000).for_each(|n| w.create(&format!("/filler{n}"), b"").unwrap());
+    (0..97).for_each(|n| w.create_owned(&format!("/p{n}"), b"", if n % 2 == 0 { TTL_5 } else { 0 }).unwrap());
+    (0..40_000).for_each(|n| w.delete(&format!("/filler{n}")).unwrap());
+    let path = |n: usize| format!("/p{}/{}{n}", n % 96, "long".repeat(n % 9));
+    (0..45_000).for_each(|n| w.create(&path(n), &vec![7; n % 50]).unwrap());
+    let bytes = take(&mut w.tree, 1000);
+
+    let mut loader = Loader::with_workers(&FiveWorkers);
+    bytes.chunks(700_001).for_each(|piece| loader.feed(piece).unwrap());
+    let (parallel, serial) = (loader.finish().unwrap(), load(&bytes, 4096).unwrap());
+    assert!(dump(&parallel) == dump(&w.tree));
+    assert!(parallel.get("/p5").unwrap().children().eq(serial.get("/p5").unwrap().children()));
+    // Deletes follow the links in both directions.
+    w.tree = parallel;
+    (0..45_000).for_each(|n| w.delete(&path(n * 7 % 45_000)).unwrap());
+    assert!((0..97).all(|n| w.tree.get(&format!("/p{n}")).unwrap().children().count() == 0));
+}
+
+#[test]
+fn a_snapshot_has_the_znodes_of_chunks_that_are_freed_meanwhile() {
+    let mut w = some_tree();
+    (0..10_000).for_each(|n| w.create(&format!("/n{n}"), b"x").unwrap());
+    let before = dump(&w.tree);
+    w.tree.snapshot_begin();
+    (0..9_999).for_each(|n| w.delete(&format!("/n{n}")).unwrap());
+    (0..100).for_each(|n| w.create(&format!("/new{n}"), b"x").unwrap());
+    assert!(w.tree.freed_memory() > 1_000_000);
+    w.tree.clone().snapshot_abort();
+    let mut bytes = Vec::new();
+    while !w.tree.snapshot_slice(100, &mut bytes) {}
+    assert!(dump(&load(&bytes, 4096).unwrap()) == before);
+}
+
 #[test]
 fn a_quiet_tree_comes_back_whole_whatever_the_pieces() {
     let mut w = some_tree();

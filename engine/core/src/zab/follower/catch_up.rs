@@ -10,8 +10,7 @@ use crate::defect::inject_bug;
 use crate::ids::{Epoch, Zxid};
 use crate::voters::{VoterSet, VoterSets};
 use crate::zab::storage::{record_history, record_membership};
-use crate::zab::{Effect, LeaveLeader, Message, Output, RoleChange, Shared, SyncStart, Voters};
-use std::sync::Arc;
+use crate::zab::{Effect, LeaveLeader, Message, Output, RoleChange, Shared, SnapshotChunk, SyncStart, Voters};
 
 impl Following {
     /// `Joining` to `AcceptingEpoch`. A server never follows an older epoch than the one that it has accepted.
@@ -86,14 +85,9 @@ impl Following {
         active.iter().any(|voter_set| VoterSets::only(voter_set) == shared.storage.epochs().voter_sets)
     }
 
-    pub(super) fn on_snapshot_chunk(
-        &self,
-        shared: &mut Shared,
-        bytes: Arc<[u8]>,
-        last: bool,
-    ) -> Result<(), LeaveLeader> {
+    pub(super) fn on_snapshot_chunk(&self, shared: &mut Shared, chunk: SnapshotChunk) -> Result<(), LeaveLeader> {
         let Phase::ReceivingSnapshot { .. } = self.phase else { return Err(LeaveLeader::Protocol) };
-        shared.emit(Effect::InstallChunk { bytes, last });
+        shared.emit(Effect::InstallChunk(chunk));
         Ok(())
     }
 
@@ -101,6 +95,7 @@ impl Following {
     pub(in crate::zab) fn snapshot_chunk_stored(&mut self, shared: &mut Shared, bytes: u64) {
         if let Phase::ReceivingSnapshot { leadership, snapshot, .. } = &mut self.phase {
             snapshot.stored += bytes;
+            self.health.received_history(shared.now);
             shared.send(self.source, Message::SnapTaken { epoch: leadership.epoch, bytes: snapshot.stored });
         }
     }

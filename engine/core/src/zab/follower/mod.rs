@@ -80,6 +80,22 @@ impl Following {
         self.source != self.leader
     }
 
+    /// Returns true if this learner waits for its source's history, or for its own disk to store that.
+    pub(super) fn is_catching_up(&self) -> bool {
+        matches!(self.phase, Phase::AwaitingSync { .. } | Phase::CatchingUp { .. } | Phase::AwaitingCommit { .. })
+    }
+
+    /// Describes how far this learner has got while it [catches up](Following::is_catching_up).
+    pub(super) fn explain_catch_up(&self, shared: &Shared) -> String {
+        let (source, last, committed) = (self.source.0, shared.storage.durable(), self.leader_committed);
+        match self.phase {
+            Phase::AwaitingSync { .. } => {
+                format!("waiting for server {source} to send its transaction log or a snapshot")
+            }
+            _ => format!("receiving the transaction log of server {source}, at zxid {last} of {}", committed.max(last)),
+        }
+    }
+
     /// Returns the leader's epoch once this learner serves clients.
     pub(super) fn serving_epoch(&self) -> Option<Epoch> {
         if let Phase::Serving { leadership } = self.phase { Some(leadership.epoch) } else { None }
@@ -115,7 +131,7 @@ impl Following {
         let Some(epoch) = self.phase.epoch().filter(|epoch| message.epoch() == Some(*epoch)) else { return Ok(()) };
         match message {
             Message::Sync { ensemble, start, .. } => self.on_sync(shared, ensemble, start)?,
-            Message::SnapChunk { bytes, last, .. } => self.on_snapshot_chunk(shared, bytes, last)?,
+            Message::SnapChunk { chunk, .. } => self.on_snapshot_chunk(shared, chunk)?,
             Message::NewLeader { through, .. } => self.on_new_leader(through),
             Message::UpToDate { committed, proposed, .. } => self.on_up_to_date(committed, proposed),
             Message::Propose { committed, batch, .. } => self.on_propose(shared, committed, batch)?,

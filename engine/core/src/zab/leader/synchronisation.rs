@@ -96,6 +96,10 @@ impl Leading {
         self.learners.get_mut(&learner)?.sync.as_mut()
     }
 
+    pub(in crate::zab) fn syncs(&self) -> impl Iterator<Item = &LearnerSync> {
+        self.learners.values().filter_map(|learner| learner.sync.as_ref())
+    }
+
     pub(in crate::zab) fn snapshot_window(&self, learner: ServerId) -> Option<u64> {
         self.learners.get(&learner)?.sync.as_ref()?.snapshot_window()
     }

@@ -153,6 +153,8 @@ struct Member {
     zab: Zab,
     now: Instant,
     other: ServerId,
+    /// The oldest snapshot that it has allowed for the other server.
+    oldest_snapshot: Option<Zxid>,
 }
 
 fn member() -> Epochs {
@@ -170,7 +172,7 @@ impl Member {
         let (mut zab, now) = (Zab::new(one_of_three(id), epochs, last, &[]), Instant(1_000_000_000_000));
         zab.advance_clock(now);
         zab.link_up(other);
-        Member { zab, now, other }
+        Member { zab, now, other, oldest_snapshot: None }
     }
 
     /// Lets some time pass, gives the server a message of the other one, and does what it asks of its disk. Returns its
@@ -189,7 +191,8 @@ impl Member {
                     Output::Effect(Effect::Send(_, message)) => sent.push(message),
                     Output::Effect(Effect::SaveEpochs(epochs)) => self.zab.epochs_saved(epochs),
                     Output::Effect(Effect::ReadLog(read)) => self.zab.log_read(&read, LogOutcome::Gone),
-                    Output::Effect(Effect::SendSnapshot(to)) => {
+                    Output::Effect(Effect::SendSnapshot { to, at_least }) => {
+                        self.oldest_snapshot = Some(at_least);
                         let head = StateHead { zxid: self.zab.last(), ..StateHead::default() };
                         assert!(self.zab.begin_snapshot_transfer(to, head), "it needs the state");
                     }
@@ -215,9 +218,11 @@ fn a_leader_waits_for_a_state_that_arrives_slowly() {
     ));
     leader.answer(Message::FollowerInfo { accepted: Epoch(1) });
     leader.answer(Message::AckEpoch { epoch, fresh: true, current: Epoch(1), last });
+    assert!(leader.oldest_snapshot > Some(last), "an older snapshot would replace acknowledged transactions");
+    assert_eq!(leader.zab.log_needed_after().collect::<Vec<_>>(), [leader.zab.last()]);
     for taken in 1..500 {
         assert!(leader.zab.snapshot_window(other).is_some(), "the state is on its way");
-        leader.zab.send_snapshot_chunk(other, [0; 10].into(), false);
+        leader.zab.send_snapshot_chunk(other, SnapshotChunk::state([0; 10].into(), false));
         leader.answer(Message::SnapTaken { epoch, bytes: taken * 10 });
     }
     assert!(!leader.zab.is_looking(), "it goes on as long as something arrives");
@@ -241,7 +246,7 @@ fn a_learner_takes_no_more_of_a_state_than_its_disk_does() {
         if written > 0 {
             learner.zab.snapshot_chunk_stored(written);
         }
-        let sent = learner.answer(Message::SnapChunk { epoch, bytes: [0; 10].into(), last: false });
+        let sent = learner.answer(Message::SnapChunk { epoch, chunk: SnapshotChunk::state([0; 10].into(), false) });
         let taken = |message| if let Message::SnapTaken { bytes, .. } = message { Some(bytes) } else { None };
         sent.into_iter().filter_map(taken).last()
     };

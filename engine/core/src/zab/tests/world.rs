@@ -501,7 +501,7 @@ impl World {
                 let after = disk.reads.back().map_or(0, |(when, ..)| *when);
                 disk.reads.push_back((after.max(now + delay), read, false));
             }
-            Output::Effect(Effect::SendSnapshot(_)) if self.copies => self.note("snapshot requested for a copy"),
+            Output::Effect(Effect::SendSnapshot { .. }) if self.copies => self.note("snapshot requested for a copy"),
             Output::Effect(Effect::RoleEnded(_)) => self.note("role ended"),
             Output::Effect(Effect::Halt(why)) => panic!("server {at} halts: {why}"),
             other => panic!("not expected here: {other:?}"),

@@ -79,7 +79,7 @@ impl ConsoleRequest<'_> {
     fn everywhere(&self, wanted: QueryKind) -> Result<(Vec<(u8, PeerResponse)>, bool), ConsoleError> {
         let (executors, reports) = (&self.context.executors, &self.context.reports);
         if !self.context.progress.is_started() {
-            return Err(StatusError::Starting.into());
+            return Err(StatusError::Starting(self.context.progress.loading()).into());
         }
         let own = reports::answer(&self.context.status, executors, &wanted).ok_or(StatusError::Silent)?;
         let (mut answers, are_all) = reports.query_peers(wanted, executors);

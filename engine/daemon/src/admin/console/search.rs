@@ -27,8 +27,8 @@ type Parents = Vec<(String, ChildCursor)>;
 
 pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
     let who = call.reader()?;
-    if !call.context.progress.is_started() {
-        return Err(StatusError::Starting.into());
+    if !call.context.progress.has_tree() {
+        return Err(StatusError::Starting(call.context.progress.loading()).into());
     }
     let _alone = alone(&call.context.console.searching, "another search is in progress: try again")
         .map_err(|busy| super::ConsoleError::new(busy.status, busy.why))?;

@@ -78,8 +78,8 @@ fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<(Vec<String>, bool), C
 }
 
 fn readable_stat(call: &ConsoleRequest<'_>, path: String, who: Vec<Id>) -> Result<Stat, ConsoleError> {
-    if !call.context.progress.is_started() {
-        return Err(StatusError::Starting.into());
+    if !call.context.progress.has_tree() {
+        return Err(StatusError::Starting(call.context.progress.loading()).into());
     }
     let state = call.state("console: znode");
     let stat =

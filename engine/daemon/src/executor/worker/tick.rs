@@ -16,6 +16,10 @@ impl Worker {
     pub(in crate::executor) fn tick(&self) {
         let event_loop = &mut *self.event_loop.borrow_mut();
         event_loop.tick(self.clock.now());
+        if let Some(replica) = event_loop.replica() {
+            self.live.set_freed_memory(replica.tree().freed_memory());
+            self.status.progress.set_loading(replica.io.loading());
+        }
         let memory = self.live.measure_memory();
         let (memory_short, headroom) = (self.live.memory_changed(&memory), memory.bound.headroom(memory.used));
         if let Some(audit) = &self.status.audit {

@@ -1,0 +1,36 @@
+//! Parallel work for code that starts no threads itself: the caller chooses who runs the tasks.
+
+pub type Task<'a> = Box<dyn FnOnce() + Send + 'a>;
+
+/// Runs independent tasks. Results must not depend on the number of workers.
+pub trait Workers: Sync {
+    /// Returns the number of tasks that can run at once; at least 1.
+    fn count(&self) -> usize;
+    /// Returns when all tasks have run.
+    fn run(&self, tasks: Vec<Task<'_>>);
+}
+
+impl dyn Workers + '_ {
+    /// Calls `work` for each item, and returns the results in the order of the items.
+    pub fn map<T: Send, R: Send>(&self, items: impl IntoIterator<Item = T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
+        let (items, work): (Vec<T>, _) = (items.into_iter().collect(), &work);
+        let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
+        let pairs = items.into_iter().zip(&mut results);
+        self.run(pairs.map(|(item, result)| Box::new(move || *result = Some(work(item))) as Task<'_>).collect());
+        results.into_iter().map(|result| result.expect("every task has run")).collect()
+    }
+}
+
+/// Runs the tasks in the calling thread, one after the other.
+#[derive(Clone, Copy, Debug)]
+pub struct Serial;
+
+impl Workers for Serial {
+    fn count(&self) -> usize {
+        1
+    }
+
+    fn run(&self, tasks: Vec<Task<'_>>) {
+        tasks.into_iter().for_each(|task| task());
+    }
+}

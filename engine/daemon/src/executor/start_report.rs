@@ -1,0 +1,97 @@
+//! Reports the progress of a slow start: in the log, to the admin server, and to `ringkeeper status`.
+//!
+//! No executor runs yet, so a thread answers `srvr`. Other connections wait for the start, as they would in the
+//! listening socket.
+
+use super::ServerContext;
+use ringkeeper_config::four_letter::Word;
+use ringkeeper_core::progress::{LOG_INTERVAL, Progress};
+use ringkeeper_net::{ListenerProtocol, Listening};
+use ringkeeper_status::four_letter::answer;
+use ringkeeper_txnlog::config::RecoveryProgress;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// Clients of a start that is faster than this get their responses from the running server.
+const SLOW: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Most connections that are accepted and wait. They take file descriptors, which the start needs, too. Beyond that the
+/// oldest are closed, whose clients have most likely timed out.
+const MAX_WAITING: usize = 256;
+
+pub(super) struct StartReport {
+    /// Dropping it ends the thread.
+    running: Sender<()>,
+    thread: JoinHandle<Vec<Listening>>,
+}
+
+impl StartReport {
+    pub(super) fn begin(
+        recovery: Arc<RecoveryProgress>,
+        status: Arc<ServerContext>,
+        mut listeners: Vec<Listening>,
+    ) -> io::Result<StartReport> {
+        let (running, ended) = channel();
+        let report = move || {
+            let began = Instant::now();
+            let (mut logged, mut stage_began) = (began, (None, began));
+            while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let Some((stage, done, total)) = recovery.get() else { continue };
+                if stage_began.0 != Some(stage) {
+                    stage_began = (Some(stage), Instant::now() - POLL_INTERVAL);
+                }
+                let progress = Progress { stage, done, total: Some(total), elapsed: stage_began.1.elapsed() };
+                status.progress.set_loading(Some(progress));
+                if logged.elapsed() >= LOG_INTERVAL {
+                    logged = Instant::now();
+                    info!("{progress}");
+                }
+                if began.elapsed() >= SLOW {
+                    let plain = listeners.iter_mut().filter(|listening| listening.protocol != ListenerProtocol::Tls);
+                    plain.for_each(|listening| serve(listening, &status, &progress));
+                }
+            }
+            status.progress.set_loading(None);
+            listeners
+        };
+        Ok(StartReport { running, thread: ringkeeper_runtime::spawn_thread("start-report", report)? })
+    }
+
+    /// Returns the listeners, with the connections that wait.
+    pub(super) fn end(self) -> Vec<Listening> {
+        drop(self.running);
+        self.thread.join().expect("a panic ends the process")
+    }
+}
+
+fn serve(listening: &mut Listening, status: &ServerContext, progress: &Progress) {
+    if listening.socket.set_nonblocking(true).is_err() {
+        return;
+    }
+    let accepted = listening.socket.incoming().take(MAX_WAITING / 4).map_while(Result::ok);
+    listening.accepted.extend(accepted.filter(|stream| stream.set_nonblocking(true).is_ok()));
+    listening.accepted.retain_mut(|stream| {
+        let mut first = [0; 4];
+        match stream.peek(&mut first) {
+            Ok(4) if first == Word::Srvr.bytes() => {
+                // The client may have left.
+                let _ = respond(stream, status, progress);
+                false
+            }
+            Ok(len) => len > 0,
+            Err(error) => error.kind() == io::ErrorKind::WouldBlock,
+        }
+    });
+    listening.accepted.drain(..listening.accepted.len().saturating_sub(MAX_WAITING));
+}
+
+fn respond(stream: &mut TcpStream, status: &ServerContext, progress: &Progress) -> io::Result<()> {
+    // Closing a connection with unread input would reset it.
+    let _word_and_newline = stream.read(&mut [0; 64])?;
+    let text = answer(Word::Srvr, 0, status.live.current().words, &status.environment, None);
+    stream.write_all(format!("{text}Reason: starting: {progress}\n").as_bytes())
+}

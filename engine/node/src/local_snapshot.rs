@@ -1,0 +1,152 @@
+//! Takes a snapshot in slices between turns: the tree preserves the state of one transaction while later ones change
+//! it, and a thread of the log writes it.
+
+use crate::{Clock, ReplicaIo};
+use ringkeeper_core::ids::{Instant, Zxid};
+use ringkeeper_core::replica::Input;
+use ringkeeper_core::tree::Tree;
+use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead};
+use std::time::Duration;
+
+/// Time limit of a slice, which delays every reply of the next turn.
+const SLICE_TIME: Duration = Duration::from_micros(200);
+/// Nodes in the first slice, and bounds to which slices shrink or grow.
+const SLICE_NODES: usize = 256;
+const SLICE_NODES_MIN: usize = 32;
+const SLICE_NODES_MAX: usize = 4096;
+
+/// Snapshot that is being taken.
+#[derive(Debug)]
+pub(crate) struct LocalSnapshot {
+    began: Instant,
+    slice_nodes: usize,
+    longest: Duration,
+    bytes: u64,
+    head: SnapshotHead,
+    walked: bool,
+    /// Index of the copy of the tree that is walked.
+    copy: usize,
+}
+
+impl ReplicaIo {
+    /// Begins a snapshot of the tree as it is now.
+    pub(crate) fn begin_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &impl Clock) {
+        if tree.snapshot_running().is_some() || self.walked_copy().is_some() {
+            // One that was requested is running; the log can wait for the next until as much again is logged.
+            self.inputs.push(Input::SnapshotEnded { done: false });
+            return;
+        }
+        let head = tree.snapshot_begin();
+        let head = SnapshotHead {
+            zxid: head.zxid,
+            digest: head.digest,
+            nodes: head.nodes,
+            sessions: head.sessions,
+            wall: clock.wall(),
+        };
+        if let Err(error) = self.log().begin_snapshot(head, Origin::Local) {
+            tracing::error!(zxid = %head.zxid, %error, "cannot start a snapshot");
+            self.snapshot_failures += 1;
+            self.snapshot_failed_for_learners();
+            tree.snapshot_abort();
+            self.inputs.push(Input::SnapshotEnded { done: false });
+            return;
+        }
+        tracing::debug!(zxid = %head.zxid, nodes = head.nodes, "snapshot started");
+        self.snapshot = Some(LocalSnapshot {
+            began: clock.now(),
+            slice_nodes: SLICE_NODES,
+            longest: Duration::ZERO,
+            bytes: 0,
+            head,
+            walked: false,
+            copy,
+        });
+    }
+
+    /// Returns the index of the copy of the tree that a snapshot still walks.
+    pub(crate) fn walked_copy(&self) -> Option<usize> {
+        self.snapshot.as_ref().filter(|snapshot| !snapshot.walked).map(|snapshot| snapshot.copy)
+    }
+
+    /// Requests a snapshot, which begins as soon as none is running.
+    pub fn want_snapshot(&mut self) {
+        self.snapshot_wanted = true;
+    }
+
+    /// Returns the zxid of the newest snapshot on disk.
+    pub fn newest_snapshot(&self) -> Option<Zxid> {
+        self.log.as_ref().and_then(ringkeeper_txnlog::Log::newest_snapshot)
+    }
+
+    /// Returns the transaction after which the log on disk begins.
+    pub fn log_base(&self) -> Zxid {
+        self.log.as_ref().and_then(ringkeeper_txnlog::Log::reaches_back_to).unwrap_or_default()
+    }
+
+    pub(crate) fn begin_wanted_snapshot(&mut self, tree: &mut Tree, copy: usize, clock: &impl Clock) {
+        if self.newest_snapshot() == Some(tree.last_zxid()) {
+            self.snapshot_wanted = false;
+        } else if !self.log().snapshot_under_way() && tree.snapshot_running().is_none() && self.install.is_none() {
+            self.snapshot_wanted = false;
+            self.begin_snapshot(tree, copy, clock);
+        }
+    }
+
+    /// Takes the next slice if the writing thread has room for it. Otherwise the thread requests another turn when it
+    /// has.
+    pub(crate) fn continue_snapshot(&mut self, tree: &mut Tree, clock: &impl Clock) {
+        let Some(progress) = self.snapshot.as_mut().filter(|progress| !progress.walked) else { return };
+        let log = self.log.as_mut().expect("turns end before the log is closed");
+        if !log.snapshot_wants_more() {
+            return;
+        }
+        let began = clock.now();
+        let mut bytes = log.snapshot_buffer();
+        let last = tree.snapshot_slice(progress.slice_nodes, &mut bytes);
+        progress.sliced(clock.now().since(began), bytes.len());
+        progress.walked = last;
+        log.snapshot_chunk(Chunk::State(bytes), last);
+    }
+
+    /// Aborts a walk whose purpose was given up, when the copy that it goes through is lent.
+    pub(crate) fn drop_abandoned_walk(&mut self, tree: &mut Tree, copy: usize) {
+        if self.abandoned_walks.remove(&copy) {
+            tree.snapshot_abort();
+        }
+    }
+
+    /// Finishes the running snapshot, which is durable or has failed (then the log still has everything).
+    pub(crate) fn snapshot_ended(&mut self, now: Instant, failure: Option<&str>) {
+        let Some(progress) = self.snapshot.take() else { return };
+        let took = now.since(progress.began);
+        let (zxid, ms) = (progress.head.zxid, took.as_millis() as u64);
+        match failure {
+            None => {
+                self.snapshot_times.record_time(took);
+                let longest_slice_us = progress.longest.as_micros() as u64;
+                let (nodes, bytes) = (progress.head.nodes, progress.bytes);
+                tracing::info!(%zxid, nodes, bytes, ms, longest_slice_us, "snapshot taken");
+            }
+            Some(_) if self.install.is_some() => tracing::info!(%zxid, "snapshot cancelled: the leader's replaces it"),
+            Some(reason) => {
+                self.snapshot_failures += 1;
+                self.snapshot_failed_for_learners();
+                tracing::error!(%zxid, ms, reason, "snapshot failed; its transactions remain in the transaction log")
+            }
+        }
+        if !progress.walked {
+            self.abandoned_walks.insert(progress.copy);
+        }
+    }
+}
+
+impl LocalSnapshot {
+    /// Records the duration of the last slice, and adapts the size of the next one.
+    fn sliced(&mut self, took: Duration, bytes: usize) {
+        self.longest = self.longest.max(took);
+        self.bytes += bytes as u64;
+        let nodes = if took > SLICE_TIME { self.slice_nodes / 2 } else { self.slice_nodes + self.slice_nodes / 8 };
+        self.slice_nodes = nodes.clamp(SLICE_NODES_MIN, SLICE_NODES_MAX);
+    }
+}

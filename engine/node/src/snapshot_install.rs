@@ -1,0 +1,225 @@
+//! Replaces a learner's state by a snapshot of its leader, without ever holding two trees.
+//!
+//! The server keeps its own state until the snapshot is durable. From then on there is no way back, as a start would
+//! load that snapshot: the server frees its tree, and loads the file as a start does. Background jobs do that, except
+//! for [`Loader::scan`].
+
+use crate::published_tree::NewTree;
+use crate::{Clock, Halted, ReplicaIo};
+use ringkeeper_core::ids::{Instant, StateHead, Zxid};
+use ringkeeper_core::progress::{Progress, Stage};
+use ringkeeper_core::replica::Input;
+use ringkeeper_core::tree::{Loader, Tree};
+use ringkeeper_core::zab::SnapshotChunk;
+use ringkeeper_txnlog::config::SnapshotConfig;
+use ringkeeper_txnlog::log::{Pending, SnapshotFile};
+use ringkeeper_txnlog::snapshot::{Blocks, Chunk, Origin, SnapshotHead};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Interval at which a loading server tells its leader that it makes progress.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(crate) struct Install {
+    head: SnapshotHead,
+    step: Step,
+    /// Start of the present stage, its bytes that are done, and all of them.
+    began: Instant,
+    done: u64,
+    total: Option<u64>,
+    /// Time of the last report to the leader.
+    reported: Instant,
+}
+
+/// The steps in their order.
+enum Step {
+    /// `chunks` have arrived, and wait for the log. That has not begun the snapshot while it ends another one.
+    Receiving {
+        chunks: VecDeque<SnapshotChunk>,
+        is_begun: bool,
+    },
+    /// The tree is to be replaced by an empty one.
+    Durable,
+    /// Collects the copies of the old tree, as their readers leave them.
+    Discarding(Vec<Tree>),
+    Loading(Pending<Result<Loaded, String>>),
+    /// The empty tree is to be replaced by this one.
+    Loaded(Box<NewTree>),
+}
+
+/// Result of a job.
+enum Loaded {
+    /// The next piece has been read, and must be scanned.
+    Piece(Box<Load>),
+    Tree(Box<NewTree>),
+}
+
+struct Load {
+    config: SnapshotConfig,
+    blocks: Blocks,
+    loader: Loader,
+    piece: Vec<u8>,
+}
+
+impl Load {
+    fn begin(file: &SnapshotFile, config: SnapshotConfig) -> Result<Loaded, String> {
+        let blocks = file.open().map_err(|error| error.to_string())?.blocks();
+        Box::new(Load { loader: Loader::with_workers(config.workers()), config, blocks, piece: Vec::new() }).read()
+    }
+
+    fn read(mut self: Box<Load>) -> Result<Loaded, String> {
+        let read = self.blocks.read_state(self.config.piece_bytes(), self.config.workers(), &mut self.piece);
+        read.map(|()| Loaded::Piece(self)).map_err(|error| error.to_string())
+    }
+
+    /// Builds the scanned piece, and reads the next one or completes the tree.
+    fn advance(mut self: Box<Load>, copies: usize) -> Result<Loaded, String> {
+        self.loader.fill(&self.piece).map_err(|error| error.to_string())?;
+        if !self.blocks.has_ended() {
+            return self.read();
+        }
+        drop((self.blocks, self.piece));
+        let tree = self.loader.finish().map_err(|error| error.to_string())?;
+        Ok(Loaded::Tree(Box::new(NewTree::of(tree, copies))))
+    }
+}
+
+impl Install {
+    pub(crate) fn progress(&self, now: Instant) -> Progress {
+        let is_receiving = matches!(self.step, Step::Receiving { .. });
+        let stage = if is_receiving { Stage::ReceivingSnapshot } else { Stage::LoadingSnapshot };
+        Progress { stage, done: self.done, total: self.total, elapsed: now.since(self.began) }
+    }
+
+    /// Returns true if the log's events about a snapshot concern this one.
+    pub(crate) fn is_being_written(&self) -> bool {
+        matches!(self.step, Step::Receiving { is_begun: true, .. })
+    }
+
+    pub(crate) fn replaces_tree(&self) -> bool {
+        matches!(self.step, Step::Durable | Step::Loaded(_))
+    }
+}
+
+impl ReplicaIo {
+    /// Prepares to receive a full snapshot from the leader.
+    pub(crate) fn begin_install(&mut self, head: StateHead, tree: &mut Tree, clock: &impl Clock) {
+        let StateHead { zxid, digest, nodes, sessions } = head;
+        tracing::info!(%zxid, nodes, "receiving a snapshot from the leader");
+        // A snapshot of a state that will be replaced is of no use.
+        self.log().abort_snapshot();
+        tree.snapshot_abort();
+        let head = SnapshotHead { zxid, digest, nodes, sessions, wall: clock.wall() };
+        let step = Step::Receiving { chunks: VecDeque::new(), is_begun: false };
+        self.install = Some(Install { head, step, began: self.now, done: 0, total: None, reported: self.now });
+    }
+
+    pub(crate) fn install_chunk(&mut self, chunk: SnapshotChunk) {
+        if let Some(Install { step: Step::Receiving { chunks, .. }, total, .. }) = &mut self.install {
+            *total = chunk.file_bytes;
+            chunks.push_back(chunk);
+        }
+    }
+
+    /// Discards the snapshot that is being received, as the rest will not come. One that is durable is still installed.
+    pub(crate) fn abort_install(&mut self) {
+        match self.install.as_ref().map(|install| &install.step) {
+            Some(Step::Receiving { is_begun: true, .. }) => self.log().abort_snapshot(),
+            Some(Step::Receiving { is_begun: false, .. }) => self.install_written(Err("the snapshot was aborted")),
+            _ => {}
+        }
+    }
+
+    /// Notes that the received snapshot is durable, or never will be.
+    pub(crate) fn install_written(&mut self, result: Result<(), &str>) {
+        let Some(install) = &mut self.install else { return };
+        if let Err(reason) = result {
+            tracing::warn!(reason, "the leader's snapshot was not stored; this server keeps its data");
+            self.install = None;
+            return self.inputs.push(Input::InstallFailed);
+        }
+        let ms = self.now.since(install.began).as_millis() as u64;
+        tracing::info!(bytes = install.done, ms, "stored the leader's snapshot; loading it");
+        (install.step, install.began, install.done) = (Step::Durable, self.now, 0);
+    }
+
+    /// Returns the tree that must replace the lent one before the next step. Pass the old one to
+    /// [`ReplicaIo::discard_tree`].
+    pub(crate) fn next_tree(&mut self) -> Option<NewTree> {
+        let install = self.install.as_mut().filter(|install| install.replaces_tree())?;
+        let Step::Loaded(new) = std::mem::replace(&mut install.step, Step::Discarding(Vec::new())) else {
+            self.inputs.insert(0, Input::TreeDiscarded);
+            return Some(NewTree::of(Tree::new(), self.copies));
+        };
+        let (zxid, nodes, ms) =
+            (install.head.zxid, install.head.nodes, self.now.since(install.began).as_millis() as u64);
+        tracing::info!(%zxid, nodes, ms, "installed the leader's snapshot");
+        self.install = None;
+        self.timeline.restart();
+        self.inputs.push(Input::Installed);
+        Some(*new)
+    }
+
+    /// Takes a copy of the tree that was replaced. With the last copy of the old one, loading begins.
+    pub(crate) fn discard_tree(&mut self, tree: Tree) {
+        let Some(Install { step, head, .. }) = &mut self.install else { return };
+        let Step::Discarding(trees) = step else { return };
+        trees.push(tree);
+        if trees.len() == self.copies {
+            let log = self.log.as_ref().expect("turns end before the log is closed");
+            let (trees, file, config) =
+                (std::mem::take(trees), log.snapshot_file(head.zxid), log.snapshot_config().clone());
+            *step = Step::Loading(log.run_job("load", move || {
+                drop(trees);
+                Load::begin(&file, config)
+            }));
+        }
+    }
+
+    /// Passes received chunks to the log, or continues to load them.
+    ///
+    /// # Errors
+    /// The durable snapshot cannot be loaded, so there is no tree.
+    pub(crate) fn continue_install(&mut self) -> Result<(), Halted> {
+        let Some(install) = &mut self.install else { return Ok(()) };
+        let log = self.log.as_mut().expect("turns end before the log is closed");
+        match &mut install.step {
+            Step::Receiving { chunks, is_begun } => {
+                *is_begun = *is_begun || log.begin_snapshot(install.head, Origin::Installed).is_ok();
+                while *is_begun
+                    && log.snapshot_wants_more()
+                    && let Some(SnapshotChunk { bytes, last, file_bytes }) = chunks.pop_front()
+                {
+                    install.done += bytes.len() as u64;
+                    self.inputs.push(Input::SnapshotChunkStored { bytes: bytes.len() as u64 });
+                    let chunk = if file_bytes.is_some() { Chunk::Stored(bytes) } else { Chunk::State(bytes.to_vec()) };
+                    log.snapshot_chunk(chunk, last);
+                }
+            }
+            Step::Loading(job) => match job.take().transpose().and_then(Option::transpose) {
+                Ok(None) => {}
+                Ok(Some(Loaded::Piece(mut load))) => {
+                    load.loader
+                        .scan(&load.piece)
+                        .map_err(|error| cannot_load(install.head.zxid, &error.to_string()))?;
+                    let ((done, total), copies) = (load.blocks.position(), self.copies);
+                    (install.done, install.total) = (done, Some(total));
+                    *job = log.run_job("load", move || load.advance(copies));
+                }
+                Ok(Some(Loaded::Tree(new))) => install.step = Step::Loaded(new),
+                Err(error) => return Err(cannot_load(install.head.zxid, &error)),
+            },
+            Step::Durable | Step::Discarding(_) | Step::Loaded(_) => {}
+        }
+        // A leader that is not established yet waits only for learners that make progress.
+        if matches!(install.step, Step::Loading(_)) && self.now.since(install.reported) >= REPORT_INTERVAL {
+            install.reported = self.now;
+            self.inputs.push(Input::SnapshotChunkStored { bytes: 0 });
+        }
+        Ok(())
+    }
+}
+
+fn cannot_load(zxid: Zxid, error: &str) -> Halted {
+    Halted(format!("cannot load the leader's snapshot of {zxid}: {error}; restart this server"))
+}

@@ -1,0 +1,242 @@
+//! Sends the newest snapshot file to learners that are too far behind for the log, and keeps the log after it for them.
+//!
+//! One background job at a time reads the next chunk for one learner, in rotation, and is paced like the writing of a
+//! snapshot. So all transfers together take at most one thread and `snapshot.rate.bytes`.
+
+use crate::ReplicaIo;
+use ringkeeper_core::ids::{Instant, ServerId, StateHead, Zxid};
+use ringkeeper_core::progress::{Progress, Stage};
+use ringkeeper_core::tree::Tree;
+use ringkeeper_core::workers::Serial;
+use ringkeeper_core::zab::SnapshotChunk;
+use ringkeeper_txnlog::error::OpenError;
+use ringkeeper_txnlog::log::{Pending, SnapshotFile};
+use ringkeeper_txnlog::snapshot::{Blocks, SnapshotHead};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::time::Duration;
+
+/// Size of a chunk, in uncompressed blocks of a snapshot.
+const CHUNK_BLOCKS: u64 = 4;
+/// At a low rate chunks are smaller, so that learners do not time out between them.
+const CHUNKS_PER_SECOND: u64 = 10;
+/// Time after an error that may pass, such as a lack of file descriptors, for which no transfer begins.
+const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(1);
+/// Time after a failed snapshot for which learners get the log instead of a new one, however long it is.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// The log that is kept for a learner may reach this size, or twice that of the tree. A learner that lags further would
+/// fill the disk, and starts again.
+const KEPT_LOG_BYTES: u64 = 1 << 30;
+
+#[derive(Default)]
+pub(crate) struct Senders {
+    /// Learners that wait for a snapshot, and the oldest one that will do.
+    waiting: BTreeMap<ServerId, Zxid>,
+    /// Transfers that wait for their next chunk to be read.
+    idle: VecDeque<(Transfer, Source)>,
+    reading: Option<(Transfer, Pending<Result<Read, OpenError>>)>,
+    /// Time before which no snapshot is taken for a learner.
+    retry_at: Instant,
+    paused_until: Instant,
+}
+
+struct Transfer {
+    to: ServerId,
+    zxid: Zxid,
+    /// The oldest snapshot that will do, until the learner has been told of this one.
+    at_least: Option<Zxid>,
+    /// False once the learner has asked for another snapshot.
+    is_wanted: bool,
+    began: Instant,
+    /// Bytes of the file that were read, and all of them.
+    position: (u64, u64),
+    sent: u64,
+}
+
+enum Source {
+    Unopened(SnapshotFile),
+    Open(SnapshotHead, Box<Blocks>),
+}
+
+struct Read {
+    head: SnapshotHead,
+    blocks: Box<Blocks>,
+    chunk: SnapshotChunk,
+}
+
+impl Source {
+    /// Reads the next chunk, which is decompressed unless the learner `takes_files`.
+    fn read(self, enough: usize, takes_files: bool) -> Result<Read, OpenError> {
+        let (head, mut blocks) = match self {
+            Source::Unopened(file) => file.open().map(|reader| (*reader.head(), Box::new(reader.blocks())))?,
+            Source::Open(head, blocks) => (head, blocks),
+        };
+        let mut bytes = Vec::new();
+        match takes_files {
+            true => bytes = blocks.read_stored(enough)?,
+            false => blocks.read_state(enough, &Serial, &mut bytes)?,
+        }
+        let file_bytes = takes_files.then_some(blocks.position().1);
+        Ok(Read { head, chunk: SnapshotChunk { bytes: bytes.into(), last: blocks.has_ended(), file_bytes }, blocks })
+    }
+}
+
+impl Senders {
+    pub(crate) fn progress(&self, now: Instant) -> impl Iterator<Item = Progress> {
+        self.transfers().filter(|transfer| transfer.at_least.is_none()).map(move |transfer| Progress {
+            stage: Stage::SendingSnapshot(transfer.to.0),
+            done: transfer.position.0,
+            total: Some(transfer.position.1),
+            elapsed: now.since(transfer.began),
+        })
+    }
+
+    fn transfers(&self) -> impl Iterator<Item = &Transfer> {
+        let reading = self.reading.iter().map(|(transfer, _)| transfer);
+        self.idle.iter().map(|(transfer, _)| transfer).chain(reading).filter(|transfer| transfer.is_wanted)
+    }
+}
+
+impl ReplicaIo {
+    /// Queues a learner that needs a snapshot of `at_least` or a later transaction.
+    pub(crate) fn send_snapshot(&mut self, to: ServerId, mut at_least: Zxid, tree: &Tree) {
+        if let Some(newest) = self.newest_snapshot().filter(|newest| self.is_log_too_long(*newest, tree)) {
+            at_least = at_least.max(tree.last_zxid().min(Zxid(newest.0 + 1)));
+        }
+        self.senders.idle.retain(|(transfer, _)| transfer.to != to);
+        self.senders.reading.iter_mut().for_each(|(transfer, _)| transfer.is_wanted &= transfer.to != to);
+        self.senders.waiting.insert(to, at_least);
+    }
+
+    /// Returns true unless a snapshot has just failed.
+    pub(crate) fn can_take_snapshots(&self) -> bool {
+        self.now >= self.senders.retry_at
+    }
+
+    /// Returns true if a learner cannot catch up because this server's snapshots fail.
+    pub fn keeps_learner_waiting(&self) -> bool {
+        !self.senders.waiting.is_empty() && !self.can_take_snapshots()
+    }
+
+    /// Makes the learners that wait for a new snapshot join again: the log may do for them.
+    pub(crate) fn snapshot_failed_for_learners(&mut self) {
+        self.senders.retry_at = self.now.plus(RETRY_AFTER);
+        for to in std::mem::take(&mut self.senders.waiting).into_keys() {
+            self.disconnect_learner(to);
+        }
+    }
+
+    fn disconnect_learner(&self, learner: ServerId) {
+        if self.replica.snapshot_window(learner).is_some() {
+            self.peers().unlink(learner);
+        }
+    }
+
+    /// Continues all transfers. Returns true if the replica has something to send.
+    pub(crate) fn continue_sending(&mut self, tree: &Tree) -> bool {
+        self.begin_transfers(tree);
+        let has_sent = self.send_read_chunk();
+        self.read_next_chunk();
+        let most = KEPT_LOG_BYTES.max(2 * tree.approximate_memory());
+        let needed = self.senders.transfers().map(|transfer| transfer.zxid).chain(self.replica.log_needed_after());
+        let log = self.log.as_mut().expect("turns end before the log is closed");
+        log.keep_after(needed.filter(|after| log.has_room() && log.bytes_behind(*after) <= most).min());
+        has_sent
+    }
+
+    /// Gives each waiting learner the newest snapshot, or requests a new one if that is too old.
+    fn begin_transfers(&mut self, tree: &Tree) {
+        if self.senders.waiting.is_empty() || self.now < self.senders.paused_until {
+            return;
+        }
+        for (to, at_least) in std::mem::take(&mut self.senders.waiting) {
+            if self.replica.snapshot_window(to).is_none() {
+                continue;
+            }
+            let Some(zxid) = self.newest_snapshot().filter(|newest| *newest >= at_least) else {
+                let is_possible = tree.last_zxid() >= at_least && self.can_take_snapshots();
+                self.snapshot_wanted |= is_possible && self.snapshot.is_none();
+                self.senders.waiting.insert(to, at_least);
+                continue;
+            };
+            let (at_least, source) = (Some(at_least), Source::Unopened(self.log().snapshot_file(zxid)));
+            let transfer = Transfer { to, zxid, at_least, is_wanted: true, began: self.now, position: (0, 0), sent: 0 };
+            self.senders.idle.push_back((transfer, source));
+        }
+    }
+
+    fn read_next_chunk(&mut self) {
+        let (Senders { idle, reading, .. }, replica) = (&mut self.senders, &self.replica);
+        idle.retain(|(transfer, _)| {
+            let is_receiving = replica.snapshot_window(transfer.to).is_some();
+            if !is_receiving {
+                tracing::warn!(
+                    learner = transfer.to.0,
+                    "snapshot transfer aborted: the learner is no longer receiving it"
+                );
+            }
+            is_receiving
+        });
+        let next = idle.iter().position(|(transfer, _)| replica.snapshot_window(transfer.to) > Some(0));
+        let Some((transfer, source)) = next.filter(|_| reading.is_none()).and_then(|at| idle.remove(at)) else {
+            return;
+        };
+        let log = self.log.as_ref().expect("turns end before the log is closed");
+        let (config, takes_files) = (log.snapshot_config(), replica.takes_files(transfer.to));
+        let paced = if config.rate == 0 { u64::MAX } else { config.rate.div_ceil(CHUNKS_PER_SECOND) };
+        let enough = paced.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
+        let bytes = |read: &Result<Read, _>| read.as_ref().map_or(0, |read| read.chunk.bytes.len() as u64);
+        *reading = Some((transfer, log.run_paced_job("send", move || source.read(enough, takes_files), bytes)));
+    }
+
+    /// Passes the chunk that has been read to the replica. Returns false if there is none.
+    fn send_read_chunk(&mut self) -> bool {
+        let Some(result) = self.senders.reading.as_ref().and_then(|(_, read)| read.take()) else { return false };
+        let Some((mut transfer, _)) = self.senders.reading.take().filter(|(transfer, _)| transfer.is_wanted) else {
+            return false;
+        };
+        let learner = transfer.to.0;
+        let not_run = |what| OpenError::Io { what, source: io::ErrorKind::WouldBlock.into() };
+        let Read { head, blocks, chunk } = match result.map_err(not_run).flatten() {
+            Ok(read) => read,
+            Err(error) => {
+                self.transfer_failed(&transfer, &error);
+                return false;
+            }
+        };
+        if transfer.at_least.take().is_some() {
+            let SnapshotHead { zxid, digest, nodes, sessions, .. } = head;
+            if !self.replica.begin_snapshot_transfer(transfer.to, StateHead { zxid, digest, nodes, sessions }) {
+                return false;
+            }
+            tracing::info!(learner, %zxid, nodes, "sending a snapshot to the learner");
+        }
+        (transfer.position, transfer.sent) = (blocks.position(), transfer.sent + chunk.bytes.len() as u64);
+        let is_last = chunk.last;
+        self.replica.send_snapshot_chunk(transfer.to, chunk);
+        if is_last {
+            let ms = self.now.since(transfer.began).as_millis() as u64;
+            tracing::info!(learner, bytes = transfer.sent, ms, "snapshot sent to the learner");
+        } else {
+            self.senders.idle.push_back((transfer, Source::Open(head, blocks)));
+        }
+        true
+    }
+
+    /// Tries again. A snapshot that is corrupt or missing is replaced: the next start would need it, too.
+    fn transfer_failed(&mut self, transfer: &Transfer, error: &OpenError) {
+        let Transfer { to, zxid, at_least, .. } = *transfer;
+        if matches!(error, OpenError::Io { source, .. } if source.kind() != io::ErrorKind::NotFound) {
+            tracing::warn!(learner = to.0, %zxid, %error, "cannot open the snapshot for a learner: trying again");
+            self.senders.paused_until = self.now.plus(PAUSE_AFTER_ERROR);
+        } else if self.log().snapshots().contains(&zxid) {
+            tracing::error!(learner = to.0, %zxid, %error, "cannot read the snapshot for a learner: taking a new one");
+            self.log().forget_snapshot(zxid);
+            self.snapshot_wanted = true;
+        }
+        match at_least {
+            Some(at_least) => self.senders.waiting.extend([(to, at_least)]),
+            None => self.disconnect_learner(to),
+        }
+    }
+}

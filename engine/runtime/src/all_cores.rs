@@ -1,0 +1,47 @@
+//! Runs tasks on all cores that the process may use.
+
+use ringkeeper_base::workers::{Serial, Task, Workers};
+use std::sync::{LazyLock, Mutex, PoisonError};
+use std::thread::{self, Builder};
+
+static CORES: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
+
+/// Starts threads for each call, and blocks until they have ended. They inherit the caller's CPUs, so it must not be a
+/// pinned executor.
+#[derive(Clone, Copy, Debug)]
+pub struct AllCores;
+
+impl Workers for AllCores {
+    fn count(&self) -> usize {
+        *CORES
+    }
+
+    fn run(&self, tasks: Vec<Task<'_>>) {
+        let threads = self.count().min(tasks.len());
+        if threads < 2 {
+            return Serial.run(tasks);
+        }
+        let queue = Mutex::new(tasks.into_iter());
+        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+        let work = || std::iter::from_fn(next).for_each(|task| task());
+        thread::scope(|scope| {
+            for _ in 0..threads {
+                // A limit on threads must not keep a server from starting.
+                if Builder::new().name("worker".to_owned()).spawn_scoped(scope, work).is_err() {
+                    return work();
+                }
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_come_in_the_order_of_the_items() {
+        let workers: &dyn Workers = &AllCores;
+        assert_eq!(workers.map(0..1000, |n| n * 2), (0..2000).step_by(2).collect::<Vec<_>>());
+    }
+}

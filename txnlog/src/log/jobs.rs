@@ -1,0 +1,81 @@
+//! Background work for the log's owner, which reads snapshot files. It runs like the log's own jobs, so a simulation
+//! controls it, too.
+
+use super::Log;
+use crate::background::{Job, Step};
+use crate::config::SnapshotConfig;
+use crate::disk::Disk;
+use crate::driver::Completion;
+use crate::error::OpenError;
+use crate::snapshot::{SnapshotReader, snapshot_name};
+use ringkeeper_protocol::ids::Zxid;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
+
+/// The result of a job that may still run. Dropping it discards the result.
+pub struct Pending<T>(Receiver<T>);
+
+impl<T> Pending<T> {
+    /// Returns the result, once. [`Log::ready`] completes when it is there. An error means that the job could not run.
+    pub fn take(&self) -> Option<Result<T, String>> {
+        match self.0.try_recv() {
+            Err(TryRecvError::Empty) => None,
+            result => Some(result.map_err(|_| "cannot start a thread".to_owned())),
+        }
+    }
+}
+
+/// A snapshot, for a job to open.
+pub struct SnapshotFile {
+    disk: Arc<dyn Disk>,
+    zxid: Zxid,
+}
+
+impl SnapshotFile {
+    pub fn open(&self) -> Result<SnapshotReader, OpenError> {
+        SnapshotReader::open(&*self.disk, &snapshot_name(self.zxid))
+    }
+}
+
+impl Log {
+    pub fn snapshot_file(&self, zxid: Zxid) -> SnapshotFile {
+        SnapshotFile { disk: Arc::clone(&self.dirs.data), zxid }
+    }
+
+    pub fn snapshot_config(&self) -> &SnapshotConfig {
+        &self.snapshot_config
+    }
+
+    /// Runs `work`, which must not write to the directories: closing the log does not wait for it.
+    pub fn run_job<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Pending<T> {
+        self.run_paced_job(name, work, |_| 0)
+    }
+
+    /// As [`Log::run_job`]. The result is delayed until its `bytes` are within [`SnapshotConfig::rate`].
+    pub fn run_paced_job<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl FnOnce() -> T + Send + 'static,
+        bytes: fn(&T) -> u64,
+    ) -> Pending<T> {
+        let (sender, receiver) = channel();
+        let (mut work, mut result) = (Some(work), None);
+        let step = move || {
+            if let Some(work) = work.take() {
+                return Step::More { written: bytes(result.insert(work())) };
+            }
+            // The owner may have lost interest.
+            let _ = result.take().map(|result| sender.send(result));
+            Step::Done(Completion::Ready)
+        };
+        let job = Job::new(name, self.snapshot_config.rate, Box::new(step), Arc::clone(&self.completions));
+        if self.background.start(job).is_err() {
+            self.completions.push(Completion::Ready);
+        }
+        Pending(receiver)
+    }
+}
