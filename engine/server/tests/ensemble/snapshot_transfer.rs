@@ -16,12 +16,16 @@ const NODE_BYTES: usize = 200_000;
 
 /// Returns servers whose memory does not hold the transactions that an empty server lacks.
 fn prepare(more: Settings<'_>) -> Ensemble {
-    let settings = [HOLD, &[("ensemble.history.bytes", "65536"), ("4lw.commands.whitelist", "*,csnp")], more].concat();
-    Ensemble::prepare(&Plan { settings: &settings, ..Plan::default() })
+    prepare_with_observers(0, more)
 }
 
-/// Creates znodes of which a quarter does not compress, and then a snapshot on the leader. Returns the leader and the file.
-fn fill(ensemble: &Ensemble) -> (usize, PathBuf) {
+fn prepare_with_observers(observers: usize, more: Settings<'_>) -> Ensemble {
+    let settings = [HOLD, &[("ensemble.history.bytes", "65536"), ("4lw.commands.whitelist", "*,csnp")], more].concat();
+    Ensemble::prepare(&Plan { observers, settings: &settings, ..Plan::default() })
+}
+
+/// Creates znodes of which a quarter does not compress. Returns the leader.
+fn fill_without_snapshot(ensemble: &Ensemble) -> usize {
     let leader = ensemble.leader();
     let (mut client, mut rng) = (Client::connect(ensemble[leader].addr()), SplitMix64::new(70));
     for n in 0..NODES {
@@ -30,6 +34,12 @@ fn fill(ensemble: &Ensemble) -> (usize, PathBuf) {
         client.create(&format!("/large-{n}"), &data, 0).unwrap();
     }
     client.close();
+    leader
+}
+
+/// Returns the leader, and its snapshot of those znodes.
+fn fill(ensemble: &Ensemble) -> (usize, PathBuf) {
+    let leader = fill_without_snapshot(ensemble);
     ensemble[leader].query("csnp");
     ensemble[leader].wait_for("snapshot taken");
     let files = std::fs::read_dir(ensemble[leader].data_dir()).unwrap().map(|entry| entry.unwrap().path());
@@ -80,6 +90,21 @@ fn a_corrupt_snapshot_is_replaced_and_the_follower_gets_the_new_one() {
     ensemble.wait_until_equal();
     ensemble[leader].assert_logged(&["cannot read the snapshot for a learner", "fails its checksum"]);
     wait_until("a new snapshot", || ensemble[leader].output().matches("snapshot taken").count() == 2);
+}
+
+/// An observer waits only a few seconds for the first response of its master.
+#[test]
+fn an_observer_gets_a_snapshot_from_a_follower_at_a_low_rate() {
+    let mut ensemble = prepare_with_observers(1, &[("observerMasterPort", "2191"), ("snapshot.rate.bytes", "200000")]);
+    ensemble.launch_all();
+    let leader = fill_without_snapshot(&ensemble);
+    ensemble.wait_until_equal();
+    ensemble[..3].iter().for_each(|voter| drop(voter.query("csnp")));
+    ensemble[..3].iter().for_each(|voter| drop(voter.wait_for("snapshot taken")));
+    launch_empty(&mut ensemble[3]);
+    ensemble[3].wait_until_serving();
+    ensemble.wait_until_equal();
+    assert!((0..3).any(|at| at != leader && ensemble[at].has_logged(&[SENT])));
 }
 
 #[test]
