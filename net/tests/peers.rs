@@ -321,7 +321,7 @@ pub fn assert_greets(found: &[u8], sender: u8, receiver: u8) {
     assert_eq!(
         found,
         greeting(sender, receiver, |bytes| {
-            bytes[10] = 6;
+            bytes[10] = 7;
             bytes[14..16].copy_from_slice(&found[14..16]);
         })
     );
