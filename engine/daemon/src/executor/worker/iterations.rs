@@ -28,7 +28,7 @@ pub(in crate::executor) enum Phase {
     Queries,
     /// Writing to sockets.
     Output,
-    /// Snapshots, for the disk or for another server.
+    /// Taking a snapshot, and passing the chunks of one to learners.
     Snapshot,
 }
 
