@@ -128,10 +128,12 @@ fn read_log(
             // A killed server may have left transactions unsynced. They must not get lost once the backup has them.
             from.sync_log()?;
         }
+        // The log records a commit a little later than a snapshot can show it.
+        let newest_snapshot = recovery.snapshots().last().map_or(Zxid::ZERO, |(_, zxid)| zxid);
         let mut is_stopped = false;
         let read = recovery.frames(Some(after), |frame, committed| {
             // Transactions that a leader may still truncate are left for the next backup.
-            if committed || whole_log {
+            if committed || whole_log || frame.zxid() <= newest_snapshot {
                 after = frame.zxid();
                 is_stopped = !each(frame);
             }

@@ -126,6 +126,7 @@ fn a_backup_that_ends_with_a_snapshot_notices_another_history() {
     json_object(&[&"backup", &"--server", &format!("http://{}", server.admin()), &"--to", &dir.path().join("one")]);
     let taken = json_object(&[&"backup", &data, &backup]);
     assert!(taken["snapshot_copied"] == taken["reaches_zxid"] && taken["new_transactions"] == 0, "{taken}");
+    assert_eq!(files(&backup, "frames.").len(), 1, "the snapshot's last transaction is kept for the comparison");
     server.stop();
     fs::remove_dir_all(&data).unwrap();
     copy(&image, &data);
