@@ -15,6 +15,7 @@ mod lent_tree;
 mod listing;
 mod local_sessions;
 mod lookahead;
+mod measures;
 mod messages;
 mod parked;
 mod passwords;
@@ -24,7 +25,9 @@ mod reconfiguration;
 mod requests;
 mod roles;
 mod scheduling;
+mod snapshot_transfer;
 mod startup;
+mod status;
 mod submitted;
 mod takeover;
 mod ticks;
@@ -32,19 +35,13 @@ mod tree_replacement;
 
 use crate::exchange::{Answer, ClientSink, Inbox};
 use crate::frame::{FrameBatch, FrameBuf};
-use crate::frontend::ResponseSize;
-use crate::histogram::Histogram;
-use crate::ids::{ConnId, Epoch, Instant, ServerId, SessionId, Tag, WallMs, Zxid};
+use crate::ids::{ConnId, Instant, ServerId, SessionId, Tag, WallMs, Zxid};
 use crate::membership::Member;
 use crate::relocation::AddressEdits;
 use crate::session::SessionIds;
 use crate::tree::{Applied, ENDED_PATH, Tree};
-use crate::voters::VoterSet;
 use crate::work::Budget;
-use crate::zab::{
-    Completion, CopyStep, Epochs, LeaderChange, LearnerStatus, LinkTraits, LogOutcome, LogRead, Message, Output,
-    RoleChange, SnapshotChunk, StateHead, Zab,
-};
+use crate::zab::{Completion, CopyStep, Epochs, LinkTraits, LogOutcome, LogRead, Message, Output, RoleChange, Zab};
 use backlog::Backlog;
 pub use config::ReplicaConfig;
 use core::time::Duration;
@@ -52,11 +49,13 @@ use leader::LeaderState;
 pub use lent_tree::LentTree;
 pub use listing::{DeadlineCursor, ListedDeadline};
 use local_sessions::{Local, LocalSessions};
+pub use measures::ReplicaMeasures;
 use messages::ReplicaMessage;
 use rebalance::Rebalance;
 pub use reconfiguration::{CurrentMembership, ReconfigConfig};
 use scheduling::Stages;
 use startup::Startup;
+pub use status::ReplicaStatus;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use submitted::Submitted;
@@ -115,31 +114,6 @@ pub enum Input {
     StepDown,
     /// Time has passed: check for expired sessions, nodes past their time to live, and silent servers.
     Tick,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ReplicaStatus {
-    /// True if requests are processed: there is a leader, and this server keeps up with it.
-    pub serving: bool,
-    /// True if clients that only read are served because there is no leader.
-    pub read_only: bool,
-    pub role: RoleChange,
-    /// Server that sends this one the transactions, if it follows.
-    pub source: Option<ServerId>,
-    /// The established epoch, or the last one known.
-    pub epoch: Epoch,
-    pub last_zxid: Zxid,
-    /// Last proposed transaction that this server knows of.
-    pub proposed: Zxid,
-    /// Requests of this server's clients that are not answered yet.
-    pub outstanding: usize,
-    /// Sessions, the closing ones included.
-    pub sessions: usize,
-    /// Sessions that only this server knows.
-    pub local_sessions: usize,
-    pub log_room: bool,
-    /// True once the ensemble has ended its service.
-    pub has_ended: bool,
 }
 
 /// Number of bytes at which a batch is proposed although the turn goes on.
@@ -530,186 +504,9 @@ impl Replica {
             self.agree(turn);
         }
     }
-
-    /// Begins to send a snapshot to `learner`. Returns false if the learner does not wait
-    /// for one.
-    pub fn begin_snapshot_transfer(&mut self, learner: ServerId, head: StateHead) -> bool {
-        self.zab.begin_snapshot_transfer(learner, head)
-    }
-
-    /// Returns the number of bytes of the state that may be sent to `learner` now; `None` if it takes none any more.
-    pub fn snapshot_window(&self, learner: ServerId) -> Option<u64> {
-        self.zab.snapshot_window(learner)
-    }
-
-    /// Sends the next piece of the state with the next step.
-    pub fn send_snapshot_chunk(&mut self, learner: ServerId, chunk: SnapshotChunk) {
-        self.zab.send_snapshot_chunk(learner, chunk);
-    }
-
-    /// See [`Zab::takes_files`].
-    pub fn takes_files(&self, learner: ServerId) -> bool {
-        self.zab.takes_files(learner)
-    }
-
-    /// See [`Zab::log_needed_after`].
-    pub fn log_needed_after(&self) -> impl Iterator<Item = Zxid> {
-        self.zab.log_needed_after()
-    }
-
-    /// See [`Zab::is_installing`].
-    pub fn is_installing(&self) -> bool {
-        self.zab.is_installing()
-    }
-
-    /// See [`Zab::is_catching_up`].
-    pub fn is_catching_up(&self) -> bool {
-        self.zab.is_catching_up()
-    }
-
-    /// Returns true while the tree that is lent only stands in for one that is being loaded.
-    pub fn is_loading(&self) -> bool {
-        self.is_loading
-    }
-
-    /// Explains to operators why this server does not serve.
-    pub fn why_no_leader(&self) -> String {
-        self.explain_no_leader(&[])
-    }
-
-    /// As [`Replica::why_no_leader`]; `contradictions` are known obstacles to links between the servers.
-    pub fn explain_no_leader(&self, contradictions: &[String]) -> String {
-        if self.has_ended {
-            return "this data was handed back to a ZooKeeper ensemble (takeover back): stop this server".to_owned();
-        }
-        if self.leader.is_some() && !self.config.leader_serves {
-            return "this server leads, and leaderServes=no sends clients to the other servers".to_owned();
-        }
-        if self.is_copying() {
-            let copies = "this server is copying a ZooKeeper ensemble (takeover.from), and accepts writes only after \
-                          the takeover";
-            return copies.to_owned();
-        }
-        self.zab.explain_no_leader(contradictions)
-    }
-
-    /// Returns true if this server follows a leader, but does not keep up with it or is not heard by it: it serves no
-    /// clients until that is over.
-    pub fn is_lagging(&self) -> bool {
-        let follows = || matches!(self.role(), RoleChange::Following { .. });
-        self.zab.is_lagging() || self.backlog.is_stale(self.turned) && follows()
-    }
-
-    /// Returns true if clients must go to other servers although there is a leader.
-    pub(super) fn turns_clients_away(&self) -> bool {
-        self.has_ended || self.is_lagging() || self.leader.is_some() && !self.config.leader_serves
-    }
-
-    /// Returns true if the leader can order the requests of ClickHouse Keeper's dialect.
-    pub fn leader_knows_keeper(&self) -> bool {
-        self.zab.leader_knows_keeper()
-    }
-
-    /// Checks the [invariants of consensus](Zab::invariants).
-    pub fn invariants(&self) -> Result<(), crate::zab::Violation> {
-        self.zab.invariants()
-    }
-
-    /// Returns true if this server accepts read-only clients, since it has found no leader.
-    pub fn is_read_only(&self) -> bool {
-        self.read_only.is_some()
-    }
-
-    /// Returns the voters by whose quorum this server leads or looks for a leader.
-    pub fn voters(&self) -> VoterSet {
-        self.zab.voters()
-    }
-
-    /// Returns the server that sends this one the transactions, if it follows.
-    pub fn source(&self) -> Option<ServerId> {
-        self.zab.source().filter(|_| self.next_role.is_none())
-    }
-
-    pub fn leader_change(&self) -> Option<LeaderChange> {
-        self.zab.leader_change()
-    }
-
-    pub fn status(&self, tree: &Tree) -> ReplicaStatus {
-        let role = self.role();
-        ReplicaStatus {
-            serving: role != RoleChange::Looking && !self.turns_clients_away(),
-            read_only: self.is_read_only(),
-            role,
-            source: self.source(),
-            epoch: match role {
-                RoleChange::Leading { epoch } | RoleChange::Following { epoch, .. } => epoch,
-                RoleChange::Looking => self.zab.epochs().current,
-            },
-            last_zxid: tree.last_zxid(),
-            proposed: self.zab.last(),
-            outstanding: self.submitted.len(),
-            sessions: tree.session_count(),
-            local_sessions: self.local_tables().map(|known| known.sessions.len()).sum(),
-            log_room: self.log_room,
-            has_ended: self.has_ended,
-        }
-    }
-
-    /// Returns true if all requests of this server's clients are answered, and all logged transactions are applied.
-    pub fn is_idle(&self) -> bool {
-        self.submitted.is_empty() && self.backlog.is_empty()
-    }
-
-    /// Returns the sessions by the time at which they would expire, for the `dump` command; only the leader knows them.
-    pub fn session_buckets(&self) -> impl Iterator<Item = (Instant, Vec<SessionId>)> + '_ {
-        self.leader.iter().flat_map(|leader| leader.sessions.buckets())
-    }
 }
 
 /// Converts a stored timeout to a duration.
 fn millis(ms: i32) -> Duration {
     Duration::from_millis(u64::from(ms.max(0).unsigned_abs()))
-}
-
-// Counters of a replica, for monitoring.
-
-/// Counters since start or the last reset. Times are in nanoseconds.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct ReplicaMeasures {
-    /// Time from the arrival of a request to the turn in which it is decided here, or sent to the leader.
-    pub queue: Histogram,
-    /// Bytes of transactions that were applied while this server led.
-    pub proposal_size: ResponseSize,
-    pub applied: u64,
-    /// Requests of this server's clients that did not become transactions.
-    pub refused: u64,
-    /// Sessions that were opened in the whole ensemble.
-    pub sessions_opened: u64,
-    /// Sessions that a client has taken up again over another connection.
-    pub sessions_moved: u64,
-    /// Sessions of `sessions_moved` that were taken up at another server while this one led.
-    pub sessions_moved_elsewhere: u64,
-    pub sessions_closed: u64,
-    /// Sessions of `sessions_closed` that had expired while this server led.
-    pub sessions_expired: u64,
-}
-
-impl Replica {
-    pub fn measures(&self) -> &ReplicaMeasures {
-        &self.measures
-    }
-
-    /// Returns the work of the last step.
-    pub fn budget(&self) -> &Budget {
-        &self.budget
-    }
-
-    pub fn reset_measures(&mut self) {
-        self.measures = ReplicaMeasures::default();
-    }
-
-    /// Returns the servers that follow this one, while it leads.
-    pub fn learners(&self) -> Vec<LearnerStatus> {
-        self.zab.learners()
-    }
 }
