@@ -41,5 +41,5 @@ pub use recovery::{OnCorruption, Recovered, recover, recover_for_ensemble, recov
 pub use replica_io::{Halted, PeerLinks, ReplicaIo};
 pub use replica_loop::ReplicaLoop;
 pub use role_log::{RoleMeasures, SyncCounts};
-pub use watchdog::{BusyPeriod, HUNG_AFTER, Watchdog, WatchdogAction};
+pub use watchdog::{BusyPeriod, HUNG_AFTER, Watchdog, WatchdogAction, restore_time};
 pub use write_stages::{StageMeasures, Stages};

@@ -5,11 +5,22 @@
 
 use ringkeeper_core::ids::{Instant, ServerId};
 use ringkeeper_core::replica::Input;
+use ringkeeper_core::tree::{RESTORE_PATH, Tree};
 use ringkeeper_core::zab::Message;
 use std::time::Duration;
 
 /// Time without an iteration after which an event loop counts as hung.
 pub const HUNG_AFTER: Duration = Duration::from_secs(5);
+
+/// Bytes of a tree that a slow machine replaces in a second: it loads the new one, compares them, and frees the old one.
+const RESTORE_BYTES_PER_SECOND: u64 = 20 << 20;
+
+/// Returns the time for which an online restore may block the event loop, if one is being prepared in `tree`. Without
+/// heartbeats meanwhile, a large restore would depose each leader that attempts it.
+pub fn restore_time(tree: &Tree) -> Option<Duration> {
+    let is_prepared = tree.get(RESTORE_PATH).is_some_and(|node| node.child_count() > 0);
+    is_prepared.then(|| Duration::from_secs(tree.approximate_memory() / RESTORE_BYTES_PER_SECOND))
+}
 
 /// Result of [`Watchdog::check`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,6 +43,8 @@ pub struct Watchdog {
     /// Times of the heartbeats since then.
     heartbeats: Vec<Instant>,
     hung: bool,
+    /// End of work that is known to take long. The limit counts from then on.
+    allowed_until: Instant,
 }
 
 /// Heartbeats that were sent on behalf of the loop since its previous iteration.
@@ -46,7 +59,7 @@ impl Watchdog {
     pub fn new(own: ServerId, heartbeat: Duration, tick: Duration, hung_after: Duration, now: Instant) -> Watchdog {
         // An idle loop must not look busy: busy time extends timeouts.
         let interval = heartbeat.max(tick * 3 / 2);
-        Watchdog { own, interval, hung_after, iteration: now, heartbeats: Vec::new(), hung: false }
+        Watchdog { own, interval, hung_after, iteration: now, heartbeats: Vec::new(), hung: false, allowed_until: now }
     }
 
     /// Notes that the loop takes its input. After a busy period the driver reads the links first, and then calls
@@ -57,12 +70,17 @@ impl Watchdog {
         was_busy.then(|| BusyPeriod { own: self.own, heartbeats: std::mem::take(&mut self.heartbeats) })
     }
 
+    /// Notes that the next iterations may take `time` longer, all together.
+    pub fn allow(&mut self, now: Instant, time: Duration) {
+        self.allowed_until = self.allowed_until.max(now.plus(time));
+    }
+
     /// Returns what the driver must do now. The next call is due at [`Watchdog::next_check`].
     pub fn check(&mut self, now: Instant) -> WatchdogAction {
         if self.hung || now < self.next_heartbeat() {
             return WatchdogAction::None;
         }
-        if now.since(self.iteration) <= self.hung_after {
+        if now.since(self.iteration.max(self.allowed_until)) <= self.hung_after {
             self.heartbeats.push(now);
             return WatchdogAction::SendHeartbeat;
         }
@@ -124,6 +142,17 @@ mod tests {
             let heartbeats = (1..=125).map(|n| (n * 40, WatchdogAction::SendHeartbeat));
             assert_eq!(actions, heartbeats.chain([(5_040, WatchdogAction::ReportHung)]).collect::<Vec<_>>());
         }
+    }
+
+    #[test]
+    fn allowed_time_is_shared_by_the_next_iterations_and_then_ends() {
+        let mut watchdog = watchdog(40);
+        watchdog.allow(ms(0), Duration::from_secs(30));
+        let mut hung_at = |began| {
+            watchdog.begin_iteration(ms(began));
+            (began..).find(|now| watchdog.check(ms(*now)) == WatchdogAction::ReportHung).unwrap()
+        };
+        assert_eq!([hung_at(20_000), hung_at(40_000)], [35_040, 45_040]);
     }
 
     #[test]

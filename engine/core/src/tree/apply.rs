@@ -444,6 +444,10 @@ impl Applied {
         self.results.clear();
         self.changes.clear();
         self.text.clear();
+        // The replacement of a tree reports a change for each node, which takes as much memory as the tree.
+        const KEPT_BYTES: usize = 16 << 20;
+        self.changes.shrink_to(KEPT_BYTES / size_of::<Change>());
+        self.text.shrink_to(KEPT_BYTES);
     }
 
     pub(super) fn push_path(&mut self, path: &str) -> Range<usize> {

@@ -77,6 +77,8 @@ pub const CONFIG_PATH: &str = "/zookeeper/config";
 
 /// Path of a node that exists once the ensemble has ended its service, as a ZooKeeper ensemble goes on with its state.
 pub const ENDED_PATH: &str = "/zookeeper/ended";
+/// Parent of the snapshots that are written into the tree in order to replace it.
+pub const RESTORE_PATH: &str = "/zookeeper/restore";
 
 /// Nodes and sessions as of one transaction.
 #[derive(Clone)]

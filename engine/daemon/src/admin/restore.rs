@@ -9,7 +9,7 @@ use crate::own_session::{OwnSession, OwnSessionError};
 use ringkeeper_config::keys;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::jute::{self, AclItem, AclList, Create, OpCode};
-use ringkeeper_core::tree::Tree;
+use ringkeeper_core::tree::{RESTORE_PATH, Tree};
 use ringkeeper_offline::source::read_snapshot;
 use ringkeeper_status::{MemoryUse, Needs};
 use ringkeeper_txnlog::error::OpenError;
@@ -218,11 +218,9 @@ fn unreadable(error: &anyhow::Error) -> String {
     }
 }
 
-// Writes a snapshot into the tree, as the data of nodes below [`TOP`], so that it is in every server's log before it replaces the
+// Writes a snapshot into the tree, as the data of nodes below [`RESTORE_PATH`], so that it is in every server's log before it replaces the
 // tree. Only the super user can read these nodes, because a snapshot contains the data of protected nodes.
 
-/// Parent of the snapshots that are being written into the tree.
-const TOP: &str = "/zookeeper/restore";
 /// Maximum number of pieces in flight, so that clients' writes can use the log, too.
 const WINDOW: usize = 4;
 /// Number of nodes in a slice of the snapshot.
@@ -243,15 +241,15 @@ struct Staging<'a> {
 impl<'a> Staging<'a> {
     /// Removes the remains of earlier restores, and creates the node for the pieces.
     fn begin(session: &'a mut OwnSession) -> Result<Staging<'a>, OwnSessionError> {
-        close(session, TOP)?;
-        for left in session.children(TOP)? {
-            remove(session, &format!("{TOP}/{left}"))?;
+        close(session, RESTORE_PATH)?;
+        for left in session.children(RESTORE_PATH)? {
+            remove(session, &format!("{RESTORE_PATH}/{left}"))?;
         }
-        let path = format!("{TOP}/{:016x}", session.id);
+        let path = format!("{RESTORE_PATH}/{:016x}", session.id);
         let mut staging = Staging { session, path: path.clone(), pieces: 0, unanswered: 0 };
-        for path in [TOP, &path] {
+        for path in [RESTORE_PATH, &path] {
             match staging.create(path, &[]).and_then(|()| staging.settle(0)) {
-                Err(OwnSessionError::Refused { code: Some(ErrorCode::NodeExists), .. }) if path == TOP => {}
+                Err(OwnSessionError::Refused { code: Some(ErrorCode::NodeExists), .. }) if path == RESTORE_PATH => {}
                 other => other?,
             }
         }
@@ -434,7 +432,7 @@ mod tests {
     fn a_snapshot_is_put_in_in_pieces_that_nobody_may_read_and_nothing_is_left_of_it() {
         let (ours, theirs) = UnixStream::pair().unwrap();
         // An earlier restore was interrupted, and a client has created nodes there.
-        let left = ["", "/5", "/5/0000000000", "/a", "/a/b", "/a/b/c"].map(|below| format!("{TOP}{below}"));
+        let left = ["", "/5", "/5/0000000000", "/a", "/a/b", "/a/b/c"].map(|below| format!("{RESTORE_PATH}{below}"));
         let server = Server { nodes: left.into(), made: Vec::new() };
         let server = std::thread::spawn(move || server.serve(theirs));
         let mut session = OwnSession::over(ours, 7);
@@ -443,12 +441,13 @@ mod tests {
         staging.give_up().unwrap();
         drop(session);
         let server = server.join().unwrap();
-        assert_eq!(server.nodes, [TOP.to_owned()].into());
+        assert_eq!(server.nodes, [RESTORE_PATH.to_owned()].into());
 
         let (mut tree, mut whole) = (tree(), Vec::new());
         tree.snapshot_begin();
         while !tree.snapshot_slice(SLICE, &mut whole) {}
-        let pieces: Vec<_> = server.made.iter().filter(|(path, ..)| path.starts_with(&format!("{TOP}/"))).collect();
+        let pieces: Vec<_> =
+            server.made.iter().filter(|(path, ..)| path.starts_with(&format!("{RESTORE_PATH}/"))).collect();
         let data: Vec<u8> = pieces.iter().flat_map(|(_, data, _)| data.clone()).collect();
         assert!(data == whole && pieces.iter().all(|(_, data, _)| data.len() <= 300), "{}", pieces.len());
         assert!(server.made.iter().all(|(.., perms)| perms == &[0]), "{:?}", server.made);

@@ -30,6 +30,12 @@ impl WatchdogThread {
         let now = self.clock.now();
         lock(&self.watchdog).begin_iteration(now)
     }
+
+    /// See [`Watchdog::allow`].
+    pub(super) fn allow(&self, time: Duration) {
+        let now = self.clock.now();
+        lock(&self.watchdog).allow(now, time);
+    }
 }
 
 fn run(shared: &Weak<Mutex<Watchdog>>, links: &Heartbeats, clock: Clock) {

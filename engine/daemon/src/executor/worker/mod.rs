@@ -24,7 +24,7 @@ use ringkeeper_core::work::{self, Work};
 use ringkeeper_host::clock::{Clock, thread_time};
 use ringkeeper_net::links::Heartbeats;
 use ringkeeper_net::{Frames, Service, Signal, Sockets, SocketsConfig};
-use ringkeeper_node::{Clock as _, EventLoop, Halted, PeerLinks, REPLICA};
+use ringkeeper_node::{Clock as _, EventLoop, Halted, PeerLinks, REPLICA, restore_time};
 use ringkeeper_runtime::{sleep, spawn_local, yield_to_io};
 use ringkeeper_status::{Clocks, ExecutorLoad, Reset};
 use ringkeeper_txnlog::Log;
@@ -164,6 +164,10 @@ impl Worker {
             takeover.deliver(&mut replica.io.inputs);
         }
         if let Some((watchdog, replica)) = self.watchdog.get().zip(event_loop.replica()) {
+            let is_tick = replica.io.inputs.iter().any(|input| matches!(input, Input::Tick));
+            if is_tick && let Some(time) = restore_time(&replica.tree()) {
+                watchdog.allow(time);
+            }
             replica.io.was_busy(watchdog.begin_iteration());
         }
         event_loop.turn(&self.clock)?;
