@@ -1,5 +1,7 @@
 //! Parallel work for code that starts no threads itself: the caller chooses who runs the tasks.
 
+use std::ops::Range;
+
 pub type Task<'a> = Box<dyn FnOnce() + Send + 'a>;
 
 /// Runs independent tasks. Results must not depend on the number of workers.
@@ -8,6 +10,13 @@ pub trait Workers: Sync {
     fn count(&self) -> usize;
     /// Returns when all tasks have run.
     fn run(&self, tasks: Vec<Task<'_>>);
+    /// Runs `own` in the calling thread, and `other` meanwhile or afterwards.
+    fn run_beside(&self, own: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
+        own();
+        other();
+    }
+    /// Hints that all memory at these addresses is about to be written.
+    fn prefault(&self, _addresses: Range<usize>) {}
 }
 
 impl dyn Workers + '_ {
@@ -18,6 +27,12 @@ impl dyn Workers + '_ {
         let pairs = items.into_iter().zip(&mut results);
         self.run(pairs.map(|(item, result)| Box::new(move || *result = Some(work(item))) as Task<'_>).collect());
         results.into_iter().map(|result| result.expect("every task has run")).collect()
+    }
+
+    /// Hints that the unused capacity of `items` is about to be written.
+    pub fn prefault_spare<T>(&self, items: &mut Vec<T>) {
+        let spare = items.spare_capacity_mut().as_ptr_range();
+        self.prefault(spare.start.addr()..spare.end.addr());
     }
 }
 

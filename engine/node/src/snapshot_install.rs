@@ -59,28 +59,34 @@ struct Load {
     blocks: Blocks,
     loader: Loader,
     piece: Vec<u8>,
+    /// Memory for the piece after it.
+    next: Vec<u8>,
 }
 
 impl Load {
     fn begin(file: &SnapshotFile, config: SnapshotConfig) -> Result<Loaded, String> {
-        let blocks = file.open().map_err(|error| error.to_string())?.blocks();
-        Box::new(Load { loader: Loader::with_workers(config.workers()), config, blocks, piece: Vec::new() }).read()
+        let (mut blocks, mut piece) = (file.open().map_err(|error| error.to_string())?.blocks(), Vec::new());
+        blocks.read_state(config.piece_bytes(), config.workers(), &mut piece).map_err(|error| error.to_string())?;
+        let loader = Loader::with_workers(config.workers());
+        Ok(Loaded::Piece(Box::new(Load { config, blocks, loader, piece, next: Vec::new() })))
     }
 
-    fn read(mut self: Box<Load>) -> Result<Loaded, String> {
-        let read = self.blocks.read_state(self.config.piece_bytes(), self.config.workers(), &mut self.piece);
-        read.map(|()| Loaded::Piece(self)).map_err(|error| error.to_string())
-    }
-
-    /// Builds the scanned piece, and reads the next one or completes the tree.
+    /// Builds the scanned piece, and reads the next one meanwhile or completes the tree.
     fn advance(mut self: Box<Load>, copies: usize) -> Result<Loaded, String> {
-        self.loader.fill(&self.piece).map_err(|error| error.to_string())?;
-        if !self.blocks.has_ended() {
-            return self.read();
+        if self.blocks.has_ended() {
+            self.loader.fill(&self.piece).map_err(|error| error.to_string())?;
+            drop((self.blocks, self.piece, self.next));
+            let tree = self.loader.finish().map_err(|error| error.to_string())?;
+            return Ok(Loaded::Tree(Box::new(NewTree::of(tree, copies))));
         }
-        drop((self.blocks, self.piece));
-        let tree = self.loader.finish().map_err(|error| error.to_string())?;
-        Ok(Loaded::Tree(Box::new(NewTree::of(tree, copies))))
+        let Load { config, blocks, loader, piece, next } = &mut *self;
+        let (workers, mut filled, mut read) = (config.workers(), Ok(()), Ok(()));
+        workers.run_beside(&mut || filled = loader.fill(piece), &mut || {
+            read = blocks.read_state(config.piece_bytes(), workers, next);
+        });
+        filled.map_err(|error| error.to_string()).and(read.map_err(|error| error.to_string()))?;
+        std::mem::swap(piece, next);
+        Ok(Loaded::Piece(self))
     }
 }
 

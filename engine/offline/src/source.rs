@@ -127,12 +127,10 @@ fn load(disk: &dyn Disk, name: &str, progress: &mut dyn FnMut()) -> Result<Tree,
     let config = SnapshotConfig::default();
     let mut loader = Loader::with_workers(config.workers());
     let read = SnapshotReader::open(disk, name).and_then(|reader| {
-        let (mut blocks, mut piece) = (reader.blocks(), Vec::new());
-        while !blocks.has_ended() {
+        reader.read_in_parallel(&config, |piece, _| {
             progress();
-            blocks.read_state(config.piece_bytes(), config.workers(), &mut piece)?;
-            loader.feed(&piece).map_err(|error| OpenError::Refused(error.to_string()))?;
-        }
+            loader.feed(piece).map_err(|error| error.to_string())
+        })?;
         Ok(*reader.head())
     });
     read.and_then(|head| {

@@ -1,6 +1,8 @@
 //! Runs tasks on all cores that the process may use.
 
 use ringkeeper_base::workers::{Serial, Task, Workers};
+use std::ops::Range;
+use std::ptr;
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::thread::{self, Builder};
 
@@ -10,6 +12,10 @@ static CORES: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism()
 /// pinned executor.
 #[derive(Clone, Copy, Debug)]
 pub struct AllCores;
+
+fn worker() -> Builder {
+    Builder::new().name("worker".to_owned())
+}
 
 impl Workers for AllCores {
     fn count(&self) -> usize {
@@ -27,11 +33,26 @@ impl Workers for AllCores {
         thread::scope(|scope| {
             for _ in 0..threads {
                 // A limit on threads must not keep a server from starting.
-                if Builder::new().name("worker".to_owned()).spawn_scoped(scope, work).is_err() {
+                if worker().spawn_scoped(scope, work).is_err() {
                     return work();
                 }
             }
         });
+    }
+
+    fn run_beside(&self, own: &mut dyn FnMut(), other: &mut (dyn FnMut() + Send)) {
+        let has_run =
+            self.count() > 1 && thread::scope(|scope| worker().spawn_scoped(scope, &mut *other).map(|_| own()).is_ok());
+        if !has_run {
+            Serial.run_beside(own, other);
+        }
+    }
+
+    /// One system call maps the pages in about half the time that their page faults take.
+    fn prefault(&self, addresses: Range<usize>) {
+        let start = addresses.start - addresses.start % rustix::param::page_size();
+        // SAFETY: the call changes no contents. It fails without effect on unmapped memory, and before Linux 5.14.
+        unsafe { libc::madvise(ptr::without_provenance_mut(start), addresses.end - start, libc::MADV_POPULATE_WRITE) };
     }
 }
 

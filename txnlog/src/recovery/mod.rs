@@ -626,14 +626,11 @@ impl Recovery {
             return Err(UnusableSnapshot::OutOfReach);
         }
         state.begin(reader.head());
-        let (config, mut blocks, mut piece) = (&self.snapshot_config, reader.blocks(), Vec::new());
-        while !blocks.has_ended() {
-            let read = blocks.read_state(config.piece_bytes(), config.workers(), &mut piece);
-            read.and_then(|()| state.chunk(&piece).map_err(OpenError::Refused))
-                .map_err(|e| UnusableSnapshot::from(&e))?;
-            config.recovery_progress.set(Stage::LoadingSnapshot, blocks.position());
-        }
-        drop((blocks, piece));
+        let read = reader.read_in_parallel(&self.snapshot_config, |piece, position| {
+            self.snapshot_config.recovery_progress.set(Stage::LoadingSnapshot, position);
+            state.chunk(piece)
+        });
+        read.map_err(|e| UnusableSnapshot::from(&e))?;
         state.end().map_err(UnusableSnapshot::Damaged)?;
         Ok(base)
     }

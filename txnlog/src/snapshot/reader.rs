@@ -1,6 +1,7 @@
 //! Reading a snapshot file: its state, decompressed in parallel, or its blocks as they are stored.
 
 use super::{BLOCK_HEADER, BlockHeader, Codec, FileHead, MAX_BLOCK, SnapshotHead, TOTALS, Totals};
+use crate::config::SnapshotConfig;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Attempt, Corruption, OpenError};
 use crate::format::{BLOCK, zeros};
@@ -63,6 +64,27 @@ impl SnapshotReader {
         Ok(())
     }
 
+    /// As [`SnapshotReader::read`], in larger pieces, of which workers read the next one while `sink` takes one. It also
+    /// gets the [position](Blocks::position) after the piece.
+    pub fn read_in_parallel(
+        &self,
+        config: &SnapshotConfig,
+        mut sink: impl FnMut(&[u8], (u64, u64)) -> Result<(), String>,
+    ) -> Result<(), OpenError> {
+        let (mut blocks, mut piece, mut next) = (self.blocks(), Vec::new(), Vec::new());
+        let (enough, workers) = (config.piece_bytes(), config.workers());
+        blocks.read_state(enough, workers, &mut piece)?;
+        while !blocks.has_ended() {
+            let (position, mut taken, mut read) = (blocks.position(), Ok(()), Ok(()));
+            workers.run_beside(&mut || taken = sink(&piece, position), &mut || {
+                read = blocks.read_state(enough, workers, &mut next);
+            });
+            taken.map_err(OpenError::Refused).and(read)?;
+            std::mem::swap(&mut piece, &mut next);
+        }
+        sink(&piece, blocks.position()).map_err(OpenError::Refused)
+    }
+
     /// Starts to read the file. That can continue after it was removed.
     pub fn blocks(&self) -> Blocks {
         Blocks {
@@ -82,6 +104,16 @@ impl SnapshotReader {
 /// Reads a snapshot file from end to end, compares every checksum, and keeps nothing.
 pub fn verify(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
     SnapshotReader::open(disk, name)?.read(|_| Ok(()))
+}
+
+/// As [`verify`], without decompressing. For a copy of a file that has passed that: each block is bound to its place,
+/// and to the checksum of its uncompressed bytes.
+pub(super) fn verify_copy(disk: &dyn Disk, name: &str) -> Result<(), OpenError> {
+    let mut blocks = SnapshotReader::open(disk, name)?.blocks();
+    while !blocks.has_ended() {
+        blocks.read_stored(1)?;
+    }
+    Ok(())
 }
 
 /// The blocks of a snapshot file, which are read once, in order. Each is checked against its checksum.
@@ -233,7 +265,6 @@ fn decompress(with: &mut Decompressor<'_>, header: &BlockHeader, stored: &[u8], 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::SnapshotConfig;
     use crate::disk::sim::SimDisk;
     use crate::snapshot::{Origin, SnapshotWriter, snapshot_name};
     use ringkeeper_protocol::ids::WallMs;

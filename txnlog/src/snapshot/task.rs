@@ -375,7 +375,7 @@ impl SnapshotWriter {
         let (tmp, bug) = (snapshot_tmp_name(self.zxid), self.config.bug);
         sync_before_rename(&*self.file, bug).attempt(|| format!("syncing {}", self.disk.describe(&tmp)))?;
         inject_bug!(bug, PurgeBeforeVerify => return Ok(()));
-        reader::verify(&*self.disk, &tmp)
+        if self.is_copy { reader::verify_copy(&*self.disk, &tmp) } else { reader::verify(&*self.disk, &tmp) }
     }
 
     /// Gives the completed file its name. Only when this has succeeded may anything older be removed.

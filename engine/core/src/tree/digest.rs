@@ -37,6 +37,7 @@ pub(super) fn of_birth(path: PathHash, node: &NodeRecord, kind: Kind, acls: &Acl
 }
 
 /// Returns the sum of a node's hashes.
+#[inline]
 pub(super) fn of_node(path: PathHash, node: &NodeRecord, kind: Kind, acls: &AclTable) -> u64 {
     of_data(path, node).wrapping_add(of_children(path, node)).wrapping_add(of_birth(path, node, kind, acls))
 }

@@ -146,17 +146,19 @@ impl PathIndex {
             PathIndex { homes: Buckets::default(), spares: Buckets::default(), free: NONE, len: hashes.len() - 1 };
         let mut overflow = Vec::new();
         for part in workers.map(ranges, |range| fill_buckets(range, homes, hashes, is_same_path)) {
-            let (buckets, slots) = part?;
+            let (buckets, entries) = part?;
             index.homes.chunks.extend(buckets.chunks);
             index.homes.len += buckets.len;
-            overflow.push(slots);
+            overflow.push(entries);
         }
-        for slot in overflow.into_iter().flatten() {
-            let hash = hashes[slot as usize];
-            if index.find(hash.into(), |other| is_same_path(slot, other)).is_some() {
-                return Err(slot);
+        for batch in overflow.iter().flat_map(|entries| entries.chunks(BATCH)) {
+            batch.iter().for_each(|(hash, _)| index.prefetch((*hash).into()));
+            for (hash, slot) in batch.iter().copied() {
+                if index.find(hash.into(), |other| is_same_path(slot, other)).is_some() {
+                    return Err(slot);
+                }
+                index.put(index.home(hash), hash, slot);
             }
-            index.put(index.home(hash), hash, slot);
         }
         Ok(index)
     }
@@ -305,13 +307,13 @@ impl PathIndex {
     }
 }
 
-/// Returns the buckets of `range` in a table of `homes`, and the slots for which they have no room.
+/// Returns the buckets of `range` in a table of `homes`, and the hashes and slots for which they have no room.
 fn fill_buckets(
     range: Range<u32>,
     homes: u32,
     hashes: &[u32],
     is_same_path: IsSamePath<'_>,
-) -> Result<(Buckets, Vec<Slot>), Slot> {
+) -> Result<(Buckets, Vec<(u32, Slot)>), Slot> {
     let (mut buckets, mut overflow) = (Buckets::default(), Vec::new());
     for _ in range.clone() {
         buckets.push();
@@ -329,7 +331,7 @@ fn fill_buckets(
         for (slot, at) in batch[..count].iter().copied() {
             let (hash, bucket) = (hashes[slot as usize], buckets.get_mut(at));
             if bucket.is_full() {
-                overflow.push(slot);
+                overflow.push((hash, slot));
             } else if bucket.entries().any(|(other_hash, other)| other_hash == hash && is_same_path(slot, other)) {
                 return Err(slot);
             } else {

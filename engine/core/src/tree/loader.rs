@@ -10,7 +10,6 @@ use super::{FORMAT_LEVEL, SessionEntry, Tree, assembly, digest, node};
 use crate::acl::Acl;
 use crate::ids::{SessionId, StateHead, Zxid};
 use ringkeeper_base::workers::{Serial, Workers};
-use std::mem::MaybeUninit;
 use std::ops::Range;
 use thiserror::Error;
 
@@ -55,8 +54,8 @@ pub struct Loader {
     scanned: Vec<ScannedNode>,
     /// Bytes of that piece that `crc` lacks.
     unsummed: Range<usize>,
-    /// Memory that workers touch, and that is then freed for the contents of the next piece. The allocator writes beside
-    /// each small content, so the page faults would otherwise be the greater part of the serial work.
+    /// Memory that workers prefault, and that is then freed for the contents of the next piece. The allocator writes
+    /// beside each small content, so the page faults would otherwise be nearly half of the serial work.
     prefaulted: Vec<Vec<u8>>,
 }
 
@@ -165,25 +164,20 @@ impl Loader {
         });
         let sum = FillTask::Sum(&mut self.crc, &piece[std::mem::take(&mut self.unsummed)]);
         let blocks = self.prefaulted.chunks_mut(4).map(FillTask::Prefault);
-        let results = self.workers.map(std::iter::once(sum).chain(chunks).chain(blocks), |task| match task {
+        let workers = self.workers;
+        let results = workers.map(std::iter::once(sum).chain(chunks).chain(blocks), |task| match task {
             FillTask::Prefault(blocks) => {
-                let pages =
-                    blocks.iter_mut().flat_map(|block| block.spare_capacity_mut().iter_mut().step_by(PAGE_BYTES));
-                pages.for_each(|byte| *byte = MaybeUninit::new(0));
+                blocks.iter_mut().for_each(|block| workers.prefault_spare(block));
                 Ok(())
             }
             FillTask::Sum(crc, bytes) => {
                 *crc = crc32c::crc32c_append(*crc, bytes);
                 Ok(())
             }
-            FillTask::Chunk(records, nodes) => nodes.iter_mut().try_for_each(|node| {
-                let wrong = |what| LoadError::Record { at: node.number, what };
-                let Some(Record::Node(_, state)) = snapshot::read(&piece[node.bytes.clone()]) else {
-                    return Err(wrong("malformed"));
-                };
-                records.push(build(&state, node.acl, std::mem::take(&mut node.content)).map_err(wrong)?);
-                Ok(())
-            }),
+            FillTask::Chunk(records, nodes) => {
+                workers.prefault_spare(records);
+                fill_chunk(records, nodes, piece)
+            }
         });
         self.scanned.clear();
         results.into_iter().collect()
@@ -310,7 +304,7 @@ impl Loader {
     /// Adds a node with its record. Only the root can be added while scanned nodes wait for theirs.
     fn take_node(&mut self, outline: &NodeOutline, state: &NodeState<'_>) -> Result<(), LoadError> {
         let acl = self.note_node(outline)?;
-        let record = build(state, acl, Vec::new()).map_err(|what| self.wrong(what))?;
+        let record = build(state, acl, Vec::new());
         if outline.id == ROOT {
             self.tree.slab[ROOT] = record;
         } else {
@@ -320,7 +314,7 @@ impl Loader {
     }
 
     /// Enters a node in all tables but the slab. Returns the slot of its ACL.
-    #[inline]
+    #[inline(always)]
     fn note_node(&mut self, node: &NodeOutline) -> Result<u32, LoadError> {
         let kind = Kind::from_owner(node.owner).ok_or_else(|| self.wrong("unknown owner marker"))?;
         let is_root = node.id == ROOT;
@@ -354,14 +348,27 @@ impl Loader {
     }
 }
 
-/// Returns the record of a node, without links. `content` is empty memory for its name and data.
-fn build(node: &NodeState<'_>, acl: u32, content: Vec<u8>) -> Result<NodeRecord, &'static str> {
-    let kind = Kind::from_owner(node.owner).filter(|_| !node.name.contains('/')).ok_or("invalid znode")?;
+/// Appends the records of `nodes`, which were scanned in `piece`.
+fn fill_chunk(records: &mut Vec<NodeRecord>, nodes: &mut [ScannedNode], piece: &[u8]) -> Result<(), LoadError> {
+    for node in nodes {
+        let Some((_, state)) = snapshot::node(&piece[node.bytes.clone()]) else {
+            return Err(LoadError::Record { at: node.number, what: "malformed" });
+        };
+        records.push(build(&state, node.acl, std::mem::take(&mut node.content)));
+    }
+    Ok(())
+}
+
+/// Returns the record of a node that has passed [`Loader::note_node`], without links. `content` is empty memory for its
+/// name and data.
+#[inline(always)]
+fn build(node: &NodeState<'_>, acl: u32, content: Vec<u8>) -> NodeRecord {
+    let kind = Kind::from_owner(node.owner).expect("the owner marker was checked");
     let mut record = NodeRecord::new_in(content, node.name, node.data, kind, acl);
     (record.czxid, record.mzxid, record.pzxid) = (node.czxid, node.mzxid, node.pzxid);
     (record.ctime, record.mtime) = (node.ctime, node.mtime);
     (record.version, record.create_count, record.aversion) = (node.version, node.create_count, node.aversion);
-    Ok(record)
+    record
 }
 
 fn check(what: &'static str, stated: u64, found: u64) -> Result<(), LoadError> {
@@ -411,6 +418,9 @@ impl Builder {
         let id = self.nodes;
         if node.name.len() > NAME_MAX || id == NONE {
             return Err(LoadError::Structure { what: "name too long, or too many znodes", id });
+        }
+        if node.name.contains('/') {
+            return Err(self.loader.wrong("invalid znode"));
         }
         let parent = if id == ROOT { NONE } else { parent };
         self.loader.take_node(&NodeOutline::of(id, parent, node), node)?;

@@ -168,7 +168,7 @@ impl NodeRecord {
     }
 
     /// As [`NodeRecord::new`]. `content` is empty, and may have the memory already.
-    #[inline]
+    #[inline(always)]
     pub fn new_in(mut content: Vec<u8>, name: &str, data: Option<&[u8]>, kind: Kind, acl: u32) -> NodeRecord {
         assert!(name.len() <= NAME_MAX, "a name of {} bytes came through a frame", name.len());
         let (first_child, child_count) = match kind {

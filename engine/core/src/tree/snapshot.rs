@@ -7,7 +7,7 @@
 //! node that it changes. A tree that is replaced as a whole stays until its snapshot has been taken.
 
 use super::node::{AclTable, Kind, NodeRecord, OPEN, Slot};
-use super::{Admissions, NodeState, SessionEntry, Tree};
+use super::{Admissions, NodeState, SessionEntry, Tree, path};
 use crate::acl::Acl;
 use crate::ids::{ServerId, SessionId, StateHead, Tag, Zxid};
 use std::collections::BTreeSet;
@@ -328,6 +328,8 @@ const END: u8 = 5;
 const RESTORED: u8 = 6;
 const ADMISSIONS: u8 = 7;
 const NULL_DATA: u32 = u32::MAX;
+/// Bytes of a node's record between its tag and its name.
+const NODE_FIXED_BYTES: usize = 80;
 
 /// A record, borrowed from the bytes that it was read from.
 pub(super) enum Record<'a> {
@@ -462,7 +464,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Record<'_>> {
             let acl: Option<Vec<_>> = (0..entries).map(|_| Some((from.i32()?, from.text()?, from.text()?))).collect();
             Record::List { number, acl: acl? }
         }
-        NODE => from.node()?,
+        NODE => return node(bytes).map(|(outline, state)| Record::Node(outline, state)),
         SESSION => {
             let (id, timeout_ms) = (SessionId(from.i64()?), from.i32()?);
             Record::Session { id, entry: SessionEntry { timeout_ms, passwd: from.array()?, owner: Tag(from.u64()?) } }
@@ -483,12 +485,30 @@ pub(super) fn read(bytes: &[u8]) -> Option<Record<'_>> {
 /// Reads no more than the outline of a record without its length field; `None` unless it is a node of the right length.
 #[inline]
 pub(super) fn outline(bytes: &[u8]) -> Option<NodeOutline> {
-    let mut from = Fields { rest: bytes.strip_prefix(&[NODE])? };
+    let (fixed, content) = bytes.strip_prefix(&[NODE])?.split_first_chunk::<NODE_FIXED_BYTES>()?;
+    let mut from = Fields { rest: fixed };
     let (id, parent, acl, _zxids_and_times) = (from.u32()?, from.u32()?, from.u32()?, from.take(40)?);
     let (owner, _versions) = (from.i64()?, from.take(12)?);
     let (name_len, data_len) = (from.u32()? as usize, from.u32()?);
     let data_len = if data_len == NULL_DATA { 0 } else { data_len as usize };
-    (from.rest.len() == name_len + data_len).then_some(NodeOutline { id, parent, acl, owner, name_len, data_len })
+    (content.len() == name_len + data_len).then_some(NodeOutline { id, parent, acl, owner, name_len, data_len })
+}
+
+/// As [`read`], for a node.
+#[inline(always)]
+pub(super) fn node(bytes: &[u8]) -> Option<(NodeOutline, NodeState<'_>)> {
+    let outline = outline(bytes)?;
+    let (fixed, content) = bytes[1..].split_first_chunk::<NODE_FIXED_BYTES>()?;
+    let mut from = Fields { rest: fixed };
+    let (_ids_and_acl, czxid, mzxid, pzxid) = (from.take(12)?, from.u64()?, from.u64()?, from.u64()?);
+    let (ctime, mtime, owner) = (from.i64()?, from.i64()?, from.i64()?);
+    let (version, create_count, aversion) = (from.i32()?, from.i32()?, from.i32()?);
+    let (_name_len, is_null) = (from.u32()?, from.u32()? == NULL_DATA);
+    let (name, data) = content.split_at(outline.name_len);
+    let (name, data, acl) = (path::as_name(name)?, (!is_null).then_some(data), outline.acl);
+    let state =
+        NodeState { name, data, acl, czxid, mzxid, pzxid, ctime, mtime, version, create_count, aversion, owner };
+    Some((outline, state))
 }
 
 struct Fields<'a> {
@@ -529,18 +549,5 @@ impl<'a> Fields<'a> {
     fn text(&mut self) -> Option<&'a str> {
         let len = self.u32()?;
         std::str::from_utf8(self.take(len as usize)?).ok()
-    }
-
-    fn node(&mut self) -> Option<Record<'a>> {
-        let (id, parent, acl) = (self.u32()?, self.u32()?, self.u32()?);
-        let (czxid, mzxid, pzxid) = (self.u64()?, self.u64()?, self.u64()?);
-        let (ctime, mtime, owner) = (self.i64()?, self.i64()?, self.i64()?);
-        let (version, create_count, aversion) = (self.i32()?, self.i32()?, self.i32()?);
-        let (name_len, data_len) = (self.u32()?, self.u32()?);
-        let name = std::str::from_utf8(self.take(name_len as usize)?).ok()?;
-        let data = if data_len == NULL_DATA { None } else { Some(self.take(data_len as usize)?) };
-        let state =
-            NodeState { name, data, acl, czxid, mzxid, pzxid, ctime, mtime, version, create_count, aversion, owner };
-        Some(Record::Node(NodeOutline::of(id, parent, &state), state))
     }
 }
