@@ -269,25 +269,61 @@ mod tests {
     use crate::snapshot::{Origin, SnapshotWriter, snapshot_name};
     use ringkeeper_protocol::ids::WallMs;
 
-    #[test]
-    fn a_snapshot_larger_than_the_read_window_is_read_whole() {
+    /// Returns a state, and a disk with its snapshot.
+    fn written(config: &SnapshotConfig) -> (Vec<u8>, Arc<SimDisk>, String) {
         // Hashes do not compress.
         let state: Vec<u8> =
             (0..1_u32 << 20).flat_map(|n| n.wrapping_mul(crc32c::crc32c(&n.to_le_bytes())).to_le_bytes()).collect();
         let disk = Arc::new(SimDisk::new(0));
         let head = SnapshotHead { zxid: Zxid::ZERO, digest: 0, nodes: 1, sessions: 0, wall: WallMs(1) };
-        let mut writer =
-            SnapshotWriter::create(disk.clone(), head, Origin::Local, 0, &SnapshotConfig::default()).unwrap();
+        let mut writer = SnapshotWriter::create(disk.clone(), head, Origin::Local, 0, config).unwrap();
         writer.write(&state).unwrap();
         writer.complete().unwrap();
         writer.publish().unwrap();
+        (state, disk, snapshot_name(head.zxid))
+    }
+
+    #[test]
+    fn a_snapshot_larger_than_the_read_window_is_read_whole() {
+        let (state, disk, name) = written(&SnapshotConfig::default());
         let mut read = Vec::new();
-        let reader = SnapshotReader::open(&*disk, &snapshot_name(head.zxid)).unwrap();
         let keep = |block: &[u8]| {
             read.extend_from_slice(block);
             Ok(())
         };
-        reader.read(keep).unwrap();
+        SnapshotReader::open(&*disk, &name).unwrap().read(keep).unwrap();
         assert!(read == state);
+    }
+
+    #[test]
+    fn pieces_that_are_read_ahead_come_in_order_and_end_at_the_first_error() {
+        for parallel in [false, true] {
+            let config = SnapshotConfig { parallel, block_bytes: 4096, ..SnapshotConfig::default() };
+            let (state, disk, name) = written(&config);
+            let read = |most: usize| {
+                let mut bytes = Vec::new();
+                let result = SnapshotReader::open(&*disk, &name).unwrap().read_in_parallel(&config, |piece, _| {
+                    bytes.extend_from_slice(piece);
+                    if bytes.len() > most { Err("enough".to_owned()) } else { Ok(()) }
+                });
+                assert!(state.starts_with(&bytes));
+                (bytes.len(), result)
+            };
+            assert!(matches!(read(usize::MAX), (len, Ok(())) if len == state.len()));
+            assert!(matches!(read(0), (len, Err(OpenError::Refused(_))) if len == config.piece_bytes()));
+            disk.flip(&name, 3 << 20, 0);
+            assert!(matches!(read(usize::MAX), (len, Err(error)) if len < 3 << 20 && error.is_corruption()));
+        }
+    }
+
+    #[test]
+    fn the_check_of_a_copy_finds_a_wrong_bit_in_any_block() {
+        let (_, disk, name) = written(&SnapshotConfig::default());
+        verify_copy(&*disk, &name).unwrap();
+        for offset in (BLOCK as u64..4 << 20).step_by(250_000) {
+            disk.flip(&name, offset, 3);
+            assert!(verify_copy(&*disk, &name).unwrap_err().is_corruption(), "at {offset}");
+            disk.flip(&name, offset, 3);
+        }
     }
 }

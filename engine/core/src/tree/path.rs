@@ -259,6 +259,17 @@ mod tests {
     }
 
     #[test]
+    fn a_name_is_utf8_without_a_slash_at_any_position() {
+        let inserts = (0..=u8::MAX).map(|byte| vec![byte]).chain(["ä", "字", "ä/"].map(Vec::from));
+        for insert in inserts {
+            for (before, after) in (0..18).flat_map(|before| (0..10).map(move |after| (before, after))) {
+                let bytes = [&vec![b'a'; before][..], &insert, &vec![b'0'; after]].concat();
+                assert_eq!(as_name(&bytes), str::from_utf8(&bytes).ok().filter(|name| !name.contains('/')));
+            }
+        }
+    }
+
+    #[test]
     fn parts_of_paths() {
         assert_eq!((parent("/a/b"), name("/a/b")), ("/a", "b"));
         assert_eq!((parent("/a"), name("/a")), ("/", "a"));

@@ -92,6 +92,23 @@ fn a_corrupt_snapshot_is_replaced_and_the_follower_gets_the_new_one() {
     wait_until("a new snapshot", || ensemble[leader].output().matches("snapshot taken").count() == 2);
 }
 
+#[test]
+fn a_snapshot_that_cannot_be_opened_for_a_while_is_kept_and_sent_afterwards() {
+    let mut ensemble = prepare(&[]);
+    ensemble.launch_all();
+    let (leader, file) = fill(&ensemble);
+    // A link to itself fails to open, as any file does when the process has no descriptor left.
+    let aside = ensemble[leader].dir().join("aside");
+    std::fs::rename(&file, &aside).unwrap();
+    std::os::unix::fs::symlink(&file, &file).unwrap();
+    launch_empty(&mut ensemble[(leader + 1) % 3]);
+    ensemble[leader].wait_for("cannot open the snapshot for a learner");
+    std::fs::rename(&aside, &file).unwrap();
+    ensemble.wait_until_serving();
+    assert_eq!(bytes_sent(&ensemble[leader]) + 4096, file.metadata().unwrap().len());
+    assert_eq!(ensemble[leader].output().matches("snapshot taken").count(), 1);
+}
+
 /// An observer waits only a few seconds for the first response of its master.
 #[test]
 fn an_observer_gets_a_snapshot_from_a_follower_at_a_low_rate() {

@@ -1,7 +1,7 @@
 //! Faults of the servers under load, drawn from a seed: several faults may overlap.
 
-use super::disk_and_clock::DiskAndClock;
 use crate::support::Rng;
+use crate::support::disk_and_clock::DiskAndClock;
 use crate::support::ensemble::Ensemble;
 use crate::support::network::Network;
 use ringkeeper_client::four_letter::{Fields, send_command};

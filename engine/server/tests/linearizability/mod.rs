@@ -6,15 +6,14 @@
 //!
 //! `RINGKEEPER_HISTORIES` sets the number of histories without an injected defect, `RINGKEEPER_SEED` the seed of the first.
 
-mod disk_and_clock;
 mod faults;
 
+use crate::support::disk_and_clock::{self, DiskAndClock};
 use crate::support::ensemble::{Ensemble, Plan as Servers};
 use crate::support::network::Network;
 use crate::support::program::{run, stdout_of};
 use crate::support::server::{Settings, kill_with_parent, ringkeeper_binary};
 use crate::support::{Rng, env_number, seed, skipped, wait_until};
-use disk_and_clock::DiskAndClock;
 use faults::{FaultInjector, Kind, Plan};
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};

@@ -10,5 +10,6 @@ mod metrics;
 mod provider;
 mod report;
 mod restore;
+mod slow_start;
 mod snapshot;
 mod visibility;

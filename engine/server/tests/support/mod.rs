@@ -5,6 +5,7 @@
 //! checks Debian's ZooKeeper and Ringkeeper.
 
 pub mod client;
+pub mod disk_and_clock;
 pub mod ensemble;
 pub mod http;
 pub mod kerberos;

@@ -1,0 +1,34 @@
+//! What operators and clients see of a server whose start takes long.
+
+use crate::support::client::Client;
+use crate::support::disk_and_clock::{self, DiskAndClock};
+use crate::support::program::ringkeeper;
+use crate::support::server::{Server, Target};
+use crate::support::wait_until;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+#[test]
+fn status_shows_a_slow_start_although_many_connections_wait_for_it() {
+    let mut server = Server::start(Target::Ringkeeper, &[("maxClientCnxns", "0")]);
+    Client::connect(server.addr()).create("/kept", b"", 0).unwrap();
+    server.stop();
+    let library = disk_and_clock::compile(server.dir());
+    let disk = DiskAndClock::prepare(&mut server, &library);
+    disk.delay_syncs(Duration::from_secs(2));
+    server.launch();
+    wait_until("a report of the start", || server.try_query("srvr").contains("Reason: starting: "));
+
+    let _silent: Vec<_> = (0..300).map(|_| TcpStream::connect(server.addr()).unwrap()).collect();
+    let mut early = TcpStream::connect(server.addr()).unwrap();
+    early.write_all(b"ruok").unwrap();
+    let status = ringkeeper(&[&"status", &server.addr().to_string()]).out;
+    assert!(status.contains("starting: ") && !status.contains("no leader"), "{status}");
+
+    disk.delay_syncs(Duration::ZERO);
+    let mut response = String::new();
+    early.read_to_string(&mut response).unwrap();
+    assert_eq!(response, "imok");
+    Client::connect(server.addr()).exists("/kept", false).unwrap();
+}
