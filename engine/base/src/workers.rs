@@ -28,12 +28,12 @@ impl dyn Workers + '_ {
         self.run(pairs.map(|(item, result)| Box::new(move || *result = Some(work(item))) as Task<'_>).collect());
         results.into_iter().map(|result| result.expect("every task has run")).collect()
     }
+}
 
-    /// Hints that the unused capacity of `items` is about to be written.
-    pub fn prefault_spare<T>(&self, items: &mut Vec<T>) {
-        let spare = items.spare_capacity_mut().as_ptr_range();
-        self.prefault(spare.start.addr()..spare.end.addr());
-    }
+/// Returns the addresses of the next `count` items of a vector, as far as it has the capacity.
+pub fn spare_addresses<T>(items: &Vec<T>, count: usize) -> Range<usize> {
+    let start = items.as_ptr_range().end.addr();
+    start..start + count.min(items.capacity() - items.len()) * size_of::<T>()
 }
 
 /// Runs the tasks in the calling thread, one after the other.

@@ -27,6 +27,7 @@ mod replica_io;
 mod replica_loop;
 mod role_log;
 mod snapshot_install;
+mod snapshot_load;
 mod snapshot_sending;
 mod watchdog;
 mod write_stages;

@@ -253,11 +253,11 @@ impl Rebuild for Rebuilding {
     }
 
     fn chunk(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.loader.feed(bytes).map_err(|error| error.to_string())
+        self.loader.scan(bytes).and_then(|()| self.loader.fill(bytes)).map_err(|error| error.to_string())
     }
 
-    fn end(&mut self) -> Result<(), String> {
-        self.tree = std::mem::take(&mut self.loader).finish().map_err(|error| error.to_string())?;
+    fn end(&mut self, crc: u32) -> Result<(), String> {
+        self.tree = std::mem::take(&mut self.loader).finish_with_crc(crc).map_err(|error| error.to_string())?;
         Ok(())
     }
 

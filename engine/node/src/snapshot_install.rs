@@ -1,19 +1,17 @@
 //! Replaces a learner's state by a snapshot of its leader, without ever holding two trees.
 //!
 //! The server keeps its own state until the snapshot is durable. From then on there is no way back, as a start would
-//! load that snapshot: the server frees its tree, and loads the file as a start does. Background jobs do that, except
-//! for [`Loader::scan`].
+//! load that snapshot: the server frees its tree, and loads the file.
 
 use crate::published_tree::NewTree;
+use crate::snapshot_load::SnapshotLoad;
 use crate::{Clock, Halted, ReplicaIo};
 use ringkeeper_core::ids::{Instant, StateHead, Zxid};
 use ringkeeper_core::progress::{Progress, Stage};
 use ringkeeper_core::replica::Input;
-use ringkeeper_core::tree::{Loader, Tree};
+use ringkeeper_core::tree::Tree;
 use ringkeeper_core::zab::SnapshotChunk;
-use ringkeeper_txnlog::config::SnapshotConfig;
-use ringkeeper_txnlog::log::{Pending, SnapshotFile};
-use ringkeeper_txnlog::snapshot::{Blocks, Chunk, Origin, SnapshotHead};
+use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -42,52 +40,9 @@ enum Step {
     Durable,
     /// Collects the copies of the old tree, as their readers leave them.
     Discarding(Vec<Tree>),
-    Loading(Pending<Result<Loaded, String>>),
+    Loading(SnapshotLoad),
     /// The empty tree is to be replaced by this one.
     Loaded(Box<NewTree>),
-}
-
-/// Result of a job.
-enum Loaded {
-    /// The next piece has been read, and must be scanned.
-    Piece(Box<Load>),
-    Tree(Box<NewTree>),
-}
-
-struct Load {
-    config: SnapshotConfig,
-    blocks: Blocks,
-    loader: Loader,
-    piece: Vec<u8>,
-    /// Memory for the piece after it.
-    next: Vec<u8>,
-}
-
-impl Load {
-    fn begin(file: &SnapshotFile, config: SnapshotConfig) -> Result<Loaded, String> {
-        let (mut blocks, mut piece) = (file.open().map_err(|error| error.to_string())?.blocks(), Vec::new());
-        blocks.read_state(config.piece_bytes(), config.workers(), &mut piece).map_err(|error| error.to_string())?;
-        let loader = Loader::with_workers(config.workers());
-        Ok(Loaded::Piece(Box::new(Load { config, blocks, loader, piece, next: Vec::new() })))
-    }
-
-    /// Builds the scanned piece, and reads the next one meanwhile or completes the tree.
-    fn advance(mut self: Box<Load>, copies: usize) -> Result<Loaded, String> {
-        if self.blocks.has_ended() {
-            self.loader.fill(&self.piece).map_err(|error| error.to_string())?;
-            drop((self.blocks, self.piece, self.next));
-            let tree = self.loader.finish().map_err(|error| error.to_string())?;
-            return Ok(Loaded::Tree(Box::new(NewTree::of(tree, copies))));
-        }
-        let Load { config, blocks, loader, piece, next } = &mut *self;
-        let (workers, mut filled, mut read) = (config.workers(), Ok(()), Ok(()));
-        workers.run_beside(&mut || filled = loader.fill(piece), &mut || {
-            read = blocks.read_state(config.piece_bytes(), workers, next);
-        });
-        filled.map_err(|error| error.to_string()).and(read.map_err(|error| error.to_string()))?;
-        std::mem::swap(piece, next);
-        Ok(Loaded::Piece(self))
-    }
 }
 
 impl Install {
@@ -173,12 +128,7 @@ impl ReplicaIo {
         trees.push(tree);
         if trees.len() == self.copies {
             let log = self.log.as_ref().expect("turns end before the log is closed");
-            let (trees, file, config) =
-                (std::mem::take(trees), log.snapshot_file(head.zxid), log.snapshot_config().clone());
-            *step = Step::Loading(log.run_job("load", move || {
-                drop(trees);
-                Load::begin(&file, config)
-            }));
+            *step = Step::Loading(SnapshotLoad::begin(log, head.zxid, std::mem::take(trees)));
         }
     }
 
@@ -202,18 +152,9 @@ impl ReplicaIo {
                     log.snapshot_chunk(chunk, last);
                 }
             }
-            Step::Loading(job) => match job.take().transpose().and_then(Option::transpose) {
-                Ok(None) => {}
-                Ok(Some(Loaded::Piece(mut load))) => {
-                    load.loader
-                        .scan(&load.piece)
-                        .map_err(|error| cannot_load(install.head.zxid, &error.to_string()))?;
-                    let ((done, total), copies) = (load.blocks.position(), self.copies);
-                    (install.done, install.total) = (done, Some(total));
-                    *job = log.run_job("load", move || load.advance(copies));
-                }
-                Ok(Some(Loaded::Tree(new))) => install.step = Step::Loaded(new),
-                Err(error) => return Err(cannot_load(install.head.zxid, &error)),
+            Step::Loading(load) => match load.advance(log).map_err(|error| cannot_load(install.head.zxid, &error))? {
+                Some(new) => install.step = Step::Loaded(new),
+                None => load.position.into_iter().for_each(|at| (install.done, install.total) = (at.0, Some(at.1))),
             },
             Step::Durable | Step::Discarding(_) | Step::Loaded(_) => {}
         }

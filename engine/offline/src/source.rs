@@ -127,14 +127,14 @@ fn load(disk: &dyn Disk, name: &str, progress: &mut dyn FnMut()) -> Result<Tree,
     let config = SnapshotConfig::default();
     let mut loader = Loader::with_workers(config.workers());
     let read = SnapshotReader::open(disk, name).and_then(|reader| {
-        reader.read_in_parallel(&config, |piece, _| {
+        let crc = reader.read_in_parallel(&config, |piece, _| {
             progress();
-            loader.feed(piece).map_err(|error| error.to_string())
+            loader.scan(piece).and_then(|()| loader.fill(piece)).map_err(|error| error.to_string())
         })?;
-        Ok(*reader.head())
+        Ok((*reader.head(), crc))
     });
-    read.and_then(|head| {
-        let tree = loader.finish().map_err(|error| OpenError::Refused(error.to_string()))?;
+    read.and_then(|(head, crc)| {
+        let tree = loader.finish_with_crc(crc).map_err(|error| OpenError::Refused(error.to_string()))?;
         if (tree.last_zxid(), tree.digest()) != (head.zxid, head.digest) {
             return Err(OpenError::Refused(
                 "the zxid or digest in the snapshot header does not match its contents".to_owned(),

@@ -55,8 +55,8 @@ pub trait Rebuild {
     fn chunk(&mut self, _bytes: &[u8]) -> Result<(), String> {
         Ok(())
     }
-    /// The snapshot is complete and was intact.
-    fn end(&mut self) -> Result<(), String> {
+    /// The snapshot is complete and was intact. `crc` is the CRC-32C of its bytes.
+    fn end(&mut self, _crc: u32) -> Result<(), String> {
         Ok(())
     }
     /// There is no snapshot: start with the empty state, forgetting everything given before.
@@ -630,8 +630,8 @@ impl Recovery {
             self.snapshot_config.recovery_progress.set(Stage::LoadingSnapshot, position);
             state.chunk(piece)
         });
-        read.map_err(|e| UnusableSnapshot::from(&e))?;
-        state.end().map_err(UnusableSnapshot::Damaged)?;
+        let crc = read.map_err(|e| UnusableSnapshot::from(&e))?;
+        state.end(crc).map_err(UnusableSnapshot::Damaged)?;
         Ok(base)
     }
 }

@@ -65,12 +65,12 @@ impl SnapshotReader {
     }
 
     /// As [`SnapshotReader::read`], in larger pieces, of which workers read the next one while `sink` takes one. It also
-    /// gets the [position](Blocks::position) after the piece.
+    /// gets the [position](Blocks::position) after the piece. Returns the CRC-32C of the state.
     pub fn read_in_parallel(
         &self,
         config: &SnapshotConfig,
         mut sink: impl FnMut(&[u8], (u64, u64)) -> Result<(), String>,
-    ) -> Result<(), OpenError> {
+    ) -> Result<u32, OpenError> {
         let (mut blocks, mut piece, mut next) = (self.blocks(), Vec::new(), Vec::new());
         let (enough, workers) = (config.piece_bytes(), config.workers());
         blocks.read_state(enough, workers, &mut piece)?;
@@ -82,7 +82,7 @@ impl SnapshotReader {
             taken.map_err(OpenError::Refused).and(read)?;
             std::mem::swap(&mut piece, &mut next);
         }
-        sink(&piece, blocks.position()).map_err(OpenError::Refused)
+        sink(&piece, blocks.position()).map(|()| blocks.state_crc()).map_err(OpenError::Refused)
     }
 
     /// Starts to read the file. That can continue after it was removed.
@@ -141,6 +141,11 @@ impl Blocks {
     /// Returns the number of bytes that were read, and that there are, without the file's header.
     pub fn position(&self) -> (u64, u64) {
         (self.at - BLOCK as u64, self.len - BLOCK as u64)
+    }
+
+    /// Returns the CRC-32C of all bytes that [`Blocks::read_state`] has returned.
+    pub fn state_crc(&self) -> u32 {
+        self.totals.raw_crc
     }
 
     /// Returns the next bytes of the file: whole blocks, until there are `enough` bytes.
@@ -309,7 +314,7 @@ mod tests {
                 assert!(state.starts_with(&bytes));
                 (bytes.len(), result)
             };
-            assert!(matches!(read(usize::MAX), (len, Ok(())) if len == state.len()));
+            assert!(matches!(read(usize::MAX), (len, Ok(crc)) if len == state.len() && crc == crc32c::crc32c(&state)));
             assert!(matches!(read(0), (len, Err(OpenError::Refused(_))) if len == config.piece_bytes()));
             disk.flip(&name, 3 << 20, 0);
             assert!(matches!(read(usize::MAX), (len, Err(error)) if len < 3 << 20 && error.is_corruption()));

@@ -527,7 +527,7 @@ impl Rebuild for State {
         Ok(())
     }
 
-    fn end(&mut self) -> Result<(), String> {
+    fn end(&mut self, _crc: u32) -> Result<(), String> {
         let word = |b: &[u8]| crate::format::u64_at(b, 0);
         let entry = |b: &[u8]| Entry { zxid: Zxid(word(&b[..8])), flavour: word(&b[8..]) };
         self.entries = self.partial.chunks(16).map(entry).collect();

@@ -11,7 +11,7 @@
 
 use super::node::{NONE, ROOT, Slot};
 use super::path::PathHash;
-use ringkeeper_base::workers::Workers;
+use ringkeeper_base::workers::{Workers, spare_addresses};
 use smallvec::SmallVec;
 use std::ops::Range;
 
@@ -79,6 +79,16 @@ impl Buckets {
     const CHUNK_BITS: u32 = 12;
     const CHUNK: usize = 1 << Buckets::CHUNK_BITS;
 
+    fn empty(len: usize, workers: &dyn Workers) -> Buckets {
+        let chunk = |first| {
+            let (mut chunk, len) = (Vec::with_capacity(Buckets::CHUNK), Buckets::CHUNK.min(len - first));
+            workers.prefault(spare_addresses(&chunk, len));
+            chunk.resize(len, EMPTY);
+            chunk
+        };
+        Buckets { chunks: (0..len).step_by(Buckets::CHUNK).map(chunk).collect(), len: len as u32 }
+    }
+
     fn push(&mut self) -> u32 {
         if self.chunks.last().is_none_or(|last| last.len() == Buckets::CHUNK) {
             self.chunks.push(Vec::with_capacity(Buckets::CHUNK));
@@ -145,7 +155,7 @@ impl PathIndex {
         let mut index =
             PathIndex { homes: Buckets::default(), spares: Buckets::default(), free: NONE, len: hashes.len() - 1 };
         let mut overflow = Vec::new();
-        for part in workers.map(ranges, |range| fill_buckets(range, homes, hashes, is_same_path)) {
+        for part in workers.map(ranges, |range| fill_buckets(range, homes, hashes, is_same_path, workers)) {
             let (buckets, entries) = part?;
             index.homes.chunks.extend(buckets.chunks);
             index.homes.len += buckets.len;
@@ -313,11 +323,9 @@ fn fill_buckets(
     homes: u32,
     hashes: &[u32],
     is_same_path: IsSamePath<'_>,
+    workers: &dyn Workers,
 ) -> Result<(Buckets, Vec<(u32, Slot)>), Slot> {
-    let (mut buckets, mut overflow) = (Buckets::default(), Vec::new());
-    for _ in range.clone() {
-        buckets.push();
-    }
+    let (mut buckets, mut overflow) = (Buckets::empty(range.len(), workers), Vec::new());
     let mut batch = [(ROOT, 0); BATCH];
     for (first, group) in (ROOT + 1..).step_by(BATCH).zip(hashes[1..].chunks(BATCH)) {
         let mut count = 0;

@@ -9,7 +9,7 @@ use super::snapshot::{self, NodeOutline, Record};
 use super::{FORMAT_LEVEL, SessionEntry, Tree, assembly, digest, node};
 use crate::acl::Acl;
 use crate::ids::{SessionId, StateHead, Zxid};
-use ringkeeper_base::workers::{Serial, Workers};
+use ringkeeper_base::workers::{Serial, Workers, spare_addresses};
 use std::ops::Range;
 use thiserror::Error;
 
@@ -36,9 +36,9 @@ pub struct Loader {
     tree: Tree,
     head: Option<StateHead>,
     records: u64,
-    /// CRC-32C of all records before the end record.
-    crc: u32,
-    /// CRC-32C that the end record states, once that has come.
+    /// CRC-32C of the bytes that [`Loader::feed`] was given.
+    fed_crc: u32,
+    /// CRC-32C that all bytes have according to the end record, once that has come.
     stated_crc: Option<u32>,
     /// Beginning of a record whose end has not been fed yet.
     partial: Vec<u8>,
@@ -52,8 +52,6 @@ pub struct Loader {
     root_seen: bool,
     /// Nodes of the scanned piece that have a slot, and no record yet.
     scanned: Vec<ScannedNode>,
-    /// Bytes of that piece that `crc` lacks.
-    unsummed: Range<usize>,
     /// Memory that workers prefault, and that is then freed for the contents of the next piece. The allocator writes
     /// beside each small content, so the page faults would otherwise be nearly half of the serial work.
     prefaulted: Vec<Vec<u8>>,
@@ -75,9 +73,8 @@ struct ScannedNode {
 
 /// Work of [`Loader::fill`].
 enum FillTask<'a> {
-    Sum(&'a mut u32, &'a [u8]),
     Chunk(&'a mut Vec<NodeRecord>, &'a mut [ScannedNode]),
-    Prefault(&'a mut [Vec<u8>]),
+    Prefault(Range<usize>),
 }
 
 impl Default for Loader {
@@ -101,7 +98,7 @@ impl Loader {
             tree,
             head: None,
             records: 0,
-            crc: 0,
+            fed_crc: 0,
             stated_crc: None,
             partial: Vec::new(),
             lists: vec![node::OPEN],
@@ -110,21 +107,20 @@ impl Loader {
             reapable: Vec::new(),
             root_seen: false,
             scanned: Vec::new(),
-            unsummed: 0..0,
             prefaulted: Vec::new(),
         }
     }
 
     pub fn feed(&mut self, piece: &[u8]) -> Result<(), LoadError> {
+        self.fed_crc = crc32c::crc32c_append(self.fed_crc, piece);
         self.scan(piece)?;
         self.fill(piece)
     }
 
-    /// The first, short half of [`Loader::feed`]. Call it on the thread that will write to the tree: glibc's allocator
-    /// reuses freed memory only for the thread that had allocated it.
+    /// The first, short half of [`Loader::feed`], for callers that end with [`Loader::finish_with_crc`]. Call it on the
+    /// thread that will write to the tree: glibc's allocator reuses freed memory only for the thread that had allocated it.
     pub fn scan(&mut self, piece: &[u8]) -> Result<(), LoadError> {
         let mut at = self.complete_partial(piece)?;
-        self.unsummed = at..at;
         // The last block keeps the others from the top of the heap, which the allocator would return to the system.
         let (_last_block, mut small_bytes) = (self.prefaulted.pop(), 0);
         self.prefaulted.clear();
@@ -144,9 +140,6 @@ impl Loader {
                 None => self.take(record)?,
             }
             at = end;
-            if self.stated_crc.is_none() {
-                self.unsummed.end = end;
-            }
         }
         self.partial.extend_from_slice(&piece[at..]);
         self.tree.slab.reserve(self.scanned.len());
@@ -158,25 +151,21 @@ impl Loader {
 
     /// The second half of [`Loader::feed`], for the piece that was scanned last.
     pub fn fill(&mut self, piece: &[u8]) -> Result<(), LoadError> {
+        let (workers, count) = (self.workers, self.scanned.len());
         let mut scanned = &mut self.scanned[..];
         let chunks = self.tree.slab.unfilled().map(|(records, count)| {
             FillTask::Chunk(records, scanned.split_off_mut(..count).expect("each reserved slot has a scanned node"))
         });
-        let sum = FillTask::Sum(&mut self.crc, &piece[std::mem::take(&mut self.unsummed)]);
-        let blocks = self.prefaulted.chunks_mut(4).map(FillTask::Prefault);
-        let workers = self.workers;
-        let results = workers.map(std::iter::once(sum).chain(chunks).chain(blocks), |task| match task {
-            FillTask::Prefault(blocks) => {
-                blocks.iter_mut().for_each(|block| workers.prefault_spare(block));
-                Ok(())
-            }
-            FillTask::Sum(crc, bytes) => {
-                *crc = crc32c::crc32c_append(*crc, bytes);
-                Ok(())
-            }
+        let contents = self.prefaulted.iter().map(|block| spare_addresses(block, PREFAULT_BYTES));
+        let ids = [&self.ids, &self.parent_ids].map(|ids| spare_addresses(ids, count));
+        let results = workers.map(chunks.chain(contents.chain(ids).map(FillTask::Prefault)), |task| match task {
             FillTask::Chunk(records, nodes) => {
-                workers.prefault_spare(records);
+                workers.prefault(spare_addresses(records, nodes.len()));
                 fill_chunk(records, nodes, piece)
+            }
+            FillTask::Prefault(addresses) => {
+                workers.prefault(addresses);
+                Ok(())
             }
         });
         self.scanned.clear();
@@ -196,9 +185,6 @@ impl Loader {
             if have >= snapshot::LEN_SIZE && have == self.whole_len(&self.partial)? {
                 let record = std::mem::take(&mut self.partial);
                 self.take(&record[snapshot::LEN_SIZE..])?;
-                if self.stated_crc.is_none() {
-                    self.crc = crc32c::crc32c_append(self.crc, &record);
-                }
             }
         }
         Ok(used)
@@ -206,13 +192,19 @@ impl Loader {
 
     /// Returns the tree, if the snapshot is complete and consistent.
     pub fn finish(self) -> Result<Tree, LoadError> {
+        let crc = self.fed_crc;
+        self.finish_with_crc(crc)
+    }
+
+    /// As [`Loader::finish`], with the CRC-32C of all bytes. The reader of a file has computed that already.
+    pub fn finish_with_crc(self, crc: u32) -> Result<Tree, LoadError> {
         let (Some(head), Some(stated_crc)) = (self.head, self.stated_crc) else {
             return Err(LoadError::Short { records: self.records });
         };
-        check("checksum", stated_crc.into(), self.crc.into())?;
         if !self.partial.is_empty() {
             return Err(self.wrong("data after the end record"));
         }
+        check("checksum", stated_crc.into(), crc.into())?;
         let tree = self.assemble(head.zxid)?;
         check("number of znodes", head.nodes, tree.node_count() as u64)?;
         check("number of sessions", head.sessions, tree.sessions.len() as u64)?;
@@ -279,7 +271,8 @@ impl Loader {
             Record::Admissions(_) => return Err(self.wrong("admissions out of order, or of an unknown level")),
             Record::End { records, crc } => {
                 check("number of records", records, self.records)?;
-                self.stated_crc = Some(crc);
+                let with_length = crc32c::crc32c_append(crc, &(bytes.len() as u32).to_le_bytes());
+                self.stated_crc = Some(crc32c::crc32c_append(with_length, bytes));
             }
         }
         self.records += 1;
