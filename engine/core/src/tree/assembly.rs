@@ -80,9 +80,11 @@ fn find_parents(slab: &Slab, ids: &[u32], numbers: &mut [u32]) -> Result<Vec<Par
     let mut parents = vec![Parent { slot: ROOT, hash: ROOT_HASH, path_len: 0 }];
     // By slot. Zero stands for the root and for leaves, so that the pages of leaves are never touched.
     let mut indexes = vec![0; ids.len()];
-    for (number, id) in numbers.iter_mut().zip(ids).skip(1) {
-        let wrong = |what| LoadError::Structure { what, id: *id };
-        let slot = slots.get(*number).ok_or_else(|| wrong("missing parent"))?;
+    // Siblings are often neighbours.
+    let mut at = 1;
+    for siblings in numbers[1..].chunk_by_mut(|a, b| a == b) {
+        let wrong = |what| LoadError::Structure { what, id: ids[at] };
+        let slot = slots.get(siblings[0]).ok_or_else(|| wrong("missing parent"))?;
         let index = &mut indexes[slot as usize];
         if *index == 0 && slot != ROOT {
             if slab[slot].is_ephemeral() {
@@ -91,7 +93,8 @@ fn find_parents(slab: &Slab, ids: &[u32], numbers: &mut [u32]) -> Result<Vec<Par
             *index = parents.len() as u32;
             parents.push(Parent { slot, hash: 0, path_len: UNKNOWN });
         }
-        *number = *index;
+        siblings.fill(*index);
+        at += siblings.len();
     }
     Ok(parents)
 }

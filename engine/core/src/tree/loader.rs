@@ -59,7 +59,7 @@ pub struct Loader {
 
 const PAGE_BYTES: usize = 4096;
 /// Size of a block of [`Loader::prefaulted`]: small enough to come from the same heap as contents.
-const PREFAULT_BYTES: usize = 16 * PAGE_BYTES;
+const PREFAULT_BYTES: usize = 30 * PAGE_BYTES;
 
 struct ScannedNode {
     /// Place of its record in the piece, without the length field.
