@@ -3,7 +3,7 @@
 //! The driver calls [`Watchdog::check`] from a thread that does nothing else. That thread stops together with the process, so
 //! peers still notice a crash, a pause or a network partition by the missing heartbeats.
 
-use ringkeeper_core::ids::{Instant, ServerId};
+use ringkeeper_core::ids::{Instant, ServerId, SessionId};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::{RESTORE_PATH, Tree};
 use ringkeeper_core::zab::Message;
@@ -18,7 +18,9 @@ const RESTORE_BYTES_PER_SECOND: u64 = 20 << 20;
 /// Returns the time for which an online restore may block the event loop, if one is being prepared in `tree`. Without
 /// heartbeats meanwhile, a large restore would depose each leader that attempts it.
 pub fn restore_time(tree: &Tree) -> Option<Duration> {
-    let is_prepared = tree.get(RESTORE_PATH).is_some_and(|node| node.child_count() > 0);
+    // The snapshot is named after the session that writes it. That of an interrupted restore stays, but its session ends.
+    let writer = u64::from_str_radix(tree.get(RESTORE_PATH)?.children().next()?, 16).ok()?;
+    let is_prepared = tree.session(SessionId(writer.cast_signed())).is_some();
     is_prepared.then(|| Duration::from_secs(tree.approximate_memory() / RESTORE_BYTES_PER_SECOND))
 }
 
@@ -90,6 +92,11 @@ impl Watchdog {
         if was_busy { WatchdogAction::ReportHung } else { WatchdogAction::None }
     }
 
+    /// Returns the duration of the present iteration so far.
+    pub fn busy_for(&self, now: Instant) -> Duration {
+        now.since(self.iteration)
+    }
+
     /// Returns the time of the next check. Iterations only postpone it, so the loop never has to wake the watchdog.
     pub fn next_check(&self, now: Instant) -> Instant {
         if self.hung { now.plus(self.interval) } else { self.next_heartbeat() }
@@ -113,6 +120,8 @@ impl BusyPeriod {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringkeeper_core::ids::{Tag, Zxid};
+    use ringkeeper_core::tree::{Builder, NodeState, SessionEntry};
 
     fn ms(n: u64) -> Instant {
         Instant(n * 1_000_000)
@@ -153,6 +162,21 @@ mod tests {
             (began..).find(|now| watchdog.check(ms(*now)) == WatchdogAction::ReportHung).unwrap()
         };
         assert_eq!([hung_at(20_000), hung_at(40_000)], [35_040, 45_040]);
+    }
+
+    #[test]
+    fn a_restore_gets_time_only_while_the_session_that_prepares_it_exists() {
+        let time = |session| {
+            let (mut builder, data) = (Builder::default(), vec![0; RESTORE_BYTES_PER_SECOND as usize]);
+            let path = ["", "zookeeper", "restore", "ff00000000000007"];
+            let node = |name| NodeState { name, data: Some(&data), ..NodeState::default() };
+            path.into_iter().fold(0, |parent, name| builder.node(parent, &node(name)).unwrap());
+            let entry = SessionEntry { timeout_ms: 5000, passwd: [0; 16], owner: Tag::NONE };
+            builder.session(SessionId(session), entry).unwrap();
+            restore_time(&builder.finish(Zxid(1)).unwrap())
+        };
+        assert_eq!([time(-1 << 56 | 7), time(8)], [Some(Duration::from_secs(4)), None]);
+        assert_eq!(restore_time(&Tree::new()), None);
     }
 
     #[test]

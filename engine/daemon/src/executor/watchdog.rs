@@ -42,16 +42,16 @@ fn run(shared: &Weak<Mutex<Watchdog>>, links: &Heartbeats, clock: Clock) {
     let (ping, _) = peer::encode(&Message::Ping);
     while let Some(watchdog) = shared.upgrade() {
         let now = clock.now();
-        let (action, next) = {
+        let (action, next, busy_for) = {
             let mut watchdog = lock(&watchdog);
-            (watchdog.check(now), watchdog.next_check(now))
+            (watchdog.check(now), watchdog.next_check(now), watchdog.busy_for(now))
         };
         drop(watchdog);
         match action {
             WatchdogAction::None => {}
             WatchdogAction::SendHeartbeat => links.send(&ping),
             WatchdogAction::ReportHung => error!(
-                seconds = HUNG_AFTER.as_secs(),
+                seconds = busy_for.as_secs(),
                 "the replica's event loop is hung: heartbeats stop, so that the other servers continue without this one"
             ),
         }
