@@ -325,8 +325,9 @@ impl ReplicaIo {
         if let Some(install) = &self.install {
             return install.progress(self.now).to_string();
         }
-        let contradictions = self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
-        self.replica.explain_no_leader(&contradictions)
+        let mut obstacles = self.peers.as_ref().map_or_else(Vec::new, |peers| peers.contradictions());
+        obstacles.extend(self.learner_warning());
+        self.replica.explain_no_leader(&obstacles)
     }
 
     /// Returns the progress of the snapshots that this server sends, receives or loads.

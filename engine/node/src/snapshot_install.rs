@@ -63,6 +63,11 @@ impl Install {
 }
 
 impl ReplicaIo {
+    /// Describes the snapshot that is being loaded, while an empty tree stands in for it.
+    pub fn loading_head(&self) -> Option<SnapshotHead> {
+        self.install.as_ref().map(|install| install.head).filter(|_| self.replica.is_loading())
+    }
+
     /// Prepares to receive a full snapshot from the leader.
     pub(crate) fn begin_install(&mut self, head: StateHead, tree: &mut Tree, clock: &impl Clock) {
         let StateHead { zxid, digest, nodes, sessions } = head;

@@ -113,9 +113,11 @@ impl ReplicaIo {
         self.now >= self.senders.retry_at
     }
 
-    /// Returns true if a learner cannot catch up because this server's snapshots fail.
-    pub fn keeps_learner_waiting(&self) -> bool {
-        !self.senders.waiting.is_empty() && !self.can_take_snapshots()
+    /// Returns a warning if a learner cannot catch up because this server's snapshots fail.
+    pub fn learner_warning(&self) -> Option<String> {
+        let is_stuck = !self.senders.waiting.is_empty() && !self.can_take_snapshots();
+        is_stuck
+            .then(|| "another server cannot catch up, because this one cannot take a snapshot: see its log".to_owned())
     }
 
     /// Makes the learners that wait for a new snapshot join again: the log may do for them.

@@ -79,7 +79,7 @@ impl ServerContext {
             has_ended: status.has_ended,
             answers: status.serving || status.read_only,
             mode: self.mode(&status, members.as_ref()),
-            warnings: io.replica.copy_warning().into_iter().collect(),
+            warnings: io.replica.copy_warning().into_iter().chain(io.learner_warning()).collect(),
             settings: Arc::clone(&self.live.current().settings),
             consensus: ConsensusStatus {
                 ensemble_id: io.replica.ensemble_id(),
@@ -127,9 +127,9 @@ impl ServerContext {
             },
             ..ServerStatus::default()
         };
-        if io.keeps_learner_waiting() {
-            let warning = "another server cannot catch up, because this one cannot take a snapshot: see its log";
-            facts.warnings.push(warning.to_owned());
+        // Counts of the tree that stands in meanwhile would look like a loss of all data.
+        if let Some(head) = io.loading_head() {
+            (facts.tree.node_count, facts.clients.global_sessions) = (head.nodes, head.sessions);
         }
         if needs.sessions {
             facts.listings.own_sessions = io.replica.local_session_buckets().map(|_| Deadlines::default());

@@ -27,9 +27,7 @@ type Parents = Vec<(String, ChildCursor)>;
 
 pub(super) fn answer(call: &ConsoleRequest<'_>) -> JsonResult {
     let who = call.reader()?;
-    if !call.context.progress.has_tree() {
-        return Err(StatusError::Starting(call.context.progress.loading()).into());
-    }
+    super::tree::require_tree(call)?;
     let _alone = alone(&call.context.console.searching, "another search is in progress: try again")
         .map_err(|busy| super::ConsoleError::new(busy.status, busy.why))?;
     let began = Instant::now();

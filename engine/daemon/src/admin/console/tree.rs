@@ -34,12 +34,19 @@ pub(super) fn server(call: &ConsoleRequest<'_>) -> Result<ServerStatus, StatusEr
     call.context.query(Needs::default(), None)
 }
 
+/// Fails while the server loads its tree: znodes would seem not to exist.
+pub(super) fn require_tree(call: &ConsoleRequest<'_>) -> Result<(), StatusError> {
+    let progress = &call.context.progress;
+    if progress.has_tree() { Ok(()) } else { Err(StatusError::Starting(progress.loading())) }
+}
+
 pub(super) fn child(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
 }
 
 /// Returns a znode's data, stat, ACL and quota and, unless `watchers=false`, the sessions that watch it.
 pub(super) fn node(call: &ConsoleRequest<'_>) -> Result<WithAcl, ConsoleError> {
+    require_tree(call)?;
     let server = server(call)?;
     let (path, rights) = (call.argument("path").to_owned(), Rights::of(call, &server)?);
     let read = move |frontend: &Frontend, tree: &Tree, budget: &mut Budget| {
@@ -78,9 +85,7 @@ fn watching_sessions(call: &ConsoleRequest<'_>) -> Result<(Vec<String>, bool), C
 }
 
 fn readable_stat(call: &ConsoleRequest<'_>, path: String, who: Vec<Id>) -> Result<Stat, ConsoleError> {
-    if !call.context.progress.has_tree() {
-        return Err(StatusError::Starting(call.context.progress.loading()).into());
-    }
+    require_tree(call)?;
     let state = call.state("console: znode");
     let stat =
         state.read(move |frontend, tree, budget| visible(frontend, tree, &path, &who, budget).map(|node| node.stat));
