@@ -16,14 +16,16 @@ fn status_shows_a_slow_start_although_many_connections_wait_for_it() {
     server.stop();
     let library = disk_and_clock::compile(server.dir());
     let disk = DiskAndClock::prepare(&mut server, &library);
-    disk.delay_syncs(Duration::from_secs(2));
+    disk.delay_syncs(Duration::from_secs(1));
     server.launch();
     wait_until("a report of the start", || server.try_query("srvr").contains("Reason: starting: "));
+    // A few syncs are left.
+    disk.delay_syncs(Duration::from_secs(5));
 
     let _silent: Vec<_> = (0..300).map(|_| TcpStream::connect(server.addr()).unwrap()).collect();
     let mut early = TcpStream::connect(server.addr()).unwrap();
     early.write_all(b"ruok").unwrap();
-    let status = ringkeeper(&[&"status", &server.addr().to_string()]).out;
+    let status = ringkeeper(&[&"status", &"--only", &server.addr().to_string()]).out;
     assert!(status.contains("starting: ") && !status.contains("no leader"), "{status}");
 
     disk.delay_syncs(Duration::ZERO);

@@ -302,7 +302,7 @@ fn nodes_that_are_no_tree_are_named() {
     assert_eq!(load(&[root(), node(1, 0, "a", 5)]), structure("the owning session does not exist", 1));
     assert_eq!(load(&[root(), root()]), record(2, "invalid znode"));
     assert_eq!(load(&[node(0, NONE, "", 5)]), record(1, "invalid znode"));
-    assert_eq!(load(&[root(), node(1, 0, "a/b", 0)]), record(2, "invalid znode"));
+    assert_eq!(load(&[root(), node(1, 0, "a/b", 0)]), record(2, "malformed"));
     for bad in
         [node(1, NONE, "a", 0), node(1, 0, "", 0), node(0, 0, "", 0), node(NONE, 0, "a", 0), node(0, NONE, "a", 0)]
     {
