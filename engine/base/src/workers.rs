@@ -17,6 +17,8 @@ pub trait Workers: Sync {
     }
     /// Hints that all memory at these addresses is about to be written.
     fn prefault(&self, _addresses: Range<usize>) {}
+    /// Returns free memory to the system. The allocator would keep it for the threads that had allocated it.
+    fn release_free_memory(&self) {}
 }
 
 impl dyn Workers + '_ {

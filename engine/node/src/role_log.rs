@@ -96,8 +96,8 @@ impl RoleLog {
             self.role = (role, now);
             self.attempt_ended = None;
             tell_role(role, replica.source(), last);
-        } else if replica.is_copying() || replica.is_installing() {
-            // It needs no leader until its copy is complete, or its snapshot loaded.
+        } else if self.role.1 == Instant::default() || replica.is_copying() || replica.is_installing() {
+            // It needs no leader until it has started, its copy is complete, or its snapshot loaded.
             self.role.1 = now;
         } else if role == RoleChange::Looking && now.since(self.role.1) >= NO_LEADER_REPORT {
             self.role.1 = now;

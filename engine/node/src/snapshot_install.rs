@@ -1,7 +1,8 @@
 //! Replaces a learner's state by a snapshot of its leader, without ever holding two trees.
 //!
 //! The server keeps its own state until the snapshot is durable. From then on there is no way back, as a start would
-//! load that snapshot: the server frees its tree, and loads the file.
+//! load that snapshot: the server frees its tree, and loads the file. An empty server has no tree to free, and loads the
+//! chunks while they arrive.
 
 use crate::published_tree::NewTree;
 use crate::snapshot_load::SnapshotLoad;
@@ -21,6 +22,10 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Install {
     head: SnapshotHead,
     step: Step,
+    /// True until the first chunk, if this server is empty.
+    may_load_early: bool,
+    /// The load that runs before [`Step::Loading`].
+    early: Option<SnapshotLoad>,
     /// Start of the present stage, its bytes that are done, and all of them.
     began: Instant,
     done: u64,
@@ -40,7 +45,7 @@ enum Step {
     Durable,
     /// Collects the copies of the old tree, as their readers leave them.
     Discarding(Vec<Tree>),
-    Loading(SnapshotLoad),
+    Loading(Box<SnapshotLoad>),
     /// The empty tree is to be replaced by this one.
     Loaded(Box<NewTree>),
 }
@@ -77,14 +82,20 @@ impl ReplicaIo {
         tree.snapshot_abort();
         let head = SnapshotHead { zxid, digest, nodes, sessions, wall: clock.wall() };
         let step = Step::Receiving { chunks: VecDeque::new(), is_begun: false };
-        self.install = Some(Install { head, step, began: self.now, done: 0, total: None, reported: self.now });
+        let (may_load_early, began) = (tree.is_unwritten(), self.now);
+        self.install =
+            Some(Install { head, step, may_load_early, early: None, began, done: 0, total: None, reported: began });
     }
 
     pub(crate) fn install_chunk(&mut self, chunk: SnapshotChunk) {
-        if let Some(Install { step: Step::Receiving { chunks, .. }, total, .. }) = &mut self.install {
-            *total = chunk.file_bytes;
-            chunks.push_back(chunk);
+        let Some(install) = &mut self.install else { return };
+        let Step::Receiving { chunks, .. } = &mut install.step else { return };
+        install.total = chunk.file_bytes;
+        if let (true, Some(total), Some(log)) = (std::mem::take(&mut install.may_load_early), install.total, &self.log)
+        {
+            install.early = Some(SnapshotLoad::of_chunks(log, install.head.zxid, total, self.copies));
         }
+        chunks.push_back(chunk);
     }
 
     /// Discards the snapshot that is being received, as the rest will not come. One that is durable is still installed.
@@ -101,7 +112,9 @@ impl ReplicaIo {
         let Some(install) = &mut self.install else { return };
         if let Err(reason) = result {
             tracing::warn!(reason, "the leader's snapshot was not stored; this server keeps its data");
-            self.install = None;
+            if let Some(early) = self.install.take().and_then(|install| install.early) {
+                early.abandon(self.log());
+            }
             return self.inputs.push(Input::InstallFailed);
         }
         let ms = self.now.since(install.began).as_millis() as u64;
@@ -128,12 +141,13 @@ impl ReplicaIo {
 
     /// Takes a copy of the tree that was replaced. With the last copy of the old one, loading begins.
     pub(crate) fn discard_tree(&mut self, tree: Tree) {
-        let Some(Install { step, head, .. }) = &mut self.install else { return };
+        let Some(Install { step, head, early, .. }) = &mut self.install else { return };
         let Step::Discarding(trees) = step else { return };
         trees.push(tree);
         if trees.len() == self.copies {
             let log = self.log.as_ref().expect("turns end before the log is closed");
-            *step = Step::Loading(SnapshotLoad::begin(log, head.zxid, std::mem::take(trees)));
+            let load = early.take().unwrap_or_else(|| SnapshotLoad::of_file(log, head.zxid, std::mem::take(trees)));
+            *step = Step::Loading(Box::new(load));
         }
     }
 
@@ -149,18 +163,27 @@ impl ReplicaIo {
                 *is_begun = *is_begun || log.begin_snapshot(install.head, Origin::Installed).is_ok();
                 while *is_begun
                     && log.snapshot_wants_more()
-                    && let Some(SnapshotChunk { bytes, last, file_bytes }) = chunks.pop_front()
+                    && let Some(SnapshotChunk { bytes, last, file_bytes }) =
+                        chunks.pop_front_if(|chunk| install.early.as_ref().is_none_or(|load| load.offer(&chunk.bytes)))
                 {
                     install.done += bytes.len() as u64;
                     self.inputs.push(Input::SnapshotChunkStored { bytes: bytes.len() as u64 });
                     let chunk = if file_bytes.is_some() { Chunk::Stored(bytes) } else { Chunk::State(bytes.to_vec()) };
                     log.snapshot_chunk(chunk, last);
                 }
+                // The check of the stored file, or its load, reports the error if it lasts.
+                if let Some(failed) = install.early.take_if(|load| load.advance(log).is_err()) {
+                    failed.abandon(log);
+                }
             }
-            Step::Loading(load) => match load.advance(log).map_err(|error| cannot_load(install.head.zxid, &error))? {
-                Some(new) => install.step = Step::Loaded(new),
-                None => load.position.into_iter().for_each(|at| (install.done, install.total) = (at.0, Some(at.1))),
-            },
+            Step::Loading(load) => {
+                load.advance(log).map_err(|error| cannot_load(install.head.zxid, &error))?;
+                if let Some(new) = load.tree.take() {
+                    install.step = Step::Loaded(new);
+                } else if let Some((done, total)) = load.position {
+                    (install.done, install.total) = (done, Some(total));
+                }
+            }
             Step::Durable | Step::Discarding(_) | Step::Loaded(_) => {}
         }
         // A leader that is not established yet waits only for learners that make progress.

@@ -9,11 +9,20 @@ use ringkeeper_txnlog::Log;
 use ringkeeper_txnlog::config::SnapshotConfig;
 use ringkeeper_txnlog::log::Pending;
 use ringkeeper_txnlog::snapshot::Blocks;
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 
 type Job<T> = Pending<Result<T, String>>;
 
+/// Chunks that may wait for the loader, so that it does not wait for the network.
+const CHUNKS_AHEAD: usize = 4;
+
 pub(crate) struct SnapshotLoad {
-    reading: Job<Read>,
+    /// Takes the file's chunks, if it is loaded while it arrives.
+    chunks: Option<SyncSender<Arc<[u8]>>>,
+    /// While the next chunk has not arrived: the file, and memory for a piece.
+    waiting: Option<Read>,
+    reading: Option<Job<Read>>,
     building: Option<Job<Built>>,
     /// While nothing is being built: the loader, and memory for a piece.
     idle: Option<(Box<Loader>, Vec<u8>)>,
@@ -21,6 +30,8 @@ pub(crate) struct SnapshotLoad {
     copies: usize,
     /// Bytes of the file that were read, and all of them.
     pub(crate) position: Option<(u64, u64)>,
+    /// The result, when it is complete.
+    pub(crate) tree: Option<Box<NewTree>>,
 }
 
 struct Read {
@@ -34,33 +45,75 @@ enum Built {
 }
 
 impl SnapshotLoad {
-    /// Frees the copies of the old tree, and then begins to load the snapshot of `zxid`.
-    pub(crate) fn begin(log: &Log, zxid: Zxid, old: Vec<Tree>) -> SnapshotLoad {
-        let (file, config, copies) = (log.snapshot_file(zxid), log.snapshot_config().clone(), old.len());
-        let idle = Some((Box::new(Loader::with_workers(config.workers())), Vec::new()));
-        let reading = log.run_job("load", move || {
-            drop(old);
-            read(file.open().map_err(|error| error.to_string())?.blocks(), Vec::new(), &config)
-        });
-        SnapshotLoad { reading, building: None, idle, copies, position: None }
+    fn new(log: &Log, copies: usize) -> SnapshotLoad {
+        let idle = Some((Box::new(Loader::with_workers(log.snapshot_config().workers())), Vec::new()));
+        SnapshotLoad {
+            chunks: None,
+            waiting: None,
+            reading: None,
+            building: None,
+            idle,
+            copies,
+            position: None,
+            tree: None,
+        }
     }
 
-    /// Starts the jobs for the next piece, if those before have ended. Returns the tree when it is complete.
-    pub(crate) fn advance(&mut self, log: &Log) -> Result<Option<Box<NewTree>>, String> {
+    /// Frees the copies of the old tree, and then begins to load the stored snapshot of `zxid`.
+    pub(crate) fn of_file(log: &Log, zxid: Zxid, old: Vec<Tree>) -> SnapshotLoad {
+        let (file, config, copies) = (log.snapshot_file(zxid), log.snapshot_config().clone(), old.len());
+        let reading = log.run_job("load", move || {
+            drop(old);
+            config.workers().release_free_memory();
+            read(file.open().map_err(|error| error.to_string())?.blocks(), Vec::new(), &config)
+        });
+        SnapshotLoad { reading: Some(reading), ..SnapshotLoad::new(log, copies) }
+    }
+
+    /// Prepares to load a file of `total` bytes from the chunks that are [offered](SnapshotLoad::offer).
+    pub(crate) fn of_chunks(log: &Log, zxid: Zxid, total: u64, copies: usize) -> SnapshotLoad {
+        let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
+        let waiting = Read { blocks: Blocks::of_chunks(zxid, total, receiver), piece: Vec::new() };
+        SnapshotLoad { chunks: Some(sender), waiting: Some(waiting), ..SnapshotLoad::new(log, copies) }
+    }
+
+    /// Returns false if the next chunk must be offered again later.
+    pub(crate) fn offer(&self, chunk: &Arc<[u8]>) -> bool {
+        !matches!(
+            self.chunks.as_ref().map(|chunks| chunks.try_send(Arc::clone(chunk))),
+            Some(Err(TrySendError::Full(_)))
+        )
+    }
+
+    /// Frees what was built, beside the event loop.
+    pub(crate) fn abandon(self, log: &Log) {
+        log.run_job("load", move || drop(self));
+    }
+
+    fn read_next_piece(&mut self, log: &Log) {
+        if let Some(Read { blocks, piece }) = self.waiting.take_if(|waiting| waiting.blocks.has_more()) {
+            let config = log.snapshot_config().clone();
+            self.reading = Some(log.run_job("load", move || read(blocks, piece, &config)));
+        }
+    }
+
+    /// Starts the jobs for the next piece, if those before have ended.
+    pub(crate) fn advance(&mut self, log: &Log) -> Result<(), String> {
         if let Some(built) = self.building.as_ref().and_then(Pending::take) {
+            self.building = None;
             match built?? {
-                Built::Piece(loader, spare) => (self.building, self.idle) = (None, Some((loader, spare))),
-                Built::Tree(tree) => return Ok(Some(tree)),
+                Built::Piece(loader, spare) => self.idle = Some((loader, spare)),
+                Built::Tree(tree) => self.tree = Some(tree),
             }
         }
-        let Some(result) = self.idle.as_ref().and_then(|_| self.reading.take()) else { return Ok(None) };
-        let (Read { blocks, piece }, (mut loader, spare)) = (result??, self.idle.take().expect("checked above"));
-        self.position = Some(blocks.position());
+        self.read_next_piece(log);
+        let Some(result) = self.idle.as_ref().and(self.reading.as_ref()).and_then(Pending::take) else { return Ok(()) };
+        let Read { blocks, piece } = result??;
+        let (mut loader, spare) = self.idle.take().expect("checked above");
         let (final_crc, copies) = (blocks.has_ended().then(|| blocks.state_crc()), self.copies);
-        if final_crc.is_none() {
-            let config = log.snapshot_config().clone();
-            self.reading = log.run_job("load", move || read(blocks, spare, &config));
-        }
+        self.position = Some(blocks.position());
+        (self.reading, self.waiting) = (None, final_crc.is_none().then_some(Read { blocks, piece: spare }));
+        self.read_next_piece(log);
         loader.scan(&piece).map_err(|error| error.to_string())?;
         self.building = Some(log.run_job("load", move || {
             loader.fill(&piece).map_err(|error| error.to_string())?;
@@ -69,7 +122,7 @@ impl SnapshotLoad {
             let tree = loader.finish_with_crc(crc).map_err(|error| error.to_string())?;
             Ok(Built::Tree(Box::new(NewTree::of(tree, copies))))
         }));
-        Ok(None)
+        Ok(())
     }
 }
 

@@ -54,6 +54,14 @@ impl Workers for AllCores {
         // SAFETY: the call changes no contents. It fails without effect on unmapped memory, and before Linux 5.14.
         unsafe { libc::madvise(ptr::without_provenance_mut(start), addresses.end - start, libc::MADV_POPULATE_WRITE) };
     }
+
+    fn release_free_memory(&self) {
+        #[cfg(target_env = "gnu")]
+        // SAFETY: takes the allocator's own locks; no memory that is in use is touched.
+        unsafe {
+            libc::malloc_trim(0);
+        }
+    }
 }
 
 #[cfg(test)]

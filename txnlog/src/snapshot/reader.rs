@@ -1,6 +1,6 @@
 //! Reading a snapshot file: its state, decompressed in parallel, or its blocks as they are stored.
 
-use super::{BLOCK_HEADER, BlockHeader, Codec, FileHead, MAX_BLOCK, SnapshotHead, TOTALS, Totals};
+use super::{BLOCK_HEADER, BlockHeader, Codec, FileHead, MAX_BLOCK, SnapshotHead, TOTALS, Totals, snapshot_name};
 use crate::config::SnapshotConfig;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Attempt, Corruption, OpenError};
@@ -9,6 +9,7 @@ use crate::recovery::scan::Window;
 use ringkeeper_base::workers::{Serial, Workers};
 use ringkeeper_protocol::ids::Zxid;
 use std::sync::Arc;
+use std::sync::mpsc::Receiver;
 use zstd::bulk::Decompressor;
 
 /// An open snapshot whose header is intact.
@@ -87,17 +88,8 @@ impl SnapshotReader {
 
     /// Starts to read the file. That can continue after it was removed.
     pub fn blocks(&self) -> Blocks {
-        Blocks {
-            name: self.name.clone(),
-            zxid: self.head.head.zxid,
-            window: Window::new(Arc::clone(&self.file), self.len),
-            len: self.len,
-            at: BLOCK as u64,
-            totals: Totals::default(),
-            has_ended: false,
-            stored: Vec::new(),
-            decompressors: Vec::new(),
-        }
+        let source = Source::File(Window::new(Arc::clone(&self.file), self.len));
+        Blocks::new(self.name.clone(), self.head.head.zxid, source, self.len)
     }
 }
 
@@ -120,7 +112,7 @@ pub(super) fn verify_copy(disk: &dyn Disk, name: &str) -> Result<(), OpenError> 
 pub struct Blocks {
     name: String,
     zxid: Zxid,
-    window: Window<Arc<dyn DiskFile>>,
+    source: Source,
     len: u64,
     /// The next block begins here.
     at: u64,
@@ -132,7 +124,40 @@ pub struct Blocks {
     decompressors: Vec<Decompressor<'static>>,
 }
 
+enum Source {
+    File(Window<Arc<dyn DiskFile>>),
+    /// `chunk` begins at byte `start` of the file, and the others follow it.
+    Chunks {
+        chunk: Arc<[u8]>,
+        start: u64,
+        others: Receiver<Arc<[u8]>>,
+    },
+}
+
 impl Blocks {
+    fn new(name: String, zxid: Zxid, source: Source, len: u64) -> Blocks {
+        let (at, totals) = (BLOCK as u64, Totals::default());
+        Blocks { name, zxid, source, len, at, totals, has_ended: false, stored: Vec::new(), decompressors: Vec::new() }
+    }
+
+    /// Reads another server's file while it arrives, from the results of [`Blocks::read_stored`] there. `total` is the
+    /// sum of their lengths.
+    pub fn of_chunks(zxid: Zxid, total: u64, chunks: Receiver<Arc<[u8]>>) -> Blocks {
+        let source = Source::Chunks { chunk: Arc::default(), start: BLOCK as u64, others: chunks };
+        Blocks::new(snapshot_name(zxid), zxid, source, total.saturating_add(BLOCK as u64))
+    }
+
+    /// Returns false at the end, and while the next chunk has not arrived.
+    pub fn has_more(&mut self) -> bool {
+        if let Source::Chunks { chunk, start, others } = &mut self.source
+            && self.at == *start + chunk.len() as u64
+        {
+            let Ok(next) = others.try_recv() else { return false };
+            (*chunk, *start) = (next, self.at);
+        }
+        !self.has_ended
+    }
+
     /// Returns true if everything was read, and has added up.
     pub fn has_ended(&self) -> bool {
         self.has_ended
@@ -157,12 +182,13 @@ impl Blocks {
         Ok(stored)
     }
 
-    /// Replaces `state` by the next bytes of the state: those of whole blocks, until there are `enough`.
+    /// Replaces `state` by the next bytes of the state: those of whole blocks, until there are `enough` or
+    /// [no more](Blocks::has_more).
     pub fn read_state(&mut self, enough: usize, workers: &dyn Workers, state: &mut Vec<u8>) -> Result<(), OpenError> {
         let (start, mut stored) = (self.at, std::mem::take(&mut self.stored));
         stored.clear();
         let (mut headers, mut len) = (Vec::new(), 0);
-        while !self.has_ended && len < enough {
+        while len < enough && self.has_more() {
             let at = stored.len();
             let header = self.next(&mut stored)?;
             if header.codec != Codec::End {
@@ -198,39 +224,42 @@ impl Blocks {
         Corruption::new(&self.name, at, what).between(None, Some(self.zxid)).into()
     }
 
-    /// Makes sure that `len` bytes from the current place are in the window; their place in it.
-    fn need(&mut self, len: usize) -> Result<usize, OpenError> {
-        let end = self.at + len as u64;
-        if end > self.len {
-            return Err(self.bad("the snapshot is truncated"));
-        }
-        let from = self.at / BLOCK as u64 * BLOCK as u64;
-        let whole = end.next_multiple_of(BLOCK as u64).min(self.len) - from;
-        let loaded = self.window.slice(from, whole as usize).map(drop);
-        loaded.map_err(|e| Corruption::unreadable(&self.name, self.at, &e))?;
-        Ok((self.at - self.window.start) as usize)
+    /// Returns `len` bytes from the current place.
+    fn peek(&mut self, len: usize) -> Result<&[u8], OpenError> {
+        let (at, end) = (self.at, self.at + len as u64);
+        let is_inside = end <= self.len;
+        let bytes = match &mut self.source {
+            Source::File(window) if is_inside => {
+                let from = at / BLOCK as u64 * BLOCK as u64;
+                let whole = end.next_multiple_of(BLOCK as u64).min(self.len) - from;
+                let read =
+                    window.slice(from, whole as usize).map_err(|e| Corruption::unreadable(&self.name, at, &e))?;
+                &read[(at - from) as usize..]
+            }
+            Source::Chunks { chunk, start, .. } if is_inside => &chunk[(at - *start) as usize..],
+            _ => &[],
+        };
+        let truncated = || Corruption::new(&self.name, at, "the snapshot is truncated").between(None, Some(self.zxid));
+        bytes.get(..len).ok_or_else(|| truncated().into())
     }
 
     /// Appends the next block to `out`, with its header, and the last one with its padding.
     fn next(&mut self, out: &mut Vec<u8>) -> Result<BlockHeader, OpenError> {
-        let at = self.need(BLOCK_HEADER)?;
-        let Some(header) = BlockHeader::parse(&self.window.buf[at..]) else {
+        let Some(header) = BlockHeader::parse(self.peek(BLOCK_HEADER)?) else {
             return Err(self.bad("invalid block header"));
         };
         if header.raw as usize > MAX_BLOCK || header.stored as usize > MAX_BLOCK {
             return Err(self.bad("invalid block length"));
         }
-        let len = BLOCK_HEADER + header.stored as usize;
-        let at = self.need(len)?;
-        let block = &self.window.buf[at..at + len];
-        let (head, stored) = block.split_at(BLOCK_HEADER);
+        let (len, at) = (BLOCK_HEADER + header.stored as usize, out.len());
+        out.extend_from_slice(self.peek(len)?);
+        let (head, stored) = out[at..].split_at(BLOCK_HEADER);
         if !BlockHeader::check(head, self.zxid, stored) {
             return Err(self.bad("a block fails its checksum"));
         }
         if header.index != self.totals.blocks {
             return Err(self.bad(format!("found block {}, expected block {}", header.index, self.totals.blocks)));
         }
-        out.extend_from_slice(block);
         if header.codec != Codec::End {
             self.totals.add(&header);
             self.at += len as u64;
@@ -319,6 +348,32 @@ mod tests {
             disk.flip(&name, 3 << 20, 0);
             assert!(matches!(read(usize::MAX), (len, Err(error)) if len < 3 << 20 && error.is_corruption()));
         }
+    }
+
+    #[test]
+    fn chunks_are_read_as_they_arrive_and_must_be_whole_blocks() {
+        let (state, disk, name) = written(&SnapshotConfig::default());
+        let receiving = || {
+            let sent = SnapshotReader::open(&*disk, &name).unwrap().blocks();
+            let (sender, chunks) = std::sync::mpsc::channel();
+            (Blocks::of_chunks(Zxid::ZERO, sent.position().1, chunks), sender, sent)
+        };
+        let (mut received, sender, mut sent) = receiving();
+        let (mut whole, mut piece) = (Vec::new(), Vec::new());
+        while !sent.has_ended() {
+            assert!(!received.has_more() && !received.has_ended());
+            for _ in 0..2 {
+                sender.send(sent.read_stored(300_000).unwrap().into()).unwrap();
+            }
+            received.read_state(usize::MAX, &Serial, &mut piece).unwrap();
+            whole.extend_from_slice(&piece);
+            assert_eq!(received.position(), sent.position());
+        }
+        assert!(received.has_ended() && whole == state);
+
+        let (mut received, sender, mut sent) = receiving();
+        sender.send(sent.read_stored(1).unwrap()[..1000].into()).unwrap();
+        assert!(received.read_state(1, &Serial, &mut piece).unwrap_err().is_corruption());
     }
 
     #[test]

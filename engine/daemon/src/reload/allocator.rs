@@ -88,15 +88,6 @@ impl Allocator {
         };
         (wanted != self.mmap_threshold.unwrap_or(MAX_MMAP_THRESHOLD)).then(|| *self.mmap_threshold.insert(wanted))
     }
-
-    /// Returns all unused memory to the system: otherwise deletes would not lower the memory in use.
-    pub(super) fn trim(&self) {
-        #[cfg(target_env = "gnu")]
-        // SAFETY: takes the allocator's own locks; no memory that is in use is touched.
-        unsafe {
-            libc::malloc_trim(0);
-        }
-    }
 }
 
 #[cfg(target_env = "gnu")]

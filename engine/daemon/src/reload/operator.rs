@@ -10,9 +10,11 @@ use ringkeeper_config::key_type::Group;
 use ringkeeper_config::{Change, changes};
 use ringkeeper_config::{Config, Limits, Problems};
 use ringkeeper_core::memory::MemoryBound;
+use ringkeeper_core::workers::Workers as _;
 use ringkeeper_host::cgroup::memory_limit;
 use ringkeeper_host::clock::process_time;
 use ringkeeper_net::{ConnectionLimiter, ConnectionLimits};
+use ringkeeper_runtime::AllCores;
 use signal_hook::consts::SIGHUP;
 use signal_hook::flag;
 use std::path::{Path, PathBuf};
@@ -167,7 +169,7 @@ impl MemoryWatch {
         let memory = live.memory.measure();
         self.trims.note_freed(now, memory.freed);
         if self.trims.is_due(now, process_time(), memory.used, memory.bound.is_near(memory.used)) {
-            self.allocator.trim();
+            AllCores.release_free_memory();
         }
     }
 
