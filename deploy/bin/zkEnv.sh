@@ -12,6 +12,11 @@ first_of() {
     echo "$1"
 }
 
+# Passes the flags of a Java client on, also those that the files below set without `export`.
+export_client_flags() {
+    export CLIENT_JVMFLAGS="${CLIENT_JVMFLAGS:-} ${JVMFLAGS:-}"
+}
+
 if [ "${1:-}" = --config ] && [ $# -gt 1 ]; then
     ZOOCFGDIR=$2
     shift 2

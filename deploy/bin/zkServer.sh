@@ -68,18 +68,37 @@ stop() {
     echo STOPPED
 }
 
+# Succeeds if the server has only a TLS port: next to one, the default clientPort stays closed.
+is_tls_only() {
+    [ -n "$(setting secureClientPort)" ] && grep -q '^clientPort  .*  default$' <<<"$settings" &&
+        ! grep -qi '^client.portUnification  *true ' <<<"$settings"
+}
+
+# Prints the line `Mode: ...` of the server at this address and port. The key and the CAs are in CLIENT_JVMFLAGS.
+mode_by_tls() {
+    export_client_flags
+    "$RINGKEEPER" status --only --json --client-configuration <(echo zookeeper.client.secure=true) "$1:$2" |
+        sed -n 's/.*"serves":true,"state":"\([^"]*\)".*/Mode: \1/p'
+}
+
 status() {
-    local port address mode
+    local port address mode tls=false
     port=$(setting clientPort) address=$(setting clientPortAddress)
-    if [ -z "$port" ]; then
+    if is_tls_only; then
         echo "Client port not found. Looking for secureClientPort in the static config."
-        echo "Client port found: $(setting secureClientPort). Client address: localhost. Client SSL: true."
-        echo "This script can only query a plaintext port. Get the status from the admin server instead (admin.enableServer)."
-        exit 1
+        port=$(setting secureClientPort) address=$(setting secureClientPortAddress) tls=true
     fi
-    echo "Client port found: $port. Client address: ${address:=localhost}. Client SSL: false."
+    echo "Client port found: $port. Client address: ${address:=localhost}. Client SSL: $tls."
+    address=${address#[} && address=${address%]}
     if [ "$address" = 0.0.0.0 ] || [ "$address" = :: ]; then address=localhost; fi
-    mode=$({ exec 3<>"/dev/tcp/$address/$port" && printf srvr >&3 && timeout 10 cat <&3; } 2>/dev/null | grep ^Mode:)
+    if $tls; then
+        if [[ $address = *:* ]]; then address=[$address]; fi
+        mode=$(mode_by_tls "$address" "$port")
+        [ -n "$mode" ] || echo "Note: TLS needs the flags -Dzookeeper.ssl.trustStore.location and" \
+            "-Dzookeeper.ssl.keyStore.location in CLIENT_JVMFLAGS, and a server certificate for $address."
+    else
+        mode=$({ exec 3<>"/dev/tcp/$address/$port" && printf srvr >&3 && timeout 10 cat <&3; } 2>/dev/null | grep ^Mode:)
+    fi
     echo "${mode:-Error contacting service. It is probably not running.}"
     [ -n "$mode" ]
 }

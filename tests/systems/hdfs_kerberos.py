@@ -4,7 +4,7 @@ import pathlib
 
 import hdfs
 from realm import Realm
-from system import TARGET, Ensemble, run_unauthenticated
+from system import Ensemble, run_unauthenticated
 
 NAME = "HDFS with Kerberos"
 VERSIONS = hdfs.VERSIONS
@@ -19,8 +19,7 @@ def run(directory: pathlib.Path, version: str) -> str:
     login = directory / "login.conf"
     login.write_text(realm.section("Server", "zookeeper/localhost") + realm.section("Client", "hdfs/localhost"))
     names = ["kerberos.removeHostFromPrincipal=true\n", "kerberos.removeRealmFromPrincipal=true\n"]
-    # ZooKeeper has to know the realm, too.
-    realms = [f"java.security.krb5.conf={realm.config}\n"] if TARGET == "zookeeper" else []
+    realms = [f"java.security.krb5.conf={realm.config}\n"]
     ensemble = Ensemble(directory / "ensemble", [f"java.security.auth.login.config={login}\n", *names, *realms])
     jars = hdfs.jars_of(version)
     flags = [f"-Djava.security.auth.login.config={login}", f"-Djava.security.krb5.conf={realm.config}"]

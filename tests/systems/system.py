@@ -23,6 +23,7 @@ from servers import (  # noqa: F401
     die_with_parent,
     free_port,
     is_leader,
+    query,
     server_lines,
     write_config,
 )

@@ -2,6 +2,7 @@
 
 from harness.certificates import create_secrets
 from harness.faults import restrict_namespace
+from harness.kerberos import REALM, realm
 from harness.load import LoadFactory
 from harness.manual import Manual
 from harness.release import Release
@@ -57,3 +58,17 @@ def test_a_dry_run_of_client_authentication_admits_everyone(manual: Manual, rele
     release.install(r"--values auth.yaml --set 'config.enforce\.auth\.dryRun=true'")
     with load() as writes:
         writes.wait_for_writes()
+
+
+def test_a_kerberos_login_with_the_default_security_settings(manual: Manual, release: Release) -> None:
+    restrict_namespace(release)
+    host = f"zookeeper.{release.namespace}.svc.cluster.local"
+    module = 'com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="/etc/kerberos/zookeeper.keytab"'
+    sections = f'Server {{ {module} principal="zookeeper/{host}"; }};\nClient {{ {module} principal="app"; }};\n'
+    (release.directory / "jaas.conf").write_text(sections)
+    with realm(release.directory, "zookeeper.keytab", f"zookeeper/{host}", "app"):
+        manual.run("Kerberos")
+        manual.save("Kerberos", "kerberos.yaml")
+        release.install("--values kerberos.yaml")
+        # The script takes the pod's JVMFLAGS.
+        assert f"sasl: app@{REALM}" in release.exec(1, f"zkCli.sh -server {host}:2181 whoami").stdout

@@ -16,6 +16,7 @@
 
 pub mod address;
 pub mod address_record;
+pub mod client;
 pub mod exit;
 pub mod four_letter;
 pub mod keeper;
@@ -38,9 +39,10 @@ pub use settings::problem::Problems;
 pub use settings::{Change, Inputs, Setting, Settings, Source, changes, key_type, keys, units};
 pub use typed::admin::Admin;
 pub use typed::ensemble::Ensemble;
+pub use typed::jaas_section::{KerberosClient, TicketCache};
 pub use typed::limits::Limits;
 pub use typed::membership::Member;
-pub use typed::peer_sasl::{OwnCredentials, PeerSasl, login};
+pub use typed::peer_sasl::{OwnCredentials, PeerSasl};
 pub use typed::reconfig::beside;
 pub use typed::sasl::{Logins, Sasl};
 pub use typed::tls::{CONVERT, ClientAuth, Password, PeerKind, PeerTls, Revocation, Store, Tls};

@@ -6,7 +6,10 @@ use ringkeeper_core::frontend::FrontendConfig;
 use ringkeeper_core::ids::ConnId;
 use ringkeeper_core::jute::{AclItem, List, Request, SetWatches, append_request};
 use ringkeeper_core::replica::ReplicaConfig;
+use ringkeeper_core::sasl::names::NameRules;
+use ringkeeper_core::sasl::{Answer, Exchange, Mechanism, Sasl};
 use std::borrow::Cow;
+use std::sync::Arc;
 
 const NO_AUTH: i32 = ErrorCode::NoAuth.wire();
 
@@ -98,4 +101,54 @@ fn logging_in_where_there_are_no_users_has_an_end() {
     assert_eq!(answered, 8);
     assert_eq!(server.closed, [client]);
     assert!(server.frontend.take_auth_failures()[0].why.contains("has no users"));
+}
+
+/// A mechanism whose first token is the user's name, and which must not run on the event loop.
+#[derive(Debug)]
+struct Blocking;
+
+impl Mechanism for Blocking {
+    fn begin(&self, _: String) -> Box<dyn Exchange> {
+        Box::new(Blocking)
+    }
+}
+
+impl Exchange for Blocking {
+    fn take(&mut self, token: &[u8]) -> Result<Answer, String> {
+        Ok(Answer { token: None, principal: Some(String::from_utf8_lossy(token).into_owned()) })
+    }
+
+    fn may_block(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn requests_wait_for_a_login_that_the_driver_checks() {
+    let mut server = Server::start();
+    let (mechanism, names) = (Box::new(Blocking), NameRules::default());
+    let sasl = Sasl {
+        mechanism,
+        names,
+        super_users: vec!["boss".into()],
+        any_user: None,
+        allow_failed: false,
+        secret: [0; 32],
+    };
+    server.frontend.set_sasl(Some(Arc::new(sasl)));
+    let (owner, client) = (server.client(), server.client());
+    create_closed(&mut server, owner, "/closed", b"x");
+    server.send(client, 1, &Request::Sasl { token: Some(b"boss") });
+    server.send(client, 2, &get("/closed", false));
+    server.call(owner, &get("/closed", false)).unwrap();
+    assert!(server.reads(client).is_empty());
+    for step in server.frontend.take_sasl_steps() {
+        server.frontend.finish_sasl_step(step.run());
+    }
+    server.sync();
+    let replies = server.reads(client);
+    assert!(
+        matches!(replies[..], [Read::Reply { xid: 1, err: 0, .. }, Read::Reply { xid: 2, err: 0, .. }]),
+        "{replies:?}"
+    );
 }

@@ -78,6 +78,9 @@ pub fn run(config: Config, controls: RuntimeControls) -> Result<(), ServerFailed
     directory::examine_access(&config)?;
     let tls = Renewals::begin(&config)?;
     let sasl = sasl::of(&config)?;
+    if let Some(warning) = sasl.as_ref().and_then(|sasl| sasl::realm_warning(&config, &sasl.names)) {
+        warn!("{warning}");
+    }
     let peer_sasl = config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref());
     let peer_login = peer_sasl.map(PeerLogin::new).transpose()?;
     let link_sasl = |(sasl, login): (&PeerSasl, &Arc<PeerLogin>)| LinkSasl {
@@ -249,7 +252,7 @@ fn serve_http(
         certificate_names: certificate_names(config),
     };
     let admin_tls = tls.admin.map(|endpoint| PortTls { endpoint, or_plain: settings.or_plain });
-    let metrics_tls = tls.metrics.map(|endpoint| PortTls { endpoint, or_plain: false });
+    let metrics_tls = tls.metrics.map(|endpoint| PortTls { endpoint, or_plain: settings.metrics_or_plain });
     let (takeover, reports) = (features.takeover.clone(), Arc::clone(&features.reports));
     let context = AdminContext::new(executors.clone(), Arc::clone(status), takeover, reports, settings.clone(), access);
     let context = Arc::new(context);
@@ -383,12 +386,11 @@ fn open_own_entry<T>(
     })
 }
 
-/// Checks that this machine has the address of the server's own entry. Its port may be in use: the server may be running.
+/// Checks that this machine has every address that the server would listen on. It opens none of their ports.
 ///
 /// # Errors
-/// The error with which a start would end.
-pub fn check_own_entry(config: &Config) -> Result<(), ServerFailed> {
-    let Some(ensemble) = &config.ensemble else { return Ok(()) };
+/// That of the start.
+pub fn check_addresses(config: &Config) -> Result<(), ServerFailed> {
     let is_local = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).map(drop);
     let any_is_local = |addresses: Vec<SocketAddr>| {
         let tried = addresses.iter().map(is_local).reduce(Result::or);
@@ -397,7 +399,21 @@ pub fn check_own_entry(config: &Config) -> Result<(), ServerFailed> {
             .filter(|tried| tried.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable))
             .unwrap_or(Ok(()))
     };
-    open_own_entry(config, ensemble, any_is_local).map(drop)
+    for (key, whom, address) in config.listeners() {
+        let setting = || config.settings.named(key);
+        let all = address.resolve().map_err(|source| ServerFailed::Resolve { setting: setting(), source })?;
+        let failed = |source| ServerFailed::Listen { setting: setting(), whom, address: address.to_string(), source };
+        any_is_local(all).map_err(failed)?;
+    }
+    config.ensemble.iter().try_for_each(|ensemble| open_own_entry(config, ensemble, any_is_local).map(drop))
+}
+
+/// Checks that this machine has the configured runtime and log driver.
+///
+/// # Errors
+/// That of the start.
+pub fn check_runtime(config: &Config) -> Result<(), ServerFailed> {
+    Ok(executor::choose(config).map(drop)?)
 }
 
 /// Returns the time after which a silent link ends: its server has been given up long before, and heartbeats would have come even

@@ -52,6 +52,7 @@ static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
         "autopurge.snapRetainCount", "autopurge.purgeInterval", "quorum.cnxn.threads.size", "jvm.pause.info-threshold.ms",
         "jvm.pause.warn-threshold.ms", "jvm.pause.sleep.time.ms", "metricsProvider.httpPort", "metricsProvider.httpsPort",
         "metricsProvider.numWorkerThreads", "metricsProvider.maxQueueSize", "metricsProvider.workerShutdownTimeoutMs",
+        "metricsProvider.httpVersion", "metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds",
     ]),
     (File, Switch, &[
         "localSessionsEnabled", "localSessionsUpgradingEnabled", "quorumListenOnAllIPs", "syncEnabled", "standaloneEnabled",
@@ -119,7 +120,7 @@ static NAMES: &[(SettingLocation, ValueSyntax, &[&str])] = &[
     (Property, Word("yes"), &["skipACL"]),
     (Property, Word("no"), &["forceSync", "leaderServes"]),
     (Property, Word("false"), &["admin.enableServer"]),
-    (Bare, Text, &["java.security.auth.login.config"]),
+    (Bare, Text, &["java.security.auth.login.config", "java.security.krb5.conf"]),
     (Bare, Number, &["jute.maxbuffer", "znode.container.checkIntervalMs", "znode.container.maxNeverUsedIntervalMs", "znode.container.maxPerMinute"]),
     (Bare, True, &["follower.nodelay", "leader.nodelay", "readonlymode.enabled"]),
     (Any, Number, &["fsync.warningthresholdms"]),

@@ -3,15 +3,17 @@
 
 use crate::clients::compiled;
 use crate::support::client::{Client, Fault};
-use crate::support::kerberos::Realm;
+use crate::support::kerberos::{REALM, Realm};
 use crate::support::program::{command, run, run_with};
-use crate::support::server::{Server, Target, ZOOKEEPER_CLASS_PATH, java};
+use crate::support::server::{Server, Target, ZOOKEEPER_CLASS_PATH, java, ringkeeper_binary};
 use crate::support::wait_until;
 use crate::support::wire::{Acl, Dec, Enc, op};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -56,17 +58,65 @@ fn clients_log_in_by_kerberos() {
     assert!(!run_client(&server).out.contains("sasl: app"));
     server.wait_for("client authentication failed (SASL)");
 
-    // Without its key the server starts, and logs that clients cannot authenticate. If clients must authenticate, it
-    // does not start.
+    // Without its key the server does not start, and the check says so.
     server.stop();
     let missing = realm.section_with("Server", "zookeeper/localhost", "app/here");
     server.configure(&[("java.security.auth.login.config", missing.to_str().unwrap())]);
-    server.restart();
-    server.wait_for("Kerberos authentication is unavailable for clients: no key for zookeeper/localhost");
-    server.stop();
-    server.configure(&[("sessionRequireClientSASLAuth", "true")]);
     server.launch();
-    assert_ne!(server.wait_for_exit(), Some(0));
+    assert_eq!(server.wait_for_exit(), Some(1));
+    server.wait_for("no key for zookeeper/localhost");
+    let check = run(&mut command(&[&"config", &"--check", &server.data_dir().with_extension("cfg")]));
+    assert!(check.status == Some(1) && check.err.contains("no key for zookeeper/localhost"), "{check:?}");
+}
+
+/// `zkCli.sh` logs in with the ticket from `kinit`. Its login waits for a keytab that hangs, and other clients do not.
+#[test]
+fn a_keytab_that_hangs_delays_only_logins() {
+    let Some(realm) = Realm::start(&["zookeeper/localhost", "app"]) else { return };
+    let [kerberos, keytab, cache] =
+        ["krb5.conf", "zookeeper-localhost.keytab", "cache"].map(|name| realm.path().join(name));
+    let jaas = realm.section("Server", "zookeeper/localhost");
+    let settings = [
+        ("java.security.auth.login.config", jaas.to_str().unwrap()),
+        ("java.security.krb5.conf", kerberos.to_str().unwrap()),
+    ];
+    let server = Server::start(Target::Ringkeeper, &settings);
+    let client = realm.path().join("client.conf");
+    fs::write(&client, "Client { com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true; };")
+        .unwrap();
+    let flags = format!(
+        "-Djava.security.auth.login.config={} -Djava.security.krb5.conf={}",
+        client.display(),
+        kerberos.display()
+    );
+    fs::write(realm.path().join("java.env"), format!("JVMFLAGS='{flags}'")).unwrap();
+    let address = server.addr().to_string();
+    let whoami = || {
+        let mut zkcli = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/bin/zkCli.sh"));
+        zkcli.env("RINGKEEPER", ringkeeper_binary()).env("ZOOCFGDIR", realm.path()).env("KRB5CCNAME", &cache);
+        run(zkcli.args(["-server", &address, "whoami"]))
+    };
+    let anonymous = whoami();
+    assert!(anonymous.out.contains("ip: ") && anonymous.err.contains("run kinit"), "{anonymous:?}");
+    let mut kinit = Command::new("kinit");
+    kinit.env("KRB5_CONFIG", &kerberos).env("KRB5CCNAME", &cache).current_dir(realm.path());
+    assert_eq!(run(kinit.args(["-kt", "app.keytab", "app"])).status, Some(0));
+
+    // Kerberos locks a keytab to read it.
+    let locked = fs::File::options().write(true).open(&keytab).unwrap();
+    rustix::fs::fcntl_lock(&locked, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    let waiter = format!(":{} ", locked.metadata().unwrap().ino());
+    std::thread::scope(|scope| {
+        let login = scope.spawn(whoami);
+        let locks = || fs::read_to_string("/proc/locks").unwrap();
+        wait_until("a wait for the keytab", || {
+            locks().lines().any(|lock| lock.contains("->") && lock.contains(&waiter))
+        });
+        Client::connect(server.addr()).create("/meanwhile", b"", 0).unwrap();
+        drop(locked);
+        let printed = login.join().unwrap();
+        assert!(printed.out.contains(&format!("sasl: app@{REALM}")), "{printed:?}");
+    });
 }
 
 /// The first token of a client is valid for one login, and no longer than its ticket.

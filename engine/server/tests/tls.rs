@@ -379,6 +379,33 @@ fn the_shell_speaks_tls() {
 }
 
 #[test]
+fn the_status_script_asks_a_server_that_has_only_a_tls_port() {
+    let mut secure = TlsServer::start(&[]);
+    let (files, port) = (&secure.tls_files, secure.addr.port());
+    files.write("me.pem", &files.ca.issue("me").pem);
+    files.write(
+        "zoo.cfg",
+        &format!("dataDir=/d\nsecureClientPort={port}\nssl.keyStore.location=/k\nssl.clientAuth=none\n"),
+    );
+    files.write(
+        "java.env",
+        "CLIENT_JVMFLAGS='-Dzookeeper.ssl.trustStore.location=ca.pem -Dzookeeper.ssl.keyStore.location=me.pem'",
+    );
+    let status = || {
+        let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/bin/zkServer.sh"));
+        run(script
+            .env("RINGKEEPER", ringkeeper_binary())
+            .args(["--config", ".", "status"])
+            .current_dir(files.dir.path()))
+    };
+    let found = format!("Client port found: {port}. Client address: localhost. Client SSL: true.\nMode: standalone\n");
+    let serving = status();
+    assert!(serving.status == Some(0) && serving.out.ends_with(&found), "{serving:?}");
+    secure.server.kill();
+    assert_eq!(status().status, Some(1));
+}
+
+#[test]
 fn the_live_view_speaks_tls() {
     let secure = TlsServer::start(&[("ssl.clientAuth", "none"), ("4lw.commands.whitelist", "srvr,mntr")]);
     let (server, ca) = (format!("localhost:{}", secure.addr.port()), secure.tls_files.path("ca.pem"));

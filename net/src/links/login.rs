@@ -11,7 +11,7 @@
 //!   8  ..  token
 //! ```
 //!
-//! The server that logs in makes its tokens on a thread: that may take a while, because a third party may be asked.
+//! Both servers make their tokens on a thread, because Kerberos reads files and may ask its KDC.
 
 use crate::links::Links;
 use crate::links::greeting::GREETING_BYTES;
@@ -79,22 +79,21 @@ pub(crate) struct Login {
 }
 
 enum Side {
-    /// The other server logs in.
-    Judge(Box<dyn Exchange>),
+    /// The other server logs in. `None` while a thread checks its token.
+    Judge(Option<Box<dyn Exchange>>),
     /// This server logs in. `None` while a thread makes the next token.
     Initiator(Option<Box<dyn Initiator>>),
 }
 
-/// Token that a thread has made.
-pub(crate) struct GeneratedToken {
-    link: u64,
-    initiator: Box<dyn Initiator>,
-    token: Result<Vec<u8>, String>,
+/// Result of a step of a login. A thread computes it, as Kerberos reads files and the network.
+enum StepResult {
+    Token(Box<dyn Initiator>, Result<Vec<u8>, String>),
+    Answer(Box<dyn Exchange>, Result<Answer, String>),
 }
 
 /// Results on their way from the threads to the executor.
 pub(crate) struct TokenResults {
-    done: SegQueue<GeneratedToken>,
+    done: SegQueue<(u64, StepResult)>,
     waker: Arc<ThreadWaker>,
 }
 
@@ -103,11 +102,10 @@ impl TokenResults {
         Arc::new(TokenResults { done: SegQueue::new(), waker })
     }
 
-    fn find(self: &Arc<Self>, link: u64, mut initiator: Box<dyn Initiator>, token: Vec<u8>) -> std::io::Result<()> {
+    fn find(self: &Arc<Self>, link: u64, step: impl FnOnce() -> StepResult + Send + 'static) -> std::io::Result<()> {
         let answers = Arc::clone(self);
         let work = move || {
-            let token = initiator.answer(&token);
-            answers.done.push(GeneratedToken { link, initiator, token });
+            answers.done.push((link, step()));
             answers.waker.wake();
         };
         ringkeeper_runtime::spawn_thread("login", work).map(drop)
@@ -145,7 +143,7 @@ impl Links {
         let side = match link.origin {
             Origin::Accepted => {
                 link.stream.lock().outbound.push_raw(&self.identity.greeting(greeted.peer, 0, true));
-                Side::Judge(sasl.login.judge())
+                Side::Judge(Some(sasl.login.judge()))
             }
             Origin::Dialled(_) => match sasl.login.initiate(&self.hosts(greeted.peer)) {
                 Ok(initiator) => Side::Initiator(Some(initiator)),
@@ -186,10 +184,9 @@ impl Links {
         let Some(Login { greeted, side, .. }) = &mut *login else { return };
         let greeted = *greeted;
         match side {
-            Side::Judge(exchange) => {
-                let judged = exchange.take(&token);
+            Side::Judge(_) => {
                 drop(login);
-                self.tell_verdict(link, greeted, judged);
+                self.find_answer(link, token);
             }
             Side::Initiator(Some(initiator)) if status == LET_IN => {
                 let finished = initiator.finish(&token);
@@ -215,12 +212,7 @@ impl Links {
             Err(why) => return self.reject_login(link, Mismatch::Login(why)),
         };
         let Some(principal) = principal else {
-            let said = frame(GOES_ON, &token);
-            link.stream.lock().outbound.push_raw(&said);
-            if let Err(error) = link.send_queued(said.len()) {
-                self.end(link, End::Down(error.into()));
-            }
-            return;
+            return self.send_token(link, Ok(token));
         };
         if let Some(login) = &mut *link.login.borrow_mut() {
             login.last_token = token;
@@ -250,14 +242,23 @@ impl Links {
 
     /// Has a thread make the answer to a token.
     fn find_answer(&self, link: &Rc<Link>, token: Vec<u8>) {
-        let initiator = match &mut *link.login.borrow_mut() {
-            Some(Login { side: Side::Initiator(initiator), .. }) => initiator.take(),
-            _ => None,
+        let early = || Err("the peer sent another token before this server had responded".to_owned());
+        let begun = match link.login.borrow_mut().as_mut().map(|login| &mut login.side) {
+            Some(Side::Initiator(place)) => place.take().map(|mut initiator| {
+                self.answers.find(link.token, move || {
+                    let token = initiator.answer(&token);
+                    StepResult::Token(initiator, token)
+                })
+            }),
+            Some(Side::Judge(place)) => place.take().map(|mut exchange| {
+                self.answers.find(link.token, move || {
+                    let answer = exchange.take(&token);
+                    StepResult::Answer(exchange, answer)
+                })
+            }),
+            None => None,
         };
-        let begun = match initiator {
-            Some(initiator) => self.answers.find(link.token, initiator, token).map_err(|error| error.to_string()),
-            None => Err("the peer sent another token before this server had responded".to_owned()),
-        };
+        let begun = begun.map_or_else(early, |started| started.map_err(|error| error.to_string()));
         if let Err(why) = begun {
             self.end(link, End::Refused(Mismatch::Login(why)));
         }
@@ -265,26 +266,41 @@ impl Links {
 
     /// Sends the tokens that threads have made.
     pub(crate) fn take_answers(&self) {
-        while let Some(GeneratedToken { link, initiator, token }) = self.answers.done.pop() {
+        while let Some((link, result)) = self.answers.done.pop() {
             // The connection may have ended meanwhile.
             let Some(link) = self.table.borrow().get(&link).cloned().filter(|link| link.stage() == Stage::LoggingIn)
             else {
                 continue;
             };
-            if let Some(Login { side: Side::Initiator(place), .. }) = &mut *link.login.borrow_mut() {
-                *place = Some(initiator);
-            }
-            match token {
-                Ok(token) if token.len() <= MAX_TOKEN => {
-                    let said = frame(GOES_ON, &token);
-                    link.stream.lock().outbound.push_raw(&said);
-                    if let Err(error) = link.send_queued(said.len()) {
-                        self.end(&link, End::Down(error.into()));
-                    }
+            let mut login = link.login.borrow_mut();
+            let Some(Login { greeted, side, .. }) = &mut *login else { continue };
+            let greeted = *greeted;
+            match result {
+                StepResult::Token(initiator, token) => {
+                    *side = Side::Initiator(Some(initiator));
+                    drop(login);
+                    self.send_token(&link, token);
                 }
-                Ok(_) => self.end(&link, End::Refused(Mismatch::Login("this server's token is too long".to_owned()))),
-                Err(why) => self.end(&link, End::Refused(Mismatch::Login(why))),
+                StepResult::Answer(exchange, answer) => {
+                    *side = Side::Judge(Some(exchange));
+                    drop(login);
+                    self.tell_verdict(&link, greeted, answer);
+                }
             }
+        }
+    }
+
+    fn send_token(&self, link: &Rc<Link>, token: Result<Vec<u8>, String>) {
+        match token {
+            Ok(token) if token.len() <= MAX_TOKEN => {
+                let said = frame(GOES_ON, &token);
+                link.stream.lock().outbound.push_raw(&said);
+                if let Err(error) = link.send_queued(said.len()) {
+                    self.end(link, End::Down(error.into()));
+                }
+            }
+            Ok(_) => self.end(link, End::Refused(Mismatch::Login("this server's token is too long".to_owned()))),
+            Err(why) => self.end(link, End::Refused(Mismatch::Login(why))),
         }
     }
 }

@@ -26,6 +26,11 @@ struct Member<'a> {
 pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
     let keeper = source.keeper;
     let raft = keeper.find("raft_configuration");
+    // A YAML list below this key repeats the key, and not `server`.
+    if keeper.children.iter().filter(|child| child.name() == "raft_configuration").count() > 1 {
+        let why = "occurs more than once, so members would be lost: list all of them under one `server` key";
+        output.reject("keeper_server.raft_configuration", why);
+    }
     let servers = raft.map(|raft| raft.all(|name| name.starts_with("server"))).unwrap_or_default();
     let own_id = output.integer(keeper, "server_id", 0..=MAX_KEEPER_ID);
     let reconfigures = output.boolean(keeper, "enable_reconfiguration") == Some(true);

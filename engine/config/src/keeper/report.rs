@@ -138,6 +138,7 @@ fn instead(path: &str) -> &'static str {
         _ if is_below("openSSL.client") => "connections to other servers use the ssl.quorum.* settings",
         _ if is_below("prometheus") => "all metrics are served at /metrics, on prometheus.port and on the admin server",
         _ if is_below("keeper_server.http_control") => "the admin server reports readiness at /ready",
+        _ if is_below("keeper_server.feature_flags.create_ttl") => "extendedTypesEnabled enables TTL znodes",
         _ if is_below("keeper_server.feature_flags") => "keeper.extensions enables or disables all extensions together",
         _ if is_below("placement") || is_below("keeper_server.availability_zone") => "set keeper.availabilityZone",
         _ if is_below("keeper_server.s3_snapshot") => "use `ringkeeper backup` to copy the data to another location",

@@ -233,6 +233,8 @@ keys! {
         .means("With `yes`, disables all ACL checks: every client has full access.");
     JAAS_FILE = Key::path("java.security.auth.login.config", Group::Access)
         .means("JAAS file for SASL authentication. It lists the users and their passwords, as in `Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_app=\"password\"; };`, or names the server's Kerberos principal and keytab. ZooKeeper accepts this setting only as a Java system property; Ringkeeper also accepts it in the configuration file.");
+    KERBEROS_FILE = Key::path("java.security.krb5.conf", Group::Access)
+        .means("Kerberos configuration file, instead of `KRB5_CONFIG` or `/etc/krb5.conf`. ZooKeeper accepts this setting only as a Java system property.");
     JAAS_TEXT = Key::text("sasl.jaas.config", Group::Access).secret()
         .means("Inline JAAS configuration, for passing it from a secret in `RINGKEEPER_SASL_JAAS_CONFIG`. Ignored if java.security.auth.login.config is set.");
     SASL_SECTION = Key::text("sasl.serverconfig", Group::Access).or("Server")
@@ -250,7 +252,7 @@ keys! {
     SESSION_REQUIRE_SASL = Key::bool("sessionRequireClientSASLAuth", Group::Access, "false")
         .means("Requires clients to authenticate with SASL before any other request. Equivalent to enforce.auth.enabled=true with enforce.auth.schemes=sasl, and overrides those settings.");
     AUTH_TO_LOCAL = Key::shaped("security.auth_to_local", Group::Access, "DEFAULT, or RULE:[parts:format](pattern)s/from/to/g, separated by spaces", "DEFAULT", key_type::name_rules).or("DEFAULT")
-        .means("Rules that map Kerberos principals (app/host@REALM) to user names in ACLs. A principal that matches no rule is rejected.");
+        .means("Rules that map Kerberos principals (app/host@REALM) to user names in ACLs. A principal that matches no rule keeps its full name.");
     SERVER_REALM = Key::text("server.realm", Group::Access)
         .means("Kerberos realm to which the DEFAULT rule of security.auth_to_local applies. Defaults to the realm of the server's own principal.");
     KERBEROS_REMOVE_HOST = Key::bool("kerberos.removeHostFromPrincipal", Group::Access, "false")
@@ -342,7 +344,7 @@ keys! {
     METRICS_PORT = Key::int("metricsProvider.httpPort", Group::Operations, 0, 65_535, "7000")
         .means("TCP port for Prometheus metrics over HTTP. With 0 the operating system picks a free port, which is logged.");
     METRICS_HTTPS_PORT = Key::int("metricsProvider.httpsPort", Group::Operations, 0, 65_535, "7443").unset()
-        .means("TCP port for Prometheus metrics over HTTPS. When it is set, the HTTP port is opened only if metricsProvider.httpPort is also set.");
+        .means("TCP port for Prometheus metrics over HTTPS. When it is set, the HTTP port is opened only if metricsProvider.httpPort is also set. If both name the same port, it accepts HTTP and HTTPS.");
     METRICS_KEY_STORE = Key::path("metricsProvider.ssl.keyStore.location", Group::Operations).live()
         .means("Key store for the HTTPS metrics port. See ssl.keyStore.location.");
     METRICS_KEY_STORE_PASSWORD = Key::text("metricsProvider.ssl.keyStore.password", Group::Operations).secret().live()

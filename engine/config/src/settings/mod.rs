@@ -1,6 +1,7 @@
 //! Resolves the effective value of each setting: flag over environment over file over flags for Java over default.
 
 pub(crate) mod image;
+pub(crate) mod java;
 pub mod key_type;
 pub mod keys;
 pub(crate) mod masking;
@@ -15,6 +16,7 @@ use crate::secret::{Secret, redact_value};
 use key_type::{ENV_PREFIX, Effect, Fallback, Group, Key, Kind, parse_int};
 use masking::MASK;
 use problem::{Problem, Problems};
+pub(crate) use shell::client_properties;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
@@ -169,6 +171,11 @@ impl Settings {
     /// Returns the inputs that the settings were read from.
     pub fn inputs(&self) -> &Inputs {
         &self.inputs
+    }
+
+    /// Returns the system properties that a ZooKeeper server would have.
+    pub(crate) fn java_properties(&self) -> java::JavaProperties {
+        shell::server_properties(&self.inputs)
     }
 
     /// Returns the setting if it was given or derived.

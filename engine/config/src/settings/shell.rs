@@ -3,6 +3,7 @@
 //! Evaluates assignments, with quotes and variables, as `zkEnv.sh` does when it sources such a file. Parts that need a shell (the
 //! output of a command, the result of a condition) are not guessed but marked as unknown.
 
+use super::java::JavaProperties;
 use super::problem::{Problem, Problems};
 use super::zookeeper::{self, SettingLocation};
 use super::{Inputs, Setting, Source, keys};
@@ -306,9 +307,19 @@ impl Reader<'_> {
 // Reads flags for Java that carry ZooKeeper's settings, from the variables of its start scripts and from the files that these
 // scripts source beside the configuration.
 
-/// Variables whose flags a ZooKeeper server gets, in rising precedence. The first is for `zookeeper-server-start.sh` of Kafka and
-/// for Confluent's image.
-const FLAGS: [&str; 3] = ["KAFKA_OPTS", "SERVER_JVMFLAGS", "JVMFLAGS"];
+/// Variables whose flags a ZooKeeper server gets, in rising precedence. Java itself reads the first two and the last.
+/// `KAFKA_OPTS` is for `zookeeper-server-start.sh` of Kafka and for Confluent's image.
+const FLAGS: [&str; 7] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    DEBIAN_FLAGS,
+    "KAFKA_OPTS",
+    "SERVER_JVMFLAGS",
+    "JVMFLAGS",
+    "_JAVA_OPTIONS",
+];
+/// The same for a client. `zkCli.sh` adds `JVMFLAGS` to `CLIENT_JVMFLAGS`.
+const CLIENT_FLAGS: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "CLIENT_JVMFLAGS", "_JAVA_OPTIONS"];
 /// Variable of Debian's service. It counts only if one of the scripts sets it, not in the environment.
 const DEBIAN_FLAGS: &str = "JAVA_OPTS";
 /// If this variable has any value, `zkServer.sh` adds the flag that keeps the server from creating directories.
@@ -319,9 +330,7 @@ const SCRIPTS: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
 /// Returns ZooKeeper's properties among the flags for Java. The other flags tune the virtual machine, which this server does not
 /// have.
 pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
-    let mut variables = Variables::of(&inputs.env);
-    let dir = inputs.file.as_ref().and_then(|(path, _)| path.parent());
-    let scripts = dir.map(|dir| read_scripts(dir, &mut variables, problems)).unwrap_or_default();
+    let (variables, scripts) = server_variables(inputs, problems);
     let place = |word: &Word, variable| match word.origin {
         Origin::Environment => format!("environment {variable}"),
         Origin::Script(number, line) => format!("{}:{line}", scripts[number].display()),
@@ -332,13 +341,43 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
         let source = Source::Java(format!("{}, -Dzookeeper.{name}", place(word, NO_DIRECTORIES)));
         settings.push(Setting { name: name.to_owned(), value: "false".to_owned(), source });
     }
-    for variable in [DEBIAN_FLAGS].into_iter().chain(FLAGS) {
-        let counts = |word: &Word| variable != DEBIAN_FLAGS || word.origin != Origin::Environment;
-        for word in flags(variables.words(variable)).into_iter().filter(counts) {
-            settings.extend(property(&word, &place(&word, variable), problems));
-        }
+    for (variable, word) in server_flags(&variables) {
+        settings.extend(property(&word, &place(&word, variable), problems));
     }
     settings
+}
+
+pub(super) fn server_properties(inputs: &Inputs) -> JavaProperties {
+    let (variables, _) = server_variables(inputs, &mut Problems::default());
+    let mut properties = JavaProperties::predefined(&inputs.env);
+    server_flags(&variables).for_each(|(_, word)| properties.add_flag(&word.text, word.certain));
+    properties
+}
+
+pub(crate) fn client_properties(env: &[(String, String)]) -> JavaProperties {
+    let (variables, mut properties) = (Variables::of(env), JavaProperties::predefined(env));
+    let words = CLIENT_FLAGS.into_iter().flat_map(|variable| flags(&variables.words(variable)));
+    words.for_each(|word| properties.add_flag(&word.text, true));
+    properties
+}
+
+/// Returns the variables after the scripts beside the configuration file, and the paths of those scripts.
+fn server_variables(inputs: &Inputs, problems: &mut Problems) -> (Variables, Vec<PathBuf>) {
+    let Some(dir) = inputs.file.as_ref().and_then(|(path, _)| path.parent()) else {
+        return (Variables::of(&inputs.env), Vec::new());
+    };
+    // `zkEnv.sh` sets this variable before it reads them.
+    let own = ("ZOOCFGDIR".to_owned(), Path::new(".").join(dir).display().to_string());
+    let mut variables = Variables::of(&[&[own], &inputs.env[..]].concat());
+    let scripts = read_scripts(dir, &mut variables, problems);
+    (variables, scripts)
+}
+
+/// Returns each flag with its variable, in rising precedence.
+fn server_flags(variables: &Variables) -> impl Iterator<Item = (&'static str, Word)> {
+    let of = |variable| flags(&variables.words(variable)).into_iter().map(move |word| (variable, word));
+    let counts = |(variable, word): &(&str, Word)| *variable != DEBIAN_FLAGS || word.origin != Origin::Environment;
+    FLAGS.into_iter().flat_map(of).filter(counts)
 }
 
 /// Reads the scripts that exist; returns their paths in the order of their numbers in [`Origin::Script`].
@@ -365,16 +404,20 @@ fn read_scripts(dir: &Path, variables: &mut Variables, problems: &mut Problems) 
 }
 
 /// Joins words that quotes keep together. A shell would not do so for a variable, but people expect it.
-fn flags(words: Vec<Word>) -> Vec<Word> {
-    let text = words.iter().map(|word| word.text.as_str()).collect::<Vec<_>>().join(" ");
-    let Some(quoted) = text.contains(['"', '\'']).then(|| shlex::split(&text)).flatten() else { return words };
-    let mut rest = words.into_iter();
-    let joined = quoted.into_iter().map(|text| {
-        let parts: Vec<Word> = rest.by_ref().take(text.matches(' ').count() + 1).collect();
-        let origin = parts.first().map_or(Origin::Environment, |word| word.origin);
-        Word { text, origin, certain: parts.iter().all(|word| word.certain) }
-    });
-    joined.collect()
+fn flags(mut words: &[Word]) -> Vec<Word> {
+    let mut flags = Vec::new();
+    while let Some(first) = words.first() {
+        let unquoted = |count: usize| {
+            let text = words[..count].iter().map(|word| word.text.as_str()).collect::<Vec<_>>().join(" ");
+            Some((count, shlex::split(&text)?.pop()?))
+        };
+        // A word without quotes keeps its backslashes, which rules for Kerberos names are full of.
+        let quoted = first.text.contains(['"', '\'']).then(|| (1..=words.len()).find_map(unquoted)).flatten();
+        let (count, text) = quoted.unwrap_or_else(|| (1, first.text.clone()));
+        flags.push(Word { text, origin: first.origin, certain: words[..count].iter().all(|word| word.certain) });
+        words = &words[count..];
+    }
+    flags
 }
 
 fn property(word: &Word, written: &str, problems: &mut Problems) -> Option<Setting> {

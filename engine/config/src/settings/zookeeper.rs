@@ -14,6 +14,13 @@ pub(crate) fn has_provider(settings: &Settings, scheme: &str) -> bool {
     settings.members(family).any(|setting| setting.value == class)
 }
 
+const REVERSE_DNS: &str = "ssl.allowReverseDnsLookup";
+
+/// Returns the setting that lets client certificates match the name of the client's address, if it is on.
+pub(crate) fn reverse_dns(settings: &Settings) -> Option<&'static Key> {
+    KEYS.iter().find(|key| key.name == REVERSE_DNS).filter(|key| settings.is_on(key))
+}
+
 // Known settings of ZooKeeper that have no effect here: for good, or until a later version supports them. The server refuses some
 // of them, because to ignore them would mislead or weaken security.
 
@@ -84,9 +91,9 @@ pub static KEYS: &[Key] = &[
     text("ssl.quorum.context.supplier.class")
         .refused("it names a Java class, whose trust rules Ringkeeper cannot apply"),
     text("ssl.quorum.").for_all().no_effect(JAVA_TLS),
-    off_by_default("ssl.allowReverseDnsLookup").refused(
-        "only IP addresses in client certificates are matched, which \
-                    is stricter: clients whose certificates contain only host names would be rejected",
+    off_by_default(REVERSE_DNS).no_effect(
+        "only IP addresses in client certificates are matched. Together with ssl.clientHostnameVerification, it is an \
+         error",
     ),
     text("ssl.authProvider").or("x509").refused(
         "certificates are verified only against the trust store, so clients \
@@ -111,6 +118,9 @@ pub static KEYS: &[Key] = &[
     ),
     text("requireKerberosConfig").no_effect(KERBEROS),
     text("kinit").no_effect(KERBEROS),
+    off_by_default("kerberos.canonicalizeHostNames").no_effect(
+        "a server's principal must have the host name in its server.N entry; write the canonical names there",
+    ),
     text("kerberos.").for_all().no_effect(KERBEROS),
     text("jaasLoginRenew").no_effect(KERBEROS),
     off_by_default("IPAuthenticationProvider.usexforwardedfor").planned(ADMIN),
@@ -186,5 +196,9 @@ pub static KEYS: &[Key] = &[
     text("metricsProvider.numWorkerThreads").no_effect(JAVA_THREADS),
     text("metricsProvider.maxQueueSize").no_effect(JAVA_THREADS),
     text("metricsProvider.workerShutdownTimeoutMs").no_effect(JAVA_THREADS),
-    text("metricsProvider.").for_all().no_effect(JAVA_TLS),
+    text("metricsProvider.httpVersion").no_effect("metrics are always served over HTTP/1.1"),
+    text("metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds")
+        .no_effect("the time window of the quantiles in summaries cannot be configured"),
+    text("metricsProvider.ssl.").for_all().no_effect(JAVA_TLS),
+    text("metricsProvider.").for_all().no_effect("ZooKeeper's Prometheus provider does not read it either"),
 ];

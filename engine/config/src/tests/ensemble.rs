@@ -120,7 +120,10 @@ fn a_myid_that_says_nothing_of_use_is_refused() {
     let myid = dir.path().join("myid");
     let (text, myid_path) = (format!("dataDir={}\n{LINES}", dir.path().display()), myid.display());
     let id = || id(&text, &[]);
-    for bad in ["", "four", "256", "1 2", "-1"] {
+    std::fs::write(&myid, "256").unwrap();
+    assert!(id().unwrap_err()[0].contains("renumber the server.N entries"));
+    assert!(wrong("server.1001=a:1:2\nserver.1=b:1:2\nserver.2=c:1:2", "1")[0].contains("renumber"));
+    for bad in ["", "four", "1 2", "-1"] {
         std::fs::write(&myid, bad).unwrap();
         let said = format!(
             "{myid_path}:1: {bad:?} is not an integer from 0 to 255; the file must contain only the N of this server's \

@@ -8,11 +8,11 @@ fn flags_for_java_count_less_than_the_file() {
     let flags = "-Xmx2g -Dzookeeper.snapCount=7 -Djute.maxbuffer=8192 '-Dzookeeper.4lw.commands.whitelist=ruok, stat' \
                  -Djava.security.auth.login.config=/x -Dcom.sun.management.jmxremote";
     let (config, warnings) = of("dataDir=/d\nzookeeper.snapCount=9\n", &[("SERVER_JVMFLAGS", flags)]);
+    assert_eq!(warnings, Vec::<String>::new());
     assert_eq!(
-        warnings,
-        ["environment SERVER_JVMFLAGS, -Djava.security.auth.login.config: java.security.auth.login.config=/x \
-          cannot be read: No such file or directory (os error 2): SASL authentication is disabled for clients; \
-          specify a JAAS file with a Server section"]
+        config.access.sasl_failure.as_ref().unwrap().to_string(),
+        "environment SERVER_JVMFLAGS, -Djava.security.auth.login.config: java.security.auth.login.config=/x cannot be \
+         read: No such file or directory (os error 2); correct the path, or make the file readable"
     );
     assert_eq!((config.snapshots.every_transactions, config.clients.max_frame), (9, 8192));
     assert_eq!(
@@ -143,6 +143,31 @@ fn scripts_beside_the_configuration_are_read() {
     let debian = [("environment", "JAVA_OPTS=\"-Dznode.container.checkIntervalMs=500\"")];
     let (given, _) = beside(&debian, &[("JAVA_OPTS", "-Dzookeeper.snapCount=7")]);
     assert_eq!(given, ["znode.container.checkIntervalMs=500 (environment:1, -Dznode.container.checkIntervalMs)"]);
+}
+
+#[test]
+fn a_jaas_file_in_a_script_is_used_or_is_a_failure() {
+    let dir = tempfile::tempdir().unwrap();
+    let jaas = "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a=\"${b}\"; };";
+    std::fs::write(dir.path().join("jaas.conf"), jaas).unwrap();
+    let access = |path: &str| {
+        let script = format!("JVMFLAGS=\"-Db=c -Djava.security.auth.login.config={path}/jaas.conf\"");
+        std::fs::write(dir.path().join("java.env"), script).unwrap();
+        let file = Some((dir.path().join("zoo.cfg"), b"dataDir=/d".to_vec()));
+        Config::load(&Inputs { file, ..Inputs::default() }, 1).unwrap().0.access
+    };
+    assert!(
+        matches!(access("$ZOOCFGDIR").sasl.unwrap().logins, Logins::Passwords(users) if users.expose()["a"] == "c")
+    );
+    assert!(access("$(pwd)").sasl_failure.unwrap().wrong.contains("depends on running a script"));
+}
+
+#[test]
+fn quotes_in_one_flag_leave_the_backslashes_of_another() {
+    let rule = r"RULE:[1:$1](\Qa.b\E)";
+    let flags = format!("-Dx='a b' -Dzookeeper.security.auth_to_local={rule} -Dy=\"");
+    let (config, _) = of("dataDir=/d", &[("JDK_JAVA_OPTIONS", &flags)]);
+    assert_eq!(config.settings.text(&keys::AUTH_TO_LOCAL), Some(rule));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::tls::{self, PeerKind, Tls};
 use crate::address::Address;
 use crate::settings::key_type::list;
-use crate::settings::problem::{Problem, Problems};
+use crate::settings::problem::Problems;
 use crate::settings::{Settings, keys};
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub struct Admin {
     pub metrics: Option<Address>,
     /// Address and TLS of the port that serves `/metrics` over HTTPS.
     pub secure_metrics: Option<(Address, Tls)>,
+    /// That port accepts plain HTTP, too.
+    pub metrics_or_plain: bool,
     /// Host names under which browsers may address the admin server, in addition to its own.
     pub allowed_hosts: Vec<String>,
     /// Path below which the commands are.
@@ -52,12 +54,18 @@ pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
     let with_tls = settings.given(&keys::METRICS_HTTPS_PORT).is_some();
     let plain = !with_tls || settings.given(&keys::METRICS_PORT).is_some();
     let secure = if prometheus { tls::build(settings, PeerKind::Metrics, problems) } else { None };
-    let admin = Admin {
+    let is_unified = with_tls && plain && {
+        let port = settings.int(&keys::METRICS_HTTPS_PORT);
+        port != 0 && port == settings.int(&keys::METRICS_PORT)
+    };
+    Admin {
         listen: listens.then(|| settings.address(&keys::ADMIN_ADDRESS, &keys::ADMIN_PORT)),
         tls: if listens { tls::build(settings, PeerKind::Admin, problems) } else { None },
         or_plain: !settings.is_on(&keys::ADMIN_FORCE_HTTPS),
-        metrics: (prometheus && plain).then(|| settings.address(&keys::METRICS_HOST, &keys::METRICS_PORT)),
+        metrics: (prometheus && plain && !is_unified)
+            .then(|| settings.address(&keys::METRICS_HOST, &keys::METRICS_PORT)),
         secure_metrics: secure.map(|tls| (settings.address(&keys::METRICS_HOST, &keys::METRICS_HTTPS_PORT), tls)),
+        metrics_or_plain: is_unified,
         allowed_hosts: list(settings.text(&keys::ADMIN_ALLOWED_HOSTS).unwrap_or_default()).map(str::to_owned).collect(),
         command_url: settings.text(&keys::ADMIN_COMMAND_URL).unwrap_or_default().trim_end_matches('/').to_owned(),
         idle: settings.millis(&keys::ADMIN_IDLE),
@@ -66,15 +74,7 @@ pub fn build(settings: &mut Settings, problems: &mut Problems) -> Admin {
         snapshots: settings.is_on(&keys::ADMIN_SNAPSHOT),
         restores: settings.is_on(&keys::ADMIN_RESTORE),
         interval: settings.millis(&keys::ADMIN_RATE),
-    };
-    let port = |address: &Option<Address>| address.as_ref().map(|address| address.port).filter(|port| *port != 0);
-    if port(&admin.listen).is_some() && port(&admin.listen) == port(&admin.metrics) {
-        let given = settings.given(&keys::METRICS_PORT).or(settings.given(&keys::METRICS_PROVIDER));
-        let remedy = "use a different port, or remove metricsProvider.className: /metrics is also available on the \
-                      admin server";
-        problems.refuse(given.map(|given| Problem::new(given, "conflicts with the port of the admin server", remedy)));
     }
-    admin
 }
 
 fn serves_prometheus(settings: &Settings, problems: &mut Problems) -> bool {
@@ -119,6 +119,15 @@ mod tests {
     }
 
     #[test]
+    fn one_port_for_both_metrics_protocols_is_unified() {
+        let (admin, _) = load(&format!(
+            "metricsProvider.className={PROMETHEUS}\nmetricsProvider.httpPort=7001\nmetricsProvider.httpsPort=7001\n\
+             metricsProvider.ssl.keyStore.location=/k\nmetricsProvider.ssl.trustStore.location=/t"
+        ));
+        assert!(admin.metrics.is_none() && admin.metrics_or_plain && admin.secure_metrics.is_some());
+    }
+
+    #[test]
     fn what_cannot_be_is_said() {
         let errors = refused("dataDir=/d\nadmin.commandURL=commands");
         assert!(errors[0].contains("is not a valid URL path"), "{errors:?}");
@@ -127,7 +136,10 @@ mod tests {
         assert_eq!(load("admin.allowedHosts=a, *.b.c").0.allowed_hosts, ["a", "*.b.c"]);
         let provider = format!("metricsProvider.className={PROMETHEUS}");
         let errors = refused(&format!("dataDir=/d\nadmin.serverPort=7000\n{provider}"));
-        assert!(errors[0].contains("conflicts with the port of the admin server"), "{errors:?}");
+        assert!(errors[0].contains("metricsProvider.httpPort=7000 is the same as admin.serverPort"), "{errors:?}");
+        let errors = refused("dataDir=/d\nadmin.serverPort=2181");
+        assert!(errors[0].contains("admin.serverPort=2181 is the same as clientPort"), "{errors:?}");
+        load("admin.serverPort=2181\nadmin.serverAddress=127.0.0.1\nclientPortAddress=127.0.0.2");
         load(&format!("admin.serverPort=0\n{provider}\nmetricsProvider.httpPort=0"));
         let (admin, warnings) = load("metricsProvider.className=com.example.Provider");
         assert!(admin.metrics.is_none() && warnings[0].contains(PROMETHEUS), "{warnings:?}");

@@ -1,6 +1,5 @@
 //! Turns settings into [`Config`]: computes defaults that depend on other settings, and checks settings against each other.
 
-use super::ensemble::Ensemble;
 use super::tls::PeerKind;
 use super::{
     Access, AlternativeName, Audit, Clients, Config, Data, Executors, Log, Logging, LoggingFormat, Profile,
@@ -28,14 +27,14 @@ pub fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> O
     let data = data(&mut settings, problems);
     // The ensemble comes before the clients, because a server's own line may carry the client address.
     let ensemble = ensemble::build(&mut settings, data.as_ref().map(|data| data.dir.as_path()), problems);
-    let clients = clients(&settings, problems);
+    let clients = clients(&settings);
     let tls = tls::build(&settings, PeerKind::Clients, problems);
     let limits = limits::build(&settings, problems);
-    check_own_ports(&settings, ensemble.as_ref(), problems);
     let log = log(&mut settings, problems);
     let runtime = runtime(&settings);
     let sessions = sessions(&mut settings, problems);
     let admin = admin::build(&mut settings, problems);
+    super::ports::check(&settings, &clients, ensemble.as_ref(), &admin, problems);
     let access = access(&settings, problems);
     Some(Config {
         data: data?,
@@ -44,7 +43,7 @@ pub fn build(mut settings: Settings, cores: usize, problems: &mut Problems) -> O
         limits,
         sessions,
         tree: tree(&settings),
-        names: sasl::names(&settings, access.sasl.as_ref()),
+        names: sasl::names(&settings),
         access,
         log,
         snapshots: snapshots(&settings, problems),
@@ -106,16 +105,12 @@ fn runtime(settings: &Settings) -> RuntimeChoice {
     }
 }
 
-fn clients(settings: &Settings, problems: &mut Problems) -> Clients {
+fn clients(settings: &Settings) -> Clients {
     let address = settings.address(&keys::CLIENT_PORT_ADDRESS, &keys::CLIENT_PORT);
     let secure = settings.text(&keys::SECURE_CLIENT_PORT);
     let secure = secure.map(|_| settings.address(&keys::SECURE_CLIENT_PORT_ADDRESS, &keys::SECURE_CLIENT_PORT));
     let unified = settings.is_on(&keys::CLIENT_PORT_UNIFICATION);
     let plain = secure.is_none() || unified || settings.given(&keys::CLIENT_PORT).is_some();
-    if plain && address.port != 0 && secure.as_ref() == Some(&address) {
-        let remedy = "use a different port, or set client.portUnification=true to accept TLS and plaintext on one port";
-        problems.refuse(settings.problem(&keys::SECURE_CLIENT_PORT, "is the same as clientPort", remedy));
-    }
     let keeper = settings.is_on(&keys::KEEPER).then(|| KeeperConfig {
         max_request: settings.count(&keys::MAX_BUFFER),
         extended_types: settings.is_on(&keys::EXTENDED_TYPES),
@@ -131,19 +126,6 @@ fn clients(settings: &Settings, problems: &mut Problems) -> Clients {
         keepalive: settings.is_on(&keys::CLIENT_KEEPALIVE),
         max_frame: settings.count(&keys::MAX_BUFFER),
         max_unsent: usize::try_from(settings.size(&keys::CONNECTION_UNSENT)).unwrap_or(usize::MAX),
-    }
-}
-
-/// Refuses the same port for clients and for other servers. (The lines' own check covers client ports that are in server lines.)
-fn check_own_ports(settings: &Settings, ensemble: Option<&Ensemble>, problems: &mut Problems) {
-    let Some(ensemble) = ensemble else { return };
-    let port = settings.int(&keys::CLIENT_PORT);
-    let same_port = ensemble.me().peer.iter().any(|(_, peer)| i64::from(*peer) == port);
-    // Two addresses of the machine may use the same port.
-    let everywhere = settings.given(&keys::CLIENT_PORT_ADDRESS).is_none() || ensemble.listen_on_all;
-    if same_port && everywhere {
-        let wrong = format!("is also the quorum port in server.{}", ensemble.id);
-        problems.refuse(settings.problem(&keys::CLIENT_PORT, wrong, "use a different port for clients"));
     }
 }
 
@@ -183,7 +165,8 @@ fn tree(settings: &Settings) -> TreeRules {
 }
 
 fn access(settings: &Settings, problems: &mut Problems) -> Access {
-    let sasl = sasl::build(settings, problems);
+    let (sasl, sasl_failure) =
+        sasl::build(settings, problems).map_or_else(|failure| (None, Some(failure)), |sasl| (sasl, None));
     if settings.is_on(&keys::SKIP_ACL) {
         problems.warn(settings.problem(
             &keys::SKIP_ACL,
@@ -201,7 +184,8 @@ fn access(settings: &Settings, problems: &mut Problems) -> Access {
         ensemble_names: ensemble_names(settings),
         skip_acl: settings.is_on(&keys::SKIP_ACL),
         only_report: settings.is_on(&keys::ENFORCE_AUTH_DRY_RUN),
-        required_schemes: sasl::required_schemes(settings, sasl.is_some(), problems),
+        required_schemes: sasl::required_schemes(settings, sasl.is_some() || sasl_failure.is_some(), problems),
+        sasl_failure,
         names_sasl_users: sasl.is_some() || zookeeper::has_provider(settings, "SASL"),
         sasl,
     }

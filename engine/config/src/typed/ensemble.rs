@@ -155,7 +155,10 @@ pub fn build(settings: &mut Settings, data: Option<&Path>, problems: &mut Proble
                 lines.push((line.clone(), member));
             }
             Err(wrong) => {
-                let example = (wrong.as_str(), "for example server.1=localhost:2888:3888;2181");
+                let is_large = membership::is_large_id(line.name.trim_start_matches(keys::SERVER.name));
+                let remedy =
+                    if is_large { membership::RENUMBER } else { "for example server.1=localhost:2888:3888;2181" };
+                let example = (wrong.as_str(), remedy);
                 let (wrong, remedy) = reading::foreign_syntax(line).unwrap_or(example);
                 problems.refuse(Problem::new(line, wrong, remedy));
             }

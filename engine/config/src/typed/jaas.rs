@@ -22,7 +22,27 @@ pub(crate) struct Section {
 pub(crate) struct Module {
     /// Name of the Java class.
     pub class: String,
+    pub flag: ControlFlag,
     pub options: Vec<(String, String)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ControlFlag {
+    /// Also `requisite`, which differs only in when a failure is reported.
+    Required,
+    Sufficient,
+    Optional,
+}
+
+impl Module {
+    /// Returns the last value of an option.
+    pub(crate) fn option(&self, name: &str) -> Option<&str> {
+        self.options.iter().rfind(|(given, _)| given == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn is_on(&self, name: &str) -> bool {
+        self.option(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
 }
 
 /// Omits the options: their values may be passwords.
@@ -87,8 +107,10 @@ impl Tokens<'_> {
             match c {
                 '/' if rest.starts_with("//") => while self.chars.next_if(|(_, c)| *c != '\n').is_some() {},
                 '/' if rest.starts_with("/*") => {
-                    let Some(end) = rest.find("*/") else { return self.wrong("a comment is not closed".to_owned()) };
-                    while self.chars.next_if(|(now, _)| *now < at + end + 2).is_some() {}
+                    let Some(end) = rest[2..].find("*/") else {
+                        return self.wrong("a comment is not closed".to_owned());
+                    };
+                    while self.chars.next_if(|(now, _)| *now < at + end + 4).is_some() {}
                 }
                 '{' | '}' | ';' | '=' => return Ok(Some(Token::Sign(c))),
                 '"' | '\'' => return self.quoted(c).map(Some),
@@ -96,7 +118,10 @@ impl Tokens<'_> {
                 _ => {
                     let mut word = String::from(c);
                     let goes_on = |c: char| !c.is_whitespace() && !matches!(c, '{' | '}' | ';' | '=' | '"' | '\'');
-                    while let Some((_, c)) = self.chars.next_if(|(_, c)| goes_on(*c)) {
+                    // The slashes of a URL begin no comment.
+                    let (text, is_url) = (self.text, rest.starts_with("file:"));
+                    let is_comment = |at: usize| !is_url && matches!(text.as_bytes()[at..], [b'/', b'/' | b'*', ..]);
+                    while let Some((_, c)) = self.chars.next_if(|(at, c)| goes_on(*c) && !is_comment(*at)) {
                         word.push(c);
                     }
                     return Ok(Some(Token::Word(word)));
@@ -116,6 +141,11 @@ impl Tokens<'_> {
                     Some('n') => text.push('\n'),
                     Some('r') => text.push('\r'),
                     Some('t') => text.push('\t'),
+                    Some('a') => text.push('\x07'),
+                    Some('b') => text.push('\x08'),
+                    Some('v') => text.push('\x0b'),
+                    Some('f') => text.push('\x0c'),
+                    Some(first @ '0'..='7') => text.push(self.octal(first)),
                     Some(c) => text.push(c),
                     None => return self.wrong("a quoted string is not closed".to_owned()),
                 },
@@ -123,6 +153,16 @@ impl Tokens<'_> {
                 Some(c) => text.push(c),
             }
         }
+    }
+
+    /// Reads the rest of an octal escape sequence, which has up to three digits and ends at 255.
+    fn octal(&mut self, first: char) -> char {
+        let mut code = first as u8 - b'0';
+        for _ in 0..if first <= '3' { 2 } else { 1 } {
+            let Some((_, digit)) = self.chars.next_if(|(_, c)| c.is_digit(8)) else { break };
+            code = code * 8 + (digit as u8 - b'0');
+        }
+        code.into()
     }
 
     fn word(&mut self, token: Option<Token>, what: &str) -> Result<String, SyntaxError> {
@@ -141,19 +181,25 @@ impl Tokens<'_> {
         }
     }
 
-    /// Reads a module whose class is this token: its flag, which has no effect with a single module, and its options.
+    /// Reads a module whose class is this token: its flag and its options.
     fn module(&mut self, class: Option<Token>) -> Result<Module, SyntaxError> {
         let class = self.word(class, "the class of a module")?;
         let token = self.next()?;
         let flag = self.word(token, "required, requisite, sufficient or optional")?;
-        if !["required", "requisite", "sufficient", "optional"].iter().any(|known| flag.eq_ignore_ascii_case(known)) {
+        let flag = match flag.to_ascii_lowercase().as_str() {
+            "required" | "requisite" => ControlFlag::Required,
+            "sufficient" => ControlFlag::Sufficient,
+            "optional" => ControlFlag::Optional,
             // After a stray `;`, the class is the rest of a password.
-            return self.wrong("the control flag (such as required) is missing after the module's class".to_owned());
-        }
+            _ => {
+                return self
+                    .wrong("the control flag (such as required) is missing after the module's class".to_owned());
+            }
+        };
         let mut options = Vec::new();
         loop {
             match self.next()? {
-                Some(Token::Sign(';')) => return Ok(Module { class, options }),
+                Some(Token::Sign(';')) => return Ok(Module { class, flag, options }),
                 Some(Token::Sign('}')) => return self.wrong("';' is missing after the last option".to_owned()),
                 token => {
                     let name = self.word(token, "the name of an option")?;
@@ -190,6 +236,8 @@ mod tests {
         assert_eq!(sections[1].modules[0].options, [pair("useKeyTab", "true"), pair("keyTab", "/x/y")]);
         assert_eq!(sections[1].modules.len(), 2);
         assert_eq!(options(r#"S { m required p="a\"b\\c ü" ; };"#), [pair("p", r#"a"b\c ü"#)]);
+        assert_eq!(options(r#"S { m required p="\101\477\0\b"; };"#), [pair("p", "A'7\0\x08")]);
+        assert_eq!(options("S { m required a=b// c=d\n e=f/*/ g=h */; };"), [pair("a", "b"), pair("e", "f")]);
         assert_eq!(parse(" \n// nothing\n"), Ok(Vec::new()));
     }
 

@@ -115,6 +115,14 @@ pub(crate) fn is_of_image(given: &Setting) -> bool {
     matches!(&given.source, Source::Env(name) if image::IDS.contains(&&**name))
 }
 
+/// Remedy for a server ID that only ZooKeeper accepts.
+pub(super) const RENUMBER: &str = "ZooKeeper accepts larger IDs, but its data does not depend on them: renumber the \
+    server.N entries from 1, in the same way on every server, and write each server's new ID to its myid file";
+
+pub(super) fn is_large_id(text: &str) -> bool {
+    parse_int(text).is_some_and(|id| id > 255)
+}
+
 fn byte(text: &str) -> Option<u8> {
     parse_int(text).and_then(|id| u8::try_from(id).ok())
 }
@@ -139,7 +147,8 @@ fn read(path: &Path) -> Result<Option<u8>, Problem> {
     // ZooKeeper reads only the first line.
     let line = text.trim().lines().next().unwrap_or_default().trim();
     let wrong = || format!("{:?} is not an integer from 0 to 255", line.chars().take(20).collect::<String>());
-    let remedy = "the file must contain only the N of this server's server.N entry";
+    let remedy =
+        if is_large_id(line) { RENUMBER } else { "the file must contain only the N of this server's server.N entry" };
     byte(line).map(Some).ok_or_else(|| problem(wrong(), remedy))
 }
 

@@ -4,9 +4,11 @@ pub mod admin;
 mod build;
 pub mod ensemble;
 mod jaas;
+pub(crate) mod jaas_section;
 pub mod limits;
 pub mod membership;
 pub mod peer_sasl;
+mod ports;
 pub mod reconfig;
 pub mod sasl;
 mod takeover;
@@ -18,6 +20,7 @@ use crate::origin::Origin;
 use crate::secret::Secret;
 use crate::settings::problem::Problems;
 use crate::settings::{Inputs, Settings, key_type};
+use crate::{Key, UnusablePath, keys};
 use admin::Admin;
 use ensemble::Ensemble;
 use limits::Limits;
@@ -144,6 +147,8 @@ pub struct Access {
     pub sasl: Option<Sasl>,
     /// ACLs may name users of SASL.
     pub names_sasl_users: bool,
+    /// Reason why the configured SASL for clients cannot work. A server does not start then, but tools need no SASL.
+    pub sasl_failure: Option<UnusablePath>,
     /// The schemes of which a session needs one; `None` if sessions need none.
     pub required_schemes: Option<Vec<String>>,
     /// Sessions without a required scheme are served, and only reported.
@@ -264,6 +269,18 @@ pub struct Audit {
 }
 
 impl Config {
+    /// Returns the addresses for clients and for HTTP, each with the setting of its host and with whom it is for.
+    pub fn listeners(&self) -> impl Iterator<Item = (&'static Key, &'static str, &Address)> {
+        let Admin { listen, metrics, secure_metrics, .. } = &self.admin;
+        let all = [
+            (&keys::CLIENT_PORT_ADDRESS, "clients", self.clients.plain.then_some(&self.clients.address)),
+            (&keys::SECURE_CLIENT_PORT_ADDRESS, "TLS clients", self.clients.secure.as_ref()),
+            (&keys::ADMIN_ADDRESS, "admin commands", listen.as_ref()),
+            (&keys::METRICS_HOST, "metrics", metrics.as_ref().or(secure_metrics.as_ref().map(|(address, _)| address))),
+        ];
+        all.into_iter().filter_map(|(key, whom, address)| Some((key, whom, address?)))
+    }
+
     /// Returns true if the connections to the other servers have an executor of their own.
     pub fn has_link_executor(&self) -> bool {
         self.ensemble.is_some() && self.executors.client_cores >= 2

@@ -1,14 +1,10 @@
 //! SASL between servers: the logins that this server accepts, and its own login at the others.
 
-use super::jaas::Module;
-use super::sasl::{
-    DIGEST_MODULE, KERBEROS_MODULE, Logins, Users, place, section, section_of_file, ticket_reader, users,
-};
+use super::jaas_section::{JaasSection, KerberosClient};
+use super::sasl::{Logins, place, section};
 use crate::Key;
 use crate::settings::problem::Problems;
 use crate::settings::{Settings, keys};
-use std::fmt::{Debug, Formatter};
-use std::path::{Path, PathBuf};
 
 /// SASL settings of an ensemble whose servers log in to each other.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,7 +19,7 @@ pub struct PeerSasl {
     pub required: bool,
 }
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OwnCredentials {
     Password {
         user: String,
@@ -31,16 +27,31 @@ pub enum OwnCredentials {
     },
     /// A ticket for the other server's principal `service`, in which `_HOST` stands for its host.
     Kerberos {
-        principal: String,
-        key_table: PathBuf,
+        client: KerberosClient,
         service: String,
     },
 }
 
-impl Debug for OwnCredentials {
-    fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
-        let (OwnCredentials::Password { user: name, .. } | OwnCredentials::Kerberos { principal: name, .. }) = self;
-        f.debug_tuple("OwnLogin").field(name).finish()
+impl OwnCredentials {
+    /// Returns the credentials in a section. The error continues "the section".
+    pub(crate) fn of(section: JaasSection, service: String) -> Result<OwnCredentials, &'static str> {
+        match section.kerberos {
+            Some(KerberosClient { principal: None, ticket_cache: None, .. }) => Err("has no principal option"),
+            Some(KerberosClient { key_table: None, ticket_cache: None, .. }) => {
+                Err("has no keyTab option, and no useTicketCache=true")
+            }
+            Some(client) => Ok(OwnCredentials::Kerberos { client, service }),
+            None => Ok(OwnCredentials::Password {
+                user: section.username.ok_or("has no username option")?,
+                password: section.password.ok_or("has no password option")?,
+            }),
+        }
+    }
+
+    /// Returns the Kerberos principal, if there is one.
+    pub fn principal(&self) -> Option<&str> {
+        let OwnCredentials::Kerberos { client, .. } = self else { return None };
+        client.principal.as_deref()
     }
 }
 
@@ -59,8 +70,7 @@ pub fn build(settings: &Settings, problems: &mut Problems) -> Option<PeerSasl> {
     // A server that requires logins must log in itself: the other servers have the same settings.
     needs(&keys::QUORUM_SERVER_REQUIRE_SASL, &keys::QUORUM_LEARNER_REQUIRE_SASL, problems);
     let sasl = settings.is_on(&keys::QUORUM_SASL).then(|| logins(settings, dial, required, problems)).flatten();
-    let has_host =
-        |own: &OwnCredentials| matches!(own, OwnCredentials::Kerberos { principal, .. } if principal.contains('/'));
+    let has_host = |own: &OwnCredentials| own.principal().is_some_and(|principal| principal.contains('/'));
     let has_names = settings.is_on(&keys::SSL_QUORUM) || dial && sasl.as_ref().is_some_and(|sasl| has_host(&sasl.own));
     if settings.text(&keys::QUORUM_SERVER_NAMES).is_some() && !has_names {
         let wrong = "requires certificates or per-host Kerberos principals between servers";
@@ -79,26 +89,22 @@ fn logins(settings: &Settings, dial: bool, required: bool, problems: &mut Proble
         refuse(problems, "requires a JAAS file with the servers' credentials".to_owned(), remedy);
         return None;
     };
-    let mut module = |key: &Key| {
+    let mut read = |key: &Key| {
         let name = settings.text(key).unwrap_or_default();
-        let found = match section(settings, name) {
-            Ok(Some(modules)) => {
-                modules.into_iter().next().ok_or_else(|| (format!("is empty in {place}"), "add a login module"))
-            }
+        let found = match section(settings, name, problems) {
+            Ok(Some(section)) => Ok(section),
             Ok(None) => Err((format!("is missing in {place}"), "add it")),
-            Err((wrong, _)) => {
-                Err((format!("cannot be loaded: {place} {wrong}"), "specify a JAAS file with the servers' credentials"))
-            }
+            Err((wrong, remedy)) => Err((format!("cannot be loaded: {place} {wrong}"), remedy)),
         };
         match found {
-            Ok(module) => Some((name, module)),
+            Ok(section) => Some((name, section)),
             Err((wrong, remedy)) => {
                 refuse(problems, format!("requires the JAAS section {name}, which {wrong}"), remedy);
                 None
             }
         }
     };
-    let (server, learner) = (module(&keys::QUORUM_SERVER_SECTION), module(&keys::QUORUM_LEARNER_SECTION));
+    let (server, learner) = (read(&keys::QUORUM_SERVER_SECTION), read(&keys::QUORUM_LEARNER_SECTION));
     let ((server_name, server), (learner_name, learner)) = (server?, learner?);
     let made = servers(server).map_err(|wrong| (server_name, wrong)).and_then(|servers| {
         let own = own(learner, settings.text(&keys::QUORUM_SERVICE).unwrap_or_default());
@@ -125,7 +131,7 @@ fn logins(settings: &Settings, dial: bool, required: bool, problems: &mut Proble
 /// Removes the users whose passwords clients have too, except for the one as which this server authenticates.
 fn without_clients(mut servers: Logins, own: &OwnCredentials, settings: &Settings, problems: &mut Problems) -> Logins {
     // Problems with the clients' section are reported where it is read for clients.
-    let clients = super::sasl::build(settings, &mut Problems::default()).map(|sasl| sasl.logins);
+    let clients = super::sasl::build(settings, &mut Problems::default()).ok().flatten().map(|sasl| sasl.logins);
     if let (Logins::Passwords(servers), Some(Logins::Passwords(clients)), OwnCredentials::Password { user: own, .. }) =
         (&mut servers, clients, own)
     {
@@ -142,47 +148,16 @@ fn without_clients(mut servers: Logins, own: &OwnCredentials, settings: &Setting
     servers
 }
 
-fn servers(module: Module) -> Result<Logins, String> {
-    match &*module.class {
-        KERBEROS_MODULE => ticket_reader(&module.options).map_err(|missing| format!("has no {missing} option")),
-        DIGEST_MODULE => {
-            let users = users(module.options);
-            if users.is_empty() { Err("defines no users".to_owned()) } else { Ok(Logins::Passwords(Users(users))) }
-        }
-        class => Err(format!("uses the unsupported login module {class}")),
-    }
+fn servers(section: JaasSection) -> Result<Logins, &'static str> {
+    if section.kerberos.is_none() && section.users.is_empty() { Err("defines no users") } else { Logins::of(section) }
 }
 
-/// Reads a login from a section of this file, for programs that are clients.
-///
-/// # Errors
-/// Describes the problem with the file.
-pub fn login(path: &Path, name: &str, service: &str) -> Result<OwnCredentials, String> {
-    let modules = section_of_file(path, name).map_err(|(wrong, _)| format!("{}: {wrong}", path.display()))?;
-    let module = modules.and_then(|modules| modules.into_iter().next());
-    let module = module.ok_or_else(|| format!("{} has no section {name}", path.display()))?;
-    own(module, service).map_err(|wrong| format!("{}: the section {name} {wrong}", path.display()))
-}
-
-fn own(module: Module, service: &str) -> Result<OwnCredentials, String> {
-    let option = |name: &str| {
-        let given = module.options.iter().find(|(given, _)| given == name).map(|(_, value)| value.clone());
-        given.ok_or_else(|| format!("has no {name} option"))
-    };
-    match &*module.class {
-        KERBEROS_MODULE => {
-            match ticket_reader(&module.options).map_err(|missing| format!("has no {missing} option"))? {
-                Logins::Kerberos { principal, key_table } => {
-                    Ok(OwnCredentials::Kerberos { principal, key_table, service: service.to_owned() })
-                }
-                Logins::Passwords(_) => unreachable!("these are the options of Kerberos"),
-            }
-        }
-        DIGEST_MODULE => {
-            Ok(OwnCredentials::Password { user: option("username")?, password: option("password")?.into() })
-        }
-        class => Err(format!("uses the unsupported login module {class}")),
+fn own(section: JaasSection, service: &str) -> Result<OwnCredentials, &'static str> {
+    // The principals of the other servers are compared with it.
+    if section.kerberos.as_ref().is_some_and(|client| client.principal.is_none()) {
+        return Err("has no principal option");
     }
+    OwnCredentials::of(section, service.to_owned())
 }
 
 #[cfg(test)]
@@ -224,8 +199,9 @@ mod tests {
         with(&kerberos, settings, |text| {
             let sasl = valid(text).0.ensemble.unwrap().sasl.unwrap();
             let service = "zkquorum/_HOST".to_owned();
-            let own = OwnCredentials::Kerberos { principal: "learner/a@R".to_owned(), key_table: "/k".into(), service };
-            assert_eq!(sasl.own, own);
+            let (principal, key_table) = (Some("learner/a@R".to_owned()), Some("/k".into()));
+            let client = KerberosClient { principal, key_table, ticket_cache: None };
+            assert_eq!(sasl.own, OwnCredentials::Kerberos { client, service });
         });
     }
 
@@ -250,7 +226,7 @@ mod tests {
             ),
             (format!("{server} QuorumLearner {{ a.B required; }};"), on, "uses the unsupported login module a.B"),
             (format!("{server} QuorumLearner {{ {KERBEROS} principal=a; }};"), on, "cannot mix passwords and Kerberos"),
-            (format!("QuorumServer {{ {DIGEST}; }}; QuorumLearner {{ a.B required; }};"), on, "defines no users"),
+            (format!("QuorumServer {{ {DIGEST}; }}; QuorumLearner {{ {DIGEST}; }};"), on, "defines no users"),
             (server.clone(), "quorum.auth.learnerRequireSasl=true", "requires quorum.auth.enableSasl"),
             (server, "quorum.auth.serverRequireSasl=true", "requires quorum.auth.learnerRequireSasl"),
         ] {

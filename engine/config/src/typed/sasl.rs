@@ -1,20 +1,15 @@
 //! SASL for clients: their logins, and their names in ACLs.
 
-use super::jaas::{self, Module};
+use super::jaas_section::{JaasError, JaasSection, path_of};
+use crate::client::DEFAULT_JAAS_FILE;
 use crate::secret::Secret;
 use crate::settings::key_type::list;
-use crate::settings::problem::Problems;
-use crate::settings::{Settings, keys};
-use crate::{Key, properties};
-use ringkeeper_core::sasl::names::{NameRules, Principal};
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Settings, Source, keys};
+use crate::{Key, UnusablePath};
+use ringkeeper_core::sasl::names::NameRules;
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
-
-pub(crate) const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
-pub(crate) const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
-/// Prefix of the options that define users.
-const USER: &str = "user_";
 
 /// SASL settings of a server that clients can log in to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,8 +45,14 @@ impl Users {
     }
 }
 
-/// Problem with the logins, and its remedy.
-pub(crate) type LoginsError = (String, &'static str);
+impl Logins {
+    /// Returns the credentials that a server checks with this section. The error continues "the section".
+    pub(crate) fn of(section: JaasSection) -> Result<Logins, &'static str> {
+        let Some(kerberos) = section.kerberos else { return Ok(Logins::Passwords(Users(section.users))) };
+        let principal = kerberos.principal.ok_or("has no principal option")?;
+        Ok(Logins::Kerberos { principal, key_table: kerberos.key_table.ok_or("has no keyTab option")? })
+    }
+}
 
 /// Returns the setting that contains the logins or names their file, and its name in messages; `None` if there are no logins.
 pub fn place(settings: &Settings) -> Option<(&'static Key, &str)> {
@@ -59,100 +60,78 @@ pub fn place(settings: &Settings) -> Option<(&'static Key, &str)> {
     file.or_else(|| settings.given(&keys::JAAS_TEXT).map(|_| (&keys::JAAS_TEXT, keys::JAAS_TEXT.name)))
 }
 
-/// Returns the modules of a section; `None` if there is no such section.
-pub fn section(settings: &Settings, name: &str) -> Result<Option<Vec<Module>>, LoginsError> {
-    match (settings.text(&keys::JAAS_FILE), settings.secret(&keys::JAAS_TEXT)) {
-        (Some(path), _) => section_of_file(Path::new(path), name),
-        (None, text) => section_of(text.as_ref().map_or("", Secret::expose), name),
+/// Returns a section, and warns of its parts that have no effect; `None` if there is no such section.
+pub(crate) fn section(
+    settings: &Settings,
+    name: &str,
+    problems: &mut Problems,
+) -> Result<Option<JaasSection>, JaasError> {
+    let Some((key, _)) = place(settings) else { return Ok(None) };
+    let java = settings.java_properties();
+    let mut section = match (settings.text(&keys::JAAS_FILE), settings.secret(&keys::JAAS_TEXT)) {
+        (Some(path), _) => JaasSection::of_file(&path_of(path, &java)?, name, &java)?,
+        (None, text) => JaasSection::of_text(text.as_ref().map_or("", Secret::expose), name, &java)?,
+    };
+    for warning in section.iter_mut().flat_map(|section| section.warnings.drain(..)) {
+        problems.warn(settings.problem(key, warning, ""));
     }
+    Ok(section)
 }
 
-pub(crate) fn section_of_file(path: &Path, name: &str) -> Result<Option<Vec<Module>>, LoginsError> {
-    let bytes = fs::read(path)
-        .map_err(|error| (format!("cannot be read: {error}"), "specify a JAAS file with a Server section"))?;
-    let decoded =
-        properties::decode(&bytes).map_err(|error| (format!("cannot be read: {error}"), "save it as a text file"))?;
-    section_of(&decoded.text, name)
+/// Looks for a JAAS file that ZooKeeper would use although no setting here names it.
+fn check_unnamed_file(settings: &Settings, problems: &mut Problems) -> Result<(), UnusablePath> {
+    let (java, name) = (settings.java_properties(), keys::JAAS_FILE.name);
+    let remedy = "set it in the configuration file";
+    if java.is_uncertain(name) {
+        return Err(UnusablePath::file(name, "has a value that depends on running a script", remedy));
+    }
+    let default = java.get("user.home").map(|home| Path::new(home).join(DEFAULT_JAAS_FILE));
+    if let Some(file) = default.filter(|file| file.is_file()) {
+        let wrong = format!("is not set, so {} is not used, which ZooKeeper would read", file.display());
+        problems.warn(Problem::at(Source::Default, name, wrong, remedy));
+    }
+    Ok(())
 }
 
-fn section_of(text: &str, name: &str) -> Result<Option<Vec<Module>>, LoginsError> {
-    let sections =
-        jaas::parse(text).map_err(|error| (format!("is not a valid JAAS configuration: {error}"), "fix the syntax"))?;
-    Ok(sections.into_iter().find(|one| one.name == name).map(|section| section.modules))
-}
-
-/// Reads the logins of clients. `None` if clients cannot log in; a warning then gives the reason.
-pub fn build(settings: &Settings, problems: &mut Problems) -> Option<Sasl> {
-    let (key, _) = place(settings)?;
-    let section = settings.text(&keys::SASL_SECTION).unwrap_or("Server");
-    // The server starts without these logins, and then no client can be a SASL user. If sessions need one, `required_schemes`
-    // reports the error.
-    let mut nobody = |wrong: String, remedy: &str| {
-        let wrong = format!("{wrong}: SASL authentication is disabled for clients");
-        problems.warn(settings.problem(key, wrong, remedy));
-        None
-    };
-    let modules = match self::section(settings, section) {
-        Ok(Some(modules)) => modules,
-        // The file may hold only the logins of servers.
-        Ok(None) if settings.is_on(&keys::QUORUM_SASL) => return None,
-        Ok(None) => return nobody(format!("has no section {section}"), "add it, or remove the setting"),
-        Err((wrong, remedy)) => return nobody(wrong, remedy),
-    };
-    let logins = match modules.into_iter().next() {
-        Some(Module { class, options }) if class == KERBEROS_MODULE => match ticket_reader(&options) {
-            Ok(logins) => logins,
-            Err(missing) => return nobody(format!("has no {missing} option in section {section}"), "add the option"),
-        },
-        Some(Module { class, .. }) if class != DIGEST_MODULE => {
-            return nobody(format!("uses the unsupported login module {class}"), &format!("use {DIGEST_MODULE}"));
+/// Reads the logins of clients. `None` if none are configured.
+///
+/// # Errors
+/// They are configured, and cannot work.
+pub fn build(settings: &Settings, problems: &mut Problems) -> Result<Option<Sasl>, UnusablePath> {
+    let Some((key, _)) = place(settings) else { return check_unnamed_file(settings, problems).map(|()| None) };
+    let name = settings.text(&keys::SASL_SECTION).unwrap_or("Server");
+    let unusable = |wrong: String, remedy: &str| UnusablePath::file(&settings.named(key), wrong, remedy);
+    let Some(section) = section(settings, name, problems).map_err(|(wrong, remedy)| unusable(wrong, remedy))? else {
+        // ZooKeeper starts, too. The file may be that of a client, or hold only the logins of servers.
+        if !settings.is_on(&keys::QUORUM_SASL) {
+            let wrong = format!("has no section {name}: SASL authentication is disabled for clients");
+            problems.warn(settings.problem(key, wrong, "add it, or remove the setting"));
         }
-        module => {
-            let mut users = users(module.map(|module| module.options).unwrap_or_default());
-            if let Some(password) = settings.secret(&keys::SASL_SUPER_PASSWORD) {
-                users.insert("super".to_owned(), password);
-            }
-            if users.is_empty() {
-                let wrong = format!("defines no users in section {section}, so no client can authenticate");
-                let remedy = "add options such as user_app=\"password\"";
-                problems.warn(settings.problem(key, wrong, remedy));
-            }
-            Logins::Passwords(Users(users))
-        }
+        return Ok(None);
     };
+    let incomplete = |wrong| unusable(format!("{wrong} in section {name}"), "add the option");
+    let mut logins = Logins::of(section).map_err(incomplete)?;
+    if let Logins::Passwords(Users(users)) = &mut logins {
+        users.extend(settings.secret(&keys::SASL_SUPER_PASSWORD).map(|password| ("super".to_owned(), password)));
+        if users.is_empty() {
+            let wrong = format!("defines no users in section {name}, so no client can authenticate");
+            problems.warn(settings.problem(key, wrong, "add options such as user_app=\"password\""));
+        }
+    }
     let more = settings.members(&keys::SUPER_USERS).map(|setting| setting.value.clone());
-    Some(Sasl {
+    Ok(Some(Sasl {
         logins,
         super_users: settings.text(&keys::SUPER_USER).map(str::to_owned).into_iter().chain(more).collect(),
         any_user: settings.text(&keys::ANY_SASL_USER).map(str::to_owned),
         allow_failed: settings.is_on(&keys::ALLOW_SASL_FAILED),
-    })
+    }))
 }
 
-/// Returns the users that the options define, with their passwords.
-pub fn users(options: Vec<(String, String)>) -> BTreeMap<String, Secret> {
-    let user = |(name, password): (String, String)| Some((name.strip_prefix(USER)?.to_owned(), password.into()));
-    options.into_iter().filter_map(user).collect()
-}
-
-/// Reads the options of Java's module for Kerberos; the error is the name of a missing option.
-pub(crate) fn ticket_reader(options: &[(String, String)]) -> Result<Logins, &'static str> {
-    let option = |name: &str| options.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str());
-    let principal = option("principal").ok_or("principal")?.to_owned();
-    let key_table = option("keyTab").ok_or("keyTab")?;
-    Ok(Logins::Kerberos { principal, key_table: key_table.trim_start_matches("file:").into() })
-}
-
-/// Returns the rules that turn Kerberos principals into user names. The default realm is that of the server's own principal,
-/// unless a setting gives another one.
-pub fn names(settings: &Settings, sasl: Option<&Sasl>) -> NameRules {
-    let own_realm = match sasl.map(|sasl| &sasl.logins) {
-        Some(Logins::Kerberos { principal, .. }) => Principal::parse(principal).and_then(|principal| principal.realm),
-        _ => None,
-    };
+/// Returns the rules that turn Kerberos principals into user names. They have a default realm only if a setting gives one.
+pub fn names(settings: &Settings) -> NameRules {
     let mut rules =
         settings.text(&keys::AUTH_TO_LOCAL).and_then(|text| NameRules::parse(text).ok()).unwrap_or_default();
-    rules.default_realm = settings.text(&keys::SERVER_REALM).or(own_realm).map(str::to_owned);
+    rules.default_realm = settings.text(&keys::SERVER_REALM).map(str::to_owned);
     rules.with_host = !settings.is_on(&keys::KERBEROS_REMOVE_HOST);
     rules.with_realm = !settings.is_on(&keys::KERBEROS_REMOVE_REALM);
     rules
@@ -223,18 +202,21 @@ mod tests {
     }
 
     #[test]
-    fn without_users_nobody_logs_in_and_the_reason_is_told() {
+    fn a_section_that_cannot_work_is_a_failure_and_a_missing_one_a_warning() {
         let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required principal=\"zookeeper/a@B\"; };";
         for (text, why) in [
-            ("Client { a.B required; };", "has no section Server"),
             ("Server { a.B required; };", "uses the unsupported login module a.B"),
             (kerberos, "has no keyTab option"),
             ("Server { a.B required }", "is not a valid JAAS configuration: line 1"),
             ("a\0b", "cannot be read: found a NUL byte"),
         ] {
-            let (config, warnings) = with(text.as_bytes(), "");
-            assert!(config.access.sasl.is_none() && !config.access.names_sasl_users);
-            assert!(warnings.len() == 1 && warnings[0].contains(why), "{warnings:?}");
+            let failure = with(text.as_bytes(), "").0.access.sasl_failure.unwrap();
+            assert!(failure.wrong.contains(why), "{failure}");
+        }
+        for text in ["Client { a.B required; };", "Server { };"] {
+            let (Config { access, .. }, warnings) = with(text.as_bytes(), "");
+            assert!(access.sasl.is_none() && access.sasl_failure.is_none() && !access.names_sasl_users);
+            assert!(warnings.len() == 1 && warnings[0].contains("has no section Server"), "{warnings:?}");
         }
         let (config, warnings) = with(format!("Server {{ {DIGEST}; }};").as_bytes(), "");
         assert!(users(&config).is_empty() && warnings[0].contains("defines no users"));
@@ -248,7 +230,7 @@ mod tests {
         let logins = &config.access.sasl.as_ref().unwrap().logins;
         let (principal, key_table) = ("zookeeper/zk1@HERE".to_owned(), "/etc/zk.keytab".into());
         assert_eq!((logins, warnings), (&Logins::Kerberos { principal, key_table }, Vec::new()));
-        assert_eq!(config.names.name("app/host@HERE").as_deref(), Ok("app@HERE"));
+        assert!(!config.names.with_host && config.names.with_realm);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::membership::Member;
 use crate::secret::Secret;
 use crate::settings::key_type::{Key, Kind, list};
 use crate::settings::problem::{Problem, Problems};
-use crate::settings::{Settings, keys};
+use crate::settings::{Settings, keys, zookeeper};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -223,6 +223,18 @@ pub fn build(settings: &Settings, peer_kind: PeerKind, problems: &mut Problems) 
         problems.refuse(settings.problem(key, wrong, remedy));
     }
     let (v12, v13) = protocols(settings, prefix, problems);
+    if let Some(key) = zookeeper::reverse_dns(settings)
+        && peer_kind == PeerKind::Clients
+        && settings.is_on(row("clientHostnameVerification"))
+    {
+        let wrong = "is not supported with ssl.clientHostnameVerification: clients whose certificates contain only host \
+                     names would be rejected";
+        problems.refuse(settings.problem(
+            key,
+            wrong,
+            "put the clients' IP addresses in their certificates, and remove it",
+        ));
+    }
     Some(Tls {
         peer_kind,
         key_store: key_store?,
@@ -396,7 +408,9 @@ mod tests {
 
     #[test]
     fn what_would_check_less_than_asked_for_is_refused() {
-        for text in ["ssl.authProvider=mine", "ssl.allowReverseDnsLookup=true", "ssl.context.supplier.class=x"] {
+        let reverse = "ssl.allowReverseDnsLookup=true\nssl.clientHostnameVerification=true";
+        assert!(tls("ssl.allowReverseDnsLookup=true").1[0].contains("has no effect"));
+        for text in ["ssl.authProvider=mine", reverse, "ssl.context.supplier.class=x"] {
             assert!(refused(&format!("dataDir=/d\n{STORES}{text}"))[0].contains("is not supported"), "{text}");
         }
         let provider = "authProvider.x509=org.apache.zookeeper.server.auth.X509AuthenticationProvider";

@@ -1,12 +1,12 @@
 //! Authenticates clients by authentication packets and SASL, and enforces required schemes.
 
-use super::connection::Conn;
+use super::connection::{Conn, Phase};
 use super::{AuthFailure, Frontend};
 use crate::acl::{Id, authenticate};
 use crate::error_code::ErrorCode;
 use crate::ids::ConnId;
 use crate::jute::{self, OpCode, ReplyFrame, Response};
-use crate::sasl::Sasl;
+use crate::sasl::{Answer, Exchange, Sasl};
 use crate::work::{self, Work};
 use std::sync::Arc;
 
@@ -36,6 +36,42 @@ pub(super) fn has_many_identities(conn: &Conn) -> bool {
 /// SASL tokens that a server without users answers on one connection. Some clients repeat theirs until they get another
 /// answer.
 const TOKENS_IN_VAIN: u32 = 8;
+
+/// Bytes of SASL steps that may wait for the driver. A connection has one step at most, but may close meanwhile.
+const SASL_STEP_BYTES: usize = 64 << 20;
+
+/// A step of a SASL exchange that may block. The driver [runs](SaslStep::run) it on another thread. Meanwhile the later
+/// requests of its connection wait.
+#[derive(Debug)]
+pub struct SaslStep {
+    conn: ConnId,
+    xid: i32,
+    exchange: Box<dyn Exchange>,
+    token: Vec<u8>,
+}
+
+/// A step that has run, for [`Frontend::finish_sasl_step`].
+pub struct FinishedSaslStep(SaslStep, Result<Answer, String>);
+
+impl SaslStep {
+    pub fn run(mut self) -> FinishedSaslStep {
+        let answer = self.exchange.take(&self.token);
+        FinishedSaslStep(self, answer)
+    }
+
+    /// Returns its memory, with an estimate for the exchange.
+    fn bytes(&self) -> usize {
+        self.token.len() + 1024
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SaslSteps {
+    /// Those that the driver has not taken yet.
+    new: Vec<SaslStep>,
+    /// Bytes of all that are not finished.
+    bytes: usize,
+}
 
 impl Frontend {
     /// Handles an authentication packet. It takes effect for every request read after it, also while earlier ones are
@@ -171,43 +207,68 @@ impl Frontend {
         let Ok(jute::Request::Sasl { token: Some(token) }) = jute::Request::decode(OpCode::Sasl.wire(), body) else {
             return self.close(id);
         };
-        let dialect = self.dialect(id);
-        let answered = |token: Option<&[u8]>, error: ErrorCode| {
-            let token = token.map(<[u8]>::to_vec);
-            move |out: &mut Vec<u8>| {
-                let mut reply = ReplyFrame::begin(out, xid);
-                reply.body(&Response::Token(token.as_deref()));
-                reply.finish(0, dialect.code(error));
-            }
-        };
         let Some(sasl) = self.config.sasl.clone() else {
             // SASL is not configured. Java's client goes on without it after this answer.
             let Some(conn) = self.conn(id) else { return };
             conn.tokens_in_vain += 1;
             if conn.tokens_in_vain <= TOKENS_IN_VAIN {
-                return self.ready(id, false, answered(None, ErrorCode::Ok));
+                return self.send_token(id, xid, None, ErrorCode::Ok);
             }
             let (client, why) =
                 (conn.peer, "this server has no users configured (java.security.auth.login.config)".to_owned());
             self.note_failure(AuthFailure { client, scheme: "SASL", why });
-            return self.ready(id, true, answered(None, ErrorCode::AuthFailed));
+            return self.send_token(id, xid, None, ErrorCode::AuthFailed);
         };
         self.exchanges += 1;
         let number = [self.config.index.into(), self.exchanges];
         let Some(conn) = self.conn(id) else { return };
         let exchange = conn.sasl.get_or_insert_with(|| sasl.begin(number));
-        let outcome = exchange.take(token).and_then(|answer| match &answer.principal {
+        if !exchange.may_block() {
+            let answer = exchange.take(token);
+            return self.answer_sasl(id, xid, answer);
+        }
+        let Some(exchange) = conn.sasl.take() else { return };
+        let (client, step) = (conn.peer, SaslStep { conn: id, xid, exchange, token: token.to_vec() });
+        conn.awaits_sasl = true;
+        if self.sasl_steps.bytes > SASL_STEP_BYTES {
+            // After an error the client would not try another server.
+            let why = "too many logins are waiting for Kerberos; check that the keytab can be read".to_owned();
+            self.note_failure(AuthFailure { client, scheme: "SASL", why });
+            return self.close(id);
+        }
+        self.sasl_steps.bytes += step.bytes();
+        self.sasl_steps.new.push(step);
+    }
+
+    /// Takes the steps that were begun since the last call. Each must be finished.
+    pub fn take_sasl_steps(&mut self) -> Vec<SaslStep> {
+        core::mem::take(&mut self.sasl_steps.new)
+    }
+
+    /// Answers the token of a step, and lets its connection continue.
+    pub fn finish_sasl_step(&mut self, FinishedSaslStep(step, answer): FinishedSaslStep) {
+        self.sasl_steps.bytes -= step.bytes();
+        let Some(conn) = self.conn(step.conn).filter(|conn| conn.phase == Phase::Open) else { return };
+        (conn.sasl, conn.awaits_sasl) = (Some(step.exchange), false);
+        self.answer_sasl(step.conn, step.xid, answer);
+        self.schedule(step.conn);
+    }
+
+    fn answer_sasl(&mut self, id: ConnId, xid: i32, answer: Result<Answer, String>) {
+        let (Some(sasl), Some(client)) = (self.config.sasl.clone(), self.peek(id).map(|conn| conn.peer)) else {
+            return self.close(id);
+        };
+        let outcome = answer.and_then(|answer| match &answer.principal {
             Some(principal) => Ok((answer.token, sasl.identities(principal)?)),
             None => Ok((answer.token, Vec::new())),
         });
         match outcome {
             Ok((token, ids)) => {
                 if self.add_identities(id, xid, ids) {
-                    self.ready(id, false, answered(token.as_deref(), ErrorCode::Ok));
+                    self.send_token(id, xid, token.as_deref(), ErrorCode::Ok);
                 }
             }
             Err(why) => {
-                let client = conn.peer;
                 self.note_failure(AuthFailure { client, scheme: "SASL", why });
                 let required = self.config.required_schemes.iter().any(|scheme| scheme == "sasl");
                 let error = match (required, sasl.allow_failed) {
@@ -215,9 +276,19 @@ impl Frontend {
                     (false, true) => ErrorCode::Ok,
                     (false, false) => ErrorCode::AuthFailed,
                 };
-                self.ready(id, error != ErrorCode::Ok, answered(None, error));
+                self.send_token(id, xid, None, error);
             }
         }
+    }
+
+    /// Answers a token. After an error the connection closes.
+    fn send_token(&mut self, id: ConnId, xid: i32, token: Option<&[u8]>, error: ErrorCode) {
+        let dialect = self.dialect(id);
+        self.ready(id, error != ErrorCode::Ok, |out| {
+            let mut reply = ReplyFrame::begin(out, xid);
+            reply.body(&Response::Token(token));
+            reply.finish(0, dialect.code(error));
+        });
     }
 
     /// Takes the authentication failures since the last call.

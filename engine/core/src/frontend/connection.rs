@@ -114,6 +114,8 @@ pub(super) struct Conn {
     pub(super) reported: bool,
     /// SASL exchange, running or completed.
     pub(super) sasl: Option<Box<dyn Exchange>>,
+    /// The driver has the exchange, and requests wait for its answer.
+    pub(super) awaits_sasl: bool,
     /// SASL tokens received while the server has no users.
     pub(super) tokens_in_vain: u32,
     /// The session is one of those reserved for operators.
@@ -187,6 +189,7 @@ impl Conn {
             auth,
             reported: false,
             sasl: None,
+            awaits_sasl: false,
             tokens_in_vain: 0,
             in_reserve: false,
             version: 0,

@@ -58,6 +58,7 @@ use crate::tree::Tree;
 use crate::watch::{WatchSummary, WatchTable};
 use crate::work::{self, Budget, Work};
 use audit::Audit;
+pub use authentication::{FinishedSaslStep, SaslStep};
 use congestion::Congestion;
 use connection::{Conn, Outgoing, Pending, Phase};
 use core::net::{IpAddr, SocketAddr};
@@ -194,6 +195,7 @@ pub struct Frontend {
     /// SASL tokens received. Numbers the exchanges, each of which begins with a token.
     exchanges: u64,
     auth_failures: Vec<AuthFailure>,
+    sasl_steps: authentication::SaslSteps,
     /// Clients whose connections were closed because an answer did not match their requests.
     confused: Vec<SocketAddr>,
     stats: FrontendStats,

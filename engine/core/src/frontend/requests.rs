@@ -75,7 +75,7 @@ impl Frontend {
 
     /// Returns true if a frame cannot be started before earlier requests of its connection are answered.
     pub(super) fn must_wait(&self, conn: &Conn, frame: &[u8], tree: &Tree) -> bool {
-        if conn.phase != Phase::Open || conn.long_read.is_some() {
+        if conn.phase != Phase::Open || conn.long_read.is_some() || conn.awaits_sasl {
             return true;
         }
         let Some((header, body)) = RequestHeader::decode(frame).ok().filter(|_| !conn.pending.is_empty()) else {

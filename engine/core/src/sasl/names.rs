@@ -83,22 +83,18 @@ impl NameRules {
         Ok(NameRules { rules, ..NameRules::default() })
     }
 
-    /// Returns the principal's name in ACLs.
+    /// Returns the principal's name in ACLs. If no rule gives it a short name, that is the whole principal. ZooKeeper
+    /// then takes the name that the client asks for, which its own clients set to the same.
     ///
     /// # Errors
-    /// If it is malformed, or no rule fits: ZooKeeper then takes the name that the client asks for.
+    /// If it is malformed.
     pub fn name(&self, principal: &str) -> Result<String, String> {
         let malformed = || format!("{principal:?} is not a valid principal");
         let Principal { first, host, realm } = Principal::parse(principal).ok_or_else(malformed)?;
         let Some(realm) = realm else { return Ok(first.to_owned()) };
         let fields: Vec<&str> = [realm, first].into_iter().chain(host).collect();
         let short = self.rules.iter().find_map(|rule| rule.apply(&fields, self.default_realm.as_deref()));
-        let mut name = short.ok_or_else(|| format!("no rule in security.auth_to_local matches {principal:?}"))?;
-        if name.contains(['/', '@']) {
-            return Err(format!(
-                "a rule in security.auth_to_local maps {principal:?} to {name:?}, which is not a short name"
-            ));
-        }
+        let Some(mut name) = short.filter(|name| !name.contains(['/', '@'])) else { return Ok(principal.to_owned()) };
         if let Some(host) = host.filter(|_| self.with_host) {
             name = name + "/" + host;
         }
@@ -122,7 +118,7 @@ impl Rule {
         let mut matching = None;
         if let Some(begun) = rest.strip_prefix('(') {
             let (pattern, behind) = begun.split_once(')').ok_or("missing closing parenthesis")?;
-            (matching, rest) = (Some(compile(&format!("^(?:{pattern})$"))?), behind);
+            (matching, rest) = (Some(compile(&format!("^(?:{})$", without_quoting(pattern)))?), behind);
         }
         let mut substitution = None;
         if let Some(begun) = rest.strip_prefix("s/") {
@@ -130,7 +126,7 @@ impl Rule {
             let (to, behind) = behind.split_once('/').ok_or("unterminated substitution")?;
             let everywhere = behind.starts_with('g');
             rest = if everywhere { &behind[1..] } else { behind };
-            substitution = Some(Substitution { from: compile(from)?, to: groups(to), everywhere });
+            substitution = Some(Substitution { from: compile(&without_quoting(from))?, to: groups(to), everywhere });
         }
         Ok((Rule::Made { parts, format: format.to_owned(), matching, substitution }, rest))
     }
@@ -161,6 +157,24 @@ fn compile(pattern: &str) -> Result<Regex, String> {
         .map_err(|error| error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
 }
 
+/// Replaces Java's `\Q…\E` by the escaped text between them.
+fn without_quoting(pattern: &str) -> String {
+    let (mut made, mut rest) = (String::new(), pattern);
+    while let Some((before, escaped)) = rest.split_once('\\') {
+        made += before;
+        if let Some(begun) = escaped.strip_prefix('Q') {
+            let (quoted, behind) = begun.split_once("\\E").unwrap_or((begun, ""));
+            made += &regex::escape(quoted);
+            rest = behind;
+        } else {
+            let (first, behind) = escaped.split_at(escaped.ceil_char_boundary(1));
+            made = made + "\\" + first;
+            rest = behind;
+        }
+    }
+    made + rest
+}
+
 /// Fills in a format: `$0` is the realm, `$1` and `$2` are the parts. Returns `None` if there is no such part.
 fn filled(format: &str, fields: &[&str]) -> Option<String> {
     let mut pieces = format.split('$');
@@ -173,20 +187,17 @@ fn filled(format: &str, fields: &[&str]) -> Option<String> {
     Some(name)
 }
 
-/// Puts braces around the numbers of groups, to end them after one digit. Java ends a number where there can be no such
-/// group.
+/// Translates Java's replacement text, in which a backslash escapes the next character. The numbers of groups get
+/// braces, to end them after one digit: Java ends a number where there can be no such group.
 fn groups(replacement: &str) -> String {
-    let mut made = String::with_capacity(replacement.len());
-    let mut after_dollar = false;
-    for c in replacement.chars() {
-        if after_dollar && c.is_ascii_digit() {
-            made.push('{');
-            made.push(c);
-            made.push('}');
-        } else {
-            made.push(c);
+    let (mut made, mut chars) = (String::with_capacity(replacement.len()), replacement.chars().peekable());
+    while let Some(c) = chars.next() {
+        match (c, chars.next_if(|next| c == '\\' || c == '$' && next.is_ascii_digit())) {
+            ('\\', Some('$')) => made += "$$",
+            ('\\', Some(escaped)) => made.push(escaped),
+            (_, Some(group)) => made += &format!("${{{group}}}"),
+            (_, None) => made.push(c),
         }
-        after_dollar = c == '$';
     }
     made
 }
@@ -214,8 +225,8 @@ mod tests {
         assert_eq!(name(&all, "app@EXAMPLE.COM"), "app@EXAMPLE.COM");
         assert_eq!(name(&short, "app/zk1@EXAMPLE.COM"), "app");
         assert_eq!(name(&NameRules { with_host: false, ..all.clone() }, "app/zk1@EXAMPLE.COM"), "app@EXAMPLE.COM");
-        for stranger in ["app@OTHER.COM", "super@", "app/zk1@example.com"] {
-            assert!(name(&short, stranger).contains("no rule"), "{stranger}");
+        for other in ["app@OTHER.COM", "super@", "app/zk1@example.com"] {
+            assert_eq!(name(&short, other), other);
         }
         for broken in ["a@b@c", "a/b/c@EXAMPLE.COM", "a@EXAMPLE.COM/b", "a\\/b@EXAMPLE.COM"] {
             assert!(name(&short, broken).contains("is not a valid principal"), "{broken}");
@@ -232,14 +243,17 @@ mod tests {
         assert_eq!(of("RULE:[1:$1@$0](.*@FOREIGN)s/@.*// DEFAULT", "bob@FOREIGN"), "bob");
         assert_eq!(of("RULE:[1:$1@$0](.*@FOREIGN)s/@.*//\n  DEFAULT", "bob@HERE"), "bob");
         assert_eq!(of("RULE:[2:$1;$2](^.*;admin$)s/;admin$//", "ann/admin@X"), "ann");
-        assert!(of("RULE:[2:$1;$2](^.*;admin$)s/;admin$//", "ann@X").contains("no rule"));
+        assert_eq!(of("RULE:[2:$1;$2](^.*;admin$)s/;admin$//", "ann@X"), "ann@X");
         assert_eq!(of("RULE:[1:$1]s/o/0/g", "foo@X"), "f00");
         assert_eq!(of("RULE:[1:$1]s/o/0/", "foo@X"), "f0o");
         assert_eq!(of("RULE:[1:$1]s/(f)(o+)/$2x$1/", "foo@X"), "ooxf");
+        let quoted = r"RULE:[1:$1@$0](.*@\QA.B\E$)s/@\QA.B\E$//";
+        assert_eq!([of(quoted, "bob@A.B"), of(quoted, "bob@AxB")], ["bob", "bob@AxB"]);
+        assert_eq!(of(r"RULE:[1:$1](\Qf.o)s/\./\$\./", "f.o@X"), "f$.o");
         // A pattern must match the whole name.
-        assert!(of("RULE:[1:$1](o)", "foo@X").contains("no rule"));
-        assert!(of("RULE:[1:$1@$0]", "foo@X").contains("not a short name"));
-        assert!(of("RULE:[1:$3]", "foo@X").contains("no rule"));
+        assert_eq!(of("RULE:[1:$1](o)", "foo@X"), "foo@X");
+        assert_eq!(of("RULE:[1:$1@$0]", "foo@X"), "foo@X");
+        assert_eq!(of("RULE:[1:$3]", "foo@X"), "foo@X");
         for bad in
             ["RULE", "RULE:[1:$1](", "RULE:[x:$1]", "RULE:[1:$1](()", "RULE:[1:$1]s/a/b", "default", "RULE:[1:$1]x"]
         {

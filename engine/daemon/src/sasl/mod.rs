@@ -1,45 +1,40 @@
 //! Creates the SASL mechanisms of frontends, links and tools from the configuration.
 
+pub(crate) mod blocking;
+mod client;
 mod failures;
 mod kerberos;
 mod peers;
-mod replay_cache;
 
 use crate::error::ServerFailed;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+pub use client::{HostName, check_credentials, client_login};
 pub(crate) use failures::LoginFailures;
-use kerberos::{Kerberos, TicketLogin};
+pub use kerberos::use_configuration;
+use kerberos::{Kerberos, Name, TicketLogin};
 pub(crate) use peers::PeerLogin;
-use ringkeeper_client::Login;
-use ringkeeper_config::{Config, Logins, OwnCredentials, PeerSasl, keys, login};
+use ringkeeper_config::{Config, KerberosClient, Logins, OwnCredentials, PeerSasl, keys};
 use ringkeeper_core::sasl::digest_md5::{DigestMd5, DigestMd5Login};
+use ringkeeper_core::sasl::names::NameRules;
 use ringkeeper_core::sasl::{Initiator, Mechanism, Sasl};
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
-/// Returns the SASL settings for clients; `None` if they cannot log in.
+/// Returns the SASL settings for clients; `None` if none are configured.
 ///
 /// # Errors
-/// Clients must log in, and the mechanism is not available.
-pub fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
+/// They are configured, and cannot work.
+pub(crate) fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
+    if let Some(failure) = &config.access.sasl_failure {
+        return Err(failure.clone().into());
+    }
     let Some(sasl) = &config.access.sasl else { return Ok(None) };
-    let mechanism = match mechanism(&sasl.logins) {
-        Ok(mechanism) => mechanism,
-        Err(error) => {
-            let place = config.settings.named(&keys::JAAS_FILE);
-            let required = config.access.required_schemes.iter().flatten().any(|scheme| scheme == "sasl");
-            if required {
-                return Err(ServerFailed::Start { what: "Kerberos", source: io::Error::other(error) });
-            }
-            error!("{place}: Kerberos authentication is unavailable for clients: {error}");
-            return Ok(None);
-        }
-    };
+    let mut names = config.names.clone();
+    let failed = |error| ServerFailed::Start { what: "Kerberos", source: io::Error::other(error) };
     Ok(Some(Arc::new(Sasl {
-        mechanism,
-        names: config.names.clone(),
+        mechanism: mechanism(&sasl.logins, &mut names).map_err(failed)?,
+        names,
         super_users: sasl.super_users.clone(),
         any_user: sasl.any_user.clone(),
         allow_failed: sasl.allow_failed,
@@ -47,22 +42,25 @@ pub fn of(config: &Config) -> Result<Option<Arc<Sasl>>, ServerFailed> {
     })))
 }
 
-/// Returns a tool's login, from this section of a login configuration.
+/// Opens all credentials as a start does. Returns a warning, if there is one.
 ///
 /// # Errors
-/// The mistake in the file.
-pub fn of_client(file: &Path, section: &str) -> Result<Login, String> {
-    let own = login(file, section, "zookeeper/_HOST")?;
-    Ok(Login::new(move |host| {
-        Ok(match &own {
-            OwnCredentials::Password { user, password } => {
-                Box::new(DigestMd5Login::new(user, password.expose(), nonce()))
-            }
-            OwnCredentials::Kerberos { principal, key_table, service } => {
-                Box::new(TicketLogin::new(principal, key_table, service.replace("_HOST", &host.to_lowercase())))
-            }
-        })
-    }))
+/// That of the start.
+pub fn check(config: &Config) -> Result<Option<String>, ServerFailed> {
+    let clients = of(config)?;
+    config.ensemble.as_ref().and_then(|ensemble| ensemble.sasl.as_ref()).map(PeerLogin::new).transpose()?;
+    Ok(clients.and_then(|sasl| realm_warning(config, &sasl.names)))
+}
+
+/// Returns a warning if ZooKeeper's rule `DEFAULT` would shorten the names of another realm.
+pub(crate) fn realm_warning(config: &Config, names: &NameRules) -> Option<String> {
+    let is_relevant = config.settings.given(&keys::SERVER_REALM).is_none() && !(names.with_host && names.with_realm);
+    let own = names.default_realm.as_ref().filter(|_| is_relevant)?;
+    let default = kerberos::default_realm().filter(|default| default != own)?;
+    Some(format!(
+        "the names of principals in the server's realm {own} are shortened, but ZooKeeper shortens those in the \
+         default realm {default} of krb5.conf; set server.realm to the realm that is intended"
+    ))
 }
 
 /// Begins the login of this server at a server of a ZooKeeper ensemble.
@@ -71,16 +69,24 @@ pub(crate) fn at_zookeeper(own: &OwnCredentials, host: &str) -> Box<dyn Initiato
         OwnCredentials::Password { user, password } => {
             Box::new(DigestMd5Login::new(user, password.expose(), nonce()).between_servers())
         }
-        OwnCredentials::Kerberos { principal, key_table, service } => {
-            Box::new(TicketLogin::new(principal, key_table, service.replace("_HOST", &host.to_lowercase())))
-        }
+        OwnCredentials::Kerberos { client, service } => at_peer(client, service, host),
     }
 }
 
-fn mechanism(logins: &Logins) -> Result<Box<dyn Mechanism>, String> {
+/// Begins a Kerberos login at another server. Its name is taken as configured: DNS must not choose whom to trust.
+fn at_peer(client: &KerberosClient, service: &str, host: &str) -> Box<dyn Initiator> {
+    Box::new(TicketLogin::new(client, vec![Name::Principal(service.replace("_HOST", &host.to_lowercase()))]))
+}
+
+/// Rules without a default realm get that of the server's principal.
+fn mechanism(logins: &Logins, names: &mut NameRules) -> Result<Box<dyn Mechanism>, String> {
     Ok(match logins {
         Logins::Passwords(users) => Box::new(DigestMd5::new(users.expose())),
-        Logins::Kerberos { principal, key_table } => Box::new(Kerberos::open(principal, key_table)?),
+        Logins::Kerberos { principal, key_table } => {
+            let kerberos = Kerberos::open(principal, key_table)?;
+            names.default_realm.get_or_insert_with(|| kerberos.realm.clone());
+            Box::new(kerberos)
+        }
     })
 }
 
@@ -118,21 +124,23 @@ impl Users {
         }
         let (running, before) = self.clients.as_mut()?;
         let Some(logins) = config.access.sasl.as_ref().map(|sasl| &sasl.logins) else {
-            error!("the reloaded configuration has no usable client SASL credentials; keeping the previous ones");
+            let why = config.access.sasl_failure.as_ref().map_or("there are none".to_owned(), ToString::to_string);
+            error!("cannot reload the client SASL credentials; keeping the previous ones: {why}");
             return None;
         };
         if running == logins {
             return None;
         }
-        let mechanism = match mechanism(logins) {
+        let mut names = before.names.clone();
+        let mechanism = match mechanism(logins, &mut names) {
             Ok(mechanism) => mechanism,
             Err(error) => {
                 error!("cannot reload the client SASL credentials; keeping the previous ones: {error}");
                 return None;
             }
         };
-        let Sasl { names, super_users, any_user, allow_failed, secret, .. } = &**before;
-        let (names, super_users, any_user) = (names.clone(), super_users.clone(), any_user.clone());
+        let Sasl { super_users, any_user, allow_failed, secret, .. } = &**before;
+        let (super_users, any_user) = (super_users.clone(), any_user.clone());
         let (allow_failed, secret) = (*allow_failed, *secret);
         let sasl = Arc::new(Sasl { mechanism, names, super_users, any_user, allow_failed, secret });
         (*running, *before) = (logins.clone(), Arc::clone(&sasl));

@@ -1,7 +1,7 @@
 //! SASL between servers.
 
-use super::kerberos::{Kerberos, TicketLogin};
-use super::{nonce, random};
+use super::kerberos::Kerberos;
+use super::{at_peer, check_credentials, nonce, random};
 use crate::error::ServerFailed;
 use ringkeeper_config::{Logins, OwnCredentials, PeerSasl};
 use ringkeeper_core::sasl::names::Principal;
@@ -29,14 +29,17 @@ impl Inner {
             Logins::Kerberos { principal, key_table } => {
                 let kerberos = Kerberos::open(principal, key_table)?;
                 // Peers are compared with this principal, and a trusted realm may have one of the same name.
-                if let OwnCredentials::Kerberos { principal, .. } = &mut own
-                    && !principal.contains('@')
-                {
-                    *principal = format!("{principal}@{}", kerberos.realm()?);
+                if let OwnCredentials::Kerberos { client, service } = &mut own {
+                    for name in client.principal.iter_mut().chain([service]).filter(|name| !name.contains('@')) {
+                        *name = format!("{name}@{}", kerberos.realm);
+                    }
                 }
                 Box::new(kerberos)
             }
         };
+        if config.dial {
+            check_credentials(&own)?;
+        }
         Ok(Arc::new(Inner { mechanism, own }))
     }
 }
@@ -68,7 +71,7 @@ impl LinkLogin for PeerLogin {
     fn admits(&self, principal: &str, hosts: &[String]) -> Result<(), String> {
         match &self.current().own {
             OwnCredentials::Password { .. } => Ok(()),
-            OwnCredentials::Kerberos { principal: own, .. } => may_be_server(principal, own, hosts),
+            own => may_be_server(principal, own.principal().unwrap_or_default(), hosts),
         }
     }
 
@@ -80,9 +83,8 @@ impl LinkLogin for PeerLogin {
     fn initiate(&self, hosts: &[String]) -> Result<Box<dyn Initiator>, String> {
         Ok(match &self.current().own {
             OwnCredentials::Password { user, password } => Box::new(ScramLogin::new(user, password.expose(), nonce())),
-            OwnCredentials::Kerberos { principal, key_table, service } => {
-                let host = hosts.first().map(|host| host.to_lowercase()).unwrap_or_default();
-                Box::new(TicketLogin::new(principal, key_table, service.replace("_HOST", &host)))
+            OwnCredentials::Kerberos { client, service } => {
+                at_peer(client, service, hosts.first().map_or("", |host| host))
             }
         })
     }

@@ -3,7 +3,7 @@
 use super::certificate::{CertificateInfo, facts};
 use super::store::{Identity, KINDS, StoreReader, objections};
 use super::{Loaded, ServedCertificate, revocation};
-use ringkeeper_config::{ClientAuth, Password, PeerKind, Store, Tls, UnusablePath, properties};
+use ringkeeper_config::{ClientAuth, Password, PeerKind, Store, Tls, UnusablePath};
 use ringkeeper_core::ids::WallMs;
 use ringkeeper_host::date;
 use ringkeeper_net::{Revocations, TlsConfig, Trust, crypto_provider};
@@ -14,8 +14,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion, version};
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
@@ -41,15 +40,36 @@ impl ClientTls {
         ClientTls { trust_store: store("--tls-ca", authorities), key_store }
     }
 
-    /// Reads the file that zkCli.sh takes as `-client-configuration`. Returns `None` if it does not ask for TLS.
-    /// Errors: the mistake in the file, with its name.
-    pub fn of_properties(path: &Path) -> Result<Option<ClientTls>, String> {
-        let wrong = |why: String| format!("{}: {why}", path.display());
-        let bytes = std::fs::read(path).map_err(|error| wrong(format!("cannot be read: {error}")))?;
-        let text = properties::decode(&bytes).map_err(|error| wrong(error.to_string()))?.text;
-        let entries = properties::parse(&text).map_err(|error| wrong(error.to_string()))?;
-        let entries = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
-        of_entries(&entries, path).map_err(wrong)
+    /// Reads the properties of ZooKeeper's client. Returns `None` if they do not ask for TLS.
+    ///
+    /// # Errors
+    /// The mistake in them.
+    pub fn of_properties<'a>(property: impl Fn(&str) -> Option<&'a str>) -> Result<Option<ClientTls>, String> {
+        let get = |name: &str| property(&format!("zookeeper.{name}"));
+        let is = |name: &str, value: &str| get(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
+        if !is("client.secure", "true") {
+            return Ok(None);
+        }
+        if is("ssl.hostnameVerification", "false") {
+            return Err(
+            "zookeeper.ssl.hostnameVerification=false is not supported: anyone with a certificate from the same CA \
+             could impersonate the server; issue the server a certificate for the host name that clients connect to"
+                .to_owned(),
+        );
+        }
+        let store = |which: &str| {
+            let location = get(&format!("ssl.{which}.location"))?;
+            let password = match (get(&format!("ssl.{which}.passwordPath")), get(&format!("ssl.{which}.password"))) {
+                (Some(path), _) => Password::In(path.into()),
+                (None, Some(password)) => Password::Is(password.into()),
+                (None, None) => Password::None,
+            };
+            let setting = format!("zookeeper.ssl.{which}.location={location}");
+            Some(Store { path: location.into(), key_path: None, password, setting })
+        };
+        let trust_store = store("trustStore")
+            .ok_or("TLS needs zookeeper.ssl.trustStore.location, with the CA certificates that verify the servers")?;
+        Ok(Some(ClientTls { trust_store, key_store: store("keyStore") }))
     }
 
     pub fn load(&self) -> Result<Arc<ClientConfig>, UnusablePath> {
@@ -77,34 +97,6 @@ impl ClientTls {
         };
         Ok(Arc::new(config))
     }
-}
-
-fn of_entries(entries: &BTreeMap<String, String>, path: &Path) -> Result<Option<ClientTls>, String> {
-    let get = |name: &str| entries.get(&format!("zookeeper.{name}")).filter(|value| !value.is_empty());
-    let is = |name: &str, value: &str| get(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
-    if !is("client.secure", "true") {
-        return Ok(None);
-    }
-    if is("ssl.hostnameVerification", "false") {
-        return Err(
-            "zookeeper.ssl.hostnameVerification=false is not supported: anyone with a certificate from the same CA \
-             could impersonate the server; issue the server a certificate for the host name that clients connect to"
-                .to_owned(),
-        );
-    }
-    let store = |which: &str| {
-        let location = get(&format!("ssl.{which}.location"))?;
-        let password = match (get(&format!("ssl.{which}.passwordPath")), get(&format!("ssl.{which}.password"))) {
-            (Some(path), _) => Password::In(path.into()),
-            (None, Some(password)) => Password::Is(password.as_str().into()),
-            (None, None) => Password::None,
-        };
-        let setting = format!("{}: zookeeper.ssl.{which}.location={location}", path.display());
-        Some(Store { path: location.into(), key_path: None, password, setting })
-    };
-    let trust_store = store("trustStore")
-        .ok_or("needs zookeeper.ssl.trustStore.location, with the CA certificates that verify the servers")?;
-    Ok(Some(ClientTls { trust_store, key_store: store("keyStore") }))
 }
 
 // Turns the configuration and its files into the parameters of connections.
@@ -323,8 +315,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Option<ClientTls>, String> {
-        let entries = text.lines().filter_map(|line| line.split_once('=')).map(|(k, v)| (k.to_owned(), v.to_owned()));
-        of_entries(&entries.collect(), Path::new("client.cfg"))
+        ClientTls::of_properties(|name| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')))
     }
 
     #[test]

@@ -255,8 +255,8 @@ pub(super) fn objections(tls: &Tls, trust: &Arc<Trust>, chain: &[CertificateDer<
     let refused = refused.map(|why| {
         format!(
             "{setting} has a certificate that servers with the same trust store will reject ({why}): use a \
-             certificate issued by a CA in ssl.quorum.trustStore.location, with the extended key usages serverAuth \
-             and clientAuth"
+             certificate issued by a CA in ssl.quorum.trustStore.location, with the key usage digitalSignature and \
+             the extended key usages serverAuth and clientAuth"
         )
     });
     let pattern = tls.server_names.as_deref().and_then(|text| server_names(text).ok());

@@ -25,6 +25,11 @@ pub trait Exchange: Debug + Send {
     /// The client has not proved its identity, and cannot any more in this exchange. The text is for the log: it
     /// contains no secret.
     fn take(&mut self, token: &[u8]) -> Result<Answer, String>;
+
+    /// Returns true if [`Exchange::take`] reads files or the network, so that an event loop must not call it.
+    fn may_block(&self) -> bool {
+        false
+    }
 }
 
 /// The other end of an [`Exchange`]: a client, or server, that proves its identity.

@@ -7,6 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use ringkeeper_config::exit::{self, Status};
 use ringkeeper_config::keeper::{self, Loss, NotKeeper};
 use ringkeeper_config::{Config, Setting, page};
+use ringkeeper_daemon::start;
 use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -28,8 +29,8 @@ Examples:
 
 /// The command's own arguments, and the flags of all settings.
 pub(super) fn command() -> Command {
-    let check = "Only validate the configuration, its directories and its addresses on this machine, and print any \
-        problems";
+    let check = "Only validate the configuration, and its directories, files and addresses on this machine, and print \
+        any problems";
     // Declared on the other arguments: completions leave out the hidden ones, which nothing may then refer to.
     let excludes_conversion = |argument: Arg| argument.conflicts_with_all(["from-keeper", "accept-loss"]);
     let keeper = Arg::new("from-keeper")
@@ -75,9 +76,17 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
     };
     eprint!("{problems}");
     if !arguments.get_flag("check") {
+        config
+            .access
+            .sasl_failure
+            .iter()
+            .for_each(|failure| eprintln!("warning: the server would not start: {failure}"));
         return print(&table(&config));
     }
-    let findings = machine::check(&config);
+    // `doctor` has its own finding for this. The probe forks, so it comes before any thread.
+    let runtime = start::check_runtime(&config).err().map(|error| (error.status(), error.to_string()));
+    let mut findings = machine::check(&config);
+    findings.errors.extend(runtime);
     findings.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     if let Some((status, error)) = findings.errors.into_iter().next() {
         eprintln!("error: {error}");

@@ -1,5 +1,6 @@
 //! Arguments of the commands that examine a whole ensemble: its servers, and the way to reach them.
 
+use super::client_settings::ClientSettings;
 use super::{option, switch};
 use clap::{Arg, ArgMatches, value_parser};
 use ringkeeper_client::{HostList, Tls};
@@ -51,7 +52,7 @@ pub(super) struct Targets {
 impl Targets {
     /// Errors: the TLS files cannot be used; the message is already printed.
     pub(super) fn of(arguments: &ArgMatches) -> Result<Targets, ExitCode> {
-        let tls = super::tls_given(arguments).map(|tls| tls.load().map(Tls::new)).transpose().map_err(|error| {
+        let tls = ClientSettings::of(arguments).and_then(|settings| settings.tls()).map_err(|error| {
             eprintln!("error: {error}");
             Status::Usage
         })?;

@@ -1,9 +1,9 @@
-//! Checks this machine for `config --check`: directories, TLS files, host names and the own address. It changes nothing and
-//! accepts no connection.
+//! Checks this machine for `config --check`: directories, TLS and Kerberos files, host names and the own addresses. It
+//! changes nothing and accepts no connection.
 
 use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, Setting, keys};
-use ringkeeper_daemon::{directory, start, tls};
+use ringkeeper_daemon::{directory, sasl, start, tls};
 use std::fs;
 use std::net::ToSocketAddrs;
 use std::os::unix::fs::MetadataExt as _;
@@ -24,14 +24,21 @@ pub(super) struct Findings {
 
 /// Checks the machine for a server with this configuration.
 pub(super) fn check(config: &Config) -> Findings {
-    let mut findings = Findings::default();
+    let mut findings =
+        Findings { warnings: super::configure_kerberos(config).into_iter().collect(), errors: Vec::new() };
     let directories = directory::examine(config).and_then(|()| directory::examine_access(config));
     findings.errors.extend(directories.err().map(|unusable| (unusable.status, unusable.to_string())));
-    for tls in [config.tls.as_ref(), config.peer_tls(), config.admin.tls.as_ref()].into_iter().flatten() {
+    findings.errors.extend(unwritable_audit_file(config).map(|error| (Status::Failed, error)));
+    let of_metrics = config.admin.secure_metrics.as_ref().map(|(_, tls)| tls);
+    for tls in [config.tls.as_ref(), config.peer_tls(), config.admin.tls.as_ref(), of_metrics].into_iter().flatten() {
         match tls::load(tls, tls::now()) {
             Ok(loaded) => findings.warnings.extend(loaded.warnings),
             Err(unusable) => findings.errors.push((Status::Configuration, unusable.to_string())),
         }
+    }
+    match sasl::check(config) {
+        Ok(warning) => findings.warnings.extend(warning),
+        Err(error) => findings.errors.push((error.status(), error.to_string())),
     }
     findings.warnings.extend(open_secrets(config));
     for (name, answer) in resolve(&names(config)) {
@@ -45,9 +52,22 @@ pub(super) fn check(config: &Config) -> Findings {
     }
     // Only with names that resolve: this has no time limit.
     if findings.errors.is_empty() {
-        findings.errors.extend(start::check_own_entry(config).err().map(|error| (error.status(), error.to_string())));
+        findings.errors.extend(start::check_addresses(config).err().map(|error| (error.status(), error.to_string())));
     }
     findings
+}
+
+/// Returns the reason why the audit log cannot be opened. The server creates its own directories first.
+fn unwritable_audit_file(config: &Config) -> Option<String> {
+    let file = config.audit.as_ref()?.file.as_ref()?;
+    let dir = Path::new(".").join(file.parent()?);
+    if !dir.exists()
+        && [&config.data.dir, &config.data.log_dir].iter().any(|own| Path::new(".").join(own).starts_with(&dir))
+    {
+        return None;
+    }
+    let error = rustix::fs::access(if file.exists() { file } else { &dir }, rustix::fs::Access::WRITE_OK).err()?;
+    Some(format!("cannot write the audit log {}: {error}; create its directory, or make it writable", file.display()))
 }
 
 /// Names files with passwords or keys that every user of the machine can read.
@@ -85,11 +105,8 @@ struct Name {
 
 fn names(config: &Config) -> Vec<Name> {
     let mut names = Vec::new();
-    if let Some(host) = &config.clients.address.host {
-        names.push(Name { host: host.clone(), setting: config.settings.named(&keys::CLIENT_PORT_ADDRESS), own: true });
-    }
-    if let Some(host) = config.clients.secure.as_ref().and_then(|secure| secure.host.clone()) {
-        names.push(Name { host, setting: config.settings.named(&keys::SECURE_CLIENT_PORT_ADDRESS), own: true });
+    for (key, _, address) in config.listeners() {
+        names.extend(address.host.clone().map(|host| Name { host, setting: config.settings.named(key), own: true }));
     }
     if let Some(ensemble) = &config.ensemble {
         for member in &ensemble.members {

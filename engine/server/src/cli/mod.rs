@@ -1,6 +1,7 @@
 //! The command line.
 
 mod admin_client;
+mod client_settings;
 mod config;
 mod dev;
 mod doctor;
@@ -20,9 +21,9 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use ringkeeper_config::exit::{self, Status};
 use ringkeeper_config::key_type::{Effect, Fallback, Key, Kind};
 use ringkeeper_config::{Config, Inputs, Problems, keys};
-use ringkeeper_daemon::logging;
 use ringkeeper_daemon::start::{self, RuntimeControls};
 use ringkeeper_daemon::tls::ClientTls;
+use ringkeeper_daemon::{logging, sasl};
 use ringkeeper_status::version;
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -181,6 +182,7 @@ fn serve(arguments: &ArgMatches) -> ExitCode {
         Ok(loaded) => loaded,
         Err(refusal) => return refused(&refusal),
     };
+    let kerberos_warning = configure_kerberos(&config);
     let logging = match logging::start(&config.logging) {
         Ok(handle) => handle,
         Err(error) => {
@@ -188,7 +190,7 @@ fn serve(arguments: &ArgMatches) -> ExitCode {
             return Status::Failed.into();
         }
     };
-    for warning in &problems.warnings {
+    for warning in problems.warnings.iter().map(ToString::to_string).chain(kerberos_warning) {
         tracing::warn!("{warning}");
     }
     let again = arguments.clone();
@@ -257,11 +259,17 @@ fn cores() -> usize {
 
 fn inputs(arguments: &ArgMatches) -> Result<Inputs, Refusal> {
     let file = arguments.get_one::<PathBuf>("file").map(|path| read(path)).transpose()?;
-    let env = std::env::vars_os().filter_map(|(name, value)| {
-        // Variables that are not text cannot belong to this server.
-        Some((name.into_string().ok()?, value.into_string().ok()?))
-    });
-    Ok(Inputs { file, env: env.collect(), flags: given(arguments) })
+    Ok(Inputs { file, env: environment(), flags: given(arguments) })
+}
+
+/// Returns the environment variables that are text. Others cannot be meant for this program.
+fn environment() -> Vec<(String, String)> {
+    std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
+}
+
+/// Applies `java.security.krb5.conf`, before the first thread starts. Returns a warning if it is ignored.
+fn configure_kerberos(config: &Config) -> Option<String> {
+    sasl::use_configuration(Path::new(config.settings.text(&keys::KERBEROS_FILE)?)).err()
 }
 
 fn read(path: &Path) -> Result<(PathBuf, Vec<u8>), Refusal> {

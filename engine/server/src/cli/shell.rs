@@ -1,10 +1,9 @@
 //! `ringkeeper cli`: the command line of the shell.
 
+use super::client_settings::{ClientSettings, configuration_option, login_option};
 use super::{option, switch};
 use clap::{Arg, ArgMatches, Command, value_parser};
-use ringkeeper_client::{HostList, Login, Tls};
-use ringkeeper_daemon::sasl;
-use ringkeeper_daemon::tls::ClientTls;
+use ringkeeper_client::HostList;
 use ringkeeper_shell::{EXIT_STATUSES, Format, Settings, Source, status};
 use ringkeeper_status::version;
 use std::ffi::OsString;
@@ -41,8 +40,6 @@ The shell also works with ZooKeeper servers.
 ";
 
 pub fn command() -> Command {
-    let configuration = "ZooKeeper client properties file, for TLS: zookeeper.client.secure=true, \
-        zookeeper.ssl.trustStore.location and so on";
     let file = "Read commands from a file, one per line (# starts a comment); - is standard input";
     Command::new("cli")
         .about("Interactive shell for Ringkeeper or ZooKeeper, with the commands of zkCli.sh and more")
@@ -58,9 +55,7 @@ pub fn command() -> Command {
             switch("read-only", "Also accept a read-only server, which has lost its quorum and rejects writes")
                 .short('r'),
             switch("waitforconnection", "Wait up to the session timeout for a connection [default: 2 s]"),
-            option("client-configuration", "FILE", configuration)
-                .value_parser(value_parser!(PathBuf))
-                .conflicts_with_all(["tls-ca", "tls-cert"]),
+            configuration_option(),
             login_option(),
             option("file", "FILE", file).short('f').value_parser(value_parser!(PathBuf)).conflicts_with("command"),
             switch("stop", "Stop at the first failed command of a file or pipe"),
@@ -76,13 +71,6 @@ pub fn command() -> Command {
         ])
         .args(super::tls_arguments())
         .after_help(format!("{EXAMPLES}{EXIT_STATUSES}"))
-}
-
-/// Defines the option that [`login`] reads.
-pub(super) fn login_option() -> Arg {
-    const LOGIN: &str = "Authenticate with SASL, using the Client section of this JAAS file [default: \
-        `-Djava.security.auth.login.config` in CLIENT_JVMFLAGS]";
-    option("login", "FILE", LOGIN).value_parser(value_parser!(PathBuf))
 }
 
 /// Adds a second dash to the flags of zkCli.sh that have one. The shell's command and its flags stay as they are.
@@ -109,7 +97,7 @@ pub fn with_long_flags(arguments: impl Iterator<Item = OsString>) -> Vec<OsStrin
 }
 
 pub fn run(arguments: &ArgMatches) -> ExitCode {
-    let (tls, login) = match tls(arguments).and_then(|tls| Ok((tls, login(arguments)?))) {
+    let (tls, login) = match ClientSettings::of(arguments).and_then(|given| Ok((given.tls()?, given.login()?))) {
         Ok(both) => both,
         Err(error) => {
             eprintln!("error: {error}");
@@ -146,28 +134,6 @@ pub fn run(arguments: &ArgMatches) -> ExitCode {
             ExitCode::from(status::USAGE)
         }
     }
-}
-
-/// Reads the login for the servers, from `--login` or, as for zkCli.sh, from the flags for Java; `None` if there is none.
-pub(super) fn login(arguments: &ArgMatches) -> Result<Option<Login>, String> {
-    let given = arguments.get_one::<PathBuf>("login").cloned();
-    let flags = std::env::var("CLIENT_JVMFLAGS").unwrap_or_default();
-    let flags = shlex::split(&flags).unwrap_or_default();
-    let of_java = |name: &str| flags.iter().rev().find_map(|flag| flag.strip_prefix(&format!("-D{name}=")));
-    let wanted = of_java("zookeeper.sasl.client").is_none_or(|value| value.eq_ignore_ascii_case("true"));
-    let of_flags = of_java("java.security.auth.login.config").filter(|_| wanted).map(PathBuf::from);
-    let Some(file) = given.or(of_flags) else { return Ok(None) };
-    let section = of_java("zookeeper.sasl.clientconfig").unwrap_or("Client");
-    sasl::of_client(&file, section).map(Some)
-}
-
-/// Reads the TLS settings; `None` if TLS is not asked for.
-fn tls(arguments: &ArgMatches) -> Result<Option<Tls>, String> {
-    let asked = match arguments.get_one::<PathBuf>("client-configuration") {
-        Some(properties) => ClientTls::of_properties(properties)?,
-        None => super::tls_given(arguments),
-    };
-    asked.map(|tls| tls.load().map(Tls::new)).transpose().map_err(|unusable| unusable.to_string())
 }
 
 fn source(arguments: &ArgMatches) -> Result<Source, String> {

@@ -32,6 +32,7 @@ pub fn command() -> Command {
         .args(ensemble::arguments())
         .args([
             ensemble::seconds_option("timeout", "Response timeout for each server", "3"),
+            super::client_settings::configuration_option(),
             switch("json", "Print a JSON object"),
         ])
         .after_help(EXAMPLES)

@@ -192,7 +192,7 @@ pub fn all() -> Vec<Case> {
         case("one port for two servers", Configuration, ensemble!("server.4=zk4:7:8\nserver.5=zk4:7:9\nserver.id=1"),
             "DIR/zoo.cfg:7: server.5=zk4:7:9 uses zk4:7, which server.4 (DIR/zoo.cfg:6) also uses; use different ports for each server on a machine"),
         case("one port for clients and servers", Configuration, |fixture| fixture.serve("dataDir=DIR/data\nclientPort=2888\nserver.1=127.0.0.1:2888:3888\nserver.2=127.0.0.2:2888:3888\nserver.3=127.0.0.3:2888:3888\nserver.id=1"),
-            "DIR/zoo.cfg:2: clientPort=2888 is also the quorum port in server.1; use a different port for clients"),
+            "DIR/zoo.cfg:2: clientPort=2888 is the same as the quorum port in server.1; use a different port"),
         case("servers of an image that are none", Configuration, |fixture| { let mut command = fixture.command(&["serve", "--data-dir", "data"]); command.env("ZOO_SERVERS", "zoo1 zoo2"); command },
             "environment ZOO_SERVERS: zoo1 is not a valid server entry; write server.N=host:2888:3888;2181 for each server, separated by spaces"),
         // Identity of this server.

@@ -27,8 +27,12 @@ pub fn command(args: Args<'_>) -> Command {
 
 /// Removes settings from the environment: the tests' own variables, and those of the user who runs them.
 pub fn without_settings(command: &mut Command) {
-    let is_setting =
-        |name: &String| name.starts_with("RINGKEEPER_") || name.starts_with("ZOO_") || name.ends_with("JVMFLAGS");
+    let is_setting = |name: &String| {
+        name.starts_with("RINGKEEPER_")
+            || name.starts_with("ZOO_")
+            || name.ends_with("JVMFLAGS")
+            || name.ends_with("_OPTIONS")
+    };
     for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(is_setting) {
         command.env_remove(name);
     }

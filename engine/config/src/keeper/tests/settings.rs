@@ -115,6 +115,7 @@ fn members_become_entries_that_the_server_accepts() {
         let error = ensemble(1, &members, "").unwrap_err().to_string();
         assert!(error.contains(why), "{error}");
     }
+    assert!(rejection("", &raft("", "").repeat(2)).contains("members would be lost"));
     assert!(rejection("", &raft("<secure>ture</secure>", "")).contains("secure is neither true nor false"));
     converted("", &raft("", "<priority>0</priority>")).assert_warns("server.priority is not converted");
 }

@@ -14,9 +14,9 @@ use super::{Either, TICK, until_first};
 use crate::executor::slow_log::SlowLog;
 use crate::membership_files::MembershipFiles;
 use crate::reload::{Follower, LimitWarnings};
-use crate::sasl::LoginFailures;
+use crate::sasl::{LoginFailures, blocking};
 use iterations::{Heaviest, Iterations, Phase};
-use ringkeeper_core::frontend::Frontend;
+use ringkeeper_core::frontend::{FinishedSaslStep, Frontend};
 use ringkeeper_core::ids::{ConnId, Instant};
 use ringkeeper_core::replica::Input;
 use ringkeeper_core::tree::Tree;
@@ -34,6 +34,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 /// Price of copying the counters and histograms of an executor.
@@ -54,6 +55,8 @@ pub(super) struct Worker {
     live: Follower,
     warnings: LimitWarnings,
     login_failures: RefCell<LoginFailures>,
+    /// Returns the steps of logins that have run on another thread.
+    sasl_steps: (Sender<FinishedSaslStep>, Receiver<FinishedSaslStep>),
     slow: RefCell<SlowLog>,
     iterations: RefCell<Iterations>,
     /// True if another executor or a status query has woken this one.
@@ -93,6 +96,7 @@ impl Worker {
             status,
             warnings: LimitWarnings::default(),
             login_failures: RefCell::default(),
+            sasl_steps: channel(),
             slow: RefCell::default(),
             iterations: RefCell::default(),
             woken: Cell::new(false),
@@ -170,6 +174,9 @@ impl Worker {
             }
             replica.io.was_busy(watchdog.begin_iteration());
         }
+        if let Some(frontend) = event_loop.frontend().filter(|_| self.woken.get()) {
+            self.sasl_steps.1.try_iter().for_each(|step| frontend.finish_sasl_step(step));
+        }
         event_loop.turn(&self.clock)?;
         if let Some((takeover, replica)) = self.status.takeover.as_ref().zip(event_loop.replica()) {
             takeover.report(replica.io.replica.copy_report(&replica.tree()), replica.io.replica.copy_digest());
@@ -190,6 +197,7 @@ impl Worker {
                     audit.write(self.clock.wall(), records);
                 }
             }
+            self.run_sasl_steps(frontend);
             write_replies(frontend, sockets);
             sockets.resume(|conn| self.accepts(frontend, conn));
         }
@@ -206,6 +214,17 @@ impl Worker {
             long.log(&self.name());
         }
         Ok(())
+    }
+
+    fn run_sasl_steps(&self, frontend: &mut Frontend) {
+        for step in frontend.take_sasl_steps() {
+            let (finished, executors, number) = (self.sasl_steps.0.clone(), self.executors.clone(), self.number);
+            blocking::run(move || {
+                // The executor may have stopped.
+                let _ = finished.send(step.run());
+                executors.wake(number);
+            });
+        }
     }
 
     /// Returns the signal that makes a turn due.

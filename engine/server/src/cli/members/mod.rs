@@ -10,14 +10,15 @@ mod lead;
 mod refusal;
 mod survey;
 
+use super::client_settings::{ClientSettings, login_option};
 use super::ensemble::{seconds, seconds_option};
-use super::{option, print, shell, switch, tls_arguments, tls_given};
+use super::{option, print, switch, tls_arguments};
 use access::{Access, Current};
 use change::{Change, Line, RequestedChange, undo};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use ringkeeper_client as client;
-use ringkeeper_client::{Client, Error, HostList, Tls, code};
+use ringkeeper_client::{Client, Error, HostList, code};
 use ringkeeper_config::exit::Status;
 use ringkeeper_core::membership::Membership;
 use serde_json::json;
@@ -57,7 +58,7 @@ pub(super) fn command() -> Command {
             .value_parser(HostList::parse)
             .default_value("localhost:2181"),
         option("auth", "SCHEME:CREDENTIAL", auth).env("RINGKEEPER_AUTH").hide_env_values(true),
-        shell::login_option(),
+        login_option(),
         authorities,
         certificate,
         seconds_option("timeout", "Response timeout for each server", "3"),
@@ -122,15 +123,14 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
 }
 
 fn access(arguments: &ArgMatches) -> Result<Access, String> {
-    let tls =
-        tls_given(arguments).map(|tls| tls.load().map(Tls::new)).transpose().map_err(|error| error.to_string())?;
+    let settings = ClientSettings::of(arguments)?;
     let auth = match arguments.get_one::<String>("auth").map(|auth| auth.split_once(':')) {
         None => None,
         Some(Some((scheme, credential))) => Some((scheme.to_owned(), credential.into())),
         Some(None) => return Err("--auth: expected digest:user:password".to_owned()),
     };
     let servers: HostList = arguments.get_one::<HostList>("server").expect("it has a default").clone();
-    Ok(Access { servers, tls, login: shell::login(arguments)?, auth, timeout: seconds(arguments, "timeout") })
+    Ok(Access { servers, tls: settings.tls()?, login: settings.login()?, auth, timeout: seconds(arguments, "timeout") })
 }
 
 fn requested(name: &str, given: &ArgMatches) -> RequestedChange {

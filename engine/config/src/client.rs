@@ -1,0 +1,91 @@
+//! Settings of the tools that are clients, from where ZooKeeper's `zkCli.sh` takes them.
+//!
+//! Sources: `ZKClientConfig`, `ZooKeeperSaslClient` and `SaslServerPrincipal`.
+
+use crate::properties;
+use crate::settings::java::JavaProperties;
+use crate::settings::{client_properties, keys};
+use crate::typed::jaas_section::{JaasSection, path_of};
+use crate::typed::peer_sasl::OwnCredentials;
+use std::path::{Path, PathBuf};
+
+/// The file that Java reads if no flag names one, in the home directory.
+pub(crate) const DEFAULT_JAAS_FILE: &str = ".java.login.config";
+
+/// A client's system properties.
+pub struct ClientProperties(JavaProperties);
+
+/// Credentials for SASL, and the parts of their section that have no effect.
+pub struct ClientLogin {
+    pub credentials: OwnCredentials,
+    pub warnings: Vec<String>,
+}
+
+impl ClientProperties {
+    /// Reads the flags for Java in the environment, and the file of `-client-configuration`, which overrides them.
+    ///
+    /// # Errors
+    /// The problem with the file, with its name.
+    pub fn read(env: &[(String, String)], file: Option<&Path>) -> Result<ClientProperties, String> {
+        let mut all = client_properties(env);
+        if let Some(file) = file {
+            let wrong = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
+            let bytes = std::fs::read(file).map_err(|error| wrong(&format!("cannot be read: {error}")))?;
+            let text = properties::decode(&bytes).map_err(|error| wrong(&error))?.text;
+            let entries = properties::parse(&text).map_err(|error| wrong(&error))?;
+            entries.into_iter().for_each(|entry| all.set(entry.key, entry.value));
+        }
+        Ok(ClientProperties(all))
+    }
+
+    /// Returns a property, unless it is empty.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).filter(|value| !value.is_empty())
+    }
+
+    /// Returns the JAAS file that the flags name; with `or_default`, else the one in the home directory if it exists.
+    ///
+    /// # Errors
+    /// The problem with the flag.
+    pub fn jaas_file(&self, or_default: bool) -> Result<Option<PathBuf>, String> {
+        if !self.0.is_on("zookeeper.sasl.client", true) {
+            return Ok(None);
+        }
+        let Some(value) = self.get(keys::JAAS_FILE.name) else {
+            let default = self.get("user.home").map(|home| Path::new(home).join(DEFAULT_JAAS_FILE));
+            return Ok(default.filter(|file| or_default && file.is_file()));
+        };
+        path_of(value, &self.0).map(Some).map_err(|(wrong, _)| format!("{value} {wrong}"))
+    }
+
+    pub fn kerberos_file(&self) -> Option<&Path> {
+        self.get(keys::KERBEROS_FILE.name).map(Path::new)
+    }
+
+    /// Returns true if a server's principal has its canonical host name, and not the one that the client was given.
+    pub fn canonicalizes_host(&self) -> bool {
+        self.0.is_on("zookeeper.sasl.client.canonicalize.hostname", true)
+    }
+
+    /// Reads the client's section of a JAAS file.
+    ///
+    /// # Errors
+    /// The problem with the file, with its name.
+    pub fn login(&self, file: &Path) -> Result<ClientLogin, String> {
+        let (name, path) = (self.get("zookeeper.sasl.clientconfig").unwrap_or("Client"), file.display());
+        let section = JaasSection::of_file(file, name, &self.0).map_err(|(wrong, _)| format!("{path}: {wrong}"))?;
+        let mut section = section.ok_or_else(|| format!("{path} has no section {name}"))?;
+        let warnings = section.warnings.drain(..).map(|warning| format!("{path} {warning}")).collect();
+        let user = self.get("zookeeper.sasl.client.username").unwrap_or("zookeeper");
+        let service = self.get("zookeeper.server.principal").map_or_else(|| format!("{user}/_HOST"), str::to_owned);
+        let service = match self.get("zookeeper.server.realm") {
+            Some(realm) if !service.contains('@') => format!("{service}@{realm}"),
+            _ => service,
+        };
+        let credentials = OwnCredentials::of(section, service);
+        Ok(ClientLogin {
+            credentials: credentials.map_err(|wrong| format!("{path}: the section {name} {wrong}"))?,
+            warnings,
+        })
+    }
+}

@@ -1,0 +1,94 @@
+//! Java's system properties, as the `-D` flags of ZooKeeper's scripts set them.
+
+use std::collections::BTreeMap;
+
+/// Properties by name. Of a flag that only a shell could evaluate, the name alone is known.
+#[derive(Clone, Default)]
+pub struct JavaProperties(BTreeMap<String, Option<String>>);
+
+impl JavaProperties {
+    /// Returns the properties that Java defines itself, as far as they are used in paths.
+    pub(super) fn predefined(env: &[(String, String)]) -> JavaProperties {
+        let variable = |name: &str| env.iter().find(|(given, _)| given == name).map(|(_, value)| value.clone());
+        let dir = std::env::current_dir().ok().map(|dir| dir.display().to_string());
+        let all = [
+            ("user.home", variable("HOME")),
+            ("user.name", variable("USER").or_else(|| variable("LOGNAME"))),
+            ("user.dir", dir),
+            ("file.separator", Some("/".to_owned())),
+            ("java.io.tmpdir", Some("/tmp".to_owned())),
+        ];
+        JavaProperties(all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+    }
+
+    pub(super) fn add_flag(&mut self, flag: &str, is_certain: bool) {
+        if let Some(property) = flag.strip_prefix("-D") {
+            let (name, value) = property.split_once('=').unwrap_or((property, ""));
+            self.0.insert(name.to_owned(), is_certain.then(|| value.to_owned()));
+        }
+    }
+
+    pub fn set(&mut self, name: String, value: String) {
+        self.0.insert(name, Some(value));
+    }
+
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name)?.as_deref()
+    }
+
+    /// Returns true for `true` in any case, and `default` if the property is not set.
+    pub fn is_on(&self, name: &str, default: bool) -> bool {
+        self.get(name).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"))
+    }
+
+    /// Returns true if a flag sets the property to a value that is not known.
+    pub(crate) fn is_uncertain(&self, name: &str) -> bool {
+        self.0.get(name) == Some(&None)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// Replaces each `${name}`, as Java does in a JAAS file and in its path. `${{` and an unclosed `${` are text.
+    ///
+    /// # Errors
+    /// The name of a property that is not set.
+    pub(crate) fn expand(&self, text: &str) -> Result<String, String> {
+        let (mut expanded, mut rest) = (String::new(), text);
+        while let Some((before, after)) = rest.split_once("${")
+            && let Some((name, behind)) = after.split_once('}')
+        {
+            expanded += before;
+            match name {
+                "/" => expanded += "/",
+                _ if name.starts_with('{') => expanded += &format!("${{{name}}}"),
+                _ => expanded += self.get(name).ok_or(name)?,
+            }
+            rest = behind;
+        }
+        Ok(expanded + rest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn properties_are_expanded_as_in_java() {
+        let mut properties = JavaProperties::predefined(&[("HOME".to_owned(), "/home/zk".to_owned())]);
+        for (flag, is_certain) in [("-Da=1", true), ("-Da=x=${b}", true), ("-Dempty", true), ("-Dsecret=", false)] {
+            properties.add_flag(flag, is_certain);
+        }
+        for (text, expanded) in [
+            ("${user.home}${/}k", Ok("/home/zk/k")),
+            ("<${a}${empty}>", Ok("<x=${b}>")),
+            ("$a ${{a}} ${a", Ok("$a ${{a}} ${a")),
+            ("${b}", Err("b")),
+            ("${secret}", Err("secret")),
+        ] {
+            assert_eq!(properties.expand(text).as_deref().map_err(String::as_str), expanded);
+        }
+    }
+}

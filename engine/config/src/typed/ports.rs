@@ -1,0 +1,82 @@
+//! Finds two settings with which a server would listen on the same port.
+
+use super::Clients;
+use super::admin::Admin;
+use super::ensemble::Ensemble;
+use crate::Key;
+use crate::address::Address;
+use crate::settings::problem::{Problem, Problems};
+use crate::settings::{Setting, Settings, Source, keys};
+
+struct Listener<'a> {
+    address: Address,
+    /// The setting of the port, if it was given.
+    given: Option<&'a Setting>,
+    /// Continues "is the same as".
+    name: String,
+}
+
+/// Returns true if both addresses are known to need the same socket. Two addresses of a machine may use the same port.
+fn collide(one: &Address, other: &Address) -> bool {
+    let covers = |wide: &Address, narrow: &Address| match wide.host.as_deref() {
+        None | Some("::") => true,
+        Some("0.0.0.0") => !narrow.host.as_ref().is_some_and(|host| host.contains(':')),
+        Some(_) => wide.host == narrow.host,
+    };
+    one.port != 0 && one.port == other.port && (covers(one, other) || covers(other, one))
+}
+
+pub(super) fn check(
+    settings: &Settings,
+    clients: &Clients,
+    ensemble: Option<&Ensemble>,
+    admin: &Admin,
+    problems: &mut Problems,
+) {
+    let of_key = |key: &Key, address: Option<&Address>| {
+        Some(Listener { address: address?.clone(), given: settings.given(key), name: key.name.to_owned() })
+    };
+    let mut all = Vec::new();
+    if let Some(ensemble) = ensemble {
+        let name = format!("the quorum port in server.{}", ensemble.id);
+        let address = |(host, port): &(String, u16)| Address {
+            host: (!ensemble.listen_on_all).then(|| host.clone()),
+            port: *port,
+        };
+        all.extend(ensemble.me().peer.iter().map(|peer| Listener {
+            address: address(peer),
+            given: None,
+            name: name.clone(),
+        }));
+    }
+    let others = [
+        of_key(&keys::CLIENT_PORT, clients.plain.then_some(&clients.address)),
+        of_key(&keys::SECURE_CLIENT_PORT, clients.secure.as_ref()),
+        of_key(&keys::ADMIN_PORT, admin.listen.as_ref()),
+        of_key(&keys::METRICS_PORT, admin.metrics.as_ref()),
+        of_key(&keys::METRICS_HTTPS_PORT, admin.secure_metrics.as_ref().map(|(address, _)| address)),
+    ];
+    for listener in others.into_iter().flatten() {
+        if let Some(earlier) = all.iter().find(|earlier| collide(&earlier.address, &listener.address)) {
+            problems.refuse(conflict(&listener, earlier));
+        }
+        all.push(listener);
+    }
+}
+
+fn conflict(listener: &Listener<'_>, earlier: &Listener<'_>) -> Problem {
+    let remedy = match (&*earlier.name, &*listener.name) {
+        ("clientPort", "secureClientPort") => {
+            "use a different port, or set client.portUnification=true to accept TLS and plaintext on one port"
+        }
+        ("admin.serverPort", "metricsProvider.httpPort") => {
+            "use a different port, or remove metricsProvider.className: /metrics is also available on the admin server"
+        }
+        _ => "use a different port",
+    };
+    let wrong = format!("is the same as {}", earlier.name);
+    match listener.given {
+        Some(given) => Problem::new(given, wrong, remedy),
+        None => Problem::at(Source::Default, &format!("{}={}", listener.name, listener.address.port), wrong, remedy),
+    }
+}

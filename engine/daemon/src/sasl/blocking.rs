@@ -1,0 +1,20 @@
+//! A thread for the Kerberos calls of event loops. The library reads `krb5.conf` and the keytab in nearly every call.
+
+use std::sync::LazyLock;
+use std::sync::mpsc::{SendError, Sender, channel};
+
+type Task = Box<dyn FnOnce() + Send>;
+
+static TASKS: LazyLock<Sender<Task>> = LazyLock::new(|| {
+    let (sender, tasks) = channel::<Task>();
+    // Without the thread, its end of the channel is gone.
+    let _ = ringkeeper_runtime::spawn_thread("kerberos", move || tasks.into_iter().for_each(|task| task()));
+    sender
+});
+
+/// Runs `task` after all earlier ones; in the calling thread only if no other one could be started.
+pub(crate) fn run(task: impl FnOnce() + Send + 'static) {
+    if let Err(SendError(task)) = TASKS.send(Box::new(task)) {
+        task();
+    }
+}

@@ -1,0 +1,91 @@
+//! The login of a tool at a server.
+
+use super::kerberos::{Name, TicketLogin, credential_of};
+use super::nonce;
+use ringkeeper_client::Login;
+use ringkeeper_config::OwnCredentials;
+use ringkeeper_core::sasl::Initiator;
+use ringkeeper_core::sasl::digest_md5::DigestMd5Login;
+use std::ffi::CStr;
+use std::net::ToSocketAddrs as _;
+
+/// The host name that is tried first in a server's principal. The other one is the fallback.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HostName {
+    /// The name of the server's address, which ZooKeeper's client uses by default.
+    Canonical,
+    /// The one in the connection string.
+    Given,
+}
+
+/// Checks that there is a key or a ticket, without contacting the KDC.
+///
+/// # Errors
+/// The error of Kerberos.
+pub fn check_credentials(own: &OwnCredentials) -> Result<(), String> {
+    let OwnCredentials::Kerberos { client, .. } = own else { return Ok(()) };
+    credential_of(client).map(drop)
+}
+
+/// Returns a tool's login. `report` gets the reason when it fails on this side: the client only returns `AuthFailed`.
+pub fn client_login(own: OwnCredentials, first: HostName, report: fn(&str)) -> Login {
+    Login::new(move |host| {
+        let initiator: Box<dyn Initiator> = match &own {
+            OwnCredentials::Password { user, password } => {
+                Box::new(DigestMd5Login::new(user, password.expose(), nonce()))
+            }
+            OwnCredentials::Kerberos { client, service } => {
+                Box::new(TicketLogin::new(client, server_names(service, host, first)))
+            }
+        };
+        Ok(Box::new(Reporting(initiator, report)))
+    })
+}
+
+fn server_names(service: &str, host: &str, first: HostName) -> Vec<Name> {
+    let with = |host: &str| service.replace("_HOST", &host.to_lowercase());
+    let mut names = vec![Name::Principal(with(host))];
+    let canonical = with(service.contains("_HOST").then(|| canonical_name(host)).flatten().as_deref().unwrap_or(host));
+    // Like Java's client, this leaves the realm to `domain_realm` in `krb5.conf`.
+    if let Some((user, host)) = canonical.split('@').next().and_then(|name| name.split_once('/')) {
+        names.insert(usize::from(first == HostName::Given), Name::Service(format!("{user}@{host}")));
+    }
+    names
+}
+
+/// Looks up the name of a host's address.
+fn canonical_name(host: &str) -> Option<String> {
+    let address = socket2::SockAddr::from((host, 0).to_socket_addrs().ok()?.next()?);
+    let mut name = [0_u8; libc::NI_MAXHOST as usize];
+    // SAFETY: both buffers are valid for their lengths, and null omits the name of the port.
+    let status = unsafe {
+        let (buffer, no_port) = (name.as_mut_ptr().cast(), std::ptr::null_mut());
+        libc::getnameinfo(
+            address.as_ptr().cast(),
+            address.len(),
+            buffer,
+            libc::NI_MAXHOST,
+            no_port,
+            0,
+            libc::NI_NAMEREQD,
+        )
+    };
+    CStr::from_bytes_until_nul(&name).ok().filter(|_| status == 0)?.to_str().ok().map(str::to_owned)
+}
+
+#[derive(Debug)]
+struct Reporting(Box<dyn Initiator>, fn(&str));
+
+impl Initiator for Reporting {
+    fn answer(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
+        self.0.answer(token).inspect_err(|error| (self.1)(error))
+    }
+
+    fn has_said_all(&self) -> bool {
+        self.0.has_said_all()
+    }
+
+    fn finish(&mut self, token: &[u8]) -> Result<(), String> {
+        self.0.finish(token).inspect_err(|error| (self.1)(error))
+    }
+}

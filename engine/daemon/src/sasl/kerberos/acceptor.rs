@@ -1,0 +1,112 @@
+//! The server's side of a Kerberos login.
+
+use super::gss::{self, Context, Credential, Store};
+use super::replay_cache;
+use ringkeeper_core::sasl::{Answer, Exchange, Mechanism};
+use std::path::Path;
+use std::sync::Arc;
+
+/// Key of this server, which decrypts clients' tickets. The keytab is read for each login, so new keys apply at once.
+pub(in crate::sasl) struct Kerberos {
+    key: Arc<Credential>,
+    /// The realm of this server's principal.
+    pub(in crate::sasl) realm: String,
+}
+
+impl std::fmt::Debug for Kerberos {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Kerberos").field("realm", &self.realm).finish_non_exhaustive()
+    }
+}
+
+impl Kerberos {
+    /// Reads the key of `principal` from the keytab.
+    ///
+    /// # Errors
+    /// The library or the key is missing.
+    pub(in crate::sasl) fn open(principal: &str, key_table: &Path) -> Result<Kerberos, String> {
+        let key = Credential::acquire(Some(principal), &Store::ServerKey(key_table)).map_err(|error| {
+            let (file, user) = (key_table.display(), rustix::process::geteuid().as_raw());
+            format!(
+                "no key for {principal} in keytab {file}: {error}; the server's user (ID {user}) must be able to read \
+                 that file, and `klist -k` must list the principal"
+            )
+        })?;
+        Ok(Kerberos { key: Arc::new(key), realm: gss::realm_of(principal)? })
+    }
+}
+
+impl Mechanism for Kerberos {
+    fn begin(&self, _nonce: String) -> Box<dyn Exchange> {
+        Box::new(Conversation { key: Arc::clone(&self.key), context: Context::new(&self.key), next: Next::Ticket })
+    }
+}
+
+/// One client's login.
+struct Conversation {
+    key: Arc<Credential>,
+    context: Context,
+    next: Next,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Next {
+    Ticket,
+    /// The client has the mechanism's last token, and must send an empty one.
+    Nothing {
+        client: String,
+    },
+    /// The client must agree to have no security layer. Only the client can wrap that message.
+    Layer {
+        client: String,
+    },
+    Over,
+}
+
+impl std::fmt::Debug for Conversation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Conversation").field("next", &self.next).finish_non_exhaustive()
+    }
+}
+
+impl Exchange for Conversation {
+    fn take(&mut self, token: &[u8]) -> Result<Answer, String> {
+        let answer = |token| Ok(Answer { token: Some(token), principal: None });
+        match std::mem::replace(&mut self.next, Next::Over) {
+            Next::Ticket => {
+                let (reply, client) = self.context.accept(&self.key, token)?;
+                if client.is_some() {
+                    replay_cache::check(token)?;
+                }
+                match client {
+                    None => self.next = Next::Ticket,
+                    Some(client) if reply.is_empty() => return self.offer(client),
+                    Some(client) => self.next = Next::Nothing { client },
+                }
+                answer(reply)
+            }
+            Next::Nothing { client } if token.is_empty() => self.offer(client),
+            Next::Nothing { .. } => Err("expected an empty token".to_owned()),
+            Next::Layer { client } => {
+                let chosen = self.context.unwrap_message(token)?;
+                match chosen.first() {
+                    Some(1) => Ok(Answer { token: None, principal: Some(client) }),
+                    _ => Err("the client requested a SASL security layer, which is not supported".to_owned()),
+                }
+            }
+            Next::Over => Err("unexpected token: the SASL exchange is already finished".to_owned()),
+        }
+    }
+
+    fn may_block(&self) -> bool {
+        true
+    }
+}
+
+impl Conversation {
+    fn offer(&mut self, client: String) -> Result<Answer, String> {
+        let wrapped = self.context.wrap_no_layer()?;
+        self.next = Next::Layer { client };
+        Ok(Answer { token: Some(wrapped), principal: None })
+    }
+}

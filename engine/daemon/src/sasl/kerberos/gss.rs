@@ -1,0 +1,386 @@
+//! Safe calls of MIT Kerberos's GSS-API. The library is loaded on first use, so that the program also starts without it.
+
+use crate::sasl::blocking;
+use libloading::Library;
+use std::ffi::{CStr, CString, c_char, c_int, c_void};
+use std::path::Path;
+use std::ptr::{null, null_mut};
+use std::sync::LazyLock;
+
+/// Name of MIT's Kerberos library on Debian and all other distributions that have it.
+const LIBRARY: &str = "libgssapi_krb5.so.2";
+
+/// Message of RFC 4752 for "no security layer", with a maximum message size of 0.
+const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
+
+// Required parts of `gssapi/gssapi.h` and `gssapi_ext.h`.
+
+#[repr(C)]
+struct Buffer {
+    length: usize,
+    value: *mut c_void,
+}
+
+impl Buffer {
+    const EMPTY: Buffer = Buffer { length: 0, value: null_mut() };
+
+    /// Lets the library read `bytes`, which must stay borrowed meanwhile.
+    fn of(bytes: &[u8]) -> Buffer {
+        Buffer { length: bytes.len(), value: bytes.as_ptr().cast_mut().cast() }
+    }
+}
+
+#[repr(C)]
+struct Oid {
+    length: u32,
+    elements: *const c_void,
+}
+
+impl Oid {
+    fn of(bytes: &'static [u8]) -> Oid {
+        Oid { length: bytes.len() as u32, elements: bytes.as_ptr().cast() }
+    }
+}
+
+#[repr(C)]
+struct OidSet {
+    count: usize,
+    elements: *const Oid,
+}
+
+#[repr(C)]
+struct KeyValue {
+    key: *const c_char,
+    value: *const c_char,
+}
+
+#[repr(C)]
+struct KeyValues {
+    count: u32,
+    elements: *const KeyValue,
+}
+
+type Handle = *mut c_void;
+
+/// `GSS_C_INITIATE`, `GSS_C_ACCEPT`
+const INITIATE: c_int = 1;
+const ACCEPT: c_int = 2;
+/// `GSS_C_MUTUAL_FLAG` and `GSS_C_INTEG_FLAG`. Messages can only be wrapped with the latter.
+const MUTUAL: u32 = 2 | 32;
+/// `GSS_S_CONTINUE_NEEDED`
+const CONTINUE: u32 = 1;
+/// Bits of a status that report an error.
+const ERROR: u32 = 0xffff_0000;
+/// `GSS_C_GSS_CODE`, `GSS_C_MECH_CODE`
+const CODES: [c_int; 2] = [1, 2];
+/// `GSS_KRB5_NT_PRINCIPAL_NAME`
+const PRINCIPAL_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01";
+/// `GSS_C_NT_HOSTBASED_SERVICE`
+const SERVICE_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
+/// `gss_mech_krb5`. With the default mechanisms, an error of SPNEGO would hide that of Kerberos.
+const KERBEROS: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
+/// `GSS_S_FAILURE`, whose text only refers to the mechanism's own.
+const FAILURE: u32 = 13 << 16;
+
+macro_rules! functions {
+    ($($name:ident: fn($($argument:ty),*);)*) => {
+        /// The library's functions. They are valid as long as the library is loaded.
+        #[allow(non_snake_case, reason = "their names are the library's")]
+        struct Gss {
+            $($name: unsafe extern "C" fn($($argument),*) -> u32,)*
+            _library: Library,
+        }
+
+        impl Gss {
+            fn load() -> Result<Gss, libloading::Error> {
+                // SAFETY: the library's own initialisation is safe at any time, and the types are those of its headers.
+                unsafe {
+                    let library = Library::new(LIBRARY)?;
+                    Ok(Gss { $($name: *library.get(concat!(stringify!($name), "\0").as_bytes())?,)* _library: library })
+                }
+            }
+        }
+    };
+}
+
+functions! {
+    gss_import_name: fn(*mut u32, *const Buffer, *const Oid, *mut Handle);
+    gss_release_name: fn(*mut u32, *mut Handle);
+    gss_display_name: fn(*mut u32, Handle, *mut Buffer, *mut *const Oid);
+    gss_acquire_cred_from: fn(*mut u32, Handle, u32, *const OidSet, c_int, *const KeyValues, *mut Handle, *mut *const c_void, *mut u32);
+    gss_canonicalize_name: fn(*mut u32, Handle, *const Oid, *mut Handle);
+    gss_release_cred: fn(*mut u32, *mut Handle);
+    gss_accept_sec_context: fn(*mut u32, *mut Handle, Handle, *const Buffer, *const c_void, *mut Handle, *mut *const Oid, *mut Buffer, *mut u32, *mut u32, *mut Handle);
+    gss_init_sec_context: fn(*mut u32, Handle, *mut Handle, Handle, *const Oid, u32, u32, *const c_void, *const Buffer, *mut *const Oid, *mut Buffer, *mut u32, *mut u32);
+    gss_delete_sec_context: fn(*mut u32, *mut Handle, *mut Buffer);
+    gss_wrap: fn(*mut u32, Handle, c_int, u32, *const Buffer, *mut c_int, *mut Buffer);
+    gss_unwrap: fn(*mut u32, Handle, *const Buffer, *mut Buffer, *mut c_int, *mut u32);
+    gss_display_status: fn(*mut u32, u32, c_int, *const Oid, *mut u32, *mut Buffer);
+    gss_release_buffer: fn(*mut u32, *mut Buffer);
+}
+
+static GSS: LazyLock<Result<Gss, String>> =
+    LazyLock::new(|| Gss::load().map_err(|error| format!("Kerberos is not installed ({error})")));
+
+fn library() -> Result<&'static Gss, String> {
+    GSS.as_ref().map_err(String::clone)
+}
+
+impl Gss {
+    /// Returns the status of a call, or the error that it reports. `call` gets a place for the mechanism's own status.
+    fn check(&self, call: impl FnOnce(*mut u32) -> u32) -> Result<u32, String> {
+        let mut minor = 0;
+        let major = call(&mut minor);
+        if major & ERROR == 0 { Ok(major) } else { Err(self.explain([major, minor])) }
+    }
+
+    fn explain(&self, status: [u32; 2]) -> String {
+        let text = |(code, kind): (u32, c_int)| {
+            let (mut minor, mut more, mut text) = (0, 0, Buffer::EMPTY);
+            // SAFETY: all places are valid for the call; a null mechanism is the usual one.
+            unsafe { (self.gss_display_status)(&mut minor, code, kind, null(), &mut more, &mut text) };
+            String::from_utf8_lossy(&self.take(text)).into_owned()
+        };
+        status.into_iter().zip(CODES).skip(usize::from(status[0] == FAILURE)).map(text).collect::<Vec<_>>().join(": ")
+    }
+
+    /// Copies and releases a buffer that the library has allocated.
+    fn take(&self, mut buffer: Buffer) -> Vec<u8> {
+        if buffer.value.is_null() {
+            return Vec::new();
+        }
+        // SAFETY: the library has filled `length` bytes, which it owns until they are released here.
+        let bytes = unsafe { std::slice::from_raw_parts(buffer.value.cast::<u8>(), buffer.length) }.to_vec();
+        // SAFETY: it was made by the library and is released once.
+        unsafe { (self.gss_release_buffer)(&mut 0, &mut buffer) };
+        bytes
+    }
+}
+
+/// A name of a principal.
+#[derive(Debug, Clone)]
+pub(in crate::sasl) enum Name {
+    /// `first/host@REALM`. Without a realm, it has the default one.
+    Principal(String),
+    /// `first@host`. The library finds the realm, and may look up the host's canonical name.
+    Service(String),
+}
+
+impl std::fmt::Display for Name {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Name::Principal(name) => f.write_str(name),
+            Name::Service(name) => f.write_str(&name.replacen('@', "/", 1)),
+        }
+    }
+}
+
+/// The library's form of a name; null for none.
+struct NameHandle(&'static Gss, Handle);
+
+impl NameHandle {
+    fn of(gss: &'static Gss, name: &Name) -> Result<NameHandle, String> {
+        let (text, kind) = match name {
+            Name::Principal(text) => (text, PRINCIPAL_NAME),
+            Name::Service(text) => (text, SERVICE_NAME),
+        };
+        let (mut name, text) = (NameHandle(gss, null_mut()), Buffer::of(text.as_bytes()));
+        // SAFETY: all places are valid for the call.
+        gss.check(|minor| unsafe { (gss.gss_import_name)(minor, &text, &Oid::of(kind), &mut name.1) })?;
+        Ok(name)
+    }
+
+    fn text(&self) -> Result<String, String> {
+        let mut text = Buffer::EMPTY;
+        // SAFETY: all places are valid for the call, and the library has made the name.
+        self.0.check(|minor| unsafe { (self.0.gss_display_name)(minor, self.1, &mut text, null_mut()) })?;
+        String::from_utf8(self.0.take(text)).map_err(|_| "the principal name is not valid UTF-8".to_owned())
+    }
+}
+
+impl Drop for NameHandle {
+    fn drop(&mut self) {
+        // SAFETY: it is null or the library's own, and no other reference is left.
+        unsafe { (self.0.gss_release_name)(&mut 0, &mut self.1) };
+    }
+}
+
+/// Returns the realm of a principal: the default realm, if it names none.
+pub(super) fn realm_of(principal: &str) -> Result<String, String> {
+    let gss = library()?;
+    let (name, mut whole) = (NameHandle::of(gss, &Name::Principal(principal.to_owned()))?, NameHandle(gss, null_mut()));
+    // SAFETY: all places are valid for the call, and the library has made the name.
+    gss.check(|minor| unsafe { (gss.gss_canonicalize_name)(minor, name.1, &Oid::of(KERBEROS), &mut whole.1) })?;
+    whole.text()?.rsplit_once('@').map(|(_, realm)| realm.to_owned()).ok_or_else(|| format!("{principal} has no realm"))
+}
+
+/// Place of a credential.
+pub(super) enum Store<'a> {
+    /// A keytab whose key decrypts the tickets of clients.
+    ServerKey(&'a Path),
+    /// A keytab whose key gets tickets from the KDC.
+    ClientKey(&'a Path),
+    /// A ticket cache; `None` for the default one.
+    Tickets(Option<&'a str>),
+}
+
+pub(in crate::sasl) struct Credential {
+    gss: &'static Gss,
+    handle: Handle,
+}
+
+// SAFETY: the library may be called by several threads, and locks a credential that it changes.
+unsafe impl Send for Credential {}
+// SAFETY: as above.
+unsafe impl Sync for Credential {}
+
+impl Credential {
+    /// Reads the credential of `principal`, or of the store's owner. It does not contact the KDC.
+    pub(super) fn acquire(principal: Option<&str>, store: &Store<'_>) -> Result<Credential, String> {
+        let gss = library()?;
+        let file = |path: &Path| {
+            // The library reports a file that it may not read as missing or empty.
+            std::fs::File::open(path).map_err(|error| error.to_string())?;
+            Ok::<_, String>([b"FILE:", path.as_os_str().as_encoded_bytes()].concat())
+        };
+        let (usage, entries): (_, Vec<(&CStr, Vec<u8>)>) = match store {
+            Store::ServerKey(path) => (ACCEPT, vec![(c"keytab", file(path)?), (c"rcache", "none:".into())]),
+            Store::ClientKey(path) => {
+                // Tickets belong to this process alone, and stay in its memory.
+                let cache = format!("MEMORY:ringkeeper-{}", principal.unwrap_or_default());
+                (INITIATE, vec![(c"client_keytab", file(path)?), (c"ccache", cache.into())])
+            }
+            Store::Tickets(cache) => (INITIATE, cache.map(|cache| (c"ccache", cache.into())).into_iter().collect()),
+        };
+        let values: Result<Vec<CString>, _> = entries.iter().map(|(_, value)| CString::new(&value[..])).collect();
+        let values = values.map_err(|error| error.to_string())?;
+        let pair = |((key, _), value): (&(&CStr, _), &CString)| KeyValue { key: key.as_ptr(), value: value.as_ptr() };
+        let elements: Vec<KeyValue> = entries.iter().zip(&values).map(pair).collect();
+        let given = KeyValues { count: elements.len() as u32, elements: elements.as_ptr() };
+        let given = if elements.is_empty() { null() } else { &raw const given };
+        let name = principal.map(|name| NameHandle::of(gss, &Name::Principal(name.to_owned()))).transpose()?;
+        let name_handle = name.as_ref().map_or(null_mut(), |name| name.1);
+        let kerberos = Oid::of(KERBEROS);
+        let mechanisms = OidSet { count: 1, elements: &kerberos };
+        let (mut credential, mut seconds_left) = (Credential { gss, handle: null_mut() }, u32::MAX);
+        // To compute it for a keytab, the library would ask the KDC.
+        let lifetime = if matches!(store, Store::Tickets(_)) { &raw mut seconds_left } else { null_mut() };
+        // SAFETY: all places are valid for the call, or null where that omits one. Zero seconds are the longest time.
+        gss.check(|minor| unsafe {
+            let handle = &mut credential.handle;
+            (gss.gss_acquire_cred_from)(minor, name_handle, 0, &mechanisms, usage, given, handle, null_mut(), lifetime)
+        })?;
+        if seconds_left == 0 { Err("the ticket has expired".to_owned()) } else { Ok(credential) }
+    }
+}
+
+impl Drop for Credential {
+    /// The last user may be an event loop, and the library reads `krb5.conf` for this.
+    fn drop(&mut self) {
+        let (gss, address) = (self.gss, self.handle.expose_provenance());
+        if address != 0 {
+            // SAFETY: it was acquired, and no other reference is left.
+            blocking::run(move || unsafe {
+                (gss.gss_release_cred)(&mut 0, &mut std::ptr::with_exposed_provenance_mut(address));
+            });
+        }
+    }
+}
+
+/// One side's state of an exchange.
+pub(super) struct Context {
+    gss: &'static Gss,
+    handle: Handle,
+}
+
+// SAFETY: only its owner uses a context, one thread at a time.
+unsafe impl Send for Context {}
+
+impl Context {
+    pub(super) fn new(credential: &Credential) -> Context {
+        Context { gss: credential.gss, handle: null_mut() }
+    }
+
+    /// Takes a client's token. Returns the reply, and the client's principal once its ticket is accepted.
+    pub(super) fn accept(&mut self, key: &Credential, token: &[u8]) -> Result<(Vec<u8>, Option<String>), String> {
+        let gss = self.gss;
+        let (mut client, mut reply) = (NameHandle(gss, null_mut()), Buffer::EMPTY);
+        // SAFETY: all places are valid for the call; the context is null at first, and the library's own after that.
+        let status = gss.check(|minor| unsafe {
+            (gss.gss_accept_sec_context)(
+                minor,
+                &mut self.handle,
+                key.handle,
+                &Buffer::of(token),
+                null(),
+                &mut client.1,
+                null_mut(),
+                &mut reply,
+                null_mut(),
+                null_mut(),
+                null_mut(),
+            )
+        });
+        let reply = gss.take(reply);
+        Ok((reply, (status? != CONTINUE).then(|| client.text()).transpose()?))
+    }
+
+    /// Takes a server's token, which is empty at first. Returns the next token, and true if it is the last one.
+    pub(super) fn initiate(
+        &mut self,
+        own: &Credential,
+        server: &Name,
+        token: &[u8],
+    ) -> Result<(Vec<u8>, bool), String> {
+        let gss = self.gss;
+        let (server, mut reply) = (NameHandle::of(gss, server)?, Buffer::EMPTY);
+        // SAFETY: all places are valid for the call; the context is null at first, and the library's own after that.
+        let status = gss.check(|minor| unsafe {
+            (gss.gss_init_sec_context)(
+                minor,
+                own.handle,
+                &mut self.handle,
+                server.1,
+                null(),
+                MUTUAL,
+                0,
+                null(),
+                &Buffer::of(token),
+                null_mut(),
+                &mut reply,
+                null_mut(),
+                null_mut(),
+            )
+        });
+        let reply = gss.take(reply);
+        Ok((reply, status? != CONTINUE))
+    }
+
+    pub(super) fn unwrap_message(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
+        let mut text = Buffer::EMPTY;
+        // SAFETY: all places are valid for the call; the library rejects a context that is not established.
+        self.gss.check(|minor| unsafe {
+            (self.gss.gss_unwrap)(minor, self.handle, &Buffer::of(token), &mut text, null_mut(), null_mut())
+        })?;
+        Ok(self.gss.take(text))
+    }
+
+    /// Returns the wrapped message that there is no security layer.
+    pub(super) fn wrap_no_layer(&mut self) -> Result<Vec<u8>, String> {
+        let mut wrapped = Buffer::EMPTY;
+        // SAFETY: all places are valid for the call; the library rejects a context that is not established.
+        self.gss.check(|minor| unsafe {
+            (self.gss.gss_wrap)(minor, self.handle, 0, 0, &Buffer::of(&NO_LAYER), null_mut(), &mut wrapped)
+        })?;
+        Ok(self.gss.take(wrapped))
+    }
+}
+
+impl Drop for Context {
+    fn drop(&mut self) {
+        if !self.handle.is_null() {
+            // SAFETY: it was made by the library, and no other reference is left.
+            unsafe { (self.gss.gss_delete_sec_context)(&mut 0, &mut self.handle, null_mut()) };
+        }
+    }
+}
