@@ -30,6 +30,8 @@ CACHE = f"{KERBEROS} required useKeyTab=false useTicketCache=true"
 USERS = f'{DIGEST_LOGIN} required user_app="secret"'
 PASSWORD = f'{DIGEST_LOGIN} required username="app" password="secret"'
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule"
+# Without it, ZooKeeper's whoami shows no SASL identity.
+PROVIDER = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
 FILE = "-Djava.security.auth.login.config="
 SHORT = "-Dzookeeper.kerberos.removeHostFromPrincipal=true -Dzookeeper.kerberos.removeRealmFromPrincipal=true"
 RULES = f"{SHORT} -Dzookeeper.security.auth_to_local="
@@ -149,7 +151,9 @@ SHELLS = [
     Row("named ticket cache", BOB, client=Side(f'{CACHE} ticketCache="%dir/bob"'), kinit=ALICE),
     Row("renewTGT", ALICE, client=Side(f"{CACHE} renewTGT=true"), kinit=ALICE, prints=["renewTGT"]),
     Row("cache of another user, and a keytab", HDFS, client=Side(f"{key_of(HDFS)} useTicketCache=true"), kinit=ALICE),
-    Row("cache, and no keytab", ALICE, client=Side(f'{key_of(ALICE)} keyTab="%dir/missing" useTicketCache=true'), kinit=ALICE),
+    Row(
+        "cache, and no keytab", ALICE, client=Side(f'{key_of(ALICE)} keyTab="%dir/missing" storeKey=false useTicketCache=true'), kinit=ALICE
+    ),
     Row("cache of another user", ANONYMOUS, client=Side(f'{CACHE} principal="{HDFS}"'), kinit=ALICE, prints=["kinit"]),
     Row("no kinit", ANONYMOUS, client=Side(CACHE), prints=["kinit", "No Kerberos credentials available"]),
     Row("no section", ANONYMOUS, client=Side(f"Server {{ {SERVER_KEY}; }};"), prints=["no section Client"]),
@@ -165,8 +169,8 @@ SHELLS = [
         client=Side(key_of(ALICE), "-Dzookeeper.sasl.client.username=x"),
         prints=["not found in Kerberos database"],
     ),
-    Row("password for a server without SASL", ANONYMOUS, Side("Other { a.B required; };"), Side(PASSWORD)),
-    Row("ticket for a server without SASL", ANONYMOUS, Side("Other { a.B required; };")),
+    Row("password for a server without SASL", REJECTED, Side("Other { a.B required; };"), Side(PASSWORD)),
+    Row("ticket for a server without SASL", REJECTED, Side("Other { a.B required; };")),
 ]
 
 
@@ -220,7 +224,7 @@ class Bench:
             port = free_port()
             config = self.directory / f"{port}.cfg"
             config.write_text(
-                f"dataDir={self.directory}/{port}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n"
+                f"dataDir={self.directory}/{port}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n{PROVIDER}\n"
             )
             command = self.command(
                 side, "Server", [BINARY, "serve"] if is_ours else None, "org.apache.zookeeper.server.ZooKeeperServerMain"
