@@ -14,7 +14,10 @@ first_of() {
 
 # Passes the flags of a Java client on, also those that the files below set without `export`.
 export_client_flags() {
-    export CLIENT_JVMFLAGS="${CLIENT_JVMFLAGS:-} ${JVMFLAGS:-}"
+    local jaas=-Djava.security.auth.login.config= common=${JVMFLAGS:-}
+    # JVMFLAGS has precedence, but the JAAS file there is often the server's.
+    if [[ ${CLIENT_JVMFLAGS:-} = *"$jaas"* ]]; then common=${common//$jaas/-Dunused=}; fi
+    export CLIENT_JVMFLAGS="${CLIENT_JVMFLAGS:-} $common"
 }
 
 if [ "${1:-}" = --config ] && [ $# -gt 1 ]; then

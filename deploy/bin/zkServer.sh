@@ -94,8 +94,9 @@ status() {
     if $tls; then
         if [[ $address = *:* ]]; then address=[$address]; fi
         mode=$(mode_by_tls "$address" "$port")
-        [ -n "$mode" ] || echo "Note: TLS needs the flags -Dzookeeper.ssl.trustStore.location and" \
-            "-Dzookeeper.ssl.keyStore.location in CLIENT_JVMFLAGS, and a server certificate for $address."
+        [ -n "$mode" ] || echo "Note: this also fails for a running server without the flags" \
+            "-Dzookeeper.ssl.trustStore.location and -Dzookeeper.ssl.keyStore.location in CLIENT_JVMFLAGS," \
+            "or if its certificate is not for $address."
     else
         mode=$({ exec 3<>"/dev/tcp/$address/$port" && printf srvr >&3 && timeout 10 cat <&3; } 2>/dev/null | grep ^Mode:)
     fi

@@ -158,6 +158,7 @@ SHELLS = [
     Row("no kinit", ANONYMOUS, client=Side(CACHE), prints=["kinit", "No Kerberos credentials available"]),
     Row("no section", ANONYMOUS, client=Side(f"Server {{ {SERVER_KEY}; }};"), prints=["no section Client"]),
     Row("missing file", ANONYMOUS, client=Side(CACHE, f"{FILE}%dir/missing"), prints=["cannot be read"]),
+    Row("empty file name", ANONYMOUS, client=Side(CACHE, FILE), kinit=ALICE),
     Row("switched off", ANONYMOUS, client=Side(key_of(ALICE), "-Dzookeeper.sasl.client=false")),
     Row("other section", ALICE, client=Side(f"Mine {{ {key_of(ALICE)}; }};", "-Dzookeeper.sasl.clientconfig=Mine")),
     Row("address of the server", ALICE, host="127.0.0.1"),

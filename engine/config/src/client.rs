@@ -5,12 +5,9 @@
 use crate::properties;
 use crate::settings::java::JavaProperties;
 use crate::settings::{client_properties, keys};
-use crate::typed::jaas_section::{JaasSection, path_of};
+use crate::typed::jaas_section::{JaasSection, default_file, path_of};
 use crate::typed::peer_sasl::OwnCredentials;
 use std::path::{Path, PathBuf};
-
-/// The file that Java reads if no flag names one, in the home directory.
-pub(crate) const DEFAULT_JAAS_FILE: &str = ".java.login.config";
 
 /// A client's system properties.
 pub struct ClientProperties(JavaProperties);
@@ -22,12 +19,19 @@ pub struct ClientLogin {
 }
 
 impl ClientProperties {
-    /// Reads the flags for Java in the environment, and the file of `-client-configuration`, which overrides them.
+    /// Reads the flags for Java in the environment, and the file of `-client-configuration`, which overrides them. Only
+    /// for `zkCli.sh` do Java's own variables and default JAAS file count, and can a flag switch TLS on.
     ///
     /// # Errors
     /// The problem with the file, with its name.
-    pub fn read(env: &[(String, String)], file: Option<&Path>) -> Result<ClientProperties, String> {
-        let mut all = client_properties(env);
+    pub fn read(env: &[(String, String)], file: Option<&Path>, is_zkcli: bool) -> Result<ClientProperties, String> {
+        let counts = |(name, _): &&(String, String)| is_zkcli || !name.ends_with("_OPTIONS");
+        let mut all = client_properties(&env.iter().filter(counts).cloned().collect::<Vec<_>>());
+        if !is_zkcli {
+            all.set("zookeeper.client.secure".to_owned(), "false".to_owned());
+        } else if let (None, Some(default)) = (all.get(keys::JAAS_FILE.name), default_file(&all)) {
+            all.set(keys::JAAS_FILE.name.to_owned(), default.display().to_string());
+        }
         if let Some(file) = file {
             let wrong = |why: &dyn std::fmt::Display| format!("{}: {why}", file.display());
             let bytes = std::fs::read(file).map_err(|error| wrong(&format!("cannot be read: {error}")))?;
@@ -43,17 +47,13 @@ impl ClientProperties {
         self.0.get(name).filter(|value| !value.is_empty())
     }
 
-    /// Returns the JAAS file that the flags name; with `or_default`, else the one in the home directory if it exists.
+    /// Returns the JAAS file, unless SASL is switched off.
     ///
     /// # Errors
     /// The problem with the flag.
-    pub fn jaas_file(&self, or_default: bool) -> Result<Option<PathBuf>, String> {
-        if !self.0.is_on("zookeeper.sasl.client", true) {
+    pub fn jaas_file(&self) -> Result<Option<PathBuf>, String> {
+        let Some(value) = self.get(keys::JAAS_FILE.name).filter(|_| self.0.is_on("zookeeper.sasl.client", true)) else {
             return Ok(None);
-        }
-        let Some(value) = self.get(keys::JAAS_FILE.name) else {
-            let default = self.get("user.home").map(|home| Path::new(home).join(DEFAULT_JAAS_FILE));
-            return Ok(default.filter(|file| or_default && file.is_file()));
         };
         path_of(value, &self.0).map(Some).map_err(|(wrong, _)| format!("{value} {wrong}"))
     }

@@ -39,10 +39,10 @@ the file, with or without the `zookeeper.` prefix.
 ### Java system properties
 
 Ringkeeper looks for system properties where ZooKeeper's start scripts do: in `JVMFLAGS`, `SERVER_JVMFLAGS` and
-`KAFKA_OPTS`, from highest to lowest precedence. These variables can be set in the environment, or in the files `java.env`
-and `zookeeper-env.sh` next to the configuration file. `JAVA_OPTS` in Debian's `environment` file is also read, and so are
-the variables of Java itself: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS` and `_JAVA_OPTIONS`. Only ZooKeeper's properties
-and those of [JAAS files](jaas.md) are used; other JVM options are ignored.
+`KAFKA_OPTS`, from highest to lowest precedence. These variables can be set in the environment, or in the files
+`java.env` and `zookeeper-env.sh` next to the configuration file. `JAVA_OPTS` in Debian's `environment` file is also
+read, and so are the variables of Java itself: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS` and `_JAVA_OPTIONS`. Only
+ZooKeeper's properties and those of [JAAS files](jaas.md) are used; other JVM options are ignored.
 
 The files are parsed, not executed. An option that depends on a command's output, or is set inside a condition, is
 ignored with a warning.

@@ -1,6 +1,7 @@
 //! ZooKeeper's transactions as frames of ours, with the same zxids.
 
 use crate::log::{Entry, Txn};
+use crate::server_ids::check_session_id;
 use crate::snapshot::FileError;
 use ringkeeper_core::acl::Acl;
 use ringkeeper_core::frame::{FrameBuf, FrameHeader, MAX_LEN, encode};
@@ -51,6 +52,7 @@ pub fn append_frame(out: &mut FrameBuf, entry: &Entry, prev: Zxid) -> Result<(),
             encode(out, &header(TxnType::SetAcl), |out| txn::write_set_acl(out, &txn))
         }
         Txn::CreateSession { timeout_ms } => {
+            check_session_id(entry.header.session)?;
             let passwd = password(SessionId(entry.header.session));
             let txn = v1::CreateSession { timeout_ms: *timeout_ms, passwd: &passwd };
             encode(out, &header(TxnType::CreateSession), |out| txn::write_create_session(out, &txn))

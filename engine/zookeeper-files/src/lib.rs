@@ -19,6 +19,7 @@ mod frames;
 mod input;
 mod load;
 mod log;
+mod server_ids;
 mod snapshot;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests fail by panicking")]
@@ -30,5 +31,6 @@ pub use frames::append_frame;
 pub use input::decompressed;
 pub use load::{DigestCheck, Dropped, Files, Loaded, Report, into_tree, load, log_zxid, snapshot_zxid};
 pub use log::{Entry, LogEnd, LogReader, Txn, TxnHeader, follows};
+pub use server_ids::check_server_id;
 pub use snapshot::{FileError, Item, Node, SnapshotReader, Stat, Tail};
 pub use writer::{nodes, write_snapshot};

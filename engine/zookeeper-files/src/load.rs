@@ -6,6 +6,7 @@
 use crate::data_tree::{DataTree, TreeDigest, parent};
 use crate::input::decompressed;
 use crate::log::Replay;
+use crate::server_ids::check_session_id;
 use crate::snapshot::{FileError, Node, OPEN_ACL, SnapshotReader, Stat, Tail};
 use ringkeeper_core::acl::{Acl, perms};
 use ringkeeper_core::frame::MAX_LEN;
@@ -183,9 +184,10 @@ pub struct Dropped {
 /// Sessions keep their ids and timeouts. Their passwords follow from the ids.
 ///
 /// # Errors
-/// [`FileError::Node`] if there is a node that Ringkeeper cannot hold.
+/// If there is a node or a session that Ringkeeper cannot hold.
 pub fn into_tree(mut from: DataTree) -> Result<(Tree, Dropped), FileError> {
-    let dropped = Dropped { orphans: drop_orphans(&mut from)? };
+    from.sessions.keys().try_for_each(|session| check_session_id(*session))?;
+    let dropped = Dropped { orphans: drop_orphans(&mut from) };
     add_own_nodes(&mut from);
     count_quotas(&mut from);
     Ok((build(&from)?, dropped))
@@ -203,23 +205,12 @@ impl DataTree {
 }
 
 /// Source: `ZooKeeperServer.loadData`.
-fn drop_orphans(from: &mut DataTree) -> Result<usize, FileError> {
-    let mut gone = Vec::new();
-    for owner in from.owners() {
-        match Kind::from_owner(owner) {
-            Some(Kind::Ephemeral(_)) if !from.sessions.contains_key(&owner) => gone.push(owner),
-            Some(Kind::Ttl(_)) if from.sessions.contains_key(&owner) => {
-                let what = format!(
-                    "session 0x{owner:x} was created by server 255, whose session IDs collide with the owner field \
-                     of TTL znodes: close the session first"
-                );
-                return Err(FileError::Node { path: "(ephemeral)".to_owned(), what });
-            }
-            _ => {}
-        }
-    }
-    let zxid = from.last_zxid;
-    Ok(gone.into_iter().map(|owner| from.delete_owned(owner, zxid)).sum())
+fn drop_orphans(from: &mut DataTree) -> usize {
+    let is_orphan = |owner: &i64| {
+        matches!(Kind::from_owner(*owner), Some(Kind::Ephemeral(_))) && !from.sessions.contains_key(owner)
+    };
+    let (gone, zxid): (Vec<i64>, _) = (from.owners().filter(is_orphan).collect(), from.last_zxid);
+    gone.into_iter().map(|owner| from.delete_owned(owner, zxid)).sum()
 }
 
 /// Source: `DataTree` (constructor), `ZKDatabase.initConfigInZKDatabase`.

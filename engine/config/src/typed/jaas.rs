@@ -118,9 +118,14 @@ impl Tokens<'_> {
                 _ => {
                     let mut word = String::from(c);
                     let goes_on = |c: char| !c.is_whitespace() && !matches!(c, '{' | '}' | ';' | '=' | '"' | '\'');
-                    // The slashes of a URL begin no comment.
-                    let (text, is_url) = (self.text, rest.starts_with("file:"));
-                    let is_comment = |at: usize| !is_url && matches!(text.as_bytes()[at..], [b'/', b'/' | b'*', ..]);
+                    // In Java every slash ends a word. Paths and passwords without quotes stay whole here.
+                    let text = self.text;
+                    let is_comment = |end: usize| match text.as_bytes()[end..] {
+                        [b'/', b'/' | b'*', next, ..] => {
+                            next.is_ascii_whitespace() || matches!(&text[at..end], "true" | "false")
+                        }
+                        _ => false,
+                    };
                     while let Some((_, c)) = self.chars.next_if(|(at, c)| goes_on(*c) && !is_comment(*at)) {
                         word.push(c);
                     }
@@ -237,7 +242,8 @@ mod tests {
         assert_eq!(sections[1].modules.len(), 2);
         assert_eq!(options(r#"S { m required p="a\"b\\c ü" ; };"#), [pair("p", r#"a"b\c ü"#)]);
         assert_eq!(options(r#"S { m required p="\101\477\0\b"; };"#), [pair("p", "A'7\0\x08")]);
-        assert_eq!(options("S { m required a=b// c=d\n e=f/*/ g=h */; };"), [pair("a", "b"), pair("e", "f")]);
+        assert_eq!(options("S { m required a=b// c=d\n e=true/*/ g=h */; };"), [pair("a", "b"), pair("e", "true")]);
+        assert_eq!(options("S { m required a=b//c; };"), [pair("a", "b//c")]);
         assert_eq!(parse(" \n// nothing\n"), Ok(Vec::new()));
     }
 

@@ -83,6 +83,11 @@ pub(crate) fn path_of(value: &str, properties: &JavaProperties) -> Result<PathBu
     })
 }
 
+/// Returns the file that Java reads if no flag names one, if it exists.
+pub(crate) fn default_file(properties: &JavaProperties) -> Option<PathBuf> {
+    Some(Path::new(properties.get("user.home")?).join(".java.login.config")).filter(|file| file.is_file())
+}
+
 fn unset(name: &str) -> JaasError {
     (format!("refers to the system property {name}, which is not set"), "set it with -D, or write its value")
 }

@@ -116,7 +116,7 @@ pub(crate) fn is_of_image(given: &Setting) -> bool {
 }
 
 /// Remedy for a server ID that only ZooKeeper accepts.
-pub(super) const RENUMBER: &str = "ZooKeeper accepts larger IDs, but its data does not depend on them: renumber the \
+pub(super) const RENUMBER: &str = "ZooKeeper accepts larger IDs, but the new servers need not keep them: renumber the \
     server.N entries from 1, in the same way on every server, and write each server's new ID to its myid file";
 
 pub(super) fn is_large_id(text: &str) -> bool {

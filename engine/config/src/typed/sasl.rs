@@ -1,7 +1,6 @@
 //! SASL for clients: their logins, and their names in ACLs.
 
-use super::jaas_section::{JaasError, JaasSection, path_of};
-use crate::client::DEFAULT_JAAS_FILE;
+use super::jaas_section::{JaasError, JaasSection, default_file, path_of};
 use crate::secret::Secret;
 use crate::settings::key_type::list;
 use crate::settings::problem::{Problem, Problems};
@@ -9,7 +8,7 @@ use crate::settings::{Settings, Source, keys};
 use crate::{Key, UnusablePath};
 use ringkeeper_core::sasl::names::NameRules;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// SASL settings of a server that clients can log in to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,8 +84,7 @@ fn check_unnamed_file(settings: &Settings, problems: &mut Problems) -> Result<()
     if java.is_uncertain(name) {
         return Err(UnusablePath::file(name, "has a value that depends on running a script", remedy));
     }
-    let default = java.get("user.home").map(|home| Path::new(home).join(DEFAULT_JAAS_FILE));
-    if let Some(file) = default.filter(|file| file.is_file()) {
+    if let Some(file) = default_file(&java) {
         let wrong = format!("is not set, so {} is not used, which ZooKeeper would read", file.display());
         problems.warn(Problem::at(Source::Default, name, wrong, remedy));
     }

@@ -460,6 +460,10 @@ impl Prepare<'_> {
             5 | 6 => Kind::Ttl(ttl as u64),
             _ => Kind::Persistent,
         };
+        // Earlier releases imported sessions whose IDs look like the marker of a TTL. No server could apply their creates.
+        if matches!(kind, Kind::Ephemeral(session) if session.0.to_be_bytes()[0] == 0xff) {
+            return Err(ErrorCode::BadArguments);
+        }
         Ok((kind, matches!(flags, 2 | 3 | 6)))
     }
 

@@ -132,6 +132,7 @@ impl Takeover {
         });
         let Joined { mut learner, start, epoch, membership } = joined.with_context(|| format!("following {leader}"))?;
         *is_wasted = true;
+        OldMembers::parse(membership.as_deref().unwrap_or_default()).check_ids()?;
         let mut last = match start {
             Start::State(state) => self.take_state(executors, *state, last)?,
             Start::Transactions(entries) => self.take(executors, &entries, last)?,

@@ -48,6 +48,12 @@ impl OldMembers {
         members
     }
 
+    /// # Errors
+    /// Ringkeeper cannot hold the sessions of one of the servers.
+    pub fn check_ids(&self) -> anyhow::Result<()> {
+        Ok(self.servers.keys().copied().try_for_each(ringkeeper_zookeeper_files::check_server_id)?)
+    }
+
     pub fn voters(&self) -> BTreeSet<i64> {
         self.servers.iter().filter(|(_, member)| member.votes).map(|(id, _)| *id).collect()
     }

@@ -25,47 +25,45 @@ pub(super) fn login_option() -> Arg {
 pub(super) struct ClientSettings<'a> {
     arguments: &'a ArgMatches,
     properties: ClientProperties,
-    /// True to use all that ZooKeeper's client would, and not only the flags for SASL.
-    is_like_zookeeper: bool,
+    /// True to do what ZooKeeper's shell would.
+    is_zkcli: bool,
 }
 
 impl ClientSettings<'_> {
     /// A command may lack the options `--client-configuration` and `--zkcli`.
     pub(super) fn of(arguments: &ArgMatches) -> Result<ClientSettings<'_>, String> {
         let file = arguments.try_get_one::<PathBuf>("client-configuration").ok().flatten();
-        let properties = ClientProperties::read(&super::environment(), file.map(PathBuf::as_path))?;
         let is_zkcli = arguments.try_get_one::<bool>("zkcli").is_ok_and(|given| given == Some(&true));
-        Ok(ClientSettings { arguments, properties, is_like_zookeeper: is_zkcli || file.is_some() })
+        let properties = ClientProperties::read(&super::environment(), file.map(PathBuf::as_path), is_zkcli)?;
+        Ok(ClientSettings { arguments, properties, is_zkcli })
     }
 
     /// Returns `None` if TLS is not asked for.
     pub(super) fn tls(&self) -> Result<Option<Tls>, String> {
         let asked = match super::tls_given(self.arguments) {
-            None if self.is_like_zookeeper => ClientTls::of_properties(|name| self.properties.get(name))?,
+            None => ClientTls::of_properties(|name| self.properties.get(name))?,
             given => given,
         };
         asked.map(|tls| tls.load().map(Tls::new)).transpose().map_err(|unusable| unusable.to_string())
     }
 
-    /// Returns the login of `--login`, or else that of the flags. Like ZooKeeper's client, it warns and goes on without
-    /// one if the latter is unusable: the flags often name the server's file, or a ticket cache that is empty.
+    /// Returns the login of `--login`, or else that of the flags. Like ZooKeeper's shell, `zkCli.sh` warns and goes on
+    /// without one if the latter is unusable: its flags often name the server's file, or a ticket cache that is empty.
     pub(super) fn login(&self) -> Result<Option<Login>, String> {
+        let of_flags = || self.properties.jaas_file()?.map(|file| self.credentials(&file)).transpose();
         let credentials = match self.arguments.get_one::<PathBuf>("login") {
             Some(file) => Some(self.credentials(file)?),
-            None => self.credentials_of_flags().unwrap_or_else(|error| {
-                eprintln!("warning: continuing without SASL authentication: {error}");
-                None
-            }),
+            None if self.is_zkcli => {
+                let usable = of_flags().and_then(|own| own.iter().try_for_each(sasl::check_credentials).map(|()| own));
+                usable
+                    .inspect_err(|error| eprintln!("warning: continuing without SASL authentication: {error}"))
+                    .unwrap_or(None)
+            }
+            None => of_flags()?,
         };
-        let is_canonical = self.is_like_zookeeper && self.properties.canonicalizes_host();
+        let is_canonical = self.is_zkcli && self.properties.canonicalizes_host();
         let first = if is_canonical { HostName::Canonical } else { HostName::Given };
         Ok(credentials.map(|own| sasl::client_login(own, first, |error| eprintln!("error: {error}"))))
-    }
-
-    fn credentials_of_flags(&self) -> Result<Option<OwnCredentials>, String> {
-        let Some(file) = self.properties.jaas_file(self.is_like_zookeeper)? else { return Ok(None) };
-        let own = self.credentials(&file)?;
-        sasl::check_credentials(&own).map(|()| Some(own))
     }
 
     fn credentials(&self, file: &Path) -> Result<OwnCredentials, String> {

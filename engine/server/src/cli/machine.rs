@@ -5,6 +5,7 @@ use ringkeeper_config::exit::Status;
 use ringkeeper_config::{Config, Setting, keys};
 use ringkeeper_daemon::{directory, sasl, start, tls};
 use std::fs;
+use std::io::ErrorKind;
 use std::net::ToSocketAddrs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -57,16 +58,15 @@ pub(super) fn check(config: &Config) -> Findings {
     findings
 }
 
-/// Returns the reason why the audit log cannot be opened. The server creates its own directories first.
+/// Returns the reason why the audit log cannot be opened.
 fn unwritable_audit_file(config: &Config) -> Option<String> {
     let file = config.audit.as_ref()?.file.as_ref()?;
-    let dir = Path::new(".").join(file.parent()?);
-    if !dir.exists()
-        && [&config.data.dir, &config.data.log_dir].iter().any(|own| Path::new(".").join(own).starts_with(&dir))
-    {
-        return None;
-    }
-    let error = rustix::fs::access(if file.exists() { file } else { &dir }, rustix::fs::Access::WRITE_OK).err()?;
+    let error = match fs::File::options().append(true).open(file).err()? {
+        error if error.kind() == ErrorKind::NotFound => {
+            rustix::fs::access(Path::new(".").join(file.parent()?), rustix::fs::Access::WRITE_OK).err()?.into()
+        }
+        error => error,
+    };
     Some(format!("cannot write the audit log {}: {error}; create its directory, or make it writable", file.display()))
 }
 

@@ -2,6 +2,7 @@
 
 use crate::support::client::Client;
 use crate::support::disk_and_clock::{self, DiskAndClock};
+use crate::support::ensemble::Ensemble;
 use crate::support::program::ringkeeper;
 use crate::support::server::{Server, Target};
 use crate::support::wait_until;
@@ -33,4 +34,21 @@ fn status_shows_a_slow_start_although_many_connections_wait_for_it() {
     early.read_to_string(&mut response).unwrap();
     assert_eq!(response, "imok");
     Client::connect(server.addr()).exists("/kept", false).unwrap();
+}
+
+#[test]
+fn a_long_start_is_no_time_without_a_leader() {
+    let mut ensemble = Ensemble::start();
+    let follower = (ensemble.leader() + 1) % 3;
+    let server = &mut ensemble[follower];
+    server.stop();
+    let (library, before) = (disk_and_clock::compile(server.dir()), server.output().len());
+    let disk = DiskAndClock::prepare(server, &library);
+    disk.delay_syncs(Duration::from_secs(6));
+    server.launch();
+    wait_until("a report of the start", || server.try_query("srvr").contains("Reason: starting: "));
+    disk.delay_syncs(Duration::ZERO);
+    server.wait_until_serving();
+    let output = server.output();
+    assert!(!output[before..].contains("no quorum"), "{output}");
 }

@@ -38,6 +38,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         Some(file) => {
             let config = super::configuration(file)?;
             anyhow::ensure!(!config.takeover.is_empty(), "{}: takeover.from is not set", file.display());
+            crate::cli::configure_kerberos(&config).iter().for_each(|warning| println!("{:<10} {warning}", "warning"));
             max_buffer = config.clients.max_frame as usize;
             let tls = Renewals::begin(&config)?.for_peers();
             OldEnsemble::new(config.takeover.clone(), OBSERVER, Dialler::new(&config, tls))
@@ -61,6 +62,8 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (leader, stream, _) = old.connect_to_leader()?;
     let Joined { start, epoch, membership, .. } =
         Learner::join(stream, old.own, 0).with_context(|| format!("following {leader}"))?;
+    let members = OldMembers::parse(&membership.unwrap_or_default());
+    members.check_ids()?;
     let Start::State(mut state) = start else {
         anyhow::bail!("{leader} has no state yet: there is nothing to take over")
     };
@@ -100,7 +103,6 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     if let Some(warning) = Lockout::of(&tree).warning() {
         println!("{:<10} {warning}", "warning");
     }
-    let members = OldMembers::parse(&membership.unwrap_or_default());
     let local_sessions = old.servers.iter().any(|origin| has_local_sessions(origin, &members));
     for warning in
         client_warnings(&tree, &members, max_buffer).into_iter().chain(local_sessions.then(|| LOCAL_SESSIONS.into()))

@@ -30,6 +30,10 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         return undo::run(&server, arguments);
     }
     let without: BTreeSet<i64> = arguments.get_many::<i64>("without").into_iter().flatten().copied().collect();
+    // A takeover that an earlier release has begun can still be completed.
+    if server.fence()?.is_none() {
+        server.config.members.check_ids()?;
+    }
     checks::lost_servers(&server, &without)?;
     server.check_writable()?;
     server.epochs()?;

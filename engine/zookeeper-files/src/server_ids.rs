@@ -1,0 +1,52 @@
+//! ZooKeeper servers whose sessions Ringkeeper cannot hold.
+//!
+//! A session ID begins with the low byte of its server's ID. In the owner field of a znode, 255 there marks a TTL.
+
+use crate::snapshot::FileError;
+
+const TTL_MARKER: u8 = 0xff;
+const REMEDY: &str = "renumber that ZooKeeper server (its server.N entry on all servers, and its myid), restart the \
+    clients that had connected to it, and wait until their sessions have expired";
+
+/// # Errors
+/// The sessions of this server cannot be held.
+pub fn check_server_id(id: i64) -> Result<(), FileError> {
+    if id.to_le_bytes()[0] != TTL_MARKER {
+        return Ok(());
+    }
+    Err(FileError::Incomplete(format!(
+        "the session IDs of ZooKeeper server {id} cannot be told from the marker of TTL znodes: {REMEDY}"
+    )))
+}
+
+pub(crate) fn check_session_id(id: i64) -> Result<(), FileError> {
+    if id.to_be_bytes()[0] != TTL_MARKER {
+        return Ok(());
+    }
+    Err(FileError::Incomplete(format!(
+        "session 0x{id:x} is from a ZooKeeper server with the ID 255, 511, 767, 1023 or so on, and cannot be told from \
+         the marker of TTL znodes: {REMEDY}"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{DataTree, Entry, append_frame, into_tree};
+    use ringkeeper_core::frame::FrameBuf;
+    use ringkeeper_core::ids::Zxid;
+
+    #[test]
+    fn servers_and_sessions_with_the_marker_of_a_ttl_are_rejected() {
+        for (server, is_accepted) in [(1_i64, true), (254, true), (255, false), (1001, true), (1023, false)] {
+            let session = server << 56 | 0x3_f813_1c00_0000;
+            let fields = [&session.to_be_bytes()[..], &1_i32.to_be_bytes(), &1_i64.to_be_bytes(), &1_i64.to_be_bytes()];
+            let payload = [&fields.concat()[..], &(-10_i32).to_be_bytes(), &4000_i32.to_be_bytes()].concat();
+            let copied = append_frame(&mut FrameBuf::new(), &Entry::read("a test", &payload).unwrap(), Zxid::ZERO);
+            let mut state = DataTree::default();
+            state.sessions.insert(session, 4000);
+            let accepted = [check_server_id(server).is_ok(), copied.is_ok(), into_tree(state).is_ok()];
+            assert_eq!(accepted, [is_accepted; 3], "server {server}");
+        }
+    }
+}
