@@ -176,11 +176,9 @@ fn who_says_something_else_is_kept_out() {
             assert_eq!(say(addr, &[&first, &first]), Some(2), "the beginning twice");
             assert_eq!(say(addr, &[&frame(1, b"")]), Some(2), "whoever logs in does not say that he has");
             assert_eq!(say(addr, &[&[0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff]]), None, "an impossible length");
-            assert_eq!(
-                say(addr, &[&crate::peers::message(b"head", b"")]),
-                Some(2),
-                "a message in the place of a login"
-            );
+            // Its rest may close the connection before its first frame is checked.
+            let status = say(addr, &[&crate::peers::message(b"head", b"")]);
+            assert!(matches!(status, None | Some(2)), "a message in the place of a login: {status:?}");
         })
         .await;
         assert!(one.nothing_seen());

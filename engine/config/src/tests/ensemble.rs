@@ -245,10 +245,10 @@ fn a_role_is_given_once_or_twice_the_same() {
 #[test]
 fn addresses_of_one_machine_may_have_the_same_port() {
     let same = format!("{LINES}clientPort=2888\n");
-    assert!(wrong(&same, "1")[0].contains("is also the quorum port"));
+    assert!(wrong(&same, "1")[0].contains("is the same as the quorum port"));
     ensemble(&format!("{same}clientPortAddress=10.0.0.1\n"), "1");
     let everywhere = format!("{same}clientPortAddress=10.0.0.1\nquorumListenOnAllIPs=true\n");
-    assert!(wrong(&everywhere, "1")[0].contains("is also the quorum port"));
+    assert!(wrong(&everywhere, "1")[0].contains("is the same as the quorum port"));
 }
 
 #[test]

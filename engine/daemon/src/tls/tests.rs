@@ -332,7 +332,7 @@ fn certify(bench: &Bench, until: i32) {
 fn all_is_renewed_or_nothing() {
     let bench = Bench::new();
     certify(&bench, 2040);
-    let config = configured(&bench, "secureClientPort=1\nsslQuorum=true");
+    let config = configured(&bench, "secureClientPort=2281\nsslQuorum=true");
     let mut renewals = Renewals::begin(&config).unwrap();
     let year = |renewals: &Renewals| ringkeeper_host::date::minute(renewals.ends().unwrap())[..4].to_owned();
     certify(&bench, 2050);
@@ -351,7 +351,7 @@ fn ports_are_opened_and_closed_by_a_restart_alone() {
     certify(&bench, 2040);
     let with = |lines: &str| configured(&bench, lines);
     let waiting = |running: &str, read: &str| Renewals::begin(&with(running)).unwrap().waiting_for_restart(&with(read));
-    let (clients, servers) = ("secureClientPort=1", "sslQuorum=true");
+    let (clients, servers) = ("secureClientPort=2281", "sslQuorum=true");
     assert_eq!(waiting(clients, ""), [Group::Tls]);
     assert_eq!(waiting("", clients), [Group::Tls]);
     assert_eq!(waiting(clients, servers), [Group::Tls, Group::PeerTls]);

@@ -201,7 +201,7 @@ pub fn all() -> Vec<Case> {
         case("myid is no number", Identity, |fixture| { fixture.write("data/myid", b"one\n"); ensemble!("")(fixture) },
             "DIR/data/myid:1: \"one\" is not an integer from 0 to 255; the file must contain only the N of this server's server.N entry"),
         case("myid out of range", Identity, |fixture| { fixture.write("data/myid", b"256"); ensemble!("")(fixture) },
-            "DIR/data/myid:1: \"256\" is not an integer from 0 to 255; the file must contain only the N of this server's server.N entry"),
+            "DIR/data/myid:1: \"256\" is not an integer from 0 to 255; ZooKeeper accepts larger IDs, but the new servers need not keep them: renumber the server.N entries from 1, in the same way on every server, and write each server's new ID to its myid file"),
         case("not among the servers", Identity, |fixture| { fixture.write("data/myid", b"9"); ensemble!("")(fixture) },
             "DIR/data/myid: server.id=9 is not among the configured server IDs (1 2 3); use the ID of this server's entry, or add server.9 on every server"),
         case("two numbers", Identity, |fixture| { fixture.write("data/myid", b"1"); let mut command = ensemble!("")(fixture); command.args(["--id", "2"]); command },

@@ -110,6 +110,12 @@ fn next(survey: &Survey) -> String {
         (false, false) => start.into(),
         (false, true) => format!("{start}. If they will never serve, stop them all, and {UNDO}, with --force"),
         (true, true) => after_a_fence(survey),
+        (true, false)
+            if any(&|server| server.facts["trouble"].as_str().is_some_and(|why| why.contains("renumber"))) =>
+        {
+            "renumber that ZooKeeper server. Restart a new server that has copied anything with an empty data directory"
+                .into()
+        }
         (true, false) if is_stopped => format!(
             "make ZooKeeper reachable at takeover.from. If you have stopped it for the cutover, {FENCE} on each of its \
              machines; if you want it back, {UNDO}"
