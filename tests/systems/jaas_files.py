@@ -14,9 +14,9 @@ from realm import NAME as REALM
 from realm import TRUSTED, Realm
 from system import BINARY, DIGEST_LOGIN, REPOSITORY, TIMEOUT, Program, class_path, free_port, query, wait_until
 
-NAME = "JAAS files of ZooKeeper"
+NAME = "ZooKeeper's JAAS files"
 VERSIONS = ["3.9.4"]
-SCENARIO = "same files and flags for both servers and both shells"
+SCENARIO = "both servers, both shells"
 SETTINGS = "JAAS file, `JVMFLAGS`"
 
 NO_SERVER, ANONYMOUS, REJECTED = "the server does not start", "connected without a SASL identity", "rejected"
@@ -279,4 +279,4 @@ def run(directory: pathlib.Path, version: str) -> str:
         problems += problems_of(bench, row, of_shell=True)
     assert not problems, "\n".join(problems)
     differences = sum(row.differs is not None for row in SERVERS + SHELLS)
-    return f"{len(SERVERS + SHELLS) - differences} cases have the same outcome; {differences} [differ by design](jaas.md#differences)"
+    return f"{len(SERVERS + SHELLS) - differences} cases agree; {differences} [differ](jaas.md#differences)"
