@@ -4,8 +4,9 @@ use super::{ConsoleError, ConsoleRequest, JsonResult, changes};
 use crate::admin::context::StatusError;
 use crate::admin::http::status;
 use crate::monitoring::visibility::Viewer;
-use crate::own_session::OwnSession;
+use crate::own_session::{OwnSession, OwnSessionError};
 use crate::reports::{Connected, MOST, QueryKind, SessionOrder, SessionQuery, user_names};
+use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{AuditOutcome, AuditRecord};
 use ringkeeper_core::ids::{SessionId, WallMs};
 use ringkeeper_core::tree::{EphemeralCursor, ListedEphemeral, ListedSession, Tree};
@@ -14,6 +15,7 @@ use ringkeeper_status::{Needs, ServerStatus};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns true if the user may see and change everything: the super user, and whoever the ACL of the root names
@@ -173,13 +175,29 @@ fn audit(call: &ConsoleRequest<'_>, session: SessionId, closed: &JsonResult) {
     log.write(WallMs(i64::try_from(now).unwrap_or(i64::MAX)), vec![record]);
 }
 
+const CLOSE_ATTEMPTS: u32 = 5;
+
 fn close(call: &ConsoleRequest<'_>, id: SessionId) -> JsonResult {
     // Without a password, the attempt fails as for any session that has ended.
     let secret = call.state("console: session").session_password(id).ok_or(StatusError::Silent)?.unwrap_or_default();
-    let session = OwnSession::take_over(&call.context.progress, changes::TIMEOUT, id, &secret)?;
-    let Some(session) = session else {
-        return Err(ConsoleError::new(status::NOT_FOUND, "the session is already closed or expired"));
+    let close = || {
+        let session = OwnSession::take_over(&call.context.progress, changes::TIMEOUT, id, &secret)?;
+        session.map(OwnSession::end).transpose()
     };
-    session.end()?;
-    Ok(json!({}))
+    // A client that reconnects at once may take its session back before it is closed.
+    let was_taken_back = |error: &OwnSessionError| match error {
+        OwnSessionError::Lost(error) => !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut),
+        OwnSessionError::Refused { code, .. } => *code == Some(ErrorCode::SessionMoved),
+    };
+    let mut attempt = 1;
+    loop {
+        match close() {
+            Ok(None) if attempt == 1 => {
+                return Err(ConsoleError::new(status::NOT_FOUND, "the session is already closed or expired"));
+            }
+            Ok(_) => return Ok(json!({})),
+            Err(error) if attempt < CLOSE_ATTEMPTS && was_taken_back(&error) => attempt += 1,
+            Err(error) => return Err(error.into()),
+        }
+    }
 }
