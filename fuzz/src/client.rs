@@ -40,7 +40,7 @@ const CONNECTION_SHIFT: u8 = 6;
 
 const LOCAL_SESSIONS: u8 = 1;
 const WITH_SASL: u8 = 2;
-const WITHOUT_KEEPER: u8 = 4;
+const WITHOUT_CLICKHOUSE: u8 = 4;
 const AUDIT: u8 = 8;
 const CHUNK_BYTES: [usize; 4] = [usize::MAX, 1, 7, 64];
 
@@ -112,7 +112,7 @@ fn start(options: u8) -> Server {
     let default = FrontendConfig::default();
     let frontend = FrontendConfig {
         sasl: sasl.map(Arc::new),
-        keeper: default.keeper.clone().filter(|_| !has(WITHOUT_KEEPER)),
+        keeper: default.keeper.clone().filter(|_| !has(WITHOUT_CLICKHOUSE)),
         upgrade_sessions: true,
         ensemble_names: Some(vec!["ensemble".to_owned()]),
         audit: has(AUDIT),

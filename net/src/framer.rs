@@ -10,7 +10,7 @@
 //! ClickHouse's client can add bytes that no length counts: a few in its first frame, and behind each later one the trace
 //! that the request belongs to. The former are handed out with the frame, the latter are dropped.
 
-use ringkeeper_protocol::jute::keeper;
+use ringkeeper_protocol::jute::clickhouse;
 use thiserror::Error;
 
 /// Bytes of the length prefix.
@@ -200,7 +200,7 @@ impl Framer {
         if self.greeted || len < size_of::<i32>() {
             return Some(0);
         }
-        payload.first_chunk().map(|version| keeper::uncounted(i32::from_be_bytes(*version)))
+        payload.first_chunk().map(|version| clickhouse::uncounted(i32::from_be_bytes(*version)))
     }
 
     /// Returns the number of bytes that belong to the trace behind a frame; `None` if it is not complete.
@@ -354,7 +354,7 @@ impl Frames<'_> {
                     if !self.framer.greeted
                         && let Some(version) = rest.first_chunk()
                     {
-                        self.framer.traced = keeper::has_traces(i32::from_be_bytes(*version));
+                        self.framer.traced = clickhouse::has_traces(i32::from_be_bytes(*version));
                     }
                     return Some(Next::Frame(len + uncounted));
                 }

@@ -5,7 +5,7 @@ use crate::error::{Error, code};
 use crate::session::PendingReply;
 use crate::{operations, path};
 use ringkeeper_protocol::ids::Stat;
-use ringkeeper_protocol::jute::keeper::{FEATURE_FLAGS, Feature, Features, ListChildren, ListFields};
+use ringkeeper_protocol::jute::clickhouse::{FEATURE_FLAGS, Feature, Features, ListChildren, ListFields};
 use ringkeeper_protocol::jute::{Request, Response};
 use std::borrow::Cow;
 use std::collections::VecDeque;

@@ -6,8 +6,8 @@
 //! 2. [`Settings`] holds the values that were given (`settings/reading.rs`), and picks the effective one.
 //! 3. `typed/build.rs` checks the settings together and builds [`Config`], which the rest of the server reads.
 //!
-//! [`keeper`] translates ClickHouse Keeper's configuration. [`exit`] and [`four_letter`] are here because the settings
-//! and their errors name exit statuses and four-letter words.
+//! [`clickhouse`] translates ClickHouse Keeper's configuration. [`exit`] and [`four_letter`] are here because the
+//! settings and their errors name exit statuses and four-letter words.
 //!
 //! This crate is internal: its API may change in any release.
 
@@ -16,10 +16,10 @@
 
 pub mod address;
 pub mod address_record;
+pub mod clickhouse;
 pub mod client;
 pub mod exit;
 pub mod four_letter;
-pub mod keeper;
 pub mod origin;
 pub mod page;
 pub mod properties;

@@ -2,7 +2,7 @@
 
 use crate::settings::key_type::{Effect, Fallback, Group, Key};
 use crate::settings::keys::{HONOURED, all};
-use crate::{exit, keeper};
+use crate::{clickhouse, exit};
 use std::fmt::Write;
 
 const HEAD: &str = "\
@@ -134,7 +134,7 @@ pub fn text() -> String {
     for ((what, why), names) in rows {
         let _ = writeln!(page, "| {} | {what} | {} |", names.join(", "), cell(why));
     }
-    page.push_str(&keeper::section());
+    page.push_str(&clickhouse::section());
     page.push_str("\n## Exit statuses\n\n");
     page.push_str(&exit::table());
     page

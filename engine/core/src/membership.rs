@@ -1,9 +1,9 @@
 //! Members of an ensemble, as ZooKeeper's dynamic configuration lists them: server lines, groups and weights. Checks the text of
 //! `reconfig` requests, and reads and writes the text of `/zookeeper/config`.
 
-mod keeper;
+mod clickhouse;
 
-pub(crate) use keeper::has_keeper_form;
+pub(crate) use clickhouse::has_clickhouse_form;
 
 use crate::error_code::ErrorCode;
 use crate::ids::{ServerId, Zxid};

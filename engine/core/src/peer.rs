@@ -140,7 +140,7 @@ fn status_head(status: &Status) -> Head {
         RoleStatus::Following { leader } => (2, leader.0),
         // Releases that do not know this number ignore it.
         RoleStatus::Leading => {
-            (3, u8::from(status.features.local_sessions) | u8::from(status.features.keeper_dialect) << 1)
+            (3, u8::from(status.features.local_sessions) | u8::from(status.features.clickhouse_dialect) << 1)
         }
     };
     let (current, last, ensemble) = (status.current, status.last, status.rights.ensemble());
@@ -189,7 +189,7 @@ fn status(fields: StatusFields, voters: Option<Voters>) -> Result<Message, BadMe
         full: has(FULL),
         features: Features {
             local_sessions: role == RoleStatus::Leading && of & 1 != 0,
-            keeper_dialect: role == RoleStatus::Leading && of & 2 != 0,
+            clickhouse_dialect: role == RoleStatus::Leading && of & 2 != 0,
             membership_changes: has(APPLIES_MEMBERSHIP),
             groups: has(COUNTS_GROUPS),
         },
@@ -349,8 +349,8 @@ mod tests {
         let grouped = VoterSet::weighted(*voter_set(&[1, 2, 3, 4]), |id| (i64::from(id.0) / 3, id.0.into())).unwrap();
         let counts_groups = with(leading, Voters::Pending, Features { groups: true, ..none });
         let takes_local_sessions = with(leading, Voters::Unsupported, Features { local_sessions: true, ..none });
-        let knows_keeper =
-            with(leading, Voters::Unsupported, Features { local_sessions: true, keeper_dialect: true, ..none });
+        let knows_clickhouse =
+            with(leading, Voters::Unsupported, Features { local_sessions: true, clickhouse_dialect: true, ..none });
         let sync = |start| Message::Sync { epoch, ensemble: 4, start };
         vec![
             status(RoleStatus::Looking { vote: None }),
@@ -397,7 +397,7 @@ mod tests {
             Message::FedBy { epoch, source: ServerId(2), attempt: 6 },
             Message::UpToDateFor { to: ServerId(4), attempt: 6, epoch, committed, proposed: through },
             Message::PayloadFor { to: ServerId(4), attempt: 6, epoch, bytes: [7; 40][..].into() },
-            knows_keeper,
+            knows_clickhouse,
         ]
     }
 

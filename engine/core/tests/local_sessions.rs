@@ -397,7 +397,7 @@ fn sessions_are_the_ensembles_while_an_older_release_leads() {
     let mut age = |pair: &mut [Server; 2]| {
         for (_, message) in &mut pair[leader].outbox {
             if let Message::Status(status) = message {
-                (status.features.local_sessions, status.features.keeper_dialect) = (false, false);
+                (status.features.local_sessions, status.features.clickhouse_dialect) = (false, false);
             }
         }
     };

@@ -6,10 +6,10 @@
 mod access;
 mod answers;
 mod back_pressure;
+mod clickhouse;
 mod console_users;
 mod fairness;
 mod jute;
-mod keeper;
 mod large_deletions;
 mod limits;
 mod listings;

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use ringkeeper_core::ids::ConnId;
-use ringkeeper_core::jute::keeper::{FEATURE_FLAGS, ListChildren, ListFields, Part};
+use ringkeeper_core::jute::clickhouse::{FEATURE_FLAGS, ListChildren, ListFields, Part};
 use ringkeeper_core::jute::{Item, MultiOp, MultiResult, Reader, Request, SetData, WatcherEvent};
 use ringkeeper_core::memory::Budgets;
 

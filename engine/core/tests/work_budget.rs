@@ -3,7 +3,7 @@
 use crate::support::*;
 use ringkeeper_core::frontend::{Frontend, FrontendConfig};
 use ringkeeper_core::ids::{ConnId, Stat, Zxid};
-use ringkeeper_core::jute::keeper::{CheckStat, ListChildren, ListFields};
+use ringkeeper_core::jute::clickhouse::{CheckStat, ListChildren, ListFields};
 use ringkeeper_core::jute::{
     AclItem, Create, MultiOp, MultiRead, OpCode, Reconfig, Request, SetData, SetWatches, append_request,
 };

@@ -482,7 +482,7 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
     });
     ReplicaConfig {
         reconfig_enabled: config.settings.is_on(&keys::RECONFIG),
-        keeper_compatibility: config.settings.is_on(&keys::KEEPER_COMPATIBILITY),
+        keeper_compatibility: config.settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY),
         tick: sessions.tick.min(EXPIRY_GRANULARITY),
         min_session_timeout_ms: millis(sessions.min_timeout),
         max_session_timeout_ms: millis(sessions.max_timeout),
@@ -497,7 +497,7 @@ fn replica(config: &Config, seed: u64) -> ReplicaConfig {
                 sasl: config.access.names_sasl_users,
             },
             memory_short: false,
-            keeper: config.clients.keeper.is_some(),
+            clickhouse: config.clients.clickhouse.is_some(),
         },
         snap_count: u64::from(snapshots.every_transactions),
         snap_part: if config.settings.given(&keys::SNAP_COUNT).is_some() { 0 } else { SNAPSHOT_PART },
@@ -550,8 +550,8 @@ fn frontend(config: &Config) -> FrontendConfig {
         members: config.ensemble.as_ref().map(|ensemble| Members { text: ensemble.zookeeper_text().into(), since }),
         slow_threshold: config.slow_request,
         audit: config.audit.is_some(),
-        keeper: config.clients.keeper.clone(),
-        keeper_compatibility: config.settings.is_on(&keys::KEEPER_COMPATIBILITY),
+        keeper: config.clients.clickhouse.clone(),
+        keeper_compatibility: config.settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY),
         upgrade_sessions: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.upgrade_sessions),
         ..FrontendConfig::default()
     }

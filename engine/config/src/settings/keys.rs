@@ -36,11 +36,11 @@ keys! {
         .means("Listen backlog of the client port: the maximum number of connections waiting to be accepted. -1 uses the server's default of 4096.");
     CLIENT_KEEPALIVE = Key::bool("clientTcpKeepAlive", Group::Clients, "false")
         .means("Enables TCP keepalive on client connections. Session timeouts detect dead clients without it, but it helps where firewalls drop idle connections.");
-    KEEPER = Key::bool("keeper.extensions", Group::Clients, "true")
+    CLICKHOUSE_EXTENSIONS = Key::bool("keeper.extensions", Group::Clients, "true")
         .means("Enables the protocol extensions of ClickHouse Keeper. ClickHouse discovers them through hidden znodes under /keeper; other clients are not affected. With false, ClickHouse uses only standard ZooKeeper requests.");
-    KEEPER_COMPATIBILITY = Key::bool("keeper.compatibility", Group::Clients, "false")
+    CLICKHOUSE_COMPATIBILITY = Key::bool("keeper.compatibility", Group::Clients, "false")
         .means("Answers ClickHouse Keeper's operators and scripts in Keeper's form: `mntr`, `dirs`, `lgif`, `/keeper/config`, `reconfig` and `/ready`. `ringkeeper config --from-keeper` sets it. Use the same value on all servers. See clickhouse.md.");
-    KEEPER_ZONE = Key::text("keeper.availabilityZone", Group::Clients)
+    CLICKHOUSE_ZONE = Key::text("keeper.availabilityZone", Group::Clients)
         .means("Availability zone of this server, published in `/keeper/availability_zone` for ClickHouse clients that prefer servers in their own zone.");
 
     SECURE_CLIENT_PORT = Key::int("secureClientPort", Group::Tls, 0, 65_535, "2281").unset()

@@ -111,13 +111,13 @@ fn clients(settings: &Settings) -> Clients {
     let secure = secure.map(|_| settings.address(&keys::SECURE_CLIENT_PORT_ADDRESS, &keys::SECURE_CLIENT_PORT));
     let unified = settings.is_on(&keys::CLIENT_PORT_UNIFICATION);
     let plain = secure.is_none() || unified || settings.given(&keys::CLIENT_PORT).is_some();
-    let keeper = settings.is_on(&keys::KEEPER).then(|| KeeperConfig {
+    let clickhouse = settings.is_on(&keys::CLICKHOUSE_EXTENSIONS).then(|| KeeperConfig {
         max_request: settings.count(&keys::MAX_BUFFER),
         extended_types: settings.is_on(&keys::EXTENDED_TYPES),
-        availability_zone: settings.text(&keys::KEEPER_ZONE).map(str::to_owned),
+        availability_zone: settings.text(&keys::CLICKHOUSE_ZONE).map(str::to_owned),
     });
     Clients {
-        keeper,
+        clickhouse,
         plain,
         unified,
         secure,

@@ -95,7 +95,7 @@ pub struct Clients {
     /// A client that leaves more bytes unread is disconnected.
     pub max_unsent: usize,
     /// ClickHouse Keeper's dialect, if it is served.
-    pub keeper: Option<KeeperConfig>,
+    pub clickhouse: Option<KeeperConfig>,
 }
 
 impl Clients {

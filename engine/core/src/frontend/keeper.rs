@@ -6,9 +6,9 @@ use super::{Frontend, Operation};
 use crate::error_code::ErrorCode;
 use crate::frame::MAX_LEN;
 use crate::ids::Stat;
-use crate::jute::keeper::{ANY_STAT, CheckStat, Feature, Features};
+use crate::jute::clickhouse::{ANY_STAT, CheckStat, Feature, Features};
 use crate::jute::{self, MultiOp, MultiResult, OpCode, PREFIX_LEN, ReplyFrame, Request, RequestHeader};
-use crate::membership::has_keeper_form;
+use crate::membership::has_clickhouse_form;
 use crate::tree::{Applied, OpResult};
 use std::borrow::Cow;
 
@@ -65,10 +65,10 @@ impl Frontend {
                 Operation::Keepers(op, [Expected::of(&MultiOp::Create(create))].into())
             }
             // In the dialect even the rejection of a whole multi lists its steps.
-            Some(Ok(Request::Multi(ops))) if is_keeper || ops.iter().any(|op| op.op().is_keepers()) => {
+            Some(Ok(Request::Multi(ops))) if is_keeper || ops.iter().any(|op| op.op().is_clickhouse_only()) => {
                 Operation::Keepers(op, ops.iter().map(|op| Expected::of(&op)).collect())
             }
-            Some(Ok(Request::Reconfig(change))) if is_keeper || has_keeper_form(&change) => {
+            Some(Ok(Request::Reconfig(change))) if is_keeper || has_clickhouse_form(&change) => {
                 Operation::Keepers(op, Box::default())
             }
             _ => Operation::Write(op),
@@ -111,7 +111,7 @@ impl Expected {
                 Expected::Existing(create.path.as_deref().unwrap_or_default().into())
             }
             MultiOp::RemoveRecursive { .. } => Expected::Gone,
-            _ if op.op().is_keepers() => Expected::Done(op.op()),
+            _ if op.op().is_clickhouse_only() => Expected::Done(op.op()),
             _ => Expected::ZooKeepers,
         }
     }

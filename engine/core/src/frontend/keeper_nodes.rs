@@ -6,7 +6,7 @@ use super::Frontend;
 use super::dialect::Dialect;
 use super::reads::Reader;
 use crate::ids::{ConnId, Stat};
-use crate::jute::keeper::{
+use crate::jute::clickhouse::{
     API_VERSION, AVAILABILITY_ZONE, FEATURE_FLAGS, ListChildren, MAX_REQUEST_SIZE, MEMBERS, ROOT, SERVED,
 };
 use crate::jute::{ReplyFrame, Request};
@@ -52,7 +52,7 @@ pub(super) fn is_keeper_path(path: &str) -> bool {
 
 /// Converts the text of `/zookeeper/config` to Keeper's form.
 pub(super) fn keeper_members(text: &str) -> String {
-    Membership::read(text).map(|(members, _)| members.keeper_text()).unwrap_or_default()
+    Membership::read(text).map(|(members, _)| members.clickhouse_text()).unwrap_or_default()
 }
 
 impl Frontend {

@@ -9,7 +9,7 @@ use super::walks::{Walk, count_descendants};
 use crate::acl::{ANY_SASL_USER, Acl, AclRef, Id, SCANNED_MAX, allows, perms, user_name};
 use crate::error_code::ErrorCode;
 use crate::ids::{ConnId, Instant, SessionId, Stat, Zxid};
-use crate::jute::keeper::{ListChildren, Part, read_parts};
+use crate::jute::clickhouse::{ListChildren, Part, read_parts};
 use crate::jute::{
     self, AclItem, ClientInfo, DecodeError, Item, MultiRead, MultiResult, OpCode, ReplyFrame, ReplyHeader, ReplyPart,
     Request,

@@ -1,6 +1,6 @@
 //! Estimates the length of a response before its request runs, so that a large one can wait for memory.
 
-use crate::jute::keeper::{ListChildren, Part, read_parts};
+use crate::jute::clickhouse::{ListChildren, Part, read_parts};
 use crate::jute::{OpCode, Request, RequestHeader};
 use crate::tree::Tree;
 

@@ -13,7 +13,7 @@ use crate::error_code::ErrorCode;
 use crate::exchange::{ACT_FOR, END_SERVICE, FrontendRequest, RESTORE, Request, hash_of_path};
 use crate::frame::MAX_LEN;
 use crate::ids::{ConnId, Instant, SessionId, Zxid};
-use crate::jute::keeper::Handshake;
+use crate::jute::clickhouse::Handshake;
 use crate::jute::{self, ConnectRequest, OpCode, ReplyFrame, RequestHeader};
 use crate::tree::{self, Tree};
 use crate::work::{self, Work};
@@ -151,7 +151,7 @@ impl Frontend {
                 }
                 self.reject_and_close(id, header.xid, 0, ErrorCode::SessionClosedRequireSaslAuth);
             }
-            _ if op.is_keepers() && self.config.keeper.is_none() => self.refuse_unknown(id, header.xid),
+            _ if op.is_clickhouse_only() && self.config.keeper.is_none() => self.refuse_unknown(id, header.xid),
             OpCode::Notification | OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error => {
                 self.refuse_unknown(id, header.xid)
             }

@@ -5,7 +5,7 @@ use super::listing_cache::{ChildVersion, MIN_CHILDREN};
 use super::reads::{Reader, Step};
 use crate::acl::perms;
 use crate::error_code::ErrorCode;
-use crate::jute::keeper::{ListChildren, ListFields};
+use crate::jute::clickhouse::{ListChildren, ListFields};
 use crate::jute::{ReplyFrame, Response, Vector};
 use crate::tree::{NodeId, ViewNode};
 use crate::work;

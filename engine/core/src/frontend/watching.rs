@@ -5,7 +5,7 @@ use super::connection::Outgoing;
 use super::reads::{Progress, Reader, Step, watch_of};
 use crate::acl::perms;
 use crate::ids::{ConnId, Stat};
-use crate::jute::keeper::Part;
+use crate::jute::clickhouse::Part;
 use crate::jute::{self, Item, OpCode, Request, append_notification};
 use crate::tree::ViewNode;
 use crate::watch::{EventType, FiredWatches, WatchKind, WatcherType};

@@ -3,7 +3,7 @@
 //!
 //! Source of the order of checks: ZooKeeper's `PrepRequestProcessor`.
 
-mod keeper;
+mod clickhouse;
 mod overlay;
 mod removal;
 
@@ -49,7 +49,7 @@ pub struct PrepareConfig {
     /// Memory pressure: writes that make the tree larger are refused.
     pub memory_short: bool,
     /// The nodes of ClickHouse Keeper's dialect are served: clients may not create others in their place.
-    pub keeper: bool,
+    pub clickhouse: bool,
 }
 
 /// Checks requests for the leader.
@@ -105,7 +105,7 @@ impl<'a> Prepare<'a> {
         self.allowance = self.allowance.atomic();
         match request {
             Request::Multi(ops) => self.multi(ops, out),
-            _ if request.op().is_keepers() => Ok(self.keepers_write(request, out)?),
+            _ if request.op().is_clickhouse_only() => Ok(self.clickhouse_write(request, out)?),
             _ => {
                 let step = self.step(request)?;
                 self.charge_recounts(core::slice::from_ref(&step));
@@ -360,8 +360,8 @@ impl Prepare<'_> {
 
     /// Checks an operation of a multi, and notes its changes in the overlay. Most operations are one step.
     fn multi_step<'r>(&mut self, op: &MultiOp<'r>, steps: &mut Vec<Step<'r>>) -> Result<(), ErrorCode> {
-        if op.op().is_keepers() {
-            return self.keepers_steps(op, steps);
+        if op.op().is_clickhouse_only() {
+            return self.clickhouse_steps(op, steps);
         }
         steps.push(match op {
             // Within a multi the flags determine the kind of create, whatever the opcode (`Op.create`).
@@ -395,7 +395,7 @@ impl Prepare<'_> {
         self.allow(&parent.acl, perms::CREATE)?;
         let node_path = if sequential { numbered(asked, parent.creates).into() } else { asked.clone() };
         valid(&node_path)?;
-        if node_path == ENDED_PATH || self.config.keeper && keeper::is_served(&node_path) {
+        if node_path == ENDED_PATH || self.config.clickhouse && clickhouse::is_served(&node_path) {
             return Err(ErrorCode::BadArguments);
         }
         if sequential {

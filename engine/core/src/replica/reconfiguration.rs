@@ -12,7 +12,7 @@ use crate::error_code::ErrorCode;
 use crate::frame::{FrameBatch, FrameHeader, encode};
 use crate::ids::{Epoch, Epochs, ServerId, SessionId, Tag, Zxid};
 use crate::jute::Reconfig;
-use crate::membership::{Member, Membership, has_keeper_form};
+use crate::membership::{Member, Membership, has_clickhouse_form};
 use crate::tree::CONFIG_PATH;
 use crate::txn::{self, TxnType, v1};
 use crate::voters::VoterSet;
@@ -92,8 +92,8 @@ impl Replica {
             return Err(beyond_own_limit);
         }
         let next = match request.new_members.as_deref() {
-            _ if self.config.keeper_compatibility && has_keeper_form(request) => {
-                members.changed_in_keeper_form(request.joining.as_deref(), request.leaving.as_deref())?
+            _ if self.config.keeper_compatibility && has_clickhouse_form(request) => {
+                members.changed_in_clickhouse_form(request.joining.as_deref(), request.leaving.as_deref())?
             }
             Some(lines) => Membership::replacement(lines, standalone)?,
             None => members.changed(request.joining.as_deref(), request.leaving.as_deref())?,

@@ -67,7 +67,7 @@ impl Replica {
 
     /// Returns true if the leader can order the requests of ClickHouse Keeper's dialect.
     pub fn leader_knows_keeper(&self) -> bool {
-        self.zab.leader_knows_keeper()
+        self.zab.leader_knows_clickhouse()
     }
 
     /// Checks the [invariants of consensus](crate::zab::Zab::invariants).

@@ -554,8 +554,8 @@ impl Zab {
     }
 
     /// Returns true if the leader can order the requests of ClickHouse Keeper's dialect. An older release rejects them.
-    pub fn leader_knows_keeper(&self) -> bool {
-        self.leader_features().is_none_or(|features| features.keeper_dialect)
+    pub fn leader_knows_clickhouse(&self) -> bool {
+        self.leader_features().is_none_or(|features| features.clickhouse_dialect)
     }
 
     /// Returns what the leader's release can do; `None` unless this server is up to date with another one.

@@ -66,7 +66,7 @@ pub struct Features {
     /// It accepts writes of sessions that only a follower knows. Only leaders report this.
     pub local_sessions: bool,
     /// It can order the requests of ClickHouse Keeper's dialect. Only leaders report this.
-    pub keeper_dialect: bool,
+    pub clickhouse_dialect: bool,
     /// It can apply changes of the ensemble's membership.
     pub membership_changes: bool,
     /// It can count voters by groups and weights, and can be an observer master.
@@ -161,7 +161,12 @@ impl Zab {
             rights: shared.voting_rights(),
             candidacy: self.candidacy(),
             full: shared.storage.is_full(),
-            features: Features { local_sessions: leads, keeper_dialect: leads, membership_changes: true, groups: true },
+            features: Features {
+                local_sessions: leads,
+                clickhouse_dialect: leads,
+                membership_changes: true,
+                groups: true,
+            },
             voters: Voters::Known { configured: shared.voters.current(), active: shared.active_voter_sets() },
         };
         // A server with a full disk is a candidate only as the last resort: reads need a leader, too.

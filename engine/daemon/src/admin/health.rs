@@ -43,14 +43,14 @@ pub(super) fn ready(context: &AdminContext) -> Response {
 }
 
 /// Reports the same in the form of ClickHouse Keeper, for whoever comes from there.
-pub(super) fn ready_as_in_keeper(context: &AdminContext) -> Response {
+pub(super) fn ready_as_in_clickhouse(context: &AdminContext) -> Response {
     let server = context.query(Needs::default(), None).unwrap_or_default();
     // A server that is still starting has no facts.
-    let has_keeper_form = context.status.live.current().settings.is_on(&keys::KEEPER_COMPATIBILITY);
+    let has_clickhouse_form = context.status.live.current().settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY);
     // A server that is not a member yet serves clients, but Keeper's scripts add it only while it is not ready.
-    let is_ready = server.serving && (!has_keeper_form || server.is_member(ServerId(server.consensus.server_id)));
+    let is_ready = server.serving && (!has_clickhouse_form || server.is_member(ServerId(server.consensus.server_id)));
     let (role, failure) =
-        if has_keeper_form { (server.keeper_role(), "fail") } else { (server.mode.name(), "not ready") };
+        if has_clickhouse_form { (server.clickhouse_role(), "fail") } else { (server.mode.name(), "not ready") };
     let (code, word) = if is_ready { (status::OK, "ok") } else { (status::SERVICE_UNAVAILABLE, failure) };
     let details = json!({ "role": role, "hasLeader": server.serving });
     let body = json!({ "status": word, "details": details }).to_string();

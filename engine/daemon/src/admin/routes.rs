@@ -19,7 +19,7 @@ pub(super) enum Route {
     Metrics(Site),
     Live,
     Ready,
-    KeeperReady,
+    ClickHouseReady,
     Home,
     CommandList,
     Command(String),
@@ -44,7 +44,7 @@ impl Route {
             (_, Some(below)) => Route::Console(below.to_owned()),
             ("/health/live", _) => Route::Live,
             ("/health/ready", _) => Route::Ready,
-            ("/ready", _) => Route::KeeperReady,
+            ("/ready", _) => Route::ClickHouseReady,
             ("", _) => Route::Home,
             (path, _) => match path.strip_prefix(&settings.command_url) {
                 Some("") => Route::CommandList,
@@ -57,7 +57,7 @@ impl Route {
     pub(super) fn pool(&self) -> Pool {
         match self {
             Route::Metrics(_) => Pool::Metrics,
-            Route::Live | Route::Ready | Route::KeeperReady => Pool::Probes,
+            Route::Live | Route::Ready | Route::ClickHouseReady => Pool::Probes,
             Route::Home | Route::CommandList | Route::NotFound(_) => Pool::Commands,
             Route::Command(name) => commands::pool(name),
             Route::Console(_) => Pool::Console,
@@ -67,7 +67,7 @@ impl Route {
     /// Returns false for routes that load balancers and scrapers request under any name.
     pub(super) fn checks_origin(&self) -> bool {
         match self {
-            Route::Metrics(_) | Route::Live | Route::Ready | Route::KeeperReady | Route::NotFound(_) => false,
+            Route::Metrics(_) | Route::Live | Route::Ready | Route::ClickHouseReady | Route::NotFound(_) => false,
             Route::Command(name) => name != "ruok",
             Route::Home | Route::CommandList | Route::Console(_) => true,
         }
@@ -114,7 +114,7 @@ impl Route {
             Route::Metrics(site) => health::metrics(*site, request, caller, context),
             Route::Live => health::live(context),
             Route::Ready => health::ready(context),
-            Route::KeeperReady => health::ready_as_in_keeper(context),
+            Route::ClickHouseReady => health::ready_as_in_clickhouse(context),
             Route::Home => home(request, &context.settings),
             // Browsers get relative links, which also work under a proxy's prefix. Programs get ZooKeeper's.
             Route::CommandList if !request.accepts_html => commands::list(url),

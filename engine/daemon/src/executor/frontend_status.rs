@@ -2,7 +2,7 @@
 
 use ringkeeper_core::frontend::{Frontend, FrontendMeasures, FrontendStats, HotPaths, LimitCounts};
 use ringkeeper_core::ids::Instant;
-use ringkeeper_core::jute::keeper::Features;
+use ringkeeper_core::jute::clickhouse::Features;
 use ringkeeper_core::work::{self, Work};
 use ringkeeper_net::SocketStats;
 use ringkeeper_status::{ExecutorLoad, Latency, Needs, ServerStatus};

@@ -52,7 +52,7 @@ pub(crate) struct Live {
     taken_over: Mutex<Vec<Weak<AtomicU64>>>,
     memory: MemoryMeter,
     /// The leader belongs to an older release, and does not know ClickHouse Keeper's dialect.
-    leader_lacks_keeper: AtomicBool,
+    leader_lacks_clickhouse: AtomicBool,
     /// 0 without an oracle, 1 if it does not permit this server to go on alone, 2 if it does.
     oracle: AtomicU8,
     /// Expiry time of the first TLS certificate to expire, in milliseconds; 0 if there is none.
@@ -70,7 +70,7 @@ impl Live {
             current: Mutex::new(Arc::new(current)),
             taken_over: Mutex::default(),
             memory: MemoryMeter::new(),
-            leader_lacks_keeper: AtomicBool::new(false),
+            leader_lacks_clickhouse: AtomicBool::new(false),
             oracle: AtomicU8::new(0),
             certificate_ends: AtomicI64::new(0),
             clock_difference: AtomicI64::new(0),
@@ -154,7 +154,7 @@ pub(crate) struct Follower {
     /// Copy of `version` for the operator's thread; the largest number before the executor has clients.
     taken_over: Arc<AtomicU64>,
     short: Cell<bool>,
-    leader_lacks_keeper: Cell<bool>,
+    leader_lacks_clickhouse: Cell<bool>,
     oracle: Cell<u8>,
 }
 
@@ -163,8 +163,8 @@ impl Follower {
     pub(crate) fn new(live: Arc<Live>) -> Follower {
         let taken_over = Arc::new(AtomicU64::new(u64::MAX));
         live.taken_over.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&taken_over));
-        let (version, short, leader_lacks_keeper) = (Cell::new(0), Cell::new(false), Cell::new(false));
-        Follower { version, taken_over, short, leader_lacks_keeper, oracle: Cell::new(0), live }
+        let (version, short, leader_lacks_clickhouse) = (Cell::new(0), Cell::new(false), Cell::new(false));
+        Follower { version, taken_over, short, leader_lacks_clickhouse, oracle: Cell::new(0), live }
     }
 
     /// Passes the current settings to `take_over` if they have changed since the last call.
@@ -183,14 +183,14 @@ impl Follower {
     }
 
     /// Notes whether the leader knows ClickHouse Keeper's dialect.
-    pub(crate) fn set_leader_knows_keeper(&self, knows: bool) {
-        self.live.leader_lacks_keeper.store(!knows, Ordering::Relaxed);
+    pub(crate) fn set_leader_knows_clickhouse(&self, knows: bool) {
+        self.live.leader_lacks_clickhouse.store(!knows, Ordering::Relaxed);
     }
 
     /// Returns whether the leader knows the dialect, if that has changed since the last call.
-    pub(crate) fn leader_knows_keeper_changed(&self) -> Option<bool> {
-        let lacks = self.live.leader_lacks_keeper.load(Ordering::Relaxed);
-        (self.leader_lacks_keeper.replace(lacks) != lacks).then_some(!lacks)
+    pub(crate) fn leader_knows_clickhouse_changed(&self) -> Option<bool> {
+        let lacks = self.live.leader_lacks_clickhouse.load(Ordering::Relaxed);
+        (self.leader_lacks_clickhouse.replace(lacks) != lacks).then_some(!lacks)
     }
 
     pub(crate) fn set_freed_memory(&self, bytes: u64) {

@@ -1,7 +1,7 @@
 //! Generates records from bytes: the same bytes make the same record, and a change of few bytes makes a similar one.
 //! For property tests and fuzzing, here and wherever generated requests are needed.
 
-use super::keeper::{CheckStat, ListChildren, ListFields, Listing, read_parts, write_parts};
+use super::clickhouse::{CheckStat, ListChildren, ListFields, Listing, read_parts, write_parts};
 use super::{
     AclItem, AuthPacket, ClientInfo, ConnectRequest, ConnectResponse, Create, List, MultiOp, MultiRead, MultiResult,
     OpCode, PREFIX_LEN, Reconfig, ReplyHeader, Request, RequestHeader, Response, SetData, SetWatches, WatcherEvent,

@@ -1,6 +1,6 @@
 //! Connect exchange, headers, and the records that stand outside the request cycle.
 
-use super::keeper::{Handshake, uncounted};
+use super::clickhouse::{Handshake, uncounted};
 use super::primitive::{ReadError, Reader, Writer};
 use std::borrow::Cow;
 

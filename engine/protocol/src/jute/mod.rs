@@ -12,9 +12,9 @@
 
 #[doc(hidden)]
 pub mod arbitrary;
+pub mod clickhouse;
 mod connect;
 mod internal;
-pub mod keeper;
 mod multi;
 mod opcode;
 mod operator;

@@ -7,7 +7,7 @@
 //!
 //! Source: `MultiOperationRecord`, `MultiResponse`.
 
-use super::keeper::CheckStat;
+use super::clickhouse::CheckStat;
 use super::opcode::OpCode;
 use super::primitive::{ReadError, Reader, Writer};
 use super::request::{Create, SetData};

@@ -81,7 +81,7 @@ impl OpCode {
 
     /// Returns true for the requests that only ClickHouse Keeper's dialect has.
     #[inline]
-    pub const fn is_keepers(self) -> bool {
+    pub const fn is_clickhouse_only(self) -> bool {
         self.wire() >= OpCode::FilteredList.wire()
     }
 

@@ -1,7 +1,7 @@
 //! Appends replies and notifications to a server's output, and requests to a client's.
 
+use super::clickhouse::Listing;
 use super::connect::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, WatcherEvent};
-use super::keeper::Listing;
 use super::multi::{self, AclList, ClientInfo, Item, List, MultiResult, StrList};
 use super::opcode::OpCode;
 use super::primitive::{ReadError, Reader, Writer};

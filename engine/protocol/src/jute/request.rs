@@ -1,7 +1,7 @@
 //! Bodies of requests.
 
+use super::clickhouse::{self, CheckStat, ListChildren, Part};
 use super::connect::AuthPacket;
-use super::keeper::{self, CheckStat, ListChildren, Part};
 use super::multi::{self, AclList, List, MultiOp, MultiRead, StrList};
 use super::opcode::OpCode;
 use super::primitive::{ReadError, Reader, Writer};
@@ -402,7 +402,7 @@ impl<'a> Request<'a> {
                 w.i64(reconfig.config_id);
             }
             Request::Sasl { token } => w.buffer(*token),
-            Request::MultiReadOfParts(parts) => keeper::write_parts(parts, w),
+            Request::MultiReadOfParts(parts) => clickhouse::write_parts(parts, w),
             Request::ListChildren(list) => list.write(w),
             Request::CheckStat(check) => check.write(w),
             Request::ListRecursive { path, limit } | Request::RemoveRecursive { path, limit } => {

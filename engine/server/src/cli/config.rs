@@ -4,8 +4,8 @@
 use super::{file, load, machine, print, refused, switch};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use ringkeeper_config::clickhouse::{self, ClickHouseConfigError, Loss};
 use ringkeeper_config::exit::{self, Status};
-use ringkeeper_config::keeper::{self, Loss, NotKeeper};
 use ringkeeper_config::{Config, Setting, page};
 use ringkeeper_daemon::start;
 use std::fs;
@@ -33,7 +33,7 @@ pub(super) fn command() -> Command {
         any problems";
     // Declared on the other arguments: completions leave out the hidden ones, which nothing may then refer to.
     let excludes_conversion = |argument: Arg| argument.conflicts_with_all(["from-keeper", "accept-loss"]);
-    let keeper = Arg::new("from-keeper")
+    let clickhouse = Arg::new("from-keeper")
         .long("from-keeper")
         .value_name("FILE")
         .value_parser(value_parser!(PathBuf))
@@ -55,7 +55,7 @@ pub(super) fn command() -> Command {
     Command::new("config")
         .about("Print each effective setting and its source")
         .args([file(), switch("check", check), strict, switch("docs", "").hide(true)].map(excludes_conversion))
-        .args([keeper, accept])
+        .args([clickhouse, accept])
         .args(super::all().into_iter().map(excludes_conversion))
         .after_help(super::MORE_HELP)
         .after_long_help(format!("{EXAMPLES}\n\n{}", exit::help()))
@@ -68,7 +68,7 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
     if let Some(files) = arguments.get_many::<PathBuf>("from-keeper") {
         let names: Vec<&String> = arguments.get_many("accept-loss").into_iter().flatten().collect();
         let accepted = Loss::ALL.into_iter().filter(|loss| names.iter().any(|name| *name == loss.name()));
-        return from_keeper(files, &accepted.collect::<Vec<_>>());
+        return from_clickhouse(files, &accepted.collect::<Vec<_>>());
     }
     let (config, problems) = match load(arguments) {
         Ok(loaded) => loaded,
@@ -99,13 +99,15 @@ pub(super) fn run(arguments: &ArgMatches) -> ExitCode {
     print("the configuration is valid\n")
 }
 
-fn from_keeper<'a>(files: impl Iterator<Item = &'a PathBuf>, accepted: &[Loss]) -> ExitCode {
+fn from_clickhouse<'a>(files: impl Iterator<Item = &'a PathBuf>, accepted: &[Loss]) -> ExitCode {
     let read = |path: &'a PathBuf| match fs::read(path) {
         Ok(bytes) => Ok((path.display().to_string(), bytes)),
-        Err(error) => Err(NotKeeper::Unreadable { file: path.display().to_string(), why: error.to_string() }),
+        Err(error) => {
+            Err(ClickHouseConfigError::Unreadable { file: path.display().to_string(), why: error.to_string() })
+        }
     };
-    let files: Result<Vec<_>, NotKeeper> = files.map(read).collect();
-    match files.and_then(|files| keeper::translate(&files, accepted)) {
+    let files: Result<Vec<_>, ClickHouseConfigError> = files.map(read).collect();
+    match files.and_then(|files| clickhouse::translate(&files, accepted)) {
         Ok(translated) => {
             translated.warnings().for_each(|warning| eprintln!("warning: {warning}"));
             print(&translated.text)

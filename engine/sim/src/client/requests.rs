@@ -6,7 +6,7 @@ use crate::trace::Time;
 use crate::world::{Carried, World, lines};
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::ids::{ServerId, Zxid};
-use ringkeeper_core::jute::keeper::{ListChildren, ListFields};
+use ringkeeper_core::jute::clickhouse::{ListChildren, ListFields};
 use ringkeeper_core::jute::{
     AuthPacket, Create, List, MultiOp, OPEN_ACL, OpCode, Reconfig, Request, SetData, SetWatches, append_request,
     append_restore_request,

@@ -2,8 +2,8 @@
 //! text before the connection is closed.
 //!
 //! This module turns plain facts into text. Names and formats are ZooKeeper's, checked against the answers of a real server
-//! (`fixtures/`), because monitoring tools parse them by the letter. Some words are ClickHouse Keeper's (`keeper.rs`), and two are
-//! this server's own: hotc and hotp.
+//! (`fixtures/`), because monitoring tools parse them by the letter. Some words are ClickHouse Keeper's
+//! (`clickhouse.rs`), and two are this server's own: hotc and hotp.
 
 use crate::model::{Mode, ServerStatus};
 use ringkeeper_config::four_letter::{Whitelist, Word};
@@ -15,7 +15,7 @@ macro_rules! line {
     }};
 }
 
-mod keeper;
+mod clickhouse;
 pub mod server;
 #[cfg(test)]
 mod tests;
@@ -59,20 +59,20 @@ pub fn answer(
 
 fn of_a_serving_server(word: Word, server: &ServerStatus, out: &mut String) {
     match word {
-        Word::Apiv => out.push_str(keeper::API_VERSION),
+        Word::Apiv => out.push_str(clickhouse::API_VERSION),
         Word::Conf => server::conf(server, out),
         Word::Cons => server::cons(server, out),
         Word::Crst => out.push_str("Connection stats reset.\n"),
-        Word::Csnp => keeper::csnp(server, out),
-        Word::Dirs if server.has_keeper_form() => keeper::dirs(server, out),
+        Word::Csnp => clickhouse::csnp(server, out),
+        Word::Dirs if server.has_clickhouse_form() => clickhouse::dirs(server, out),
         Word::Dirs => server::dirs(server, out),
         Word::Dump => server::dump(server, out),
-        Word::Ftfl => keeper::ftfl(server, out),
+        Word::Ftfl => clickhouse::ftfl(server, out),
         Word::Hash => server::hash(server, out),
         Word::Hotc => server::hotc(server, out),
         Word::Hotp => server::hotp(server, out),
         Word::Isro => out.push_str(if server.mode == Mode::ReadOnly { "ro" } else { "rw" }),
-        Word::Lgif => keeper::lgif(server, out),
+        Word::Lgif => clickhouse::lgif(server, out),
         Word::Mntr => server::mntr(server, out),
         Word::Rqld => out.push_str("Sent leadership request to leader."),
         Word::Srst => out.push_str("Server stats reset.\n"),

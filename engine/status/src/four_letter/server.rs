@@ -324,8 +324,8 @@ pub(super) fn hotc(server: &ServerStatus, out: &mut String) {
 
 pub(super) fn mntr(server: &ServerStatus, out: &mut String) {
     let mut values = values(server);
-    if server.has_keeper_form() {
-        super::keeper::adapt_mntr(server, &mut values);
+    if server.has_clickhouse_form() {
+        super::clickhouse::adapt_mntr(server, &mut values);
     }
     for (name, value) in values {
         // Monitoring agents expect numbers, except for versions and states.

@@ -8,7 +8,7 @@ use ringkeeper_config::Settings;
 use ringkeeper_core::acl::AclRef;
 use ringkeeper_core::frontend::{HotPaths, ResponseSize};
 use ringkeeper_core::ids::{Epoch, ServerId, SessionId, Zxid};
-use ringkeeper_core::jute::keeper::Features;
+use ringkeeper_core::jute::clickhouse::Features;
 use ringkeeper_core::progress::Progress;
 use ringkeeper_core::tree::NamespaceQuota;
 use ringkeeper_core::zab::RoleChange;

@@ -26,7 +26,7 @@ impl Worker {
             audit.set_headroom(headroom);
         }
         if let Some(replica) = event_loop.replica() {
-            self.live.set_leader_knows_keeper(replica.io.replica.leader_knows_keeper());
+            self.live.set_leader_knows_clickhouse(replica.io.replica.leader_knows_keeper());
             let is_unused = self.status.takeover.as_ref().is_some_and(|takeover| takeover.is_unused());
             let replica = &replica.io.replica;
             self.status.shared_ports.set_ours(!(replica.is_copying() || replica.has_ended() || is_unused));
@@ -38,7 +38,7 @@ impl Worker {
             if let Some(short) = memory_short {
                 frontend.set_memory_short(short);
             }
-            if let Some(knows) = self.live.leader_knows_keeper_changed() {
+            if let Some(knows) = self.live.leader_knows_clickhouse_changed() {
                 frontend.set_leader_knows_keeper(knows);
             }
             self.warnings.tell(now, frontend.limit_counts());

@@ -6,7 +6,7 @@ use crate::cli::option;
 use anyhow::Context as _;
 use clap::{ArgMatches, Command};
 use ringkeeper_core::ids::Zxid;
-use ringkeeper_core::jute::keeper::SERVED;
+use ringkeeper_core::jute::clickhouse::SERVED;
 use ringkeeper_core::tree::Tree;
 use ringkeeper_offline::source;
 use ringkeeper_offline::zookeeper::ZooKeeperDirs;

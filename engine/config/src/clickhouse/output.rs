@@ -1,7 +1,7 @@
 //! Collects the result of a translation: settings, warnings, lost protections and invalid values.
 
 use super::tracked::Node;
-use super::{Loss, NotKeeper, Translated};
+use super::{ClickHouseConfigError, Loss, Translated};
 use crate::Key;
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -77,7 +77,7 @@ impl Output {
         self.integer(parent, path, 0..=u16::MAX.into()).and_then(|port| port.try_into().ok())
     }
 
-    pub fn finish(mut self, accepted: &[Loss]) -> Result<Translated, NotKeeper> {
+    pub fn finish(mut self, accepted: &[Loss]) -> Result<Translated, ClickHouseConfigError> {
         for (loss, path, how) in std::mem::take(&mut self.losses) {
             if accepted.contains(&loss) {
                 self.differs(&path, how);
@@ -86,7 +86,7 @@ impl Output {
             }
         }
         if !self.errors.is_empty() {
-            return Err(NotKeeper::Rejected(distinct(self.errors)));
+            return Err(ClickHouseConfigError::Rejected(distinct(self.errors)));
         }
         let Translated { text, left_out, differences } = self.result;
         Ok(Translated {

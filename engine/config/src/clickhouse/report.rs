@@ -37,8 +37,8 @@ pub(super) fn remainder(source: &Source<'_>, output: &mut Output) {
     let mut names = HashSet::new();
     for node in &source.root.children {
         let is_first = names.insert(node.name());
-        let is_keepers = node.name() == "keeper_server" || WITHOUT_EFFECT.contains(&node.name());
-        if is_keepers || node.is_used() {
+        let is_clickhouse_only = node.name() == "keeper_server" || WITHOUT_EFFECT.contains(&node.name());
+        if is_clickhouse_only || node.is_used() {
             unused(node, is_first, output);
         } else if source.is_embedded {
             others.push(node.path.as_str());

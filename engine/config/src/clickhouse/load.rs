@@ -3,7 +3,7 @@
 use super::element::{Budget, Element, Unresolved, printable};
 use super::machine::Machine;
 use super::substitute::Substituter;
-use super::{NotKeeper, xml, yaml};
+use super::{ClickHouseConfigError, xml, yaml};
 use crate::properties;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ const DEFAULT_INCLUDES: &str = "/etc/metrika.xml";
 const FRAGMENTS: [&str; 4] = ["keeper_server", "listen_host", "max_connections", "prometheus"];
 
 /// Returns the document that Keeper would read. Each given file is followed by those in its override directories.
-pub(super) fn merged(machine: &dyn Machine, files: &[(String, Vec<u8>)]) -> Result<Element, NotKeeper> {
+pub(super) fn merged(machine: &dyn Machine, files: &[(String, Vec<u8>)]) -> Result<Element, ClickHouseConfigError> {
     let Some((main, _)) = files.first() else { return Ok(Element::default()) };
     let mut budget = Budget::new();
     let mut document = None;
@@ -37,7 +37,7 @@ pub(super) fn merged(machine: &dyn Machine, files: &[(String, Vec<u8>)]) -> Resu
 }
 
 /// Returns the files in `NAME.d` and `conf.d` next to `NAME.xml`, sorted by their whole path.
-fn overrides(machine: &dyn Machine, file: &Path) -> Result<Vec<PathBuf>, NotKeeper> {
+fn overrides(machine: &dyn Machine, file: &Path) -> Result<Vec<PathBuf>, ClickHouseConfigError> {
     let mut paths = Vec::new();
     for directory in [file.with_extension("d"), file.with_file_name("conf.d")] {
         paths.extend(machine.files_in(&directory).map_err(|error| unreadable(&directory, &error))?);
@@ -50,7 +50,12 @@ fn overrides(machine: &dyn Machine, file: &Path) -> Result<Vec<PathBuf>, NotKeep
     Ok(paths)
 }
 
-fn add(document: &mut Option<Element>, path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<(), NotKeeper> {
+fn add(
+    document: &mut Option<Element>,
+    path: &Path,
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<(), ClickHouseConfigError> {
     let mut root = parse(path, bytes, budget)?;
     if FRAGMENTS.contains(&root.name.as_str()) {
         root = Element { children: vec![root], ..Element::named("clickhouse") };
@@ -68,17 +73,17 @@ fn add(document: &mut Option<Element>, path: &Path, bytes: &[u8], budget: &mut B
     document.merge(root).map_err(|why| unmergeable(path, why))
 }
 
-fn parse(path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<Element, NotKeeper> {
+fn parse(path: &Path, bytes: &[u8], budget: &mut Budget) -> Result<Element, ClickHouseConfigError> {
     let file = path.display().to_string();
     let text = match properties::decode(bytes) {
         Ok(decoded) => decoded.text,
-        Err(error) => return Err(NotKeeper::Text { file, why: error.to_string() }),
+        Err(error) => return Err(ClickHouseConfigError::Text { file, why: error.to_string() }),
     };
     // No YAML configuration begins with `<`, and earlier releases read XML from files of any name.
     if extension(path) == "xml" || text.trim_start().starts_with('<') {
-        xml::parse(&text, budget).map_err(|why| NotKeeper::Xml { file, why })
+        xml::parse(&text, budget).map_err(|why| ClickHouseConfigError::Xml { file, why })
     } else {
-        yaml::parse(&text, budget).map_err(|why| NotKeeper::Yaml { file, why })
+        yaml::parse(&text, budget).map_err(|why| ClickHouseConfigError::Yaml { file, why })
     }
 }
 
@@ -88,7 +93,7 @@ fn includes(
     main: &Path,
     document: &mut Element,
     budget: &mut Budget,
-) -> Result<Option<Element>, NotKeeper> {
+) -> Result<Option<Element>, ClickHouseConfigError> {
     let mut path = PathBuf::from(DEFAULT_INCLUDES);
     if let Some(element) = document.children.iter_mut().find(|child| child.name == "include_from") {
         Substituter { machine, includes: None, budget }.resolve(element, 1).map_err(|why| unmergeable(main, why))?;
@@ -112,10 +117,10 @@ fn extension(path: &Path) -> String {
     path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase()
 }
 
-fn unreadable(path: &Path, error: &std::io::Error) -> NotKeeper {
-    NotKeeper::Unreadable { file: path.display().to_string(), why: error.to_string() }
+fn unreadable(path: &Path, error: &std::io::Error) -> ClickHouseConfigError {
+    ClickHouseConfigError::Unreadable { file: path.display().to_string(), why: error.to_string() }
 }
 
-fn unmergeable(path: &Path, why: String) -> NotKeeper {
-    NotKeeper::Merge { file: path.display().to_string(), why }
+fn unmergeable(path: &Path, why: String) -> ClickHouseConfigError {
+    ClickHouseConfigError::Merge { file: path.display().to_string(), why }
 }

@@ -35,7 +35,7 @@ use tracked::Node;
 
 /// Reason why no configuration was produced. It never contains the value of a secret.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-pub enum NotKeeper {
+pub enum ClickHouseConfigError {
     #[error("{file}: cannot be read: {why}")]
     Unreadable { file: String, why: String },
     #[error("{file}: not a text file: {why}")]
@@ -47,7 +47,7 @@ pub enum NotKeeper {
     #[error("{file}: cannot be merged: {why}")]
     Merge { file: String, why: String },
     #[error("{0}: no <keeper_server> element found")]
-    NoKeeper(String),
+    NoKeeperServer(String),
     /// Invalid values, and lost protections that were not accepted. Each is one line.
     #[error("{}", .0.join("\n"))]
     Rejected(Vec<String>),
@@ -74,7 +74,7 @@ impl Translated {
 
 /// Translates Keeper's files, given by path and content, together with their override directories and includes. A
 /// later file overrides the earlier ones. Fails if a protection would be lost, unless that loss is accepted.
-pub fn translate(files: &[(String, Vec<u8>)], accepted: &[Loss]) -> Result<Translated, NotKeeper> {
+pub fn translate(files: &[(String, Vec<u8>)], accepted: &[Loss]) -> Result<Translated, ClickHouseConfigError> {
     translate_on(&ThisMachine, files, accepted)
 }
 
@@ -82,13 +82,15 @@ fn translate_on(
     machine: &dyn Machine,
     files: &[(String, Vec<u8>)],
     accepted: &[Loss],
-) -> Result<Translated, NotKeeper> {
+) -> Result<Translated, ClickHouseConfigError> {
     let document = load::merged(machine, files)?;
     let root = Node::root(&document);
-    let Some(keeper) = root.find("keeper_server") else {
-        return Err(NotKeeper::NoKeeper(files.iter().map(|(file, _)| file.as_str()).collect::<Vec<_>>().join(", ")));
+    let Some(keeper_server) = root.find("keeper_server") else {
+        return Err(ClickHouseConfigError::NoKeeperServer(
+            files.iter().map(|(file, _)| file.as_str()).collect::<Vec<_>>().join(", "),
+        ));
     };
-    let source = translation::Source::new(&root, keeper, machine);
+    let source = translation::Source::new(&root, keeper_server, machine);
     let mut output = Output::default();
     translation::translate(&source, &mut output);
     report::remainder(&source, &mut output);
@@ -98,11 +100,11 @@ fn translate_on(
 }
 
 /// Checks the result with the server's own parser, which also finds conflicts between settings.
-fn validate(text: &str) -> Result<(), NotKeeper> {
+fn validate(text: &str) -> Result<(), ClickHouseConfigError> {
     let inputs = Inputs { file: Some(("converted zoo.cfg".into(), text.into())), ..Inputs::default() };
     let errors = Config::load(&inputs, 1).err().map(|problems| problems.errors).unwrap_or_default();
     // The ID may still come from `--id`, and a myid file on this machine may belong to another server.
     let errors = errors.iter().filter(|problem| problem.status != Status::Identity);
     let errors: Vec<String> = errors.map(ToString::to_string).collect();
-    if errors.is_empty() { Ok(()) } else { Err(NotKeeper::Rejected(errors)) }
+    if errors.is_empty() { Ok(()) } else { Err(ClickHouseConfigError::Rejected(errors)) }
 }

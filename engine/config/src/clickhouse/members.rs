@@ -13,7 +13,7 @@ use std::net::Ipv6Addr;
 
 /// Port for other servers unless a member has one.
 const DEFAULT_PORT: u16 = 9234;
-const MAX_KEEPER_ID: u64 = i32::MAX as u64;
+const MAX_CLICKHOUSE_ID: u64 = i32::MAX as u64;
 
 struct Member<'a> {
     id: u64,
@@ -24,16 +24,16 @@ struct Member<'a> {
 
 /// Returns true if the connections between servers use TLS.
 pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
-    let keeper = source.keeper;
-    let raft = keeper.find("raft_configuration");
+    let keeper_server = source.keeper_server;
+    let raft = keeper_server.find("raft_configuration");
     // A YAML list below this key repeats the key, and not `server`.
-    if keeper.children.iter().filter(|child| child.name() == "raft_configuration").count() > 1 {
+    if keeper_server.children.iter().filter(|child| child.name() == "raft_configuration").count() > 1 {
         let why = "occurs more than once, so members would be lost: list all of them under one `server` key";
         output.reject("keeper_server.raft_configuration", why);
     }
     let servers = raft.map(|raft| raft.all(|name| name.starts_with("server"))).unwrap_or_default();
-    let own_id = output.integer(keeper, "server_id", 0..=MAX_KEEPER_ID);
-    let reconfigures = output.boolean(keeper, "enable_reconfiguration") == Some(true);
+    let own_id = output.integer(keeper_server, "server_id", 0..=MAX_CLICKHOUSE_ID);
+    let reconfigures = output.boolean(keeper_server, "enable_reconfiguration") == Some(true);
     // A single server that can be reconfigured is an ensemble, so that it can grow.
     if servers.len() < if reconfigures { 1 } else { 2 } {
         standalone(&servers, own_id, output);
@@ -64,7 +64,7 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) -> bool {
         output.differs("keeper_server.raft_configuration", how);
     }
     peer_listener(source, own, output);
-    output.boolean(keeper, "raft_configuration.secure") == Some(true)
+    output.boolean(keeper_server, "raft_configuration.secure") == Some(true)
 }
 
 fn standalone(servers: &[&Node<'_>], own_id: Option<u64>, output: &mut Output) {
@@ -82,13 +82,13 @@ fn standalone(servers: &[&Node<'_>], own_id: Option<u64>, output: &mut Output) {
     for field in ["hostname", "port"] {
         server.take_at(field);
     }
-    if output.integer(server, "id", 0..=MAX_KEEPER_ID).zip(own_id).is_some_and(|(id, own_id)| id != own_id) {
+    if output.integer(server, "id", 0..=MAX_CLICKHOUSE_ID).zip(own_id).is_some_and(|(id, own_id)| id != own_id) {
         output.reject("keeper_server.server_id", "is not the id of a server in raft_configuration");
     }
 }
 
 fn member<'a>(server: &Node<'a>, output: &mut Output) -> Option<Member<'a>> {
-    let id = output.integer(server, "id", 0..=MAX_KEEPER_ID);
+    let id = output.integer(server, "id", 0..=MAX_CLICKHOUSE_ID);
     let host = server.take_at("hostname").map(listeners::without_brackets);
     let port = output.port(server, "port").unwrap_or(DEFAULT_PORT);
     let votes = output.boolean(server, "can_become_leader").unwrap_or(true);
@@ -144,7 +144,7 @@ fn peer_listener(source: &Source<'_>, own: Option<&Member<'_>>, output: &mut Out
     let is_own = |host: &&str| own.is_some_and(|own| own.host.eq_ignore_ascii_case(host));
     if nodes.is_empty() || hosts.iter().any(|host| listeners::is_wildcard(host)) {
         output.set(&keys::QUORUM_LISTEN_ON_ALL, true);
-        source.keeper.take_if("enable_ipv6", |text| output::boolean(text) == Some(true));
+        source.keeper_server.take_if("enable_ipv6", |text| output::boolean(text) == Some(true));
         if !hosts.is_empty() && hosts.iter().all(|host| *host == "0.0.0.0") {
             output.differs("interserver_listen_host", "is 0.0.0.0, and quorumListenOnAllIPs also includes IPv6");
         }

@@ -20,7 +20,7 @@ fn text(client: &mut Client, path: &str) -> String {
 }
 
 /// Returns a server's line in Keeper's form.
-fn keeper_line(ensemble: &Ensemble, at: usize, role: &str) -> String {
+fn clickhouse_line(ensemble: &Ensemble, at: usize, role: &str) -> String {
     let line = ensemble.line(at);
     let endpoint: Vec<&str> = line.split(':').take(2).collect();
     format!("{};{role};1", endpoint.join(":"))
@@ -33,16 +33,16 @@ fn change<'a>(joining: &'a str, leaving: &'a str) -> Reconfig<'a> {
 
 #[test]
 fn the_setting_selects_keepers_form_of_the_words() {
-    let [keeper, plain] =
+    let [clickhouse, plain] =
         [&[WORDS, COMPATIBLE][..], &[WORDS]].map(|settings| Server::start(Target::Ringkeeper, settings));
-    Client::connect(keeper.addr()).create("/a", b"", 0).unwrap();
-    let mntr = fields(&keeper, "mntr", "\t");
+    Client::connect(clickhouse.addr()).create("/a", b"", 0).unwrap();
+    let mntr = fields(&clickhouse, "mntr", "\t");
     for (name, value) in mntr.iter().filter(|(name, _)| !["zk_version", "zk_server_state"].contains(&name.as_str())) {
         assert!(value.parse::<i128>().is_ok(), "{name}: {value}");
     }
     assert_eq!([&mntr["zk_followers"], &mntr["zk_synced_followers"]], ["0"; 2]);
-    assert!(fields(&keeper, "dirs", ": ").keys().eq(["log_dir_size", "snapshot_dir_size"]));
-    let lgif = fields(&keeper, "lgif", "\t");
+    assert!(fields(&clickhouse, "dirs", ": ").keys().eq(["log_dir_size", "snapshot_dir_size"]));
+    let lgif = fields(&clickhouse, "lgif", "\t");
     let position = |name: &str| lgif[name].parse::<u64>().unwrap();
     assert_eq!(lgif.len(), 8);
     assert!((1..position("last_log_idx")).contains(&position("first_log_idx")), "{lgif:?}");
@@ -61,7 +61,7 @@ fn a_script_adds_and_removes_servers_as_with_keeper() {
     let mut client = Client::connect(ensemble[(leader + 1) % 3].addr());
     wait_until("the replicated members", || !text(&mut client, "/zookeeper/config").ends_with("version=0"));
     assert_eq!(ensemble[leader].metric("followers"), 2);
-    let three = [0, 1, 2].map(|at| keeper_line(&ensemble, at, "participant")).join("\n");
+    let three = [0, 1, 2].map(|at| clickhouse_line(&ensemble, at, "participant")).join("\n");
     assert_eq!(text(&mut client, "/keeper/config"), three);
 
     let new = ensemble.launch_another(&plan);
@@ -69,7 +69,7 @@ fn a_script_adds_and_removes_servers_as_with_keeper() {
     let ready = || http::get(ensemble[new].admin(), "/ready");
     assert_eq!((ready().status, ready().json()["status"].as_str()), (503, Some("fail")));
     for role in ["participant", "learner"] {
-        let line = keeper_line(&ensemble, new, role);
+        let line = clickhouse_line(&ensemble, new, role);
         let members =
             wait_for("the change", || Client::connect(ensemble[0].addr()).reconfig(&change(&line, "")).ok()).0;
         assert_eq!(members, format!("{three}\n{line}"));

@@ -18,7 +18,7 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
     ];
     for (key, kind, former) in directories {
         let setting = format!("{kind}_storage_path");
-        if let Some(directory) = source.keeper.take_at(&setting) {
+        if let Some(directory) = source.keeper_server.take_at(&setting) {
             output.set(key, below(directory, "ringkeeper"));
         } else if source.machine.is_directory(Path::new(former)) {
             // A script that converts before each start must not move a server away from its data.
@@ -29,7 +29,7 @@ pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
             output.set(key, below(&implied_directory(source, kind), "ringkeeper"));
         }
     }
-    for setting in source.keeper.all(|name| name.contains("_storage_disk")) {
+    for setting in source.keeper_server.all(|name| name.contains("_storage_disk")) {
         if is_encrypted(source, setting.peek().text.trim()) {
             setting.take();
             let how = "is an encrypted disk, but Ringkeeper does not encrypt its files: use an encrypted volume";
@@ -44,7 +44,7 @@ fn implied_directory(source: &Source<'_>, kind: &str) -> String {
     if let Some(directory) = disks.iter().find_map(|setting| local_disk(source, setting)) {
         return directory.to_owned();
     }
-    let base = match source.keeper.take_at("storage_path") {
+    let base = match source.keeper_server.take_at("storage_path") {
         Some(base) => base.to_owned(),
         None if source.is_embedded => {
             below(source.root.take_at("path").unwrap_or("/var/lib/clickhouse"), "coordination")
@@ -56,7 +56,7 @@ fn implied_directory(source: &Source<'_>, kind: &str) -> String {
 
 /// Returns the directory of the disk that a setting names, if it is a local disk.
 fn local_disk<'a>(source: &Source<'a>, setting: &str) -> Option<&'a str> {
-    let setting = source.keeper.find(setting)?;
+    let setting = source.keeper_server.find(setting)?;
     let disk = disk(source, setting.peek().text.trim())?;
     if disk.child("type").is_some() {
         disk.take_if("type", |kind| kind == "local")?;

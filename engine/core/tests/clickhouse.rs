@@ -4,7 +4,7 @@ use crate::support::*;
 use ringkeeper_core::error_code::ErrorCode;
 use ringkeeper_core::frontend::{FrontendConfig, KeeperConfig};
 use ringkeeper_core::ids::{ConnId, Stat};
-use ringkeeper_core::jute::keeper::{
+use ringkeeper_core::jute::clickhouse::{
     ANY_STAT, CheckStat, FEATURE_FLAGS, Feature, Features, ListChildren, ListFields, Part, SERVED,
 };
 use ringkeeper_core::jute::{
@@ -94,7 +94,7 @@ fn clients_learn_what_the_server_can_do() {
 
 #[test]
 fn a_program_may_have_a_node_keeper_of_its_own() {
-    let prepare = PrepareConfig { keeper: true, ..PrepareConfig::default() };
+    let prepare = PrepareConfig { clickhouse: true, ..PrepareConfig::default() };
     let config = ReplicaConfig { prepare, ..ReplicaConfig::default() };
     let mut server = Server::start_with(config, FrontendConfig::default());
     let client = server.client();
@@ -351,10 +351,10 @@ fn a_multi_read_has_the_form_that_the_client_knows() {
     let end = [0xFF, 0xFF, 0xFF, 0xFF, 1, 0xFF, 0xFF, 0xFF, 0xFF];
     let error = NO_NODE.to_be_bytes();
     let plain = server.call(zookeeper, &read).unwrap();
-    let keepers = server.call(clickhouse, &read).unwrap();
+    let clickhouse_reply = server.call(clickhouse, &read).unwrap();
     assert!(plain.ends_with(&[&[0xFF, 0xFF, 0xFF, 0xFF, 0][..], &error, &error, &end].concat()));
-    assert!(keepers.ends_with(&[&[0, 0, 0, 4, 0][..], &error, &end].concat()));
-    for body in [&plain, &keepers] {
+    assert!(clickhouse_reply.ends_with(&[&[0, 0, 0, 4, 0][..], &error, &end].concat()));
+    for body in [&plain, &clickhouse_reply] {
         let Ok(Response::Multi(results)) = Response::decode(OpCode::MultiRead, body) else { panic!("{body:?}") };
         assert!(matches!(
             results.iter().collect::<Vec<_>>()[..],

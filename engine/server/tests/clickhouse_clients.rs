@@ -56,7 +56,7 @@ fn announced_size(client: &mut Client) -> usize {
 fn limits_are_reported_with_codes_that_clickhouse_knows() {
     let settings = [SUPER, ("enforceQuota", "true"), ("connection.watches.max", "1"), ("jute.maxbuffer", "40000000")];
     let server = Server::start(Target::Ringkeeper, &settings);
-    let (mut keeper, mut plain) = (clickhouse(&server), Client::connect(server.addr()));
+    let (mut clickhouse_client, mut plain) = (clickhouse(&server), Client::connect(server.addr()));
     plain.auth("digest", b"super:admin").unwrap();
     for (path, data) in [
         ("/q", ""),
@@ -81,20 +81,20 @@ fn limits_are_reported_with_codes_that_clickhouse_knows() {
     };
     assert_eq!(codes(&mut plain), [-125, -127, -123, -5, -5, -5]);
     assert_eq!(
-        codes(&mut keeper),
+        codes(&mut clickhouse_client),
         [BAD_ARGUMENTS, OUT_OF_MEMORY, UNIMPLEMENTED, BAD_ARGUMENTS, BAD_ARGUMENTS, BAD_ARGUMENTS]
     );
 
     let over_quota = [check("/", -1), create("/q/a", b""), check("/", -1)];
     assert_eq!(step_codes(&mut plain, &over_quota), [0, -125, -2]);
-    assert_eq!(step_codes(&mut keeper, &over_quota), [0, BAD_ARGUMENTS, -2]);
+    assert_eq!(step_codes(&mut clickhouse_client, &over_quota), [0, BAD_ARGUMENTS, -2]);
     // One is rejected by the client's server, the other by the leader.
     for last in [create("/huge", &huge), (op::CREATE, create_body("/flags", b"", &open_acl(), 99))] {
         let steps = [check("/", -1), last];
         assert_eq!(code(plain.call(op::MULTI, multi(&steps))), -5);
-        assert_eq!(step_codes(&mut keeper, &steps), [BAD_ARGUMENTS, -2]);
+        assert_eq!(step_codes(&mut clickhouse_client, &steps), [BAD_ARGUMENTS, -2]);
     }
-    let parts = keeper.call(op::MULTI_READ, multi(&[(op::EXISTS, Enc::new().str("/").bool(true))])).unwrap();
+    let parts = clickhouse_client.call(op::MULTI_READ, multi(&[(op::EXISTS, Enc::new().str("/").bool(true))])).unwrap();
     assert_eq!(parts[..parts.len() - MULTI_END], Enc::new().i32(op::EXISTS).bool(false).i32(OUT_OF_MEMORY).0);
 
     // Ringkeeper's own client uses the extensions, too, but has ZooKeeper's codes.
@@ -112,10 +112,10 @@ fn memory_pressure_is_reported_in_the_header_whichever_server_has_it() {
     let mut clients = [leader, follower].map(|at| (clickhouse(&ensemble[at]), Client::connect(ensemble[at].addr())));
     ensemble[leader].reconfigure(&[("memory.limit.bytes", "1000000")]);
     wait_until("memory pressure", || code(clients[1].1.create("/a", b"", 2)) == -127);
-    for (keeper, plain) in &mut clients {
+    for (clickhouse_client, plain) in &mut clients {
         wait_until("memory pressure", || code(plain.create("/a", b"", 2)) == -127);
-        assert_eq!(code(keeper.create("/a", b"", 2)), OUT_OF_MEMORY);
-        assert_eq!(code(keeper.call(op::MULTI, multi(&[check("/", -1), create("/b", b"")]))), OUT_OF_MEMORY);
+        assert_eq!(code(clickhouse_client.create("/a", b"", 2)), OUT_OF_MEMORY);
+        assert_eq!(code(clickhouse_client.call(op::MULTI, multi(&[check("/", -1), create("/b", b"")]))), OUT_OF_MEMORY);
     }
 }
 
@@ -183,23 +183,24 @@ fn the_announced_size_respects_every_limit() {
 #[test]
 fn only_clients_of_the_dialect_can_list_keeper_and_check_outside_a_multi() {
     let server = Server::start(Target::Ringkeeper, &[]);
-    let (mut keeper, mut plain) = (clickhouse(&server), Client::connect(server.addr()));
+    let (mut clickhouse_client, mut plain) = (clickhouse(&server), Client::connect(server.addr()));
     let names = ["api_version", "config", "feature_flags", "max_request_size"];
-    assert_eq!(keeper.children("/keeper", false).unwrap(), names);
-    assert_eq!(keeper.exists("/keeper", false).unwrap().num_children, 4);
-    assert!(keeper.children("/keeper/config", false).unwrap().is_empty());
-    let listing = keeper.call(506, Enc::new().str("/keeper").bool(false).raw(&[0]).bool(false).bool(true)).unwrap();
+    assert_eq!(clickhouse_client.children("/keeper", false).unwrap(), names);
+    assert_eq!(clickhouse_client.exists("/keeper", false).unwrap().num_children, 4);
+    assert!(clickhouse_client.children("/keeper/config", false).unwrap().is_empty());
+    let listing =
+        clickhouse_client.call(506, Enc::new().str("/keeper").bool(false).raw(&[0]).bool(false).bool(true)).unwrap();
     let mut fields = Dec(&listing);
     assert_eq!((fields.strs().unwrap().unwrap().len(), fields.stat().unwrap().num_children), (4, 4));
     assert_eq!((fields.i32().unwrap(), fields.i32().unwrap()), (0, 4), "no stats, all data");
     assert_eq!([code(plain.children("/keeper", false)), code(plain.exists("/keeper", false))], [-101; 2]);
     plain.create("/keeper", b"", 0).unwrap();
     plain.create("/keeper/mine", b"", 0).unwrap();
-    assert_eq!(keeper.children("/keeper", false).unwrap(), ["mine"]);
+    assert_eq!(clickhouse_client.children("/keeper", false).unwrap(), ["mine"]);
 
     let checked = |client: &mut Client, path, version| code(client.call(op::CHECK, check(path, version).1));
     assert_eq!(
-        [("/keeper", 0), ("/keeper", 1), ("/none", -1)].map(|(path, n)| checked(&mut keeper, path, n)),
+        [("/keeper", 0), ("/keeper", 1), ("/none", -1)].map(|(path, n)| checked(&mut clickhouse_client, path, n)),
         [0, -103, -101]
     );
     assert_eq!(checked(&mut plain, "/keeper", 0), UNIMPLEMENTED);

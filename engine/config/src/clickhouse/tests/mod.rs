@@ -7,7 +7,7 @@ mod protections;
 mod settings;
 
 use super::machine::Machine;
-use super::{Loss, NotKeeper, Translated, translate_on};
+use super::{ClickHouseConfigError, Loss, Translated, translate_on};
 use crate::properties;
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +25,7 @@ impl Fake {
         Fake { files, ..Fake::default() }
     }
 
-    fn translate(&self, given: &[&str], accepted: &[Loss]) -> Result<Translated, NotKeeper> {
+    fn translate(&self, given: &[&str], accepted: &[Loss]) -> Result<Translated, ClickHouseConfigError> {
         let given: Vec<_> =
             given.iter().map(|path| ((*path).to_owned(), self.files[Path::new(path)].clone())).collect();
         translate_on(self, &given, accepted)
@@ -88,8 +88,8 @@ impl Translated {
 }
 
 /// Returns a file with this content below the root and below `keeper_server`.
-fn xml(top: &str, keeper: &str) -> String {
-    format!("<clickhouse>{top}<keeper_server><tcp_port>9181</tcp_port>{keeper}</keeper_server></clickhouse>")
+fn xml(top: &str, keeper_server: &str) -> String {
+    format!("<clickhouse>{top}<keeper_server><tcp_port>9181</tcp_port>{keeper_server}</keeper_server></clickhouse>")
 }
 
 /// Returns the elements of server 2 of three, with more content in `raft_configuration` and in the last server.
@@ -99,16 +99,16 @@ fn raft(first: &str, last: &str) -> String {
     format!("<server_id>2</server_id><raft_configuration>{first}{servers}</raft_configuration>")
 }
 
-fn attempt(text: &str, accepted: &[Loss]) -> Result<Translated, NotKeeper> {
+fn attempt(text: &str, accepted: &[Loss]) -> Result<Translated, ClickHouseConfigError> {
     Fake::with(&[("/k/keeper.xml", text)]).translate(&["/k/keeper.xml"], accepted)
 }
 
 #[track_caller]
-fn converted(top: &str, keeper: &str) -> Translated {
-    attempt(&xml(top, keeper), &[]).unwrap()
+fn converted(top: &str, keeper_server: &str) -> Translated {
+    attempt(&xml(top, keeper_server), &[]).unwrap()
 }
 
 #[track_caller]
-fn rejection(top: &str, keeper: &str) -> String {
-    attempt(&xml(top, keeper), &[]).unwrap_err().to_string()
+fn rejection(top: &str, keeper_server: &str) -> String {
+    attempt(&xml(top, keeper_server), &[]).unwrap_err().to_string()
 }

@@ -3,8 +3,8 @@
 use super::{Fake, Loss, Translated, attempt, converted, raft, rejection, xml};
 use std::fmt::Write as _;
 
-fn overriding(keeper: &str) -> String {
-    format!("<yandex><keeper_server>{keeper}</keeper_server></yandex>")
+fn overriding(keeper_server: &str) -> String {
+    format!("<yandex><keeper_server>{keeper_server}</keeper_server></yandex>")
 }
 
 fn merged(main: &str, more: &str) -> Translated {

@@ -5,7 +5,7 @@ use super::{Prepare, Step, next_version, valid, write_multi};
 use crate::acl::perms;
 use crate::error_code::ErrorCode;
 use crate::frame::FrameBuf;
-use crate::jute::keeper::{CheckStat, SERVED};
+use crate::jute::clickhouse::{CheckStat, SERVED};
 use crate::jute::{Create, MultiOp, OpCode, Request};
 
 /// Returns true for the nodes that each server makes up for clients of the dialect.
@@ -15,7 +15,7 @@ pub(super) fn is_served(path: &str) -> bool {
 
 impl Prepare<'_> {
     /// Checks a write outside a multi, and appends its frame to `out`.
-    pub(super) fn keepers_write(&mut self, request: &Request<'_>, out: &mut FrameBuf) -> Result<(), ErrorCode> {
+    pub(super) fn clickhouse_write(&mut self, request: &Request<'_>, out: &mut FrameBuf) -> Result<(), ErrorCode> {
         let op = match request.clone() {
             Request::Create(create) => MultiOp::Create(create),
             Request::RemoveRecursive { path, limit } => MultiOp::RemoveRecursive { path, limit },
@@ -24,7 +24,7 @@ impl Prepare<'_> {
         };
         let mut steps = Vec::new();
         self.overlay.begin();
-        let checked = self.keepers_steps(&op, &mut steps);
+        let checked = self.clickhouse_steps(&op, &mut steps);
         if checked.is_err() {
             self.overlay.roll_back();
             return checked;
@@ -39,7 +39,11 @@ impl Prepare<'_> {
     }
 
     /// Checks an operation, and notes its changes in the overlay.
-    pub(super) fn keepers_steps<'r>(&mut self, op: &MultiOp<'r>, steps: &mut Vec<Step<'r>>) -> Result<(), ErrorCode> {
+    pub(super) fn clickhouse_steps<'r>(
+        &mut self,
+        op: &MultiOp<'r>,
+        steps: &mut Vec<Step<'r>>,
+    ) -> Result<(), ErrorCode> {
         match op {
             MultiOp::Create(create) => steps.push(self.create_if_not_exists(create)?),
             MultiOp::TryRemove { path, version } => steps.push(match self.delete(path, *version) {

@@ -38,8 +38,8 @@ fn a_loss_is_an_error_until_it_is_accepted_by_its_own_name() {
         (Loss::Unresolved, open_ssl("<verificationMode from_env='UNSET'/>", ""), SECURE_PORT),
     ];
     assert!(Loss::ALL.iter().all(|loss| cases.iter().any(|case| case.0 == *loss)));
-    for (loss, top, keeper) in cases {
-        let text = xml(&top, keeper);
+    for (loss, top, keeper_server) in cases {
+        let text = xml(&top, keeper_server);
         let others: Vec<Loss> = Loss::ALL.into_iter().filter(|other| *other != loss).collect();
         let error = attempt(&text, &others).expect_err(&text).to_string();
         let flag = format!("; to convert anyway, pass --accept-loss {}", loss.name());

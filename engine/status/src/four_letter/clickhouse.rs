@@ -4,7 +4,7 @@ use crate::model::{Mode, ServerStatus};
 use ringkeeper_config::four_letter::Word;
 use ringkeeper_config::keys;
 use ringkeeper_core::ids::{ServerId, Zxid};
-use ringkeeper_core::jute::keeper::Feature;
+use ringkeeper_core::jute::clickhouse::Feature;
 use ringkeeper_node::Learner;
 
 /// Version of the protocol that ClickHouse Keeper states.
@@ -24,7 +24,7 @@ pub(super) fn csnp(server: &ServerStatus, out: &mut String) {
 
 /// lgif: positions in the log. Keeper counts entries; here the numbers are zxids, and their epochs.
 pub(super) fn lgif(server: &ServerStatus, out: &mut String) {
-    if server.has_keeper_form() {
+    if server.has_clickhouse_form() {
         // Zxids have gaps between epochs, so this is a lower bound.
         let first = Zxid(server.storage.log_base.0 + 1).min(server.storage.logged);
         line!(out, "first_log_idx\t{}", first.0);
@@ -33,7 +33,7 @@ pub(super) fn lgif(server: &ServerStatus, out: &mut String) {
     line!(out, "last_log_idx\t{}", server.storage.logged.0);
     line!(out, "last_log_term\t{}", server.storage.logged.epoch().0);
     line!(out, "last_committed_log_idx\t{}", server.tree.zxid.0);
-    if server.has_keeper_form() {
+    if server.has_clickhouse_form() {
         // A server answers only after it has caught up, and applies each commit as soon as it learns of it.
         line!(out, "leader_committed_log_idx\t{}", server.tree.zxid.0);
         line!(out, "target_committed_log_idx\t{}", server.tree.zxid.0);
@@ -51,7 +51,7 @@ pub(super) fn dirs(server: &ServerStatus, out: &mut String) {
 pub(super) fn adapt_mntr(server: &ServerStatus, values: &mut Vec<(String, String)>) {
     for (name, value) in values.iter_mut() {
         if name == "server_state" {
-            server.keeper_role().clone_into(value);
+            server.clickhouse_role().clone_into(value);
         } else if let Some(point) = value.find('.').filter(|_| value.parse::<f64>().is_ok()) {
             value.truncate(point);
         }
@@ -67,12 +67,12 @@ pub(super) fn adapt_mntr(server: &ServerStatus, values: &mut Vec<(String, String
 
 impl ServerStatus {
     /// Returns true if operators get Keeper's form of the responses that both Keeper and ZooKeeper have.
-    pub fn has_keeper_form(&self) -> bool {
-        self.settings.is_on(&keys::KEEPER_COMPATIBILITY)
+    pub fn has_clickhouse_form(&self) -> bool {
+        self.settings.is_on(&keys::CLICKHOUSE_COMPATIBILITY)
     }
 
     /// Returns Keeper's name of the role, for which the only member of an ensemble is standalone.
-    pub fn keeper_role(&self) -> &'static str {
+    pub fn clickhouse_role(&self) -> &'static str {
         let is_only_member = self.consensus.members.as_ref().is_some_and(|members| members.all.len() == 1);
         if self.mode == Mode::Leader && is_only_member { Mode::Standalone.name() } else { self.mode.name() }
     }

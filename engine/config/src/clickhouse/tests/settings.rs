@@ -63,14 +63,14 @@ fn the_listen_address_is_never_more_open_than_keepers() {
 fn directories_stay_on_keepers_volumes() {
     let top = "<path>/p/</path><storage_configuration><disks><a><type>local</type><path>/a/</path></a>\
         <s3><type>s3_plain</type></s3></disks></storage_configuration>";
-    for (keeper, directory) in [
+    for (keeper_server, directory) in [
         ("", "/p/logs"),
         ("<storage_path>/s</storage_path>", "/s/logs"),
         ("<storage_path>/s</storage_path><log_storage_disk>a</log_storage_disk>", "/a"),
         ("<log_storage_disk>s3</log_storage_disk><latest_log_storage_disk>a</latest_log_storage_disk>", "/a"),
         ("<log_storage_disk>a</log_storage_disk><log_storage_path>/l</log_storage_path>", "/l"),
     ] {
-        converted(top, keeper).assert_has(&format!("dataLogDir={directory}/ringkeeper"));
+        converted(top, keeper_server).assert_has(&format!("dataLogDir={directory}/ringkeeper"));
     }
     let former = "/var/lib/clickhouse/coordination/log/ringkeeper";
     let machine = Fake::with(&[("k.xml", &xml(top, "")), (&format!("{former}/segment"), "")]);

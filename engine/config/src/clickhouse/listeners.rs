@@ -21,10 +21,10 @@ struct Host<'a> {
 }
 
 pub(super) fn translate(source: &Source<'_>, secure_peers: bool, output: &mut Output) {
-    let keeper = source.keeper;
+    let keeper_server = source.keeper_server;
     let host = host(source, output);
-    let plain = output.port(keeper, "tcp_port");
-    let secure = output.port(keeper, "tcp_port_secure").filter(|_| tls::for_clients(source, output));
+    let plain = output.port(keeper_server, "tcp_port");
+    let secure = output.port(keeper_server, "tcp_port_secure").filter(|_| tls::for_clients(source, output));
     let ports = [
         (plain, &keys::CLIENT_PORT, &keys::CLIENT_PORT_ADDRESS),
         (secure, &keys::SECURE_CLIENT_PORT, &keys::SECURE_CLIENT_PORT_ADDRESS),
@@ -36,7 +36,7 @@ pub(super) fn translate(source: &Source<'_>, secure_peers: bool, output: &mut Ou
     }
     if plain.is_none() && secure.is_none() {
         // Ringkeeper always has a client port. It may be reachable only if Keeper has a plaintext port, too.
-        if keeper.find("tcp_port").is_some_and(|node| node.peek().unresolved.is_some()) {
+        if keeper_server.find("tcp_port").is_some_and(|node| node.peek().unresolved.is_some()) {
             host.clients.into_iter().for_each(|address| output.set(&keys::CLIENT_PORT_ADDRESS, address));
         } else {
             output.set(&keys::CLIENT_PORT_ADDRESS, LOOPBACK);
@@ -46,8 +46,8 @@ pub(super) fn translate(source: &Source<'_>, secure_peers: bool, output: &mut Ou
             }
         }
     }
-    let plain = output.port(keeper, "http_control.port");
-    let secure = output.port(keeper, "http_control.secure_port");
+    let plain = output.port(keeper_server, "http_control.port");
+    let secure = output.port(keeper_server, "http_control.secure_port");
     let has_tls = tls::for_servers(source, secure_peers, secure.is_some(), output);
     admin_server(source, &host, plain, secure.filter(|_| has_tls), output);
     // The Prometheus port of `clickhouse-server` stays in use.
@@ -70,7 +70,7 @@ fn admin_server(source: &Source<'_>, host: &Host<'_>, plain: Option<u16>, secure
     output.set(&keys::ADMIN_CONSOLE, false);
     let how = "becomes the admin server, whose commands are not restricted by the list of four-letter words";
     output.differs("keeper_server.http_control", how);
-    source.keeper.take_if("http_control.readiness.endpoint", |endpoint| endpoint == "/ready");
+    source.keeper_server.take_if("http_control.readiness.endpoint", |endpoint| endpoint == "/ready");
     match (plain, secure) {
         (_, None) => {}
         (None, Some(_)) => output.set(&keys::ADMIN_FORCE_HTTPS, true),

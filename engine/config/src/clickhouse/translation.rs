@@ -35,37 +35,37 @@ const I32_MAX: u64 = i32::MAX as u64;
 pub(super) struct Source<'a> {
     pub root: &'a Node<'a>,
     /// The `keeper_server` element.
-    pub keeper: &'a Node<'a>,
+    pub keeper_server: &'a Node<'a>,
     pub machine: &'a dyn Machine,
     /// Keeper runs inside `clickhouse-server`, which owns most of the file and has other default directories.
     pub is_embedded: bool,
 }
 
 impl<'a> Source<'a> {
-    pub fn new(root: &'a Node<'a>, keeper: &'a Node<'a>, machine: &'a dyn Machine) -> Source<'a> {
+    pub fn new(root: &'a Node<'a>, keeper_server: &'a Node<'a>, machine: &'a dyn Machine) -> Source<'a> {
         let is_embedded = root.children.iter().any(|child| SERVER_ONLY.contains(&child.name()));
-        Source { root, keeper, machine, is_embedded }
+        Source { root, keeper_server, machine, is_embedded }
     }
 }
 
 pub(super) fn translate(source: &Source<'_>, output: &mut Output) {
-    output.set(&keys::KEEPER_COMPATIBILITY, true);
+    output.set(&keys::CLICKHOUSE_COMPATIBILITY, true);
     storage::translate(source, output);
     let secure_peers = members::translate(source, output);
     listeners::translate(source, secure_peers, output);
-    sessions(source.keeper, output);
-    request_size(source.keeper, output);
+    sessions(source.keeper_server, output);
+    request_size(source.keeper_server, output);
     limits(source, output);
-    persistence(source.keeper, output);
-    words(source.keeper, output);
+    persistence(source.keeper_server, output);
+    words(source.keeper_server, output);
     availability_zone(source, output);
-    super_user(source.keeper, output);
+    super_user(source.keeper_server, output);
     client_passwords(source.root, output);
 }
 
-fn sessions(keeper: &Node<'_>, output: &mut Output) {
-    let min = output.integer(keeper, "coordination_settings.min_session_timeout_ms", 0..=I32_MAX);
-    let max = output.integer(keeper, "coordination_settings.session_timeout_ms", 1..=I32_MAX);
+fn sessions(keeper_server: &Node<'_>, output: &mut Output) {
+    let min = output.integer(keeper_server, "coordination_settings.min_session_timeout_ms", 0..=I32_MAX);
+    let max = output.integer(keeper_server, "coordination_settings.session_timeout_ms", 1..=I32_MAX);
     let max = max.unwrap_or(DEFAULT_MAX_SESSION_MS);
     if min.is_some_and(|min| min > max) {
         let how = "is above session_timeout_ms, and is lowered to it";
@@ -75,9 +75,9 @@ fn sessions(keeper: &Node<'_>, output: &mut Output) {
     output.set(&keys::MAX_SESSION_TIMEOUT, max);
 }
 
-fn request_size(keeper: &Node<'_>, output: &mut Output) {
+fn request_size(keeper_server: &Node<'_>, output: &mut Output) {
     const PATH: &str = "keeper_server.coordination_settings.max_request_size";
-    let given = output.integer(keeper, "coordination_settings.max_request_size", 0..=u64::MAX);
+    let given = output.integer(keeper_server, "coordination_settings.max_request_size", 0..=u64::MAX);
     let limit = given.filter(|bytes| *bytes != 0).unwrap_or(u64::MAX);
     if limit > LONGEST_WRITE {
         output.differs(PATH, "is unlimited or above 32 MiB, which is the largest write that Ringkeeper accepts");
@@ -95,12 +95,12 @@ fn limits(source: &Source<'_>, output: &mut Output) {
     {
         output.set(&keys::MAX_CNXNS, connections);
     }
-    let bytes = output.integer(source.keeper, "max_memory_usage_soft_limit", 0..=i64::MAX as u64);
+    let bytes = output.integer(source.keeper_server, "max_memory_usage_soft_limit", 0..=i64::MAX as u64);
     if let Some(bytes) = bytes.filter(|bytes| *bytes != 0) {
         output.set(&keys::MEMORY_LIMIT, bytes);
         let how = "becomes memory.limit.bytes; writes are rejected from 90% of it (memory.refuse.percent)";
         output.differs("keeper_server.max_memory_usage_soft_limit", how);
-    } else if let Some(node) = source.keeper.find("max_memory_usage_soft_limit_ratio")
+    } else if let Some(node) = source.keeper_server.find("max_memory_usage_soft_limit_ratio")
         && let Some(ratio) = node.take()
     {
         match ratio.parse::<f64>() {
@@ -112,25 +112,25 @@ fn limits(source: &Source<'_>, output: &mut Output) {
     }
 }
 
-fn persistence(keeper: &Node<'_>, output: &mut Output) {
-    if let Some(is_synced) = output.boolean(keeper, "coordination_settings.force_sync") {
+fn persistence(keeper_server: &Node<'_>, output: &mut Output) {
+    if let Some(is_synced) = output.boolean(keeper_server, "coordination_settings.force_sync") {
         output.set(&keys::FORCE_SYNC, if is_synced { "yes" } else { "no" });
     }
-    match output.integer(keeper, "coordination_settings.snapshot_distance", 0..=u64::MAX) {
+    match output.integer(keeper_server, "coordination_settings.snapshot_distance", 0..=u64::MAX) {
         None => {}
         Some(0) => output.leave_out("keeper_server.coordination_settings.snapshot_distance", "snapshots are always on"),
         Some(distance) => output.set(&keys::SNAP_COUNT, distance.clamp(2, I32_MAX)),
     }
-    if let Some(count) = output.integer(keeper, "coordination_settings.snapshots_to_keep", 0..=1_000_000) {
+    if let Some(count) = output.integer(keeper_server, "coordination_settings.snapshots_to_keep", 0..=1_000_000) {
         output.set(&keys::SNAP_RETAIN_COUNT, count);
     }
     // Reads are local by default in both servers.
-    keeper.take_if("coordination_settings.quorum_reads", |text| output::boolean(text) == Some(false));
+    keeper_server.take_if("coordination_settings.quorum_reads", |text| output::boolean(text) == Some(false));
 }
 
-fn words(keeper: &Node<'_>, output: &mut Output) {
+fn words(keeper_server: &Node<'_>, output: &mut Output) {
     let names = ["four_letter_word_allow_list", "four_letter_word_white_list"];
-    let Some(node) = names.into_iter().find_map(|name| keeper.find(name)) else {
+    let Some(node) = names.into_iter().find_map(|name| keeper_server.find(name)) else {
         return output.set(&keys::WORDS_WHITELIST, DEFAULT_WORDS);
     };
     let mut allowed = Vec::new();
@@ -160,13 +160,13 @@ fn availability_zone(source: &Source<'_>, output: &mut Output) {
     let paths =
         ["placement.availability_zone", "keeper_server.availability_zone.value", "keeper_server.availability_zone"];
     if let Some(zone) = paths.into_iter().find_map(|path| source.root.take_at(path)) {
-        output.set(&keys::KEEPER_ZONE, zone);
+        output.set(&keys::CLICKHOUSE_ZONE, zone);
     }
 }
 
-fn super_user(keeper: &Node<'_>, output: &mut Output) {
+fn super_user(keeper_server: &Node<'_>, output: &mut Output) {
     // Both servers hash `user:password` with SHA-1.
-    if let Some(digest) = keeper.take_if("superdigest", |digest| keys::SUPER_DIGEST.check(digest).is_ok()) {
+    if let Some(digest) = keeper_server.take_if("superdigest", |digest| keys::SUPER_DIGEST.check(digest).is_ok()) {
         output.set(&keys::SUPER_DIGEST, digest);
     }
 }

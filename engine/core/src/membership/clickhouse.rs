@@ -40,7 +40,7 @@ impl<'a> Line<'a> {
 
 /// Returns true if `request` is an incremental change as Keeper's clients send it: with Keeper's lines, or only with servers to
 /// remove and an empty string where ZooKeeper's clients send null.
-pub(crate) fn has_keeper_form(request: &Reconfig<'_>) -> bool {
+pub(crate) fn has_clickhouse_form(request: &Reconfig<'_>) -> bool {
     let mut joining = fields(request.joining.as_deref().unwrap_or_default(), ',').peekable();
     match (joining.peek(), request.new_members.as_deref()) {
         (Some(_), None | Some("")) => joining.all(|line| Line::parse(line).is_some()),
@@ -51,7 +51,7 @@ pub(crate) fn has_keeper_form(request: &Reconfig<'_>) -> bool {
 
 impl Membership {
     /// Returns the text of `/keeper/config`.
-    pub(crate) fn keeper_text(&self) -> String {
+    pub(crate) fn clickhouse_text(&self) -> String {
         let line = |(id, member): (ServerId, &Member)| {
             let peer = member.peers.first()?;
             let role = if member.votes { "participant" } else { "learner" };
@@ -61,7 +61,7 @@ impl Membership {
     }
 
     /// Like [`Membership::changed`], for lines in Keeper's form.
-    pub(crate) fn changed_in_keeper_form(
+    pub(crate) fn changed_in_clickhouse_form(
         &self,
         joining: Option<&str>,
         leaving: Option<&str>,
@@ -115,15 +115,15 @@ mod tests {
                 "server.1=a:9234;participant;1",
             ),
         ] {
-            let next = members().changed_in_keeper_form(Some(line), Some("")).unwrap();
+            let next = members().changed_in_clickhouse_form(Some(line), Some("")).unwrap();
             assert!(next.reads_back() && next.text(Zxid::ZERO).lines().any(|it| it == stored), "{next:?}");
-            assert!(next.keeper_text().lines().any(|it| it == shown), "{}", next.keeper_text());
+            assert!(next.clickhouse_text().lines().any(|it| it == shown), "{}", next.clickhouse_text());
         }
     }
 
     #[test]
     fn a_member_on_an_election_port_can_be_promoted_in_zookeepers_form() {
-        let next = members().changed_in_keeper_form(Some("server.3=a:9235;learner"), None).unwrap();
+        let next = members().changed_in_clickhouse_form(Some("server.3=a:9235;learner"), None).unwrap();
         assert!(next.changed(Some("server.3=a:9235:9236:participant;2182"), None).is_ok());
         assert_eq!(next.changed(Some("server.4=a:9236:9237;2183"), None), Err(ErrorCode::BadArguments));
     }
@@ -141,13 +141,13 @@ mod tests {
             "server.3=c:1;learner;1;1",
             "server.3=c d:1",
         ] {
-            assert_eq!(members().changed_in_keeper_form(Some(line), None), Err(ErrorCode::BadArguments), "{line}");
+            assert_eq!(members().changed_in_clickhouse_form(Some(line), None), Err(ErrorCode::BadArguments), "{line}");
         }
     }
 
     #[test]
     fn zookeepers_requests_are_not_taken_for_keepers() {
-        for (joining, leaving, new_members, is_keepers) in [
+        for (joining, leaving, new_members, expected) in [
             (Some("server.3=c:1;participant;1"), Some(""), Some(""), true),
             (Some("server.3=c:1"), None, None, true),
             (Some(""), Some("2"), Some(""), true),
@@ -160,7 +160,7 @@ mod tests {
         ] {
             let [joining, leaving, new_members] = [joining, leaving, new_members].map(|text| text.map(Into::into));
             let request = Reconfig { joining, leaving, new_members, config_id: -1 };
-            assert_eq!(has_keeper_form(&request), is_keepers, "{request:?}");
+            assert_eq!(has_clickhouse_form(&request), expected, "{request:?}");
         }
     }
 }
