@@ -87,7 +87,7 @@ pub fn run(input: &[u8]) -> usize {
         for chunk in bytes.chunks(CHUNK_BYTES[usize::from(options >> 6)]) {
             connection.receive(&mut server, &rules, chunk);
         }
-        server.turn();
+        server.iterate();
     }
     server.sync();
     connections.into_iter().flatten().for_each(|connection| connection.close(&mut server, &rules));

@@ -2,7 +2,7 @@
 //! batches.
 //!
 //! One server sends batches as a leader does, with a limited number in flight. The other one acknowledges all batches
-//! of a turn with one message, as a follower does.
+//! of an iteration with one message, as a follower does.
 //!
 //! `cargo run --release -p ringkeeper-net --example link_cost` runs it on io_uring; ` -- epoll` behind that, on epoll.
 
@@ -30,7 +30,7 @@ struct End {
     is_up: Cell<bool>,
     messages: Cell<u64>,
     acknowledged: Cell<u64>,
-    turn: Signal,
+    iteration_due: Signal,
 }
 
 impl LinkService for End {
@@ -51,7 +51,7 @@ impl LinkService for End {
     }
 
     fn received(&self) {
-        self.turn.raise();
+        self.iteration_due.raise();
     }
 }
 
@@ -99,7 +99,7 @@ fn start(config: LinksConfig) -> (Rc<End>, Rc<Links>) {
 async fn follow(config: LinksConfig) {
     let (end, links) = start(config);
     loop {
-        end.turn.wait().await;
+        end.iteration_due.wait().await;
         if end.messages.get() > end.acknowledged.replace(end.messages.get()) {
             links.send(LEADER, &end.messages.get().to_le_bytes(), Tail::None);
             links.flush();
@@ -110,17 +110,17 @@ async fn follow(config: LinksConfig) {
 async fn lead(config: LinksConfig, follower: libc::clockid_t) {
     let (end, links) = start(config);
     while !end.is_up.get() {
-        end.turn.wait().await;
+        end.iteration_due.wait().await;
     }
     println!("depth  messages/s  messages/ack  p50 us  p99 us  leader CPU us/msg  follower CPU us/msg");
     let mut sent = 0;
     for (depth, count) in [(1, 2_000), (1, 30_000), (8, 100_000), (64, 300_000), (1024, 1_000_000)] {
         let before = (Instant::now(), cpu(own_clock()), cpu(follower), end.messages.get());
-        let mut turns = pump(&end, &links, depth, count, &mut sent).await;
+        let mut iterations = pump(&end, &links, depth, count, &mut sent).await;
         let (elapsed, leader) = (before.0.elapsed(), cpu(own_clock()) - before.1);
         let (follower, acks) = (cpu(follower) - before.2, end.messages.get() - before.3);
-        turns.sort_unstable();
-        let at = |part: f64| turns[(turns.len() as f64 * part) as usize].as_nanos() as f64 / 1e3;
+        iterations.sort_unstable();
+        let at = |part: f64| iterations[(iterations.len() as f64 * part) as usize].as_nanos() as f64 / 1e3;
         let each = |time: Duration| time.as_nanos() as f64 / 1e3 / count as f64;
         println!(
             "{depth:5}  {:10.0}  {:12.1}  {:6.1}  {:6.1}  {:17.2}  {:19.2}",
@@ -134,8 +134,8 @@ async fn lead(config: LinksConfig, follower: libc::clockid_t) {
     }
 }
 
-/// Sends `count` batches, with at most `depth` in flight. Returns, for each turn that sent some, the time until the
-/// last of them was acknowledged.
+/// Sends `count` batches, with at most `depth` in flight. Returns, for each iteration that sent some, the time until
+/// the last of them was acknowledged.
 async fn pump(end: &End, links: &Links, depth: u64, count: u64, sent: &mut u64) -> Vec<Duration> {
     let last = *sent + count;
     let (mut took, mut under_way) = (Vec::new(), std::collections::VecDeque::new());
@@ -149,7 +149,7 @@ async fn pump(end: &End, links: &Links, depth: u64, count: u64, sent: &mut u64) 
             under_way.push_back((*sent, Instant::now()));
             links.flush();
         }
-        end.turn.wait().await;
+        end.iteration_due.wait().await;
         while let Some((_, since)) = under_way.pop_front_if(|(number, _)| *number <= end.acknowledged.get()) {
             took.push(since.elapsed());
         }

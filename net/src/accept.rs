@@ -286,7 +286,8 @@ pub fn first_that_listens(addresses: Vec<SocketAddr>, options: ListenOptions) ->
     Err(refused)
 }
 
-/// Sets the options of an accepted socket. Replies are assembled per turn, so Nagle's algorithm could only delay them.
+/// Sets the options of an accepted socket. Replies are assembled per iteration, so Nagle's algorithm could only delay
+/// them.
 pub fn prepare_accepted(fd: BorrowedFd<'_>, options: SocketOptions) -> io::Result<()> {
     let socket = SockRef::from(&fd);
     socket.set_tcp_nodelay(true)?;

@@ -1,5 +1,5 @@
 //! Event loop of the client connections: waits for the readiness set, receives, and hands frames to the service. The
-//! executor's turn sends the replies.
+//! executor's iteration sends the replies.
 //!
 //! All connections share one receive buffer, so an idle connection owns none.
 //!

@@ -1,4 +1,4 @@
-//! All client connections of one executor, as the turn sees them: send, resume, tick, stop.
+//! All client connections of one executor, as the iteration sees them: send, resume, tick, stop.
 
 use crate::accept::{ConnectionLimiter, EXHAUSTED_PAUSE, Handover, SocketOptions, Warnings, prepare_accepted};
 use crate::backpressure::PausedConnections;

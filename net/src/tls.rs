@@ -345,8 +345,8 @@ impl Session {
     }
 }
 
-/// Number of handshake steps that are left in this pass. The limit leaves time for the other connections and the turn:
-/// each step costs about half a millisecond.
+/// Number of handshake steps that are left in this pass. The limit leaves time for the other connections and the
+/// iteration: each step costs about half a millisecond.
 #[derive(Default)]
 pub(crate) struct HandshakeSteps(Cell<u32>);
 

@@ -1,7 +1,7 @@
 //! Transport layer between sockets and framers: plain or TLS.
 //!
 //! Without TLS nothing is copied: a connection receives straight into the shared buffer, from which frames are cut, and
-//! sends from the buffer of the turn. Its only cost is one check of its transport per system call.
+//! sends from the buffer of the iteration. Its only cost is one check of its transport per system call.
 
 use crate::connection::{Connection, Phase};
 use crate::sockets::{SCRATCH_BYTES, Sockets};

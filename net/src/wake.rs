@@ -41,7 +41,7 @@ impl ThreadWaker {
 }
 
 /// Wakes its waiter once, even if it was raised several times. The waiter is queued behind every task that was ready
-/// when the signal was raised, so that one turn sees all events that the kernel has reported by then.
+/// when the signal was raised, so that one iteration sees all events that the kernel has reported by then.
 #[derive(Debug, Default)]
 pub struct Signal {
     raised: Cell<bool>,

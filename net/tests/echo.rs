@@ -129,7 +129,7 @@ async fn run(
     })
     .detach();
     loop {
-        echo.turn.wait().await;
+        echo.iteration_due.wait().await;
         for mut output in echo.outputs.take() {
             sockets.send(output.conn, &mut output.bytes, output.close);
         }
@@ -141,7 +141,7 @@ struct Echo {
     next: Cell<u32>,
     outputs: RefCell<Vec<Output>>,
     held: RefCell<Vec<ConnId>>,
-    turn: Signal,
+    iteration_due: Signal,
     hears: Option<Sender<ConnId>>,
 }
 
@@ -161,7 +161,7 @@ impl Echo {
             }
             _ => outputs.push(Output { conn, bytes: bytes.to_vec(), close }),
         }
-        self.turn.raise();
+        self.iteration_due.raise();
     }
 
     fn reply(&self, conn: ConnId, frame: &[u8], close: bool) {

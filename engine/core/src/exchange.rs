@@ -1,5 +1,6 @@
 //! Messages between the client executors (frontends) and the replica: requests one way, decisions and committed transactions the
-//! other. With one executor these are plain calls within a turn; with several, one message per turn and direction.
+//! other. With one executor these are plain calls within an iteration; with several, one message per iteration and
+//! direction.
 
 use crate::acl::Id;
 use crate::error_code::ErrorCode;

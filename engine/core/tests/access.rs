@@ -47,7 +47,7 @@ fn renewed_watches_tell_nothing_of_nodes_that_the_client_may_not_read() {
     ] {
         let events = |server: &mut Server, client| {
             server.send(client, -8, &Request::SetWatches(watches.clone()));
-            server.turn();
+            server.iterate();
             server.reads(client).iter().filter(|read| matches!(read, Read::Event { .. })).count()
         };
         assert_eq!((events(&mut server, owner), events(&mut server, other)), (1, 0), "{watches:?}");

@@ -118,7 +118,7 @@ fn opening_a_session_is_an_update_that_takes_its_time() {
     let mut server = Server::start();
     let conn = server.open();
     server.connect(conn, 0, &[0; 16]);
-    server.turn();
+    server.iterate();
     server.now = Instant(server.now.0 + 5_000_000);
     server.frontend.begin_turn(server.now);
     server.sync();

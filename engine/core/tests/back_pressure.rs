@@ -117,7 +117,7 @@ fn a_client_that_waits_for_memory_gets_events_and_pings_and_its_turn() {
     server.frontend.set_unsent_memory(2 * BUFFERS);
     server.pass(Duration::from_millis(300));
     server.send(waiting, ReplyHeader::PING, &Request::Ping);
-    server.turn();
+    server.iterate();
     assert_eq!(server.xids(waiting), [ReplyHeader::PING]);
     // One client of the herd reads its response. Another address comes before the rest of the herd.
     let last = *herd.iter().rfind(|conn| sockets.server.sent[conn].len() > MIB / 2).unwrap();
@@ -132,7 +132,7 @@ fn a_pipeline_continues_after_a_congestion_although_its_client_has_not_read() {
     server.frontend.set_unsent_memory(2 * BUFFERS);
     server.frontend.unsent(client, MIB / 2);
     server.send(client, 1, &get("/", false));
-    server.turn();
+    server.iterate();
     assert!(server.xids(client).is_empty());
     server.frontend.set_unsent_memory(MIB / 2);
     (0..2).for_each(|_| _ = server.iteration());

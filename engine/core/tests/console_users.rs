@@ -72,13 +72,13 @@ fn a_connection_that_acts_for_a_visitor_has_the_visitors_rights_alone() {
         let mut bytes = Vec::new();
         append_act_for_request(&mut bytes, 1, "10.0.0.7:80".parse().unwrap(), &[who]);
         server.receive(conn, &bytes);
-        server.turn();
+        server.iterate();
         assert!(matches!(server.reads(conn)[..], [Read::Reply { xid: 1, err: 0, .. }]));
         assert_eq!(server.call(conn, &set("/anna", b"2", -1)).map(drop), outcome);
         let mut bytes = Vec::new();
         append_end_request(&mut bytes, 2);
         server.receive(conn, &bytes);
-        server.turn();
+        server.iterate();
         let sent = server.sent.remove(&conn).unwrap();
         let unknown = ErrorCode::Unimplemented.wire();
         assert!(matches!(reads_of(&sent)[..], [Read::Reply { err, .. }] if err == unknown), "{:?}", reads_of(&sent));
@@ -93,7 +93,7 @@ fn a_client_cannot_act_for_another() {
     let mut bytes = Vec::new();
     append_act_for_request(&mut bytes, 1, "10.0.0.7:80".parse().unwrap(), &[anna(), Id::new("super", "")]);
     server.receive(client, &bytes);
-    server.turn();
+    server.iterate();
     let told = server.reads(client);
     assert!(matches!(told[..], [Read::Reply { xid: 1, err, .. }] if err != 0), "{told:?}");
     assert!(server.closed.contains(&client) || server.call(client, &set("/anna", b"2", -1)) == Err(NO_AUTH));

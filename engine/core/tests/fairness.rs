@@ -107,10 +107,10 @@ fn ordinary_writes_behind_an_expensive_one_do_not_wait_for_the_window() {
     let ops = [MultiOp::SetData(SetData { path: "/a".into(), data: None, version: -1 })];
     (0..2).for_each(|xid| server.send(conn, xid, &Request::Multi(list(&ops))));
     (2..8).for_each(|xid| server.send(conn, xid, &set("/a", b"x", -1)));
-    server.turn();
+    server.iterate();
     for answered in [0..1, 1..8] {
         server.report_durable();
-        server.turn();
+        server.iterate();
         assert_eq!(server.xids(conn), answered.collect::<Vec<_>>());
     }
 }

@@ -144,8 +144,8 @@ fn a_client_that_takes_no_replies_is_not_read() {
     server.send(client, 1, &get("/a", false));
     assert!(server.frontend.accepts_input(client));
     server.send(client, 2, &get("/a", false));
-    assert!(!server.frontend.accepts_input(client), "two replies wait for the end of the turn");
-    server.turn();
+    assert!(!server.frontend.accepts_input(client), "two replies wait for the end of the iteration");
+    server.iterate();
     assert!(server.frontend.accepts_input(client));
     server.frontend.unsent(client, 2001);
     assert!(!server.frontend.accepts_input(client), "the socket did not take them");
@@ -335,7 +335,7 @@ fn reads_behind_a_write_wait_for_the_client_too() {
     (2..=40).for_each(|xid| server.send(client, xid, &get("/a", false)));
     server.send(client, 41, &set("/a", b"", -1));
     server.send(client, 42, &get("/a", false));
-    server.turn();
+    server.iterate();
     server.report_durable();
     server.iteration();
     let mut all = server.reads(client);

@@ -33,7 +33,7 @@ fn server(upgrade_sessions: bool) -> Server {
 fn connect(server: &mut Server, session: i64, passwd: &[u8]) -> (ConnId, i64, Vec<u8>) {
     let conn = server.open();
     server.connect(conn, session, passwd);
-    server.turn();
+    server.iterate();
     let (session, passwd) = server.connected(conn);
     (conn, session, passwd)
 }
@@ -77,7 +77,7 @@ fn a_client_comes_back_to_the_same_server_with_its_password() {
     let (second, again, _) = connect(&mut server, session, &passwd);
     assert_eq!((again, server.closed.contains(&first), server.closed.contains(&second)), (session, true, false));
     server.frontend.gone(server.now, second);
-    server.turn();
+    server.iterate();
     let (third, again, _) = connect(&mut server, session, &passwd);
     assert_eq!((again, local_and_global(&server)), (session, (1, 0)));
     server.call(third, &Request::CloseSession).unwrap();
@@ -307,7 +307,7 @@ fn an_upgrade_that_was_lost_with_the_leader_is_done_once() {
         pair[follower].send(conn, 1, &create("/a", b"", 0));
         pair[follower].send(conn, 2, &create("/e", b"", 1));
         pair[follower].send(conn, 3, &create("/e", b"", 1));
-        pair[follower].turn();
+        pair[follower].iterate();
         for _ in 0..rounds {
             exchange(&mut pair);
         }
@@ -331,7 +331,7 @@ fn an_upgrade_whose_leader_stays_away_ends_the_session_or_completes() {
         let (mut pair, leader, follower) = two();
         let (conn, session, passwd) = connect(&mut pair[follower], 0, &NONE);
         pair[follower].send(conn, 2, &create("/e", b"", 1));
-        pair[follower].turn();
+        pair[follower].iterate();
         for _ in 0..rounds {
             exchange(&mut pair);
         }
@@ -360,7 +360,7 @@ fn clients_that_come_while_there_is_no_leader_wait_for_one() {
     pair[0].connect(early, 0, &NONE);
     let left = pair[0].open();
     pair[0].connect(left, 0, &NONE);
-    pair[0].turn();
+    pair[0].iterate();
     pair[0].frontend.gone(pair[0].now, left);
     assert!(pair[0].sent.is_empty());
     unite(&mut pair);
@@ -379,7 +379,7 @@ fn a_session_waits_while_its_server_is_read_only() {
     assert!(pair[follower].replica.is_read_only());
     let again = pair[follower].open();
     pair[follower].connect_as(again, session, &passwd, Some(true));
-    pair[follower].turn();
+    pair[follower].iterate();
     assert_eq!((pair[follower].sent.remove(&again), pair[follower].closed.last()), (Some(Vec::new()), Some(&again)));
     unite(&mut pair);
     assert_eq!(connect(&mut pair[follower], session, &passwd).1, session);

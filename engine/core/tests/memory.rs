@@ -94,7 +94,7 @@ fn a_listing_that_begins_again_sends_no_event_before_its_reply() {
         let mut writes: Vec<_> = paths.iter().map(|path| set(path, b"", -1)).collect();
         writes.insert(if is_changed_before_the_restart { 0 } else { paths.len() }, create("/top/new", b"", 0));
         writes.iter().for_each(|write| server.send(writer, 1, write));
-        server.turn();
+        server.iterate();
         // While a read that shows data is running, the history keeps the old data, and overflows.
         let with = Some(ListFields { stats: true, data: true });
         server.send(

@@ -19,7 +19,7 @@ fn a_write_is_answered_only_when_the_log_is_durable() {
     let mut server = Server::start();
     let client = server.client();
     server.send(client, 1, &create("/a", b"x", 0));
-    server.turn();
+    server.iterate();
     assert!(server.reads(client).is_empty());
     assert!(server.tree.get("/a").is_none(), "nobody sees it either");
     server.sync();
@@ -37,7 +37,7 @@ fn requests_of_a_session_are_executed_in_order() {
         server.send(client, n * 10 + 1, &get("/a", false));
     }
     server.send(other, 5, &get("/a", false));
-    server.turn();
+    server.iterate();
     assert_eq!(server.xids(other), [5], "a read of another session waits for nobody");
     server.sync();
     let reads = server.reads(client);
@@ -58,9 +58,9 @@ fn a_refusal_leaves_when_what_it_was_judged_on_is_durable() {
     let mut server = Server::start();
     let (a, b) = (server.client(), server.client());
     server.send(a, 1, &create("/a", b"", 0));
-    server.turn();
+    server.iterate();
     server.send(b, 2, &create("/a", b"", 0));
-    server.turn();
+    server.iterate();
     assert!(server.reads(b).is_empty(), "the node that stands in the way may yet be lost");
     server.sync();
     assert!(matches!(server.reads(b)[..], [Read::Reply { xid: 2, err: -110, .. }]));
@@ -240,7 +240,7 @@ fn a_session_is_taken_up_while_it_is_only_proposed() {
     let next = server.connected(earlier).0 + 1;
     let first = server.open();
     server.connect(first, 0, &[]);
-    server.turn();
+    server.iterate();
     assert!(server.tree.session(SessionId(next)).is_none(), "it is not durable yet");
 
     let (second, thief) = (server.open(), server.open());
@@ -295,7 +295,7 @@ fn writes_from_before_the_session_keep_their_place_before_later_ones() {
         server.send(client, xid * 10, &create(&format!("/n{xid}"), b"x", 0));
         server.send(client, xid * 10 + 1, &get(&format!("/n{xid}"), false));
     }
-    server.turn();
+    server.iterate();
     server.sync_once();
     for xid in 7..=9 {
         server.send(client, xid * 10, &create(&format!("/n{xid}"), b"x", 0));
@@ -454,11 +454,11 @@ fn what_is_proposed_comes_before_it_and_what_is_asked_for_later_is_judged_by_the
     stage(&mut server, operator, &bytes);
 
     server.send(client, 1, &create("/b", b"", 0));
-    server.turn();
+    server.iterate();
     ask(&mut server, operator);
     server.send(client, 2, &create("/b", b"", 0));
     server.send(client, 3, &set("/a", b"new", 0));
-    server.turn();
+    server.iterate();
     server.pass(Duration::from_millis(20));
     assert!(server.reads(client).is_empty(), "nothing is durable");
 
@@ -521,14 +521,14 @@ fn a_client_that_comes_back_is_told_of_nodes_that_are_older_than_it_knows() {
     };
     server.reads(client);
     server.send(client, -8, &Request::SetWatches(watches.clone()));
-    server.turn();
+    server.iterate();
     let told: Vec<_> = server.reads(client);
     let kind = |n: usize| if let Read::Event { kind, .. } = told[n] { kind } else { panic!("{told:?}") };
     assert_eq!((kind(0), kind(1)), (WatcherEvent::DATA_CHANGED, WatcherEvent::CHILDREN_CHANGED));
     // A client that has seen the new tree gets no events.
     watches.relative_zxid = server.tree.last_zxid().wire();
     server.send(client, -8, &Request::SetWatches(watches));
-    server.turn();
+    server.iterate();
     assert!(matches!(server.reads(client)[..], [Read::Reply { .. }]));
 }
 
@@ -570,7 +570,7 @@ fn a_connection_with_many_watches_leaves_in_parts_and_nobody_inherits_them() {
     for (xid, path) in (1..).zip(&paths) {
         server.send(watcher, xid, &exists(path, true));
     }
-    server.turn();
+    server.iterate();
     server.frontend.gone(server.now, watcher);
     server.iteration();
     let left = server.frontend.watch_summary().watches;

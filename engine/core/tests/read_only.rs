@@ -62,7 +62,7 @@ fn read_only() -> (Server, i64, Vec<u8>) {
 fn apply(server: &mut Server, session: i64, passwd: &[u8], flag: Option<bool>) -> Option<(i32, i64, Vec<u8>, bool)> {
     let conn = server.open();
     server.connect_as(conn, session, passwd, flag);
-    server.turn();
+    server.iterate();
     answer(server, conn)
 }
 
@@ -75,7 +75,7 @@ fn answer(server: &mut Server, conn: ConnId) -> Option<(i32, i64, Vec<u8>, bool)
 fn reader(server: &mut Server) -> (ConnId, i64, Vec<u8>) {
     let conn = server.open();
     server.connect_as(conn, 0, &[0; 16], Some(true));
-    server.turn();
+    server.iterate();
     let (timeout, session, passwd, read_only) = answer(server, conn).expect("a connect response");
     assert!(read_only && timeout == 10_000);
     (conn, session, passwd)
@@ -89,7 +89,7 @@ fn a_server_is_read_only_after_its_grace_and_only_if_it_may_be() {
     server.pass(GRACE - TICK);
     let early = server.open();
     server.connect_as(early, 0, &[0; 16], Some(true));
-    server.turn();
+    server.iterate();
     assert!(answer(&mut server, early).is_none() && server.closed.is_empty(), "it waits like everybody");
     server.pass(TICK);
     assert_eq!(server.closed, [early], "it asks again");
@@ -171,7 +171,7 @@ fn clients_of_a_read_only_server_read_and_change_nothing() {
     ];
     for change in &changes {
         server.send(conn, 7, change);
-        server.turn();
+        server.iterate();
         let zxid = zxid.wire();
         let refused = Read::Reply { xid: 7, zxid, err: NOT_READ_ONLY, body: Vec::new() };
         assert_eq!(server.reads(conn), [refused], "{change:?}");
@@ -187,12 +187,12 @@ fn an_operators_restore_is_not_taken_up_without_a_leader() {
     let (mut server, ..) = read_only();
     let own = server.frontend.open_own(server.now);
     server.connect_as(own, 0, &[0; 16], Some(true));
-    server.turn();
+    server.iterate();
     answer(&mut server, own).expect("a connect response");
     let mut bytes = Vec::new();
     append_restore_request(&mut bytes, 3, "/a");
     server.receive(own, &bytes);
-    server.turn();
+    server.iterate();
     let zxid = server.tree.last_zxid().wire();
     assert_eq!(server.reads(own), [Read::Reply { xid: 3, zxid, err: NOT_READ_ONLY, body: Vec::new() }]);
     assert!(server.replica.is_idle() && server.closed.is_empty());
@@ -203,7 +203,7 @@ fn sessions_of_a_read_only_server_end_when_their_clients_say_so_or_are_silent() 
     let (mut server, ..) = read_only();
     let (leaving, over, passwd) = reader(&mut server);
     server.send(leaving, 3, &Request::CloseSession);
-    server.turn();
+    server.iterate();
     assert_eq!(server.xids(leaving), [3]);
     assert_eq!(server.closed, [leaving]);
     assert_eq!(apply(&mut server, over, &passwd, Some(true)).map(|answer| answer.0), Some(0), "it is over");
@@ -214,7 +214,7 @@ fn sessions_of_a_read_only_server_end_when_their_clients_say_so_or_are_silent() 
     for second in 0..12 {
         assert!(second > 10 || !server.closed.contains(&silent), "not before its time");
         server.send(alive, -2, &Request::Ping);
-        server.turn();
+        server.iterate();
         assert_eq!(server.xids(alive), [-2]);
         server.pass(Duration::from_millis(1000));
     }
@@ -230,7 +230,7 @@ fn a_connection_that_its_session_has_left_does_not_end_it() {
     let new = server.open();
     server.connect_as(new, session, &passwd, Some(true));
     server.send(old, 3, &Request::CloseSession);
-    server.turn();
+    server.iterate();
     assert_eq!(answer(&mut server, new), Some((10_000, session, passwd, true)));
     assert_eq!((server.closed.clone(), server.replica.status(&server.tree).local_sessions), (vec![old], 1));
 }
@@ -243,7 +243,7 @@ fn what_was_sent_with_the_connect_request_is_answered() {
     server.send(conn, 1, &get("/a", false));
     server.send(conn, 2, &create("/b", b"", 0));
     server.send(conn, 3, &get("/b", false));
-    server.turn();
+    server.iterate();
     let bytes = server.sent.remove(&conn).unwrap();
     let first = first_payload(&bytes, MAX_FRAME).unwrap().unwrap().len() + PREFIX_LEN;
     let errors: Vec<(i32, i32)> = crate::support::reads_of(&bytes[first..])

@@ -109,7 +109,7 @@ fn a_session_that_is_only_proposed_has_its_password() {
     let conns = [(0, vec![0; 16]), (session, derived(session)), (session, passwd)].map(|(session, passwd)| {
         let conn = server.open();
         server.connect(conn, session, &passwd);
-        server.turn();
+        server.iterate();
         conn
     });
     assert_eq!(server.tree.session_count(), 0);
@@ -198,7 +198,7 @@ fn an_upgrade_that_waits_for_an_election_is_not_sent_to_an_old_leader() {
         server.outbox.clear();
     }
     pair.servers[pair.follower].send(conn, 1, &create("/lock", b"", EPHEMERAL));
-    pair.servers[pair.follower].turn();
+    pair.servers[pair.follower].iterate();
     assert!(!pair.servers[pair.follower].closed.contains(&conn));
     // The new links do not say that the peers are upgraded.
     unite(&mut pair.servers);

@@ -42,7 +42,7 @@ impl Spread {
     }
 
     /// Proposes, makes durable and applies all requests so far. Returns the bulletin, which waits to be delivered.
-    fn replica_turns(&mut self) -> AppliedBatch {
+    fn iterate_replica(&mut self) -> AppliedBatch {
         let (mut inbox, mut effects) = (Inbox::new(), Vec::new());
         for frontend in &mut self.frontends {
             frontend.take_requests(&mut inbox);
@@ -78,7 +78,7 @@ impl Spread {
 
     fn settle(&mut self) {
         while self.frontends.iter().any(Frontend::has_requests) || !self.inputs.is_empty() {
-            let bulletin = self.replica_turns();
+            let bulletin = self.iterate_replica();
             self.publish(&bulletin);
             if !bulletin.is_empty() {
                 self.deliver(&bulletin);
@@ -169,7 +169,7 @@ fn a_deferred_read_is_answered_after_the_events_of_the_whole_batch() {
     spread.send(a, 20, &create("/y", b"", 0));
     spread.send(a, 21, &get("/x", false));
     spread.send(b, 30, &set("/x", b"1", -1));
-    let bulletin = spread.replica_turns();
+    let bulletin = spread.iterate_replica();
     spread.publish(&bulletin);
     spread.deliver(&bulletin);
     assert_eq!(spread.values(a), [(20, Vec::new()), (-1, Vec::new()), (21, b"1".to_vec())]);
@@ -226,7 +226,7 @@ fn a_batch_may_fire_a_watch_that_only_a_later_transaction_touches() {
         spread.send(client, 40, &create("/a/b", b"", 0));
         spread.send(client, 50, &later);
         spread.send(client, 60, &set("/a", b"1", -1));
-        let batch = spread.replica_turns();
+        let batch = spread.iterate_replica();
         assert_eq!(batch.transactions().count(), 4, "all writes are in one batch");
         assert_eq!(batch.may_fire(&filter), may_fire, "{later:?}");
     }
@@ -256,7 +256,7 @@ fn writes_overtake_the_reads_between_them() {
     spread.send(client, 31, &get("/a", false));
     spread.send(client, 40, &set("/a", b"2", -1));
     spread.send(other, 50, &get("/a", false));
-    let batch = spread.replica_turns();
+    let batch = spread.iterate_replica();
     assert_eq!(batch.transactions().count(), 3, "all writes are in one batch");
     assert_eq!(batch.frames().len(), batch.transactions().map(|frame| frame.as_bytes().len()).sum::<usize>());
     spread.publish(&batch);
@@ -274,9 +274,9 @@ fn a_read_that_is_overtaken_late_shows_the_state_before_the_later_write() {
     spread.send(client, 10, &create("/a", b"0", 0));
     spread.send(client, 11, &get("/a", false));
     // The replica has answered the first write before it hears of the read.
-    let first = spread.replica_turns();
+    let first = spread.iterate_replica();
     spread.send(client, 20, &set("/a", b"1", -1));
-    let second = spread.replica_turns();
+    let second = spread.iterate_replica();
     spread.publish(&first);
     spread.deliver(&first);
     spread.publish(&second);

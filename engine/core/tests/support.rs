@@ -73,12 +73,12 @@ impl Server {
             halted: None,
             outbox: Vec::new(),
         };
-        server.turn();
+        server.iterate();
         server
     }
 
     /// Runs iterations until no work is left; the log stays as it is.
-    pub fn turn(&mut self) {
+    pub fn iterate(&mut self) {
         self.iteration();
         while self.is_due() {
             self.iteration();
@@ -134,12 +134,12 @@ impl Server {
 
     pub fn input(&mut self, input: Input) {
         self.inputs.push(input);
-        self.turn();
+        self.iterate();
     }
 
     /// Makes all appended frames durable, again and again until nothing is outstanding.
     pub fn sync(&mut self) {
-        self.turn();
+        self.iterate();
         while let Some(through) = self.appended.take() {
             self.input(Input::LogDurable { through, generation: 0 });
         }
@@ -161,7 +161,7 @@ impl Server {
 
     pub fn pass(&mut self, time: Duration) {
         self.tick(time);
-        self.turn();
+        self.iterate();
     }
 
     /// Advances the time for the next iteration.

@@ -1,4 +1,4 @@
-//! The clients' part of a turn, on an executor without the replica.
+//! The clients' part of an iteration, on an executor without the replica.
 
 use crate::progress::Progress;
 use crate::published_tree::{HeldTree, PublishedTree, TreeRef};
@@ -71,9 +71,9 @@ impl ClientLoop {
         self.progress.begin_iteration(now, clock, &self.queues.deadlines[usize::from(self.index) + 1]);
     }
 
-    /// Runs its part of a turn: delivers the replica's batches, and submits the requests that only the replica can
-    /// decide.
-    pub(crate) fn turn(&mut self, now: Instant) {
+    /// Runs its part of an iteration: delivers the replica's batches, and submits the requests that only the replica
+    /// can decide.
+    pub(crate) fn iterate(&mut self, now: Instant) {
         self.frontend.begin_turn(now);
         // Read before the tree, which then shows their effects.
         let processed = self.queues.commits.processed();
@@ -223,11 +223,11 @@ mod tests {
         batch.answer(&Tree::new(), trees.read().last_zxid(), Answer::Close { conn });
         drop(trees.write().expect("equal copies"));
         queues.hand_out(&(1, Arc::new(batch.take().expect("an answer"))), || {
-            clients.turn(Instant(2));
+            clients.iterate(Instant(2));
             assert!(clients.frontend.next_output().is_none(), "it is too early");
             trees.publisher().publish(Changes { replacement: Some(Box::new(Tree::new())), transactions: None });
         });
-        clients.turn(Instant(3));
+        clients.iterate(Instant(3));
         assert!(clients.frontend.next_output().is_some_and(|output| output.close));
     }
 }

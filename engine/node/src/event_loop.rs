@@ -1,5 +1,5 @@
-//! Turns of an executor. Input that arrives while a turn runs is processed together in the next one, so batches form by
-//! themselves.
+//! Iterations of an executor. Input that arrives while an iteration runs is processed together in the next one, so
+//! batches form by themselves.
 
 use crate::published_tree::TreeRef;
 use crate::{ClientLoop, Halted, ReplicaLoop, Stages};
@@ -38,30 +38,30 @@ impl EventLoop {
     ///
     /// # Errors
     /// The process must end.
-    pub fn turn(&mut self, clock: &impl Clock) -> Result<(), Halted> {
+    pub fn iterate(&mut self, clock: &impl Clock) -> Result<(), Halted> {
         let now = clock.now();
         match self {
             EventLoop::Whole(replica, frontend) => {
                 frontend.begin_turn(now);
                 frontend.settle(&replica.tree());
-                replica.turn(now, clock, Some(frontend))
+                replica.iterate(now, clock, Some(frontend))
             }
-            EventLoop::Replica(replica) => replica.turn(now, clock, None),
+            EventLoop::Replica(replica) => replica.iterate(now, clock, None),
             EventLoop::Clients(clients) => {
                 clients.note_progress(now, clock);
-                clients.turn(now);
+                clients.iterate(now);
                 Ok(())
             }
         }
     }
 
-    /// Runs background work after the replies were sent. Returns true if another turn is due at once.
+    /// Runs background work after the replies were sent. Returns true if another iteration is due at once.
     ///
     /// # Errors
     /// The process must end.
-    pub fn end_turn(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
+    pub fn end_iteration(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
         let due = match self {
-            EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica.end_turn(clock)?,
+            EventLoop::Whole(replica, _) | EventLoop::Replica(replica) => replica.end_iteration(clock)?,
             EventLoop::Clients(_) => false,
         };
         if let Some(frontend) = self.frontend() {
@@ -70,7 +70,7 @@ impl EventLoop {
         Ok(due || self.frontend().is_some_and(|frontend| frontend.has_requests() || frontend.is_due()))
     }
 
-    /// Notes that a few milliseconds have passed. A turn must follow.
+    /// Notes that a few milliseconds have passed. An iteration must follow.
     pub fn tick(&mut self, now: Instant) {
         if let Some(frontend) = self.frontend() {
             frontend.tick(now);

@@ -1,5 +1,5 @@
 //! One server without its sockets, threads and clocks: connects the pure state machines of `ringkeeper-core` to the log
-//! of `ringkeeper-txnlog`, and does all that they need in a turn.
+//! of `ringkeeper-txnlog`, and does all that they need in an iteration.
 //!
 //! This crate is internal: its API may change in any release.
 //!

@@ -52,7 +52,7 @@ pub struct LinkQueues {
 }
 
 impl LinkQueues {
-    /// Creates the queues. `wake_links` makes the links' executor run [`LinkLoop::turn`].
+    /// Creates the queues. `wake_links` makes the links' executor run [`LinkLoop::iterate`].
     pub fn new(executors: Arc<Queues>, wake_links: impl Fn() + Send + Sync + 'static) -> Arc<LinkQueues> {
         assert!(executors.wake_links.set(Box::new(wake_links)).is_ok(), "a server has one executor for its links");
         Arc::new(LinkQueues {
@@ -100,7 +100,7 @@ impl LinkLoop {
     }
 
     /// Passes on what the links have received, and sends the replica's messages. It is due when either has happened.
-    pub fn turn(&mut self) {
+    pub fn iterate(&mut self) {
         let unread = self.queues.executors.commits.unread();
         if unread.is_some() {
             self.links.receive_now();
@@ -301,16 +301,16 @@ mod tests {
             let (queues, links) = (LinkQueues::new(Queues::new(1, |_| {}), || {}), Recorded::default());
             let link_loop = LinkLoop::new(Box::new(links.clone()), Arc::clone(&queues));
             let mut bench = Bench { links, link_loop, replica: QueuedLinks::new(queues) };
-            bench.turn([Input::LinkUp(PEER)]);
+            bench.iterate([Input::LinkUp(PEER)]);
             bench.delivered();
             bench
         }
 
-        /// Returns the calls that the links get in a turn with these arrivals.
-        fn turn(&mut self, arrived: impl IntoIterator<Item = Input>) -> Vec<&'static str> {
+        /// Returns the calls that the links get in an iteration with these arrivals.
+        fn iterate(&mut self, arrived: impl IntoIterator<Item = Input>) -> Vec<&'static str> {
             self.replica.flush();
             self.links.arrived.borrow_mut().extend(arrived);
-            self.link_loop.turn();
+            self.link_loop.iterate();
             self.links.calls.take()
         }
 
@@ -325,21 +325,21 @@ mod tests {
     fn nothing_for_a_former_link_reaches_the_next_one() {
         let mut bench = Bench::linked();
         bench.replica.send(PEER, &Message::Ping);
-        assert_eq!(bench.turn([]), ["send"]);
+        assert_eq!(bench.iterate([]), ["send"]);
         bench.replica.send(PEER, &Message::Ping);
         bench.replica.unlink(PEER);
-        assert!(bench.turn([Input::LinkDown(PEER), Input::LinkUp(PEER)]).is_empty());
+        assert!(bench.iterate([Input::LinkDown(PEER), Input::LinkUp(PEER)]).is_empty());
         bench.delivered();
         bench.replica.send(PEER, &Message::Ping);
-        assert_eq!(bench.turn([]), ["send"]);
+        assert_eq!(bench.iterate([]), ["send"]);
     }
 
     #[test]
     fn no_message_of_an_ended_link_is_delivered() {
         let (mut bench, ping) = (Bench::linked(), || Input::Message(PEER, Message::Ping));
         bench.replica.unlink(PEER);
-        assert_eq!(bench.turn([ping()]), ["unlink"]);
-        bench.turn([Input::LinkDown(PEER), Input::LinkUp(PEER), ping()]);
+        assert_eq!(bench.iterate([ping()]), ["unlink"]);
+        bench.iterate([Input::LinkDown(PEER), Input::LinkUp(PEER), ping()]);
         assert!(matches!(bench.delivered()[..], [Input::LinkDown(_), Input::LinkUp(_), Input::Message(..)]));
     }
 
@@ -350,7 +350,7 @@ mod tests {
         let chunk =
             Message::SnapChunk { epoch: Epoch(1), chunk: ringkeeper_core::zab::SnapshotChunk::state(bytes, false) };
         for is_congested in [false, true] {
-            bench.turn([Input::Message(PEER, chunk.clone())]);
+            bench.iterate([Input::Message(PEER, chunk.clone())]);
             assert_eq!(bench.link_loop.queues.is_congested(), is_congested);
         }
         assert_eq!(bench.delivered().len(), 2);

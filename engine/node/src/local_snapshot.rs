@@ -1,5 +1,5 @@
-//! Takes a snapshot in slices between turns: the tree preserves the state of one transaction while later ones change
-//! it, and a thread of the log writes it.
+//! Takes a snapshot in slices between iterations: the tree preserves the state of one transaction while later ones
+//! change it, and a thread of the log writes it.
 
 use crate::{Clock, ReplicaIo};
 use ringkeeper_core::ids::{Instant, Zxid};
@@ -8,7 +8,7 @@ use ringkeeper_core::tree::Tree;
 use ringkeeper_txnlog::snapshot::{Chunk, Origin, SnapshotHead};
 use std::time::Duration;
 
-/// Time limit of a slice, which delays every reply of the next turn.
+/// Time limit of a slice, which delays every reply of the next iteration.
 const SLICE_TIME: Duration = Duration::from_micros(200);
 /// Nodes in the first slice, and bounds to which slices shrink or grow.
 const SLICE_NODES: usize = 256;
@@ -93,11 +93,11 @@ impl ReplicaIo {
         }
     }
 
-    /// Takes the next slice if the writing thread has room for it. Otherwise the thread requests another turn when it
-    /// has.
+    /// Takes the next slice if the writing thread has room for it. Otherwise the thread requests another iteration when
+    /// it has.
     pub(crate) fn continue_snapshot(&mut self, tree: &mut Tree, clock: &impl Clock) {
         let Some(progress) = self.snapshot.as_mut().filter(|progress| !progress.walked) else { return };
-        let log = self.log.as_mut().expect("turns end before the log is closed");
+        let log = self.log.as_mut().expect("iterations end before the log is closed");
         if !log.snapshot_wants_more() {
             return;
         }

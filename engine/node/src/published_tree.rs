@@ -379,7 +379,7 @@ mod tests {
         (trees, published)
     }
 
-    fn turn(trees: &mut Trees, frames: &FrameBuf) {
+    fn iterate(trees: &mut Trees, frames: &FrameBuf) {
         let (batch, mut outbox, mut applied) =
             (Arc::new(FrameBatch::new(frames.clone())), Outbox::default(), Applied::default());
         let frame = Frame::parse(frames).unwrap();
@@ -405,7 +405,7 @@ mod tests {
         let mut trees = Trees::new(Tree::new(), &Queues::new(1, move |_| _ = count.fetch_add(1, Ordering::Relaxed)));
         let published = trees.published();
         let reading = published.read();
-        turn(&mut trees, &create(1, "/a"));
+        iterate(&mut trees, &create(1, "/a"));
         assert!(trees.write().unwrap().is_none());
         drop(published.read());
         assert_eq!(woken.load(Ordering::Relaxed), 0, "readers of the published copy are not awaited");
@@ -418,7 +418,7 @@ mod tests {
     fn a_long_value_is_stored_once() {
         let (mut trees, published) = two();
         for frames in [create(1, "/a"), create(2, "/b"), set_both(3)] {
-            turn(&mut trees, &frames);
+            iterate(&mut trees, &frames);
         }
         let value = |tree: &Tree| tree.get("/a").unwrap().data().unwrap().as_ptr_range();
         assert_eq!(value(&trees.write().unwrap().unwrap().0), value(&published.read().tree));
@@ -427,8 +427,8 @@ mod tests {
     #[test]
     fn readers_see_whole_transactions_and_never_go_back() {
         let (mut trees, published) = two();
-        turn(&mut trees, &create(1, "/a"));
-        turn(&mut trees, &create(2, "/b"));
+        iterate(&mut trees, &create(1, "/a"));
+        iterate(&mut trees, &create(2, "/b"));
         let over = Arc::new(AtomicBool::new(false));
         let readers: Vec<_> = (0..2)
             .map(|_| {
@@ -447,7 +447,7 @@ mod tests {
             })
             .collect();
         for zxid in 3..20_000 {
-            turn(&mut trees, &set_both(zxid));
+            iterate(&mut trees, &set_both(zxid));
         }
         over.store(true, Ordering::Relaxed);
         for reader in readers {
@@ -460,7 +460,7 @@ mod tests {
     #[test]
     fn when_a_copy_becomes_another_tree_the_other_one_follows() {
         let (mut trees, published) = two();
-        turn(&mut trees, &create(1, "/gone"));
+        iterate(&mut trees, &create(1, "/gone"));
         let mut other = Tree::new();
         for (zxid, path) in [(1, "/a"), (2, "/b")] {
             other.apply(&Frame::parse(&create(zxid, path)).unwrap(), &mut Applied::default()).unwrap();
@@ -469,13 +469,13 @@ mod tests {
         *tree = other;
         tree.begin_journal();
         let replacement = Some(Box::new(tree.twin()));
-        // In the same turn a snapshot of it may begin.
+        // In the same iteration a snapshot of it may begin.
         tree.snapshot_begin();
         drop(tree);
         trees.publisher().publish(Changes { replacement, transactions: None });
         assert!(trees.read().get("/gone").is_none());
         for zxid in 3..6 {
-            turn(&mut trees, &set_both(zxid));
+            iterate(&mut trees, &set_both(zxid));
             let tree = TreeRef::Published(published.read());
             assert_eq!(
                 (tree.last_zxid(), tree.get("/a").unwrap().data().map(|data| &data[..1])),
@@ -490,7 +490,7 @@ mod tests {
     #[test]
     fn a_copy_that_is_walked_can_be_had_though_it_is_published() {
         let (mut trees, _) = two();
-        turn(&mut trees, &create(1, "/a"));
+        iterate(&mut trees, &create(1, "/a"));
         for wanted in [0, 1, 1, 0] {
             let (tree, copy) = trees.write_copy(Some(wanted)).unwrap().unwrap();
             assert_eq!((copy, tree.last_zxid()), (wanted, Zxid(1)));

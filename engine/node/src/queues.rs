@@ -1,5 +1,5 @@
 //! Queues between the executors of one server: requests go to the replica, and applied transactions come back, one
-//! message per turn and direction.
+//! message per iteration and direction.
 
 use crate::commits::Commits;
 use crate::progress::Deadline;
@@ -51,7 +51,8 @@ pub struct Queues {
 }
 
 impl Queues {
-    /// Creates the queues for this number of client loops. `wake` makes the executor with an index run its next turn.
+    /// Creates the queues for this number of client loops. `wake` makes the executor with an index run its next
+    /// iteration.
     pub fn new(client_loops: u8, wake: impl Fn(usize) + Send + Sync + 'static) -> Arc<Queues> {
         let to_clients = (0..client_loops).map(|_| SegQueue::new()).collect();
         Arc::new(Queues {
@@ -139,8 +140,8 @@ impl Queues {
         }
     }
 
-    /// Sets whether a client loop is behind with its watch events, at the end of its turn. The replica may be waiting for that
-    /// turn.
+    /// Sets whether a client loop is behind with its watch events, at the end of its iteration. The replica may be
+    /// waiting for that iteration.
     pub(crate) fn set_behind_with_events(&self, client_loop: u8, is_behind: bool) {
         let flag = &self.interests[usize::from(client_loop)].slows_replica;
         if flag.load(Ordering::Relaxed) || is_behind {

@@ -329,10 +329,10 @@ mod tests {
             encode(&mut frames, &header, |_| {});
         }
         log.append(Arc::new(FrameBatch::new(frames)));
-        log.turn(Instant(1), &mut Vec::new());
+        log.poll(Instant(1), &mut Vec::new());
         while !device.waiting().is_empty() {
             device.step(0);
-            log.turn(Instant(1), &mut Vec::new());
+            log.poll(Instant(1), &mut Vec::new());
         }
         epochs::save(&disk, member, InjectedBug::default()).unwrap();
         disk

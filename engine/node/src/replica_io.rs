@@ -78,7 +78,7 @@ pub struct ReplicaIo {
     pub inbox: Inbox,
     /// Inputs of the replica's next step.
     pub inputs: Vec<Input>,
-    /// `None` once it was taken to be closed, after the last turn.
+    /// `None` once it was taken to be closed, after the last iteration.
     pub(crate) log: Option<Log>,
     pub(crate) snapshot: Option<LocalSnapshot>,
     /// Copies of the tree with a walk that must be aborted, as its purpose was given up.
@@ -89,9 +89,9 @@ pub struct ReplicaIo {
     pub(crate) snapshot_failures: u64,
     /// A snapshot was requested, and is not begun yet.
     pub(crate) snapshot_wanted: bool,
-    /// Time at which the current turn began.
+    /// Time at which the current iteration began.
     pub(crate) now: Instant,
-    /// Members that the links were told of; `None` before the first turn.
+    /// Members that the links were told of; `None` before the first iteration.
     members: Option<KnownMembers>,
     /// Servers that the links were told not to dial.
     not_dialled: ServerSet,
@@ -145,7 +145,7 @@ impl ReplicaIo {
     }
 
     pub(crate) fn log(&mut self) -> &mut Log {
-        self.log.as_mut().expect("turns end before the log is closed")
+        self.log.as_mut().expect("iterations end before the log is closed")
     }
 
     /// Last transaction that this server's own disk has.
@@ -158,20 +158,20 @@ impl ReplicaIo {
         self.log().ready()
     }
 
-    /// Returns the time at which the log needs a turn even if nothing happens.
+    /// Returns the time at which the log needs an iteration even if nothing happens.
     pub fn log_deadline(&mut self) -> Option<Instant> {
         self.log().next_deadline().map(|(at, _)| at)
     }
 
-    /// Takes the log, to close it after the last turn.
+    /// Takes the log, to close it after the last iteration.
     pub fn take_log(&mut self) -> Option<Log> {
         self.log.take()
     }
 
     /// Moves the log's events to the replica's inputs, and lets the log start the writes that are due.
-    pub(crate) fn turn_log(&mut self, now: Instant) -> Result<(), Halted> {
+    pub(crate) fn poll_log(&mut self, now: Instant) -> Result<(), Halted> {
         let mut events = std::mem::take(&mut self.events);
-        self.log().turn(now, &mut events);
+        self.log().poll(now, &mut events);
         for event in events.drain(..) {
             let is_install = self.install.as_ref().is_some_and(Install::is_being_written);
             match &event {
@@ -378,7 +378,7 @@ impl ReplicaIo {
         }
     }
 
-    /// Notes that the replies of the turn were passed on.
+    /// Notes that the replies of the iteration were passed on.
     pub(crate) fn replied(&mut self, clock: &impl Clock) {
         if self.timeline.owes_replies() {
             self.timeline.replied(clock.now());
@@ -392,7 +392,7 @@ impl ReplicaIo {
         self.log().cut_back(to).map_err(|error| Halted(format!("cannot truncate the transaction log to {to}: {error}")))
     }
 
-    /// Returns true if another turn is due at once.
+    /// Returns true if another iteration is due at once.
     pub(crate) fn is_due(&self) -> bool {
         !self.inputs.is_empty() || self.replica.is_due() || self.install.as_ref().is_some_and(Install::replaces_tree)
     }

@@ -1,4 +1,4 @@
-//! The replica's part of a turn, whether its clients are on the same executor or on others.
+//! The replica's part of an iteration, whether its clients are on the same executor or on others.
 
 use crate::commits::may_commit;
 use crate::progress::Progress;
@@ -70,7 +70,7 @@ impl ReplicaLoop {
     /// Takes the requests of clients, the messages of other servers and the events of the log; decides; sends and logs
     /// the results. `clients` are those of this executor. If there are none, requests come from the queue, and applied
     /// transactions go into the queues of the client loops.
-    pub(crate) fn turn(
+    pub(crate) fn iterate(
         &mut self,
         now: Instant,
         clock: &impl Clock,
@@ -85,7 +85,7 @@ impl ReplicaLoop {
         let mut arrivals = commits.available();
         self.io.take_messages();
         self.check_progress(now, clock);
-        self.io.turn_log(now)?;
+        self.io.poll_log(now)?;
         if let Some(frontend) = clients {
             frontend.take_requests(&mut self.io.inbox);
             self.step(now, clock, frontend)?;
@@ -145,11 +145,12 @@ impl ReplicaLoop {
 
     fn step(&mut self, now: Instant, clock: &impl Clock, clients: &mut impl ClientSink) -> Result<Written, Halted> {
         let mut written = None;
-        // As on one thread, a leader applies one transaction for each turn of a client loop that is behind with its events.
-        let awaits_turn = self.io.replica.leads()
+        // As on one thread, a leader applies one transaction for each iteration of a client loop that is behind with
+        // its events.
+        let awaits_client_loop = self.io.replica.leads()
             && self.queues.behind_with_events().any(|has_batch| has_batch)
             && !self.io.needs_writable_tree();
-        if !awaits_turn && let Some((mut tree, copy)) = self.trees.write()? {
+        if !awaits_client_loop && let Some((mut tree, copy)) = self.trees.write()? {
             let twin = self.io.next_tree().and_then(|NewTree { tree: new, twin }| {
                 self.io.discard_tree(std::mem::replace(&mut *tree, new));
                 twin
@@ -166,7 +167,7 @@ impl ReplicaLoop {
             self.io.step(now, clock.wall(), LentTree::ReadOnly(&tree), clients);
             self.io.act(LentTree::ReadOnly(&tree), 0, clock)?;
         }
-        self.io.turn_log(now)?;
+        self.io.poll_log(now)?;
         Ok(written.unwrap_or_default())
     }
 
@@ -184,8 +185,8 @@ impl ReplicaLoop {
         }
     }
 
-    /// Runs background work. Returns true if another turn is due at once.
-    pub(crate) fn end_turn(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
+    /// Runs background work. Returns true if another iteration is due at once.
+    pub(crate) fn end_iteration(&mut self, clock: &impl Clock) -> Result<bool, Halted> {
         self.io.replied(clock);
         self.continue_snapshot(clock)?;
         self.trees.take_replaced().into_iter().for_each(|tree| self.io.discard_tree(*tree));

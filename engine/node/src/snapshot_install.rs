@@ -145,7 +145,7 @@ impl ReplicaIo {
         let Step::Discarding(trees) = step else { return };
         trees.push(tree);
         if trees.len() == self.copies {
-            let log = self.log.as_ref().expect("turns end before the log is closed");
+            let log = self.log.as_ref().expect("iterations end before the log is closed");
             let load = early.take().unwrap_or_else(|| SnapshotLoad::of_file(log, head.zxid, std::mem::take(trees)));
             *step = Step::Loading(Box::new(load));
         }
@@ -157,7 +157,7 @@ impl ReplicaIo {
     /// The durable snapshot cannot be loaded, so there is no tree.
     pub(crate) fn continue_install(&mut self) -> Result<(), Halted> {
         let Some(install) = &mut self.install else { return Ok(()) };
-        let log = self.log.as_mut().expect("turns end before the log is closed");
+        let log = self.log.as_mut().expect("iterations end before the log is closed");
         match &mut install.step {
             Step::Receiving { chunks, is_begun } => {
                 *is_begun = *is_begun || log.begin_snapshot(install.head, Origin::Installed).is_ok();

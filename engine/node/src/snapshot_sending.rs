@@ -141,7 +141,7 @@ impl ReplicaIo {
         self.read_next_chunk();
         let most = KEPT_LOG_BYTES.max(2 * tree.approximate_memory());
         let needed = self.senders.transfers().map(|transfer| transfer.zxid).chain(self.replica.log_needed_after());
-        let log = self.log.as_mut().expect("turns end before the log is closed");
+        let log = self.log.as_mut().expect("iterations end before the log is closed");
         log.keep_after(needed.filter(|after| log.has_room() && log.bytes_behind(*after) <= most).min());
         has_sent
     }
@@ -183,7 +183,7 @@ impl ReplicaIo {
         let Some((transfer, source)) = next.filter(|_| reading.is_none()).and_then(|at| idle.remove(at)) else {
             return;
         };
-        let log = self.log.as_ref().expect("turns end before the log is closed");
+        let log = self.log.as_ref().expect("iterations end before the log is closed");
         let (config, takes_files) = (log.snapshot_config(), replica.takes_files(transfer.to));
         let paced = if config.rate == 0 { u64::MAX } else { config.rate.div_ceil(CHUNKS_PER_SECOND) };
         let enough = paced.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;

@@ -12,15 +12,15 @@ const REMEMBERED: usize = 1024;
 /// Durations of the stages of transactions, in nanoseconds. Each transaction counts once.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StageMeasures {
-    /// Turn that validated and encoded the transaction, if it was proposed here.
+    /// Iteration that validated and encoded the transaction, if it was proposed here.
     pub prepare: Histogram,
     /// From being handed to the log until it is durable on this server's disk.
     pub log: Histogram,
     /// From being handed to the log until it is committed: a quorum has it, and this server knows.
     pub quorum: Histogram,
-    /// Turn that applied it.
+    /// Iteration that applied it.
     pub apply: Histogram,
-    /// From then on until the replies of the turn were passed to the sockets, or to the executors that own them.
+    /// From then on until the replies of the iteration were passed to the sockets, or to the executors that own them.
     pub reply: Histogram,
 }
 
@@ -57,9 +57,9 @@ struct StageTimes {
 /// Measures the stages of writes. The times of each batch of transactions are noted as it passes: seen (proposed, or
 /// received from the leader), handed to the log, durable on this server's disk, committed and applied.
 ///
-/// Most of these times are those of the turns in which the events occur, so that no write has to read the clock. A turn
-/// that proposes or applies transactions reads it twice more: after the log got its work, and after the replies were
-/// passed on.
+/// Most of these times are those of the iterations in which the events occur, so that no write has to read the clock.
+/// An iteration that proposes or applies transactions reads it twice more: after the log got its work, and after the
+/// replies were passed on.
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     /// Oldest first.
@@ -67,7 +67,7 @@ pub(crate) struct Timeline {
     /// Number of leading batches that are durable, and of those that are applied.
     durable: usize,
     applied: usize,
-    /// Number of batches appended in the current turn, whose time of appending is not noted yet.
+    /// Number of batches appended in the current iteration, whose time of appending is not noted yet.
     fresh: usize,
     /// Number of transactions whose replies are not passed on yet, and when the last of them were applied.
     unreplied: Option<(u64, Instant)>,
@@ -75,7 +75,7 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    /// Notes a batch that is handed to the log in the turn that began at `now`.
+    /// Notes a batch that is handed to the log in the iteration that began at `now`.
     pub(crate) fn append(&mut self, now: Instant, batch: &FrameBatch) {
         let (first, last, frames) = (batch.first(), batch.last(), batch.count());
         let moments =
@@ -99,7 +99,7 @@ impl Timeline {
         *self = Timeline { measures: std::mem::take(&mut self.measures), ..Timeline::default() };
     }
 
-    /// Notes that everything through `through` is durable here, as the turn that began at `now` learns.
+    /// Notes that everything through `through` is durable here, as the iteration that began at `now` learns.
     pub(crate) fn durable(&mut self, now: Instant, through: Zxid) {
         while let Some(batch) = self.batches.get_mut(self.durable).filter(|batch| batch.last <= through) {
             batch.durable = Some(now);
@@ -140,7 +140,7 @@ impl Timeline {
         self.unreplied.is_some()
     }
 
-    /// Notes that the turn's replies were passed on.
+    /// Notes that the iteration's replies were passed on.
     pub(crate) fn replied(&mut self, now: Instant) {
         if let Some((frames, applied)) = self.unreplied.take() {
             self.measures.reply.record_many(nanos(now, applied), frames);

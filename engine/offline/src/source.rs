@@ -323,7 +323,7 @@ pub fn must_be_empty(dir: &Path) -> anyhow::Result<()> {
 // state from it, if the operator allows that (`ensemble.bootstrap`). Servers of any other ensemble refuse it, even if the state
 // came from there.
 
-/// Nodes that are written between two turns of the log.
+/// Nodes that are written between two polls of the log.
 const SLICE: usize = 4096;
 /// Small, since the log gets no transactions: the server creates segments of its own size.
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -405,7 +405,7 @@ fn run(
 ) -> Result<(), OpenError> {
     let mut events = Vec::new();
     loop {
-        log.turn(clock.now(), &mut events);
+        log.poll(clock.now(), &mut events);
         for event in events.drain(..) {
             match event {
                 LogEvent::SnapshotFailed { reason, .. } => return Err(OpenError::Refused(reason)),

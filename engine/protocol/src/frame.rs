@@ -197,7 +197,7 @@ pub fn encode(out: &mut FrameBuf, header: &FrameHeader, write_body: impl FnOnce(
     len
 }
 
-/// Frames of one turn, laid end to end. They are sent, logged and applied together.
+/// Frames of one iteration, laid end to end. They are sent, logged and applied together.
 pub struct FrameBatch {
     bytes: FrameBuf,
     count: u32,

@@ -79,7 +79,7 @@ impl Default for LinkLimits {
 }
 
 /// Addresses at which a server listens for its peers: one or more `host:port`, separated by `|`, which are tried in
-/// turn.
+/// iteration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerAddress {
     hosts: Vec<String>,
@@ -173,8 +173,8 @@ pub trait LinkService {
     /// from this link.
     fn down(&self, peer: ServerId, why: &LinkDown);
 
-    /// All messages of a pass over the sockets were handed over: a turn is due. Called only after a pass with other
-    /// calls.
+    /// All messages of a pass over the sockets were handed over: an iteration is due. Called only after a pass with
+    /// other calls.
     fn received(&self);
 
     /// Returns true while no more messages should be read: those that were handed over still wait for another thread.

@@ -302,7 +302,7 @@ impl Links {
         }
     }
 
-    /// Messages are assembled per turn, so Nagle's algorithm could only delay them.
+    /// Messages are assembled per iteration, so Nagle's algorithm could only delay them.
     pub(crate) fn set_options(&self, socket: &Socket) -> io::Result<()> {
         socket.set_tcp_nodelay(true)?;
         if !self.limits.user_timeout.is_zero() {

@@ -201,8 +201,8 @@ impl Link {
         Ok(sent == Sent::Limit)
     }
 
-    /// Sends the messages of TLS itself, but no queued ones: those go at the end of a turn, and a session that has
-    /// failed does not take them.
+    /// Sends the messages of TLS itself, but no queued ones: those go at the end of an iteration, and a session that
+    /// has failed does not take them.
     pub(crate) fn send_tls(&self) -> io::Result<()> {
         if let Transport::Tls(session) = &mut self.stream.lock().transport
             && !send_output(session, self.as_fd())?

@@ -74,7 +74,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-// All links of one server, as the turn sees them: send, flush, disconnect, stop.
+// All links of one server, as the iteration sees them: send, flush, disconnect, stop.
 
 /// Token of the first listening socket; the others follow. Connections count from 0.
 pub(crate) const LISTENER_TOKEN: u64 = 1 << 63;
@@ -242,7 +242,7 @@ impl Links {
     }
 
     /// Sends queued messages. Those that a socket has no room for follow as soon as it has. Call it at the end of a
-    /// turn.
+    /// iteration.
     pub fn flush(&self) {
         self.heartbeats.set_reading(false);
         let mut unflushed = self.unflushed.take();

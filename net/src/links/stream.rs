@@ -75,7 +75,7 @@ impl StreamState {
 pub struct Heartbeats {
     /// The links that are up, by token.
     streams: Arc<Mutex<BTreeMap<u64, Arc<Stream>>>>,
-    /// True from the time that the links' task wakes up until the end of the next turn.
+    /// True from the time that the links' task wakes up until the end of the next iteration.
     is_reading: Arc<AtomicBool>,
 }
 
@@ -92,7 +92,7 @@ impl Heartbeats {
         }
     }
 
-    /// Returns true if a link has received something that no turn has taken yet.
+    /// Returns true if a link has received something that no iteration has taken yet.
     pub fn has_unread_input(&self) -> bool {
         let poll_for =
             |stream: &Arc<Stream>| libc::pollfd { fd: stream.fd.as_raw_fd(), events: libc::POLLIN, revents: 0 };

@@ -89,13 +89,13 @@ impl SimDevice {
             && !inner.jobs.iter().any(Running::is_awake)
     }
 
-    /// Returns true if the log has been rung for since the last call: its executor would run a turn now.
+    /// Returns true if the log has been rung for since the last call: its executor would run an iteration now.
     pub fn has_rung(&self) -> bool {
         self.inner().completions.poll_ready(&mut Context::from_waker(Waker::noop())).is_ready()
     }
 
     /// Carries out a part of the request or job that [`waiting`](Self::waiting) has at this index. Returns false if it
-    /// failed; the log learns this in its next turn, as it does of every end.
+    /// failed; the log learns this in its next iteration, as it does of every end.
     pub fn step(&self, index: usize) -> bool {
         let mut inner = self.inner();
         let writes = inner.writes.len();

@@ -35,7 +35,7 @@ impl Snapshot {
 impl Log {
     /// Notes that everything through `zxid` is committed, see
     /// [`LogWriter::committed`](crate::writer::LogWriter::committed). The next start applies it without asking a
-    /// leader. Call this before each [`turn`](Self::turn).
+    /// leader. Call this before each [`poll`](Self::poll).
     pub fn committed(&mut self, zxid: Zxid) {
         self.writer.committed(zxid);
     }

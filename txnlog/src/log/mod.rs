@@ -13,8 +13,9 @@
 //! let mut log = Log::go_live(recovery, &disk, DriverKind::Thread, now()).await?;
 //! let mut events = Vec::new();
 //! loop {
-//!     // ... log.append(frames) as the replica asks for it, log.committed(zxid) as it hears of it, then once per turn:
-//!     log.turn(now(), &mut events);
+//!     // ... log.append(frames) as the replica asks for it, log.committed(zxid) as it hears of it,
+//!     // then once per iteration:
+//!     log.poll(now(), &mut events);
 //!     for event in events.drain(..) { /* to the replica */ }
 //!     log.ready().await;
 //! }
@@ -195,7 +196,7 @@ impl Log {
     }
 
     /// Takes frames to be written; they must follow the last ones. They go to the device in the next
-    /// [`turn`](Self::turn).
+    /// [`poll`](Self::poll).
     pub fn append(&mut self, batch: Arc<FrameBatch>) {
         let epoch = batch.last().epoch();
         assert!(epoch <= self.epochs.accepted, "{epoch:?} is accepted durably before anything of it is logged");
@@ -217,9 +218,9 @@ impl Log {
         self.generation
     }
 
-    /// Runs one turn: takes the answers that have come, and submits the requests that are due. Call it after the
-    /// appends of the executor's turn.
-    pub fn turn(&mut self, now: Instant, events: &mut Vec<LogEvent>) {
+    /// Takes the answers that have come, and submits the requests that are due. Call it after the appends of the
+    /// executor's iteration.
+    pub fn poll(&mut self, now: Instant, events: &mut Vec<LogEvent>) {
         self.writer.tick(now);
         while let Some(completion) = self.completions.pop() {
             self.completed(now, completion, events);
@@ -284,7 +285,7 @@ impl Log {
         self.writer.measures()
     }
 
-    /// Reports that the executor could not look for completed writes for this long since the last [`turn`](Self::turn).
+    /// Reports that the executor could not look for completed writes for this long since the last [`poll`](Self::poll).
     /// The time does not count as the disk's: io_uring does not report when an operation completed.
     pub fn discount_stall(&mut self, stall: Duration) {
         self.writer.discount_stall(stall);
@@ -329,14 +330,14 @@ impl Log {
         }
     }
 
-    /// Returns the time at which [`turn`](Self::turn) is due even if nothing happens, and the reason.
+    /// Returns the time at which [`poll`](Self::poll) is due even if nothing happens, and the reason.
     pub fn next_deadline(&self) -> Option<(Instant, &'static str)> {
         let retry = self.saving.retry_at.map(|at| (at, "epoch record retry"));
         let look = self.log_config.look_every.map(|_| (self.files.look_at, "data directory check"));
         self.writer.next_deadline().into_iter().chain(retry).chain(look).min()
     }
 
-    /// Completes when [`turn`](Self::turn) has something to process.
+    /// Completes when [`poll`](Self::poll) has something to process.
     pub fn ready(&self) -> impl Future<Output = ()> + use<> {
         let completions = Arc::clone(&self.completions);
         std::future::poll_fn(move |cx| completions.poll_ready(cx))
@@ -370,7 +371,7 @@ impl Log {
         let mut progress = (self.writer.durable_before(), now());
         loop {
             let time = now();
-            self.turn(time, &mut events);
+            self.poll(time, &mut events);
             for event in events.drain(..) {
                 if let LogEvent::Failed(failure) = event {
                     return Err(failure);

@@ -52,13 +52,13 @@ impl World {
     pub(super) fn fill_up(&mut self, life: &mut Incarnation) -> Result<(), End> {
         if self.rng.percent(50) {
             self.disk.set_capacity(u64::MAX);
-            return self.turn(life);
+            return self.poll(life);
         }
         self.chores(life)?;
         self.disk.set_capacity(self.disk.used() + self.rng.below(40_000));
         let busy = life.log.snapshot_under_way() || !life.log.writer().is_idle();
         if life.restarting || self.model.epochs.accepted == Epoch(0) || self.faults || busy {
-            return self.turn(life);
+            return self.poll(life);
         }
         for _ in 0..200 {
             if !life.log.has_room() {
@@ -76,7 +76,7 @@ impl World {
         }
         for _ in 0..10_000 {
             self.now = self.now.plus(Duration::from_millis(1));
-            self.turn(life)?;
+            self.poll(life)?;
             if life.log.durable() == life.log.writer().appended() {
                 return Ok(());
             }
@@ -94,7 +94,7 @@ impl World {
 
     /// All segments that are to be made or removed.
     fn chores(&mut self, life: &mut Incarnation) -> Result<(), End> {
-        self.turn(life)?;
+        self.poll(life)?;
         let is_chore = |w: &Waiting| matches!(w, Waiting::Prepare { .. } | Waiting::Delete { .. });
         while let Some(index) = life.device.waiting().iter().position(is_chore) {
             self.step(life, index)?;

@@ -603,12 +603,12 @@ impl World {
         now.told.checked_sub(1).map_or(Zxid::ZERO, |last| now.entries[last].zxid)
     }
 
-    /// Tells the log the newest committed transaction, as its server does in each turn.
+    /// Tells the log the newest committed transaction, as its server does in each iteration.
     fn tell(&self, life: &mut Incarnation) {
         life.log.committed(self.told());
     }
 
-    /// Notes the batches that were given to the device in the last turn.
+    /// Notes the batches that were given to the device in the last iteration.
     fn placed(&mut self, life: &mut Incarnation) {
         let told = self.told();
         for waiting in life.device.waiting() {

@@ -62,7 +62,7 @@ pub(crate) struct Incarnation {
     pub(super) making: Option<SnapshotUpload>,
     /// The log restarts at an installed snapshot.
     pub(super) restarting: bool,
-    /// As of the last turn.
+    /// As of the last iteration.
     pub(super) generation: u32,
     /// Reader of the log, and its read in flight.
     pub(super) reader: LogReader,
@@ -275,13 +275,13 @@ impl World {
             97 if self.full => return self.fill_up(life),
             _ => {}
         }
-        self.turn(life)
+        self.poll(life)
     }
 
-    pub(super) fn turn(&mut self, life: &mut Incarnation) -> Result<(), End> {
+    pub(super) fn poll(&mut self, life: &mut Incarnation) -> Result<(), End> {
         let mut events = Vec::new();
         self.tell(life);
-        life.log.turn(self.now, &mut events);
+        life.log.poll(self.now, &mut events);
         if let Some((at, _)) = life.log.next_deadline() {
             assert!(at > self.now, "a deadline that has passed was acted on");
         }
@@ -322,7 +322,7 @@ impl World {
     }
 
     pub(super) fn device(&mut self, life: &mut Incarnation) -> Result<(), End> {
-        self.turn(life)?;
+        self.poll(life)?;
         for _ in 0..1 + self.rng.below(3) {
             let count = life.device.waiting().len() as u64;
             if count > 0 {
@@ -348,7 +348,7 @@ impl World {
             return Err(End::Crashed);
         }
         self.note_step(&what, went_well);
-        self.turn(life)
+        self.poll(life)
     }
 
     fn note_step(&mut self, what: &Waiting, went_well: bool) {
@@ -373,7 +373,7 @@ impl World {
     pub(crate) fn close(&mut self, life: &mut Incarnation) -> Result<(), End> {
         life.log.finish();
         for _ in 0..10_000 {
-            self.turn(life)?;
+            self.poll(life)?;
             if life.log.is_finished() && life.log.writer().is_finished() {
                 self.check_end(life);
                 return Ok(());

@@ -239,8 +239,8 @@ pub enum Done {
 
 // Counters for monitoring.
 
-/// Counters since start or the last reset. Times are in nanoseconds, from the turn that submits a request to the turn
-/// that takes its answer: that is how long a commit waits for the log.
+/// Counters since start or the last reset. Times are in nanoseconds, from the iteration that submits a request to the
+/// iteration that takes its answer: that is how long a commit waits for the log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogMeasures {
     /// Writes that are on stable storage when they end, and syncs of earlier writes.

@@ -101,12 +101,12 @@ fn recover(dir: &Path, log: LogConfig) -> (Recovery, Arc<FsDisk>, Record, Summar
     (recovery, disk, record, summary)
 }
 
-/// Turns until `wanted` says of an event that it is the one.
+/// Polls the log until `wanted` says of an event that it is the one.
 async fn wait(log: &mut Log, mut wanted: impl FnMut(&LogEvent) -> bool) {
     let (mut events, began) = (Vec::new(), now());
     loop {
         assert!(now().since(began) < PATIENCE, "the event did not come");
-        log.turn(now(), &mut events);
+        log.poll(now(), &mut events);
         for event in events.drain(..) {
             assert!(!matches!(event, LogEvent::Failed(_) | LogEvent::SnapshotFailed { .. }), "{event:?}");
             if wanted(&event) {
@@ -143,7 +143,7 @@ async fn snapshot(log: &mut Log, counter: u32, bytes: &[u8]) {
         } else {
             log.ready().await;
         }
-        log.turn(now(), &mut events);
+        log.poll(now(), &mut events);
     }
     let done = LogEvent::SnapshotDone { zxid: zxid(counter) };
     if !events.contains(&done) {
@@ -242,7 +242,7 @@ fn every_driver_adds_the_sync_delay() {
                 durable(&mut log, 3).await;
                 while log.measures().synced.count() == 0 {
                     ringkeeper_runtime::sleep(Duration::from_millis(2)).await;
-                    log.turn(now(), &mut Vec::new());
+                    log.poll(now(), &mut Vec::new());
                 }
                 let shortest = Duration::from_nanos(log.measures().synced.min());
                 assert!(shortest >= sync_delay, "{kind:?} {durability:?}: {shortest:?}");

@@ -35,7 +35,7 @@ pub(super) enum RunningLinks {
 pub(super) struct LinkExecutor {
     wake: Notify,
     is_stopped: AtomicBool,
-    /// End of its last turn.
+    /// End of its last iteration.
     turned: AtomicU64,
     /// Its counters at the last tick.
     load: Mutex<Option<ExecutorLoad>>,
@@ -144,13 +144,13 @@ impl LinkExecutor {
         let (mut link_loop, mut iterations) = (LinkLoop::new(Box::new(peers.clone()), queues), Iterations::default());
         loop {
             due.wait().await;
-            // Read before the turn, which then sends the replica's last messages.
+            // Read before the iteration, which then sends the replica's last messages.
             let (is_stopped, began) = (self.is_stopped.load(Ordering::Acquire), clock.now());
             iterations.begin(began);
             if self.is_stalled(began) {
                 peers.receive_now();
             }
-            link_loop.turn();
+            link_loop.iterate();
             let ended = clock.now();
             self.turned.store(ended.0, Ordering::Release);
             iterations.end_phase(Phase::Processing, began);

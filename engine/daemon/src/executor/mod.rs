@@ -148,7 +148,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
             .start(plan.executors.clone(), worker.copied_sessions())
             .map_err(failed("the thread that replicates from the ZooKeeper ensemble"))?;
     }
-    let turns = spawn_local(Rc::clone(&worker).run());
+    let iterations = spawn_local(Rc::clone(&worker).run());
     let log = spawn_local(Rc::clone(&worker).watch_log());
     let others = spawn_local(Rc::clone(&worker).watch_others());
     let reading = sockets.as_ref().map(|sockets| spawn_local(Rc::clone(sockets).run()));
@@ -181,7 +181,7 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
         until_stopped(stop, &worker).await;
         Ok::<_, ServerFailed>(started)
     };
-    let clients = match until_first(turns, serving).await {
+    let clients = match until_first(iterations, serving).await {
         Either::Left(Halted(reason)) => halt(&reason),
         Either::Right(clients) => clients?,
     };
@@ -281,7 +281,7 @@ impl Clients {
         let worker = Worker::new(number, event_loop, self.executors.clone(), self.status, self.clock);
         self.links.into_iter().for_each(|links| worker.watch_links(links));
         let sockets = worker.open_sockets(self.sockets).map_err(failed("an epoll set"))?;
-        let turns = spawn_local(Rc::clone(&worker).run());
+        let iterations = spawn_local(Rc::clone(&worker).run());
         let others = spawn_local(Rc::clone(&worker).watch_others());
         let reading = spawn_local(Rc::clone(&sockets).run());
         match source {
@@ -296,7 +296,7 @@ impl Clients {
         }
         until_stopped(self.stop, &worker).await;
         self.executors.one_has_stopped();
-        turns.cancel().await;
+        iterations.cancel().await;
         others.cancel().await;
         reading.cancel().await;
         Ok(())

@@ -40,7 +40,7 @@ fn wall_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Events of the links that the next turn takes.
+/// Events of the links that the next iteration takes.
 pub(crate) struct Arrivals {
     inputs: RefCell<Vec<Input>>,
     /// Servers that sent an invalid message: their links must end.

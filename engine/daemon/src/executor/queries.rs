@@ -214,7 +214,7 @@ impl Executors {
         usize::from(self.all.len() > 1)..self.all.len()
     }
 
-    /// Wakes an executor for another turn.
+    /// Wakes an executor for another iteration.
     pub(crate) fn wake(&self, executor: usize) {
         self.all[executor].wake.notify_one();
     }

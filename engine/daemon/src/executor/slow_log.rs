@@ -26,7 +26,7 @@ pub struct SlowLog {
 }
 
 impl SlowLog {
-    /// Takes the slow requests of the current turn, with the time of each stage.
+    /// Takes the slow requests of the current iteration, with the time of each stage.
     pub(crate) fn add(&mut self, clocks: Clocks, requests: Vec<(SlowRequest, Option<Stages>)>) {
         for (request, stages) in requests {
             let entry = entry_of(request, stages, clocks);

@@ -174,7 +174,7 @@ impl Server {
     }
 
     pub fn run_links(&mut self) -> bool {
-        self.take_due(LINKS) && self.link_loop.as_mut().map(LinkLoop::turn).is_some()
+        self.take_due(LINKS) && self.link_loop.as_mut().map(LinkLoop::iterate).is_some()
     }
 
     fn run(&mut self, executor: usize, clock: At) -> bool {
@@ -184,7 +184,7 @@ impl Server {
         let (mut replies, mut events, mut is_due) = (0, 0, false);
         let mut last_reply = std::mem::take(&mut self.last_reply);
         self.on(executor, |event_loop| {
-            event_loop.turn(&clock).expect("no fault");
+            event_loop.iterate(&clock).expect("no fault");
             while let Some(output) = event_loop.frontend().and_then(Frontend::next_output) {
                 assert!(!output.close, "no connection is closed");
                 for frame in frames(output.bytes) {
@@ -193,7 +193,7 @@ impl Server {
                 }
                 output.bytes.clear();
             }
-            is_due = event_loop.end_turn(&clock).expect("no fault");
+            is_due = event_loop.end_iteration(&clock).expect("no fault");
         });
         if is_due {
             self.wake(executor);

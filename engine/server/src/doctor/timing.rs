@@ -179,11 +179,11 @@ impl TimedLog {
     }
 }
 
-/// Takes turns until `is_so` returns true. It is called after each turn, and for each event.
+/// Polls the log until `is_so` returns true. It is called after each poll, and for each event.
 async fn until(log: &mut Log, mut is_so: impl FnMut(&Log, Option<&LogEvent>) -> bool) -> Result<()> {
     let mut events = Vec::new();
     loop {
-        log.turn(now(), &mut events);
+        log.poll(now(), &mut events);
         for event in events.drain(..) {
             match &event {
                 LogEvent::Failed(failure) => bail!("{failure}"),

@@ -266,9 +266,9 @@ impl Process {
 
     /// Runs one iteration. Returns the answer that the client has got, or the reason for which the process must exit.
     pub(super) fn iterate(&mut self, now: Time) -> Result<Option<(Operation, i32)>, String> {
-        self.event_loop.turn(&At(now)).map_err(|halted| halted.0)?;
+        self.event_loop.iterate(&At(now)).map_err(|halted| halted.0)?;
         let answer = self.client.receive(&mut self.event_loop);
-        self.is_due = self.event_loop.end_turn(&At(now)).map_err(|halted| halted.0)?;
+        self.is_due = self.event_loop.end_iteration(&At(now)).map_err(|halted| halted.0)?;
         Ok(answer)
     }
 }
@@ -299,7 +299,7 @@ pub(super) fn restored_disk(mut tree: Tree, rng: &mut Rng) -> SimDisk {
     let (mut log, device, _) = open(&disk, false, 0, rng);
     let run = |log: &mut Log, mut feed: Option<&mut Tree>| loop {
         let mut events = Vec::new();
-        log.turn(At(0).now(), &mut events);
+        log.poll(At(0).now(), &mut events);
         if events.iter().any(|event| matches!(event, LogEvent::EpochsSaved(_) | LogEvent::SnapshotDone { .. })) {
             return;
         }

@@ -63,7 +63,7 @@ impl World {
             let busy = process.watchdog.begin_iteration(clock.now());
             process.replica_mut().io.was_busy(busy);
         }
-        if let Err(halted) = process.executors[executor].event_loop.turn(&clock) {
+        if let Err(halted) = process.executors[executor].event_loop.iterate(&clock) {
             return self.halted(at, &halted.0);
         }
         if executor == REPLICA {
@@ -74,7 +74,7 @@ impl World {
             self.carry(at);
         }
         let Some(process) = self.servers[at].process(life) else { return };
-        let due = process.executors[executor].event_loop.end_turn(&clock);
+        let due = process.executors[executor].event_loop.end_iteration(&clock);
         // A slow reader: the replica must get along without that copy of the tree until this executor's next turn.
         if let Executor { event_loop: EventLoop::Clients(clients), held, .. } = &mut process.executors[executor]
             && self.rng.below(16) == 0

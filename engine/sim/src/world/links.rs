@@ -48,7 +48,7 @@ impl World {
         let Some(process) = server.process(life) else { return };
         let links = process.link_executor.as_mut().expect("only such a process has these turns");
         links.turn_scheduled = false;
-        links.link_loop.turn();
+        links.link_loop.iterate();
         let woken = process.take_woken();
         self.seen.note("links on their own executor");
         self.carry(at);

@@ -335,7 +335,7 @@ fn executors(measures: &Measures) -> Vec<Family> {
             "ringkeeper_executor_turns_total",
             "Event loop iterations of the executor.",
             "executor",
-            executors.iter().map(|executor| (executor.name.clone(), executor.turns as f64)),
+            executors.iter().map(|executor| (executor.name.clone(), executor.iterations as f64)),
         ),
         Family::counters(
             "ringkeeper_executor_long_iterations_total",

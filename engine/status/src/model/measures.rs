@@ -43,8 +43,8 @@ pub struct Measures {
 pub struct ExecutorLoad {
     /// `replica`, `links`, `client-0`, …
     pub name: String,
-    /// Number of turns of its event loop.
-    pub turns: u64,
+    /// Number of iterations of its event loop.
+    pub iterations: u64,
     /// CPU time of its thread.
     pub busy: Duration,
     /// Number of long iterations, and their total duration.

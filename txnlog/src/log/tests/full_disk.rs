@@ -15,7 +15,7 @@ fn a_write_that_found_no_room_is_repeated_and_nothing_overtakes_it() {
         bench.disk.set_capacity(bench.disk.used());
         for zxid in 6..=9 {
             bench.log.append(Arc::new(batch(zxid - 1, &[100])));
-            bench.turn();
+            bench.poll();
         }
         bench.settle();
         assert_eq!((bench.log.durable(), bench.log.has_room()), (Zxid(5), false), "full, and not failed");
@@ -75,7 +75,7 @@ fn a_next_file_that_cannot_be_written_is_tried_again_elsewhere() {
     let mut appended = 0;
     for now in [Instant(1), LATER] {
         let next_file = loop {
-            bench.turn_at(now);
+            bench.poll_at(now);
             let waiting = bench.device.waiting();
             if let Some(at) = waiting.iter().position(|waiting| matches!(waiting, Waiting::Prepare { .. })) {
                 break at;
@@ -91,7 +91,7 @@ fn a_next_file_that_cannot_be_written_is_tried_again_elsewhere() {
         bench.disk.inject(Fault::Write, 0);
         assert!(!bench.device.step(next_file));
         bench.disk.heal();
-        bench.turn_at(now);
+        bench.poll_at(now);
     }
     // More than the present file has room for.
     (0..5).for_each(|more| bench.log.append(Arc::new(batch(appended + more, &[3000]))));

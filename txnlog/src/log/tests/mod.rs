@@ -80,12 +80,12 @@ impl Bench {
         Bench::open(disk, config, keep, salt + 1)
     }
 
-    fn turn(&mut self) {
-        self.turn_at(Instant(1));
+    fn poll(&mut self) {
+        self.poll_at(Instant(1));
     }
 
-    fn turn_at(&mut self, now: Instant) {
-        self.log.turn(now, &mut self.events);
+    fn poll_at(&mut self, now: Instant) {
+        self.log.poll(now, &mut self.events);
     }
 
     /// Carries out all requests and jobs.
@@ -94,10 +94,10 @@ impl Bench {
     }
 
     fn settle_at(&mut self, now: Instant) {
-        self.turn_at(now);
+        self.poll_at(now);
         while !self.device.waiting().is_empty() {
             self.device.step(0);
-            self.turn_at(now);
+            self.poll_at(now);
         }
     }
 
@@ -129,13 +129,13 @@ impl Bench {
         let head = SnapshotHead { zxid: Zxid(zxid), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
         self.log.begin_snapshot(head, origin).unwrap();
         while !self.log.snapshot_wants_more() {
-            self.turn();
+            self.poll();
         }
         self.log.snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
         self.step_job("snapshot");
-        self.turn();
+        self.poll();
         self.step_job("snapshot");
-        self.turn();
+        self.poll();
     }
 
     fn snapshot(&mut self, zxid: u64, origin: Origin) {
@@ -177,11 +177,11 @@ fn nothing_happens_before_the_device_is_stepped() {
         Epochs { accepted: Epoch(3), current: Epoch(2), ensemble: 5, standing: Standing::Member, ..Epochs::default() };
     bench.log.save_epochs(epochs);
     bench.log.append(Arc::new(batch(0, &[10])));
-    bench.turn();
-    bench.turn();
+    bench.poll();
+    bench.poll();
     assert_eq!(bench.events, []);
     bench.step_job("epochs");
-    bench.turn();
+    bench.poll();
     assert_eq!(bench.events, [LogEvent::EpochsSaved(epochs)]);
     bench.settle();
     assert_eq!(bench.log.durable(), Zxid(1));
@@ -262,7 +262,7 @@ fn what_is_cut_off_while_old_snapshots_are_removed_releases_nothing() {
     bench.hand_over(40, Origin::Local);
     bench.step_job("snapshot");
     bench.step_job("snapshot");
-    bench.turn();
+    bench.poll();
     assert!(bench.device.waiting().contains(&Waiting::Job("purge")));
     assert_eq!(bench.log.snapshots(), [Zxid(20), Zxid(40)]);
     bench.log.cut_back(Zxid(10)).unwrap();
@@ -279,7 +279,7 @@ fn an_installed_snapshot_that_may_have_its_name_is_not_gone_back_on() {
     assert!(matches!(bench.log.cut_back(Zxid(5)), Err(OpenError::Refused(_))));
     bench.disk.inject(Fault::SyncDir, 0);
     bench.step_job("snapshot");
-    bench.turn();
+    bench.poll();
     assert!(matches!(bench.events.last(), Some(LogEvent::Failed(_))), "{:?}", bench.events);
 }
 
@@ -320,7 +320,7 @@ fn a_read_sees_nothing_that_was_not_durable_when_it_was_asked_for() {
     let mut bench = Bench::with(5);
     let ticket = bench.log.read_after(&LogReader::default(), Zxid(2), 1 << 20);
     bench.log.append(Arc::new(batch(5, &[100])));
-    bench.turn();
+    bench.poll();
     while let Some(index) = bench.device.waiting().iter().position(|w| matches!(w, Waiting::Write { .. })) {
         bench.device.step(index);
     }
@@ -373,11 +373,11 @@ fn the_next_segment_is_hurried_once_half_of_this_one_is_used() {
     let mut hurried = Vec::new();
     for zxid in 15..=28 {
         bench.log.append(Arc::new(batch(zxid - 1, &[100])));
-        bench.turn();
+        bench.poll();
         let is_write = |waiting: &Waiting| !matches!(waiting, Waiting::Prepare { .. });
         while let Some(write) = bench.device.waiting().iter().position(is_write) {
             bench.device.step(write);
-            bench.turn();
+            bench.poll();
         }
         assert_eq!(bench.log.durable(), Zxid(zxid));
         hurried.push(bench.log.writer().needs_segment_soon());
@@ -400,11 +400,11 @@ fn a_segment_used_again_under_a_read_is_gone() {
         let head = SnapshotHead { zxid: Zxid(30), digest: 0, nodes: 0, sessions: 0, wall: WallMs(0) };
         bench.log.begin_snapshot(head, Origin::Local).unwrap();
         bench.log.snapshot_chunk(crate::snapshot::Chunk::State(vec![7; 1000]), true);
-        bench.turn();
+        bench.poll();
         let mut next = 31;
         // The read waits while everything else goes on.
         while next < 60 {
-            bench.turn();
+            bench.poll();
             match bench.device.waiting().iter().position(|w| *w != Waiting::Job("read")) {
                 Some(index) => drop(bench.device.step(index)),
                 None => {
@@ -441,16 +441,16 @@ fn a_log_is_not_finished_while_its_directories_are_checked() {
     let every = config(64 << 10).look_every.unwrap();
     let mut bench = Bench::with(5);
     let now = Instant(1).plus(every);
-    bench.turn_at(now);
+    bench.poll_at(now);
     bench.log.finish();
-    bench.turn_at(now);
+    bench.poll_at(now);
     while let Some(index) = bench.device.waiting().iter().position(|waiting| *waiting != Waiting::Job("files")) {
         bench.device.step(index);
-        bench.turn_at(now);
+        bench.poll_at(now);
     }
     assert!(bench.log.writer().is_finished() && !bench.log.is_finished());
     bench.step_job("files");
-    bench.turn_at(now.plus(every));
+    bench.poll_at(now.plus(every));
     assert!(bench.log.is_finished(), "no further check is started");
 }
 
@@ -628,7 +628,7 @@ fn a_segment_that_was_never_written_is_not_missed() {
             bench.settle();
             written += 1;
             bench.log.append(Arc::new(batch(written - 1, &[100])));
-            bench.turn();
+            bench.poll();
         }
         bench.step_job("segments");
         let Bench { disk, .. } = bench;
@@ -643,7 +643,7 @@ fn a_segment_that_was_never_written_is_not_missed() {
             && let Ok((mut log, device)) = Log::simulated(recovery, operations, Instant(1))
         {
             for _ in 0..60 {
-                log.turn(Instant(1), &mut Vec::new());
+                log.poll(Instant(1), &mut Vec::new());
                 if !device.waiting().is_empty() {
                     device.step(0);
                 }
@@ -663,7 +663,7 @@ fn a_stall_of_the_executor_is_not_blamed_on_the_disk() {
         let mut bench = Bench::with(1);
         bench.log.reset_measures();
         bench.log.append(Arc::new(batch(1, &[100])));
-        bench.turn_at(at(0));
+        bench.poll_at(at(0));
         bench.log.discount_stall(Duration::from_secs(stall));
         bench.settle_at(at(5));
         let measures = bench.log.measures();

@@ -59,8 +59,8 @@ fn a_learner_that_begins_anew_is_lost_after_what_it_had_sent() {
     assert!(told(zab).is_empty());
 }
 
-/// The link and the leader's status may come in one turn. A leader without the status of the new learner takes a member
-/// for a new server.
+/// The link and the leader's status may come in one iteration. A leader without the status of the new learner takes a
+/// member for a new server.
 #[test]
 fn a_server_says_who_it_is_before_it_asks_to_follow() {
     let mut world = World::at_work(1);

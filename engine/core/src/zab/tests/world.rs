@@ -329,12 +329,12 @@ impl World {
         self.link_all();
         for at in 0..self.nodes.len() {
             if self.running(at) {
-                self.turn(at);
+                self.iterate(at);
             }
         }
     }
 
-    pub(super) fn turn(&mut self, at: usize) {
+    pub(super) fn iterate(&mut self, at: usize) {
         self.receive(at);
         if self.now % 20 == at as u64 {
             self.zab(at).tick();

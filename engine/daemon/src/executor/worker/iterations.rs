@@ -109,8 +109,8 @@ pub(in crate::executor) struct Iterations {
 impl Iterations {
     /// Returns the counters of the calling executor, which has this name.
     pub(in crate::executor) fn load(&self, name: String) -> ExecutorLoad {
-        let Iterations { count: turns, long: long_iterations, long_time, .. } = *self;
-        ExecutorLoad { name, turns, busy: thread_time(), long_iterations, long_time }
+        let Iterations { count: iterations, long: long_iterations, long_time, .. } = *self;
+        ExecutorLoad { name, iterations, busy: thread_time(), long_iterations, long_time }
     }
 
     /// Notes that requests are being read.

@@ -1,5 +1,5 @@
-//! Runs an executor: its event loop, the sockets that it reads and writes, and the time of its next turn. Serves the executor
-//! that does all (`client.cores=0`), that of the replica, and those of clients.
+//! Runs an executor: its event loop, the sockets that it reads and writes, and the time of its next iteration. Serves
+//! the executor that does all (`client.cores=0`), that of the replica, and those of clients.
 
 mod four_letter;
 pub(super) mod iterations;
@@ -47,7 +47,7 @@ pub(super) struct Worker {
     event_loop: RefCell<EventLoop>,
     executors: Executors,
     clock: Clock,
-    /// Raised when input has arrived: a turn is due.
+    /// Raised when input has arrived: an iteration is due.
     due: Rc<Signal>,
     /// Set if this executor has clients.
     sockets: OnceCell<Rc<Sockets>>,
@@ -117,7 +117,7 @@ impl Worker {
         Ok(sockets)
     }
 
-    /// Takes turns for ever; returns only when the process must end.
+    /// Runs iterations for ever; returns only when the process must end.
     pub(super) async fn run(self: Rc<Self>) -> Halted {
         loop {
             // The replica stalls with its links, as on one thread. So the watchdog sends heartbeats, and no peer is declared
@@ -125,7 +125,7 @@ impl Worker {
             while self.link_executor.get().is_some_and(|links| links.is_stalled(self.clock.now())) {
                 sleep(Duration::from_millis(1)).await;
             }
-            if let Err(halted) = self.turn() {
+            if let Err(halted) = self.iterate() {
                 return halted;
             }
             if self.due.is_raised() {
@@ -137,8 +137,8 @@ impl Worker {
         }
     }
 
-    /// Makes a turn due whenever the log has events. Runs as a task of its own, so that the turn is queued behind the sockets
-    /// that became ready at the same time.
+    /// Makes an iteration due whenever the log has events. Runs as a task of its own, so that the iteration is queued
+    /// behind the sockets that became ready at the same time.
     pub(super) async fn watch_log(self: Rc<Self>) {
         loop {
             let ready = self.event_loop.borrow_mut().replica().expect("only the replica has a log").io.log_ready();
@@ -147,7 +147,7 @@ impl Worker {
         }
     }
 
-    /// Makes a turn due whenever another executor or a status query wakes this one.
+    /// Makes an iteration due whenever another executor or a status query wakes this one.
     pub(super) async fn watch_others(self: Rc<Self>) {
         loop {
             self.executors.woken(self.number).await;
@@ -156,8 +156,8 @@ impl Worker {
         }
     }
 
-    /// Takes a turn. Replies are sent after the log's writes have begun, so that both go on at once.
-    fn turn(&self) -> Result<(), Halted> {
+    /// Runs an iteration. Replies are sent after the log's writes have begun, so that both go on at once.
+    fn iterate(&self) -> Result<(), Halted> {
         let event_loop = &mut *self.event_loop.borrow_mut();
         let stall = self.iterations.borrow_mut().begin(self.clock.now());
         if let Some((stall, replica)) = stall.zip(event_loop.replica()) {
@@ -177,7 +177,7 @@ impl Worker {
         if let Some(frontend) = event_loop.frontend().filter(|_| self.woken.get()) {
             self.sasl_steps.1.try_iter().for_each(|step| frontend.finish_sasl_step(step));
         }
-        event_loop.turn(&self.clock)?;
+        event_loop.iterate(&self.clock)?;
         if let Some((takeover, replica)) = self.status.takeover.as_ref().zip(event_loop.replica()) {
             takeover.report(replica.io.replica.copy_report(&replica.tree()), replica.io.replica.copy_digest());
         }
@@ -185,8 +185,8 @@ impl Worker {
         if !slow.is_empty() {
             self.slow.borrow_mut().add(self.clocks(), slow);
         }
-        // Queries are answered after the turn: by now it has counted all that other executors reported before they replied to
-        // clients.
+        // Queries are answered after the iteration: by now it has counted all that other executors reported before they
+        // replied to clients.
         self.end_phase(Phase::Processing);
         let query = if self.woken.take() { self.serve_queries(event_loop) } else { None };
         self.end_phase(Phase::Queries);
@@ -206,7 +206,7 @@ impl Worker {
         let of_frontend = event_loop.frontend().and_then(|frontend| frontend.budget().heaviest());
         let of_replica = event_loop.replica().and_then(|replica| replica.io.replica.budget().heaviest());
         let request = of_frontend.into_iter().chain(of_replica).max_by_key(|cause| cause.work);
-        if event_loop.end_turn(&self.clock)? {
+        if event_loop.end_iteration(&self.clock)? {
             self.due.raise();
         }
         let long = self.iterations.borrow_mut().end(self.clock.now(), Heaviest { request, query }, thread_time);
@@ -227,7 +227,7 @@ impl Worker {
         }
     }
 
-    /// Returns the signal that makes a turn due.
+    /// Returns the signal that makes an iteration due.
     pub(super) fn due(&self) -> Rc<Signal> {
         Rc::clone(&self.due)
     }
@@ -298,7 +298,7 @@ impl Worker {
         self.stopping.get() && idle && self.sockets.get().is_none_or(|sockets| sockets.is_drained())
     }
 
-    /// Takes the log, to be closed after the last turn.
+    /// Takes the log, to be closed after the last iteration.
     pub(super) fn take_log(&self) -> Option<Log> {
         self.with_replica(|replica| replica.io.take_log())
     }
@@ -323,7 +323,7 @@ impl Worker {
     }
 
     /// Does the command of the query, and answers with the counters of this executor. Returns the work.
-    // The facts would take 50 KB of the stack in every turn.
+    // The facts would take 50 KB of the stack in every iteration.
     #[inline(never)]
     fn answer_query(&self, event_loop: &mut EventLoop, query: &StatusQuery) -> Work {
         let (mut facts, mut work) = (Vec::new(), STATUS_QUERY);
@@ -381,7 +381,7 @@ impl Worker {
     }
 }
 
-/// Passes received frames to the frontend. Replies are sent at the end of the turn.
+/// Passes received frames to the frontend. Replies are sent at the end of the iteration.
 impl Service for Worker {
     fn opened(&self, peer: SocketAddr) -> ConnId {
         self.with_frontend(|frontend| frontend.open(self.clock.now(), peer))
@@ -396,8 +396,8 @@ impl Service for Worker {
         self.with_frontend(|frontend| frontend.secured(conn, identities));
     }
 
-    /// Returns true if a turn is due, which may bring commits: clients are read after it. So a client that has heard of a write
-    /// at another server can read it here, if the commit arrived before the request.
+    /// Returns true if an iteration is due, which may bring commits: clients are read after it. So a client that has
+    /// heard of a write at another server can read it here, if the commit arrived before the request.
     fn has_news(&self) -> bool {
         self.links_unchecked.set(self.links.get().is_some());
         self.watchdog.get().is_some() && self.due.is_raised()
@@ -463,11 +463,11 @@ fn write_replies(frontend: &mut Frontend, sockets: &Sockets) {
     frontend.set_unsent_memory(sockets.output_memory());
 }
 
-/// Waits until a turn is due: `due` is raised, or the log's `deadline` has come. A deadline later than a tick is left to the
-/// tick: a timer of the runtime costs more than a check.
+/// Waits until an iteration is due: `due` is raised, or the log's `deadline` has come. A deadline later than a tick is
+/// left to the tick: a timer of the runtime costs more than a check.
 async fn until_due(due: &Signal, deadline: Option<Instant>, now: Instant) {
     match deadline.map(|at| at.since(now)).filter(|wait| *wait < TICK) {
-        // The timer may end a little early; a turn before the deadline would do nothing and wait again.
+        // The timer may end a little early; an iteration before the deadline would do nothing and wait again.
         Some(wait) => match until_first(due.wait(), sleep(wait + Duration::from_micros(1))).await {
             Either::Left(()) | Either::Right(()) => {}
         },
@@ -481,7 +481,7 @@ mod tests {
     use ringkeeper_runtime::{Executor, Runtime};
 
     const NOW: Instant = Instant(5_000_000_000);
-    /// Longer than any turn takes; elapses only if a test fails.
+    /// Longer than any iteration takes; elapses only if a test fails.
     const LONG: Duration = Duration::from_secs(60);
 
     /// Runs a test on either runtime.

@@ -1,7 +1,7 @@
 //! Measures the cost of a request in the core alone: decoding, validating, framing, applying and replying, without
 //! sockets and disk.
 //!
-//! `cargo run --release -p ringkeeper-core --example turn_cost [nodes]`
+//! `cargo run --release -p ringkeeper-core --example iteration_cost [nodes]`
 
 #![allow(clippy::disallowed_types, reason = "the bans are for what decides; this measures or judges")]
 use ringkeeper_core::exchange::Inbox;
@@ -18,7 +18,7 @@ use std::time::Instant as Clock;
 
 const CONNECTIONS: usize = 64;
 const DEPTH: usize = 64;
-const TURNS: usize = 500;
+const ITERATIONS: usize = 500;
 
 struct Server {
     replica: Replica,
@@ -43,12 +43,12 @@ impl Server {
             effects: Vec::new(),
             sent: 0,
         };
-        server.turn();
+        server.iterate();
         server
     }
 
-    /// Runs one turn; appended frames are durable at once.
-    fn turn(&mut self) {
+    /// Runs one iteration; appended frames are durable at once.
+    fn iterate(&mut self) {
         loop {
             self.frontend.take_requests(&mut self.inbox);
             for effect in self.effects.drain(..) {
@@ -93,7 +93,7 @@ impl Server {
         };
         append_connect_request(&mut bytes, &request);
         self.frontend.receive(Instant(1), conn, &bytes[4..], &self.tree);
-        self.turn();
+        self.iterate();
         conn
     }
 
@@ -101,7 +101,7 @@ impl Server {
         let mut frames = Vec::new();
         let mut number = 0;
         let mut busy = std::time::Duration::ZERO;
-        for _ in 0..TURNS {
+        for _ in 0..ITERATIONS {
             frames.clear();
             for _ in 0..conns.len() * DEPTH {
                 let mut frame = Vec::new();
@@ -113,7 +113,7 @@ impl Server {
             for (at, frame) in frames.iter().enumerate() {
                 self.frontend.receive(Instant(1), conns[at / DEPTH], &frame[4..], &self.tree);
             }
-            self.turn();
+            self.iterate();
             busy += start.elapsed();
         }
         println!("{name:<10} {:>6} ns/request", busy.as_nanos() / number as u128);
@@ -141,10 +141,10 @@ fn main() {
         append_request(&mut bytes, 1, &Request::Create(create));
         server.frontend.receive(Instant(1), conns[0], &bytes[4..], &server.tree);
         if n % 1000 == 999 {
-            server.turn();
+            server.iterate();
         }
     }
-    server.turn();
+    server.iterate();
     server.run("setData", &conns, |n, out| {
         let set = SetData { path: Cow::Owned(path(n)), data: Some(&value), version: -1 };
         append_request(out, 1, &Request::SetData(set));
