@@ -101,7 +101,7 @@ impl Acl {
 ///
 /// The cost hardly depends on the length of the list, except in the first check of a long one, which builds its index.
 ///
-/// Source: surface 5.1. An empty list forbids nothing.
+/// An empty list forbids nothing.
 pub fn allows(acl: &AclRef, perm: i32, who: &[Id]) -> bool {
     let Some(entries) = acl else { return (perms::ALL & perm) != 0 || is_super(who) };
     if entries.is_empty() || is_super(who) {

@@ -2,7 +2,7 @@
 //!
 //! The snapshot already contains some of the replayed transactions, so creating an existing node or deleting a missing
 //! one is no error. Two things must hold: transactions are applied in order, and the parent's counters never fall.
-//! Source: `DataTree`, `FileTxnSnapLog.processTransaction`; surface 8.3.
+//! Source: `DataTree`, `FileTxnSnapLog.processTransaction`.
 
 use crate::load;
 use crate::log::{Txn, TxnHeader};

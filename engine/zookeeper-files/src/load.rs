@@ -1,7 +1,7 @@
 //! Loads a whole directory: the newest intact snapshot, and every transaction after it.
 //!
 //! Servers of 3.4 may have logs and no snapshot yet; then the logs must begin with the first transaction. Source:
-//! `FileTxnSnapLog.restore`, `FileSnap.deserialize`; surface 8.1.
+//! `FileTxnSnapLog.restore`, `FileSnap.deserialize`.
 
 use crate::data_tree::{DataTree, TreeDigest, parent};
 use crate::input::decompressed;

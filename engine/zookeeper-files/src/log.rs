@@ -8,8 +8,7 @@
 //!
 //! A crash may leave the last transaction incomplete, which is normal: it was never acknowledged. ZooKeeper then goes
 //! on with the next file. An incomplete transaction in the middle, or one that fails its checksum, is damage, unless a
-//! snapshot has the transactions lost there. A transaction may be in a log more than once. Source: `FileTxnLog`;
-//! surface 8.2.
+//! snapshot has the transactions lost there. A transaction may be in a log more than once. Source: `FileTxnLog`.
 
 use crate::data_tree::{DataTree, TreeDigest};
 use crate::input::{Input, Pushback, decompressed};
@@ -394,7 +393,7 @@ pub fn follows(last: i64, zxid: i64) -> bool {
 
 // Transactions as ZooKeeper's log has them.
 //
-// Source: `SerializeUtils.deserializeTxn`, `DataTree.processTxn`; surface 8.2.
+// Source: `SerializeUtils.deserializeTxn`, `DataTree.processTxn`.
 
 /// High byte of the owner marker of TTL nodes; the rest is the TTL.
 const TTL: i64 = 0xFF << 56;

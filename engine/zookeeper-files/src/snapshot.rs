@@ -12,7 +12,7 @@
 //! ```
 //!
 //! A snapshot is written while transactions are applied: it is of no single zxid, and becomes so only by replaying the log
-//! over it. Source: `FileSnap`, `SnapStream`, `DataTree`; surface 8.3.
+//! over it. Source: `FileSnap`, `SnapStream`, `DataTree`.
 
 use crate::data_tree::TreeDigest;
 use crate::input::Input;

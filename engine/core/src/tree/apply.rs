@@ -1,6 +1,6 @@
 //! Applies transactions: the effect of each on nodes, parents, lists, digest and indexes.
 //!
-//! Source of the rules: `DataTree.processTxn` and what it calls; surface 2.1 to 2.3.
+//! Source of the rules: `DataTree.processTxn` and what it calls.
 
 use super::history::{Changing, Image};
 use super::node::{Kind, NONE, NodeRecord, ROOT, Slot};

@@ -134,7 +134,7 @@ impl Tree {
     /// Returns the tree before the first transaction: `/`, `/zookeeper`, `/zookeeper/quota`, `/zookeeper/config`, their
     /// times and zxids 0.
     ///
-    /// Source: `DataTree` (constructor, `addConfigNode`); surface 2.3.
+    /// Source: `DataTree` (constructor, `addConfigNode`).
     pub fn new() -> Tree {
         let mut tree = Tree::empty();
         let root = NodeRecord::new("", Some(b""), Kind::Persistent, node::OPEN);

@@ -22,7 +22,7 @@ const OWNER_VALUE: u64 = (1 << 40) - 1;
 
 /// Kind of a node, which decides how it is removed if no client deletes it.
 ///
-/// Source: `EphemeralType`; surface 1.10, 2.2.
+/// Source: `EphemeralType`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Kind {
     Persistent,

@@ -3,7 +3,7 @@
 /// Checks the rules for paths of writes: begins with `/`, does not end with it (except the root), no component that is
 /// empty, `.` or `..`, no character that ZooKeeper refuses.
 ///
-/// Source: `PathUtils.validatePath`; surface 1.10.
+/// Source: `PathUtils.validatePath`.
 ///
 /// # Errors
 /// `()` if a rule is broken; clients get only `BadArguments`.

@@ -5,7 +5,7 @@
 //! change, without a transaction and without changing its version or mzxid. Only the deepest quota above a node counts
 //! it; a quota on the root counts nothing. The texts are authoritative: a loaded tree goes on from the numbers in them.
 //!
-//! Source: `DataTree.createNode/deleteNode/setData/updateQuotaStat`, `StatsTrack`, `Quotas`; surface 2.4.
+//! Source: `DataTree.createNode/deleteNode/setData/updateQuotaStat`, `StatsTrack`, `Quotas`.
 
 mod listing;
 

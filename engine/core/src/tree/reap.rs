@@ -119,7 +119,7 @@ impl Tree {
     /// last child, containers that have had none for longer than `max_never_used_ms` (0: never), and TTL nodes without
     /// children whose data has not changed for longer than their TTL.
     ///
-    /// Source: `ContainerManager.getCandidates`; surface 2.2.
+    /// Source: `ContainerManager.getCandidates`.
     pub fn reapable(&self, now: WallMs, max_never_used_ms: i64) -> Vec<String> {
         self.some_reapable(now, max_never_used_ms, usize::MAX).0
     }

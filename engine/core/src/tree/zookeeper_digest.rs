@@ -2,7 +2,7 @@
 //! transaction.
 //!
 //! It is the sum of a CRC-32 of each node (path, data, stat), without the nodes below `/zookeeper`. ACLs and sessions do
-//! not count. Source: `DigestCalculator`; surface 2.5.
+//! not count. Source: `DigestCalculator`.
 
 use super::Tree;
 use crate::frame::Frame;
