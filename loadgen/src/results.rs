@@ -427,7 +427,7 @@ impl Percentiles {
     }
 
     /// Formats some percentiles for a sentence.
-    pub fn told<const N: usize>(&self, names: [&str; N]) -> String {
+    pub fn describe<const N: usize>(&self, names: [&str; N]) -> String {
         let told = names.iter().zip(self.cells(names)).map(|(name, time)| format!("{name} {time}"));
         told.collect::<Vec<_>>().join(", ")
     }

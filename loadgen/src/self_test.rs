@@ -251,7 +251,7 @@ fn summary(found: &SelfTestResults) -> String {
             ("loopback round trip", floor(|floor| &floor.loopback_us)),
         ] {
             if let Some(times) = times {
-                text += &format!("  {name:<24} {}\n", times.told(["p50", "p99", "p99.9", "max"]));
+                text += &format!("  {name:<24} {}\n", times.describe(["p50", "p99", "p99.9", "max"]));
             }
         }
     }

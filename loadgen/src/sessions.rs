@@ -344,7 +344,7 @@ fn summary(args: &SessionsArgs, found: &SessionsResults) -> String {
     if let Some(percent) = found.server_core_percent {
         text += &format!("; holding them used {percent:.2} % of a core");
     }
-    text += &format!("\n{} ping responses{}\n", count(found.pings as f64), told(&found.ping_us));
+    text += &format!("\n{} ping responses{}\n", count(found.pings as f64), percentiles_suffix(&found.ping_us));
     if found.lost_while_held > 0 {
         text += &format!("{} connections lost while the sessions were held\n", count(found.lost_while_held as f64));
     }
@@ -357,13 +357,13 @@ fn summary(args: &SessionsArgs, found: &SessionsResults) -> String {
             count((found.connections_lost - found.lost_while_held) as f64),
             duration(ms * 1e6),
             count(found.failed_attempts as f64),
-            told(&found.back_us)
+            percentiles_suffix(&found.back_us)
         );
     }
     text += &format!("{} sessions expired\n", count(found.sessions_expired as f64));
     text + &ending(found.status, &found.failures)
 }
 
-fn told(times: &Times) -> String {
-    times.percentiles().map_or_else(String::new, |times| format!(": {}", times.told(["p50", "p99", "max"])))
+fn percentiles_suffix(times: &Times) -> String {
+    times.percentiles().map_or_else(String::new, |times| format!(": {}", times.describe(["p50", "p99", "max"])))
 }

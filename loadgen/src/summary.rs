@@ -87,7 +87,7 @@ fn remarks(text: &mut String, measured: &Measured) {
         let _ = writeln!(text, "{} operations were sent but received no response.", count(measured.unanswered as f64));
     }
     if let Some(saturation) = &measured.saturation {
-        let _ = writeln!(text, "{}", saturation.told());
+        let _ = writeln!(text, "{}", saturation.describe());
     }
     if measured.events > 0 {
         let _ = writeln!(text, "{} watch events received", count(measured.events as f64));

@@ -93,7 +93,7 @@ impl Threshold {
     }
 
     /// Returns the value of the metric in words.
-    pub fn told(&self, found: &impl Metrics) -> String {
+    pub fn describe(&self, found: &impl Metrics) -> String {
         let (what, percentile) = (&self.name.0, &self.name.1);
         let dot = if what.is_empty() || percentile.is_empty() { "" } else { "." };
         let name = format!("{what}{dot}{percentile}");
@@ -140,7 +140,7 @@ impl<F: Metrics> Limits<F> {
     /// metric is missing counts as passed: a check must not succeed without checking anything.
     pub fn check(&self, status: Status, found: &F) -> Exit {
         let passed = self.fail_if.iter().filter(|threshold| threshold.holds(found).unwrap_or(true));
-        let told = passed.inspect(|limit| eprintln!("loadgen: threshold violated: {limit}: {}", limit.told(found)));
+        let told = passed.inspect(|limit| eprintln!("loadgen: threshold violated: {limit}: {}", limit.describe(found)));
         Exit::of(status, told.count() > 0)
     }
 
@@ -197,8 +197,8 @@ mod tests {
 
     #[test]
     fn what_is_passed_is_told_and_a_metric_that_is_missing_is_passed() {
-        assert_eq!(parse("wait.p99 > 1ms").told(&Found), "wait.p99 is 151 ms");
-        assert_eq!(parse("losses > 1").told(&Found), "losses is 2.50");
+        assert_eq!(parse("wait.p99 > 1ms").describe(&Found), "wait.p99 is 151 ms");
+        assert_eq!(parse("losses > 1").describe(&Found), "losses is 2.50");
         for (limits, exit) in [
             (["losses > 3", "wait.p99 > 1s"], Exit::Fine),
             (["losses > 3", "losses < 3"], Exit::PastThreshold),

@@ -299,7 +299,7 @@ fn summary(args: &WatchArgs, found: &WatchResults) -> String {
         ("last event of a round", &found.last_event_us),
     ] {
         if let Some(times) = times.percentiles() {
-            text += &format!("{name:<38} {}\n", times.told(["p50", "p99", "max"]));
+            text += &format!("{name:<38} {}\n", times.describe(["p50", "p99", "max"]));
         }
     }
     text += &format!("{} events, {}/s during delivery", count(found.events as f64), count(found.events_per_second));

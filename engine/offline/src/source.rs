@@ -330,7 +330,7 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 
 /// Writes the state, without the members of its former ensemble, into directories, which must be empty. `epoch` is the newest one in
 /// the state's past.
-pub fn found(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
+pub fn bootstrap(directories: &Directories, tree: &mut Tree, epoch: Epoch) -> anyhow::Result<()> {
     tree.forget_ensemble();
     let unfinished = Unfinished::begin(directories)?;
     let written = write(&unfinished.inside, tree, epoch, Clock::start().wall()).map_err(anyhow::Error::from);
@@ -486,14 +486,14 @@ mod tests {
         let directories = Directories::new(&tmp.path().join("data"), Some(&tmp.path().join("log")));
         directories.must_be_empty().unwrap();
         let mut tree = tree(20_000);
-        found(&directories, &mut tree, Epoch(6)).unwrap();
+        bootstrap(&directories, &mut tree, Epoch(6)).unwrap();
         let found = read(directories.look_at().unwrap()).unwrap();
         assert_eq!((found.tree.last_zxid(), found.tree.digest()), (Zxid(0x5_0000_0007), tree.digest()));
         assert_eq!((found.epochs.accepted, found.epochs.current, found.unknown_through), (Epoch(6), Epoch(6), None));
         assert!(found.epochs.is_member() && !found.epochs.shared && found.epochs.ensemble != 0);
         assert!(directories.must_be_empty().is_err());
         let again = Directories::new(&tmp.path().join("again"), None);
-        super::found(&again, &mut tree, Epoch(6)).unwrap();
+        super::bootstrap(&again, &mut tree, Epoch(6)).unwrap();
         let other = read(again.look_at().unwrap()).unwrap().epochs.ensemble;
         assert_ne!(found.epochs.ensemble, other, "two ensembles from one state have different IDs");
     }

@@ -194,7 +194,7 @@ fn greatest(values: impl Iterator<Item = f64>) -> Option<f64> {
 // Summary for people.
 
 /// Formats the median, and the range if the runs differ.
-fn told(spread: Option<MedianRange>, show: impl Fn(f64) -> String) -> String {
+fn format_median(spread: Option<MedianRange>, show: impl Fn(f64) -> String) -> String {
     match spread {
         None => "-".into(),
         Some(MedianRange { median, min, max }) if min == max => show(median),
@@ -203,7 +203,8 @@ fn told(spread: Option<MedianRange>, show: impl Fn(f64) -> String) -> String {
 }
 
 pub fn summary(args: &DistanceArgs, found: &DistanceResults) -> String {
-    let (rtt, jitter, loss, rate) = (args.rtt.told(), args.jitter.told(), exact(args.loss * 100.0), exact(args.rate));
+    let (rtt, jitter, loss, rate) =
+        (args.rtt.describe(), args.jitter.describe(), exact(args.loss * 100.0), exact(args.rate));
     let mut text = format!(
         "round-trip times: {rtt}; jitter {jitter}, {loss}% packet loss; {rate} writes and reads per second offered \
          in each region"
@@ -243,12 +244,12 @@ fn table(text: &mut String, system: &System) {
         let quorum = if region.led > 0 { " (quorum)" } else { "" };
         rows.push([
             format!("{}{leads}", region.region),
-            told(region.round_trip_ms, duration_ms) + quorum,
-            told(region.writes_p50_ms, duration_ms),
-            told(region.writes_p99_ms, duration_ms),
-            told(region.write_round_trips, |times| format!("{times:.2}")),
-            told(region.reads_p50_ms, duration_ms),
-            told(region.reads_p99_ms, duration_ms),
+            format_median(region.round_trip_ms, duration_ms) + quorum,
+            format_median(region.writes_p50_ms, duration_ms),
+            format_median(region.writes_p99_ms, duration_ms),
+            format_median(region.write_round_trips, |times| format!("{times:.2}")),
+            format_median(region.reads_p50_ms, duration_ms),
+            format_median(region.reads_p99_ms, duration_ms),
         ]);
     }
     for row in &rows {
@@ -276,12 +277,12 @@ fn push_cuts(text: &mut String, system: &System, of_leader: bool) {
         "  {} partitioned for {}: write downtime in other regions {}; its own clients could read for {}, lost {} \
          connections, {} sessions expired; recovery time {}",
         if of_leader { "the leader's region" } else { "a follower's region" },
-        told(of(|cut| cut.lasted_ms), duration_ms),
-        told(of(|cut| cut.others_without_write_ms), duration_ms),
-        told(of(|cut| cut.reads_for_ms), duration_ms),
+        format_median(of(|cut| cut.lasted_ms), duration_ms),
+        format_median(of(|cut| cut.others_without_write_ms), duration_ms),
+        format_median(of(|cut| cut.reads_for_ms), duration_ms),
         sum(|cut| cut.connections_lost),
         sum(|cut| cut.sessions_expired),
-        told(of(|cut| cut.back_ms), duration_ms),
+        format_median(of(|cut| cut.back_ms), duration_ms),
     );
 }
 

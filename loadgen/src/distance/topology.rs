@@ -81,7 +81,7 @@ impl RoundTrips {
     }
 
     /// Formats the round trips for people.
-    pub fn told(&self) -> String {
+    pub fn describe(&self) -> String {
         match &self.table {
             Table::Same(time) => format!("{} between any two regions", duration(*time as f64)),
             Table::Pairs(pairs) => {
@@ -185,7 +185,7 @@ impl Jitter {
         Ok(Jitter { text: text.trim().to_owned(), amount })
     }
 
-    pub fn told(&self) -> &str {
+    pub fn describe(&self) -> &str {
         &self.text
     }
 

@@ -128,7 +128,7 @@ fn check(measured: &Measured, bound: &Threshold) -> Result<String, String> {
     if !measured.keeps_up() {
         return Err(format!("only {}/s were completed", count(measured.rate)));
     }
-    let told = bound.told(measured);
+    let told = bound.describe(measured);
     match bound.holds(measured) {
         Some(true) => Ok(told),
         Some(false) => Err(format!("{told}: bound exceeded")),
@@ -154,7 +154,7 @@ impl Step {
 
 impl Saturation {
     /// Returns the result in words.
-    pub fn told(&self) -> String {
+    pub fn describe(&self) -> String {
         let rate = |rate: f64| format!("{}/s offered", exact(rate));
         match (self.rate, self.broke_at) {
             (Some(held), Some(broke)) => {

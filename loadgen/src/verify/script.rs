@@ -294,13 +294,13 @@ pub fn response(request: &OpRequest, err: i32, body: &[u8]) -> Result<OpResponse
         return Ok(OpResponse::Nothing);
     }
     Ok(match Response::decode(op, body)? {
-        Response::Created { path, stat } => OpResponse::Created(path.into_owned(), Some(told(&stat))),
-        Response::Stat(stat) => OpResponse::Stat(told(&stat)),
+        Response::Created { path, stat } => OpResponse::Created(path.into_owned(), Some(history_stat(&stat))),
+        Response::Stat(stat) => OpResponse::Stat(history_stat(&stat)),
         Response::Data { data, stat } => {
-            OpResponse::Data(String::from_utf8_lossy(data.unwrap_or_default()).into_owned(), told(&stat))
+            OpResponse::Data(String::from_utf8_lossy(data.unwrap_or_default()).into_owned(), history_stat(&stat))
         }
         Response::Children2 { children, stat } => {
-            OpResponse::Children(children.iter().map(Cow::into_owned).collect(), told(&stat))
+            OpResponse::Children(children.iter().map(Cow::into_owned).collect(), history_stat(&stat))
         }
         Response::Multi(results) => OpResponse::Results(results.iter().map(result).collect()),
         _ => OpResponse::Nothing,
@@ -310,14 +310,14 @@ pub fn response(request: &OpRequest, err: i32, body: &[u8]) -> Result<OpResponse
 fn result(result: MultiResult<'_>) -> OpResponse {
     match result {
         MultiResult::Created { path } => OpResponse::Created(path.into_owned(), None),
-        MultiResult::Created2 { path, stat } => OpResponse::Created(path.into_owned(), Some(told(&stat))),
-        MultiResult::SetData(stat) => OpResponse::Stat(told(&stat)),
+        MultiResult::Created2 { path, stat } => OpResponse::Created(path.into_owned(), Some(history_stat(&stat))),
+        MultiResult::SetData(stat) => OpResponse::Stat(history_stat(&stat)),
         MultiResult::Error(err) if err != 0 => OpResponse::Error(err),
         _ => OpResponse::Nothing,
     }
 }
 
-fn told(stat: &ringkeeper_protocol::ids::Stat) -> Stat {
+fn history_stat(stat: &ringkeeper_protocol::ids::Stat) -> Stat {
     Stat {
         czxid: stat.czxid,
         mzxid: stat.mzxid,

@@ -72,10 +72,11 @@ const PLAIN_PORT: &str = "2181";
 /// Returns the settings in those variables. They replace the configuration file and have its precedence.
 pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
     let logins = logins(inputs, problems);
-    let mut told = |variable| told(&inputs.env, variable, problems);
-    let id = IDS.iter().find_map(|variable| Some(setting(variable, keys::SERVER_ID.name, &told(variable)?)));
-    let level =
-        LEVELS.iter().find_map(|variable| Some(setting(variable, keys::LOGGING_LEVEL.name, level(&told(variable)?)?)));
+    let mut read_variable = |variable| read_variable(&inputs.env, variable, problems);
+    let id = IDS.iter().find_map(|variable| Some(setting(variable, keys::SERVER_ID.name, &read_variable(variable)?)));
+    let level = LEVELS
+        .iter()
+        .find_map(|variable| Some(setting(variable, keys::LOGGING_LEVEL.name, level(&read_variable(variable)?)?)));
     let mut settings: Vec<Setting> = id.into_iter().chain(level).chain(logins).collect();
     if inputs.file.is_some() {
         return settings;
@@ -84,18 +85,18 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
         source: Source::Derived(format!("default of the ZooKeeper image with {from}")),
         ..setting("", name, value)
     };
-    let of_client_tls: &[_] = if told(CLIENT_TLS).is_some_and(|value| is_yes(&value)) {
+    let of_client_tls: &[_] = if read_variable(CLIENT_TLS).is_some_and(|value| is_yes(&value)) {
         let ports = [(keys::CLIENT_PORT.name, PLAIN_PORT), (keys::SECURE_CLIENT_PORT.name, TLS_PORT)];
         settings.extend(ports.map(|(name, port)| derived(CLIENT_TLS, name, port)));
         OF_CLIENT_TLS
     } else {
         &[]
     };
-    if told(METRICS).is_some_and(|value| is_yes(&value)) {
+    if read_variable(METRICS).is_some_and(|value| is_yes(&value)) {
         settings.push(setting(METRICS, keys::METRICS_PROVIDER.name, PROMETHEUS));
     }
     for (variable, name) in VARIABLES.iter().chain(of_client_tls) {
-        let Some(value) = told(variable) else { continue };
+        let Some(value) = read_variable(variable) else { continue };
         settings.push(setting(variable, name, word(name, &value)));
     }
     for (variable, _) in inputs.env.iter().filter(|(variable, _)| variable != EXTRA) {
@@ -103,8 +104,8 @@ pub fn settings(inputs: &Inputs, problems: &mut Problems) -> Vec<Setting> {
         settings.push(setting(variable, &name.replace('_', "."), value));
     }
     settings.extend(extra(given(&inputs.env, EXTRA).unwrap_or_default()));
-    let list = told(SERVERS).filter(|_| !names_members(inputs));
-    let tick_time = list.is_some() && told("ZOO_TICK_TIME").is_none();
+    let list = read_variable(SERVERS).filter(|_| !names_members(inputs));
+    let tick_time = list.is_some() && read_variable("ZOO_TICK_TIME").is_none();
     match list.as_deref().map(members).transpose() {
         Ok(members) => settings.extend(members.iter().flatten().map(|(name, value)| setting(SERVERS, name, value))),
         Err(entry) => {
@@ -135,7 +136,7 @@ fn logins(inputs: &Inputs, problems: &mut Problems) -> Option<Setting> {
     let (mut text, mut from) = (String::new(), "");
     for (section, users, passwords) in SIDES {
         let mut list = |variable| -> Vec<String> {
-            let list = told(&inputs.env, variable, problems).unwrap_or_default();
+            let list = read_variable(&inputs.env, variable, problems).unwrap_or_default();
             list.split([',', ';', ' ']).filter(|one| !one.is_empty()).map(str::to_owned).collect()
         };
         let (names, given) = (list(users), list(passwords));
@@ -149,8 +150,10 @@ fn logins(inputs: &Inputs, problems: &mut Problems) -> Option<Setting> {
             from = users;
         }
     }
-    let mut told = |variable| told(&inputs.env, variable, problems);
-    if let (Some(user), Some(password)) = (told("ZOO_QUORUM_LEARNER_USER"), told("ZOO_QUORUM_LEARNER_PASSWORD")) {
+    let mut read_variable = |variable| read_variable(&inputs.env, variable, problems);
+    if let (Some(user), Some(password)) =
+        (read_variable("ZOO_QUORUM_LEARNER_USER"), read_variable("ZOO_QUORUM_LEARNER_PASSWORD"))
+    {
         let (user, password) = (quoted(&user), quoted(&password));
         text += &format!("QuorumLearner {{ {CLASS} username={user} password={password}; }};\n");
         from = "ZOO_QUORUM_LEARNER_USER";
@@ -211,7 +214,7 @@ fn given<'a>(env: &'a [(String, String)], variable: &str) -> Option<&'a str> {
 }
 
 /// Returns the value of a variable, or the content of the file that `VARIABLE_FILE` names, as for secrets.
-fn told(env: &[(String, String)], variable: &str, problems: &mut Problems) -> Option<String> {
+fn read_variable(env: &[(String, String)], variable: &str, problems: &mut Problems) -> Option<String> {
     let named = format!("{variable}_FILE");
     let Some(path) = given(env, &named) else { return given(env, variable).map(str::to_owned) };
     match std::fs::read_to_string(path) {

@@ -53,7 +53,7 @@ pub fn check<'h>(case: &Case<'h>, model: &Model<'h>, report: &mut CheckReport) {
                         format!(
                             "client {client} (session 0x{session:x}) was notified at {:.6} s that {path} {}: {why}",
                             *when as f64 / 1e9,
-                            told(*kind)
+                            describe_event(*kind)
                         )
                     });
                 }
@@ -63,7 +63,7 @@ pub fn check<'h>(case: &Case<'h>, model: &Model<'h>, report: &mut CheckReport) {
     }
 }
 
-fn told(kind: i32) -> &'static str {
+fn describe_event(kind: i32) -> &'static str {
     match kind {
         WatcherEvent::CREATED => "was created",
         WatcherEvent::DELETED => "was deleted",

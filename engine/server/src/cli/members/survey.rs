@@ -75,7 +75,7 @@ impl Survey {
         let mut servers: Vec<Server> = members.iter().map(server).collect();
         for other in others.into_iter().flatten() {
             match servers.iter_mut().find(|server| server.id == other.id) {
-                Some(server) if server.told().is_some() => {}
+                Some(server) if server.sample().is_some() => {}
                 Some(server) => (server.address, server.answer) = (other.address, other.answer),
                 None => servers.push(other),
             }
@@ -87,7 +87,7 @@ impl Survey {
     pub(super) fn lines(&self) -> Lines {
         let line = |server: &Server| {
             let mut member: Member = server.member.clone()?;
-            let port = || server.told().and(server.address.as_ref())?.rsplit_once(':')?.1.parse().ok();
+            let port = || server.sample().and(server.address.as_ref())?.rsplit_once(':')?.1.parse().ok();
             if member.client.is_none() {
                 member.client = port().map(|port| ClientAddress { host: "0.0.0.0".to_owned(), port });
             }
@@ -139,7 +139,7 @@ impl Survey {
 
     /// Returns how many servers follow the leader that are neither members nor listed here.
     fn unseen(&self) -> u64 {
-        let told = self.servers.iter().filter_map(Server::told).find_map(|sample| sample.non_voting_followers);
+        let told = self.servers.iter().filter_map(Server::sample).find_map(|sample| sample.non_voting_followers);
         told.unwrap_or(0).saturating_sub(self.servers.iter().filter(|server| server.member.is_none()).count() as u64)
     }
 
@@ -176,7 +176,7 @@ impl Survey {
 }
 
 impl Server {
-    fn told(&self) -> Option<&Sample> {
+    fn sample(&self) -> Option<&Sample> {
         match &self.answer {
             Some(PollResult::Serving(sample)) => Some(sample),
             _ => None,
@@ -185,12 +185,12 @@ impl Server {
 
     /// Returns the number of connections of clients, if the server is serving.
     pub(super) fn connections(&self) -> Option<u64> {
-        self.told()?.connections
+        self.sample()?.connections
     }
 
     /// Returns the current role, as the server says it.
     fn role(&self) -> Option<&str> {
-        self.told()?.role.as_deref()
+        self.sample()?.role.as_deref()
     }
 
     /// Returns true if the server leads; with `leaderServes=no` it does not serve then.
@@ -229,7 +229,7 @@ impl Server {
     }
 
     fn release(&self) -> Option<&str> {
-        let version: &str = self.told()?.version.as_deref()?;
+        let version: &str = self.sample()?.version.as_deref()?;
         Some(version.split_once("-ringkeeper-").map_or(version, |(_, own)| own))
     }
 
@@ -246,13 +246,13 @@ impl Server {
             "member": self.member.is_some(),
             "role": self.configured_role(),
             "now": self.role(),
-            "serves": self.told().is_some(),
+            "serves": self.sample().is_some(),
             "state": self.state(),
             "line": self.member.as_ref().map(ToString::to_string),
             "address": self.address,
             "release": self.release(),
             "connections": self.connections(),
-            "zxid": self.told().and_then(|sample| sample.zxid).map(|zxid| format!("{zxid:#x}")),
+            "zxid": self.sample().and_then(|sample| sample.zxid).map(|zxid| format!("{zxid:#x}")),
         })
     }
 }

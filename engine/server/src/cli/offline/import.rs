@@ -69,7 +69,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
     progress.say("writing");
     let epoch = from.accepted_epoch().max(tree.last_zxid().epoch());
-    source::found(&to, &mut tree, epoch)?;
+    source::bootstrap(&to, &mut tree, epoch)?;
     drop(progress);
 
     let lockout = Lockout::of(&tree);

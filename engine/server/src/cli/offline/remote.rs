@@ -11,7 +11,7 @@ use ringkeeper_core::ids::{WallMs, Zxid};
 use ringkeeper_host::scratch::Scratch;
 use ringkeeper_offline::Directories;
 use ringkeeper_offline::backup::{self, BackupDir, BackupTooShort, Target};
-use ringkeeper_offline::source::{found, read_snapshot};
+use ringkeeper_offline::source::{bootstrap, read_snapshot};
 use ringkeeper_txnlog::snapshot::snapshot_zxid;
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -83,7 +83,7 @@ fn rebuilt(from: &Path, target: Target, dir: &Path) -> anyhow::Result<(PathBuf, 
     let mut restored = counted("reading:", |step| backup::rebuild(&from, target, step))?;
     super::restore::warn_of(&restored);
     let epoch = restored.tree.last_zxid().epoch();
-    found(&Directories::new(dir, None), &mut restored.tree, epoch)?;
+    bootstrap(&Directories::new(dir, None), &mut restored.tree, epoch)?;
     let mut entries = fs::read_dir(dir)?.filter_map(Result::ok);
     let snapshot = entries.find(|entry| snapshot_zxid(&entry.file_name().to_string_lossy()).is_some());
     Ok((snapshot.context("no snapshot could be built from the backup")?.path(), restored.wall))

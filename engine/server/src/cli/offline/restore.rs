@@ -159,7 +159,7 @@ pub(super) fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     if target != Target::Newest {
         agree(&planned(&from, &restored), arguments.get_flag("yes"))?;
     }
-    source::found(&to, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
+    source::bootstrap(&to, &mut restored.tree, epoch_after_restore(restored.reached.epoch()))?;
     let facts = json!({
         "restored": from.path.display().to_string(),
         "into": to.data.display().to_string(),
@@ -192,7 +192,7 @@ fn save_damaged(from: &Directories, arguments: &ArgMatches) -> anyhow::Result<Ex
     anyhow::ensure!(tree.last_zxid() != Zxid::ZERO, "{data}: no transaction could be recovered");
     progress.say("writing");
     let epoch = epoch_after_restore(tree.last_zxid().epoch().max(epochs.accepted));
-    source::found(&to, &mut tree, epoch)?;
+    source::bootstrap(&to, &mut tree, epoch)?;
     drop(progress);
     if let Some(loss) = &loss {
         eprintln!("warning: transactions after {} are missing: {loss}", tree.last_zxid());
@@ -215,7 +215,7 @@ fn restore_snapshot(from: &Path, arguments: &ArgMatches) -> anyhow::Result<ExitC
     to.must_be_empty()?;
     let mut tree = read()?;
     let epoch = epoch_after_restore(tree.last_zxid().epoch());
-    source::found(&to, &mut tree, epoch)?;
+    source::bootstrap(&to, &mut tree, epoch)?;
     let facts = json!({"restored": from.display().to_string(), "into": to.data.display().to_string()});
     tell([facts, tree_facts(&tree)], arguments.get_flag("json"))
 }
