@@ -18,7 +18,7 @@ pub struct ClientLoop {
     pub frontend: Frontend,
     index: u8,
     queues: Arc<Queues>,
-    published: PublishedTree,
+    published_tree: PublishedTree,
     /// Batch that was taken from the queue before the tree that shows it was published.
     early: Option<Numbered>,
     requests: Inbox,
@@ -30,7 +30,7 @@ pub struct ClientLoop {
 #[derive(Default)]
 struct ReplicaStall {
     iterations: u64,
-    checked: Instant,
+    checked_at: Instant,
     length: Duration,
     /// Arrivals that were counted at the last tick, and at the one before it.
     arrivals: [u64; 2],
@@ -51,14 +51,14 @@ const STALL_MIN: Duration = Duration::from_millis(500);
 impl ClientLoop {
     /// Creates the client loop with this index, for which there must be a queue. `config` has the limits of one loop.
     pub fn new(replica: &ReplicaLoop, index: u8, config: FrontendConfig) -> ClientLoop {
-        let (queues, published) = replica.for_client_loops();
+        let (queues, published_tree) = replica.for_client_loops();
         let frontend = Frontend::new(FrontendConfig { index, with_replica: false, ..config });
         let frontend = frontend.with_outbox().with_watch_filter(queues.watch_filter(index));
         ClientLoop {
             frontend,
             index,
             queues,
-            published,
+            published_tree,
             early: None,
             requests: Inbox::new(),
             stall: ReplicaStall::default(),
@@ -93,7 +93,7 @@ impl ClientLoop {
         }
         let has_batches = self.queues.set_takes_all(self.index, self.frontend.is_woken_by_all_transactions());
         // The replica decides whom to wake after it has published a batch. Until then, it still sees new interests.
-        let is_published = || self.published.read().version() > shown;
+        let is_published = || self.published_tree.read().version() > shown;
         if self.frontend.follows_all_transactions() && (has_batches || self.early.is_some()) && is_published() {
             self.queues.wake(usize::from(self.index) + 1);
         }
@@ -112,16 +112,16 @@ impl ClientLoop {
     /// Holds the published tree until the result is dropped, as a slow reader does. Only for the simulator.
     #[doc(hidden)]
     pub fn hold_tree(&self) -> HeldTree {
-        self.published.hold()
+        self.published_tree.hold()
     }
 
     /// Checks at every tick whether the replica's loop is stalled.
     pub(crate) fn watch_replica(&mut self, now: Instant) {
         let (before, iterations) = (&self.stall, self.queues.iterations.load(Ordering::Relaxed));
-        let longer = before.length + now.since(before.checked).min(TICK_MAX);
+        let longer = before.length + now.since(before.checked_at).min(TICK_MAX);
         let length = if iterations == before.iterations { longer } else { Duration::ZERO };
         let arrivals = [self.queues.commits.arrived(), before.arrivals[0]];
-        self.stall = ReplicaStall { iterations, checked: now, length, arrivals };
+        self.stall = ReplicaStall { iterations, checked_at: now, length, arrivals };
         if length >= STALL_MIN {
             self.frontend.replica_stalled(length);
         }
@@ -129,10 +129,10 @@ impl ClientLoop {
 
     /// Returns the published tree, after everything that it shows was reported to the frontend.
     pub(crate) fn up_to_date(&mut self) -> (&mut Frontend, TreeRef<'_>) {
-        let ClientLoop { frontend, index, queues, published, early, stall, .. } = self;
+        let ClientLoop { frontend, index, queues, published_tree, early, stall, .. } = self;
         let (arrived, processed) = (queues.commits.arrived(), queues.commits.processed());
         frontend.hold_reads(Some(arrived).filter(|_| arrived > processed && !stall.is_overdue(processed)));
-        let copy = published.read();
+        let copy = published_tree.read();
         let shown = copy.version();
         let tree = TreeRef::Published(copy);
         while let Some((number, batch)) = early.take().or_else(|| queues.next_batch(*index)) {
@@ -163,12 +163,12 @@ mod tests {
         let queues = Queues::new(1, |_| {});
         let (trees, tree) = (Trees::new(Tree::new(), &queues), Tree::new());
         let frontend = Frontend::new(FrontendConfig { with_replica: false, ..FrontendConfig::default() });
-        let (published, requests, stall) = (trees.published(), Inbox::new(), ReplicaStall::default());
+        let (published_tree, requests, stall) = (trees.published(), Inbox::new(), ReplicaStall::default());
         let mut clients = ClientLoop {
             frontend,
             index: 0,
             queues: Arc::clone(&queues),
-            published,
+            published_tree,
             early: None,
             requests,
             stall,
@@ -206,13 +206,13 @@ mod tests {
         let queues = Queues::new(1, |_| {});
         let mut trees = Trees::new(Tree::new(), &queues);
         let frontend = Frontend::new(FrontendConfig { with_replica: false, ..FrontendConfig::default() });
-        let published = trees.published();
+        let published_tree = trees.published();
         let requests = Inbox::new();
         let mut clients = ClientLoop {
             frontend,
             index: 0,
             queues: Arc::clone(&queues),
-            published,
+            published_tree,
             early: None,
             requests,
             stall: ReplicaStall::default(),

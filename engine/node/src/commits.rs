@@ -18,18 +18,18 @@ pub(crate) fn may_commit(input: &Input) -> bool {
 /// Each field is the number of an arrival.
 #[derive(Default)]
 pub(crate) struct Commits {
-    arrived: AtomicU64,
+    last_arrival: AtomicU64,
     /// The last one that a client executor has seen in the sockets of the links.
     seen_unread: AtomicU64,
     /// The links have been read since this one.
-    read: AtomicU64,
-    processed: AtomicU64,
+    last_read_arrival: AtomicU64,
+    last_processed_arrival: AtomicU64,
 }
 
 impl Commits {
     /// Counts an arrival that the replica can take by now. Returns its number.
     pub(crate) fn arrive(&self) -> u64 {
-        self.arrived.fetch_add(1, SeqCst) + 1
+        self.last_arrival.fetch_add(1, SeqCst) + 1
     }
 
     /// Counts an arrival that is still in a socket.
@@ -38,30 +38,30 @@ impl Commits {
     }
 
     pub(crate) fn arrived(&self) -> u64 {
-        self.arrived.load(SeqCst)
+        self.last_arrival.load(SeqCst)
     }
 
     /// Returns the number to pass to [`Commits::set_read`] if the links must be read now.
     pub(crate) fn unread(&self) -> Option<u64> {
-        (self.seen_unread.load(SeqCst) > self.read.load(SeqCst)).then(|| self.arrived())
+        (self.seen_unread.load(SeqCst) > self.last_read_arrival.load(SeqCst)).then(|| self.arrived())
     }
 
     pub(crate) fn set_read(&self, arrivals: u64) {
-        self.read.store(arrivals, SeqCst);
+        self.last_read_arrival.store(arrivals, SeqCst);
     }
 
     /// Returns the last arrival up to which the replica can take all of them.
     pub(crate) fn available(&self) -> u64 {
-        let (arrived, read) = (self.arrived(), self.read.load(SeqCst));
+        let (arrived, read) = (self.arrived(), self.last_read_arrival.load(SeqCst));
         if self.seen_unread.load(SeqCst) > read { read } else { arrived }
     }
 
     pub(crate) fn processed(&self) -> u64 {
-        self.processed.load(SeqCst)
+        self.last_processed_arrival.load(SeqCst)
     }
 
     /// Returns true if that is progress.
     pub(crate) fn set_processed(&self, arrivals: u64) -> bool {
-        self.processed.fetch_max(arrivals, SeqCst) < arrivals
+        self.last_processed_arrival.fetch_max(arrivals, SeqCst) < arrivals
     }
 }

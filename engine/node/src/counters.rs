@@ -26,7 +26,7 @@ pub struct ReplicaIoMeasures {
     /// Snapshots that could not be taken.
     pub snapshot_failures: u64,
     /// Learners that were brought up to date, by method.
-    pub synchronised: SyncCounts,
+    pub learner_syncs: SyncCounts,
 }
 
 /// A server that follows this one.
@@ -50,7 +50,7 @@ impl ReplicaIo {
             role: RoleMeasures { change: self.leader_change(), ..self.role_log.measures.clone() },
             snapshots: self.snapshot_times.clone(),
             snapshot_failures: self.snapshot_failures,
-            synchronised: self.role_log.counts,
+            learner_syncs: self.role_log.counts,
         }
     }
 

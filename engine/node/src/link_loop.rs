@@ -171,17 +171,22 @@ pub struct QueuedLinks {
     queues: Arc<LinkQueues>,
     numbers: RefCell<LinkNumbers>,
     /// Peers whose link the replica has ended, and which has not been reported down yet.
-    ended: RefCell<BTreeSet<ServerId>>,
-    unflushed: RefCell<Vec<Command>>,
+    ended_links: RefCell<BTreeSet<ServerId>>,
+    unflushed_commands: RefCell<Vec<Command>>,
 }
 
 impl QueuedLinks {
     pub fn new(queues: Arc<LinkQueues>) -> QueuedLinks {
-        QueuedLinks { queues, numbers: RefCell::default(), ended: RefCell::default(), unflushed: RefCell::default() }
+        QueuedLinks {
+            queues,
+            numbers: RefCell::default(),
+            ended_links: RefCell::default(),
+            unflushed_commands: RefCell::default(),
+        }
     }
 
     fn push(&self, command: Command) {
-        self.unflushed.borrow_mut().push(command);
+        self.unflushed_commands.borrow_mut().push(command);
     }
 
     fn push_for_link(&self, peer: ServerId, command: LinkCommand) {
@@ -191,7 +196,7 @@ impl QueuedLinks {
 
 impl PeerLinks for QueuedLinks {
     fn deliver(&self, inputs: &mut Vec<Input>) {
-        let (mut numbers, mut ended) = (self.numbers.borrow_mut(), self.ended.borrow_mut());
+        let (mut numbers, mut ended) = (self.numbers.borrow_mut(), self.ended_links.borrow_mut());
         // What arrives meanwhile is left to the next iteration, or this one might never end.
         for _ in 0..self.queues.inputs.len() {
             let Some((arrived, bytes)) = self.queues.inputs.pop() else { break };
@@ -213,12 +218,12 @@ impl PeerLinks for QueuedLinks {
     }
 
     fn unlink(&self, peer: ServerId) {
-        self.ended.borrow_mut().insert(peer);
+        self.ended_links.borrow_mut().insert(peer);
         self.push_for_link(peer, LinkCommand::Unlink);
     }
 
     fn flush(&self) {
-        let commands = self.unflushed.take();
+        let commands = self.unflushed_commands.take();
         if !commands.is_empty() {
             self.queues.commands.push(commands);
             self.queues.executors.wake_links();
@@ -242,7 +247,7 @@ impl PeerLinks for QueuedLinks {
     }
 
     fn reject(&self, peer: ServerId) {
-        self.ended.borrow_mut().insert(peer);
+        self.ended_links.borrow_mut().insert(peer);
         self.push_for_link(peer, LinkCommand::Reject);
     }
 

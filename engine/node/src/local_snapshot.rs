@@ -18,12 +18,12 @@ const SLICE_NODES_MAX: usize = 4096;
 /// Snapshot that is being taken.
 #[derive(Debug)]
 pub(crate) struct LocalSnapshot {
-    began: Instant,
+    began_at: Instant,
     slice_nodes: usize,
     longest: Duration,
     bytes: u64,
     head: SnapshotHead,
-    walked: bool,
+    is_tree_walked: bool,
     /// Index of the copy of the tree that is walked.
     copy: usize,
 }
@@ -54,19 +54,19 @@ impl ReplicaIo {
         }
         tracing::debug!(zxid = %head.zxid, nodes = head.nodes, "snapshot started");
         self.snapshot = Some(LocalSnapshot {
-            began: clock.now(),
+            began_at: clock.now(),
             slice_nodes: SLICE_NODES,
             longest: Duration::ZERO,
             bytes: 0,
             head,
-            walked: false,
+            is_tree_walked: false,
             copy,
         });
     }
 
     /// Returns the index of the copy of the tree that a snapshot still walks.
     pub(crate) fn walked_copy(&self) -> Option<usize> {
-        self.snapshot.as_ref().filter(|snapshot| !snapshot.walked).map(|snapshot| snapshot.copy)
+        self.snapshot.as_ref().filter(|snapshot| !snapshot.is_tree_walked).map(|snapshot| snapshot.copy)
     }
 
     /// Requests a snapshot, which begins as soon as none is running.
@@ -96,7 +96,7 @@ impl ReplicaIo {
     /// Takes the next slice if the writing thread has room for it. Otherwise the thread requests another iteration when
     /// it has.
     pub(crate) fn continue_snapshot(&mut self, tree: &mut Tree, clock: &impl Clock) {
-        let Some(progress) = self.snapshot.as_mut().filter(|progress| !progress.walked) else { return };
+        let Some(progress) = self.snapshot.as_mut().filter(|progress| !progress.is_tree_walked) else { return };
         let log = self.log.as_mut().expect("iterations end before the log is closed");
         if !log.snapshot_wants_more() {
             return;
@@ -105,7 +105,7 @@ impl ReplicaIo {
         let mut bytes = log.snapshot_buffer();
         let last = tree.snapshot_slice(progress.slice_nodes, &mut bytes);
         progress.sliced(clock.now().since(began), bytes.len());
-        progress.walked = last;
+        progress.is_tree_walked = last;
         log.snapshot_chunk(Chunk::State(bytes), last);
     }
 
@@ -119,7 +119,7 @@ impl ReplicaIo {
     /// Finishes the running snapshot, which is durable or has failed (then the log still has everything).
     pub(crate) fn snapshot_ended(&mut self, now: Instant, failure: Option<&str>) {
         let Some(progress) = self.snapshot.take() else { return };
-        let took = now.since(progress.began);
+        let took = now.since(progress.began_at);
         let (zxid, ms) = (progress.head.zxid, took.as_millis() as u64);
         match failure {
             None => {
@@ -135,7 +135,7 @@ impl ReplicaIo {
                 tracing::error!(%zxid, ms, reason, "snapshot failed; its transactions remain in the transaction log")
             }
         }
-        if !progress.walked {
+        if !progress.is_tree_walked {
             self.abandoned_walks.insert(progress.copy);
         }
     }

@@ -39,7 +39,7 @@ impl Deadline {
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     /// Time of the last update, and the thread's CPU time then.
-    updated: Option<(Instant, Duration)>,
+    last_update: Option<(Instant, Duration)>,
     debt: Duration,
     is_stalling: bool,
 }
@@ -47,11 +47,11 @@ pub(crate) struct Progress {
 impl Progress {
     /// Notes that an iteration begins, and moves the loop's deadline.
     pub(crate) fn begin_iteration(&mut self, now: Instant, clock: &impl Clock, deadline: &Deadline) {
-        if self.updated.is_some_and(|(at, _)| now.since(at) < UPDATE_INTERVAL) {
+        if self.last_update.is_some_and(|(at, _)| now.since(at) < UPDATE_INTERVAL) {
             return;
         }
         let cpu_time = clock.cpu_time();
-        let (before, cpu_before) = self.updated.replace((now, cpu_time)).unwrap_or((now, cpu_time));
+        let (before, cpu_before) = self.last_update.replace((now, cpu_time)).unwrap_or((now, cpu_time));
         let elapsed = now.since(before);
         let work = cpu_time.saturating_sub(cpu_before).max(USUAL_GAP).min(elapsed);
         self.debt = (self.debt + elapsed).saturating_sub(work * WORK_FACTOR);

@@ -117,14 +117,14 @@ impl Trees {
 
     /// Takes the second copy of a tree that was replaced. Freeing a large one takes too long for an event loop.
     pub(crate) fn take_replaced(&mut self) -> Option<Box<Tree>> {
-        if let Trees::Two(publisher) = self { publisher.replaced.take() } else { None }
+        if let Trees::Two(publisher) = self { publisher.replaced_tree.take() } else { None }
     }
 
     /// Returns the tree as clients see it.
     pub(crate) fn read(&self) -> TreeRef<'_> {
         match self {
             Trees::One(tree) => TreeRef::Only(tree),
-            Trees::Two(publisher) => TreeRef::Published(publisher.published.read()),
+            Trees::Two(publisher) => TreeRef::Published(publisher.published_tree.read()),
         }
     }
 
@@ -163,7 +163,7 @@ impl Trees {
     /// Returns the reading side, for a client loop.
     pub(crate) fn published(&self) -> PublishedTree {
         let Trees::Two(publisher) = self else { unreachable!("client loops come with two copies") };
-        publisher.published.clone()
+        publisher.published_tree.clone()
     }
 }
 
@@ -180,7 +180,7 @@ struct Copy {
 struct Copies {
     copies: [Copy; 2],
     /// Index of the copy that is read.
-    published: AtomicUsize,
+    published_index: AtomicUsize,
     queues: Arc<Queues>,
 }
 
@@ -198,9 +198,9 @@ impl Copies {
 
 /// A reader's hold on a copy.
 pub struct Reading<'a> {
-    /// Dropped before `leaving`.
+    /// Dropped before `read_guard`.
     tree: RwLockReadGuard<'a, Tree>,
-    leaving: ReadGuard<'a>,
+    read_guard: ReadGuard<'a>,
 }
 
 struct ReadGuard<'a>(&'a Copies, usize);
@@ -213,7 +213,7 @@ impl Drop for ReadGuard<'_> {
 
 impl Reading<'_> {
     pub(crate) fn version(&self) -> u64 {
-        self.leaving.0.copies[self.leaving.1].version.load(Ordering::Relaxed)
+        self.read_guard.0.copies[self.read_guard.1].version.load(Ordering::Relaxed)
     }
 }
 
@@ -234,14 +234,14 @@ pub(crate) struct PublishedTree(Arc<Copies>);
 
 impl PublishedTree {
     pub(crate) fn read(&self) -> Reading<'_> {
-        let Copies { copies, published, .. } = &*self.0;
+        let Copies { copies, published_index, .. } = &*self.0;
         loop {
-            let at = published.load(Ordering::Acquire);
+            let at = published_index.load(Ordering::Acquire);
             // Locking fails only if the copy is not published any more. A reader that was held up for an iteration may lock
             // it when it is written but not published yet: that state must not be seen.
-            let reading = copies[at].tree.try_read().map(|tree| Reading { tree, leaving: ReadGuard(&self.0, at) });
+            let reading = copies[at].tree.try_read().map(|tree| Reading { tree, read_guard: ReadGuard(&self.0, at) });
             if let Ok(reading) = reading
-                && published.load(Ordering::Acquire) == at
+                && published_index.load(Ordering::Acquire) == at
             {
                 return reading;
             }
@@ -250,7 +250,7 @@ impl PublishedTree {
     }
 
     pub(crate) fn hold(&self) -> HeldTree {
-        let at = self.read().leaving.1;
+        let at = self.read().read_guard.1;
         self.0.copies[at].holds.fetch_add(1, Ordering::Relaxed);
         HeldTree(Arc::clone(&self.0), at)
     }
@@ -258,9 +258,9 @@ impl PublishedTree {
 
 /// The writing side of two copies.
 pub(crate) struct Publisher {
-    published: PublishedTree,
+    published_tree: PublishedTree,
     behind: Option<Changes>,
-    replaced: Option<Box<Tree>>,
+    replaced_tree: Option<Box<Tree>>,
     /// Version of the published copy.
     version: u64,
 }
@@ -274,8 +274,8 @@ impl Publisher {
             is_awaited: AtomicBool::new(false),
             holds: AtomicUsize::new(0),
         });
-        let published = PublishedTree(Arc::new(Copies { copies, published: AtomicUsize::new(0), queues }));
-        Publisher { published, behind: None, replaced: None, version: 0 }
+        let published = PublishedTree(Arc::new(Copies { copies, published_index: AtomicUsize::new(0), queues }));
+        Publisher { published_tree: published, behind: None, replaced_tree: None, version: 0 }
     }
 
     pub(crate) fn version(&self) -> u64 {
@@ -284,7 +284,7 @@ impl Publisher {
 
     /// Returns the index of the copy to write to.
     fn written(&self) -> usize {
-        1 - self.published.0.published.load(Ordering::Relaxed)
+        1 - self.published_tree.0.published_index.load(Ordering::Relaxed)
     }
 
     /// Returns the copy to write to, caught up with the published one; `None` while it has readers.
@@ -292,7 +292,7 @@ impl Publisher {
     /// # Errors
     /// A transaction that the other copy has taken does not fit this one: the copies have diverged.
     fn write(&mut self) -> Result<Option<RwLockWriteGuard<'_, Tree>>, Halted> {
-        let copy = &self.published.0.copies[self.written()];
+        let copy = &self.published_tree.0.copies[self.written()];
         let lock = || copy.tree.try_write().ok().filter(|_| copy.holds.load(Ordering::Relaxed) == 0);
         let locked = lock().or_else(|| {
             copy.is_awaited.store(true, Ordering::Relaxed);
@@ -303,10 +303,10 @@ impl Publisher {
         let Some(Changes { replacement, transactions }) = self.behind.take() else { return Ok(Some(tree)) };
         if let Some(mut other) = replacement {
             std::mem::swap(&mut *tree, &mut other);
-            self.replaced = Some(other);
+            self.replaced_tree = Some(other);
         }
         if let Some((batch, journal)) = transactions {
-            let repeated = tree.repeat(&self.published.read().tree, batch.transactions(), journal);
+            let repeated = tree.repeat(&self.published_tree.read().tree, batch.transactions(), journal);
             repeated.map_err(|error| Halted(format!("the two copies of the tree have diverged: {error}")))?;
         }
         Ok(Some(tree))
@@ -322,8 +322,8 @@ impl Publisher {
     fn swap(&mut self) {
         assert!(self.behind.is_none(), "a copy is caught up before it is published");
         let at = self.written();
-        self.published.0.copies[at].version.store(self.version, Ordering::Relaxed);
-        self.published.0.published.store(at, Ordering::Release);
+        self.published_tree.0.copies[at].version.store(self.version, Ordering::Relaxed);
+        self.published_tree.0.published_index.store(at, Ordering::Release);
     }
 }
 

@@ -30,7 +30,7 @@ struct Interests {
     all_transactions: AtomicBool,
     watches: Arc<WatchFilter>,
     /// The next change of [`Commits::processed`].
-    processed: AtomicBool,
+    processed_arrivals: AtomicBool,
     /// The client loop is behind with its watch events, and a leader waits for it.
     slows_replica: AtomicBool,
 }
@@ -125,8 +125,8 @@ impl Queues {
         if !self.commits.set_processed(arrivals) {
             return;
         }
-        for (executor, Interests { processed, .. }) in (1..).zip(&self.interests) {
-            if processed.load(Ordering::SeqCst) && processed.swap(false, Ordering::SeqCst) {
+        for (executor, Interests { processed_arrivals, .. }) in (1..).zip(&self.interests) {
+            if processed_arrivals.load(Ordering::SeqCst) && processed_arrivals.swap(false, Ordering::SeqCst) {
                 self.wake(executor);
             }
         }
@@ -134,7 +134,7 @@ impl Queues {
 
     /// Has a client loop woken as soon as more arrivals than `seen` are processed.
     pub(crate) fn await_processed(&self, client_loop: u8, seen: u64) {
-        self.interests[usize::from(client_loop)].processed.store(true, Ordering::SeqCst);
+        self.interests[usize::from(client_loop)].processed_arrivals.store(true, Ordering::SeqCst);
         if self.commits.processed() != seen {
             self.wake(usize::from(client_loop) + 1);
         }

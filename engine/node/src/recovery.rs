@@ -24,7 +24,7 @@ pub struct Recovered {
     /// Summary of the recovery.
     pub summary: Summary,
     /// The log that was applied after the snapshot.
-    pub replayed: LogSinceSnapshot,
+    pub replayed_log: LogSinceSnapshot,
 }
 
 impl Recovered {
@@ -44,8 +44,8 @@ impl Recovered {
 pub fn recover(recovery: &mut Recovery) -> Result<Recovered, OpenError> {
     let mut state = Rebuilding::new(recovery.snapshot_config().workers());
     let summary = recovery.replay(&mut state)?;
-    let Rebuilding { tree, replayed, .. } = state;
-    Ok(Recovered { tree, epochs: recovery.epochs(), tail: recovery.take_tail(), summary, replayed })
+    let Rebuilding { tree, replayed_log, .. } = state;
+    Ok(Recovered { tree, epochs: recovery.epochs(), tail: recovery.take_tail(), summary, replayed_log })
 }
 
 /// Maximum number of attempts to give up damaged data, as one damaged place can hide another. The last attempt gives up
@@ -237,13 +237,13 @@ struct Rebuilding {
     tree: Tree,
     loader: Loader,
     applied: Applied,
-    replayed: LogSinceSnapshot,
+    replayed_log: LogSinceSnapshot,
 }
 
 impl Rebuilding {
     fn new(workers: &'static dyn Workers) -> Rebuilding {
         let (tree, loader) = (Tree::new(), Loader::with_workers(workers));
-        Rebuilding { workers, tree, loader, applied: Applied::default(), replayed: LogSinceSnapshot::default() }
+        Rebuilding { workers, tree, loader, applied: Applied::default(), replayed_log: LogSinceSnapshot::default() }
     }
 }
 
@@ -267,7 +267,7 @@ impl Rebuild for Rebuilding {
 
     fn frame(&mut self, frame: &Frame<'_>) -> Result<(), String> {
         self.tree.apply(frame, &mut self.applied).map_err(|error| error.to_string())?;
-        self.replayed.add(frame, &self.applied);
+        self.replayed_log.add(frame, &self.applied);
         Ok(())
     }
 }

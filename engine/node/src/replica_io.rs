@@ -94,7 +94,7 @@ pub struct ReplicaIo {
     /// Members that the links were told of; `None` before the first iteration.
     members: Option<KnownMembers>,
     /// Servers that the links were told not to dial.
-    not_dialled: ServerSet,
+    peers_not_to_dial: ServerSet,
     /// True until the configured entries may be recorded.
     has_unrecorded_addresses: bool,
     /// Links to the other servers, if there are any.
@@ -107,7 +107,7 @@ pub struct ReplicaIo {
     /// Number of copies of the tree.
     pub(crate) copies: usize,
     /// Time since which transfers have been running without a log line.
-    progress_logged: Instant,
+    progress_logged_at: Instant,
     effects: Vec<Effect>,
     events: Vec<LogEvent>,
 }
@@ -117,7 +117,7 @@ impl ReplicaIo {
     pub(crate) fn new(replica: Replica, log: Log, copies: usize) -> ReplicaIo {
         let (inbox, inputs, effects, events) = (Inbox::new(), Vec::new(), Vec::new(), Vec::new());
         ReplicaIo {
-            not_dialled: replica.peers_not_to_dial(),
+            peers_not_to_dial: replica.peers_not_to_dial(),
             has_unrecorded_addresses: !replica.is_at_home() || replica.has_edited_addresses(),
             replica,
             inbox,
@@ -138,7 +138,7 @@ impl ReplicaIo {
             reads: LogReads::default(),
             install: None,
             copies,
-            progress_logged: Instant::default(),
+            progress_logged_at: Instant::default(),
             effects,
             events,
         }
@@ -280,9 +280,9 @@ impl ReplicaIo {
     /// Tells the links what a server at a new address may do. It follows [`ReplicaIo::follow_members`], so that no address of the
     /// original is left when the links begin to dial.
     fn follow_relocation(&mut self) {
-        let not_dialled = self.replica.peers_not_to_dial();
-        if std::mem::replace(&mut self.not_dialled, not_dialled) != not_dialled {
-            self.peers().stop_dialling(not_dialled);
+        let peers_not_to_dial = self.replica.peers_not_to_dial();
+        if std::mem::replace(&mut self.peers_not_to_dial, peers_not_to_dial) != peers_not_to_dial {
+            self.peers().stop_dialling(peers_not_to_dial);
         }
         // A leader may apply the new addresses before its own log has them.
         let is_durable = || self.replica.membership().is_none_or(|current| current.version <= self.durable());
@@ -342,9 +342,9 @@ impl ReplicaIo {
 
     fn log_progress(&mut self) {
         if self.install.is_none() && self.senders.progress(self.now).next().is_none() {
-            self.progress_logged = self.now;
-        } else if self.now.since(self.progress_logged) >= LOG_INTERVAL {
-            self.progress_logged = self.now;
+            self.progress_logged_at = self.now;
+        } else if self.now.since(self.progress_logged_at) >= LOG_INTERVAL {
+            self.progress_logged_at = self.now;
             self.progress().iter().for_each(|progress| tracing::info!("{progress}"));
         }
     }

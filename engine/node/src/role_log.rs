@@ -26,7 +26,7 @@ pub struct SyncCounts {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RoleMeasures {
     /// Number of times that it has begun to look for a leader.
-    pub looking: u64,
+    pub looking_count: u64,
     /// Durations without a leader, each up to being up to date with the next one.
     pub without_leader: Histogram,
     /// Those of these durations after which this server led.
@@ -134,7 +134,7 @@ impl RoleLog {
                 }
                 measures.elected(change, role);
             }
-            (_, RoleChange::Looking) => measures.looking += 1,
+            (_, RoleChange::Looking) => measures.looking_count += 1,
             _ => {}
         }
         measures.since = now;

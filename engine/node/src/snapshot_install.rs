@@ -27,11 +27,11 @@ pub(crate) struct Install {
     /// The load that runs before [`Step::Loading`].
     early: Option<SnapshotLoad>,
     /// Start of the present stage, its bytes that are done, and all of them.
-    began: Instant,
-    done: u64,
+    began_at: Instant,
+    bytes_done: u64,
     total: Option<u64>,
     /// Time of the last report to the leader.
-    reported: Instant,
+    reported_at: Instant,
 }
 
 /// The steps in their order.
@@ -54,7 +54,7 @@ impl Install {
     pub(crate) fn progress(&self, now: Instant) -> Progress {
         let is_receiving = matches!(self.step, Step::Receiving { .. });
         let stage = if is_receiving { Stage::ReceivingSnapshot } else { Stage::LoadingSnapshot };
-        Progress { stage, done: self.done, total: self.total, elapsed: now.since(self.began) }
+        Progress { stage, done: self.bytes_done, total: self.total, elapsed: now.since(self.began_at) }
     }
 
     /// Returns true if the log's events about a snapshot concern this one.
@@ -82,9 +82,17 @@ impl ReplicaIo {
         tree.snapshot_abort();
         let head = SnapshotHead { zxid, digest, nodes, sessions, wall: clock.wall() };
         let step = Step::Receiving { chunks: VecDeque::new(), is_begun: false };
-        let (may_load_early, began) = (tree.is_unwritten(), self.now);
-        self.install =
-            Some(Install { head, step, may_load_early, early: None, began, done: 0, total: None, reported: began });
+        let (may_load_early, began_at) = (tree.is_unwritten(), self.now);
+        self.install = Some(Install {
+            head,
+            step,
+            may_load_early,
+            early: None,
+            began_at,
+            bytes_done: 0,
+            total: None,
+            reported_at: began_at,
+        });
     }
 
     pub(crate) fn install_chunk(&mut self, chunk: SnapshotChunk) {
@@ -117,9 +125,9 @@ impl ReplicaIo {
             }
             return self.inputs.push(Input::InstallFailed);
         }
-        let ms = self.now.since(install.began).as_millis() as u64;
-        tracing::info!(bytes = install.done, ms, "stored the leader's snapshot; loading it");
-        (install.step, install.began, install.done) = (Step::Durable, self.now, 0);
+        let ms = self.now.since(install.began_at).as_millis() as u64;
+        tracing::info!(bytes = install.bytes_done, ms, "stored the leader's snapshot; loading it");
+        (install.step, install.began_at, install.bytes_done) = (Step::Durable, self.now, 0);
     }
 
     /// Returns the tree that must replace the lent one before the next step. Pass the old one to
@@ -131,7 +139,7 @@ impl ReplicaIo {
             return Some(NewTree::of(Tree::new(), self.copies));
         };
         let (zxid, nodes, ms) =
-            (install.head.zxid, install.head.nodes, self.now.since(install.began).as_millis() as u64);
+            (install.head.zxid, install.head.nodes, self.now.since(install.began_at).as_millis() as u64);
         tracing::info!(%zxid, nodes, ms, "installed the leader's snapshot");
         self.install = None;
         self.timeline.restart();
@@ -166,7 +174,7 @@ impl ReplicaIo {
                     && let Some(SnapshotChunk { bytes, last, file_bytes }) =
                         chunks.pop_front_if(|chunk| install.early.as_ref().is_none_or(|load| load.offer(&chunk.bytes)))
                 {
-                    install.done += bytes.len() as u64;
+                    install.bytes_done += bytes.len() as u64;
                     self.inputs.push(Input::SnapshotChunkStored { bytes: bytes.len() as u64 });
                     let chunk = if file_bytes.is_some() { Chunk::Stored(bytes) } else { Chunk::State(bytes.to_vec()) };
                     log.snapshot_chunk(chunk, last);
@@ -181,14 +189,14 @@ impl ReplicaIo {
                 if let Some(new) = load.tree.take() {
                     install.step = Step::Loaded(new);
                 } else if let Some((done, total)) = load.position {
-                    (install.done, install.total) = (done, Some(total));
+                    (install.bytes_done, install.total) = (done, Some(total));
                 }
             }
             Step::Durable | Step::Discarding(_) | Step::Loaded(_) => {}
         }
         // A leader that is not established yet waits only for learners that make progress.
-        if matches!(install.step, Step::Loading(_)) && self.now.since(install.reported) >= REPORT_INTERVAL {
-            install.reported = self.now;
+        if matches!(install.step, Step::Loading(_)) && self.now.since(install.reported_at) >= REPORT_INTERVAL {
+            install.reported_at = self.now;
             self.inputs.push(Input::SnapshotChunkStored { bytes: 0 });
         }
         Ok(())

@@ -21,9 +21,9 @@ pub(crate) struct SnapshotLoad {
     /// Takes the file's chunks, if it is loaded while it arrives.
     chunks: Option<SyncSender<Arc<[u8]>>>,
     /// While the next chunk has not arrived: the file, and memory for a piece.
-    waiting: Option<Read>,
-    reading: Option<Job<Read>>,
-    building: Option<Job<Built>>,
+    waiting_read: Option<Read>,
+    read_job: Option<Job<Read>>,
+    build_job: Option<Job<Built>>,
     /// While nothing is being built: the loader, and memory for a piece.
     idle: Option<(Box<Loader>, Vec<u8>)>,
     /// Number of copies of the tree that the server needs.
@@ -49,9 +49,9 @@ impl SnapshotLoad {
         let idle = Some((Box::new(Loader::with_workers(log.snapshot_config().workers())), Vec::new()));
         SnapshotLoad {
             chunks: None,
-            waiting: None,
-            reading: None,
-            building: None,
+            waiting_read: None,
+            read_job: None,
+            build_job: None,
             idle,
             copies,
             position: None,
@@ -67,14 +67,14 @@ impl SnapshotLoad {
             config.workers().release_free_memory();
             read(file.open().map_err(|error| error.to_string())?.blocks(), Vec::new(), &config)
         });
-        SnapshotLoad { reading: Some(reading), ..SnapshotLoad::new(log, copies) }
+        SnapshotLoad { read_job: Some(reading), ..SnapshotLoad::new(log, copies) }
     }
 
     /// Prepares to load a file of `total` bytes from the chunks that are [offered](SnapshotLoad::offer).
     pub(crate) fn of_chunks(log: &Log, zxid: Zxid, total: u64, copies: usize) -> SnapshotLoad {
         let (sender, receiver) = sync_channel(CHUNKS_AHEAD);
         let waiting = Read { blocks: Blocks::of_chunks(zxid, total, receiver), piece: Vec::new() };
-        SnapshotLoad { chunks: Some(sender), waiting: Some(waiting), ..SnapshotLoad::new(log, copies) }
+        SnapshotLoad { chunks: Some(sender), waiting_read: Some(waiting), ..SnapshotLoad::new(log, copies) }
     }
 
     /// Returns false if the next chunk must be offered again later.
@@ -91,31 +91,33 @@ impl SnapshotLoad {
     }
 
     fn read_next_piece(&mut self, log: &Log) {
-        if let Some(Read { blocks, piece }) = self.waiting.take_if(|waiting| waiting.blocks.has_more()) {
+        if let Some(Read { blocks, piece }) = self.waiting_read.take_if(|waiting| waiting.blocks.has_more()) {
             let config = log.snapshot_config().clone();
-            self.reading = Some(log.run_job("load", move || read(blocks, piece, &config)));
+            self.read_job = Some(log.run_job("load", move || read(blocks, piece, &config)));
         }
     }
 
     /// Starts the jobs for the next piece, if those before have ended.
     pub(crate) fn advance(&mut self, log: &Log) -> Result<(), String> {
-        if let Some(built) = self.building.as_ref().and_then(Pending::take) {
-            self.building = None;
+        if let Some(built) = self.build_job.as_ref().and_then(Pending::take) {
+            self.build_job = None;
             match built?? {
                 Built::Piece(loader, spare) => self.idle = Some((loader, spare)),
                 Built::Tree(tree) => self.tree = Some(tree),
             }
         }
         self.read_next_piece(log);
-        let Some(result) = self.idle.as_ref().and(self.reading.as_ref()).and_then(Pending::take) else { return Ok(()) };
+        let Some(result) = self.idle.as_ref().and(self.read_job.as_ref()).and_then(Pending::take) else {
+            return Ok(());
+        };
         let Read { blocks, piece } = result??;
         let (mut loader, spare) = self.idle.take().expect("checked above");
         let (final_crc, copies) = (blocks.has_ended().then(|| blocks.state_crc()), self.copies);
         self.position = Some(blocks.position());
-        (self.reading, self.waiting) = (None, final_crc.is_none().then_some(Read { blocks, piece: spare }));
+        (self.read_job, self.waiting_read) = (None, final_crc.is_none().then_some(Read { blocks, piece: spare }));
         self.read_next_piece(log);
         loader.scan(&piece).map_err(|error| error.to_string())?;
-        self.building = Some(log.run_job("load", move || {
+        self.build_job = Some(log.run_job("load", move || {
             loader.fill(&piece).map_err(|error| error.to_string())?;
             let Some(crc) = final_crc else { return Ok(Built::Piece(loader, piece)) };
             drop(piece);

@@ -31,10 +31,10 @@ const KEPT_LOG_BYTES: u64 = 1 << 30;
 #[derive(Default)]
 pub(crate) struct Senders {
     /// Learners that wait for a snapshot, and the oldest one that will do.
-    waiting: BTreeMap<ServerId, Zxid>,
+    waiting_learners: BTreeMap<ServerId, Zxid>,
     /// Transfers that wait for their next chunk to be read.
     idle: VecDeque<(Transfer, Source)>,
-    reading: Option<(Transfer, Pending<Result<Read, OpenError>>)>,
+    current_read: Option<(Transfer, Pending<Result<Read, OpenError>>)>,
     /// Time before which no snapshot is taken for a learner.
     retry_at: Instant,
     paused_until: Instant,
@@ -47,10 +47,10 @@ struct Transfer {
     at_least: Option<Zxid>,
     /// False once the learner has asked for another snapshot.
     is_wanted: bool,
-    began: Instant,
+    began_at: Instant,
     /// Bytes of the file that were read, and all of them.
     position: (u64, u64),
-    sent: u64,
+    bytes_sent: u64,
 }
 
 enum Source {
@@ -87,13 +87,13 @@ impl Senders {
             stage: Stage::SendingSnapshot(transfer.to.0),
             done: transfer.position.0,
             total: Some(transfer.position.1),
-            elapsed: now.since(transfer.began),
+            elapsed: now.since(transfer.began_at),
         })
     }
 
     fn transfers(&self) -> impl Iterator<Item = &Transfer> {
-        let reading = self.reading.iter().map(|(transfer, _)| transfer);
-        self.idle.iter().map(|(transfer, _)| transfer).chain(reading).filter(|transfer| transfer.is_wanted)
+        let current_read = self.current_read.iter().map(|(transfer, _)| transfer);
+        self.idle.iter().map(|(transfer, _)| transfer).chain(current_read).filter(|transfer| transfer.is_wanted)
     }
 }
 
@@ -104,8 +104,8 @@ impl ReplicaIo {
             at_least = at_least.max(tree.last_zxid().min(Zxid(newest.0 + 1)));
         }
         self.senders.idle.retain(|(transfer, _)| transfer.to != to);
-        self.senders.reading.iter_mut().for_each(|(transfer, _)| transfer.is_wanted &= transfer.to != to);
-        self.senders.waiting.insert(to, at_least);
+        self.senders.current_read.iter_mut().for_each(|(transfer, _)| transfer.is_wanted &= transfer.to != to);
+        self.senders.waiting_learners.insert(to, at_least);
     }
 
     /// Returns true unless a snapshot has just failed.
@@ -115,7 +115,7 @@ impl ReplicaIo {
 
     /// Returns a warning if a learner cannot catch up because this server's snapshots fail.
     pub fn learner_warning(&self) -> Option<String> {
-        let is_stuck = !self.senders.waiting.is_empty() && !self.can_take_snapshots();
+        let is_stuck = !self.senders.waiting_learners.is_empty() && !self.can_take_snapshots();
         is_stuck
             .then(|| "another server cannot catch up, because this one cannot take a snapshot: see its log".to_owned())
     }
@@ -123,7 +123,7 @@ impl ReplicaIo {
     /// Makes the learners that wait for a new snapshot join again: the log may do for them.
     pub(crate) fn snapshot_failed_for_learners(&mut self) {
         self.senders.retry_at = self.now.plus(RETRY_AFTER);
-        for to in std::mem::take(&mut self.senders.waiting).into_keys() {
+        for to in std::mem::take(&mut self.senders.waiting_learners).into_keys() {
             self.disconnect_learner(to);
         }
     }
@@ -148,27 +148,28 @@ impl ReplicaIo {
 
     /// Gives each waiting learner the newest snapshot, or requests a new one if that is too old.
     fn begin_transfers(&mut self, tree: &Tree) {
-        if self.senders.waiting.is_empty() || self.now < self.senders.paused_until {
+        if self.senders.waiting_learners.is_empty() || self.now < self.senders.paused_until {
             return;
         }
-        for (to, at_least) in std::mem::take(&mut self.senders.waiting) {
+        for (to, at_least) in std::mem::take(&mut self.senders.waiting_learners) {
             if self.replica.snapshot_window(to).is_none() {
                 continue;
             }
             let Some(zxid) = self.newest_snapshot().filter(|newest| *newest >= at_least) else {
                 let is_possible = tree.last_zxid() >= at_least && self.can_take_snapshots();
                 self.snapshot_wanted |= is_possible && self.snapshot.is_none();
-                self.senders.waiting.insert(to, at_least);
+                self.senders.waiting_learners.insert(to, at_least);
                 continue;
             };
             let (at_least, source) = (Some(at_least), Source::Unopened(self.log().snapshot_file(zxid)));
-            let transfer = Transfer { to, zxid, at_least, is_wanted: true, began: self.now, position: (0, 0), sent: 0 };
+            let transfer =
+                Transfer { to, zxid, at_least, is_wanted: true, began_at: self.now, position: (0, 0), bytes_sent: 0 };
             self.senders.idle.push_back((transfer, source));
         }
     }
 
     fn read_next_chunk(&mut self) {
-        let (Senders { idle, reading, .. }, replica) = (&mut self.senders, &self.replica);
+        let (Senders { idle, current_read, .. }, replica) = (&mut self.senders, &self.replica);
         idle.retain(|(transfer, _)| {
             let is_receiving = replica.snapshot_window(transfer.to).is_some();
             if !is_receiving {
@@ -180,7 +181,7 @@ impl ReplicaIo {
             is_receiving
         });
         let next = idle.iter().position(|(transfer, _)| replica.snapshot_window(transfer.to) > Some(0));
-        let Some((transfer, source)) = next.filter(|_| reading.is_none()).and_then(|at| idle.remove(at)) else {
+        let Some((transfer, source)) = next.filter(|_| current_read.is_none()).and_then(|at| idle.remove(at)) else {
             return;
         };
         let log = self.log.as_ref().expect("iterations end before the log is closed");
@@ -188,13 +189,14 @@ impl ReplicaIo {
         let paced = if config.rate == 0 { u64::MAX } else { config.rate.div_ceil(CHUNKS_PER_SECOND) };
         let enough = paced.min(CHUNK_BLOCKS * config.block_bytes as u64) as usize;
         let bytes = |read: &Result<Read, _>| read.as_ref().map_or(0, |read| read.chunk.bytes.len() as u64);
-        *reading = Some((transfer, log.run_paced_job("send", move || source.read(enough, takes_files), bytes)));
+        *current_read = Some((transfer, log.run_paced_job("send", move || source.read(enough, takes_files), bytes)));
     }
 
     /// Passes the chunk that has been read to the replica. Returns false if there is none.
     fn send_read_chunk(&mut self) -> bool {
-        let Some(result) = self.senders.reading.as_ref().and_then(|(_, read)| read.take()) else { return false };
-        let Some((mut transfer, _)) = self.senders.reading.take().filter(|(transfer, _)| transfer.is_wanted) else {
+        let Some(result) = self.senders.current_read.as_ref().and_then(|(_, read)| read.take()) else { return false };
+        let Some((mut transfer, _)) = self.senders.current_read.take().filter(|(transfer, _)| transfer.is_wanted)
+        else {
             return false;
         };
         let learner = transfer.to.0;
@@ -213,12 +215,12 @@ impl ReplicaIo {
             }
             tracing::info!(learner, %zxid, nodes, "sending a snapshot to the learner");
         }
-        (transfer.position, transfer.sent) = (blocks.position(), transfer.sent + chunk.bytes.len() as u64);
+        (transfer.position, transfer.bytes_sent) = (blocks.position(), transfer.bytes_sent + chunk.bytes.len() as u64);
         let is_last = chunk.last;
         self.replica.send_snapshot_chunk(transfer.to, chunk);
         if is_last {
-            let ms = self.now.since(transfer.began).as_millis() as u64;
-            tracing::info!(learner, bytes = transfer.sent, ms, "snapshot sent to the learner");
+            let ms = self.now.since(transfer.began_at).as_millis() as u64;
+            tracing::info!(learner, bytes = transfer.bytes_sent, ms, "snapshot sent to the learner");
         } else {
             self.senders.idle.push_back((transfer, Source::Open(head, blocks)));
         }
@@ -237,7 +239,7 @@ impl ReplicaIo {
             self.snapshot_wanted = true;
         }
         match at_least {
-            Some(at_least) => self.senders.waiting.extend([(to, at_least)]),
+            Some(at_least) => self.senders.waiting_learners.extend([(to, at_least)]),
             None => self.disconnect_learner(to),
         }
     }

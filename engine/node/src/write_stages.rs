@@ -65,12 +65,12 @@ pub(crate) struct Timeline {
     /// Oldest first.
     batches: VecDeque<StageTimes>,
     /// Number of leading batches that are durable, and of those that are applied.
-    durable: usize,
-    applied: usize,
+    durable_batches: usize,
+    applied_batches: usize,
     /// Number of batches appended in the current iteration, whose time of appending is not noted yet.
     fresh: usize,
     /// Number of transactions whose replies are not passed on yet, and when the last of them were applied.
-    unreplied: Option<(u64, Instant)>,
+    unreplied_transactions: Option<(u64, Instant)>,
     measures: StageMeasures,
 }
 
@@ -89,8 +89,8 @@ impl Timeline {
         while self.batches.back().is_some_and(|batch| batch.last > to) {
             self.batches.pop_back();
         }
-        self.durable = self.durable.min(self.batches.len());
-        self.applied = self.applied.min(self.batches.len());
+        self.durable_batches = self.durable_batches.min(self.batches.len());
+        self.applied_batches = self.applied_batches.min(self.batches.len());
         self.fresh = self.fresh.min(self.batches.len());
     }
 
@@ -101,16 +101,16 @@ impl Timeline {
 
     /// Notes that everything through `through` is durable here, as the iteration that began at `now` learns.
     pub(crate) fn durable(&mut self, now: Instant, through: Zxid) {
-        while let Some(batch) = self.batches.get_mut(self.durable).filter(|batch| batch.last <= through) {
+        while let Some(batch) = self.batches.get_mut(self.durable_batches).filter(|batch| batch.last <= through) {
             batch.durable = Some(now);
             self.measures.log.record_many(nanos(now, batch.appended), u64::from(batch.frames));
-            self.durable += 1;
+            self.durable_batches += 1;
         }
     }
 
     /// Returns true if [`Timeline::end_step`] has times to note.
     pub(crate) fn is_due(&self, applied: Zxid) -> bool {
-        self.fresh > 0 || self.batches.get(self.applied).is_some_and(|batch| batch.last <= applied)
+        self.fresh > 0 || self.batches.get(self.applied_batches).is_some_and(|batch| batch.last <= applied)
     }
 
     /// Notes that the step that began at `now` has ended at `end`; the tree shows everything through `applied`.
@@ -124,34 +124,35 @@ impl Timeline {
             }
         }
         self.fresh = 0;
-        while let Some(batch) = self.batches.get_mut(self.applied).filter(|batch| batch.last <= applied) {
+        while let Some(batch) = self.batches.get_mut(self.applied_batches).filter(|batch| batch.last <= applied) {
             let frames = u64::from(batch.frames);
             (batch.committed, batch.applied) = (Some(now), end);
             self.measures.quorum.record_many(nanos(now, batch.appended), frames);
             self.measures.apply.record_many(nanos(end, now), frames);
-            self.applied += 1;
-            self.unreplied = Some((frames + self.unreplied.map_or(0, |(frames, _)| frames), end));
+            self.applied_batches += 1;
+            self.unreplied_transactions =
+                Some((frames + self.unreplied_transactions.map_or(0, |(frames, _)| frames), end));
         }
         self.forget();
     }
 
     /// Returns true if [`Timeline::replied`] has times to note.
     pub(crate) fn owes_replies(&self) -> bool {
-        self.unreplied.is_some()
+        self.unreplied_transactions.is_some()
     }
 
     /// Notes that the iteration's replies were passed on.
     pub(crate) fn replied(&mut self, now: Instant) {
-        if let Some((frames, applied)) = self.unreplied.take() {
+        if let Some((frames, applied)) = self.unreplied_transactions.take() {
             self.measures.reply.record_many(nanos(now, applied), frames);
         }
     }
 
     fn forget(&mut self) {
-        while self.durable.min(self.applied) > REMEMBERED {
+        while self.durable_batches.min(self.applied_batches) > REMEMBERED {
             self.batches.pop_front();
-            self.durable -= 1;
-            self.applied -= 1;
+            self.durable_batches -= 1;
+            self.applied_batches -= 1;
         }
     }
 

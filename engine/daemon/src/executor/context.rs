@@ -198,7 +198,7 @@ impl ServerContext {
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     handover: OnceLock<Arc<Handover>>,
-    loading: Mutex<Option<progress::Progress>>,
+    load_progress: Mutex<Option<progress::Progress>>,
 }
 
 impl Progress {
@@ -209,11 +209,11 @@ impl Progress {
 
     /// Notes how much of the stored state has been read, at a start or after a leader's snapshot; `None` when all has.
     pub(super) fn set_loading(&self, progress: Option<progress::Progress>) {
-        *self.loading.lock().unwrap_or_else(PoisonError::into_inner) = progress;
+        *self.load_progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
     }
 
     pub(crate) fn loading(&self) -> Option<progress::Progress> {
-        *self.loading.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.load_progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns false while the executors have no tree, or an empty one in place of one that is being loaded.

@@ -19,7 +19,7 @@ pub(crate) struct FrontendStatus {
     pub(crate) executors: Vec<ExecutorLoad>,
     pub(crate) sockets: SocketStats,
     /// True if no more requests are taken.
-    pub(crate) stopping: bool,
+    pub(crate) is_stopping: bool,
 }
 
 impl FrontendStatus {
@@ -58,14 +58,14 @@ impl FrontendStatus {
         self.watches += other.watches;
         self.executors.extend(other.executors);
         self.sockets.merge(&other.sockets);
-        self.stopping |= other.stopping;
+        self.is_stopping |= other.is_stopping;
         self
     }
 
     /// Adds these facts to the replica's.
     pub(crate) fn add_to(self, mut facts: ServerStatus) -> ServerStatus {
-        facts.serving &= !self.stopping;
-        facts.answers &= !self.stopping;
+        facts.serving &= !self.is_stopping;
+        facts.answers &= !self.is_stopping;
         facts.clients.features = self.features;
         facts.clients.latency = Latency::from(&self.stats.latency);
         facts.clients.received = self.stats.packets_received;

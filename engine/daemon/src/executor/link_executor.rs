@@ -36,7 +36,7 @@ pub(super) struct LinkExecutor {
     wake: Notify,
     is_stopped: AtomicBool,
     /// End of its last iteration.
-    turned: AtomicU64,
+    last_iteration_at: AtomicU64,
     /// Its counters at the last tick.
     load: Mutex<Option<ExecutorLoad>>,
 }
@@ -67,13 +67,13 @@ impl RunningLinks {
             spawn_local(peers.clone().run()).detach();
             return Ok(RunningLinks::WithReplica(peers));
         };
-        let (shared, (report, started)) = (Arc::new(LinkExecutor::default()), channel());
+        let (shared, (report, start_result)) = (Arc::new(LinkExecutor::default()), channel());
         let woken = Arc::clone(&shared);
         let queues = LinkQueues::new(queues, move || woken.wake.notify_one());
         let (this, its_queues) = (Arc::clone(&shared), Arc::clone(&queues));
         let executor =
             spawn(runtime, NAME, move || this.run(plan, its_queues, report, clock, move || placement.apply(number)))?;
-        let heartbeats = started.recv().map_err(io::Error::other).flatten().map_err(failed())?;
+        let heartbeats = start_result.recv().map_err(io::Error::other).flatten().map_err(failed())?;
         let watchdog = WatchdogThread::start(id, heartbeat, heartbeats.clone(), clock).map_err(failed())?;
         worker.link(Box::new(QueuedLinks::new(queues)), watchdog, Some(Arc::clone(&shared)));
         Ok(RunningLinks::OwnExecutor(executor, shared, heartbeats))
@@ -107,23 +107,23 @@ impl LinkExecutor {
 
     /// Returns true if it has missed a tick.
     pub(super) fn is_stalled(&self, now: Instant) -> bool {
-        now.since(Instant(self.turned.load(Ordering::Acquire))) > 2 * TICK
+        now.since(Instant(self.last_iteration_at.load(Ordering::Acquire))) > 2 * TICK
     }
 
     async fn run(
         self: Arc<Self>,
         plan: PeerPlan,
         queues: Arc<LinkQueues>,
-        started: Sender<io::Result<Heartbeats>>,
+        start_result: Sender<io::Result<Heartbeats>>,
         clock: Clock,
         pin: impl FnOnce(),
     ) {
         let (due, has_ticked) = (Rc::new(Signal::default()), Rc::new(Cell::new(false)));
         let peers = match Peers::new(plan, Rc::clone(&due), Some(Arc::clone(&queues))) {
             Ok(peers) => peers,
-            Err(error) => return drop(started.send(Err(error))),
+            Err(error) => return drop(start_result.send(Err(error))),
         };
-        drop(started.send(Ok(peers.heartbeats())));
+        drop(start_result.send(Ok(peers.heartbeats())));
         pin();
         let sockets = spawn_local(peers.clone().run());
         let (this, woken) = (Arc::clone(&self), Rc::clone(&due));
@@ -152,7 +152,7 @@ impl LinkExecutor {
             }
             link_loop.iterate();
             let ended = clock.now();
-            self.turned.store(ended.0, Ordering::Release);
+            self.last_iteration_at.store(ended.0, Ordering::Release);
             iterations.end_phase(Phase::Processing, began);
             iterations.end_phase(Phase::Queries, began);
             iterations.end_phase(Phase::Output, ended);

@@ -107,13 +107,14 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     plan.status.live.set_loaded(Loaded::of(&recovered, began.elapsed()));
     let heartbeat = plan.replica.timing.heartbeat;
     let (uses_observer_master, copies) = (plan.replica.uses_observer_master, plan.replica.copies);
-    let mut replica = Replica::new(plan.replica, recovered.epochs, &recovered.tree, recovered.tail, recovered.replayed);
+    let mut replica =
+        Replica::new(plan.replica, recovered.epochs, &recovered.tree, recovered.tail, recovered.replayed_log);
     if let Some(ensemble) = replica.would_leave() {
         log.close(|| clock.now()).await?;
         return Err(ServerFailed::WouldLeave { ensemble });
     }
     let addresses = plan.status.ensemble.as_ref().and_then(|ensemble| Addresses::new(&plan.status.data.dir, ensemble));
-    let awaited = addresses.as_ref().map(|addresses| check_address(addresses, &mut replica, recovered.epochs));
+    let awaited_peers = addresses.as_ref().map(|addresses| check_address(addresses, &mut replica, recovered.epochs));
     let queues = {
         let executors = plan.executors.clone();
         Queues::new(executors.for_clients(), move |executor| executors.wake(executor))
@@ -131,9 +132,9 @@ async fn serve(plan: Plan, stop: StopRequest) -> Result<(), ServerFailed> {
     let sockets = loops.is_empty().then(|| worker.open_sockets(plan.sockets.clone())).transpose();
     let sockets = sockets.map_err(failed("an epoll set"))?;
     let links = plan.links.map(|config| {
-        let (status, awaited) = (Arc::clone(&plan.status), awaited.unwrap_or_default());
+        let (status, awaited_peers) = (Arc::clone(&plan.status), awaited_peers.unwrap_or_default());
         let (sasl, admission) = (plan.peer_sasl, plan.admission);
-        let peers = PeerPlan { config, sasl, admission, status, uses_observer_master, awaited, addresses };
+        let peers = PeerPlan { config, sasl, admission, status, uses_observer_master, awaited_peers, addresses };
         let own_executor = plan.placement.has_link_executor.then(|| LinkPlacement {
             runtime: plan.runtime,
             placement: plan.placement.clone(),

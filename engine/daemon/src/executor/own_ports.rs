@@ -21,15 +21,15 @@ pub(super) struct OwnPorts {
     /// True if the line with this server's number is its own, and not that of a former server.
     is_member: Cell<bool>,
     /// Ports for the other servers that are being opened.
-    requested: RefCell<BTreeSet<u16>>,
+    requested_ports: RefCell<BTreeSet<u16>>,
     /// Sockets of these ports, or the port if it could not be opened.
-    opened: Arc<SegQueue<Result<TcpListener, u16>>>,
+    new_listeners: Arc<SegQueue<Result<TcpListener, u16>>>,
 }
 
 impl OwnPorts {
     pub(super) fn new(status: Arc<ServerContext>) -> OwnPorts {
-        let (line, is_member, requested, opened) = Default::default();
-        OwnPorts { status, line, is_member, requested, opened }
+        let (line, is_member, requested_ports, new_listeners) = Default::default();
+        OwnPorts { status, line, is_member, requested_ports, new_listeners }
     }
 
     /// Takes the line with this server's number as its own from now on.
@@ -52,11 +52,11 @@ impl OwnPorts {
         }
         let everywhere = line.peers.len() > 1 || self.status.ensemble.as_ref().is_some_and(|own| own.listen_on_all);
         for peer in line.peers.iter().filter(|peer| !open.contains(&peer.quorum_port)) {
-            if !self.requested.borrow_mut().insert(peer.quorum_port) {
+            if !self.requested_ports.borrow_mut().insert(peer.quorum_port) {
                 continue;
             }
             let address = Address { host: (!everywhere).then(|| peer.host.clone()), port: peer.quorum_port };
-            let opened = Arc::clone(&self.opened);
+            let opened = Arc::clone(&self.new_listeners);
             open_apart(address, ListenOptions::default(), move |address, listener| match listener {
                 Ok(listener) => {
                     info!(%address, "listening for peer connections on an additional port");
@@ -82,13 +82,13 @@ impl OwnPorts {
 
     /// Has the links accept the other servers from the ports opened since the last call.
     pub(super) fn listen_also(&self, links: &Links) {
-        while let Some(opened) = self.opened.pop() {
+        while let Some(opened) = self.new_listeners.pop() {
             let port = match opened {
                 Ok(listener) => listener.local_addr().and_then(|at| links.listen_also(listener).map(|()| at.port())),
                 Err(port) => Ok(port),
             };
             match port {
-                Ok(port) => _ = self.requested.borrow_mut().remove(&port),
+                Ok(port) => _ = self.requested_ports.borrow_mut().remove(&port),
                 Err(error) => error!(%error, "cannot accept peer connections on the additional port"),
             }
         }
@@ -106,17 +106,20 @@ pub(crate) struct ClientPort {
 struct State {
     open: Option<u16>,
     /// The port given by the newest members; that of the configuration before the first change.
-    given: Option<u16>,
+    given_port: Option<u16>,
     /// Socket of the given port, until clients are accepted from it.
-    opened: Option<TcpListener>,
+    new_listener: Option<TcpListener>,
     /// The same for the port of TLS clients.
-    opened_secure: Option<TcpListener>,
+    new_secure_listener: Option<TcpListener>,
 }
 
 impl ClientPort {
     /// `given` differs from `open` while a ZooKeeper server has the configured port.
     pub(crate) fn new(open: Option<u16>, given: Option<u16>, options: ListenOptions) -> ClientPort {
-        ClientPort { options, state: Mutex::new(State { open, given, opened: None, opened_secure: None }) }
+        ClientPort {
+            options,
+            state: Mutex::new(State { open, given_port: given, new_listener: None, new_secure_listener: None }),
+        }
     }
 
     pub(crate) fn options(&self) -> ListenOptions {
@@ -135,11 +138,11 @@ impl ClientPort {
     /// Opens the port that the members give the server, unless it only has clients with TLS.
     fn change(self: &Arc<Self>, next: &ClientAddress) {
         let mut state = self.state();
-        if state.open.is_none() || state.given == Some(next.port) {
+        if state.open.is_none() || state.given_port == Some(next.port) {
             return;
         }
-        (state.given, state.opened) = (Some(next.port), None);
-        if state.open == state.given {
+        (state.given_port, state.new_listener) = (Some(next.port), None);
+        if state.open == state.given_port {
             return;
         }
         let is_any = ["0.0.0.0", "0:0:0:0:0:0:0:0"].contains(&&*next.host);
@@ -149,7 +152,7 @@ impl ClientPort {
             let mut state = this.state();
             match listener {
                 // The members may have changed again.
-                Ok(listener) if state.given == Some(address.port) => state.opened = Some(listener),
+                Ok(listener) if state.given_port == Some(address.port) => state.new_listener = Some(listener),
                 Ok(_) => {}
                 Err(error) => error!(
                     %address, %error,
@@ -163,22 +166,22 @@ impl ClientPort {
     /// Has clients accepted from this socket instead of the present one.
     pub(crate) fn replace(&self, listener: TcpListener, is_secure: bool) {
         let state = &mut *self.state();
-        *(if is_secure { &mut state.opened_secure } else { &mut state.opened }) = Some(listener);
+        *(if is_secure { &mut state.new_secure_listener } else { &mut state.new_listener }) = Some(listener);
     }
 
     /// Accepts clients from the changed port, once it is open, and no more from the former one. Clients that are connected
     /// stay. Only the executor that accepts the server's clients changes anything.
     pub(super) fn accept_from_changed(&self, sockets: &Sockets) {
         let mut state = self.state();
-        if let Some(listener) = state.opened_secure.take_if(|_| sockets.is_accepting())
+        if let Some(listener) = state.new_secure_listener.take_if(|_| sockets.is_accepting())
             && let Err(error) = sockets.replace_listener(listener, true)
         {
             error!(%error, "cannot accept TLS clients on the new port; the previous port stays open");
         }
-        if state.opened.is_none() || sockets.plain_port().is_none() {
+        if state.new_listener.is_none() || sockets.plain_port().is_none() {
             return;
         }
-        let Some(listener) = state.opened.take() else { return };
+        let Some(listener) = state.new_listener.take() else { return };
         match sockets.replace_plain_listener(listener) {
             Ok(()) => {
                 let former = std::mem::replace(&mut state.open, sockets.plain_port());

@@ -19,21 +19,24 @@ const TOLERATED: Duration = Duration::from_millis(TOLERATED_MS as u64);
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     /// This server's time less the peer's when its message came: the clocks' difference plus the time that the message took.
-    heard: Option<i64>,
+    local_offset: Option<i64>,
     /// The same, as the peer has measured it.
-    told: Option<i64>,
+    remote_offset: Option<i64>,
 }
 
 impl Peer {
     /// Returns the peer's time less this server's. Once both have measured, the times that messages take cancel out.
     fn ahead(self) -> Option<i64> {
-        let heard = self.heard?;
-        Some(self.told.map_or(heard.saturating_neg(), |told| told.saturating_sub(heard) / 2))
+        let local_offset = self.local_offset?;
+        Some(
+            self.remote_offset
+                .map_or(local_offset.saturating_neg(), |remote_offset| remote_offset.saturating_sub(local_offset) / 2),
+        )
     }
 
     /// Returns the time that a message takes to the peer and back: the clocks' difference cancels out.
     fn round_trip(self) -> Option<Duration> {
-        let ms = self.heard?.saturating_add(self.told?);
+        let ms = self.local_offset?.saturating_add(self.remote_offset?);
         Some(Duration::from_millis(u64::try_from(ms).unwrap_or(0)))
     }
 }
@@ -45,7 +48,7 @@ pub(super) struct PeerClocks {
     /// Readings of this server's monotonic and wall clocks at the last look.
     last: Option<(Duration, i64)>,
     /// Correction that the operator was last told of, in milliseconds.
-    told: i64,
+    logged_correction: i64,
 }
 
 impl PeerClocks {
@@ -55,18 +58,18 @@ impl PeerClocks {
         let passed = i64::try_from(monotonic.saturating_sub(before).as_millis()).unwrap_or(i64::MAX);
         let set_by = wall - wall_before - passed;
         for peer in self.peers.values_mut() {
-            peer.heard = peer.heard.map(|heard| heard.saturating_add(set_by));
-            peer.told = peer.told.map(|told| told.saturating_sub(set_by));
+            peer.local_offset = peer.local_offset.map(|local_offset| local_offset.saturating_add(set_by));
+            peer.remote_offset = peer.remote_offset.map(|remote_offset| remote_offset.saturating_sub(set_by));
         }
     }
 
     /// Returns the message for a server: the time, and the difference measured at that server's last message.
     pub(super) fn message(&self, to: ServerId, wall: i64) -> [u8; BYTES] {
-        let heard = self.peers.get(&to).and_then(|peer| peer.heard);
+        let local_offset = self.peers.get(&to).and_then(|peer| peer.local_offset);
         let mut bytes = [0; BYTES];
-        bytes[0] = heard.is_some().into();
+        bytes[0] = local_offset.is_some().into();
         bytes[1..9].copy_from_slice(&wall.to_le_bytes());
-        bytes[9..].copy_from_slice(&heard.unwrap_or_default().to_le_bytes());
+        bytes[9..].copy_from_slice(&local_offset.unwrap_or_default().to_le_bytes());
         bytes
     }
 
@@ -74,8 +77,8 @@ impl PeerClocks {
     pub(super) fn hear(&mut self, from: ServerId, head: &[u8], wall: i64) -> bool {
         let Some(bytes) = head.first_chunk::<BYTES>().filter(|_| head.len() == BYTES) else { return false };
         let number = |at: usize| i64::from_le_bytes(core::array::from_fn(|n| bytes[at + n]));
-        let heard = Some(wall.saturating_sub(number(1)));
-        let measured = Peer { heard, told: (bytes[0] != 0).then(|| number(9)) };
+        let local_offset = Some(wall.saturating_sub(number(1)));
+        let measured = Peer { local_offset, remote_offset: (bytes[0] != 0).then(|| number(9)) };
         let peer = self.peers.entry(from).or_default();
         // After a cut, or a pause of either server, messages are old: they tell nothing about the clocks.
         let is_old = peer.round_trip().zip(measured.round_trip()).is_some_and(|(usual, now)| now > usual + TOLERATED);
@@ -109,10 +112,12 @@ impl PeerClocks {
     /// Returns a message for the operator if the correction has begun, has ended, or has changed by more than [`TOLERATED_MS`].
     pub(super) fn news(&mut self) -> Option<String> {
         let correction = self.correction();
-        if (correction - self.told).abs() <= TOLERATED_MS && (correction == 0) == (self.told == 0) {
+        if (correction - self.logged_correction).abs() <= TOLERATED_MS
+            && (correction == 0) == (self.logged_correction == 0)
+        {
             return None;
         }
-        self.told = correction;
+        self.logged_correction = correction;
         let seconds = correction.unsigned_abs() as f64 / 1_000.0;
         Some(match correction {
             0 => "clock skew resolved: this server's clock matches the other servers again".to_owned(),

@@ -64,7 +64,7 @@ pub(super) struct PeerPlan {
     pub(super) status: Arc<ServerContext>,
     pub(super) uses_observer_master: bool,
     /// Peers that are not dialled at first.
-    pub(super) awaited: ServerSet,
+    pub(super) awaited_peers: ServerSet,
     pub(super) addresses: Option<Addresses>,
 }
 
@@ -76,13 +76,13 @@ pub(crate) struct Peers {
     own: ServerId,
     ports: Rc<OwnPorts>,
     /// The other servers in the configuration. A server that is no member finds the ensemble through them.
-    configured: Rc<Vec<(ServerId, PeerAddress)>>,
+    configured_peers: Rc<Vec<(ServerId, PeerAddress)>>,
     /// Servers whose clocks are compared with this one's.
     others: Rc<RefCell<Vec<ServerId>>>,
     /// Time of the last comparison of the clocks.
-    compared: Rc<Cell<std::time::Instant>>,
+    clocks_compared_at: Rc<Cell<std::time::Instant>>,
     /// Number of the last report that the other servers were sent.
-    reported: Rc<Cell<u64>>,
+    last_report_sent: Rc<Cell<u64>>,
     live: Arc<Live>,
     /// True if observers have no links to each other.
     uses_observer_master: bool,
@@ -93,7 +93,7 @@ pub(crate) struct Peers {
 impl Peers {
     /// Creates the links of this configuration. `due` is raised when they have brought events.
     pub(super) fn new(plan: PeerPlan, due: Rc<Signal>, queues: Option<Arc<LinkQueues>>) -> io::Result<Peers> {
-        let PeerPlan { config, sasl, admission, status, uses_observer_master, awaited, addresses } = plan;
+        let PeerPlan { config, sasl, admission, status, uses_observer_master, awaited_peers, addresses } = plan;
         let arrivals = Rc::new(Arrivals {
             due,
             queues,
@@ -104,13 +104,13 @@ impl Peers {
             correction: Cell::default(),
             greets: Cell::default(),
         });
-        let (own, configured) = (config.own, Rc::new(config.peers.clone()));
+        let (own, configured_peers) = (config.own, Rc::new(config.peers.clone()));
         let others = Rc::new(RefCell::new(config.peers.iter().map(|(id, _)| *id).collect()));
         let links = Links::with_login(config, sasl, Rc::clone(&arrivals) as Rc<dyn LinkService>)?;
-        let compared = Rc::new(Cell::new(std::time::Instant::now()));
+        let clocks_compared_at = Rc::new(Cell::new(std::time::Instant::now()));
         let (ports, live) = (Rc::new(OwnPorts::new(Arc::clone(&status))), Arc::clone(&status.live));
-        let reported = Rc::default();
-        links.await_peers(awaited);
+        let last_report_sent = Rc::default();
+        links.await_peers(awaited_peers);
         if let Some(admission) = admission {
             links.set_admission(admission);
         }
@@ -119,10 +119,10 @@ impl Peers {
             arrivals,
             own,
             ports,
-            configured,
+            configured_peers,
             others,
-            compared,
-            reported,
+            clocks_compared_at,
+            last_report_sent,
             live,
             uses_observer_master,
             addresses: Rc::new(Cell::new(addresses)),
@@ -142,10 +142,10 @@ impl Peers {
     /// Tells the other servers the time, and compares this server's clock with theirs.
     fn compare_clocks(&self) {
         let now = std::time::Instant::now();
-        if !self.arrivals.greets.take() && now.duration_since(self.compared.get()) < COMPARE_EVERY {
+        if !self.arrivals.greets.take() && now.duration_since(self.clocks_compared_at.get()) < COMPARE_EVERY {
             return;
         }
-        self.compared.set(now);
+        self.clocks_compared_at.set(now);
         let (monotonic, wall) = (now.duration_since(*BEGINNING), wall_ms());
         let mut clocks = self.arrivals.clocks.borrow_mut();
         clocks.look(monotonic, wall);
@@ -175,8 +175,8 @@ impl Peers {
         while let Some((to, message)) = self.arrivals.reports.next_outgoing() {
             self.links.send(to, &message, Tail::None);
         }
-        let Some((number, report)) = self.arrivals.reports.to_send(self.reported.get()) else { return };
-        self.reported.set(number);
+        let Some((number, report)) = self.arrivals.reports.to_send(self.last_report_sent.get()) else { return };
+        self.last_report_sent.set(number);
         for peer in &*self.others.borrow() {
             if self.version_of(*peer) >= Some(REPORTS_SINCE_VERSION) {
                 self.links.send(*peer, &report, Tail::None);
@@ -238,7 +238,8 @@ impl PeerLinks for Peers {
             let hosts = member.peers.iter().map(|peer| address(&peer.host, peer.quorum_port));
             hosts.collect::<Vec<_>>().join("|").parse::<PeerAddress>().expect("the leader has checked hosts and ports")
         };
-        let mut others: BTreeMap<ServerId, PeerAddress> = peer_addresses(self.own, members, &self.configured, address);
+        let mut others: BTreeMap<ServerId, PeerAddress> =
+            peer_addresses(self.own, members, &self.configured_peers, address);
         let own = members.get(self.own);
         self.ports.follow(own, &self.links.listening_ports());
         if self.uses_observer_master && own.is_some_and(|own| !own.votes) {
@@ -249,7 +250,7 @@ impl PeerLinks for Peers {
     }
 
     fn use_configured_members(&self) {
-        self.set_peers(self.configured.to_vec());
+        self.set_peers(self.configured_peers.to_vec());
     }
 
     fn stop_dialling(&self, peers: ServerSet) {

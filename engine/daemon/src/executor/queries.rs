@@ -45,21 +45,21 @@ pub(crate) struct StatusQuery {
     pub(crate) needs: Needs,
     pub(crate) command: Option<AdminCommand>,
     facts: SegQueue<StatusPart>,
-    missing: AtomicUsize,
+    missing_parts: AtomicUsize,
     complete: Notify,
 }
 
 impl StatusQuery {
     /// `executors` is the number of answers to wait for.
     fn new(needs: Needs, command: Option<AdminCommand>, executors: usize) -> StatusQuery {
-        let missing = AtomicUsize::new(executors);
-        StatusQuery { needs, command, facts: SegQueue::new(), missing, complete: Notify::new() }
+        let missing_parts = AtomicUsize::new(executors);
+        StatusQuery { needs, command, facts: SegQueue::new(), missing_parts, complete: Notify::new() }
     }
 
     /// Takes the answer of one executor.
     pub(crate) fn answer(&self, facts: impl IntoIterator<Item = StatusPart>) {
         facts.into_iter().for_each(|facts| self.facts.push(facts));
-        if self.missing.fetch_sub(1, Ordering::AcqRel) == 1 {
+        if self.missing_parts.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.complete.notify_one();
         }
     }
@@ -113,7 +113,7 @@ pub(crate) struct View<'a> {
     pub(crate) event_loop: &'a mut EventLoop,
     pub(crate) clocks: Clocks,
     /// True if the server takes no more requests.
-    pub(crate) stopping: bool,
+    pub(crate) is_stopping: bool,
 }
 
 /// A read of an executor's state. It charges its work to the budget.
@@ -125,7 +125,7 @@ pub(crate) struct Executors {
     /// The replica's executor, then those of clients.
     all: Arc<[Executor]>,
     /// Number of client executors that still serve.
-    serving: Arc<AtomicUsize>,
+    serving_executors: Arc<AtomicUsize>,
     /// One permit for each [`Lane`].
     lanes: Arc<[Arc<Semaphore>; Lane::COUNT]>,
 }
@@ -152,7 +152,7 @@ impl Executors {
     pub(crate) fn new(client_executors: u8) -> Executors {
         Executors {
             all: (0..=client_executors).map(|_| Executor::default()).collect(),
-            serving: Arc::new(AtomicUsize::new(usize::from(client_executors))),
+            serving_executors: Arc::new(AtomicUsize::new(usize::from(client_executors))),
             lanes: Arc::new(std::array::from_fn(|_| Arc::new(Semaphore::new(1)))),
         }
     }
@@ -231,11 +231,11 @@ impl Executors {
 
     /// Records that a client executor has stopped.
     pub(in crate::executor) fn one_has_stopped(&self) {
-        self.serving.fetch_sub(1, Ordering::AcqRel);
+        self.serving_executors.fetch_sub(1, Ordering::AcqRel);
     }
 
     pub(in crate::executor) fn clients_have_stopped(&self) -> bool {
-        self.serving.load(Ordering::Acquire) == 0
+        self.serving_executors.load(Ordering::Acquire) == 0
     }
 }
 
@@ -408,7 +408,7 @@ mod tests {
     /// Runs the queries of one iteration. A status query costs `price`.
     fn iterate(executors: &Executors, event_loop: &mut EventLoop, price: Work) -> ServedQueries {
         let clocks = Clocks { now: ids::Instant(1), wall: WallMs(1) };
-        executors.serve(0, &mut View { event_loop, clocks, stopping: false }, |_, query| {
+        executors.serve(0, &mut View { event_loop, clocks, is_stopping: false }, |_, query| {
             query.answer([StatusPart::Replica(Box::default())]);
             price
         })

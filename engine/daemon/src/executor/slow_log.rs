@@ -82,7 +82,7 @@ fn in_words(stages: &Stages) -> String {
 #[derive(Debug, Default)]
 struct Limit {
     since: Option<Instant>,
-    admitted: u32,
+    admitted_count: u32,
     passed_over: u32,
 }
 
@@ -90,13 +90,13 @@ impl Limit {
     /// Admits one more if the limit allows it. Returns the number of refused ones since the last that was admitted.
     fn admits(&mut self, now: Instant) -> Option<u32> {
         if self.since.is_none_or(|since| now.since(since) >= PERIOD) {
-            (self.since, self.admitted) = (Some(now), 0);
+            (self.since, self.admitted_count) = (Some(now), 0);
         }
-        if self.admitted >= LOGGED {
+        if self.admitted_count >= LOGGED {
             self.passed_over += 1;
             return None;
         }
-        self.admitted += 1;
+        self.admitted_count += 1;
         Some(std::mem::take(&mut self.passed_over))
     }
 }

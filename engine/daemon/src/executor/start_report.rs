@@ -25,7 +25,7 @@ const MAX_WAITING: usize = 256;
 
 pub(super) struct StartReport {
     /// Dropping it ends the thread.
-    running: Sender<()>,
+    stop_sender: Sender<()>,
     thread: JoinHandle<Vec<Listening>>,
 }
 
@@ -35,7 +35,7 @@ impl StartReport {
         status: Arc<ServerContext>,
         mut listeners: Vec<Listening>,
     ) -> io::Result<StartReport> {
-        let (running, ended) = channel();
+        let (stop_sender, ended) = channel();
         let report = move || {
             let began = Instant::now();
             let (mut logged, mut stage_began) = (began, (None, began));
@@ -58,12 +58,12 @@ impl StartReport {
             status.progress.set_loading(None);
             listeners
         };
-        Ok(StartReport { running, thread: ringkeeper_runtime::spawn_thread("start-report", report)? })
+        Ok(StartReport { stop_sender, thread: ringkeeper_runtime::spawn_thread("start-report", report)? })
     }
 
     /// Returns the listeners, with the connections that wait.
     pub(super) fn end(self) -> Vec<Listening> {
-        drop(self.running);
+        drop(self.stop_sender);
         self.thread.join().expect("a panic ends the process")
     }
 }

@@ -49,7 +49,7 @@ struct Thread {
     /// Kernel function in which the thread waits; empty if it runs, or if the kernel does not tell.
     waits_in: String,
     /// CPU time in hundredths of a second.
-    used: u64,
+    cpu_centiseconds: u64,
 }
 
 impl Thread {
@@ -71,13 +71,19 @@ impl Thread {
             "T" | "t" => "stopped",
             _ => "exiting",
         };
-        let used = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
-        Some(Thread { name: name.to_owned(), id: id.parse().ok()?, state, waits_in: waits_in.to_owned(), used })
+        let cpu_centiseconds = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
+        Some(Thread {
+            name: name.to_owned(),
+            id: id.parse().ok()?,
+            state,
+            waits_in: waits_in.to_owned(),
+            cpu_centiseconds,
+        })
     }
 
     fn tell(&self) {
-        let Thread { name, id, state, waits_in, used } = self;
-        info!(name, id, state, waits_in, cpu_seconds = *used as f64 / 100.0, "SIGQUIT: thread");
+        let Thread { name, id, state, waits_in, cpu_centiseconds } = self;
+        info!(name, id, state, waits_in, cpu_seconds = *cpu_centiseconds as f64 / 100.0, "SIGQUIT: thread");
     }
 }
 
@@ -96,8 +102,13 @@ mod tests {
     #[test]
     fn every_thread_is_told_by_name() {
         let line = "42 (a (b) c) S 1 42 42 0 -1 4194560 100 0 0 0 150 50 0 0 20 0 9 0 100 1000 10";
-        let expected =
-            Thread { name: "a (b) c".to_owned(), id: 42, state: "sleeping", waits_in: "futex".to_owned(), used: 200 };
+        let expected = Thread {
+            name: "a (b) c".to_owned(),
+            id: 42,
+            state: "sleeping",
+            waits_in: "futex".to_owned(),
+            cpu_centiseconds: 200,
+        };
         assert_eq!(Thread::parse(line, "futex"), Some(expected));
         let (stop, stopped) = std::sync::mpsc::channel::<()>();
         let (start, started) = std::sync::mpsc::channel();

@@ -91,7 +91,7 @@ impl ByteBudget {
 
 /// Converts a connection of a listing.
 pub(crate) fn listed_connection(view: &mut View<'_>, info: &ConnInfo) -> Option<Connection> {
-    let reading = !view.stopping && frontend(view).accepts_input(info.id);
+    let reading = !view.is_stopping && frontend(view).accepts_input(info.id);
     Some(Connection::of(info, reading, view.clocks))
 }
 

@@ -15,7 +15,7 @@ fn model(reader: fn(&PublishedTree), writer: fn(&mut Publisher, loom::thread::Jo
             let count = Arc::clone(&wake_ups);
             let queues = Queues::new(1, move |_| _ = count.fetch_add(1, Ordering::Relaxed));
             let mut publisher = Publisher::new(Tree::new(), queues);
-            let published = publisher.published.clone();
+            let published = publisher.published_tree.clone();
             writer(&mut publisher, thread().spawn(move || reader(&published)).unwrap(), &wake_ups);
         });
         main.unwrap().join().unwrap();

@@ -217,7 +217,7 @@ impl Server {
         let config = self.config(plan, alone || self.runs_alone, rng.next_u64());
         let tail = std::mem::take(&mut recovered.tail);
         let tree = std::mem::take(&mut recovered.tree);
-        let replica = Replica::new(config, recovered.epochs, &tree, tail, recovered.replayed);
+        let replica = Replica::new(config, recovered.epochs, &tree, tail, recovered.replayed_log);
         let woken = Arc::new(AtomicU64::new(0));
         let bits = Arc::clone(&woken);
         let queues = Queues::new(plan.client_loops, move |executor| {

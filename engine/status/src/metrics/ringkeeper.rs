@@ -85,7 +85,7 @@ fn state(server: &ServerStatus) -> Vec<Family> {
 
 fn ensemble(server: &ServerStatus) -> Vec<Family> {
     let role = &server.measures.io.role;
-    let synced = &server.measures.io.synchronised;
+    let synced = &server.measures.io.learner_syncs;
     let leads = matches!(server.consensus.role, Some(RoleChange::Leading { .. }));
     let of = |value: fn(&Learner) -> f64| {
         let learners = if leads { server.consensus.learners.as_slice() } else { &[] };

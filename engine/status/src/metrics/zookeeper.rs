@@ -129,13 +129,17 @@ pub(super) fn gauge_families(gauges: &[Gauge]) -> Vec<Family> {
 pub(super) fn counters(server: &ServerStatus) -> Vec<Family> {
     let (backend, frontend, sockets) = (&server.measures.io, &server.measures.frontend, &server.measures.sockets);
     let limits = &server.measures.limits;
-    let (replica, stages, synced) = (&backend.replica, &backend.stages, backend.synchronised);
+    let (replica, stages, synced) = (&backend.replica, &backend.stages, backend.learner_syncs);
     let leads = |count: u64| if matches!(server.mode, Mode::Leader | Mode::Standalone) { count } else { 0 };
     let follows = |count: u64| if matches!(server.mode, Mode::Follower | Mode::Observer) { count } else { 0 };
     [
         ("diff_count", "Learner catch-ups in which this leader sent the missing transactions (DIFF).", synced.diff),
         ("snap_count", "Learner catch-ups in which this leader sent a snapshot (SNAP).", synced.snap),
-        ("looking_count", "Times that this server entered leader election (the LOOKING state).", backend.role.looking),
+        (
+            "looking_count",
+            "Times that this server entered leader election (the LOOKING state).",
+            backend.role.looking_count,
+        ),
         ("commit_count", "Transactions committed while this server is the leader.", leads(stages.quorum.count())),
         ("proposal_count", "Transactions proposed by this server.", stages.prepare.count()),
         (

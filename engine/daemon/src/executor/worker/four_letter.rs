@@ -37,7 +37,7 @@ struct Request {
     word: Word,
     /// Argument of stmk.
     mask: u64,
-    admitted: Whitelist,
+    whitelist: Whitelist,
     command: Option<AdminCommand>,
 }
 
@@ -45,7 +45,7 @@ impl Request {
     fn response(self, status: &ServerContext, server: Option<ServerStatus>) -> Vec<u8> {
         let reason = server.as_ref().filter(|server| !server.answers).and_then(ServerStatus::why_not_serving);
         let server = server.filter(|server| server.answers);
-        let mut text = answer(self.word, self.mask, self.admitted, &status.environment, server.as_ref());
+        let mut text = answer(self.word, self.mask, self.whitelist, &status.environment, server.as_ref());
         // This line is for people: programs only look at the line before.
         if let Some(reason) = reason.filter(|_| self.word == Word::Srvr) {
             text.push_str(&format!("Reason: {reason}\n"));
@@ -63,8 +63,8 @@ impl Worker {
         let status = &self.status;
         let snapshot = (word == Word::Csnp).then_some(AdminCommand::TakeSnapshot);
         let command = Reset::of(word).map(AdminCommand::Reset).or(snapshot);
-        let request = Request { word, mask, admitted: status.live.current().words, command };
-        let mut last = if !request.admitted.admits(word) || self.stopping.get() {
+        let request = Request { word, mask, whitelist: status.live.current().words, command };
+        let mut last = if !request.whitelist.admits(word) || self.is_stopping.get() {
             request.response(status, None)
         } else if let Some(lane) = Lane::of(Needs::of(word), command) {
             self.stream(conn, request, lane).await.unwrap_or_default()
@@ -90,7 +90,7 @@ impl Worker {
         let (sender, mut chunks) = mpsc::channel(1);
         let (status, executors) = (Arc::clone(&self.status), self.executors.clone());
         let build = move || {
-            let bypasses_acls = request.admitted.bypasses_acls(request.word);
+            let bypasses_acls = request.whitelist.bypasses_acls(request.word);
             let (needs, command) = (Needs::of(request.word), request.command);
             let wanted = StatusRequest { needs, command, bypasses_acls, timeout: EXECUTOR_TIMEOUT };
             let server = status.monitoring.collect(&status, &executors, wanted);

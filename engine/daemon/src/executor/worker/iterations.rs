@@ -65,7 +65,7 @@ pub(in crate::executor) struct LongIteration {
     /// Set if the cause is a request.
     request: Option<Cause>,
     /// Long iterations since the last one that was logged.
-    suppressed: u64,
+    suppressed_count: u64,
 }
 
 impl LongIteration {
@@ -81,7 +81,7 @@ impl LongIteration {
             session =
                 request.map(|cause| cause.session).filter(|id| *id != SessionId::NONE).map(tracing::field::display),
             estimated_ms = request.map(|cause| cause.work / 1_000_000),
-            suppressed = Some(self.suppressed).filter(|count| *count > 0),
+            suppressed = Some(self.suppressed_count).filter(|count| *count > 0),
             "long event loop iteration"
         );
     }
@@ -97,13 +97,13 @@ pub(in crate::executor) struct Iterations {
     /// Ends of the phases of the current iteration, or of the last one.
     ends: [Instant; Phase::ALL.len()],
     /// End of the last iteration; `None` before the first.
-    ended: Option<Instant>,
+    last_ended_at: Option<Instant>,
     /// Time of the first request that was read since then.
     reading_since: Option<Instant>,
     /// Time and value of the last reading of the thread's CPU clock.
     cpu_sample: (Instant, Duration),
-    logged: Option<Instant>,
-    suppressed: u64,
+    last_logged_at: Option<Instant>,
+    suppressed_count: u64,
 }
 
 impl Iterations {
@@ -123,7 +123,7 @@ impl Iterations {
     pub(in crate::executor) fn begin(&mut self, now: Instant) -> Option<Duration> {
         self.count += 1;
         let began = std::mem::replace(&mut self.ends[Phase::Input as usize], now);
-        let (reading_since, ended) = (self.reading_since.take(), self.ended?);
+        let (reading_since, ended) = (self.reading_since.take(), self.last_ended_at?);
         // A tick would have ended an idle wait of this length.
         let busy_since = if now.since(ended) > 2 * TICK { ended } else { reading_since.unwrap_or(now) };
         Some(ended.since(began) + now.since(busy_since)).filter(|busy| *busy >= STALL)
@@ -142,7 +142,7 @@ impl Iterations {
         cpu_time: impl FnOnce() -> Duration,
     ) -> Option<LongIteration> {
         self.end_phase(Phase::Snapshot, now);
-        let start = self.ended.replace(now);
+        let start = self.last_ended_at.replace(now);
         if start.is_some() && now.since(self.cpu_sample.0) < TICK {
             return None;
         }
@@ -150,11 +150,11 @@ impl Iterations {
         let (start, wall) = start.map(|start| (start, now.since(start))).filter(|(_, wall)| *wall >= LONG)?;
         self.long += 1;
         self.long_time += wall;
-        if self.logged.is_some_and(|logged| now.since(logged) < LOG_INTERVAL) {
-            self.suppressed += 1;
+        if self.last_logged_at.is_some_and(|logged| now.since(logged) < LOG_INTERVAL) {
+            self.suppressed_count += 1;
             return None;
         }
-        self.logged = Some(now);
+        self.last_logged_at = Some(now);
         let cpu = self.cpu_sample.1.saturating_sub(cpu_before).min(wall);
         let starts = std::iter::once(start).chain(self.ends);
         let phases =
@@ -166,7 +166,14 @@ impl Iterations {
             Phase::Queries => (heaviest.query.unwrap_or("unknown"), None),
             _ => (heaviest.request.map_or("unknown", |cause| cause.what), heaviest.request),
         };
-        Some(LongIteration { wall, cpu, phase, cause, request, suppressed: std::mem::take(&mut self.suppressed) })
+        Some(LongIteration {
+            wall,
+            cpu,
+            phase,
+            cause,
+            request,
+            suppressed_count: std::mem::take(&mut self.suppressed_count),
+        })
     }
 }
 
@@ -220,7 +227,8 @@ mod tests {
             ([6, 300, 0, 0, 0], 3, Phase::Processing, "the thread was blocked or not scheduled"),
         ] {
             let request = (cause == "multi").then_some(MULTI);
-            let expected = LongIteration { wall: 306 * MS, cpu: cpu_ms * MS, phase, cause, request, suppressed: 0 };
+            let expected =
+                LongIteration { wall: 306 * MS, cpu: cpu_ms * MS, phase, cause, request, suppressed_count: 0 };
             assert_eq!(Bench::started().run(phases, cpu_ms), Some(expected));
         }
     }
@@ -235,7 +243,7 @@ mod tests {
     #[test]
     fn all_long_iterations_are_counted_and_one_per_second_is_logged() {
         let mut bench = Bench::started();
-        let logged = (0..11).filter_map(|_| bench.run([0, 200, 0, 0, 0], 200)).map(|long| long.suppressed);
+        let logged = (0..11).filter_map(|_| bench.run([0, 200, 0, 0, 0], 200)).map(|long| long.suppressed_count);
         assert_eq!(logged.collect::<Vec<_>>(), [0, 4, 4]);
         assert_eq!((bench.iterations.long, bench.iterations.long_time), (11, 2_200 * MS));
     }

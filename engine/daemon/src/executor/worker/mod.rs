@@ -60,19 +60,19 @@ pub(super) struct Worker {
     slow: RefCell<SlowLog>,
     iterations: RefCell<Iterations>,
     /// True if another executor or a status query has woken this one.
-    woken: Cell<bool>,
+    is_woken: Cell<bool>,
     /// Set if there are links to other servers.
     watchdog: OnceCell<WatchdogThread>,
     /// Set on a client executor if there are links to other servers.
     links: OnceCell<Heartbeats>,
     /// True if their sockets have not been checked in this pass over those of the clients.
-    links_unchecked: Cell<bool>,
+    are_links_unchecked: Cell<bool>,
     /// Set on the replica's executor if the links have their own.
     link_executor: OnceCell<Arc<LinkExecutor>>,
     /// Set if there are links to other servers.
     membership_files: OnceCell<MembershipFiles>,
     /// True once the server is about to stop: no more requests are taken.
-    stopping: Cell<bool>,
+    is_stopping: Cell<bool>,
     /// Reference for tasks that outlive a call.
     this: Weak<Worker>,
 }
@@ -99,13 +99,13 @@ impl Worker {
             sasl_steps: channel(),
             slow: RefCell::default(),
             iterations: RefCell::default(),
-            woken: Cell::new(false),
+            is_woken: Cell::new(false),
             watchdog: OnceCell::new(),
             links: OnceCell::new(),
-            links_unchecked: Cell::new(false),
+            are_links_unchecked: Cell::new(false),
             link_executor: OnceCell::new(),
             membership_files: OnceCell::new(),
-            stopping: Cell::new(false),
+            is_stopping: Cell::new(false),
             this: this.clone(),
         })
     }
@@ -151,7 +151,7 @@ impl Worker {
     pub(super) async fn watch_others(self: Rc<Self>) {
         loop {
             self.executors.woken(self.number).await;
-            self.woken.set(true);
+            self.is_woken.set(true);
             self.due.raise();
         }
     }
@@ -174,7 +174,7 @@ impl Worker {
             }
             replica.io.was_busy(watchdog.begin_iteration());
         }
-        if let Some(frontend) = event_loop.frontend().filter(|_| self.woken.get()) {
+        if let Some(frontend) = event_loop.frontend().filter(|_| self.is_woken.get()) {
             self.sasl_steps.1.try_iter().for_each(|step| frontend.finish_sasl_step(step));
         }
         event_loop.iterate(&self.clock)?;
@@ -188,7 +188,7 @@ impl Worker {
         // Queries are answered after the iteration: by now it has counted all that other executors reported before they
         // replied to clients.
         self.end_phase(Phase::Processing);
-        let query = if self.woken.take() { self.serve_queries(event_loop) } else { None };
+        let query = if self.is_woken.take() { self.serve_queries(event_loop) } else { None };
         self.end_phase(Phase::Queries);
         if let (Some(sockets), Some(frontend)) = (self.sockets.get(), event_loop.frontend()) {
             if let Some(audit) = &self.status.audit {
@@ -276,7 +276,7 @@ impl Worker {
 
     /// Takes no more requests, so that those in flight can end, and has the replica step down if it leads.
     pub(super) fn begin_stop(&self) {
-        self.stopping.set(true);
+        self.is_stopping.set(true);
         if let Some(sockets) = self.sockets.get() {
             sockets.stop_accepting();
         }
@@ -295,7 +295,7 @@ impl Worker {
                 self.executors.clients_have_stopped() && replica.io.replica.is_idle()
             }
         };
-        self.stopping.get() && idle && self.sockets.get().is_none_or(|sockets| sockets.is_drained())
+        self.is_stopping.get() && idle && self.sockets.get().is_none_or(|sockets| sockets.is_drained())
     }
 
     /// Takes the log, to be closed after the last iteration.
@@ -304,7 +304,7 @@ impl Worker {
     }
 
     fn accepts(&self, frontend: &Frontend, conn: ConnId) -> bool {
-        !self.stopping.get() && frontend.accepts_input(conn)
+        !self.is_stopping.get() && frontend.accepts_input(conn)
     }
 
     fn clocks(&self) -> Clocks {
@@ -313,10 +313,10 @@ impl Worker {
 
     /// Runs waiting queries within their budget, and returns the name of the most expensive one.
     fn serve_queries(&self, event_loop: &mut EventLoop) -> Option<&'static str> {
-        let view = &mut View { event_loop, clocks: self.clocks(), stopping: self.stopping.get() };
+        let view = &mut View { event_loop, clocks: self.clocks(), is_stopping: self.is_stopping.get() };
         let served = self.executors.serve(self.number, view, |view, query| self.answer_query(view.event_loop, query));
         if served.has_more {
-            self.woken.set(true);
+            self.is_woken.set(true);
             self.due.raise();
         }
         served.heaviest
@@ -333,7 +333,7 @@ impl Worker {
                 frontend.reset_stats();
             }
             let mut clients = FrontendStatus::of(event_loop.reading().0, query.needs, self.clock.now());
-            clients.stopping = self.stopping.get();
+            clients.is_stopping = self.is_stopping.get();
             clients.sockets = self.sockets.get().map(|sockets| sockets.stats()).unwrap_or_default();
             if self.number != REPLICA && query.needs.metrics {
                 clients.executors.push(self.load());
@@ -399,7 +399,7 @@ impl Service for Worker {
     /// Returns true if an iteration is due, which may bring commits: clients are read after it. So a client that has
     /// heard of a write at another server can read it here, if the commit arrived before the request.
     fn has_news(&self) -> bool {
-        self.links_unchecked.set(self.links.get().is_some());
+        self.are_links_unchecked.set(self.links.get().is_some());
         self.watchdog.get().is_some() && self.due.is_raised()
     }
 
@@ -410,7 +410,7 @@ impl Service for Worker {
         let mut next = frames.next();
         if let EventLoop::Clients(clients) = event_loop
             && next.is_some_and(Frontend::may_hold)
-            && self.links_unchecked.take()
+            && self.are_links_unchecked.take()
             && self.links.get().is_some_and(Heartbeats::has_unread_input)
         {
             clients.await_link_input();
