@@ -6,34 +6,60 @@
 //!
 //! Pure: the driver passes in frames, takes the output, and lends the tree to read.
 
+#[path = "monitoring/audit.rs"]
 mod audit;
+#[path = "steps/authentication.rs"]
 mod authentication;
+#[path = "connection/backlog.rs"]
 mod backlog;
+#[path = "scheduling/congestion.rs"]
 mod congestion;
+#[path = "connection/conn.rs"]
 mod connection;
 mod console_users;
+#[path = "monitoring/counters.rs"]
 mod counters;
+#[path = "protocol/dialect.rs"]
 mod dialect;
+#[path = "events/backlog.rs"]
 mod event_backlog;
+#[path = "steps/events.rs"]
 mod events;
+#[path = "scheduling/held_reads.rs"]
 mod held_reads;
 mod interleaved_reads;
+#[path = "protocol/operation.rs"]
 mod keeper;
+#[path = "reads/clickhouse.rs"]
 mod keeper_nodes;
 mod limits;
+#[path = "steps/inspection.rs"]
 mod listing;
+#[path = "reads/listing_cache.rs"]
 mod listing_cache;
+#[path = "reads/long_reads.rs"]
 mod long_reads;
+#[path = "reads/reader.rs"]
 mod reads;
+#[path = "steps/replies.rs"]
 mod replies;
+#[path = "protocol/reply_size.rs"]
 mod reply_size;
+#[path = "steps/dispatch.rs"]
 mod requests;
+#[path = "steps/requests.rs"]
 mod scheduler;
+#[path = "monitoring/hot_paths.rs"]
 mod stats;
+#[path = "monitoring/usage.rs"]
 mod usage;
+#[path = "reads/walks.rs"]
 mod walks;
+#[path = "reads/watching.rs"]
 mod watching;
+#[path = "protocol/wide_xids.rs"]
 mod wide_xids;
+#[path = "scheduling/write_window.rs"]
 mod write_window;
 
 pub use audit::{AuditOutcome, AuditRecord};

@@ -3,34 +3,58 @@
 //!
 //! Has no I/O: the driver carries out the effects, and reports their results in a later step.
 
+#[path = "steps/addresses.rs"]
 mod addresses;
+#[path = "steps/apply.rs"]
 mod apply;
+#[path = "state/backlog.rs"]
 mod backlog;
 mod config;
+#[path = "steps/deletions.rs"]
 mod deletions;
+#[path = "steps/identity.rs"]
 mod identity;
+#[path = "leader/state.rs"]
 mod leader;
+#[path = "steps/leadership.rs"]
 mod leadership;
 mod lent_tree;
 mod listing;
+#[path = "state/local_sessions.rs"]
 mod local_sessions;
+#[path = "leader/lookahead.rs"]
 mod lookahead;
+#[path = "state/measures.rs"]
 mod measures;
+#[path = "state/messages.rs"]
 mod messages;
+#[path = "leader/parked.rs"]
 mod parked;
+#[path = "steps/passwords.rs"]
 mod passwords;
 mod read_only;
+#[path = "state/rebalance.rs"]
 mod rebalance;
+#[path = "steps/reconfiguration.rs"]
 mod reconfiguration;
+#[path = "steps/proposals.rs"]
 mod requests;
+#[path = "steps/failover.rs"]
 mod roles;
+#[path = "steps/scheduling.rs"]
 mod scheduling;
 mod snapshot_transfer;
+#[path = "steps/startup.rs"]
 mod startup;
+#[path = "steps/status.rs"]
 mod status;
+#[path = "state/submitted.rs"]
 mod submitted;
+#[path = "state/comparison.rs"]
 mod takeover;
+#[path = "steps/expiry.rs"]
 mod ticks;
+#[path = "steps/tree_replacement.rs"]
 mod tree_replacement;
 
 use crate::exchange::{Answer, ClientSink, Inbox};

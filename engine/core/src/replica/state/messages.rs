@@ -307,7 +307,7 @@ mod tests {
         let bytes = message.encode().joined();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         // Servers of the previous release read the same bytes.
-        assert_eq!(hex, include_str!("../../tests/golden_forwarded.txt").trim_end(), "the bytes have changed:\n{hex}");
+        assert_eq!(hex, include_str!("../../../tests/golden_forwarded.txt").trim_end(), "the bytes have changed:\n{hex}");
         let read = ReplicaMessage::decode(&bytes).unwrap();
         assert_eq!(format!("{read:?}"), format!("{message:?}"));
         assert_eq!(read.bodies, message.bodies);
